@@ -30,8 +30,9 @@ from wdrip.package.versions import COMPANIONS, Companions, companions
 MINORS = tuple(minor for minor in COMPANIONS if minor != "1.20")
 """What this source has. 1.20 is older than every Go that its dependencies of today accept."""
 
-_CPU_MINUTES = 17
-"""Measured with cold caches, all projects together; fetching and linking take two minutes more."""
+_CPU_MINUTES = 26
+"""Measured with cold caches, all projects together: from 17 to 28, by the processor. Fetching and packing
+take two minutes more."""
 
 _ETCD_MAIN = """package main
 

@@ -84,3 +84,21 @@ def test_a_master_lists_every_certificate_that_a_cluster_depends_on(
         f"{FOLDER}/kubelet.crt",
         "kube-apiserver",
     }
+
+
+def test_certificates_are_read_again_only_when_one_has_changed(
+    sandbox: Sandbox, bundle: SecretsBundle
+) -> None:
+    def days_left() -> int:
+        found = first_to_end(sandbox.launch(list_etcd_members()).output, datetime.now(UTC))
+        assert found is not None
+        return (found.ends - datetime.now(UTC)).days
+
+    sandbox.program("openssl", '#!/bin/bash\necho read >>/run/openssl\nexec /usr/bin/openssl "$@"\n')
+    sandbox.program("date", '#!/bin/bash\n[[ $1 == +%F-%H ]] || exec /bin/date "$@"\n')
+    sandbox.run("mkdir -p /etc/kubernetes/pki")
+    for days in (200, 100):
+        pair = pki.issue_client(bundle.cluster_ca, "api", (), timedelta(days=days, hours=1))
+        sandbox.path("/etc/kubernetes/pki/apiserver.crt").write_text(pair.certificate, encoding="utf-8")
+        assert [days_left(), days_left()] == [days, days]
+    assert sandbox.path("/run/openssl").read_text(encoding="utf-8").split() == ["read", "read"]

@@ -57,11 +57,25 @@ certificate() {
 }
 
 # When each certificate on this machine ends, and when it was written: kubeadm's are valid since their authority is.
-for file in /etc/{kubernetes,etcd}/pki/*.crt /var/lib/kubelet/pki/kubelet{-client-current.pem,.crt} /etc/kubernetes/*.conf; do
-    [[ -f $file ]] || continue
-    end=$(certificate "$file" | openssl x509 -noout -enddate 2>/dev/null) || continue
-    printf 'wdrip-certificate %s %s %s\n' "$(date -u -d "${end#*=}" +%s)" "$(stat -L -c %Y "$file")" "$file"
-done
+list_certificates() {
+    local file end
+    for file in "$@"; do
+        [[ -f $file ]] || continue
+        end=$(certificate "$file" | openssl x509 -noout -enddate 2>/dev/null) || continue
+        printf 'wdrip-certificate %s %s %s\n' "$(date -u -d "${end#*=}" +%s)" "$(stat -L -c %Y "$file")" "$file"
+    done
+}
+
+# That takes a second, and the members are listed twice for each step: the list is kept until a file changes, or the
+# hour ends.
+set -- /etc/{kubernetes,etcd}/pki/*.crt /var/lib/kubelet/pki/kubelet{-client-current.pem,.crt} /etc/kubernetes/*.conf
+kept=/run/wdrip/certificates-$({ date +%F-%H; stat -L -c '%i %z %n' "$@" 2>/dev/null || true; } | md5sum | cut -c1-32)
+if [[ ! -f $kept ]]; then
+    rm -f /run/wdrip/certificates-*
+    list_certificates "$@" >"$PRIVATE/certificates"
+    mv "$PRIVATE/certificates" "$kept"
+fi
+cat "$kept"
 
 # An API server issues itself one for a year when it starts. If a renewal ended before the restart, or was made by hand,
 # this is what ends first.

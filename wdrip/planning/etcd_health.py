@@ -66,8 +66,9 @@ def confirmed_members(
         and any(belongs(member, each) for member in members)
         for each in masters
     )
-    as_asked = master_set is not None and master_set.replicas == len(masters) == len(members)
-    return members if confirmed and as_asked and not needs_masters(memory, at) else None
+    # Launching a master changes nothing in etcd, and may be tried for days while no zone has stock.
+    all_stay = master_set is not None and master_set.replicas >= len(masters) == len(members)
+    return members if confirmed and all_stay and not needs_masters(memory, at) else None
 
 
 def _is_healthy(member: EtcdMember) -> bool:

@@ -254,9 +254,9 @@ def _api_server_unready(cloud: ScriptedCloud) -> None:
     cloud.api.pods[1] = api_server(MASTERS["i-m2"], "False")
 
 
-def _person_scales(cloud: ScriptedCloud) -> None:
+def _person_scales(cloud: ScriptedCloud, replicas: int) -> None:
     assert cloud.api.masters
-    cloud.api.masters["spec"]["replicas"] = 3
+    cloud.api.masters["spec"]["replicas"] = replicas
 
 
 CHANGES: dict[str, Callable[[ScriptedCloud], Any]] = {
@@ -266,7 +266,7 @@ CHANGES: dict[str, Callable[[ScriptedCloud], Any]] = {
     "a Node is gone": lambda cloud: cloud.api.node_items.pop(MASTERS["i-m1"]),
     "a master is gone": lambda cloud: cloud.machines.machines.pop("i-m2"),
     "the API server is silent": lambda cloud: setattr(cloud.api, "down", 9),
-    "a person asks for another size": _person_scales,
+    "a person asks for fewer": partial(_person_scales, replicas=1),
 }
 
 
@@ -285,4 +285,16 @@ def test_what_was_wrong_at_the_last_look_is_read_from_the_masters(cloud: Scripte
     cloud.machines.report = REPORT.replace('"health": true', '"health": false', 1)
     memory = refreshed(Memory(), look(Memory()))
     cloud.machines.report = REPORT
+    assert look(memory).members_read
+
+
+def test_more_masters_cost_no_command_until_one_of_them_has_a_machine(
+    cloud: ScriptedCloud, record: ClusterRecord, look: Look
+) -> None:
+    """While no zone has stock, there is a pass each minute."""
+    memory = refreshed(Memory(), look(Memory()))
+    _person_scales(cloud, 3)
+    assert not look(memory).members_read
+    tags = {names.TAG_CLUSTER: record.name, names.TAG_CLUSTER_UID: record.uid}
+    cloud.machines.add("i-m3", tags, names.ROLE_MASTER)
     assert look(memory).members_read

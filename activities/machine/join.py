@@ -4,7 +4,7 @@ from functools import partial
 
 from activities.machine import bootstrap
 from activities.support.clients import Clients
-from activities.support.parallel import side_by_side
+from activities.support.parallel import both, side_by_side
 from activities.tasks import HandoverTask, NodeTask
 from wdrip import names
 from wdrip.models.node_pool import NodePoolSpec
@@ -23,7 +23,12 @@ class Joining:
     def prepare(self, node: NodeTask, secrets_key: str = "") -> None:
         """Install the software, and put the keys of its role on the machine: the cluster's own, or those
         under another key of the bucket."""
-        bootstrap.install_package(self._clients, node)
+        both(
+            partial(bootstrap.install_package, self._clients, node),
+            partial(self._hand_over, node, secrets_key),
+        )
+
+    def _hand_over(self, node: NodeTask, secrets_key: str) -> None:
         certificate = bootstrap.prepare_identity(self._clients, node)
         handover = HandoverTask(
             record=node.record, machine=node.machine, certificate=certificate, secrets_key=secrets_key

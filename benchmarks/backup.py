@@ -44,7 +44,10 @@ def measure(folder: Path) -> list[Row]:
             grown.append(resident.growth())
     ratio = statistics.median(one / other for one, other in zip(ours, plain, strict=True))
     words = f"backup of 1 GiB ({statistics.median(ours):.1f} s) / by hand ({statistics.median(plain):.1f} s)"
-    return [(words, ratio, 1.2, "ratio"), ("worker's peak over its memory before it", max(grown), 32.0, "MB")]
+    return [
+        (words, ratio, 0.97, "ratio"),
+        ("worker's peak over its memory before it", max(grown), 32.0, "MB"),
+    ]
 
 
 def _fill(cluster: Kept) -> None:

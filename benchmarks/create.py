@@ -95,7 +95,7 @@ def _measure(stack: _Stack) -> list[Row]:
     create, bare = statistics.median(creates), statistics.median(bares)
     ratio = statistics.median(one / other for one, other in zip(creates, bares, strict=True))
     return [
-        (f"create --wait ({create:.1f} s) / bare script ({bare:.1f} s)", ratio, 1.4, "ratio"),
+        (f"create --wait ({create:.1f} s) / bare script ({bare:.1f} s)", ratio, 1.05, "ratio"),
         ("workflow time outside activities, per create", statistics.median(outside), 3.0, "s"),
         ("wdrip get", statistics.median(lists), 0.7, "s"),
         ("wdrip -h", statistics.median(helps), 0.3, "s"),

@@ -37,16 +37,20 @@ def measure(folder: Path) -> list[Row]:
 
 def _measure(cluster: Kept, bare: float) -> list[Row]:
     stack = cluster.stack
+    cluster.await_masters(1, JOINED_SECONDS)
     began, edited = datetime.now(UTC), time.monotonic()
     cluster.edit("s/replicas: 1/replicas: 3/", "masterset")
-    cluster.await_masters(3, 2 * JOINED_SECONDS)
+    # A watch: asking again and again would take processors from the machines, and answer late.
+    for state in ("{.status.readyReplicas}=3", "{.status.phase}=Ready"):
+        cluster.kubectl("wait", "masterset/masterset", f"--for=jsonpath={state}", "--timeout=280s")
     masters = time.monotonic() - edited
+    cluster.await_masters(3, JOINED_SECONDS)
     first = asyncio.run(_first_action(stack, "launch_master", began))
     one = _pool_seconds(cluster, "one", 1)
     five = _pool_seconds(cluster, "five", 5)
     return [
-        (f"1 to 3 masters ({masters:.0f} s) / by hand ({bare:.0f} s)", masters / bare, 1.5, "ratio"),
-        ("kubectl edit until the first action", first, 3.0, "s"),
+        (f"1 to 3 masters ({masters:.0f} s) / by hand ({bare:.0f} s)", masters / bare, 1.2, "ratio"),
+        ("kubectl edit until the first action", first, 1.0, "s"),
         ("a worker, applied to Ready", one, 90.0, "s"),
         (f"five workers ({five:.0f} s) / one ({one:.0f} s)", five / one, 2.0, "ratio"),
     ]

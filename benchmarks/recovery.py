@@ -22,7 +22,7 @@ def measure(folder: Path) -> list[Row]:
         bare = _bare_seconds(_backed_up(cluster, folder / "snapshot.db"))
         recovered = _recovered_seconds(cluster)
     words = f"recover in place, proof included ({recovered:.0f} s) / by hand ({bare:.0f} s)"
-    return [(words, recovered / bare, 1.8, "ratio")]
+    return [(words, recovered / bare, 0.85, "ratio")]
 
 
 def _backed_up(cluster: Kept, file: Path) -> Path:

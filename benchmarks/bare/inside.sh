@@ -4,6 +4,7 @@
 set -Eeuo pipefail
 address=$1
 name=bare
+export CONTAINERD_SUPPRESS_DEPRECATION_WARNINGS=true
 repository=wdrip.local
 pki=/etc/kubernetes/pki
 mkdir -p /opt/cni/bin /etc/cni/net.d /etc/containerd "$pki/etcd"
@@ -93,7 +94,7 @@ cat >/etc/cni/net.d/10-bridge.conflist <<JSON
   "ipam": {"type": "host-local", "ranges": [[{"subnet": "$range"}]], "routes": [{"dst": "0.0.0.0/0"}]}}]}
 JSON
 # Of a restored cluster: Nodes whose machines are gone, with their pods.
-kubectl get nodes --output name | grep -vx "node/$name" | xargs --no-run-if-empty kubectl delete >/dev/null
+kubectl delete nodes --field-selector "metadata.name!=$name" >/dev/null
 kubectl get pods --namespace kube-system --output 'jsonpath={range .items[*]}{.spec.nodeName} {.metadata.name}{"\n"}{end}' |
     awk -v name="$name" 'NF == 2 && $1 != name { print $2 }' |
     xargs --no-run-if-empty kubectl delete pods --namespace kube-system --force >/dev/null 2>&1

@@ -93,7 +93,7 @@ async def _create(
         return DONE
     # The first answer has the uid: only this context's cluster can give it.
     meant = ClusterRef(**dict(place(provider)))
-    return await follow(client, cluster.clusterid, meant, StackResources(provider))
+    return await follow(client, cluster.clusterid, meant, StackResources(provider), noted=accepted.notes)
 
 
 def _require_possible(provider: "Provider", cluster: "ClusterConfig") -> None:

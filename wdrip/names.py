@@ -42,8 +42,9 @@ SEARCH_ATTRIBUTES = (SEARCH_CLUSTER, SEARCH_REGION, SEARCH_PHASE, SEARCH_OPERATI
 """What a Temporal namespace must have registered before a worker starts."""
 
 QUERY_PROGRESS = "progress"
+QUERY_RECORD = "record"
 QUERY_OFFER = "offer"
-"""Queries of a cluster's workflow: what is done to it, and the recovery that waits for consent."""
+"""Queries of a cluster's workflow: what is done to it, its index entry, the recovery that awaits consent."""
 
 MEMO_CLUSTER_UID = "wdrip-cluster-uid"
 """Memo of workflows whose id has only the cluster's name: the uid of the cluster."""

@@ -206,6 +206,14 @@ async def query_progress(client: Client, name: str) -> Progress:
     return progress
 
 
+async def query_notes(client: Client, name: str) -> list[str]:
+    """The notes on a cluster that runs. Raises RPCError when Temporal or the worker does not answer."""
+    record: ClusterRecord = await _handle(client, name).query(
+        names.QUERY_RECORD, result_type=ClusterRecord, rpc_timeout=_QUERY
+    )
+    return record.notes
+
+
 async def _update_kept(
     client: Client, update: str, request: ClusterRef, record: ClusterRecord, answer: type[Answer]
 ) -> Answer:

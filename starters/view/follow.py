@@ -13,7 +13,7 @@ from rich.live import Live
 from temporalio.client import Client, WorkflowExecutionStatus
 from temporalio.service import RPCError, RPCStatusCode
 
-from starters.client.cluster import query_progress, require_same
+from starters.client.cluster import query_notes, query_progress, require_same
 from starters.client.keeping import is_open, needs_workflow, unkept
 from starters.client.temporal import rpc_errors_in_words
 from starters.log import log
@@ -48,11 +48,13 @@ async def follow(
     forever: bool = False,
     aside: bool = False,
     documents: bool = False,
+    noted: Sequence[str] = (),
 ) -> int:
     """Show what is done until nothing is left to do: exit code 0, or 1 with the reason on stderr.
 
     forever: until the cluster's workflow ends. aside: on stderr, because stdout has a document. documents: a
-    line of JSON for each change. Ctrl-C ends the watching only.
+    line of JSON for each change. noted: the notes of a create that were printed already; the others follow
+    at its end. Ctrl-C ends the watching only.
 
     Raises InvalidInput when Temporal knows no such cluster, or another one of that name, PermanentError when
     nobody answers for ten minutes, or when the workflow ends and leaves a cluster that nobody keeps.
@@ -77,7 +79,10 @@ async def follow(
             await asyncio.sleep(_PAUSE_SECONDS)
     if closed and needs_workflow(progress.phase):
         raise PermanentError(unkept(cluster, progress.phase, status))
-    return _outcome(cluster, progress, watched or progress.operation)
+    watched = watched or progress.operation
+    if watched == "create" and progress.phase is Phase.RUNNING:
+        await _log_notes(client, cluster, noted)
+    return _outcome(cluster, progress, watched)
 
 
 def is_over(progress: Progress) -> bool:
@@ -215,6 +220,18 @@ async def _look(client: Client, cluster: str) -> tuple[WorkflowExecutionStatus |
     description = await client.get_workflow_handle(names.cluster_workflow_id(cluster)).describe()
     progress = await query_progress(client, cluster)
     return description.status, progress
+
+
+async def _log_notes(client: Client, cluster: str, noted: Sequence[str]) -> None:
+    """Say where the new cluster differs from the request, e.g. which manifests were not applied."""
+    try:
+        notes = await query_notes(client, cluster)
+    except RPCError as error:
+        log(f"warning: the notes could not be read ({error.message}); see `wdrip get {cluster} -o yaml`")
+        return
+    for note in notes:
+        if note not in noted:
+            log(f"note: {note}")
 
 
 def _outcome(cluster: str, progress: Progress, watched: str) -> int:

@@ -92,6 +92,17 @@ def test_manifests_reach_the_worker_sealed(person: Person, name: str) -> None:
     assert [each.in_words for each in unpacked(unseal(sealed, key, reference))] == ["ccm.yaml: Secret ccm"]
 
 
+def test_manifests_that_were_not_applied_are_named_at_the_end(
+    person: Person, name: str, capsys: Output
+) -> None:
+    file = person.cluster_file(name, _with_manifests)
+    (person.home / "ccm.yaml").write_text("apiVersion: v1\nkind: Secret\nmetadata: {name: ccm}\n")
+    assert create.main(["--config", file, "--wait"]) == 0
+    said = capsys.readouterr().err
+    assert "note: addons.manifests: " in said
+    assert said.count("note: a note") == 1
+
+
 def test_manifests_that_do_not_parse_are_bad_input_and_leave_nothing(
     person: Person, name: str, capsys: Output
 ) -> None:

@@ -17,6 +17,8 @@ from wdrip.security.sealing import load_key, unseal
 
 PATIENCE_SECONDS = 60.0
 """How long an object may lack its kind, its namespace or a webhook while no other one succeeds."""
+_MANAGER = "wdrip-manifests"
+"""Not wdrip's own field manager: a manifest that changes one field of an add-on would remove the others."""
 _BETWEEN = 1.0
 _MOST_NAMED = 5
 """Objects that the notes name, each with its reason."""
@@ -57,7 +59,7 @@ def _applied(api: ClusterApi, manifests: list[Manifest]) -> list[str]:
         left = []
         for manifest, _ in waiting:
             try:
-                api.apply(manifest.content)
+                api.apply(manifest.content, _MANAGER)
             except (NotFoundError, TemporaryError) as error:
                 left.append((manifest, str(error)))
             except PermanentError as error:

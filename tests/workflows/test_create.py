@@ -80,6 +80,18 @@ async def test_optional_add_ons_are_installed_with_either_network(stage: Stage, 
     assert (record.software, record.addon_packages) == (PACKAGE, [METRICS_SERVER.package])
 
 
+async def test_manifests_come_after_the_optional_add_ons_that_they_may_change(stage: Stage) -> None:
+    request = stage.request()
+    config = request.config.model_copy(update={"addons": Addons(metrics_server=True)})
+    stage.world.fail("apply_addons", Fault.HANGS)
+    await stage.create(request.model_copy(update={"config": config, "manifests_reference": "m.sealed"}))
+    await stage.until_called("schedule_backups")
+    assert "apply_manifests" not in stage.world.calls
+    stage.world.lift_faults()
+    await stage.until(Phase.RUNNING)
+    assert "apply_manifests" in stage.world.calls
+
+
 async def test_manifests_of_a_failed_create_leave_transit(stage: Stage) -> None:
     reference = f"wdrip/transit/{stage.name}-manifests.sealed"
     stage.world.transit.add(reference)

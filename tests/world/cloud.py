@@ -272,6 +272,8 @@ class MemoryApi:
     """What `node` gives, look by look; then the Node is Ready."""
     definitions: list[str] = field(default_factory=list)
     objects: list[tuple[str, str]] = field(default_factory=list)
+    managers: set[str] = field(default_factory=set)
+    """The field managers under which objects were applied."""
     server: str = ""
     network_is_ours: bool = True
 
@@ -300,7 +302,7 @@ class MemoryApi:
     def is_established(self, definition: str) -> bool:
         return definition in self.definitions
 
-    def apply(self, manifest: dict[str, Any]) -> None:
+    def apply(self, manifest: dict[str, Any], manager: str = "wdrip") -> None:
         """Objects whose kind nobody defined are absent, those named `bad` rejected."""
         kind, name = manifest["kind"], manifest["metadata"]["name"]
         if name == "bad":
@@ -308,6 +310,7 @@ class MemoryApi:
         if kind == "Custom" and ("CustomResourceDefinition", "customs") not in self.objects:
             raise NotFoundError("no kind Custom")
         self.objects.append((kind, name))
+        self.managers.add(manager)
 
     def create_if_missing(self, plural: str, manifest: dict[str, Any]) -> None:
         self.objects.append((plural, manifest["metadata"]["name"]))

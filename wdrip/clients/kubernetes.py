@@ -174,9 +174,10 @@ class ClusterApi:
         except AlreadyExistsError:
             return
 
-    def apply(self, manifest: Json) -> None:
+    def apply(self, manifest: Json, manager: str = FIELD_MANAGER) -> None:
         """Create the object, or give an existing one the manifest's fields (server-side apply).
 
+        Fields that the same manager applied before and that the manifest lacks are removed.
         Raises NotFoundError when the API server does not serve its kind, or its namespace does not exist.
         """
         version, kind, metadata = manifest["apiVersion"], manifest["kind"], manifest["metadata"]
@@ -190,7 +191,7 @@ class ClusterApi:
             raise NotFoundError(f"cannot {doing}: {version} has no kind {kind}")
         place = f"namespaces/{metadata.get('namespace') or 'default'}/" if found["namespaced"] else ""
         path = f"{served}/{place}{found['name']}/{quote(metadata['name'])}"
-        query = f"fieldManager={FIELD_MANAGER}&force=true"
+        query = f"fieldManager={manager}&force=true"
         self._send("PATCH", f"{path}?{query}", doing, json.dumps(_with_protocols(manifest)), kind=_APPLY)
 
     def list_nodes(self) -> list[Json]:

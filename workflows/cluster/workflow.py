@@ -649,7 +649,12 @@ class Cluster:
         self._show()
 
     def _make_objects(self, request: CreateRequest) -> tuple[Coroutine[Any, Any, None], ...]:
-        return self._define_objects(), self._apply_addons(), self._apply_manifests(request)
+        return self._define_objects(), self._install_addons(request)
+
+    async def _install_addons(self, request: CreateRequest) -> None:
+        # The person's manifests come last: they may change the optional add-ons.
+        await self._apply_addons()
+        await self._apply_manifests(request)
 
     async def _apply_addons(self) -> None:
         if not self._record.addon_packages:

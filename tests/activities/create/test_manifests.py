@@ -45,6 +45,13 @@ def test_all_that_is_accepted_is_applied_and_the_rest_named(
     assert notes == ["addons.manifests: addon.yaml: Pod bad: it is invalid"]
 
 
+def test_a_persons_fields_have_another_manager_than_wdrips(
+    cloud: MemoryCloud, run: Run, task: ManifestsTask
+) -> None:
+    run(Manifests(cloud.clients()).apply_manifests, task)
+    assert cloud.api.managers == {"wdrip-manifests"}
+
+
 def test_an_object_whose_kind_never_comes_is_named_in_time(
     cloud: MemoryCloud, run: Run, task: ManifestsTask, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -431,6 +431,8 @@ def test_an_object_of_any_kind_is_applied_under_our_field_manager(server: ApiSer
         api.apply(manifest)
         assert server.asked[-1][1:] == ("application/apply-patch+yaml", manifest)
         assert server.query == {"fieldManager": ["wdrip"], "force": ["true"]}
+    api.apply(thing, "another")
+    assert server.query["fieldManager"] == ["another"]
     with pytest.raises(NotFoundError, match="apps/v1 has no kind Other"):
         api.apply({**thing, "kind": "Other"})
     server.answers["GET /apis/apps/"] = (200, {"kind": "APIGroup"})

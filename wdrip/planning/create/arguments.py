@@ -11,6 +11,7 @@ from wdrip.models.cluster_config import ClusterConfig
 from wdrip.models.component_arguments import ADMISSION_PLUGINS, Component
 from wdrip.models.version import minor
 from wdrip.planning.create import kubelet_fields as kinds
+from wdrip.planning.create.api_server import require_audit_policy, require_oidc
 
 API_SERVER, CONTROLLER_MANAGER, SCHEDULER = "kube-apiserver", "kube-controller-manager", "kube-scheduler"
 
@@ -40,6 +41,9 @@ _SET_BY_WDRIP: Mapping[str, str] = MappingProxyType(
 _TAKES_A_FILE = re.compile(r".*(file|kubeconfig|certificate|-authority|-key|-dir|(?<!runtime)-config)|config")
 """Arguments that name a file or a directory of the machine, by the words in which their names end."""
 
+_DURATION = re.compile(r"[-+]?(0|((\d+(\.\d*)?|\.\d+)(ns|[uµμ]s|ms|s|m|h))+)")
+"""As Go reads it: there are no days."""
+
 _KUBELETS_OWN: Mapping[str, str] = MappingProxyType(
     {
         "clusterDomain": "use network.domain",
@@ -51,6 +55,7 @@ _KUBELETS_OWN: Mapping[str, str] = MappingProxyType(
         "failCgroupV1": _LEAVE_OUT,
         "podCIDR": _LEAVE_OUT,
         "providerID": _LEAVE_OUT,
+        "registerNode": _LEAVE_OUT,
         **dict.fromkeys(("serverTLSBootstrap", "tlsCertFile", "tlsPrivateKeyFile"), _HAS_CERTIFICATE),
         "staticPodPath": _LEAVE_OUT,
     }
@@ -103,6 +108,8 @@ def require_arguments(config: ClusterConfig, version: str, known: Mapping[str, C
             "AlwaysPullImages keeps kube-proxy from starting: no registry has its image",
             "leave it out of the list",
         )
+    require_audit_policy(kubernetes)
+    require_oidc(kubernetes)
 
 
 def _require_known(place: str, program: str, component: Component, known: Collection[str] | None) -> None:
@@ -137,6 +144,7 @@ def require_kubelet_fields(config: ClusterConfig, version: str) -> None:
         if name not in known:
             problem = f"the KubeletConfiguration of {version} has no such field"
             raise InvalidInput(field, problem, _near(name, known))
+        _require_duration(name, value)
         kind = known[name]
         if not isinstance(value, _TYPES[kind]) or (isinstance(value, bool) and kind != kinds.SWITCH):
             raise InvalidInput(field, f"must be {kind}", "see the reference of KubeletConfiguration")
@@ -163,12 +171,19 @@ def _require_values(field: str, kind: str, value: Mapping[str, object]) -> None:
 def _require_parts(path: str, value: object) -> None:
     """kubeadm also refuses it for one unknown name, at whatever depth."""
     if path in kinds.PARTS:
+        _require_duration(path, value)
         return
     if not isinstance(value, dict):
         problem = "there is no such part of KubeletConfiguration"
         raise InvalidInput(f"kubernetes.kubelet.{path}", problem, _near(path, kinds.PARTS))
     for name, each in value.items():
         _require_parts(f"{path}.{name}", each)
+
+
+def _require_duration(path: str, value: object) -> None:
+    if path in kinds.DURATIONS and not (isinstance(value, str) and _DURATION.fullmatch(value)):
+        remedy = "write it with the units s, m or h, such as 30s or 168h"
+        raise InvalidInput(f"kubernetes.kubelet.{path}", "is not a duration", remedy)
 
 
 def _near(name: str, known: Collection[str]) -> str:

@@ -86,6 +86,19 @@ PARTS = frozenset(
 )
 """What the fields that are a MAPPING consist of, in any of these versions."""
 
+DURATIONS = frozenset(
+    (
+        *("authentication.webhook.cacheTTL", "authorization.webhook.cacheAuthorizedTTL"),
+        *("authorization.webhook.cacheUnauthorizedTTL", "containerLogMonitorInterval", "cpuCFSQuotaPeriod"),
+        *("cpuManagerReconcilePeriod", "crashLoopBackOff.maxContainerRestartPeriod"),
+        *("evictionPressureTransitionPeriod", "fileCheckFrequency", "httpCheckFrequency"),
+        *("imageMaximumGCAge", "imageMinimumGCAge", "nodeStatusReportFrequency", "nodeStatusUpdateFrequency"),
+        *("runtimeRequestTimeout", "shutdownGracePeriod", "shutdownGracePeriodCriticalPods"),
+        *("streamingConnectionIdleTimeout", "syncFrequency", "volumeStatsAggPeriod"),
+    )
+)
+"""The fields and parts whose text is a duration."""
+
 
 def kubelet_fields(minor: int) -> dict[str, str]:
     """What each field takes, in words, by its name, in Kubernetes 1.`minor`."""

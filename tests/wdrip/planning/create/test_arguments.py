@@ -86,6 +86,9 @@ def test_a_package_that_does_not_say_its_arguments_is_to_be_built_again() -> Non
         ("cgroupsPerQOS", False, "v1.37.3", "cannot be set here"),
         ("serverTLSBootstrap", True, "v1.37.3", "each kubelet has a certificate"),
         ("tlsCertFile", "/etc/own.crt", "v1.37.3", "each kubelet has a certificate"),
+        ("registerNode", False, "v1.37.3", "cannot be set here"),
+        ("imageMaximumGCAge", "7d", "v1.37.3", "is not a duration"),
+        ("shutdownGracePeriod", "30", "v1.20.2", "is not a duration"),
         ("featureGates", ["A"], "v1.37.3", "must be a mapping of names to true or false"),
     ],
 )
@@ -100,6 +103,7 @@ def test_a_field_that_the_kubelet_would_ignore_or_reject_is_refused(
 @pytest.mark.parametrize(
     ("field", "name", "value", "words"),
     [
+        ("crashLoopBackOff", "maxContainerRestartPeriod", 30, "such as 30s or 168h"),
         ("kubeReserved", "cpu", 1, "must be text; write it in quotes"),
         ("evictionHard", "memory.available", 0.5, "must be text; write it in quotes"),
         ("featureGates", "NodeSwap", "true", "must be true or false; write it without quotes"),
@@ -128,3 +132,44 @@ def test_another_pod_network_may_have_more_addresses() -> None:
 
 def test_a_policy_file_that_nobody_has_read_is_refused() -> None:
     assert refusal(configured(auditPolicyFile="audit.yaml")).field == "kubernetes.auditPolicyFile"
+
+
+@pytest.mark.parametrize("duration", ["0", "100ms", "1.5h", "2m30s"])
+def test_durations_are_accepted_as_go_reads_them(duration: str) -> None:
+    require_kubelet_fields(configured(kubelet={"syncFrequency": duration}), "v1.37.3")
+
+
+def audited(*rules: dict[str, Any]) -> ClusterConfig:
+    """The guide's configuration with an audit policy of these rules."""
+    whole = [{"level": "Metadata", **rule} for rule in rules]
+    return configured(auditPolicy={"apiVersion": "audit.k8s.io/v1", "kind": "Policy", "rules": whole})
+
+
+@pytest.mark.parametrize(
+    ("rule", "place"),
+    [
+        ({"nonResourceURLs": ["/healthz"], "namespaces": ["default"]}, ""),
+        ({"nonResourceURLs": ["healthz"]}, ".nonResourceURLs"),
+        ({"nonResourceURLs": ["/apis/*/v1"]}, ".nonResourceURLs"),
+        ({"resources": [{"group": "apps/v1"}]}, ".resources[0].group"),
+        ({"resources": [{"resourceNames": ["ccm"]}]}, ".resources[0]"),
+    ],
+)
+def test_an_audit_rule_with_which_no_api_server_starts_is_refused(rule: dict[str, Any], place: str) -> None:
+    paths = {"nonResourceURLs": ["*", "/api*", "/version"]}
+    groups = {"resources": [{"group": each} for each in ("", "*", "apps", "rbac.authorization.k8s.io")]}
+    assert refusal(audited(paths, groups, rule)).field == f"kubernetes.auditPolicy.rules[2]{place}"
+
+
+@pytest.mark.parametrize("issuer", ["login.test/v2?p=signin", "login.test/#/realm", "me@login.test"])
+def test_an_issuer_with_which_no_api_server_starts_is_refused(issuer: str) -> None:
+    oidc = {"issuerUrl": f"https://{issuer}", "clientId": "k8s"}
+    assert refusal(configured(oidc=oidc)).field == "kubernetes.oidc.issuerUrl"
+
+
+def test_an_argument_of_oidc_needs_an_issuer_and_a_client() -> None:
+    server, known = {"extraArgs": {"oidc-signing-algs": "ES256"}}, {"kube-apiserver": ["oidc-signing-algs"]}
+    oidc = {"issuerUrl": "https://login.test:8443/realms/k8s", "clientId": "k8s"}
+    require_arguments(configured(apiServer=server, oidc=oidc), "v1.37.3", known)
+    with pytest.raises(InvalidInput, match="oidc-signing-algs: needs both an issuer and a client"):
+        require_arguments(configured(apiServer=server), "v1.37.3", known)

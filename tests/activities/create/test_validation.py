@@ -102,6 +102,7 @@ def test_r7_the_guides_own_two_files_are_accepted_and_both_versions_reported(
         f"Kubernetes: 1.20.4-aliyun.1 was asked for, v1.20.2 runs {package}",
         f"etcd: v3.4.3 was asked for, v3.4.23 runs {package}",
         f"container runtime: docker 19.03.5 was asked for, containerd 1.6.20 runs {package}",
+        f"DNS: there is no CoreDNS, so pods cannot resolve names {package}",
     ]
 
 

@@ -30,7 +30,7 @@ class Choice:
     asked: Versions
     actual: Versions
     notes: list[str]
-    """A sentence for each version that differs from the request; empty when none does."""
+    """A sentence for each version that differs from the request, and one when the package has no DNS."""
 
 
 def choose_package(config: ClusterConfig, packages: Sequence[PackageEntry], policy: Policy) -> Choice:
@@ -128,11 +128,14 @@ def _notes(asked: Versions, actual: Versions, package: PackageEntry) -> list[str
         ("etcd", asked.etcd, actual.etcd),
         ("container runtime", asked.runtime, actual.runtime),
     )
-    return [
+    notes = [
         f"{what}: {wanted} was asked for, {got} runs (package {package.name})"
         for what, wanted, got in pairs
         if not _same(wanted, got)
     ]
+    if package.versions.coredns is None:
+        notes.append(f"DNS: there is no CoreDNS, so pods cannot resolve names (package {package.name})")
+    return notes
 
 
 def _refused(

@@ -25,7 +25,12 @@ def package(kubernetes: str, etcd: str = "3.4.23", containerd: str = "1.6.20", *
             "architecture": "amd64",
             "origin": "source",
             "versions": PackageVersions(
-                kubernetes=kubernetes, etcd=etcd, containerd=containerd, runc="1.1.5", cni="1.1.1"
+                kubernetes=kubernetes,
+                etcd=etcd,
+                containerd=containerd,
+                runc="1.1.5",
+                cni="1.1.1",
+                coredns="1.7.0",
             ),
             **more,
         }

@@ -93,9 +93,13 @@ class Addons:
                     for each in watch.troubles
                 ]
                 raise PermanentError(planning.why_failed(troubles, _REMEDY)) from error
-            found = api.system_object("configmaps", PROXY) or {}
-            config = found.get("data", {}).get(_PROXY_CONFIG, "")
-            return planning.proxy_note(record.config.network.mode, config) if config else []
+            return _proxy_note(api, record)
+
+    @activity.defn(no_thread_cancel_exception=True)
+    def note_proxy_mode(self, record: ClusterRecord) -> list[str]:
+        """The note of `await_addons`, for a cluster whose add-ons are not awaited."""
+        with cluster_api(self._clients, record) as api:
+            return _proxy_note(api, record)
 
     @activity.defn(no_thread_cancel_exception=True)
     def look_at_addons(self, task: AddonsTask) -> AddonHealth:
@@ -188,6 +192,12 @@ class _Watch:
             planning.patience(addons, pods),
             any(each.name == DNS for each in addons),
         )
+
+
+def _proxy_note(api: ClusterApi, record: ClusterRecord) -> list[str]:
+    found = api.system_object("configmaps", PROXY) or {}
+    config = found.get("data", {}).get(_PROXY_CONFIG, "")
+    return planning.proxy_note(record.config.network.mode, config) if config else []
 
 
 def _described(api: ClusterApi, trouble: Trouble) -> str:

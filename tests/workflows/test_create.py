@@ -112,6 +112,7 @@ async def test_a_cluster_with_a_network_of_its_owner_is_running_without_it(stage
     assert [step.status for step in progress.steps] == [StepStatus.DONE] * len(progress.steps)
     for activity in ("configure_pod_network", "await_node_ready", "await_addons"):
         assert activity not in stage.world.calls
+    assert "network mode: a note" in stage.world.index[stage.name].notes
 
 
 async def test_n1_a_create_waits_for_the_add_ons_and_does_the_rest_beside(stage: Stage) -> None:

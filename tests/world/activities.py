@@ -250,6 +250,11 @@ class SimulatedActivities(RecoveringActivities):
             return []
 
     @activity.defn(no_thread_cancel_exception=True)
+    def note_proxy_mode(self, record: ClusterRecord) -> list[str]:
+        with self._world.look("note_proxy_mode"):
+            return ["network mode: a note"]
+
+    @activity.defn(no_thread_cancel_exception=True)
     def apply_addons(self, record: ClusterRecord) -> None:
         with self._world.call("apply_addons"):
             self._world.addons[record.name] = record.addon_packages

@@ -641,7 +641,7 @@ class Cluster:
             await together(self._see_addons(), *self._make_objects(request))
         else:
             # Nothing starts on the node before the person's own network does.
-            await together(*self._make_objects(request))
+            await together(self._note_proxy_mode(), *self._make_objects(request))
         async with self._tracker.step(plans.RECORD):
             self._amend(phase=Phase.RUNNING)
             await self._save("Record endpoints and machines in the index")
@@ -675,6 +675,15 @@ class Cluster:
                 summary="Wait until kube-proxy and CoreDNS run and keep running",
                 deadline=plans.ADDONS.deadline,
             )
+        self._amend(notes=[*self._record.notes, *notes])
+
+    async def _note_proxy_mode(self) -> None:
+        notes = await run_activity(
+            Addons.note_proxy_mode,
+            self._record,
+            summary="Read which mode kube-proxy has",
+            deadline=plans.OBJECTS.deadline,
+        )
         self._amend(notes=[*self._record.notes, *notes])
 
     async def _apply_manifests(self, request: CreateRequest) -> None:

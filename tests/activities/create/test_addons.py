@@ -128,6 +128,9 @@ def test_another_mode_of_kube_proxy_than_asked_is_noted(
     api.system["configmaps"] = {"kube-proxy": {"data": {"config.conf": text}}}
     note = f"network mode: ipvs was requested, {actual} runs: version or kernel lack ipvs"
     assert wait(recovery, recovery.run) == ([note] if actual else [])
+    api.system_pods = []
+    without_waiting = recovery.run(Addons(recovery.cloud.clients()).note_proxy_mode, recovery.record)
+    assert without_waiting == ([note] if actual else [])
 
 
 def test_n1_without_coredns_kube_proxy_suffices_but_is_needed(

@@ -35,7 +35,7 @@ def package_of(record: ClusterRecord, bucket: Bucket) -> PackageEntry:
 def read_manifest(bucket: Bucket, package: PackageEntry) -> PackageManifest:
     """What a package holds. Raises PermanentError when its manifest is missing or damaged."""
     content = bucket.get(package.manifest_key)
-    remedy = "upload the package again: wdrip build --upload"
+    remedy = f"upload the package again: wdrip build --upload --kubernetes {package.versions.kubernetes}"
     if content is None:
         raise PermanentError(f"oss://{bucket.name}/{package.manifest_key} is missing; {remedy}")
     try:

@@ -161,8 +161,10 @@ class PackageIndex(Stored):
             if entry.name == name:
                 return entry
         there = ", ".join(entry.name for entry in self.packages) or "none"
+        version = name.removeprefix("kubernetes-v").partition("-")[0]
         raise PermanentError(
-            f"no package {name} in the bucket (available: {there}); make one with `wdrip build --upload`"
+            f"no package {name} in the bucket (available: {there}); "
+            f"make it with `wdrip build --upload --kubernetes {version}`"
         )
 
     def addon(self, package: str) -> AddonEntry:

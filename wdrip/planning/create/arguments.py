@@ -101,7 +101,7 @@ def require_arguments(config: ClusterConfig, version: str, known: Mapping[str, C
         ("controllerManager", CONTROLLER_MANAGER, kubernetes.controller_manager),
         ("scheduler", SCHEDULER, kubernetes.scheduler),
     ):
-        _require_known(f"kubernetes.{field}.extraArgs", f"{program} {version}", component, known.get(program))
+        _require_known(f"kubernetes.{field}.extraArgs", program, version, component, known.get(program))
     if "AlwaysPullImages" in kubernetes.api_server.extra_args.get(ADMISSION_PLUGINS, "").split(","):
         raise InvalidInput(
             f"kubernetes.apiServer.extraArgs.{ADMISSION_PLUGINS}",
@@ -112,7 +112,9 @@ def require_arguments(config: ClusterConfig, version: str, known: Mapping[str, C
     require_oidc(kubernetes)
 
 
-def _require_known(place: str, program: str, component: Component, known: Collection[str] | None) -> None:
+def _require_known(
+    place: str, program: str, version: str, component: Component, known: Collection[str] | None
+) -> None:
     for name in component.extra_args:
         field = f"{place}.{name}"
         if name in _SET_BY_WDRIP:
@@ -122,12 +124,14 @@ def _require_known(place: str, program: str, component: Component, known: Collec
         if known is None:
             raise InvalidInput(
                 field,
-                f"the package does not say which arguments {program} takes",
-                "upload it again: wdrip build --upload",
+                f"the package does not say which arguments {program} {version} takes",
+                f"upload it again: wdrip build --upload --kubernetes {version}",
             )
         if name not in known:
             raise InvalidInput(
-                field, f"{program} has no such argument, or only for compatibility", _near(name, known)
+                field,
+                f"{program} {version} has no such argument, or only for compatibility",
+                _near(name, known),
             )
 
 

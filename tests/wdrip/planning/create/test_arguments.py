@@ -70,8 +70,8 @@ def test_an_admission_plugin_that_needs_a_registry_for_every_image_is_refused() 
 
 
 def test_a_package_that_does_not_say_its_arguments_is_to_be_built_again() -> None:
-    with pytest.raises(InvalidInput, match="upload it again: wdrip build --upload"):
-        require_arguments(configured(scheduler={"extraArgs": {"v": 4}}), "v1.37.3", {})
+    with pytest.raises(InvalidInput, match=r"upload it again: wdrip build --upload --kubernetes v1\.20\.2"):
+        require_arguments(configured(scheduler={"extraArgs": {"v": 4}}), "v1.20.2", {})
 
 
 @pytest.mark.parametrize(

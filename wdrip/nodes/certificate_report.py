@@ -11,7 +11,7 @@ _RENEWED = re.compile(
     r"|(admin|super-admin|controller-manager|scheduler)\.conf)"
     r"|kube-apiserver"
 )
-"""What `kubeadm certs renew all` and a restart of the API server renew. A kubelet renews its own; all others
+"""What `kubeadm certs renew` and a restart of the API server renew. A kubelet renews its own; all others
 are valid for ten years."""
 
 

@@ -10,7 +10,13 @@ serves_new() {
         kubectl --kubeconfig /etc/kubernetes/admin.conf --request-timeout=5s get --raw /readyz
 }
 
-kubeadm certs renew all 2>&1
+# Each by its name, and without asking the API server, which may be unusable by now. Then `renew all` would assume an
+# etcd of kubeadm's own, and fail halfway for want of its authority's key.
+names=(apiserver apiserver-kubelet-client front-proxy-client admin.conf controller-manager.conf scheduler.conf)
+[[ ! -e /etc/kubernetes/super-admin.conf ]] || names+=(super-admin.conf)
+for name in ${names[@]+"${names[@]}"}; do
+    kubeadm certs renew "$name" --kubeconfig "$PRIVATE/none" 2>&1
+done
 openssl x509 -noout -checkend $((60 * 86400)) -in /etc/kubernetes/pki/apiserver.crt >/dev/null ||
     fail 1 "kubeadm did not renew the API server's certificate; nothing was restarted"
 # Without its kubelet, no API server starts.

@@ -46,6 +46,7 @@ def test_n2_on_restored_data_kubeadm_leaves_add_ons_and_kubelet_settings_alone(m
     # The rest of that phase is done all the same.
     said = machine.path("/run/kubectl").read_text(encoding="utf-8")
     assert "annotate node n1 --overwrite kubeadm.alpha.kubernetes.io/cri-socket=unix:///run/c.sock\n" in said
+    assert "patch" not in said
     # What runs is the backup's, so nothing is said of what was asked for.
     assert "asked" not in result.output
 

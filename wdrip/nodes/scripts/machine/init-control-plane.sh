@@ -100,4 +100,10 @@ if [[ $WDRIP_RESTORED == yes ]]; then
         annotate node "$WDRIP_NODE_NAME" --overwrite "kubeadm.alpha.kubernetes.io/cri-socket=$socket" || true
     exit 0
 fi
+# With kubeadm's probe each ten seconds, a new pod of CoreDNS waits five for its first request, e.g. after a recovery.
+# One that fails still has thirty seconds.
+! has_image coredns || kubectl --kubeconfig /etc/kubernetes/admin.conf --namespace kube-system patch deployment coredns \
+    --field-manager wdrip --patch '{"spec": {"template": {"spec": {"containers":
+        [{"name": "coredns", "readinessProbe": {"periodSeconds": 1, "failureThreshold": 30}}]}}}}' ||
+    say "note: CoreDNS keeps kubeadm's readiness probe"
 say "kube-proxy: asked $asked, actual $mode${why:+ ($why)}"

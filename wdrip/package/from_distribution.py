@@ -1,66 +1,39 @@
-"""The source `distribution`: Debian 12's programs, and Kubernetes 1.20.2 built from its source."""
+"""The source `distribution`: Kubernetes 1.20.2 and etcd 3.4 from Debian's source, the rest from modules."""
 
+from dataclasses import replace
 from pathlib import Path
 
 from wdrip.models.package import PackageVersions
-from wdrip.package import kubernetes_source
-from wdrip.package.components import (
-    CONTROL_PLANE,
-    KUBERNETES_PROGRAMS,
-    PLUGINS,
-    RUNTIME_PROGRAMS,
-    Components,
-    debian_files,
-    debian_versions,
-    etcd_programs,
-    layer_image,
-    pause_program,
-    program_image,
-    recipe,
-)
-from wdrip.package.debian import DebianArchive
-from wdrip.package.licences import Found, debian_licences, describe
-from wdrip.package.packet_filter_layer import TOOLS, packet_filter_layer
+from wdrip.package import etcd_source, from_modules, kubernetes_source
+from wdrip.package.components import Components, recipe
+from wdrip.package.debian import DebianArchive, installed_version
+from wdrip.package.golang import Go
+from wdrip.package.licences import Found, debian_licences
 from wdrip.package.store import Report, cached
 from wdrip.package.versions import companions
 
-_DEBIAN_PACKAGES = ("containerd", "containernetworking-plugins", "etcd-client", "etcd-server", "runc")
+
+def estimate_minutes() -> int:
+    """Minutes that a first build takes here: the other programs take half as long as Kubernetes."""
+    return round(kubernetes_source.estimate_minutes() * 1.5)
 
 
 def collect(cache: Path, report: Report) -> Components:
-    """Kubernetes built from Debian's source, all else from its packages. Raises PermanentError."""
-    archive = DebianArchive(cache / "apt", report)
-    kubernetes = _built_kubernetes(cache, archive, report)
-    others = debian_files(cache, "runtime", _DEBIAN_PACKAGES, archive, report)
-    tools = debian_files(cache, "proxy-tools", TOOLS, archive, report)
-    versions = debian_versions(others)
-    etcd = versions["etcd-server"]
-    programs = {name: kubernetes / name for name in KUBERNETES_PROGRAMS}
-    programs |= {name: others / "usr/bin" / name for name in (*RUNTIME_PROGRAMS, *etcd_programs(etcd))}
-    programs["runc"] = others / "usr/sbin/runc"
-    images = {name: program_image(kubernetes / name, f"/usr/local/bin/{name}") for name in CONTROL_PLANE}
-    layer = packet_filter_layer(tools, kubernetes / "kube-proxy", "kube-proxy")
-    images["kube-proxy"] = layer_image(layer, "/usr/local/bin/kube-proxy")
-    images["pause"] = program_image(pause_program(cache, report), "/pause")
-    found = [Found("k8s.io/kubernetes", kubernetes_source.VERSION, declared="Apache-2.0")]
-    for root in (others, tools):
-        found += debian_licences(root, debian_versions(root).items())
-    licences, texts = describe(found)
-    return Components(
-        origin="distribution",
-        versions=PackageVersions(
-            kubernetes=kubernetes_source.VERSION,
-            etcd=etcd,
-            containerd=versions["containerd"],
-            runc=versions["runc"],
-            cni=versions["containernetworking-plugins"],
-            pause=companions(kubernetes_source.VERSION).pause,
-        ),
-        programs=programs,
-        plugins={name: others / "usr/lib/cni" / name for name in PLUGINS},
-        images=images,
-        licences=licences,
-        licence_texts=texts,
+    """Builds what the cache does not have. Raises PermanentError."""
+    version = kubernetes_source.VERSION
+    programs = etcd_source.build_etcd(cache, report)
+    kubernetes = _built_kubernetes(cache, DebianArchive(cache / "apt", report), report)
+    programs |= {name: kubernetes / name for name in kubernetes_source.PROGRAMS}
+    table = replace(companions(version), etcd=installed_version(etcd_source.SOURCE))
+    licences = [
+        Found("k8s.io/kubernetes", version, declared="Apache-2.0"),
+        *debian_licences(Path("/"), [(etcd_source.SOURCE, table.etcd)]),
+    ]
+    others = [each for each in from_modules.projects(version, table) if not each.programs.keys() & programs]
+    versions = PackageVersions(kubernetes=version, **vars(table))
+    prebuilt = from_modules.Prebuilt(programs, licences)
+    return from_modules.components(
+        cache, Go(cache, report), report, "distribution", versions, others, prebuilt
     )
 
 

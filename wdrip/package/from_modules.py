@@ -1,10 +1,12 @@
 """The source `modules`: every Go program built from published module versions."""
 
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
+from typing import NamedTuple
 
 from wdrip.models.package import PackagedLicence, PackageVersions
+from wdrip.models.version import minor
 from wdrip.package import golang
 from wdrip.package.components import (
     CONTROL_PLANE,
@@ -13,6 +15,7 @@ from wdrip.package.components import (
     RUNTIME_PROGRAMS,
     Components,
     ImageWriter,
+    Source,
     debian_files,
     debian_versions,
     layer_image,
@@ -27,7 +30,7 @@ from wdrip.package.packet_filter_layer import TOOLS, packet_filter_layer
 from wdrip.package.store import Report, cached
 from wdrip.package.versions import COMPANIONS, Companions, companions
 
-MINORS = tuple(minor for minor in COMPANIONS if minor != "1.20")
+MINORS = tuple(each for each in COMPANIONS if each != "1.20")
 """What this source has. 1.20 is older than every Go that its dependencies of today accept."""
 
 _CPU_MINUTES = 26
@@ -48,19 +51,24 @@ func main() { etcdmain.Main(os.Args) }
 _DNS = "github.com/coredns/coredns"
 _DNS_PLUGINS = (
     *("acl", "any", "auto", "autopath", "bind", "bufsize", "cache", "cancel", "chaos", "debug", "dns64"),
-    *("dnssec", "dnstap", "erratic", "errors", "etcd", "file", "forward", "geoip", "grpc", "grpc_server"),
-    *("header", "health", "hosts", "https", "https3", "k8s_external", "kubernetes", "loadbalance", "local"),
-    *("log", "loop", "metadata", "metrics", "minimal", "multisocket", "nsid", "pprof", "proxyproto", "quic"),
-    *("ready", "reload", "rewrite", "root", "secondary", "sign", "template", "timeouts", "tls"),
-    *("transfer", "tsig", "view", "whoami"),
+    *("dnssec", "dnstap", "erratic", "errors", "file", "forward", "grpc", "health", "hosts", "k8s_external"),
+    *("kubernetes", "loadbalance", "log", "loop", "metadata", "metrics", "nsid", "pprof", "ready", "reload"),
+    *("rewrite", "root", "secondary", "sign", "template", "tls", "transfer", "whoami"),
+)
+_LATER_DNS_PLUGINS = (
+    *("etcd", "geoip", "grpc_server", "header", "https", "https3", "local", "minimal", "multisocket"),
+    *("proxyproto", "quic", "timeouts", "tsig", "view"),
 )
 """CoreDNS' own but azure, clouddns, nomad, route53 and trace, which bring along the software of other clouds
-and of services that collect traces."""
+and of services that collect traces. The later ones are not in the CoreDNS of Kubernetes 1.20."""
+
+_JSON_WITH_TODAYS_GO = ("github.com/json-iterator/go@v1.1.12", "github.com/modern-go/reflect2@v1.0.2")
+"""Earlier versions, which Kubernetes' client had in 2020, crash when built with Go 1.18 or newer."""
 
 _DNS_MAIN = """package main
 
 import (
-	_ "github.com/coredns/caddy/onevent"
+	_ "github.com/{caddy}/caddy/onevent"
 {plugins}
 	"github.com/coredns/coredns/coremain"
 )
@@ -71,6 +79,13 @@ func main() {{ coremain.Run() }}
 _RUNC_TOOLS = ("gcc", "libc6-dev", "libseccomp-dev", "pkg-config")
 
 
+class Prebuilt(NamedTuple):
+    """Programs, by name, that were not built from modules."""
+
+    programs: Mapping[str, Path]
+    licences: Sequence[Found]
+
+
 def estimate_minutes() -> int:
     """Minutes that a first build takes here when nothing else runs."""
     return round(_CPU_MINUTES / (os.cpu_count() or 1)) + 2
@@ -78,11 +93,11 @@ def estimate_minutes() -> int:
 
 def kubernetes(version: str) -> Project:
     """Kubernetes' seven programs."""
-    major, minor, _ = version.split(".")
+    major, second, _ = version.split(".")
     stamps = {
         "gitVersion": f"v{version}",
         "gitMajor": major,
-        "gitMinor": minor,
+        "gitMinor": second,
         "gitTreeState": "clean",
         "gitCommit": "published-module",
     }
@@ -123,7 +138,7 @@ def etcd(version: str) -> Project:
 
 def containerd(version: str) -> Project:
     """containerd, its shim and ctr."""
-    module = "github.com/containerd/containerd/v2"
+    module = "github.com/containerd/containerd" + ("" if version.startswith("1.") else "/v2")
     return Project(
         name="containerd",
         module=module,
@@ -180,7 +195,10 @@ def crictl(version: str) -> Project:
 
 def coredns(version: str) -> Project:
     """CoreDNS with the plugins that make sense here."""
-    plugins = [f"{_DNS}/plugin/{name}" for name in _DNS_PLUGINS]
+    is_old = minor(version) < (1, 8)
+    names = _DNS_PLUGINS if is_old else sorted((*_DNS_PLUGINS, *_LATER_DNS_PLUGINS))
+    plugins = [f"{_DNS}/plugin/{name}" for name in names]
+    imports = "\n".join(f'\t_ "{path}"' for path in plugins)
     return Project(
         name="coredns",
         module=_DNS,
@@ -188,7 +206,8 @@ def coredns(version: str) -> Project:
         programs={"coredns": "./coredns"},
         asks={"coredns": ("-version",)},
         imports=(f"{_DNS}/coremain", *plugins),
-        mains={"coredns": _DNS_MAIN.format(plugins="\n".join(f'\t_ "{path}"' for path in plugins))},
+        mains={"coredns": _DNS_MAIN.format(caddy="caddyserver" if is_old else "coredns", plugins=imports)},
+        newer=_JSON_WITH_TODAYS_GO if is_old else (),
     )
 
 
@@ -208,19 +227,33 @@ def collect(
     table = companions(version)
     go = toolchain(cache, report)
     go.require_published("k8s.io/kubernetes", version)
+    versions = PackageVersions(kubernetes=version, **vars(table))
+    return components(cache, go, report, "modules", versions, projects(version, table), Prebuilt({}, []))
+
+
+def components(
+    cache: Path,
+    go: Go,
+    report: Report,
+    origin: Source,
+    versions: PackageVersions,
+    to_build: Sequence[Project],
+    prebuilt: Prebuilt,
+) -> Components:
+    """A package's programs and images, of these projects and what is built already. Raises PermanentError."""
     archive = DebianArchive(cache / "apt", report)
     tools = debian_files(cache, "proxy-tools", TOOLS, archive, report)
     pause = pause_program(cache, report)
-    built: dict[str, Path] = {}
+    built = dict(prebuilt.programs)
     licences: list[PackagedLicence] = []
     texts: dict[str, Path] = {}
-    for project in projects(version, table):
+    for project in to_build:
         directory = build_project(cache, project, go, report)
         built |= {name: directory / name for name in project.programs}
         described, files = read_licences(directory)
         licences += described
         texts |= files
-    packaged, files = describe(_from_debian(tools))
+    packaged, files = describe([*prebuilt.licences, *_from_debian(tools)])
     images: dict[str, ImageWriter] = {
         name: program_image(built[name], f"/usr/local/bin/{name}") for name in CONTROL_PLANE
     }
@@ -231,8 +264,8 @@ def collect(
     images["pause"] = program_image(pause, "/pause")
     in_images = {*CONTROL_PLANE, "kube-proxy", "coredns"}
     return Components(
-        origin="modules",
-        versions=PackageVersions(kubernetes=version, **vars(table)),
+        origin=origin,
+        versions=versions,
         programs={
             name: path for name, path in built.items() if name not in in_images and name not in PLUGINS
         },

@@ -63,6 +63,8 @@ class Project:
     """What `mains` import, of the same version."""
     mains: Mapping[str, str] = field(default_factory=lambda: MappingProxyType({}))
     """Source of main packages, by directory name, where the project publishes no main package."""
+    newer: tuple[str, ...] = ()
+    """Modules, as `PATH@VERSION`, whose version in the project's own go.mod does not work with this Go."""
     tags: tuple[str, ...] = ()
     variables: Mapping[str, str] = field(default_factory=lambda: MappingProxyType({}))
     """String variables set when linking."""
@@ -174,7 +176,7 @@ class Go:
         wanted += [f"{path}@v{project.version}" for path in project.imports]
         what = f"{project.name} {project.version}"
         self._report(f"{what}: fetching modules")
-        self.say(["get", *wanted], f"fetching the modules of {what}", work)
+        self.say(["get", *wanted, *project.newer], f"fetching the modules of {what}", work)
         packages = self._listed(project, "{{.ImportPath}}", work)
         self._compile(project, work, target, len(packages))
         for program in project.programs:

@@ -70,9 +70,8 @@ def kubernetes_server(version: str, architecture: str) -> Download:
 
 
 def containerd(version: str, architecture: str) -> Download:
-    """containerd with ctr and the runc shim; static from 2.0 on."""
-    kind = "containerd" if version.startswith("1.") else "containerd-static"
-    name = f"{kind}-{version}-linux-{architecture}.tar.gz"
+    """containerd with ctr and the runc shim, static."""
+    name = f"containerd-static-{version}-linux-{architecture}.tar.gz"
     return _release("containerd/containerd", f"v{version}", name, f"{name}.sha256sum")
 
 

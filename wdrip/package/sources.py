@@ -94,7 +94,7 @@ class Sources:
                 "built from published Go modules; about "
                 f"{minutes} minutes the first time on these {os.cpu_count()} cores when nothing else runs"
             )
-        minutes = kubernetes_source.estimate_minutes()
+        minutes = from_distribution.estimate_minutes()
         return f"built from the distribution's source; about {minutes} minutes the first time"
 
 

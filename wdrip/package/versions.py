@@ -9,8 +9,7 @@ Sources, row by row:
   for all: the older ones that kubeadm names (1.12.1, 1.13.1, 1.14.2) get no fixes any more, and each reads
   the Corefile that these kubeadms write. The cluster's configuration names the tag (`dns.imageTag`).
 * containerd: 2.x serves CRI v1, which is all that a kubelet since 1.26 speaks; the kubelet of 1.20 speaks
-  v1alpha2, which containerd has up to 1.7. 1.20 gets what Debian 12 has, so that both of its sources give
-  machines that behave alike.
+  v1alpha2, which containerd has up to 1.7.
 * runc, CNI plugins: any that the runtime accepts; the newest there is.
 * crictl: 1.37 speaks CRI v1 with each of these. None for 1.20: its kubeadm would pull with it the images that
   are imported instead.
@@ -54,9 +53,9 @@ COMPANIONS: Mapping[str, Companions] = MappingProxyType(
             etcd="3.4.23",
             coredns="1.7.0",
             pause="3.2",
-            containerd="1.6.20",
-            runc="1.1.5",
-            cni="1.1.1",
+            containerd="1.7.36",
+            runc="1.5.3",
+            cni="1.10.0",
             crictl=None,
         ),
         "1.34": _today(etcd="3.6.17", pause="3.10.1"),

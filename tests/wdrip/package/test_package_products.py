@@ -47,9 +47,10 @@ def test_every_program_starts_and_says_the_version_of_the_manifest(
     assert versions.containerd in output(programs / "ctr", "--version")
 
 
-def test_kubernetes_needs_nothing_of_the_machine(unpacked: Path) -> None:
-    for program in ("kubeadm", "kubelet", "kubectl"):
-        assert b"ld-linux" not in (unpacked / "bin" / program).read_bytes()[:4096]
+def test_no_program_needs_a_library_of_the_machine(built: BuiltPackage, unpacked: Path) -> None:
+    programs = [*unpacked.glob("bin/*"), *unpacked.glob("cni/*")]
+    dynamic = {each.name for each in programs if b"ld-linux" in each.read_bytes()[:4096]}
+    assert dynamic <= ({"kubelet"} if built.manifest.origin == "official" else set())
 
 
 def test_kube_proxys_image_brings_packet_filter_tools_that_work(unpacked: Path, tmp_path: Path) -> None:

@@ -66,6 +66,10 @@ class Kept:
         """`kubectl edit` by a person whose editor is the sed script `change`."""
         return self.stack.kubectl_edit(self.kubeconfig, change, *what, program=self._program)
 
+    def scale_masters(self, count: int) -> None:
+        """Ask for so many masters."""
+        self.kubectl("scale", "masterset", "masterset", "--replicas", str(count))
+
     def get(self, *what: str) -> Json:
         """An object, or a list of them, as JSON."""
         found: Json = json.loads(self.kubectl("get", *what, "-o", "json"))
@@ -123,13 +127,17 @@ class Kept:
         self.stack.until(ended, seconds + 30, f"a command on {instance_id}")
         return found[0]
 
+    def succeed(self, instance_id: str, script: str) -> str:
+        """The output of a bash script on the machine. Asserts success."""
+        result = self.on(instance_id, script)
+        assert result.exit_code == 0, result.output
+        return result.output
+
     def with_etcdctl(self, script: str) -> str:
         """The output of a bash script on a master, where `etcdctl` reaches every member. Asserts success."""
         masters = self.masters()
         endpoints = ",".join(f"https://{each.private_ip}:2379" for each in masters)
-        result = self.on(masters[0].instance_id, _ETCDCTL.format(endpoints=endpoints) + script)
-        assert result.exit_code == 0, result.output
-        return result.output
+        return self.succeed(masters[0].instance_id, _ETCDCTL.format(endpoints=endpoints) + script)
 
     # --- how it is ------------------------------------------------------------------------------
 
@@ -140,6 +148,12 @@ class Kept:
         )["items"]
         return done
 
+    def steps(self, since: datetime) -> list[str]:
+        """The kinds of operations since then, oldest first, whatever came of them."""
+        return [
+            each["what"] for each in self.operations() if datetime.fromisoformat(each["started"]) >= since
+        ]
+
     def done_to(self, subject: str, since: datetime) -> list[str]:
         """The kinds of successful operations on a machine since then."""
         return [
@@ -149,6 +163,19 @@ class Kept:
             and each["outcome"] == "done"
             and datetime.fromisoformat(each["started"]) >= since
         ]
+
+    def await_step(self, subject: str, step: str, since: datetime) -> None:
+        """Wait until an operation of that kind on a machine has succeeded."""
+        self.stack.until(lambda: step in self.done_to(subject, since), JOINED_SECONDS, f"{step} of {subject}")
+
+    def await_healthy(self, count: int, seconds: float = JOINED_SECONDS) -> None:
+        """Like `await_masters`, where the MasterSet may not show a fault yet."""
+
+        def healthy() -> bool:
+            self.await_masters(count, 1)
+            return True
+
+        self.stack.until(answered(healthy), seconds, f"{count} healthy masters")
 
     def await_masters(self, count: int, seconds: float) -> None:
         """Wait until the MasterSet says so, then see that machines, Nodes, etcd and load balancer are so."""
@@ -180,6 +207,12 @@ class Kept:
         found = read_report(told.output)
         assert found is not None, told.output
         return found
+
+    def served_until(self, instance_id: str) -> datetime:
+        """When the certificate ends with which that master's API server answers."""
+        served = "openssl s_client -connect 127.0.0.1:6443 </dev/null 2>/dev/null"
+        said = self.succeed(instance_id, f"{served} | openssl x509 -noout -enddate -dateopt iso_8601")
+        return datetime.fromisoformat(said.strip().removeprefix("notAfter="))
 
     def serving(self, among: set[str]) -> set[str]:
         """The masters that answer behind the load balancer, by the addresses in their certificates."""

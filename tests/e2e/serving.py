@@ -118,6 +118,19 @@ def back_up(cluster: Kept) -> str:
     return row.split()[2]
 
 
+def lose_and_recover(cluster: Kept) -> None:
+    """Delete the only master after a backup; exactly what the backup held comes back."""
+    cluster.kubectl("create", "configmap", "at-the-backup")
+    date = back_up(cluster)
+    cluster.kubectl("create", "configmap", "after")
+    (master,) = cluster.masters()
+    cluster.ecs.delete_instance(master.instance_id)
+    cluster.stack.wdrip("recover", "-n", cluster.name, "--yes", "--backup", date)
+    there = cluster.kubectl("get", "configmap", "-o", "name").split()
+    assert "configmap/at-the-backup" in there
+    assert "configmap/after" not in there
+
+
 def answers(question: Callable[[], str], among: Collection[str]) -> bool:
     """Whether the answer is one of these; no while there is none."""
     return answered(lambda: question() in among)()

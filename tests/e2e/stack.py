@@ -7,7 +7,6 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable, Mapping
-from datetime import datetime
 from functools import partial
 from pathlib import Path
 from types import MappingProxyType
@@ -95,24 +94,6 @@ class Stack:
         """The whole history of a workflow, as JSON text."""
         return self.temporal("workflow", "show", "--workflow-id", workflow, "--output", "json").out
 
-    def step_seconds(self, workflow: str, activity: str) -> float:
-        """How long the workflow's first activity of that name took, by its history."""
-        events = json.loads(self.history(workflow))["events"]
-        scheduled = next(
-            each
-            for each in events
-            if each.get("activityTaskScheduledEventAttributes", {}).get("activityType", {}).get("name")
-            == activity
-        )
-        ended = next(
-            each
-            for each in events
-            if each.get("activityTaskCompletedEventAttributes", {}).get("scheduledEventId")
-            == scheduled["eventId"]
-        )
-        begin, end = (datetime.fromisoformat(each["eventTime"]) for each in (scheduled, ended))
-        return (end - begin).total_seconds()
-
     def cancel(self, workflow: str) -> None:
         """Ask Temporal to cancel the workflow, as the Web UI's button does."""
         self.temporal("workflow", "cancel", "--workflow-id", workflow)
@@ -147,9 +128,13 @@ class Stack:
     def until(self, holds: Callable[[], bool], seconds: float, what: str) -> None:
         """Wait until `holds()`; fails naming `what` after `seconds`."""
         deadline = time.monotonic() + seconds
-        while not _true(holds):
+        while True:
+            asked = time.monotonic()
+            if _true(holds):
+                return
             assert time.monotonic() < deadline, f"waited {seconds} s for {what}"
-            time.sleep(0.2)
+            # A question that starts a program, asked without a pause, would take a core from the machines.
+            time.sleep(min(5.0, max(0.2, 8 * (time.monotonic() - asked))))
 
     def _run(
         self,

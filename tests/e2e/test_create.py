@@ -1,4 +1,4 @@
-"""The guide's create, from config.yaml to a Ready node, and back to nothing."""
+"""The guide's create, from config.yaml to a Ready node; a recovery, three masters, and back to nothing."""
 
 import json
 import re
@@ -14,12 +14,16 @@ from activities.support.clients import ConfiguredClients
 from activities.tasks import AddonsTask
 from tests.e2e.conftest import GuideConfig
 from tests.e2e.host import traces
+from tests.e2e.kept import JOINED_SECONDS, Kept
+from tests.e2e.serving import WEB, lose_and_recover, reach_by_name
 from tests.e2e.stack import Stack
+from tests.e2e.writer import Writer
 from tests.world.guide import NODE_POOL
 from wdrip import names
 from wdrip.clients.oss import Bucket
 from wdrip.models.addon import AddonHealth
 from wdrip.models.cluster import ClusterRecord
+from wdrip.package import GUIDE_VERSION
 
 pytestmark = [pytest.mark.machines, pytest.mark.timeout(900)]
 
@@ -103,9 +107,13 @@ def look_at_addons(stack: Stack) -> AddonHealth:
     return health
 
 
-def test_n1_create_ended_with_kube_proxy_seen_running(stack: Stack, created: tuple[Path, str]) -> None:
-    # It must keep running for three seconds.
-    assert stack.step_seconds(NAME, "await_addons") >= 3
+def test_n1_create_ended_when_a_name_resolved_through_a_service(
+    stack: Stack, created: tuple[Path, str]
+) -> None:
+    cluster = Kept(stack, created[0], NAME)
+    (master,) = cluster.masters()
+    tried = cluster.succeed(master.instance_id, "cat /var/lib/wdrip/operations/try-services/log")
+    assert "wdrip-services ok" in tried
     assert look_at_addons(stack).ok
 
 
@@ -166,3 +174,18 @@ def test_a_second_cluster_of_the_name_is_refused(
     said = stack.wdrip("create", "--config", str(guide_config.write(NAME)), fails=2).err
     assert "clusterid" in said
     assert "exists" in said
+
+
+def test_it_is_recovered_from_a_backup(stack: Stack, created: tuple[Path, str]) -> None:
+    lose_and_recover(Kept(stack, created[0], NAME))
+
+
+def test_it_grows_to_three_masters_and_loses_no_write(stack: Stack, created: tuple[Path, str]) -> None:
+    cluster = Kept(stack, created[0], NAME)
+    with Writer(cluster.kubeconfig) as writer:
+        cluster.scale_masters(3)
+        cluster.await_masters(3, JOINED_SECONDS)
+    assert writer.acknowledged > 100
+    assert writer.lost() == []
+    cluster.kubectl("apply", "-f", "-", stdin=WEB.replace("{version}", GUIDE_VERSION))
+    assert len(reach_by_name(cluster)) == 3

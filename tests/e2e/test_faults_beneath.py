@@ -4,38 +4,25 @@ docs/operations/faults.md.
 Somebody writes through all of them, since the others keep the quorum. Each has ended before the next begins.
 """
 
-import json
-import logging
 import os
 import re
 import signal
 import subprocess
-import time
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
-from datetime import UTC, datetime
-from functools import partial
-from itertools import count
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
 
 from localcloud.core.context import cloud_identity
 from localcloud.machines.control_groups import ControlGroups
+from tests.e2e.fault import let_wdrip_look, tolerated
 from tests.e2e.kept import JOINED_SECONDS, Kept, answered
-from tests.e2e.writer import Writer
 from wdrip.clients.ecs import Instance
 from wdrip.errors import WdripError
 from wdrip.nodes.exit_codes import ExitCode
 from wdrip.nodes.operations import launch, restart_services
 
 pytestmark = [pytest.mark.machines, pytest.mark.long, pytest.mark.timeout(900)]
-
-_log = logging.getLogger("faults")
-
-POOL = "default-nodepool"
-HARMLESS = {"SetBackends", "RestartServices", "BackUp", "Uncordon"}
-"""Steps that take nothing from the cluster."""
 
 LASTS_SECONDS = 45.0
 """How long a fault lasts that wdrip has to bear, not to end: a look takes a few seconds."""
@@ -81,67 +68,9 @@ systemctl start --no-block loop
 """
 
 
-class Fault:
-    """What clients and wdrip do while something is wrong with one master."""
-
-    def __init__(self, kept: Kept, writer: Writer) -> None:
-        self._kept = kept
-        self._writer = writer
-        self._since = datetime.now(UTC)
-        self._began = time.monotonic()
-        self._updates_before = self._updates()
-
-    def steps(self) -> list[str]:
-        """The kinds of wdrip's steps since it began, oldest first, whatever came of them."""
-        return [
-            each["what"]
-            for each in self._kept.operations()
-            if datetime.fromisoformat(each["started"]) >= self._since
-        ]
-
-    def await_out_of_service(self, seconds: float) -> None:
-        """Wait until wdrip takes the master out of the load balancer, which is an update of the stack."""
-        self._kept.stack.until(
-            lambda: self._updates() > self._updates_before, seconds, "another load balancer"
-        )
-        self.tell("out of service")
-
-    def _updates(self) -> int:
-        return len(self._kept.stack.admin.calls("ros", "UpdateStack"))
-
-    def await_end(self, seconds: float) -> None:
-        """Wait until all three masters are well again, in every respect."""
-
-        def well() -> bool:
-            self._kept.await_masters(3, 1)
-            return True
-
-        self._kept.stack.until(answered(well), seconds, "three masters that are well")
-        self.tell("well")
-
-    def tell(self, what: str) -> None:
-        """The figures of the documentation; pytest shows them with --log-cli-level=INFO."""
-        silence = self._writer.longest_silence()
-        words = f"{time.monotonic() - self._began:.0f} s: {what}; no write for {silence:.1f} s"
-        _log.info("%s; %s", words, self.steps())
-
-
-@contextmanager
-def _fault(kept: Kept) -> Iterator[Fault]:
-    """A fault on one master, from its beginning to its end: no write is lost, and nothing is destroyed."""
-    masters = {each.instance_id for each in kept.masters()}
-    with Writer(kept.kubeconfig) as writer:
-        fault = Fault(kept, writer)
-        yield fault
-        fault.await_end(JOINED_SECONDS)
-    assert writer.lost() == []
-    assert set(fault.steps()) <= HARMLESS
-    assert {each.instance_id for each in kept.masters()} == masters
-
-
 def test_an_etcd_that_is_killed_for_memory_is_back_before_wdrip_has_anything_to_do(kept: Kept) -> None:
     leader = _leader(kept)
-    with _fault(kept) as fault:
+    with tolerated(kept) as fault:
         for _ in range(3):
             _kill_and_await(kept, leader, "etcd", signal.SIGKILL)
     assert fault.steps() == []
@@ -149,13 +78,13 @@ def test_an_etcd_that_is_killed_for_memory_is_back_before_wdrip_has_anything_to_
 
 def test_a_leader_whose_disk_takes_half_a_second_for_each_sync_is_borne(kept: Kept) -> None:
     leader = _leader(kept)
-    with _fault(kept) as fault:
+    with tolerated(kept) as fault:
         before = _syncs(kept, leader)
         delay = ("-e", "trace=fsync,fdatasync", "-e", "inject=fsync,fdatasync:delay_enter=500000")
         quiet = ("-f", "-qq", "-o", "/dev/null")
         slow = subprocess.Popen(["strace", *quiet, *delay, "-p", str(_pid(kept, leader, "etcd"))])
         try:
-            _let_wdrip_look(kept, LASTS_SECONDS)
+            let_wdrip_look(kept, LASTS_SECONDS)
             number, seconds = (now - then for now, then in zip(_syncs(kept, leader), before, strict=True))
         finally:
             slow.terminate()
@@ -166,9 +95,9 @@ def test_a_leader_whose_disk_takes_half_a_second_for_each_sync_is_borne(kept: Ke
 
 def test_a_leader_that_loses_a_fifth_of_its_packets_is_borne(kept: Kept) -> None:
     leader = _leader(kept).instance_id
-    with _fault(kept) as fault:
+    with tolerated(kept) as fault:
         assert kept.on(leader, f"iptables --insert {LOSS}").exit_code == 0
-        _let_wdrip_look(kept, LASTS_SECONDS)
+        let_wdrip_look(kept, LASTS_SECONDS)
         told = "iptables --list INPUT --verbose --exact --numeric | grep 'statistic mode'"
         ended = kept.on(leader, f"{told}; iptables --delete {LOSS}")
         assert ended.exit_code == 0, ended.output
@@ -180,7 +109,7 @@ def test_a_leader_that_loses_a_fifth_of_its_packets_is_borne(kept: Kept) -> None
 def test_an_api_server_that_hangs_behind_its_open_port_is_started_again(kept: Kept) -> None:
     """The load balancer sees an open port; the kubelet beside it falls silent."""
     master = kept.masters()[0]
-    with _fault(kept) as fault:
+    with tolerated(kept) as fault:
         hung = _pid(kept, master, "kube-apiserver")
         os.kill(hung, signal.SIGSTOP)
         fault.await_out_of_service(180)
@@ -190,7 +119,7 @@ def test_an_api_server_that_hangs_behind_its_open_port_is_started_again(kept: Ke
 
 def test_a_master_with_a_full_disk_says_so_and_is_well_once_there_is_space(kept: Kept) -> None:
     master = kept.masters()[0].instance_id
-    with _fault(kept) as fault:
+    with tolerated(kept) as fault:
         filled = kept.on(master, _FILL_DISK)
         assert filled.exit_code == 0, filled.output
         fault.await_out_of_service(180)
@@ -204,7 +133,7 @@ def test_a_master_with_a_full_disk_says_so_and_is_well_once_there_is_space(kept:
 def test_a_master_that_reboots_in_a_loop_serves_nobody_and_stays_a_member(kept: Kept) -> None:
     """It is replaced only when the loop has no end: the planners' tests have that."""
     master = kept.masters()[0].instance_id
-    with _fault(kept) as fault:
+    with tolerated(kept) as fault:
         assert kept.on(master, _REBOOT_IN_A_LOOP).exit_code == 0
         fault.await_out_of_service(180)
         ended = f"test $(wc -l </boots) -gt {BOOTS}"
@@ -256,23 +185,3 @@ def _syncs(kept: Kept, machine: Instance) -> tuple[float, float]:
         for each in ("count", "sum")
     )
     return number, seconds
-
-
-def _let_wdrip_look(kept: Kept, seconds: float) -> None:
-    """Let wdrip look at the cluster again and again for so long: each change of a pool brings a pass."""
-    end = time.monotonic() + seconds
-    for number in count(700):
-        kept.stack.until(answered(partial(_change_pool, kept, number)), 60, "a change to be taken")
-        kept.stack.until(answered(partial(_is_seen, kept)), 90, "wdrip to look")
-        if time.monotonic() > end:
-            return
-
-
-def _change_pool(kept: Kept, number: int) -> bool:
-    change = json.dumps({"spec": {"drain": {"timeoutSeconds": number}}})
-    return "patched" in kept.kubectl("patch", "nodepool", POOL, "--type=merge", "-p", change)
-
-
-def _is_seen(kept: Kept) -> bool:
-    pool = kept.get("nodepool", POOL)
-    return bool(pool["status"].get("observedGeneration") == pool["metadata"]["generation"])

@@ -15,8 +15,10 @@ from tests.e2e.kept import JOINED_SECONDS, Kept, answered
 from tests.e2e.leftovers import assert_nothing_left
 from tests.e2e.stack import Stack
 from tests.localcloud.machines.hang import hang
+from tests.world.guide import with_version
 from wdrip import names
 from wdrip.clients.ecs import EcsClient
+from wdrip.package import NEWEST_VERSION
 from wdrip.planning.remedies import REMEDIES
 
 pytestmark = [pytest.mark.machines, pytest.mark.timeout(1500)]
@@ -59,10 +61,10 @@ def test_six_things_that_break_at_once_are_healed(manned: Kept) -> None:
     manned.ecs.stop_instance(off.instance_id, force=True)
     manned.ecs.delete_instance(released.instance_id)
 
-    _await_step(manned, wiped.instance_id, "ReplaceSystemDisk", since)
-    _await_step(manned, silent.instance_id, "RestartServices", since)
+    manned.await_step(wiped.instance_id, "ReplaceSystemDisk", since)
+    manned.await_step(silent.instance_id, "RestartServices", since)
     manned.await_masters(3, JOINED_SECONDS)
-    _await_step(manned, hung.instance_id, "Reboot", since)
+    manned.await_step(hung.instance_id, "Reboot", since)
     manned.await_pool(POOL, WORKERS, JOINED_SECONDS)
 
     # Its data never came back as a cluster of its own, and no weaker remedy was tried on it.
@@ -76,10 +78,6 @@ def test_six_things_that_break_at_once_are_healed(manned: Kept) -> None:
     left = {each.instance_id for each in manned.machines(names.ROLE_WORKER, POOL)}
     assert {silent.instance_id, hung.instance_id, off.instance_id} <= left
     assert not {released.instance_id, unwanted.instance_id} & left
-
-
-def _await_step(kept: Kept, instance_id: str, step: str, since: datetime) -> None:
-    kept.stack.until(lambda: step in kept.done_to(instance_id, since), JOINED_SECONDS, step)
 
 
 @pytest.mark.long
@@ -133,7 +131,10 @@ def test_a1_an_only_master_that_hangs_is_ready_again_and_no_recovery_is_offered(
 ) -> None:
     """The cloud says Running, and nothing answers: neither API server nor etcd nor Cloud Assistant."""
     name, kubeconfig, config = "hangs", tmp_path / "config.txt", guide_config.write("hangs")
-    config.write_text(f"{config.read_text()}\nquorumLoss:\n  actAfterSeconds: 300\n")
+    stack.wdrip("build", "--kubernetes", NEWEST_VERSION, "--upload", seconds=1800)
+    config.write_text(
+        f"{with_version(config.read_text(), NEWEST_VERSION)}\nquorumLoss:\n  actAfterSeconds: 300\n"
+    )
     stack.wdrip("create", "--wait", "--config", str(config))
     stack.wdrip("get", "-r", "kubeconfig", "-n", name, "-w", str(kubeconfig))
     # Something that could be restored.
@@ -163,30 +164,28 @@ def test_a1_an_only_master_that_hangs_is_ready_again_and_no_recovery_is_offered(
 
 
 @pytest.mark.long
-def test_a3_a_worker_whose_tags_are_gone_for_two_minutes_stays(manned: Kept) -> None:
-    """Nobody else comes, and its Node and its machine are as they were."""
+def test_a3_workers_whose_tags_are_all_gone_for_four_minutes_stay(manned: Kept) -> None:
+    """Nobody else comes, and their Nodes and machines are as they were."""
     since = datetime.now(UTC)
     before = manned.machines(names.ROLE_WORKER, POOL)
-    lost = before[0]
-    manned.untag(lost.instance_id)
+    until = since + timedelta(minutes=4)
+    for lost in before:
+        manned.untag(lost.instance_id)
     # A look comes with a change of the pool; it finds the tags missing, too.
     change = '{"spec":{"drain":{"timeoutSeconds":601}}}'
     manned.kubectl("patch", "nodepool", POOL, "--type=merge", "-p", change)
     told = answered(lambda: "are missing in ECS" in _pool_message(manned))
     manned.stack.until(told, 90, "the missing tags to be told")
     nodes = manned.ready_nodes(f"{names.TAG_NODE_POOL}={POOL}")
-    until = datetime.now(UTC) + timedelta(minutes=2)
-    manned.stack.until(lambda: datetime.now(UTC) > until, 180, "two minutes to pass")
+    manned.stack.until(lambda: datetime.now(UTC) > until, 300, "four minutes to pass")
     assert manned.ready_nodes(f"{names.TAG_NODE_POOL}={POOL}") == nodes
     assert len(nodes) == WORKERS
-    manned.ecs.tag_instances([lost.instance_id], lost.tags)
+    for lost in before:
+        manned.ecs.tag_instances([lost.instance_id], lost.tags)
     manned.await_pool(POOL, WORKERS, 120)
     left = manned.machines(names.ROLE_WORKER, POOL)
     assert {each.instance_id for each in left} == {each.instance_id for each in before}
-    done = [each for each in manned.operations() if datetime.fromisoformat(each["started"]) >= since]
-    assert not [
-        each for each in done if each["what"] in ("GrowPools", "ShrinkPool", "DeleteNode", "DeleteMachine")
-    ]
+    assert not {"GrowPools", "ShrinkPool", "DeleteNode", "DeleteMachine"} & set(manned.steps(since))
 
 
 def _pool_message(manned: Kept) -> str:

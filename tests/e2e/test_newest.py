@@ -3,21 +3,17 @@
 One cluster goes through all of it; every test leaves it running.
 """
 
-import json
 from collections.abc import Iterator
 from datetime import UTC, datetime
-from functools import partial
 from typing import Any
 
 import pytest
 
 from tests.e2e.kept import JOINED_SECONDS, Kept, answered
-from tests.e2e.serving import POOL, REQUEST, answers, back_up, in_pod, pods, reach_by_name, serving_cluster
+from tests.e2e.serving import POOL, REQUEST, back_up, in_pod, pods, serving_cluster
 from tests.e2e.stack import Stack
-from tests.e2e.writer import Writer
 from wdrip import names
 from wdrip.models.optional_addon import OPTIONAL_ADDONS
-from wdrip.nodes.operations import launch, renew_certificates
 from wdrip.planning.remedies import REMEDIES
 
 pytestmark = [pytest.mark.machines, pytest.mark.long, pytest.mark.timeout(1500)]
@@ -41,8 +37,6 @@ systemctl daemon-reload
 systemctl restart --no-block kubelet
 """
 
-_LIMIT = "busybox cat /sys/fs/cgroup/cpu/cpu.cfs_quota_us 2>/dev/null || busybox cat /sys/fs/cgroup/cpu.max"
-
 
 @pytest.fixture(scope="module")
 def newest(stack: Stack, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Kept]:
@@ -52,14 +46,6 @@ def newest(stack: Stack, tmp_path_factory: pytest.TempPathFactory) -> Iterator[K
     addons = "metricsServer: true, networkPolicy: true, "
     with serving_cluster(stack, tmp_path_factory.mktemp("newest"), NAME, addons=addons) as found:
         yield found
-
-
-@pytest.fixture(scope="module")
-def three_masters(newest: Kept) -> Kept:
-    """The same cluster with three masters."""
-    newest.edit("s/replicas: 1/replicas: 3/", "masterset")
-    newest.await_masters(3, 2 * JOINED_SECONDS)
-    return newest
 
 
 def test_kubectl_top_shows_what_each_node_uses(newest: Kept) -> None:
@@ -89,24 +75,11 @@ def test_a_network_policy_denies_what_it_does_not_allow(newest: Kept) -> None:
     newest.stack.until(answered(lambda: from_to() == names_of), 60, "the policy's end")
 
 
-def test_a_pod_is_resized_in_place_and_sees_its_new_limit(newest: Kept) -> None:
-    """Without groups by quality of service this ends a kubelet of today for good."""
-    for name in (pod["metadata"]["name"] for pod in pods(newest)):
-        limit = partial(in_pod, newest, name, _LIMIT)
-        resources = {"limits": {"cpu": "200m"}, "requests": {"cpu": "200m"}}
-        change = {"spec": {"containers": [{"name": "web", "resources": resources}]}}
-        newest.kubectl("patch", "pod", name, "--subresource", "resize", "--patch", json.dumps(change))
-        newest.stack.until(partial(answers, limit, {"20000", "20000 100000"}), 60, f"{name}'s limit")
-        assert in_pod(newest, name, "busybox hostname") == name
-
-
 def test_a9_a_kubelet_that_crashes_after_each_start_is_healed_though_its_node_is_ready(newest: Kept) -> None:
     since = datetime.now(UTC)
     (worker,) = newest.machines(names.ROLE_WORKER)
     assert newest.on(worker.instance_id, _CRASHES_UNTIL_REBOOT).exit_code == 0
-    newest.stack.until(
-        lambda: "Reboot" in newest.done_to(worker.instance_id, since), JOINED_SECONDS, "the machine's reboot"
-    )
+    newest.await_step(worker.instance_id, "Reboot", since)
     back = answered(lambda: len(newest.ready_nodes(f"{names.TAG_NODE_POOL}={POOL}")) == 1)
     newest.stack.until(back, JOINED_SECONDS, "its Node to take pods again")
     done = newest.done_to(worker.instance_id, since)
@@ -121,29 +94,6 @@ def test_a_recovery_keeps_the_add_ons(newest: Kept) -> None:
     _await_top(newest)
 
 
-def test_d1_a_master_gets_new_certificates_while_the_others_serve(three_masters: Kept) -> None:
-    serial = "openssl s_client -connect 127.0.0.1:6443 </dev/null 2>/dev/null | openssl x509 -noout -serial"
-    master = three_masters.masters()[0].instance_id
-    before = three_masters.on(master, serial).output
-    with Writer(three_masters.kubeconfig) as writer:
-        renewed = three_masters.on(master, launch(renew_certificates(), 200), 210)
-        assert renewed.exit_code == 0, renewed.output
-    assert writer.lost() == []
-    assert three_masters.on(master, serial).output not in ("", before)
-    three_masters.stack.until(
-        answered(partial(_has_masters, three_masters, 3)), JOINED_SECONDS, "all masters"
-    )
-
-
-def test_shrinking_to_one_loses_no_write(three_masters: Kept) -> None:
-    with Writer(three_masters.kubeconfig) as writer:
-        three_masters.kubectl("scale", "masterset", "masterset", "--replicas", "1")
-        three_masters.await_masters(1, JOINED_SECONDS)
-    assert writer.acknowledged > 50
-    assert writer.lost() == []
-    assert len(reach_by_name(three_masters)) == 2
-
-
 def _await_top(newest: Kept) -> None:
     """Wait until `kubectl top` shows every node."""
     nodes = {each["metadata"]["name"] for each in newest.get("nodes")["items"]}
@@ -153,9 +103,3 @@ def _await_top(newest: Kept) -> None:
         return {line.split()[0] for line in lines if "<unknown>" not in line} == nodes
 
     newest.stack.until(answered(measured), 120, "kubectl top to show every node")
-
-
-def _has_masters(newest: Kept, count: int) -> bool:
-    """Whether so many are there, in every respect."""
-    newest.await_masters(count, 1)
-    return True

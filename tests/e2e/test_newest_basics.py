@@ -1,18 +1,20 @@
-"""The newest Kubernetes on real machines: names and Services from every node, a recovery, three masters.
+"""The newest Kubernetes on real machines: names and Services from every node, a recovery, 1 → 3 → 1.
 
 One cluster goes through all of it; every test leaves it running.
 """
 
 import json
 from collections.abc import Iterator
+from functools import partial
 
 import pytest
 
 from tests.e2e.kept import JOINED_SECONDS, Kept
-from tests.e2e.serving import POOL, back_up, pods, reach_by_name, serving_cluster
+from tests.e2e.serving import POOL, answers, back_up, in_pod, pods, reach_by_name, serving_cluster
 from tests.e2e.stack import Stack
 from tests.e2e.writer import Writer
 from wdrip import names
+from wdrip.clients.oss import Bucket
 from wdrip.package import NEWEST_VERSION
 
 pytestmark = [pytest.mark.machines, pytest.mark.timeout(1500)]
@@ -31,6 +33,9 @@ grep -h -o -e '--max-requests-inflight=801' -e '--v=3' /etc/kubernetes/manifests
 grep -o 'containerLogMaxSize: 51Mi' /var/lib/kubelet/config.yaml
 tail -n 1 /var/log/kubernetes/audit/audit.log | grep -o '"level":"Metadata"'
 """
+
+
+_LIMIT = "busybox cat /sys/fs/cgroup/cpu/cpu.cfs_quota_us 2>/dev/null || busybox cat /sys/fs/cgroup/cpu.max"
 
 
 @pytest.fixture(scope="module")
@@ -57,12 +62,40 @@ def test_names_resolve_and_services_answer_on_every_node(basics: Kept) -> None:
     assert len(reach_by_name(basics)) == 2
 
 
+def test_a_new_pod_of_coredns_gets_requests_within_a_second(basics: Kept) -> None:
+    (container,) = basics.get("-n", "kube-system", "deployment", "coredns")["spec"]["template"]["spec"][
+        "containers"
+    ]
+    assert container["readinessProbe"]["periodSeconds"] == 1
+
+
 def test_no_image_of_the_package_is_removed_to_save_space(basics: Kept) -> None:
     for machine in basics.masters() + basics.machines(names.ROLE_WORKER):
         said = basics.on(machine.instance_id, "crictl images --output json 2>/dev/null")
         images = {each["repoTags"][0]: each["pinned"] for each in json.loads(said.output)["images"]}
         assert [name for name in images if "coredns" in name]
         assert [name for name, pinned in images.items() if not pinned] == []
+
+
+def test_a_pod_is_resized_in_place_and_sees_its_new_limit(basics: Kept) -> None:
+    """Without groups by quality of service this ends a kubelet of today for good."""
+    for name in (pod["metadata"]["name"] for pod in pods(basics)):
+        limit = partial(in_pod, basics, name, _LIMIT)
+        resources = {"limits": {"cpu": "200m"}, "requests": {"cpu": "200m"}}
+        change = {"spec": {"containers": [{"name": "web", "resources": resources}]}}
+        basics.kubectl("patch", "pod", name, "--subresource", "resize", "--patch", json.dumps(change))
+        basics.stack.until(partial(answers, limit, {"20000", "20000 100000"}), 60, f"{name}'s limit")
+        assert in_pod(basics, name, "busybox hostname") == name
+
+
+def test_a_backup_shows_no_secret_to_who_reads_the_bucket(basics: Kept) -> None:
+    basics.kubectl("create", "secret", "generic", "hidden", "--from-literal=word=only-for-the-cluster")
+    date, file = back_up(basics), basics.kubeconfig.with_name("snapshot.db")
+    stored = Bucket(basics.stack.provider).get(names.backup_key(NAME, date))
+    basics.stack.wdrip("backup", "download", NAME, "--backup", date, "-w", str(file))
+    assert b"only-for-the-cluster" in file.read_bytes()
+    assert stored
+    assert b"only-for-the-cluster" not in stored
 
 
 def test_its_only_master_is_recovered_and_no_watcher_waits_for_what_was_lost(basics: Kept) -> None:
@@ -117,3 +150,12 @@ def test_g8_logs_and_exec_work_through_each_master(basics: Kept) -> None:
         asked = f"{through} logs {name} && {through} exec {name} -- /bin/busybox hostname"
         said = basics.on(master.instance_id, asked)
         assert (said.exit_code, said.output.split("\n")[:2]) == (0, ["it serves", name]), said.output
+
+
+def test_shrinking_to_one_loses_no_write(basics: Kept) -> None:
+    with Writer(basics.kubeconfig) as writer:
+        basics.scale_masters(1)
+        basics.await_masters(1, JOINED_SECONDS)
+    assert writer.acknowledged > 50
+    assert writer.lost() == []
+    assert len(reach_by_name(basics)) == 2

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 import pytest
 
 from tests.e2e.kept import JOINED_SECONDS, Kept
-from tests.e2e.serving import POOL, back_up, reach_by_name, serving_cluster
+from tests.e2e.serving import POOL, lose_and_recover, reach_by_name, serving_cluster
 from tests.e2e.stack import Stack
 from tests.e2e.writer import Writer
 from wdrip import names
@@ -42,15 +42,7 @@ def test_names_resolve_and_services_answer_on_every_node(previous: Kept) -> None
 
 
 def test_its_only_master_is_recovered(previous: Kept) -> None:
-    previous.kubectl("create", "configmap", "at-the-backup")
-    date = back_up(previous)
-    previous.kubectl("create", "configmap", "after")
-    (master,) = previous.masters()
-    previous.ecs.delete_instance(master.instance_id)
-    previous.stack.wdrip("recover", "-n", NAME, "--yes", "--backup", date)
-    there = previous.kubectl("get", "configmap", "-o", "name").split()
-    assert "configmap/at-the-backup" in there
-    assert "configmap/after" not in there
+    lose_and_recover(previous)
     previous.await_pool(POOL, 1, JOINED_SECONDS)
     assert len(reach_by_name(previous)) == 2
 
@@ -58,7 +50,7 @@ def test_its_only_master_is_recovered(previous: Kept) -> None:
 def test_three_masters_and_one_again_lose_no_write(previous: Kept) -> None:
     with Writer(previous.kubeconfig) as writer:
         for count, nodes in ((3, 4), (1, 2)):
-            previous.kubectl("scale", "masterset", "masterset", "--replicas", str(count))
+            previous.scale_masters(count)
             previous.await_masters(count, 2 * JOINED_SECONDS)
             assert len(reach_by_name(previous)) == nodes
     assert writer.acknowledged > 100

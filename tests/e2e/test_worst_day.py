@@ -1,0 +1,199 @@
+"""What has cost others their control planes, each cause made on real machines.
+
+One cluster goes through all of it; every test leaves it healthy.
+"""
+
+import json
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+from datetime import UTC, datetime, timedelta
+
+import pytest
+
+from tests.e2e.fault import let_wdrip_look, tolerated
+from tests.e2e.kept import JOINED_SECONDS, Kept, answered
+from tests.e2e.serving import POOL, back_up, serving_cluster
+from tests.e2e.stack import Stack
+from tests.e2e.writer import Writer
+from tests.localcloud.machines.hang import hang
+from wdrip import names
+
+pytestmark = [pytest.mark.machines, pytest.mark.long, pytest.mark.timeout(1500)]
+
+NAME = "worst-day"
+
+_CERTIFICATE_ENDS = """
+set -e
+cd "$(mktemp -d)"
+pki=/etc/kubernetes/pki
+: >index
+printf '%s\\n' '[own]' database=index new_certs_dir=. rand_serial=yes default_md=sha256 \\
+    copy_extensions=copy policy=any '[any]' commonName=supplied >config
+openssl x509 -x509toreq -copy_extensions copy -in $pki/apiserver.crt -key $pki/apiserver.key -out request
+openssl ca -batch -notext -config config -name own -cert $pki/ca.crt -keyfile $pki/ca.key -in request \\
+    -startdate 20200101000000Z -enddate {end:%Y%m%d%H%M%S}Z -out certificate
+cp certificate $pki/apiserver.crt
+"""
+"""The API server reads the file again by itself."""
+
+_PARTITION = """
+set -e
+for ports in --dports --sports; do
+    iptables {action} INPUT --in-interface eth0 -p tcp --match multiport $ports 2379,2380 --jump DROP
+    iptables {action} OUTPUT --out-interface eth0 -p tcp --match multiport $ports 2379,2380 --jump DROP
+done
+"""
+
+_QUOTA = """
+sed --in-place 's/^ETCD_QUOTA_BACKEND_BYTES=.*/ETCD_QUOTA_BACKEND_BYTES={size}/' /etc/etcd/etcd.env
+systemctl restart etcd
+"""
+_FILL = """
+until etcdctl alarm list | grep NOSPACE; do
+    head -c 1000000 /dev/urandom | etcdctl put /filler >/dev/null || true
+done
+"""
+"""With former revisions of one key, as a controller does that writes in a loop."""
+
+
+@pytest.fixture(scope="module")
+def cluster(stack: Stack, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Kept]:
+    """One master and one worker."""
+    with serving_cluster(stack, tmp_path_factory.mktemp("worst-day"), NAME) as found:
+        yield found
+
+
+@pytest.fixture
+def three(cluster: Kept) -> Kept:
+    """The same cluster with three healthy masters."""
+    cluster.scale_masters(3)
+    cluster.await_healthy(3)
+    return cluster
+
+
+def test_d2_a_cluster_whose_certificate_has_ended_comes_back_without_a_recovery(cluster: Kept) -> None:
+    since = datetime.now(UTC)
+    (master,) = cluster.masters()
+    # Connections that are open outlive the certificate; those of a machine that was off do not.
+    cluster.succeed(master.instance_id, _CERTIFICATE_ENDS.format(end=since) + "pkill -9 kube-apiserver")
+    cluster.await_step(master.instance_id, "RenewCertificates", since)
+    cluster.await_healthy(1)
+    assert cluster.steps(since) == ["RenewCertificates"]
+
+
+def test_d1_a_certificate_with_two_minutes_left_is_renewed_before_masters_join(cluster: Kept) -> None:
+    since = datetime.now(UTC)
+    (master,) = cluster.masters()
+    with Writer(cluster.kubeconfig) as writer:
+        cluster.succeed(master.instance_id, _CERTIFICATE_ENDS.format(end=since + timedelta(minutes=2)))
+        cluster.scale_masters(3)
+        cluster.await_masters(3, 2 * JOINED_SECONDS)
+    assert writer.lost() == []
+    steps = cluster.steps(since)
+    assert steps.index("RenewCertificates") < steps.index("JoinEtcd")
+    assert cluster.served_until(master.instance_id) > since + timedelta(days=360)
+
+
+def test_a5_a_full_etcd_takes_writes_again_by_itself(three: Kept) -> None:
+    with _quota(three, 48 * 1024**2), tolerated(three, "Defragment") as fault:
+        three.with_etcdctl(_FILL)
+        fault.tell("etcd is full")
+        three.stack.until(
+            lambda: not three.with_etcdctl("etcdctl alarm list").strip(), 420, "the alarm's end"
+        )
+        three.kubectl("create", "configmap", "after-the-alarm")
+    assert "Defragment" in fault.steps()
+
+
+def test_a4_the_oldest_master_that_is_cut_off_serves_nobody_and_delays_no_backup(three: Kept) -> None:
+    oldest, *others = three.masters()
+    addresses = {each.private_ip for each in others}
+    with tolerated(three) as fault:
+        three.succeed(oldest.instance_id, _PARTITION.format(action="--insert"))
+        try:
+            fault.await_out_of_service(240)
+            three.stack.until(lambda: three.serving(addresses) == addresses, 60, "only the others to serve")
+            date = back_up(three)
+            fault.tell("backed up")
+        finally:
+            three.succeed(oldest.instance_id, _PARTITION.format(action="--delete"))
+    assert f"backup {date} restores" in three.stack.wdrip("backup", "verify", NAME, "--backup", date).err
+
+
+def test_a1_the_first_of_three_masters_that_hangs_is_rebooted(three: Kept) -> None:
+    since, first = datetime.now(UTC), three.masters()[0].instance_id
+    with tolerated(three, "Drain", "Reboot") as fault:
+        hang(three.stack.state / "cloud", first)
+        fault.await_out_of_service(240)
+        three.await_step(first, "Reboot", since)
+        fault.tell("rebooted")
+
+
+def test_c4_a_released_master_leaves_etcd_while_the_bucket_is_away_for_ten_minutes(three: Kept) -> None:
+    stack, since = three.stack, datetime.now(UTC)
+    *left, released = (each.instance_id for each in three.masters())
+    with Writer(three.kubeconfig) as writer:
+        stack.admin.add_fault("oss", "*", "error", count=None, code="ServiceUnavailable", status=503)
+        try:
+            three.ecs.delete_instance(released)
+            stack.until(lambda: datetime.now(UTC) > since + timedelta(minutes=10), 660, "ten minutes to pass")
+            assert len(three.members()) == 2
+            assert [each.instance_id for each in three.masters()] == left
+            assert "bucket" in three.get("masterset", "masterset")["status"]["message"]
+        finally:
+            stack.admin.clear_faults()
+        three.await_healthy(3)
+    assert writer.lost() == []
+    assert set(left) < {each.instance_id for each in three.masters()}
+
+
+def test_b5_of_two_installations_only_the_one_that_took_over_acts(three: Kept) -> None:
+    first, bought = three.stack, len(three.stack.admin.calls("ecs", "RunInstances"))
+    with Writer(three.kubeconfig) as writer, _installation(first, "second") as second:
+        refused = answered(lambda: "another installation" in second.wdrip("adopt", NAME, fails=2).err)
+        second.until(refused, 120, "its worker to start, and to refuse")
+        second.wdrip("adopt", NAME, "--take-over")
+        three.kubectl("scale", "nodepool", POOL, "--replicas", "2")
+        three.await_pool(POOL, 2, JOINED_SECONDS)
+        first.until(lambda: _has_ended(first), 120, "the former owner's workflow to end")
+        assert "another installation" in first.wdrip("backup", NAME, fails=2).err
+        first.wdrip("adopt", NAME, "--take-over")
+        let_wdrip_look(three, 0)
+        second.until(lambda: _has_ended(second), 120, "the second owner's workflow to end")
+    assert writer.lost() == []
+    assert len(first.admin.calls("ecs", "RunInstances")) == bought + 1
+
+
+@contextmanager
+def _quota(cluster: Kept, size: int) -> Iterator[None]:
+    """etcd's database may have so many bytes, until the block ends."""
+    for each in cluster.masters():
+        cluster.succeed(each.instance_id, _QUOTA.format(size=size))
+    try:
+        yield
+    finally:
+        for each in cluster.masters():
+            cluster.succeed(each.instance_id, _QUOTA.format(size=8 * 1024**3))
+
+
+@contextmanager
+def _installation(first: Stack, namespace: str) -> Iterator[Stack]:
+    """Another namespace of Temporal with a worker of its own, for the same cloud and bucket."""
+    first.temporal("operator", "namespace", "create", "--namespace", namespace)
+    second = Stack(first.home)
+    second.environment["TEMPORAL_NAMESPACE"] = namespace
+    attributes = [word for name in names.SEARCH_ATTRIBUTES for word in ("--name", name, "--type", "Keyword")]
+    add = ("operator", "search-attribute", "create", *attributes)
+    second.until(answered(lambda: bool(second.temporal(*add))), 60, "the namespace")
+    with subprocess.Popen([sys.executable, "-m", "worker"], env=second.environment) as worker:
+        try:
+            yield second
+        finally:
+            worker.kill()
+
+
+def _has_ended(stack: Stack) -> bool:
+    described = stack.temporal("workflow", "describe", "--workflow-id", NAME, "--output", "json")
+    return "closeTime" in json.loads(described.out)["workflowExecutionInfo"]

@@ -15,14 +15,14 @@ async def test_a_cluster_whose_worker_is_killed_is_kept_again_within_a_minute(
     temporal_address: str, tmp_path: Path
 ) -> None:
     client = await Client.connect(temporal_address, data_converter=pydantic_data_converter)
-    stage, socket = Stage(client), tmp_path / "world"
-    with serving(stage.world, socket):
-        async with worker_process(stage, socket, "a") as a, worker_process(stage, socket, "b") as b:
+    stage = Stage(client)
+    with serving(stage, tmp_path):
+        async with worker_process([stage], tmp_path, "a") as a, worker_process([stage], tmp_path, "b") as b:
             await stage.create()
             await stage.until(Phase.RUNNING)
             await stage.until_idle()
             (watch,) = (await stage.handle.describe()).raw_description.pending_activities
-            {"a": a, "b": b}[watch.last_worker_identity].kill()
+            {"a": a, "b": b}[watch.last_worker_identity].process.kill()
             killed = time.monotonic()
             stage.world.cluster.scale(3)
             await stage.until_seen("acted on", lambda: "launch_master" in stage.world.calls, 90)

@@ -2,34 +2,29 @@
 
 import asyncio
 from collections import Counter
-from collections.abc import AsyncIterator, Iterable
-from contextlib import AsyncExitStack, suppress
-from contextvars import ContextVar
+from collections.abc import AsyncIterator, Iterable, Iterator
+from contextlib import AsyncExitStack, ExitStack, suppress
 from dataclasses import dataclass, field
+from pathlib import Path
 
 import pytest
-from temporalio import activity
 from temporalio.api.enums.v1 import EventType
 from temporalio.api.history.v1 import HistoryEvent
 from temporalio.client import Client
 from temporalio.service import RPCError
 from temporalio.worker import Worker
 
-from activities.reconcile.tasks import Pass, PassTask
 from tests.temporal_server import temporal_server
 from tests.wdrip.backup_entries import entry
-from tests.world.activities import SimulatedActivities
 from tests.world.sandbox import sandbox
 from tests.world.stage import ENOUGH_SECONDS, Stage
-from tests.world.world import Fault, World
+from tests.world.workers import copy_code, serving, worker_process
+from tests.world.world import Fault
 from wdrip import names
 from wdrip.clients.worker_deployment import describe_deployment, set_current_version, set_ramping_version
 from wdrip.models.backup import Quality
 from wdrip.models.cluster import Phase
-from wdrip.models.decision import Decision
-from wdrip.models.decision import first_of as in_order
 from wdrip.models.memory import Outcome
-from wdrip.planning import decide
 from worker import WORKFLOWS, deployment_config
 
 OLD, NEW = "0.3.0-old", "0.3.1-new"
@@ -40,26 +35,6 @@ _BROKEN = (
     EventType.EVENT_TYPE_ACTIVITY_TASK_TIMED_OUT,
     EventType.EVENT_TYPE_ACTIVITY_TASK_FAILED,
 )
-
-
-_BUILD = ContextVar("_BUILD", default="")
-"""The build whose worker carries out this pass."""
-
-
-class ActivitiesOfBuild(SimulatedActivities):
-    """The activities of one build's workers."""
-
-    def __init__(self, world: World, build: str) -> None:
-        super().__init__(world)
-        self._build = build
-
-    @activity.defn(no_thread_cancel_exception=True)
-    def reconcile_pass(self, task: PassTask) -> Pass:
-        token = _BUILD.set(self._build)
-        try:
-            return super().reconcile_pass(task)
-        finally:
-            _BUILD.reset(token)
 
 
 @dataclass
@@ -74,9 +49,18 @@ class Versions:
         """Start this build's workers, one for each queue."""
         self._workers[build] = AsyncExitStack()
         for stage in self.stages:
-            await self._workers[build].enter_async_context(
-                stage.worker(build, ActivitiesOfBuild(stage.world, build))
-            )
+            await self._workers[build].enter_async_context(stage.worker(build))
+        await self._until_known(build)
+
+    async def start_process(self, code: Path, sockets: Path) -> str:
+        """Start a worker from this copy of the code, in a process of its own; returns its build id."""
+        running = AsyncExitStack()
+        build = (await running.enter_async_context(worker_process(self.stages, sockets, code=code))).identity
+        self._workers.setdefault(build, AsyncExitStack()).push_async_exit(running)
+        await self._until_known(build)
+        return build
+
+    async def _until_known(self, build: str) -> None:
         async with asyncio.timeout(ENOUGH_SECONDS):
             while not (await describe_deployment(self.client)).version(build):
                 await asyncio.sleep(0.05)
@@ -128,21 +112,33 @@ class Versions:
 
 
 @pytest.fixture
-async def versions(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Versions]:
-    """Three clusters. The new build differs in a planner: it grows pools before masters."""
-
-    def first_of(decisions: Iterable[Decision]) -> Decision:
-        ordered = list(decisions)
-        if len(ordered) > 2 and _BUILD.get() == NEW:
-            ordered.insert(0, ordered.pop())
-        return in_order(ordered)
-
-    monkeypatch.setattr(decide, "first_of", first_of)
+async def versions() -> AsyncIterator[Versions]:
+    """Three clusters."""
     async with temporal_server() as environment:
         client = environment.client
         found = Versions(client, [Stage(client) for _ in range(3)])
         yield found
         await found.stop_all()
+
+
+@pytest.fixture
+def sockets(versions: Versions, tmp_path: Path) -> Iterator[Path]:
+    """Where workers in other processes reach the clusters."""
+    with ExitStack() as served:
+        for stage in versions.stages:
+            served.enter_context(serving(stage, tmp_path))
+        yield tmp_path
+
+
+def with_pools_first(code: Path) -> Path:
+    """Change a planner in this copy of the code: pools grow before masters."""
+    planner = code / "wdrip/planning/decide.py"
+    lines = planner.read_text(encoding="utf-8").splitlines(keepends=True)
+    (masters,) = (number for number, line in enumerate(lines) if line.strip() == "growth,")
+    (pools,) = (number for number, line in enumerate(lines) if line.strip().startswith("plan_pools("))
+    lines.insert(masters, lines.pop(pools))
+    planner.write_text("".join(lines), encoding="utf-8")
+    return code
 
 
 async def keeps(stage: Stage) -> str:
@@ -194,13 +190,14 @@ def broken(events: Iterable[HistoryEvent]) -> list[str]:
     return [EventType.Name(each.event_type) for each in events if each.event_type in _BROKEN]
 
 
+@pytest.mark.timeout(240)
 async def test_two_builds_that_differ_in_a_planner_keep_the_same_clusters_forward_and_back(
-    versions: Versions,
+    versions: Versions, sockets: Path, tmp_path: Path
 ) -> None:
     stages = versions.stages
     busy, grown, idle = stages
-    await versions.start(OLD)
-    await versions.promote(OLD)
+    old = await versions.start_process(copy_code(tmp_path / "old"), sockets)
+    await versions.promote(old)
     for stage in stages:
         await stage.create()
     for stage in stages:
@@ -210,16 +207,17 @@ async def test_two_builds_that_differ_in_a_planner_keep_the_same_clusters_forwar
     # Forward, while two clusters have a step under way and one has nothing to do.
     for stage in (busy, grown):
         stage.world.fail("launch_master", Fault.HANGS)
-        stage.world.cluster.apply_pool("blue", 2)
         stage.world.cluster.scale(3)
+        stage.world.cluster.apply_pool("blue", 2)
         await stage.until_called("launch_master")
-    await versions.start(NEW)
-    await versions.promote(NEW)
-    await until_kept_by(idle, NEW)
-    assert [await keeps(each) for each in (busy, grown)] == [OLD, OLD]
+    new = await versions.start_process(with_pools_first(copy_code(tmp_path / "new")), sockets)
+    assert new != old
+    await versions.promote(new)
+    await until_kept_by(idle, new)
+    assert [await keeps(each) for each in (busy, grown)] == [old, old]
     for stage in (busy, grown):
         stage.world.lift_faults()
-        await until_kept_by(stage, NEW)
+        await until_kept_by(stage, new)
 
     # The new planner grows the pool first; what was under way has ended and is not begun again.
     await busy.until_seen("pool grown", lambda: len(busy.world.cluster.workers("blue")) == 2)
@@ -230,13 +228,18 @@ async def test_two_builds_that_differ_in_a_planner_keep_the_same_clusters_forwar
     grown.world.cluster.apply_pool("green", 1)
     grown.world.calls.clear()
     await grown.until_called("grow_pools")
-    await versions.promote(OLD)
-    await until_kept_by(idle, OLD)
-    await until_kept_by(busy, OLD)
-    assert await keeps(grown) == NEW
+    await versions.promote(old)
+    await until_kept_by(idle, old)
+    await until_kept_by(busy, old)
+    assert await keeps(grown) == new
     grown.world.lift_faults()
-    await until_kept_by(grown, OLD)
-    await versions.stop(NEW)
+    await until_kept_by(grown, old)
+    await versions.stop(new)
+    with idle.world.cluster.changed:
+        idle.world.cluster.scale(3)
+        idle.world.cluster.apply_pool("blue", 2)
+    await until_masters(idle, 3)
+    await idle.until_seen("pool grown", lambda: len(idle.world.cluster.workers("blue")) == 2)
     for stage in stages:
         stage.world.cluster.scale(3)
         await until_masters(stage, 3)
@@ -244,7 +247,7 @@ async def test_two_builds_that_differ_in_a_planner_keep_the_same_clusters_forwar
 
     for stage in stages:
         histories = await runs(stage)
-        assert [builds(each) for each in histories] == [{OLD}, {NEW}, {OLD}]
+        assert [builds(each) for each in histories] == [{old}, {new}, {old}]
         assert [broken(each) for each in histories] == [[], [], []]
         assert stage.world.cluster.broken_rules == []
         done = await stage.operations()
@@ -255,6 +258,8 @@ async def test_two_builds_that_differ_in_a_planner_keep_the_same_clusters_forwar
         )
     order = [each.what for each in await busy.operations()]
     assert order[:2] == ["LaunchMaster", "GrowPools"]
+    order = [each.what for each in await idle.operations()]
+    assert order[:2] == ["LaunchMaster", "BackUp"], "the old planner decides again"
 
 
 async def test_a_ramp_moves_a_share_of_the_clusters_and_ending_it_moves_them_back(versions: Versions) -> None:

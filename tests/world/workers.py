@@ -1,18 +1,23 @@
 """Workers in processes of their own, which can be killed, on a simulated world that stays in the test's.
 
-Workflows, queues, slots and heartbeats are the process's; the body of each activity runs in the test.
+Workflows, passes with their planners, queues, slots and heartbeats are the process's; the body of every other
+activity runs in the test.
 """
 
 import asyncio
+import shutil
 import sys
-from collections.abc import AsyncIterator, Callable, Iterator
-from contextlib import asynccontextmanager, contextmanager, suppress
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import AsyncExitStack, asynccontextmanager, contextmanager, suppress
+from dataclasses import dataclass
 from functools import partial, wraps
 from inspect import iscoroutine, iscoroutinefunction
 from multiprocessing import connection
+from operator import attrgetter
 from pathlib import Path
 from threading import Thread
-from typing import Any
+from typing import Any, cast
 
 from temporalio import activity
 from temporalio.client import Client
@@ -20,17 +25,40 @@ from temporalio.contrib.pydantic import pydantic_data_converter
 from temporalio.exceptions import TemporalError
 from temporalio.testing import ActivityEnvironment
 
+from tests.world.access import SimulatedAccess
 from tests.world.activities import SimulatedActivities
 from tests.world.stage import Stage
 from tests.world.world import World
+from wdrip.build_id import build_id
 from wdrip.errors import WdripError
 from worker import running_workers
 
+_ROOT = Path(__file__).parents[2]
+_DECIDING = ("reconcile_pass", "watch_step")
+_WATCHES = 100
+"""Threads for watches: one that was cancelled keeps its thread until the cluster changes."""
+
+
+@dataclass(frozen=True)
+class WorkerProcess:
+    """A running worker."""
+
+    process: asyncio.subprocess.Process
+    identity: str
+
+
+def copy_code(folder: Path) -> Path:
+    """Copy what a worker needs into the folder, where a test may change it."""
+    for part in ("wdrip", "workflows", "activities", "tests"):
+        shutil.copytree(_ROOT / part, folder / part, ignore=shutil.ignore_patterns("__pycache__"))
+    shutil.copy(_ROOT / "worker.py", folder)
+    return folder
+
 
 @contextmanager
-def serving(world: World, socket: Path) -> Iterator[None]:
-    """Let workers act on the world through this socket."""
-    activities, running = SimulatedActivities(world), set[ActivityEnvironment]()
+def serving(stage: Stage, sockets: Path) -> Iterator[None]:
+    """Let workers act on the stage's world through a socket in this folder."""
+    activities, running = SimulatedActivities(stage.world), set[ActivityEnvironment]()
 
     def answer(caller: connection.Connection) -> None:
         environment = ActivityEnvironment()
@@ -39,7 +67,7 @@ def serving(world: World, socket: Path) -> Iterator[None]:
         with caller, suppress(EOFError, ConnectionError, asyncio.CancelledError):
             name, environment.info, given = caller.recv()
             try:
-                result = environment.run(getattr(activities, name), *given)
+                result = environment.run(attrgetter(name)(activities), *given)
                 caller.send(asyncio.run(result) if iscoroutine(result) else result)
             except (WdripError, TemporalError) as error:
                 caller.send(error)
@@ -48,7 +76,7 @@ def serving(world: World, socket: Path) -> Iterator[None]:
         while True:
             Thread(target=answer, args=(listener.accept(),), daemon=True).start()
 
-    with connection.Listener(str(socket)) as listener:
+    with connection.Listener(str(sockets / stage.name)) as listener:
         Thread(target=accept, daemon=True).start()
         yield
         for each in running:
@@ -57,31 +85,69 @@ def serving(world: World, socket: Path) -> Iterator[None]:
 
 
 @asynccontextmanager
-async def worker_process(stage: Stage, socket: Path, name: str) -> AsyncIterator[asyncio.subprocess.Process]:
-    """A worker that takes the stage's tasks, known to Temporal by this name; killed when the context ends."""
-    address = stage.client.service_client.config.target_host
+async def worker_process(
+    stages: Sequence[Stage], sockets: Path, name: str = "", code: Path = _ROOT
+) -> AsyncIterator[WorkerProcess]:
+    """A worker that takes the stages' tasks; killed when the context ends.
+
+    name: its identity, and it has no version; empty: the build id of its code is its version and identity.
+    """
+    address = stages[0].client.service_client.config.target_host
     process = await asyncio.create_subprocess_exec(
-        *(sys.executable, "-m", "tests.world.workers", address, stage.name, str(socket), name),
-        cwd=Path(__file__).parents[2],
+        *(sys.executable, "-m", "tests.world.workers", address, str(sockets), name),
+        *(each.name for each in stages),
+        cwd=code,
         stdout=asyncio.subprocess.PIPE,
     )
     try:
         assert process.stdout
-        assert await process.stdout.readline(), f"{name} did not start"
-        yield process
+        identity = (await process.stdout.readline()).decode().strip()
+        assert identity, "the worker did not start"
+        yield WorkerProcess(process, identity)
     finally:
         with suppress(ProcessLookupError):
             process.kill()
         await process.wait()
 
 
-async def _work(address: str, queue: str, socket: str, name: str) -> None:
+async def _work(address: str, sockets: str, name: str, *queues: str) -> None:
+    asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(_WATCHES))
     client = await Client.connect(address, data_converter=pydantic_data_converter)
-    activities = [_elsewhere(each, socket) for each in SimulatedActivities(World()).all_of()]
-    async with running_workers(client, activities, task_queue=queue, identity=name):
-        sys.stdout.write("ready\n")
+    build = "" if name else build_id({})
+    async with AsyncExitStack() as workers:
+        for queue in queues:
+            activities = _RemoteActivities(f"{sockets}/{queue}").all_of()
+            await workers.enter_async_context(
+                running_workers(client, activities, build, task_queue=queue, identity=name or build)
+            )
+        sys.stdout.write(f"{name or build}\n")
         sys.stdout.flush()
         await asyncio.Event().wait()
+
+
+class _RemoteActivities(SimulatedActivities):
+    """Decide in this process, and act in the test's."""
+
+    def __init__(self, socket: str) -> None:
+        super().__init__(World())
+        self._access = cast(SimulatedAccess, _RemoteAccess(socket))
+        self._socket = socket
+
+    def all_of(self) -> list[Any]:
+        own = super().all_of()
+        return [each if each.__name__ in _DECIDING else _elsewhere(each, self._socket) for each in own]
+
+
+@dataclass(frozen=True)
+class _RemoteAccess:
+    """The methods of the test's `SimulatedAccess`."""
+
+    socket: str
+
+    def __getattr__(self, name: str) -> Callable[..., Any]:
+        if name.startswith("_"):
+            raise AttributeError(name)
+        return lambda *given: _ask(self.socket, f"_access.{name}", activity.info(), given)
 
 
 def _elsewhere(method: Callable[..., Any], socket: str) -> Callable[..., Any]:

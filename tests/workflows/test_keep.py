@@ -11,8 +11,16 @@ from temporalio.client import Client, WorkflowUpdateFailedError
 from temporalio.contrib.pydantic import pydantic_data_converter
 from temporalio.exceptions import ApplicationError
 
-from tests.world import keeping
-from tests.world.sized import SIZES, Size, fill
+from tests.world.sized import (
+    LONGEST_DRAIN,
+    MOST_HISTORY_BYTES,
+    MOST_HISTORY_EVENTS,
+    MOST_SIGNALS,
+    SIZES,
+    Size,
+    fill,
+    longest_drain,
+)
 from tests.world.stage import Stage
 from tests.world.world import Fault
 from wdrip import names
@@ -24,11 +32,10 @@ from wdrip.models.memory import Outcome
 from wdrip.models.observation import Definition
 from wdrip.models.resources import MASTER_SETS_DEFINITION, NODE_POOLS_DEFINITION
 from wdrip.models.settings import Settings
-from workflows.backup.workflow import BACKED_UP
 
 BACKUPS_A_DAY = 24 * 6
-MOST_HISTORY = 50 * 1024 * 1024
-"""Bytes at which Temporal ends a run."""
+MOST_BACKUPS_A_DAY = 24 * 60
+"""By the shortest interval that a policy may have."""
 
 
 async def running(stage: Stage) -> None:
@@ -486,31 +493,30 @@ async def test_pools_wait_while_a_master_is_healed(stage: Stage) -> None:
     ] == ["preempted"]
 
 
-@pytest.mark.parametrize(("others", "looks"), [(None, 24 * 60), (SIZES[1], 10)], ids=["day", "1,000 Nodes"])
+@pytest.mark.parametrize(("others", "minutes"), [(None, 1), (SIZES[1], 60)], ids=["small", "1,000 Nodes"])
 async def test_e13_a_drain_of_a_day_adds_only_its_backups_to_the_history(
-    stage: Stage, monkeypatch: pytest.MonkeyPatch, others: Size | None, looks: int
+    stage: Stage, others: Size | None, minutes: int
 ) -> None:
-    """The cluster is observed once a minute all the time, which adds nothing, however large it is."""
+    """`make bench` also observes the large cluster once a minute."""
     await running(stage)
-    cluster = stage.world.cluster
+    cluster, pause = stage.world.cluster, timedelta(minutes=minutes)
     if others:
         fill(stage, others)
-    cluster.apply_pool("blue", 2)
-    await stage.until_seen("grown", lambda: len(cluster.workers("blue")) == 2)
-    monkeypatch.setattr(keeping, "wait", lambda _, wait=keeping.wait: wait(0.001))
-    stage.world.fail("shrink_pool", Fault.HANGS)
-    cluster.apply_pool("blue", 1)
-    await stage.until_called("shrink_pool")
-    earlier = stage.world.looks.count("observe") + 1
-    await stage.until_seen("looked", lambda: stage.world.looks.count("observe") > earlier)
-    before = len(await events(stage))
-    await stage.until_seen("a day", lambda: stage.world.looks.count("observe") > earlier + looks, 100)
-    assert len(await events(stage)) == before
-    for _ in range(BACKUPS_A_DAY):
-        await stage.handle.signal(BACKED_UP)
-    added = (await stage.handle.fetch_history()).events[before:]
+    began = cluster.now()
+    added = await longest_drain(stage, pause, BACKUPS_A_DAY)
+
+    assert stage.world.looks.count("write_status") >= LONGEST_DRAIN / pause
+    assert stage.world.statuses[-1].going
+    assert stage.world.statuses[-1].observed.observation.at - began >= LONGEST_DRAIN
+    history = (await stage.handle.fetch_history()).events
+    scheduled = [each.activity_task_scheduled_event_attributes for each in history]
+    deadlines = {each.activity_type.name: each.schedule_to_close_timeout.ToTimedelta() for each in scheduled}
+    assert deadlines["watch_step"] > deadlines["shrink_pool"] > LONGEST_DRAIN
+    size = sum(each.ByteSize() for each in added)
     assert len(added) <= 4 * BACKUPS_A_DAY
-    assert sum(each.ByteSize() for each in added) < MOST_HISTORY / 100
+    assert size < MOST_HISTORY_BYTES / 100
+    shares = (size / MOST_HISTORY_BYTES, len(added) / MOST_HISTORY_EVENTS, BACKUPS_A_DAY / MOST_SIGNALS)
+    assert max(shares) * MOST_BACKUPS_A_DAY / BACKUPS_A_DAY < 0.15
     stage.world.lift_faults()
     await stage.until_seen("shrunk", lambda: len(cluster.workers("blue")) == 1)
 

@@ -1,12 +1,27 @@
-"""A cluster of some size on the stage, and what a pass over it adds to the history of its workflow."""
+"""A cluster of some size on the stage, and what a pass or a long step adds to its workflow's history."""
 
 import asyncio
 from dataclasses import dataclass
+from datetime import timedelta
+from threading import Event
+from unittest.mock import patch
 
+from temporalio.api.history.v1 import HistoryEvent
+
+from tests.world import keeping
 from tests.world.stage import Stage
 from tests.world.world import Fault
 from wdrip import names
 from wdrip.models.cluster import Phase
+from wdrip.models.node_pool import LONGEST_DRAIN_SECONDS, NodePoolSpec
+from workflows.backup.workflow import BACKED_UP
+
+MOST_HISTORY_BYTES = 50 * 1024 * 1024
+MOST_HISTORY_EVENTS = 50 * 1024
+MOST_SIGNALS = 10_000
+"""Temporal's limits for one run."""
+
+LONGEST_DRAIN = timedelta(seconds=LONGEST_DRAIN_SECONDS)
 
 _PASSES = 5
 _SECONDS = 100.0
@@ -32,8 +47,11 @@ SIZES = (
 )
 
 
-async def pass_bytes(stage: Stage, size: Size) -> list[int]:
-    """Bytes of all events of each pass: inputs and results, the step that it decided on, and the wait."""
+async def pass_bytes(stage: Stage, size: Size, failures: int = 1) -> list[int]:
+    """Bytes of all events of each pass: inputs and results, the step that it decided on, and the wait.
+
+    failures: how many remedies fail meanwhile at least, where Nodes are NotReady.
+    """
     await stage.create()
     await stage.until(Phase.RUNNING)
     await stage.until_idle()
@@ -44,17 +62,63 @@ async def pass_bytes(stage: Stage, size: Size) -> list[int]:
         stage.world.fail("restart_services", Fault.REFUSED)
         stage.world.cluster.hurry(_FASTER)
     before = len(await _passes(stage))
-    async with asyncio.timeout(_SECONDS):
-        while len(passes := await _passes(stage)) <= before + _PASSES or not _acted(stage, size):
+    async with asyncio.timeout(_SECONDS + 5 * failures):
+        while len(passes := await _passes(stage)) <= before + _PASSES or not _acted(stage, size, failures):
             stage.world.cluster.tick()
             await asyncio.sleep(0.1)
     # The last one may not have ended.
     return passes[before:-1]
 
 
-def _acted(stage: Stage, size: Size) -> bool:
+def _acted(stage: Stage, size: Size, failures: int) -> bool:
     """Whether the passes have decided on the remedy: on a busy host that takes more of them."""
-    return not size.ill or "restart_services" in stage.world.calls
+    return not size.ill or stage.world.calls.count("restart_services") >= failures
+
+
+async def longest_drain(stage: Stage, pause: timedelta, backups: int) -> list[HistoryEvent]:
+    """Block a drain in a running cluster for a day by the cluster's clock; returns the events that the day
+    added to the history. The drain ends when the world's faults are lifted.
+
+    pause: the least time between two observations. backups: how many are taken in that day.
+    """
+    cluster, watching, begun, over = stage.world.cluster, Event(), Event(), Event()
+    cluster.apply_pool("blue", 2)
+    await stage.until_seen("grown", lambda: len(cluster.workers("blue")) == 2)
+    left, wait = LONGEST_DRAIN, keeping.wait
+
+    def skip(seconds: float) -> None:
+        nonlocal left
+        watching.set()
+        while not begun.is_set():
+            wait(0.02)
+        if left > timedelta():
+            skipped = max(pause, timedelta(seconds=seconds))
+            cluster.advance(skipped)
+            left -= skipped
+            # Each has a whole observation: a day of them would take gigabytes.
+            del stage.world.statuses[:-1]
+            wait(0)
+        else:
+            over.set()
+            wait(seconds)
+
+    stage.world.fail("shrink_pool", Fault.HANGS)
+    spec = {"infra": {"desiredCapacity": 1}, "drain": {"timeoutSeconds": LONGEST_DRAIN_SECONDS}}
+    with patch.object(keeping, "wait", skip):
+        with cluster.changed:
+            cluster.apply_pool("blue", 1)
+            cluster.pools["blue"] = cluster.pools["blue"].model_copy(update={"spec": NodePoolSpec.read(spec)})
+        await stage.until_called("shrink_pool")
+        await stage.until_seen("watched", watching.is_set)
+    before = len((await stage.handle.fetch_history()).events)
+    begun.set()
+    await stage.until_seen("a day", over.is_set, _SECONDS + LONGEST_DRAIN / pause)
+    assert len((await stage.handle.fetch_history()).events) == before, "observations add nothing"
+    for _ in range(backups):
+        await stage.handle.signal(BACKED_UP)
+        # Each gets a workflow task of its own, as when they are minutes apart.
+        await stage.progress()
+    return list((await stage.handle.fetch_history()).events[before:])
 
 
 def fill(stage: Stage, size: Size) -> None:

@@ -110,7 +110,7 @@ CACHED_WORKFLOWS = 5000
 """How many workflows a worker keeps in memory: of any other it reads the whole history for each task."""
 
 _DELAYS = (1.0, 5.0, 10.0, 30.0, 60.0, 120.0, 300.0)
-"""Seconds by which the metrics tell late passes apart."""
+"""Buckets of the histogram of pass delays, in seconds."""
 
 GRACE = timedelta(seconds=20)
 """How long running activities may go on after SIGTERM."""

@@ -1,4 +1,4 @@
-"""`wdrip certificates renew`: new certificates for a cluster's masters, before the old ones end."""
+"""`wdrip certificates renew`: new certificates for a cluster's masters, before the old ones expire."""
 
 import asyncio
 from collections.abc import Sequence
@@ -15,7 +15,7 @@ from wdrip.leaving import leave
 def command() -> None:
     """Renew the certificates of a cluster's masters.
 
-    wdrip renews them by itself a month before they end; `wdrip get -r certificates NAME` lists them.
+    wdrip renews them by itself a month before they expire; `wdrip get -r certificates NAME` lists them.
     """
 
 

@@ -41,7 +41,7 @@ class LazyVerbs(click.Group):
             return None
         command = importlib.import_module(f"starters.{cmd_name}").command
         if not isinstance(command, click.Command):
-            raise TypeError(f"starters.{cmd_name}.command is no click command")
+            raise TypeError(f"starters.{cmd_name}.command is not a click command")
         return command
 
     def resolve_command(

@@ -92,7 +92,7 @@ class _Get(click.Command):
     "--ttl",
     type=Duration(),
     metavar="TIME",
-    help="Life of the kubeconfig, e.g. 8h; by default a day.",
+    help="Lifetime of the kubeconfig, e.g. 8h; by default a day.",
 )
 @click.option("--user", metavar="NAME", help="User of the kubeconfig; by default `kubernetes-admin`.")
 @click.option(
@@ -344,7 +344,7 @@ def _write_kubeconfig(
     kubeconfig = signed_kubeconfig(name, names.api_server(record.endpoints.public), bundle, holder)
     if path == "-":
         if merge:
-            raise InvalidInput("--merge", "standard output holds nothing to add to", "leave it out")
+            raise InvalidInput("--merge", "nothing can be merged into standard output", "leave it out")
         print(text_of(kubeconfig), end="")
         return
     target = Path(path).expanduser()

@@ -14,7 +14,7 @@ VERBS = {
     "get": "list clusters and their backups, or write a kubeconfig",
     "help": "show the help of a command",
     "migrate": "take over the clusters of wdrip 0.2.0",
-    "protect": "protect a cluster from deletion, or end that",
+    "protect": "protect a cluster from deletion, or remove the protection",
     "recover": "recover a cluster from a backup",
     "rollout": "move clusters to another version of wdrip, and back",
     "scale": "set how many masters a cluster has",
@@ -45,4 +45,4 @@ USUAL_WORDS = {
     "stop": "down",
     "use": "config use-context",
 }
-"""Other programs' words for ours, for whoever writes one of them."""
+"""Commands of other tools, and the command of wdrip to suggest instead."""

@@ -266,7 +266,7 @@ async def test_a_build_id_that_cannot_be_is_refused_in_a_line(tmp_path: Path) ->
         assert process.stderr
         said = (await process.stderr.read()).decode()
     assert await process.wait() == 1
-    assert "WDRIP_BUILD_ID: `of mine` is no build id" in said
+    assert "WDRIP_BUILD_ID: `of mine` is not a valid build id" in said
     assert "Traceback" not in said
 
 

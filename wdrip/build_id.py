@@ -32,7 +32,7 @@ def build_id(environment: Mapping[str, str]) -> str:
     if not _ACCEPTED.fullmatch(wanted):
         raise InvalidInput(
             BUILD_ID,
-            f"`{wanted}` is no build id",
+            f"`{wanted}` is not a valid build id",
             "use up to 63 letters, digits and `. _ + -`, the first a letter or digit, or leave it out",
         )
     return wanted

@@ -24,7 +24,7 @@ class RecordGoneError(PermanentError):
 
 
 class TakenOverError(PermanentError):
-    """Another workflow keeps the cluster by now: whoever meets this changes nothing of it any more."""
+    """Another workflow keeps the cluster by now: the caller must not change it any more."""
 
 
 class OutdatedError(PermanentError):

@@ -1,4 +1,4 @@
-"""What is wrong with a configuration, as far as a look at the cloud tells.
+"""What is wrong with a configuration, as far as the cloud's lists show.
 
 A person's own command asks first, so that a typo starts no workflow; the worker asks again, with
 its own access.

@@ -44,7 +44,7 @@ class Owners:
         if owner is None or owner.epoch != epoch:
             taken = Owner(epoch=epoch, installation=installation, run=task.run, since=now)
             if not write_owner(bucket, record.uid, taken):
-                raise TemporaryError(f"another workflow takes {record.name} at this moment")
+                raise TemporaryError(f"another workflow is taking over {record.name} right now")
         if record.epoch != epoch:
             record = record.model_copy(update={"epoch": epoch, "updated": now})
             store_record(bucket, record)

@@ -78,7 +78,7 @@ def hand_over_secrets(clients: Clients, task: HandoverTask) -> None:
 
 
 def replace_kubelet_certificate(clients: Clients, task: NodeTask) -> None:
-    """Bring a kubelet back whose certificate has ended: a machine that was off for months."""
+    """Bring a kubelet back whose certificate has expired: a machine that was off for months."""
     archive = kubelet_archive(read_bundle(clients, task.record), task.machine.node_name)
     _send(clients, task, archive, prepare_identity(clients, task))
     run(clients, task, operations.restart_services())

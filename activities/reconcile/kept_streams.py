@@ -11,7 +11,7 @@ KEPT_SECONDS = 30.0
 """How long streams wait for the next watch, which may also begin on another worker."""
 
 RENEWED_SECONDS = 3600.0
-"""Older streams are not kept: the certificate of a session ends after a day."""
+"""Older streams are not kept: the certificate of a session expires after a day."""
 
 
 class KeptStreams:

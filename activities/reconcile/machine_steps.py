@@ -94,7 +94,7 @@ class MachineSteps:
     @step_activity("restart_services")
     def restart_services(self, task: StepCall) -> StepResult:
         """Restart containerd and the kubelet, and on a master an etcd that has stopped. A kubelet whose
-        certificate has ended gets another one.
+        certificate has expired gets another one.
 
         A machine that starts no command has failed after a minute: the next remedy needs no answer from it.
         """

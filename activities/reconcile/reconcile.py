@@ -108,7 +108,7 @@ def watch(access: Access, task: StepWatchTask, wait: Callable[[float], None]) ->
         except WdripError as error:
             # The pass after the step observes and decides on its own.
             _log.warning("the step's progress could not be observed: %s", error)
-    raise AssertionError("a repetition without end has ended")
+    raise AssertionError("unreachable: the loop is infinite")
 
 
 def _preempted(access: Access, task: StepWatchTask) -> str:

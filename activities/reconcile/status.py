@@ -219,7 +219,7 @@ def _unplaced_events(task: StatusTask) -> list[dict[str, Any]]:
     now = _second(task.observed.observation.at)
     events = []
     for (namespace, name, uid), why in whys.items():
-        message = f"a further machine would not help, in node pool {'; '.join(why)}"
+        message = f"another machine would not help, in node pool {'; '.join(why)}"
         # Numbers in it change with every Node and every minute.
         digest = hashlib.sha256(re.sub(r"\d", "", f"{message}").encode() + uid.encode()).hexdigest()[:16]
         events.append(

@@ -69,7 +69,7 @@ def read_api(api: ClusterApi, cluster_uid: str) -> ApiView:
         state = state.model_copy(update={"victims": victims.get(name, ())})
         if not objects.is_crashing(starts.get(name, ()), renewed):
             return state
-        return state.model_copy(update={"crashing": True, "not_ready": "its kubelet starts again and again"})
+        return state.model_copy(update={"crashing": True, "not_ready": "its kubelet keeps restarting"})
 
     return ApiView(
         nodes=tuple(map(node_state, raw_nodes)),

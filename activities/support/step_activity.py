@@ -60,7 +60,7 @@ def step_activity(
 
 def _require_recent_decision() -> None:
     """Raise OutdatedError when the running step has not begun and the pass that decided on it was long ago:
-    workers or the cloud were away, and what justified it may be over. StalledError: when it was tried."""
+    workers or the cloud were down, and what justified it may be over. StalledError: when it was tried."""
     info = activity.info()
     age = info.started_time - info.scheduled_time
     if age <= DECIDED_LATELY or info.heartbeat_details:

@@ -315,7 +315,7 @@ def _refusal(cause: ApplicationError) -> WdripError:
         return InvalidInput(field, problem, remedy)
     if cause.message.startswith(_NOT_UNDERSTOOD):
         return PermanentError(
-            "the cluster's worker is of another version of wdrip and does not understand this request; use "
+            "the cluster's worker runs another version of wdrip and does not understand this request; use "
             "the `wdrip` command of that version, or move the cluster: see `wdrip rollout status`"
         )
     return PermanentError(cause.message)

@@ -225,7 +225,7 @@ def _wrong(facts: Facts, keeping: Keeping | None, phase: Phase, now: datetime) -
     if difference := difference_in_words(facts.members, facts.different_members):
         found.append(difference)
     if any(each.ends <= now for each in facts.certificates.values()):
-        found.append(f"certificates have ended: {end_in_words(facts.certificates, now)}")
+        found.append(f"certificates have expired: {end_in_words(facts.certificates, now)}")
     if phase is Phase.RUNNING and facts.backups is not None:
         health = backup_health(facts.backups, record.config.backup, now, record.created)
         if not health.ok:

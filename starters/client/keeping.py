@@ -77,7 +77,7 @@ def needs_workflow(phase: Phase) -> bool:
 
 def unkept(name: str, phase: Phase, status: int | None) -> str:
     """What to say of a cluster that nobody keeps. status: of its workflow; None: Temporal has none."""
-    why = f"its workflow {_ENDS.get(status, 'does not run')}" if status else "Temporal has no workflow of it"
+    why = f"its workflow {_ENDS.get(status, 'does not run')}" if status else "Temporal has no workflow for it"
     return f"nobody keeps {name}, which is {phase}: {why}; {_REMEDIES[phase]}".format(name=name)
 
 

@@ -125,7 +125,9 @@ class LocalStack:
 
     def _not_ours(self) -> InvalidInput:
         return InvalidInput(
-            "--state", f"{self.state_dir} holds something else than a local stack", "name another directory"
+            "--state",
+            f"{self.state_dir} contains something other than a local stack",
+            "name another directory",
         )
 
     @property

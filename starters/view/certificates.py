@@ -8,7 +8,7 @@ from wdrip.models.memory import CertificateEnd
 
 
 def certificate_rows(certificates: Mapping[str, CertificateEnd]) -> list[dict[str, object]]:
-    """Each certificate on each master (instance id), the first to end first. Empty: none was read yet."""
+    """Each certificate on each master (instance id), the earliest expiry first. Empty: none was read yet."""
     found = [
         (ends, master, path) for master, each in certificates.items() for path, ends in each.every.items()
     ]
@@ -20,7 +20,7 @@ def certificate_rows(certificates: Mapping[str, CertificateEnd]) -> list[dict[st
 def certificate_table(rows: list[dict[str, object]], now: datetime, output: str) -> str:
     """The rows with the days that are left."""
     return table(
-        ("MASTER", "CERTIFICATE", "ENDS", "DAYS LEFT"),
+        ("MASTER", "CERTIFICATE", "EXPIRES", "DAYS LEFT"),
         [
             (str(row["master"]), str(row["path"]), f"{ends:%Y-%m-%d}", str((ends - now).days))
             for row in rows

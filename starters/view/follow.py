@@ -175,7 +175,7 @@ class Documents(_Lines):
         content = {
             "name": self._cluster,
             **progress.model_dump(mode="json", exclude={"steps"}),
-            # Each pass over a cluster that is well has another time.
+            # Each pass over a healthy cluster has another time.
             "settled": progress.settled is not None,
             "steps": to_jsonable_python([each for each in rows if each.kind == STEP]),
             "resources": to_jsonable_python([each for each in rows if each.kind != STEP]),

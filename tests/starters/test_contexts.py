@@ -222,7 +222,7 @@ def test_b1_the_list_does_not_say_that_the_others_workflow_keeps_it(
     shown = json.loads(capsys.readouterr().out)
     assert shown["uid"] == "staging-uid"
     assert shown["kept"] is False
-    assert "Temporal has no workflow of it" in shown["keptDetail"]
+    assert "Temporal has no workflow for it" in shown["keptDetail"]
 
 
 def test_b1_a_create_does_not_advise_to_delete_the_others_cluster(

@@ -20,7 +20,7 @@ def test_a_protected_cluster_is_deleted_only_after_the_protection_ended(
 
     assert delete.main([name, "--yes", "--force"]) == 2
     said = capsys.readouterr().err
-    assert f"{name} is protected from deletion; `wdrip protect {name} --off` ends that" in said
+    assert f"{name} is protected from deletion; `wdrip protect {name} --off` removes the protection" in said
 
     assert protect.main([name, "--off"]) == 0
     capsys.readouterr()

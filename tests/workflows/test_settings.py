@@ -39,7 +39,7 @@ async def test_a_protected_cluster_is_not_deleted_until_the_protection_ends(stag
         with pytest.raises(WorkflowUpdateFailedError) as refused:
             await stage.delete(force=force)
         assert "is protected from deletion" in str(refused.value.cause)
-        assert f"`wdrip protect {stage.name} --off` ends that" in str(refused.value.cause)
+        assert f"`wdrip protect {stage.name} --off` removes the protection" in str(refused.value.cause)
 
     await stage.configure(Settings(deletion_protection=False))
     await stage.delete()

@@ -176,7 +176,7 @@ def test_attempts_that_the_bucket_has_are_carried_for_a_few_minutes_only() -> No
 
 
 def test_failed_joins_do_not_displace_what_was_done_to_masters() -> None:
-    """While the bucket is away, a worker that has just started knows attempts from here only."""
+    """While the bucket is unavailable, a worker that has just started knows attempts from here only."""
     state = a_day_of_failed_joins("no").reconcile
     joins = state.attempts[-JOINS:]
     reboot = joins[0].model_copy(update={"step": StepKind.REBOOT, "group": MASTERS})

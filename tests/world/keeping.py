@@ -98,7 +98,7 @@ class KeepingActivities:
 
 
 def wait(seconds: float) -> None:
-    """Let so much time pass, with an ear for the end of the step."""
+    """Wait that long, or until the step ends."""
     activity.wait_for_cancelled_sync(seconds)
     if activity.is_worker_shutdown():
         raise TemporaryError("the worker is stopping")

@@ -98,7 +98,7 @@ class ThrottledError(TemporaryError):
 
 
 class UnreadableError(TemporaryError):
-    """There is an answer, but no complete one that makes sense: whether the server is well is unknown."""
+    """There is an answer, but no complete one that makes sense: whether the server is healthy is unknown."""
 
 
 class NotFoundError(PermanentError):

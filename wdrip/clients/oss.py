@@ -194,7 +194,7 @@ class Bucket:
     def upload(self, key: str, path: Path) -> ObjectInfo:
         """Write a file of any size, with its sha256 as metadata; larger ones in parts.
 
-        Raises PermanentError when the object did not arrive whole (its length is not the file's).
+        Raises PermanentError when the object did not arrive complete (its length is not the file's).
         """
         digest = _file_sha256(path)
         headers = {**_encrypted(), _SHA256: digest}
@@ -205,7 +205,7 @@ class Bucket:
                 self._upload_parts(key, path, headers)
         written = self.head(key)
         if written is None or written.size != path.stat().st_size:
-            raise PermanentError(f"{path} did not arrive whole in {self._name(key)}; upload it again")
+            raise PermanentError(f"{path} did not arrive complete in {self._name(key)}; upload it again")
         return written
 
     def download(self, key: str, path: Path) -> None:

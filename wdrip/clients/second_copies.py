@@ -14,7 +14,7 @@ def second_bucket(provider: Provider, bucket: str, region: str) -> Bucket:
         raise InvalidInput(
             "backup.copyTo.bucket",
             f"{bucket} is the bucket that has the backups already",
-            "name another one, best in another region",
+            "name another one, preferably in another region",
         )
     return Bucket(provider.elsewhere(bucket, region))
 

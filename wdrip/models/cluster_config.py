@@ -156,7 +156,7 @@ class Iaas(StoredDocument):
     ] = Field(description="Instance type of the masters, e.g. `ecs.c6.xlarge`.")
     vpccidr: Cidr = Field(
         default=IPv4Network("192.168.0.0/16"),
-        description="Range of the cluster's own VPC; pods and services must lie outside.",
+        description="Range of the cluster's own VPC; pods and services must not overlap it.",
     )
 
     @property

@@ -27,7 +27,7 @@ MOST_ATTEMPTS = 400
 
 
 class CertificateEnd(Carried):
-    """Of a master's certificates that wdrip renews the one that ends first."""
+    """The first to expire of a master's certificates that wdrip renews."""
 
     file: str
     """Its path there; of a kubeconfig the client certificate in it."""
@@ -37,7 +37,7 @@ class CertificateEnd(Carried):
     read: AwareDatetime
     """When the machine reported it."""
     every: dict[str, AwareDatetime] = Field(default_factory=dict)
-    """When each certificate on the machine ends, by its path, also those that wdrip does not renew."""
+    """When each certificate on the machine expires, by its path, also those that wdrip does not renew."""
 
 
 class Outcome(StrEnum):

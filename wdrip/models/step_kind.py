@@ -13,7 +13,7 @@ class Preemption(Enum):
     NEVER = auto()
     """It heals, or takes only seconds, or must not stop halfway."""
     OUTAGE = auto()
-    """It cannot proceed while the control plane is away, and may wait half an hour for it."""
+    """It cannot proceed while the control plane is down, and may wait half an hour for it."""
     MASTERS = auto()
     """It can wait until the masters are healthy."""
     HEALING = auto()
@@ -96,7 +96,7 @@ class StepKind(StrEnum):
     RESTART_SERVICES = "RestartServices"
     """Restart containerd and the kubelet, and on a master an etcd that is not healthy."""
     RENEW_CERTIFICATES = "RenewCertificates"
-    """Renew a master's certificates that end soon, and restart its control plane, but not its etcd."""
+    """Renew a master's certificates that expire soon, and restart its control plane, but not its etcd."""
     REBOOT = "Reboot", StepTraits(needs_backup=True, destructive=True)
     REPLACE_SYSTEM_DISK = (
         "ReplaceSystemDisk",

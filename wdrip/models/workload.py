@@ -127,7 +127,7 @@ class PodState(_Model):
     """Of each of its volumes that is bound to some Nodes, e.g. those of a zone: the terms of which one must
     hold."""
     local_data: str = ""
-    """A volume of the pod whose data lies on its machine and would be lost with it, e.g. an `emptyDir`."""
+    """A volume of the pod whose data is on its machine and would be lost with it, e.g. an `emptyDir`."""
     nominated: bool = False
     """The scheduler is making room for it on a Node."""
     unschedulable_since: datetime | None = None

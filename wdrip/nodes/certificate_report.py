@@ -16,7 +16,7 @@ are valid for ten years."""
 
 
 def first_to_end(output: str, now: datetime) -> CertificateEnd | None:
-    """The certificate that ends first of those that wdrip renews, with the ends of all.
+    """The certificate that expires first of those that wdrip renews, with the expiry of each.
 
     None when the output, of `now`, names none.
     """

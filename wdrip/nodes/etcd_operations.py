@@ -17,7 +17,7 @@ from wdrip.nodes.operations import NodeOperation, render
 
 def list_etcd_members(endpoints: Sequence[str] = ()) -> NodeOperation:
     """Print the members, and how each one answers, for `wdrip.nodes.etcd_report.read_report`; and which
-    certificate of the machine ends first, for `wdrip.nodes.certificate_report`.
+    certificate of the machine expires first, for `wdrip.nodes.certificate_report`.
 
     The members are read from this machine's own member, or else from the first of `endpoints` (client URLs)
     that answers. Takes a few seconds at most, however many members are dead; succeeds even when all are.

@@ -62,7 +62,7 @@ KUBELET_KEY_FILE = "var/lib/kubelet/pki/kubelet.key"
 would sign its own certificate, which no client could verify."""
 
 KUBELET_CLIENT_FILE = "var/lib/kubelet/pki/kubelet.client.pem"
-"""Of a machine whose kubelet's certificate has ended: another one with its key, alone in its archive."""
+"""Of a machine whose kubelet's certificate has expired: another one with its key, alone in its archive."""
 
 MASTER_SECRET_FILES = (
     "etc/kubernetes/pki/ca.crt",
@@ -371,7 +371,7 @@ def renew_certificates() -> NodeOperation:
 
 
 def lacks_kubelet_certificate(output: str) -> bool:
-    """Whether `restart_services` or `renew_certificates` found that the kubelet's certificate has ended: it
+    """Whether `restart_services` or `renew_certificates` found that the kubelet's certificate has expired: it
     cannot start until the machine gets another one."""
     return "wdrip-kubelet-certificate ended" in output.splitlines()
 

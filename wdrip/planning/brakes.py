@@ -17,7 +17,7 @@ BRAKE = 0.4
 """Above this share of a pool, nothing destructive is done. Cluster API has no such limit by default."""
 
 ZONE_BRAKE = 0.55
-"""Above this share of a zone while most other workers are well, the zone is disrupted, as by
+"""Above this share of a zone while most other workers are healthy, the zone is disrupted, as by
 `--unhealthy-zone-threshold` of Kubernetes' controller manager."""
 
 BRAKED = "Brake"
@@ -109,7 +109,7 @@ def disrupted_zones(
         if others and not is_braked(lost(others), len(others)):
             disrupted[zone] = (
                 f"{ill} of {len(inside)} workers of zone {zone} failed or disappeared at once, and most "
-                "others are well: the zone is probably disrupted"
+                "others are healthy: the zone is probably disrupted"
             )
     return disrupted
 

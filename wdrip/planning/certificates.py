@@ -1,4 +1,4 @@
-"""When the masters' certificates end, and what is done about it.
+"""When the masters' certificates expire, and what is done about it.
 
 kubeadm's are valid for a year, and only an upgrade renews them by itself: a cluster that nobody upgrades
 would end on its first birthday.
@@ -31,7 +31,7 @@ _LASTING = re.compile(r"/etc/(kubernetes/pki/((front-proxy-)?ca|apiserver-etcd-c
 """The authorities, and what is valid as long as they are (`wdrip.security.machine_files`)."""
 
 URGENT = timedelta(hours=1)
-"""Of certificates that end so soon, the renewal comes before other steps."""
+"""Of certificates that expire so soon, the renewal comes before other steps."""
 
 READ_EVERY = timedelta(days=1)
 """How old what is known of a master's certificates may be."""
@@ -54,10 +54,10 @@ def certificates_to_read(memory: Memory, machines: Sequence["MachineState"], now
 
 
 def renew_urgent(plane: "ControlPlane") -> Act | Settled:
-    """Renew what has ended or ends within the hour, before anything else.
+    """Renew what has expired or expires within the hour, before anything else.
 
-    Nobody can use an API server whose certificate has ended, and no other remedy helps. Another step, such as
-    a join, might take longer than what is left.
+    Nobody can use an API server whose certificate has expired, and no other remedy helps. Another step, such
+    as a join, might take longer than what is left.
     """
 
     def is_urgent(_: "Master", found: CertificateEnd) -> bool:
@@ -67,7 +67,7 @@ def renew_urgent(plane: "ControlPlane") -> Act | Settled:
 
 
 def plan_certificates(plane: "ControlPlane") -> Act | Settled:
-    """Renew what ends soon, or was made before the time that a person set, one master at a time."""
+    """Renew what expires soon, or was made before the time that a person set, one master at a time."""
 
     def is_due(master: "Master", found: CertificateEnd) -> bool:
         return found.ends - RENEW_BEFORE_END <= plane.at or _is_too_old(plane, master, found)
@@ -98,7 +98,7 @@ def _renew(plane: "ControlPlane", is_due: "Callable[[Master, CertificateEnd], bo
     if not due:
         return Settled()
     ends, _, master = min(due, key=lambda each: each[:2])
-    why = f"its certificates end on {ends:%Y-%m-%d}"
+    why = f"its certificates expire on {ends:%Y-%m-%d}"
     if ends - RENEW_BEFORE_END > plane.at:
         why = "new certificates were requested"
     return master.act(StepKind.RENEW_CERTIFICATES, why)
@@ -131,12 +131,12 @@ def end_in_words(certificates: Mapping[str, CertificateEnd], now: datetime) -> s
     words = f"valid until {first.ends:%Y-%m-%d}"
     if first.ends - now < WARN_BEFORE_END:
         renewal = f"wdrip renews them from {first.ends - RENEW_BEFORE_END:%Y-%m-%d} on"
-        words += f", when {first.file} on {machine} ends; {renewal}"
+        words += f", when {first.file} on {machine} expires; {renewal}"
     return "; ".join(filter(None, (words, _last_in_words(certificates, now))))
 
 
 def _last_in_words(certificates: Mapping[str, CertificateEnd], now: datetime) -> str:
-    """Which certificate that cannot be renewed ends first, if it is time to act."""
+    """Which certificate that cannot be renewed expires first, if it is time to act."""
     lasting = [
         (ends, path, machine)
         for machine, each in certificates.items()
@@ -147,6 +147,6 @@ def _last_in_words(certificates: Mapping[str, CertificateEnd], now: datetime) ->
         return ""
     ends, path, machine = min(lasting)
     return (
-        f"{path} on {machine} ends on {ends:%Y-%m-%d} and cannot be renewed: before that, create another "
+        f"{path} on {machine} expires on {ends:%Y-%m-%d} and cannot be renewed: before that, create another "
         "cluster and move everything to it"
     )

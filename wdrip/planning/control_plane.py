@@ -139,7 +139,7 @@ class ControlPlane:
 
     @cached_property
     def disrupted_zones(self) -> dict[str, str]:
-        """Zones whose workers are lost at once while most others are well, and why that is believed. These
+        """Zones whose workers are lost at once while most others are healthy, and why that is believed. These
         workers are neither rebooted nor replaced, and no machine is launched there if another zone will
         do."""
         return brakes.disrupted_zones(self.observation, self.memory, self._gone)

@@ -1,4 +1,4 @@
-"""etcd's health by its API servers' own checks, while all masters are well.
+"""etcd's health by its API servers' own checks, while all masters are healthy.
 
 Only commands on machines show everything about etcd's members, and the cloud limits those per day. While
 nothing is wrong with a master, one an hour is enough: each API server uses only the member on its own

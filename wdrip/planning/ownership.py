@@ -30,5 +30,5 @@ def require_installation(name: str, owner: Owner, installation: str) -> None:
             "name",
             f"{name} has been kept by another installation of wdrip since {owner.since:%Y-%m-%d %H:%M} UTC: "
             f"{owner.installation}",
-            f"if it no longer runs or is to stop, take the cluster over: `wdrip adopt {name} --take-over`",
+            f"if it no longer runs or should stop, take the cluster over: `wdrip adopt {name} --take-over`",
         )

@@ -16,9 +16,9 @@ class Holder:
     user: str = "kubernetes-admin"
     groups: tuple[str, ...] = ("system:masters",)
     lifetime: timedelta = timedelta(days=1)
-    """Nobody can withdraw a certificate from the API server, so it ends soon."""
+    """Nobody can withdraw a certificate from the API server, so it expires soon."""
 
     def __post_init__(self) -> None:
         """Raise InvalidInput for more than a year."""
         if self.lifetime > LONGEST:
-            raise InvalidInput("--ttl", "is above a year", "get a new kubeconfig when this one has ended")
+            raise InvalidInput("--ttl", "is above a year", "get a new kubeconfig when this one has expired")

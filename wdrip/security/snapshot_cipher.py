@@ -33,4 +33,4 @@ def decrypt(source: Path, target: Path, password: str) -> None:
         try:
             plain.write(padding.update(cipher.finalize()) + padding.finalize())
         except ValueError:
-            raise PermanentError(f"{source} cannot be decrypted: its key is another one") from None
+            raise PermanentError(f"{source} cannot be decrypted: it was encrypted with another key") from None

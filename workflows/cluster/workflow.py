@@ -204,9 +204,9 @@ class Cluster:
             raise invalid_request(
                 "name",
                 f"cluster {self._state.cluster} is protected from deletion",
-                f"`wdrip protect {self._state.cluster} --off` ends that"
+                f"`wdrip protect {self._state.cluster} --off` removes the protection"
                 if needed
-                else f"it is {self._record.phase}, so --force deletes it all the same",
+                else f"it is {self._record.phase}, so --force deletes it anyway",
             )
 
     @workflow.update(description="Set how many masters the cluster has")
@@ -693,7 +693,7 @@ class Cluster:
             notes = await run_activity(
                 Manifests.apply_manifests,
                 ManifestsTask(record=self._record, reference=request.manifests_reference),
-                summary="Apply the person's own manifests",
+                summary="Apply the user's manifests",
                 deadline=plans.MANIFESTS.deadline,
             )
         self._amend(notes=[*self._record.notes, *notes])

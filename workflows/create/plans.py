@@ -81,7 +81,7 @@ MANIFESTS = StepInfo(
     "Apply the manifests of your add-ons",
     "the API server to accept every object",
     _minutes(5),
-    "the create goes on, and the index entry names what was not applied",
+    "the create continues, and the index entry names what was not applied",
 )
 OBJECTS = StepInfo(
     "objects", "Define MasterSet and NodePool", "the API server to establish both kinds", _minutes(5)

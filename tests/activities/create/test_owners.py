@@ -179,5 +179,5 @@ def test_of_two_that_take_it_at_the_same_time_one_does(
         return create(key, content)
 
     monkeypatch.setattr(cloud.oss, "create", too_late)
-    with pytest.raises(TemporaryError, match="at this moment"):
+    with pytest.raises(TemporaryError, match="right now"):
         take(cloud, run, kept, "run-2")

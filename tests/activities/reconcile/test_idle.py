@@ -184,7 +184,7 @@ def test_an_etcd_that_is_ended_for_memory_is_reported_though_it_is_up_at_each_lo
     plane = ControlPlane(look(Memory()), Memory(), config())
     (found,) = [each for each in masters_status(plane, Settled()).conditions if each.type == MEMORY_SUFFICES]
     assert found.status == "False"
-    assert found.message.endswith("what it ended: etcd, kube-apiserver on i-m1")
+    assert found.message.endswith("killed processes: etcd, kube-apiserver on i-m1")
 
 
 def test_a7_one_api_server_that_refuses_does_not_hide_the_others(

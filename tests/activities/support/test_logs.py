@@ -92,7 +92,7 @@ def test_d3_an_operation_that_does_not_end_leaves_its_log_too(
 
 
 @pytest.mark.parametrize(
-    "error", [TemporaryError("the bucket is away"), PermanentError("no"), ValueError("?")]
+    "error", [TemporaryError("the bucket is unavailable"), PermanentError("no"), ValueError("?")]
 )
 def test_d3_a_log_that_cannot_be_kept_fails_nothing_more(
     cloud: MemoryCloud, record: ClusterRecord, run: Run, monkeypatch: pytest.MonkeyPatch, error: Exception

@@ -118,7 +118,7 @@ def test_b6_a_cluster_that_temporal_does_not_know_is_not_kept(
     person.bucket.put(names.cluster_key(other), record.model_dump_json(by_alias=True).encode())
     assert shown(capsys, other).endswith("   Running, not kept")
     assert watch.main(["-n", other]) == 1
-    assert f"wdrip: nobody keeps {other}, which is Running: Temporal has no workflow of it" in (
+    assert f"wdrip: nobody keeps {other}, which is Running: Temporal has no workflow for it" in (
         capsys.readouterr().err
     )
 

@@ -130,7 +130,7 @@ def test_u12_a_directory_of_something_else_is_left_alone(
     (home / "letter").write_text("dear", encoding="utf-8")
     for verb in (up, down):
         assert verb.main(["--state", str(home), *(["--yes"] if verb is down else [])]) == 2
-        assert "holds something else than a local stack" in capsys.readouterr().err
+        assert "contains something other than a local stack" in capsys.readouterr().err
     assert [each.name for each in home.iterdir()] == ["letter"]
 
 

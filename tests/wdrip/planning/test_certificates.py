@@ -1,4 +1,4 @@
-"""Certificates are renewed before they end, one master at a time, and at once when they have ended."""
+"""Certificates are renewed before they expire, one master at a time, and at once when they have expired."""
 
 from datetime import timedelta
 
@@ -18,7 +18,7 @@ HOUR, DAY = timedelta(hours=1), timedelta(days=1)
 
 
 def known(cluster: PlannedCluster, *days: float) -> dict[str, CertificateEnd]:
-    """Certificates that end in so many days, read an hour ago, by the masters' instance ids."""
+    """Certificates that expire in so many days, read an hour ago, by the masters' instance ids."""
     ends = zip(cluster.masters(), days, strict=True)
     return {
         master.id: CertificateEnd(
@@ -154,7 +154,7 @@ def test_people_are_told_until_when_they_are_valid() -> None:
     far = end_in_words(known(cluster, 300, 200, 365), cluster.now())
     assert far == f"valid until {cluster.now() + 200 * DAY:%Y-%m-%d}"
     near = end_in_words(known(cluster, 300, 50, 365), cluster.now())
-    assert f"on {cluster.masters()[1].id} ends; wdrip renews them from" in near
+    assert f"on {cluster.masters()[1].id} expires; wdrip renews them from" in near
 
 
 @pytest.mark.parametrize(

@@ -116,7 +116,7 @@ def test_a1_an_only_master_that_stays_silent_after_its_reboot_is_lost_by_what_is
 
 
 def test_an_only_master_is_not_touched_because_the_cloud_refuses_to_ask_it() -> None:
-    """Its quota of commands is used up, and the way to the API server is away: the master may be well."""
+    """Its quota of commands is used up, and the way to the API server is down: the master may be well."""
     cluster = seen_before(1)
     cluster.api_up, cluster.commands_refused = False, "CmdCount.ExceedQuota"
     decisions = during(cluster, timedelta(minutes=10))

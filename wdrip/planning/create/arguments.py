@@ -120,7 +120,7 @@ def _require_known(
         if name in _SET_BY_WDRIP:
             raise InvalidInput(field, _OURS, _SET_BY_WDRIP[name])
         if _TAKES_A_FILE.fullmatch(name):
-            raise InvalidInput(field, "names a file, and files of yours are not on the masters", _LEAVE_OUT)
+            raise InvalidInput(field, "names a file, and your files are not on the masters", _LEAVE_OUT)
         if known is None:
             raise InvalidInput(
                 field,

@@ -143,7 +143,7 @@ class _Outage:
         if self._plane.observation.api is not Health.UNKNOWN or (self._suspects() and not self._quorate):
             return None
         return Wait(
-            reason="the API server could not be queried: it refuses wdrip or sends nonsense, or the "
+            reason="the API server could not be queried: it rejects wdrip or sends invalid data, or the "
             f"cluster's secrets cannot be read; wdrip restarts nothing for that ({self._trouble()})",
             until=self._at + timedelta(minutes=1),
             condition="ApiUnknown",

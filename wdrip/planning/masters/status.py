@@ -94,7 +94,7 @@ def masters_status(
             )
         )
     if deleted := plane.memory.deleted_addons:
-        message = f"deleted, and not made again: {', '.join(deleted)}"
+        message = f"deleted, and not recreated: {', '.join(deleted)}"
         conditions.append(Condition(type=ADDONS_PRESENT, status="False", reason="Deleted", message=message))
     if starved := _starved(plane):
         conditions.append(
@@ -112,15 +112,15 @@ def masters_status(
 
 
 def _starved(plane: ControlPlane) -> str:
-    """Which masters have ended programs, such as etcd, because their memory was full; empty: none.
+    """Which masters have killed processes, such as etcd, because their memory was full; empty: none.
 
-    These start again within seconds, so that they may be well at each observation.
+    These start again within seconds, so that they may be healthy at each observation.
     """
     nodes = [(each.id, each.node) for each in plane.masters]
     ended = [f"{', '.join(node.victims)} on {id_}" for id_, node in nodes if node and node.victims]
     if not ended:
         return ""
-    return f"kubelets reported lately that a machine's memory was full, and what it ended: {'; '.join(ended)}"
+    return f"a machine recently ran out of memory and killed processes: {'; '.join(ended)}"
 
 
 def _of_etcd(plane: ControlPlane) -> list[Condition]:

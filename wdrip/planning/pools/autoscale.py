@@ -356,7 +356,7 @@ class _Growth:
         return self.pool.first_alone if machines else ""
 
     def why_not(self, pod: PodState) -> str:
-        """Why a further machine would not help the pod; empty when it would."""
+        """Why another machine would not help the pod; empty when it would."""
         if self.pool.unavailable:
             return self.pool.unavailable
         if pod.uid in self._in_vain:

@@ -3,7 +3,7 @@
 * DaemonSet and mirror pods stay: they would come back at once, and they end with the machine. Completed pods
   stay too, and so do those that came back onto the cordoned Node because they tolerate the cordon.
 * Pods with an `emptyDir` are evicted like others. Its contents are lost, as they would be at any reschedule;
-  the machine is deleted for good, so waiting would not save them.
+  the machine is permanently deleted, so waiting would not save them.
 * A pod without a controller is evicted too: the person asked for fewer machines. It is named, because nothing
   recreates it.
 * Evictions go through the eviction API only, so that the API server enforces the PodDisruptionBudgets.

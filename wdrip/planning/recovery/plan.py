@@ -152,11 +152,11 @@ def rejection(
         ),
         (
             minor(entry.kubernetes_version) != minor(target.kubernetes_version),
-            f"it is of Kubernetes {entry.kubernetes_version}, {runs}",
+            f"it is from Kubernetes {entry.kubernetes_version}, {runs}",
         ),
         (
             not _reads(target.etcd_version, entry.etcd_version),
-            f"it is of etcd {entry.etcd_version}, which etcd {target.etcd_version} does not read",
+            f"it is from etcd {entry.etcd_version}, which etcd {target.etcd_version} does not read",
         ),
     )
     return next((words for found, words in problems if found), "")

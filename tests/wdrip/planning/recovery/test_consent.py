@@ -14,7 +14,7 @@ from wdrip.models.recovery import RecoveryPlan
 from wdrip.planning.recovery.consent import Consent, consent, end_of_loss
 
 SINCE = datetime(2021, 10, 2, 10, 0, tzinfo=UTC)
-LOST = QuorumLost(reason="2 of 3 etcd members are gone for good", evidence=("a: released", "b: released"))
+LOST = QuorumLost(reason="2 of 3 etcd members are permanently gone", evidence=("a: released", "b: released"))
 PLAN = RecoveryPlan(
     target=CLUSTER,
     source=CLUSTER,

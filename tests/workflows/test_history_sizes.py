@@ -5,11 +5,12 @@ from typing import Any, get_type_hints
 
 import pytest
 
+from activities.reconcile.tasks import StepWatchTask
 from tests.world.activities import SimulatedActivities
 from tests.world.sized import SIZES, Size, pass_bytes
 from tests.world.stage import Stage
-from tests.world.world import World
-from wdrip.models.cluster import ClusterRecord
+from tests.world.world import Fault, World
+from wdrip.models.cluster import ClusterRecord, Phase
 
 OF_A_CREATE_OR_DELETE = {
     *("claim_name", "issue_secrets", "create_stack", "await_stack", "start_first_master", "await_machine"),
@@ -44,3 +45,25 @@ async def test_a_pass_adds_few_bytes_to_the_history(stage: Stage, size: Size) ->
     passes = await pass_bytes(stage, size)
     assert max(passes) <= size.most, passes
     assert ("restart_services" in stage.world.calls) == bool(size.ill)
+
+
+@pytest.mark.parametrize(("stored", "given"), [(True, 10), (False, 30)])
+async def test_a_long_step_repeats_all_attempts_only_when_the_bucket_lacks_them(
+    stage: Stage, stored: bool, given: int
+) -> None:
+    await stage.create()
+    await stage.until(Phase.RUNNING)
+    world = stage.world
+    if not stored:
+        world.fail("write_memory", Fault.REFUSED)
+    world.cluster.apply_pool("blue", 30)
+    await stage.until_seen("grown", lambda: len(world.cluster.workers("blue")) == 30)
+    world.fail("shrink_pool", Fault.HANGS)
+    world.cluster.apply_pool("blue", 29)
+    await stage.until_seen("watched", lambda: any(each.going for each in world.statuses))
+
+    events = (await stage.handle.fetch_history()).events
+    scheduled = [each.activity_task_scheduled_event_attributes for each in events]
+    *_, watch = (each for each in scheduled if each.activity_type.name == "watch_step")
+    assert len(StepWatchTask.model_validate_json(watch.input.payloads[0].data).attempts) == given
+    assert len(world.statuses[-1].memory.attempts) == 30

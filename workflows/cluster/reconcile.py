@@ -27,7 +27,7 @@ with workflow.unsafe.imports_passed_through():
     from wdrip.models.cluster import ClusterRecord, StepStatus
     from wdrip.models.decision import Act, Decision, Wait
     from wdrip.models.members import Health
-    from wdrip.models.memory import Attempt, Outcome
+    from wdrip.models.memory import Attempt, Outcome, latest
     from wdrip.models.operation import Operation
     from wdrip.models.quorum_loss import APPROVAL_NEEDED
     from wdrip.models.step_kind import StepKind
@@ -57,6 +57,9 @@ _FIRST_LOOK = {True: timedelta(seconds=10), False: timedelta(seconds=20)}
 """Time to the first observation during a step, by whether its progress is reported."""
 _SHOWN = 6
 """Steps that progress shows: the latest."""
+_WATCH_ATTEMPTS = 10
+"""How many attempts the watch of a step gets when the pass has stored all of them: the latest, which a late
+writer may erase. The next pass gets all of them again."""
 _MOST_STALLS = 3
 """How often in a row a step may stall before it counts as failed: otherwise it would be decided on for ever,
 and nothing else would be done."""
@@ -95,7 +98,7 @@ class Reconciler:
         self._show(decision)
         if isinstance(decision, Act):
             if not interrupted():
-                await self._act(decision, found.step_seconds if found else None, unwritten)
+                await self._act(decision, found, unwritten)
             return
         await self._name_owner()
         before = _health(self._state.reconcile)
@@ -236,16 +239,21 @@ class Reconciler:
 
     # --- act ------------------------------------------------------------------------------------
 
-    async def _act(self, step: Act, seconds: int | None, unwritten: str) -> None:
+    async def _act(self, step: Act, found: Pass | None, unwritten: str) -> None:
         """Carry the step out, and check meanwhile whether something must preempt it.
 
-        seconds: how long it may take, where its pool sets that.
+        found: the pass that decided on it.
         """
         self._state.begin(OPERATION)
         self._tracker.keep_last(_SHOWN - 1)
         running = RunningStep()
-        plan = plan_of(step, seconds, workflow.uuid4().hex[:12])
-        await together(self._watch(step, plan, running, unwritten), self._to_the_end(step, plan, running))
+        plan = plan_of(step, found.step_seconds if found else None, workflow.uuid4().hex[:12])
+        attempts = tuple(self._state.reconcile.attempts)
+        if found and found.memory_version is not None:
+            attempts = latest(attempts, _WATCH_ATTEMPTS)
+        await together(
+            self._watch(step, plan, running, attempts, unwritten), self._to_the_end(step, plan, running)
+        )
 
     async def _to_the_end(self, step: Act, plan: CarriedOut, running: RunningStep) -> None:
         """Wait for the step to end, and remember its result."""
@@ -282,10 +290,12 @@ class Reconciler:
             shown.status, shown.detail = StepStatus.FAILED, failed
         return result.attempts
 
-    async def _watch(self, step: Act, plan: CarriedOut, running: RunningStep, unwritten: str) -> None:
+    async def _watch(
+        self, step: Act, plan: CarriedOut, running: RunningStep, attempts: tuple[Attempt, ...], unwritten: str
+    ) -> None:
         """Preempt the step for what cannot wait; report the progress of a step on whole pools.
 
-        unwritten: see `PassTask`.
+        attempts, unwritten: see `PassTask`.
         """
         reported = WORK[step.step].reported
         try:
@@ -303,7 +313,7 @@ class Reconciler:
             Reconcile.watch_step,
             StepWatchTask(
                 cluster=self._record.key,
-                attempts=tuple(state.attempts),
+                attempts=attempts,
                 memory_version=state.memory_version,
                 seed=state.seed,
                 unwritten=unwritten,

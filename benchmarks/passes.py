@@ -6,33 +6,63 @@ The workflow, the worker and the Temporal server are real, the cluster is the si
 
 import asyncio
 import time
-from contextlib import AsyncExitStack
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack, asynccontextmanager
+from datetime import timedelta
 
-from temporalio.client import Client
+from temporalio.client import Client, WorkflowHistory
 from temporalio.contrib.pydantic import pydantic_data_converter
+from temporalio.worker import Replayer, UnsandboxedWorkflowRunner
 
 from tests.temporal_server import temporal_server
 from tests.workflows.test_state_size import a_day_of_failed_joins
-from tests.world.sized import SIZES, Size, pass_bytes
+from tests.world.sized import (
+    MOST_HISTORY_BYTES,
+    MOST_HISTORY_EVENTS,
+    SIZES,
+    Size,
+    fill,
+    longest_drain,
+    pass_bytes,
+)
 from tests.world.stage import Stage
+from wdrip.models.cluster import Phase
 from wdrip.models.memory import Memory
 from wdrip.planning.decide import decide
 from wdrip.planning.symptoms import refreshed
+from worker import WORKFLOWS
 
 Row = tuple[str, float, float, str]
 """Figure, measured, limit, unit."""
 
+# As measured with wdrip 0.2.0.
+_FORMER_PASS_KB = {SIZES[0]: 106.0, SIZES[1]: 1590.0}
+_FORMER_STATE_KB = 957.0
+_FORMER_WORKFLOW_SECONDS = 1.1
+
 
 def measure() -> list[Row]:
     """All rows."""
-    state = len(a_day_of_failed_joins("x" * 16_000).trimmed().model_dump_json().encode()) / 1000
+    # Texts are cut by characters, and a Chinese one has three bytes.
+    days = [a_day_of_failed_joins(letter * 16_000) for letter in "x机"]
+    state = max(len(each.trimmed().model_dump_json().encode()) for each in days) / 1000
+    title = "state when the workflow continues as new, 1,000 Nodes, worst day"
     return [
         *(row for size in SIZES for row in asyncio.run(_sized(size))),
-        ("state when the workflow continues as new, 1,000 Nodes, worst day", state, 200.0, "kB"),
+        _compared((title, state, 200.0, "kB"), _FORMER_STATE_KB),
+        *asyncio.run(_drain()),
     ]
 
 
-async def _sized(size: Size) -> list[Row]:
+def _compared(row: Row, former: float | None) -> Row:
+    name, value, limit, unit = row
+    if former is None:
+        return row
+    return f"{name} ({value / former:.3f} of 0.2.0's {former:g} {unit})", value, limit, unit
+
+
+@asynccontextmanager
+async def _stage() -> AsyncIterator[Stage]:
     async with AsyncExitStack() as ends:
         environment = await ends.enter_async_context(temporal_server())
         target = environment.client.service_client.config.target_host
@@ -40,11 +70,48 @@ async def _sized(size: Size) -> list[Row]:
         stage = Stage(client)
         await ends.enter_async_context(stage.worker())
         ends.callback(stage.world.lift_faults)
-        largest = max(await pass_bytes(stage, size)) / 1000
-        rows: list[Row] = [(f"history of a pass, {size.title}", largest, size.most / 1000, "kB")]
-        if size.ill:
-            rows.append((f"to decide, {size.title}", _decide_seconds(stage), 0.3, "s"))
-        return rows
+        yield stage
+
+
+async def _sized(size: Size) -> list[Row]:
+    async with _stage() as stage:
+        largest = max(await pass_bytes(stage, size, worst=True)) / 1000
+        history = await stage.handle.fetch_history()
+    row = (f"history of a pass, {size.title}", largest, size.most / 1000, "kB")
+    rows = [_compared(row, _FORMER_PASS_KB.get(size))]
+    if size.ill:
+        # The worker has stopped: its threads would count as well.
+        row = (f"CPU in the workflow for a pass, {size.title}", await _workflow_seconds(history), 0.05, "s")
+        rows.append(_compared(row, _FORMER_WORKFLOW_SECONDS))
+        rows.append((f"CPU in the activity to decide, {size.title}", _decide_seconds(stage), 0.3, "s"))
+    return rows
+
+
+async def _drain() -> list[Row]:
+    """Observed and backed up every minute. The limits are a fifth of Temporal's."""
+    async with _stage() as stage:
+        await stage.create()
+        await stage.until(Phase.RUNNING)
+        fill(stage, SIZES[1])
+        added = await longest_drain(stage, timedelta(minutes=1), backups=24 * 60)
+    title = f"history of a drain of 24 hours, {SIZES[1].title}"
+    return [
+        (title, sum(each.ByteSize() for each in added) / 1000, MOST_HISTORY_BYTES / 5 / 1000, "kB"),
+        (title, len(added), MOST_HISTORY_EVENTS / 5, "events"),
+    ]
+
+
+async def _workflow_seconds(history: WorkflowHistory) -> float:
+    """All that the workflow does for a pass and its step, by a replay: none of it is planning."""
+    replayer = Replayer(
+        workflows=WORKFLOWS,
+        data_converter=pydantic_data_converter,
+        workflow_runner=UnsandboxedWorkflowRunner(),
+    )
+    scheduled = [each.activity_task_scheduled_event_attributes.activity_type.name for each in history.events]
+    began = time.process_time()
+    await replayer.replay_workflow(history)
+    return (time.process_time() - began) / scheduled.count("reconcile_pass")
 
 
 def _decide_seconds(stage: Stage) -> float:

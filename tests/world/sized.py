@@ -15,6 +15,7 @@ from wdrip import names
 from wdrip.models.cluster import Phase
 from wdrip.models.node_pool import LONGEST_DRAIN_SECONDS, NodePoolSpec
 from workflows.backup.workflow import BACKED_UP
+from workflows.cluster.state import MOST_ATTEMPTS
 
 MOST_HISTORY_BYTES = 50 * 1024 * 1024
 MOST_HISTORY_EVENTS = 50 * 1024
@@ -25,8 +26,9 @@ LONGEST_DRAIN = timedelta(seconds=LONGEST_DRAIN_SECONDS)
 
 _PASSES = 5
 _SECONDS = 100.0
-_FASTER = 60
-"""How much faster the clock of an unhealthy cluster runs: its remedies have waiting times."""
+_ILL_SINCE = timedelta(minutes=2)
+"""Longer than the first remedy waits."""
+_REMEDIES = ("restart_services", "drain", "reboot", "replace_system_disk", "delete_machine")
 
 
 @dataclass(frozen=True)
@@ -47,32 +49,54 @@ SIZES = (
 )
 
 
-async def pass_bytes(stage: Stage, size: Size, failures: int = 1) -> list[int]:
+async def pass_bytes(stage: Stage, size: Size, worst: bool = False) -> list[int]:
     """Bytes of all events of each pass: inputs and results, the step that it decided on, and the wait.
 
-    failures: how many remedies fail meanwhile at least, where Nodes are NotReady.
+    worst: where Nodes are NotReady, continue until the workflow carries as many failed attempts as it can,
+    and then let a remedy take so long that the cluster is watched during it.
     """
     await stage.create()
     await stage.until(Phase.RUNNING)
     await stage.until_idle()
-    fill(stage, size)
+    world, before = stage.world, len(await _passes(stage))
+    # Each failure is remembered, and given to the passes after it.
+    world.last_words = "x" * 1000
+    _fail_remedies(stage, Fault.REFUSED)
     if size.ill:
-        # Each failure is remembered, and given to the passes after it.
-        stage.world.last_words = "x" * 1000
-        stage.world.fail("restart_services", Fault.REFUSED)
-        stage.world.cluster.hurry(_FASTER)
+        # Back, not ahead: failures are remembered by the workflow's clock.
+        world.cluster.advance(-_ILL_SINCE)
+    fill(stage, size)
+    await _further_passes(stage, _PASSES)
+    if size.ill:
+        world.cluster.set_clock_right()
+        world.cluster.tick()
+        failures = MOST_ATTEMPTS + 1 if worst else 1
+        await stage.until_seen(
+            "failed", lambda: sum(map(world.calls.count, _REMEDIES)) >= failures, _SECONDS + 5 * failures
+        )
+        if worst:
+            _fail_remedies(stage, Fault.HANGS)
+            await stage.until_seen("hanging", lambda: world.is_hanging)
+            looks = world.looks.count("observe")
+            await stage.until_seen("watched", lambda: world.looks.count("observe") > looks, _SECONDS)
+            _fail_remedies(stage, Fault.REFUSED)
+        await _further_passes(stage, 1)
+    # The last one may not have ended.
+    return (await _passes(stage))[before:-1]
+
+
+def _fail_remedies(stage: Stage, fault: Fault) -> None:
+    for each in _REMEDIES:
+        stage.world.fail(each, fault)
+
+
+async def _further_passes(stage: Stage, count: int) -> None:
+    """Wait until so many have ended."""
     before = len(await _passes(stage))
-    async with asyncio.timeout(_SECONDS + 5 * failures):
-        while len(passes := await _passes(stage)) <= before + _PASSES or not _acted(stage, size, failures):
+    async with asyncio.timeout(_SECONDS):
+        while len(await _passes(stage)) <= before + count:
             stage.world.cluster.tick()
             await asyncio.sleep(0.1)
-    # The last one may not have ended.
-    return passes[before:-1]
-
-
-def _acted(stage: Stage, size: Size, failures: int) -> bool:
-    """Whether the passes have decided on the remedy: on a busy host that takes more of them."""
-    return not size.ill or stage.world.calls.count("restart_services") >= failures
 
 
 async def longest_drain(stage: Stage, pause: timedelta, backups: int) -> list[HistoryEvent]:

@@ -10,7 +10,7 @@ from temporalio import activity
 
 from activities.backup.backups import retain
 from activities.backup.snapshots import URL_SECONDS, Snapshots
-from activities.machine.run_command import carry_out
+from activities.machine.run_command import run_operation
 from activities.support import clock
 from activities.support.clients import Clients
 from activities.support.memory import read_memory
@@ -101,7 +101,7 @@ class Copies:
                 for part in left[:PARTS_AHEAD]
             }
             url = first.presigned_get(entry.path, URL_SECONDS)
-            output = carry_out(ecs, machine.instance_id, copy_snapshot(entry, url, upload_id, urls))
+            output = run_operation(ecs, machine.instance_id, copy_snapshot(entry, url, upload_id, urls))
             try:
                 etags |= arrived_parts(output)
             except ValueError as error:

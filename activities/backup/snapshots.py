@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 from activities.machine.etcd_members import read_members
 from activities.machine.lookup import machines_in_service
-from activities.machine.run_command import carry_out, start_unattended
+from activities.machine.run_command import run_operation, start_unattended
 from activities.support import clock
 from wdrip import names
 from wdrip.clients.ecs import EcsClient
@@ -122,7 +122,7 @@ class Snapshots:
             upload_id=upload_id,
             urls=self._urls(date, upload_id, range(1, PARTS_AHEAD + 1)),
         )
-        output = carry_out(self.ecs, machine.instance_id, operation)
+        output = run_operation(self.ecs, machine.instance_id, operation)
         try:
             return Taken(taken(output), encrypted(output) if encrypt else None, arrived_parts(output))
         except ValueError as error:
@@ -136,7 +136,7 @@ class Snapshots:
         while left := parts_left(size, etags):
             urls = self._urls(date, upload_id, left[:PARTS_PER_COMMAND])
             operation = upload_parts(date, upload_id, urls, size, encrypted=snapshot.ciphertext is not None)
-            output = carry_out(self.ecs, machine.instance_id, operation)
+            output = run_operation(self.ecs, machine.instance_id, operation)
             try:
                 etags |= arrived_parts(output)
             except ValueError as error:
@@ -161,7 +161,7 @@ class Snapshots:
     def verify(self, machine: MachineState, entry: BackupEntry) -> tuple[Verdict, str]:
         """Fetch the backup on the machine and verify that it restores; also returns the log of that."""
         url = self.bucket.presigned_get(entry.path, URL_SECONDS)
-        output = carry_out(self.ecs, machine.instance_id, verify_snapshot(entry, url))
+        output = run_operation(self.ecs, machine.instance_id, verify_snapshot(entry, url))
         try:
             return verdict_of(output, clock.now()), output
         except ValueError as error:

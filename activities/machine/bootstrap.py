@@ -7,7 +7,7 @@ operation's log when it failed.
 import hashlib
 from uuid import uuid4
 
-from activities.machine.run_command import carry_out, last_words
+from activities.machine.run_command import last_words, run_operation
 from activities.support.clients import Clients
 from activities.support.packages import package_of, read_index
 from activities.support.secrets import read_bundle
@@ -27,7 +27,7 @@ URL_SECONDS = 600
 
 def run(clients: Clients, task: NodeTask, operation: NodeOperation) -> str:
     """Carry an operation out on the machine; returns its output."""
-    return carry_out(clients.ecs(task.record.provider), task.machine.instance_id, operation)
+    return run_operation(clients.ecs(task.record.provider), task.machine.instance_id, operation)
 
 
 def prepare_identity(clients: Clients, task: NodeTask) -> str:

@@ -4,7 +4,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 
-from activities.machine.run_command import carry_out, looked_at
+from activities.machine.run_command import looked_at, run_operation
 from activities.support import clock
 from activities.support.parallel import side_by_side
 from wdrip import names
@@ -179,4 +179,4 @@ def on_a_member(
     well = etcd.healthy_voters(besides)
     if not well:
         raise PermanentError("etcd has no healthy voter to run the command on")
-    return carry_out(ecs, well[0][0].instance_id, operation)
+    return run_operation(ecs, well[0][0].instance_id, operation)

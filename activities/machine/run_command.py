@@ -62,7 +62,7 @@ class Glance:
     """Why the cloud passed it on to no machine: then silence says nothing of this one. Otherwise empty."""
 
 
-def carry_out(
+def run_operation(
     ecs: EcsClient, instance_id: str, operation: NodeOperation, taken_up_within: timedelta | None = None
 ) -> str:
     """Run `operation` on the machine, or attach to its run, until it ends; returns its output.

@@ -9,7 +9,7 @@ from activities.machine.etcd_members import Membership, membership, on_a_member
 from activities.machine.join import Joining
 from activities.machine.launch import read_outputs, run_master
 from activities.machine.lookup import await_running, machines_in_service, require_machine
-from activities.machine.run_command import carry_out, looked_at
+from activities.machine.run_command import looked_at, run_operation
 from activities.support.attempts import attempted, attempted_on
 from activities.support.clients import Clients
 from activities.support.load_balancer import put_behind
@@ -119,7 +119,7 @@ class MasterSteps:
             if len(votes) > 1 and not full and not without.safe:
                 raise PermanentError(f"its member cannot pause: {without.reason}")
             machine = require_machine(ecs, task.record, task.act.target.instance_id)
-            carry_out(ecs, machine.instance_id, etcd.defragment_etcd_member(machine.private_ip))
+            run_operation(ecs, machine.instance_id, etcd.defragment_etcd_member(machine.private_ip))
 
         return attempted(task, work)
 

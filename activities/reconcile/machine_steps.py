@@ -16,7 +16,7 @@ from activities.machine.lookup import (
     find_machine,
     require_machine,
 )
-from activities.machine.run_command import DELIVERY, carry_out
+from activities.machine.run_command import DELIVERY, run_operation
 from activities.support.attempts import attempt, attempted, attempted_on
 from activities.support.clients import Clients
 from activities.support.cluster_api import await_node, cluster_api
@@ -101,7 +101,7 @@ class MachineSteps:
 
         def work() -> None:
             machine, ecs = self._required(task), self._ecs(task)
-            output = carry_out(ecs, machine.instance_id, restart_services(), taken_up_within=DELIVERY)
+            output = run_operation(ecs, machine.instance_id, restart_services(), taken_up_within=DELIVERY)
             if lacks_kubelet_certificate(output):
                 replace_kubelet_certificate(self._clients, _node(task, machine))
 
@@ -113,10 +113,10 @@ class MachineSteps:
 
         def work() -> None:
             machine, ecs = self._required(task), self._ecs(task)
-            output = carry_out(ecs, machine.instance_id, renew_certificates())
+            output = run_operation(ecs, machine.instance_id, renew_certificates())
             if lacks_kubelet_certificate(output):
                 replace_kubelet_certificate(self._clients, _node(task, machine))
-                carry_out(ecs, machine.instance_id, renew_certificates())
+                run_operation(ecs, machine.instance_id, renew_certificates())
 
         return attempted(task, work)
 

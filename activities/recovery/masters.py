@@ -10,7 +10,7 @@ from activities.create.first_master import Bootstrap
 from activities.machine.join import Joining
 from activities.machine.launch import read_outputs, run_master
 from activities.machine.lookup import await_running, cluster_tags, look_up, recorded
-from activities.machine.run_command import carry_out
+from activities.machine.run_command import run_operation
 from activities.support import clock
 from activities.support.clients import Clients
 from activities.support.readable import bucket_of
@@ -179,7 +179,7 @@ class RecoveryMasters:
         return self._clients.ecs(task.record.provider)
 
     def _run(self, task: StageCall, operation: NodeOperation) -> str:
-        return carry_out(self._ecs(task), task.node.machine.instance_id, operation)
+        return run_operation(self._ecs(task), task.node.machine.instance_id, operation)
 
 
 def _is_coming(instance: Instance, attempt_id: str) -> bool:

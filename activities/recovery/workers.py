@@ -7,7 +7,7 @@ from functools import partial
 from temporalio import activity
 
 from activities.machine.lookup import machines_in_service
-from activities.machine.run_command import DELIVERY, carry_out
+from activities.machine.run_command import DELIVERY, run_operation
 from activities.recovery.addons import PROXY_LABEL
 from activities.support.clients import Clients
 from activities.support.cluster_api import cluster_api
@@ -105,7 +105,7 @@ class RecoveryWorkers:
         # One that starts no command must not hold up kube-proxy on the others, nor the new masters.
         within = datetime.now(UTC) - activity.info().scheduled_time + DELIVERY
         try:
-            carry_out(ecs, worker.instance_id, restart_services(), taken_up_within=within)
+            run_operation(ecs, worker.instance_id, restart_services(), taken_up_within=within)
         except WdripError as error:
             return f"{worker.instance_id}: {error}"
         return ""

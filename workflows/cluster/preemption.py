@@ -32,7 +32,7 @@ class RunningStep:
             self._reason = reason
             self._task.cancel()
 
-    async def carry_out(self, work: Coroutine[Any, Any, StepResult]) -> StepResult:
+    async def run(self, work: Coroutine[Any, Any, StepResult]) -> StepResult:
         """The step's result. Raises Preempted, or what the work raises."""
         task = self._task = asyncio.create_task(work)
         try:

@@ -276,7 +276,7 @@ class Reconciler:
         started, stalls = workflow.now(), self._stalls.pop(step.key, 0) + 1
         try:
             async with self._tracker.step(plan) as shown:
-                result = await running.carry_out(perform(self._record, step, plan))
+                result = await running.run(perform(self._record, step, plan))
         except FailureError as error:
             if never_began(error):
                 # Nothing was tried, so nothing is said to have been without effect.

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from activities.machine.run_command import carry_out
+from activities.machine.run_command import run_operation
 from tests.activities.conftest import Run
 from tests.world.cloud import MemoryCloud, answer
 from wdrip.clients.errors import ThrottledError
@@ -17,7 +17,7 @@ OPERATION = NodeOperation(name="etcd", script="echo etcd\n")
 
 
 def carried_out(cloud: MemoryCloud) -> str:
-    return carry_out(cloud.ecs("alibaba.test"), "i-1", OPERATION)
+    return run_operation(cloud.ecs("alibaba.test"), "i-1", OPERATION)
 
 
 def test_the_output_of_a_success_is_returned(cloud: MemoryCloud, run: Run) -> None:
@@ -89,4 +89,4 @@ def test_a_machine_that_a_throttled_cloud_did_not_ask_has_all_its_time_afterward
         raise ThrottledError("RunCommand is throttled", 2 * patience.total_seconds())
 
     monkeypatch.setattr(cloud.machines, "run_command", throttled_once)
-    assert run(lambda: carry_out(cloud.ecs("alibaba.test"), "i-1", OPERATION, patience)) == "restarted"
+    assert run(lambda: run_operation(cloud.ecs("alibaba.test"), "i-1", OPERATION, patience)) == "restarted"

@@ -11,7 +11,7 @@ from temporalio.testing import ActivityEnvironment
 
 from activities.machine import etcd_members as membership
 from activities.machine.etcd_members import Heard, hear_masters
-from activities.machine.run_command import DELIVERY, carry_out
+from activities.machine.run_command import DELIVERY, run_operation
 from activities.reconcile import machine_steps as machines
 from activities.reconcile.machine_steps import MachineSteps
 from tests.activities.conftest import Run
@@ -61,7 +61,7 @@ def after(age: timedelta) -> Run:
 
 
 def restarted(cloud: MemoryCloud) -> str:
-    return carry_out(cloud.ecs("alibaba.test"), "i-1", OPERATION, taken_up_within=DELIVERY)
+    return run_operation(cloud.ecs("alibaba.test"), "i-1", OPERATION, taken_up_within=DELIVERY)
 
 
 # Restarting.

@@ -7,7 +7,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from activities.create.index import Index
-from activities.machine.run_command import LAST_WORDS, carry_out, last_words
+from activities.machine.run_command import LAST_WORDS, last_words, run_operation
 from activities.support import clock
 from activities.support.logs import MOST_LOGS, logs_kept
 from activities.support.parallel import side_by_side
@@ -32,7 +32,7 @@ def fail(cloud: MemoryCloud, record: ClusterRecord, run: Run, output: str = LOG,
 
     def work() -> None:
         with logs_kept(cloud.clients(), record.key):
-            carry_out(cloud.ecs("alibaba.test"), "i-1", OPERATION)
+            run_operation(cloud.ecs("alibaba.test"), "i-1", OPERATION)
 
     with pytest.raises(PermanentError) as failed:
         run(work)
@@ -84,7 +84,7 @@ def test_d3_an_operation_that_does_not_end_leaves_its_log_too(
 
     def work() -> None:
         with logs_kept(cloud.clients(), record.key):
-            carry_out(cloud.ecs("alibaba.test"), "i-1", OPERATION)
+            run_operation(cloud.ecs("alibaba.test"), "i-1", OPERATION)
 
     with pytest.raises(PermanentError) as failed:
         run_late(work)
@@ -112,7 +112,7 @@ def test_d3_steps_side_by_side_keep_their_logs(cloud: MemoryCloud, record: Clust
 
     def work() -> str:
         try:
-            return carry_out(cloud.ecs("alibaba.test"), "i-1", OPERATION)
+            return run_operation(cloud.ecs("alibaba.test"), "i-1", OPERATION)
         except PermanentError as error:
             return str(error)
 
@@ -136,7 +136,7 @@ def test_a_log_has_the_time_of_its_operation_whatever_the_workers_clock_says(
     def work() -> None:
         clock.set_right(began)
         with logs_kept(cloud.clients(), record.key), suppress(PermanentError):
-            side_by_side([lambda: carry_out(cloud.ecs("alibaba.test"), "i-1", OPERATION)], 1)
+            side_by_side([lambda: run_operation(cloud.ecs("alibaba.test"), "i-1", OPERATION)], 1)
 
     copy_context().run(run, work)
     written = names.log_time(next(iter(logs(cloud))))

@@ -68,7 +68,6 @@ _JSON_WITH_TODAYS_GO = ("github.com/json-iterator/go@v1.1.12", "github.com/moder
 _DNS_MAIN = """package main
 
 import (
-	_ "github.com/{caddy}/caddy/onevent"
 {plugins}
 	"github.com/coredns/coredns/coremain"
 )
@@ -198,7 +197,7 @@ def coredns(version: str) -> Project:
     is_old = minor(version) < (1, 8)
     names = _DNS_PLUGINS if is_old else sorted((*_DNS_PLUGINS, *_LATER_DNS_PLUGINS))
     plugins = [f"{_DNS}/plugin/{name}" for name in names]
-    imports = "\n".join(f'\t_ "{path}"' for path in plugins)
+    paths = plugins if is_old else ["github.com/coredns/caddy/onevent", *plugins]
     return Project(
         name="coredns",
         module=_DNS,
@@ -206,7 +205,7 @@ def coredns(version: str) -> Project:
         programs={"coredns": "./coredns"},
         asks={"coredns": ("-version",)},
         imports=(f"{_DNS}/coremain", *plugins),
-        mains={"coredns": _DNS_MAIN.format(caddy="caddyserver" if is_old else "coredns", plugins=imports)},
+        mains={"coredns": _DNS_MAIN.format(plugins="\n".join(f'\t_ "{path}"' for path in paths))},
         newer=_JSON_WITH_TODAYS_GO if is_old else (),
     )
 

@@ -53,11 +53,11 @@ def observe(clients: Clients, record: ClusterRecord, memory: Memory) -> Observed
     if needs_masters(memory, clock.now()):
         # Each may wait for an answer that never comes.
         (api, view, at), heard = both(
-            lambda: _api(clients, record), lambda: hear_masters(ecs, machines, unread)
+            lambda: _api(clients, record, machines), lambda: hear_masters(ecs, machines, unread)
         )
         confirmed = None
     else:
-        api, view, at = _api(clients, record)
+        api, view, at = _api(clients, record, machines)
         confirmed = _confirmed(memory, at, machines, view) if view else None
         heard = Heard(confirmed) if confirmed else hear_masters(ecs, machines, unread)
     # Nodes and members may name machines that no other source knows.
@@ -115,8 +115,10 @@ def _compared(
     return memory.different_members if found is None else found
 
 
-def _api(clients: Clients, record: ClusterRecord) -> tuple[Health, ApiView | None, datetime]:
-    health, view = look_at_api(clients, record)
+def _api(
+    clients: Clients, record: ClusterRecord, machines: Sequence[MachineState]
+) -> tuple[Health, ApiView | None, datetime]:
+    health, view = look_at_api(clients, record, machines)
     return health, view, clock.now()
 
 
@@ -128,19 +130,23 @@ def _stack(clients: Clients, record: ClusterRecord) -> Stack | None:
     return None if stack is None or stack.deleted or not stack.outputs else stack
 
 
-def look_at_api(clients: Clients, record: ClusterRecord) -> tuple[Health, ApiView | None]:
-    """The API server's health, and what it returned; None unless it is healthy."""
-    found = [_try_api(clients, record)]
+def look_at_api(
+    clients: Clients, record: ClusterRecord, machines: Sequence[MachineState] | None = None
+) -> tuple[Health, ApiView | None]:
+    """The API server's health, and what it returned; None unless it is healthy. machines: see `read_api`."""
+    found = [_try_api(clients, record, machines)]
     if found[0] is None or found[0][0] is not Health.HEALTHY:
         # A server that hangs uses the whole timeout at each try.
-        found += side_by_side([partial(_try_api, clients, record)] * (API_TRIES - 1), API_TRIES)
+        found += side_by_side([partial(_try_api, clients, record, machines)] * (API_TRIES - 1), API_TRIES)
     answers = [each for each in found if each is not None]
     # One server may refuse what the others accept, e.g. because its clock is wrong.
     well = next((each for each in answers if each[0] is Health.HEALTHY), None)
     return well or next(iter(answers), (Health.UNHEALTHY, None))
 
 
-def _try_api(clients: Clients, record: ClusterRecord) -> tuple[Health, ApiView | None] | None:
+def _try_api(
+    clients: Clients, record: ClusterRecord, machines: Sequence[MachineState] | None
+) -> tuple[Health, ApiView | None] | None:
     """Over a separate connection; None when there was no answer.
 
     Whatever is wrong with an answer, the masters behind the API server are cared for all the same.
@@ -148,7 +154,7 @@ def _try_api(clients: Clients, record: ClusterRecord) -> tuple[Health, ApiView |
     try:
         with cluster_api(clients, record) as api:
             api.reach()
-            return Health.HEALTHY, read_api(api, record.uid)
+            return Health.HEALTHY, read_api(api, record.uid, machines)
     except (PermanentError, UnreadableError):
         # It answers, but rejects the request, or the secrets are gone: that says nothing about its health.
         return Health.UNKNOWN, None

@@ -1,5 +1,6 @@
 """What a cluster's API returns: Nodes, wdrip's own objects, and the workload."""
 
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
@@ -9,7 +10,7 @@ from wdrip.clients import cluster_objects as objects
 from wdrip.clients.kubernetes import ClusterApi
 from wdrip.errors import InvalidInput
 from wdrip.models.kept_objects import KeptObject, KeptObjects
-from wdrip.models.observation import Definition, MasterSetState, NodePoolState, NodeState
+from wdrip.models.observation import Definition, MachineState, MasterSetState, NodePoolState, NodeState
 from wdrip.models.optional_addon import ADDONS
 from wdrip.models.resources import MASTER_SETS_DEFINITION, NODE_POOLS_DEFINITION
 from wdrip.models.workload import BudgetState, NodeRoom, PodState
@@ -31,6 +32,7 @@ class ApiView:
     """The NodePools that are being deleted with their definition, or with an earlier one."""
     raw_nodes: tuple[dict[str, Any], ...]
     pods: tuple[PodState, ...]
+    """Empty, as are the budgets, while no decision depends on them."""
     ready_api_servers: frozenset[str]
     """Names of the Nodes whose API server is Ready."""
     budgets: tuple[BudgetState, ...]
@@ -48,15 +50,19 @@ class ApiView:
         )
 
 
-def read_api(api: ClusterApi, cluster_uid: str) -> ApiView:
-    """Read everything. Raises what the client raises."""
+def read_api(api: ClusterApi, cluster_uid: str, machines: Sequence[MachineState] | None = None) -> ApiView:
+    """Read what decisions depend on. Raises what the client raises.
+
+    machines: the cluster's, which show whether its workload matters; None: the caller does not need that.
+    """
     leases = {each["metadata"]["name"]: objects.lease_renewal(each) for each in api.list_node_leases()}
     raw_nodes = tuple(api.list_nodes())
     master_set, pools = api.master_set(), api.served_node_pools()
     # After the objects: those deleted with their definition were deleted after it was.
     definitions = read_definitions(api)
     understood = None if pools is None else _understood(pools)
-    raw_pods = api.list_pods()
+    with_workload = machines is not None and _needs_workload(understood or (), machines, raw_nodes)
+    raw_pods, budgets = (api.list_pods(), api.list_budgets()) if with_workload else ([], [])
     autoscaled = any(each.spec.autoscaling for each in understood or ())
     pods, attachable = _pods(api, raw_pods, autoscaled=autoscaled)
     starts = objects.starts_by_node(api.list_kubelet_events(objects.KUBELET_STARTED))
@@ -80,10 +86,23 @@ def read_api(api: ClusterApi, cluster_uid: str) -> ApiView:
         ending=_ending(definitions, pools or ()),
         raw_nodes=raw_nodes,
         pods=pods,
-        ready_api_servers=frozenset(filter(None, map(objects.ready_api_server, raw_pods))),
-        budgets=tuple(objects.budget_state(each) for each in api.list_budgets()),
+        ready_api_servers=frozenset(filter(None, map(objects.ready_api_server, api.list_api_server_pods()))),
+        budgets=tuple(objects.budget_state(each) for each in budgets),
         addons=_addons(api),
         attachable=attachable,
+    )
+
+
+def _needs_workload(
+    pools: Sequence[NodePoolState], machines: Sequence[MachineState], raw_nodes: Sequence[dict[str, Any]]
+) -> bool:
+    """Whether pods may decide something: the size of a pool, or which of its machines are removed first."""
+    sizes = Counter(each.node_pool for each in machines)
+    # Their machines are looked up later, and may belong to any pool.
+    unknown = {each["metadata"]["name"] for each in raw_nodes} - {each.node_name for each in machines}
+    return any(
+        each.spec.autoscaling or each.deleting or sizes[each.name] + len(unknown) > each.desired
+        for each in pools
     )
 
 

@@ -77,6 +77,10 @@ class ScriptedApi(MemoryApi):
     def list_pods(self, node: str = "") -> list[Json]:
         return [each for each in self.pods if node in ("", each["spec"]["nodeName"])]
 
+    def list_api_server_pods(self) -> list[Json]:
+        labelled = [(each, each["metadata"].get("labels", {})) for each in self.pods]
+        return [each for each, labels in labelled if labels.get("component") == "kube-apiserver"]
+
     def list_system_objects(self, plural: str) -> list[Json]:
         self._answer()
         return list(self.system.get(plural, {}).values())

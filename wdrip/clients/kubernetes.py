@@ -218,6 +218,11 @@ class ClusterApi:
         selector = f"fieldSelector=spec.nodeName%3D{node}" if node else "resourceVersion=0"
         return self._list(PODS, "list the pods", selector)
 
+    def list_api_server_pods(self) -> list[Json]:
+        """The pods of the API servers as the server's cache has them, as JSON."""
+        selector = "labelSelector=component%3Dkube-apiserver&resourceVersion=0"
+        return self._list(_SYSTEM_PODS, "list the pods of the API servers", selector)
+
     def list_claims(self) -> list[Json]:
         """All PersistentVolumeClaims, as JSON."""
         return self._list("/api/v1/persistentvolumeclaims", "list the volume claims")

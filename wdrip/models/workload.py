@@ -220,7 +220,7 @@ class PoolOutlook(_Model):
     """The result of reading the workload of one pool."""
 
     loads: dict[str, NodeLoad] = Field(default_factory=dict)
-    """By name of the Node; a missing Node has nothing to move."""
+    """By name of the Node; a missing Node has nothing to move. May be empty unless the pool may shrink."""
     scale: ScaleVerdict | None = None
     """None when the pool has no autoscaling."""
     refusal: Text = ""

@@ -15,7 +15,7 @@ from activities.support import clock
 from tests.activities.conftest import Run
 from tests.activities.masters.test_steps import REPORT as MEMBERS
 from tests.activities.masters.test_steps import indexed
-from tests.activities.scripted import ScriptedCloud, node_item
+from tests.activities.scripted import ScriptedCloud, node_item, pod_item, pool_item
 from tests.world.addons import addon_item
 from tests.world.planes import config
 from tests.world.stocked import stock
@@ -149,6 +149,35 @@ def test_a_worker_that_stays_unhealthy_costs_no_commands_on_masters(
     assert asked(cloud) == 3
 
 
+@pytest.mark.parametrize(
+    ("pool", "needed"),
+    [
+        ("complete", False),
+        ("grows", False),
+        ("shrinks", True),
+        ("is deleted", True),
+        ("is autoscaled", True),
+        ("may have an unlisted machine", True),
+    ],
+)
+def test_all_pods_are_read_only_where_a_decision_needs_them(
+    cloud: ScriptedCloud, record: ClusterRecord, run: Run, pool: str, needed: bool
+) -> None:
+    tags = {names.TAG_CLUSTER: record.name, names.TAG_CLUSTER_UID: record.uid}
+    node = names.node_name(cloud.machines.add("i-w", tags, names.ROLE_WORKER, "p").private_ip, "i-w")
+    cloud.api.node_items[node] = node_item(node)
+    cloud.api.pods.append(pod_item("web", node))
+    item = cloud.api.pools["p"] = pool_item(desired={"grows": 2, "shrinks": 0}.get(pool, 1))
+    if pool == "is deleted":
+        item["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z"
+    if pool == "is autoscaled":
+        item["spec"]["autoscaling"] = {"min": 0, "max": 2}
+    if pool == "may have an unlisted machine":
+        cloud.api.node_items["192.168.0.9.i-x"] = node_item("192.168.0.9.i-x")
+    seen: Observed = run(partial(observe, cloud.clients(), record, Memory()))
+    assert (node in seen.outlooks["p"].loads) is needed
+
+
 def test_the_clusters_own_add_ons_are_seen_and_no_other(cloud: ScriptedCloud, look: Look) -> None:
     cloud.api.system["deployments"] = {name: addon_item(name) for name in ("coredns", "another")}
     assert look(Memory()).addons == ("DaemonSet kube-proxy", "Deployment coredns")
@@ -206,11 +235,17 @@ def test_a7_one_api_server_that_refuses_does_not_hide_the_others(
 
 @pytest.mark.parametrize(
     ("read", "answers"),
-    [("list_nodes", [{"kind": "Pod"}]), ("master_set", {"metadata": None}), ("list_pods", ["<html>"])],
+    [
+        ("list_nodes", [{"kind": "Pod"}]),
+        ("master_set", {"metadata": None}),
+        ("list_pods", ["<html>"]),
+        ("list_api_server_pods", ["<html>"]),
+    ],
 )
 def test_an_api_server_that_sends_nonsense_does_not_end_the_care_for_the_masters(
     cloud: ScriptedCloud, look: Look, monkeypatch: pytest.MonkeyPatch, read: str, answers: Any
 ) -> None:
+    cloud.api.pools["p"] = pool_item(autoscaling={"min": 0, "max": 2})
     monkeypatch.setattr(cloud.api, read, lambda *_: answers)
     seen = look(Memory())
     assert (seen.api, seen.nodes, seen.heard) == (Health.UNKNOWN, None, tuple(MASTERS))

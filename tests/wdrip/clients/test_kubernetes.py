@@ -347,6 +347,12 @@ def test_all_pods_come_from_the_servers_cache_and_those_of_a_node_from_etcd(
     assert "resourceVersion" not in server.query
 
 
+def test_the_pods_of_api_servers_are_selected_by_the_server(server: ApiServer, api: ClusterApi) -> None:
+    server.answers[f"GET {PODS}"] = (200, {"items": []})
+    assert api.list_api_server_pods() == []
+    assert server.query["labelSelector"] == ["component=kube-apiserver"]
+
+
 def test_a_list_may_be_compressed(server: ApiServer, api: ClusterApi) -> None:
     server.answers["GET /api/v1/nodes"] = (200, {"items": [{"metadata": {"name": "n"}}]})
     server.compressed = True

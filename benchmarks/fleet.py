@@ -1,45 +1,55 @@
 """Many clusters on one worker: `python -m benchmarks.fleet N`, by hand; it needs neither root nor machines.
 
 Temporal, the worker's queues and slots, and the streams are real: each cluster has an API server with an
-authority of its own, on which three Nodes write their status each five minutes. Each is backed up every ten
-minutes. Cloud, machines and etcd are simulated. The worker runs in this process, whose processor time and
-memory are measured; everything else runs in others.
+authority of its own, on which three Nodes write their status each five minutes, and which sends a bookmark
+each minute. Each is backed up every ten minutes. The worker runs in this process, whose processor time and
+memory are measured; Temporal and the API servers run in others.
+
+What passes, steps and backups read and write is simulated in memory, so their requests are not in the
+figures: `benchmarks.crowd` shows what a pass costs with a real API server.
 """
 
 import argparse
 import asyncio
 import json
+import logging
+import socket
 import statistics
 import sys
 import tempfile
 import time
+from collections import Counter
 from collections.abc import Callable, Sequence
 from concurrent.futures import ProcessPoolExecutor
 from contextlib import AsyncExitStack
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from functools import partial, wraps
+from itertools import cycle
 from pathlib import Path
 from typing import Any
 
+from aiohttp import ClientSession
 from temporalio import activity
 from temporalio.client import Client
 from temporalio.contrib.pydantic import pydantic_data_converter
+from temporalio.runtime import PrometheusConfig, Runtime, TelemetryConfig
 
 from activities.backup.schedules import BackupSchedules
+from activities.reconcile.following import Following
 from activities.reconcile.kept_streams import KeptStreams
 from activities.reconcile.watch import next_change
 from activities.tasks import Change, WatchTask
 from tests.activities.kept import kept
 from tests.temporal_server import temporal_server
 from tests.world.activities import VERSIONS, SimulatedActivities
-from tests.world.api_server import filled, master_set, node, server_pair
+from tests.world.api_server import StubApiServer, master_set, node, node_pool, server_pair
 from tests.world.cloud import MemoryCloud
 from tests.world.guide import guide_config
 from tests.world.stage import Stage
 from wdrip import names
 from wdrip.clients.cluster_stream import ClusterStream
-from wdrip.clients.kubernetes import MASTER_SETS, NODES
+from wdrip.clients.kubernetes import MASTER_SETS, NODE_POOLS, NODES
 from wdrip.leaving import leave
 from wdrip.models.cluster import ClusterKey, ClusterRecord, Phase
 from wdrip.planning.backup.schedule import backup_spec
@@ -51,10 +61,12 @@ _AT_ONCE = 50
 """Clusters whose keeping begins at the same time."""
 _EDITS = 50
 """Clusters that are scaled at the same moment."""
+_NODES = ("node-0", "node-1", "node-2")
 _STATUS_SECONDS = 300
+_BOOKMARK_SECONDS = 60
 _PATIENCE_SECONDS = 1800
-_BACKUP = timedelta(seconds=30)
-"""What has become due so shortly before the end may still be under way."""
+_BACKUP = timedelta(minutes=10)
+"""A backup that is not there so long after its time counts as skipped."""
 
 
 async def main(count: int, idle_seconds: int) -> None:
@@ -72,7 +84,9 @@ async def main(count: int, idle_seconds: int) -> None:
         authorities = json.loads(await servers.stdout.readline())
         environment = await ends.enter_async_context(temporal_server())
         target = environment.client.service_client.config.target_host
-        client = await Client.connect(target, data_converter=pydantic_data_converter)
+        metrics = _free_address()
+        runtime = Runtime(telemetry=TelemetryConfig(metrics=PrometheusConfig(bind_address=metrics)))
+        client = await Client.connect(target, data_converter=pydantic_data_converter, runtime=runtime)
         stages = [Stage(client, name=f"fleet-{number}", queue=names.TASK_QUEUE) for number in range(count)]
         folder = ends.enter_context(tempfile.TemporaryDirectory())
         activities = _Activities(stages, authorities, MemoryCloud(Path(folder)))
@@ -84,18 +98,9 @@ async def main(count: int, idle_seconds: int) -> None:
         print(f"{count} clusters are kept after {time.monotonic() - began:.0f} s", flush=True)
 
         await asyncio.sleep(idle_seconds / 4)
-        busy, began, since = time.process_time(), time.monotonic(), datetime.now(UTC)
-        await asyncio.sleep(idle_seconds)
-        share = (time.process_time() - busy) / (time.monotonic() - began)
-        print(
-            f"then idle: {share:.1%} of a core, {_status('VmRSS') // 1024} MB, {_status('Threads')} threads",
-            flush=True,
-        )
-        due = _due(stages, since, datetime.now(UTC) - _BACKUP)
-        late = [activities.backups[each] for each in due & activities.backups.keys()]
-        print(
-            f"backups: {len(late)} of {len(due)} taken, the last {max(late, default=0):.0f} s after its time"
-        )
+        since = datetime.now(UTC)
+        await _idle(activities, count, idle_seconds, metrics)
+        await _backups(activities, _due(stages, since, datetime.now(UTC)))
 
         edited = stages[:_EDITS]
         waits = [asyncio.create_task(_first_step(each)) for each in edited]
@@ -105,6 +110,55 @@ async def main(count: int, idle_seconds: int) -> None:
         seconds = await asyncio.gather(*waits)
         median, worst = statistics.median(seconds), max(seconds)
         print(f"edit to first step, {len(edited)} at once: median {median:.1f} s, worst {worst:.1f} s")
+        print(f"most memory at any time: {_status('VmHWM') * 1024 / 1e6:.0f} MB", flush=True)
+        # Each watch would report that the worker is stopping.
+        logging.disable(logging.WARNING)
+
+
+async def _idle(activities: "_Activities", count: int, seconds: int, metrics: str) -> None:
+    """Print what the worker and Temporal do in that time."""
+    beats, before = await _heartbeats(metrics), activities.begun.copy()
+    busy, began = time.process_time(), time.monotonic()
+    await asyncio.sleep(seconds)
+    span = time.monotonic() - began
+    share, begun = (time.process_time() - busy) / span, activities.begun - before
+    beats = await _heartbeats(metrics) - beats
+    memory = _status("VmRSS") * 1024 / 1e6
+    print(f"then idle for {span:.0f} s: {share:.1%} of a core, {memory:.0f} MB, {_status('Threads')} threads")
+    now = datetime.now(UTC)
+    well = [each for each in activities.followed if each.watched.digest(now) and not each.trouble]
+    print(f"watches: {len(well)} of {count} are current, {begun['await_change']} began again meanwhile")
+    hourly = 3600 / span / count
+    print(
+        f"Temporal, a cluster and hour: {begun.total() * hourly:.1f} activities besides backups, "
+        f"{beats * hourly:.0f} heartbeats",
+        flush=True,
+    )
+
+
+async def _backups(activities: "_Activities", due: set[tuple[str, datetime]]) -> None:
+    """Wait for those that are under way, and print how late they were."""
+    while missing := due - activities.backups.keys():
+        if datetime.now(UTC) > max(at for _, at in missing) + _BACKUP:
+            break
+        await asyncio.sleep(1)
+    late = [activities.backups[each] for each in due & activities.backups.keys()]
+    print(f"backups: {len(late)} of {len(due)} taken, at worst {max(late, default=0):.0f} s after their time")
+
+
+async def _heartbeats(metrics: str) -> float:
+    """How many were sent to Temporal so far: the SDK sends only some of those that activities make."""
+    async with ClientSession() as session, session.get(f"http://{metrics}/metrics") as answer:
+        requests = [
+            each for each in (await answer.text()).splitlines() if each.startswith("temporal_request{")
+        ]
+    assert requests
+    return sum(float(each.split()[-1]) for each in requests if '"RecordActivityTaskHeartbeat"' in each)
+
+
+def _free_address() -> str:
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        return f"127.0.0.1:{free.getsockname()[1]}"
 
 
 def _due(stages: Sequence[Stage], since: datetime, until: datetime) -> set[tuple[str, datetime]]:
@@ -130,6 +184,8 @@ async def _adopt(stage: Stage, gate: asyncio.Semaphore) -> None:
     """Keep a cluster of one master that is there already."""
     stage.world.cluster.start_masters(1)
     stage.world.index[stage.name] = _record(stage)
+    # Until there is a first one, each backup is followed by a pass.
+    stage.world.backup_health = stage.world.backup_health.model_copy(update={"last_good": datetime.now(UTC)})
     async with gate:
         await stage.adopt()
         await stage.until_seen("kept", lambda: stage.name in stage.world.schedules, _PATIENCE_SECONDS)
@@ -171,6 +227,10 @@ class _Activities:
         self._cloud, self._streams = cloud, KeptStreams()
         self.backups = dict[tuple[str, datetime], float]()
         """By cluster and time: how many seconds later the backup was there."""
+        self.begun = Counter[str]()
+        """Activities of the clusters' own workflows, by name."""
+        self.followed = list[Following]()
+        """Of the watches that run."""
         secrets = SecretsBundle.new("abcdef.0123456789abcdef")
         self._secrets = {
             name: replace(secrets, cluster_ca=pki.KeyPair(*pair)) for name, pair in authorities.items()
@@ -184,13 +244,18 @@ class _Activities:
 
     @activity.defn
     async def await_change(self, task: WatchTask) -> Change:
+        self.begun["await_change"] += 1
         name = task.cluster.name
         server = names.api_server(_host(int(name.removeprefix("fleet-"))))
         bundle = self._secrets[name]
         async with self._streams.follow(
             server, bundle, partial(ClusterStream.open, server, bundle)
         ) as cluster:
-            return await next_change(cluster, task)
+            self.followed.append(cluster)
+            try:
+                return await next_change(cluster, task)
+            finally:
+                self.followed.remove(cluster)
 
     @activity.defn
     async def schedule_backups(self, cluster: ClusterKey) -> None:
@@ -206,6 +271,8 @@ class _Activities:
         def run(*given: Any) -> Any:
             workflow_id = activity.info().workflow_id or ""
             name = workflow_id.partition("/")[0]
+            if name == workflow_id:
+                self.begun[method.__name__] += 1
             if method.__name__ == "find_due_drill":
                 # The schedule's workflow, whose id ends with the time, asks for it after the backup.
                 at = datetime.fromisoformat(workflow_id.removeprefix(f"{name}/backup/scheduled-"))
@@ -223,7 +290,7 @@ class _Activities:
 async def serve(count: int) -> None:
     """Print the authorities, and serve until the input ends; each line there is the number of a cluster that
     somebody scales."""
-    servers = [filled() for _ in range(count)]
+    servers = [_filled() for _ in range(count)]
     async with AsyncExitStack() as ends:
         authorities = {}
         # Two keys each take a tenth of a second.
@@ -233,10 +300,20 @@ async def serve(count: int) -> None:
             authorities[f"fleet-{number}"] = [authority.certificate, authority.key]
             await ends.enter_async_context(server.serving(authority, _host(number), pair))
         print(json.dumps(authorities), flush=True)
-        reporting = asyncio.create_task(_report(servers))
+        for work in (_report, _send_bookmarks):
+            ends.callback(asyncio.create_task(work(servers)).cancel)
         while line := await asyncio.to_thread(sys.stdin.readline):
             servers[int(line)].put(MASTER_SETS, master_set(generation=2))
-        reporting.cancel()
+
+
+def _filled() -> StubApiServer:
+    """With all Nodes from the start: a new one would be a change."""
+    server = StubApiServer()
+    server.put(MASTER_SETS, master_set())
+    server.put(NODE_POOLS, node_pool("default-nodepool"))
+    for name in _NODES:
+        server.put(NODES, node(name))
+    return server
 
 
 def _pairs(number: int) -> tuple[pki.KeyPair, pki.KeyPair]:
@@ -245,13 +322,24 @@ def _pairs(number: int) -> tuple[pki.KeyPair, pki.KeyPair]:
     return authority, server_pair(authority, _host(number))
 
 
-async def _report(servers: list[Any]) -> None:
-    """Three Nodes of each write their status, spread over the time."""
-    while True:
-        for number in range(3):
-            for server in servers:
-                server.put(NODES, node(f"node-{number}"))
-                await asyncio.sleep(_STATUS_SECONDS / 3 / len(servers))
+async def _report(servers: Sequence[StubApiServer]) -> None:
+    """The Nodes of each write their status."""
+    await _repeat(
+        [partial(each.put, NODES, node(name)) for name in _NODES for each in servers], _STATUS_SECONDS
+    )
+
+
+async def _send_bookmarks(servers: Sequence[StubApiServer]) -> None:
+    await _repeat([each.send_bookmarks for each in servers], _BOOKMARK_SECONDS)
+
+
+async def _repeat(calls: Sequence[Callable[[], None]], seconds: float) -> None:
+    """Each once in that time, spread over it, however busy this process is."""
+    due = time.monotonic()
+    for call in cycle(calls):
+        call()
+        due += seconds / len(calls)
+        await asyncio.sleep(due - time.monotonic())
 
 
 def _host(number: int) -> str:
@@ -261,7 +349,9 @@ def _host(number: int) -> str:
 if __name__ == "__main__":
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("count", type=int, help="clusters")
-    parser.add_argument("--idle", type=int, default=120, help="seconds for which they are left alone")
+    parser.add_argument(
+        "--idle", type=int, default=600, help="seconds left alone; fewer miss passes and backups"
+    )
     parser.add_argument("--servers", action="store_true", help=argparse.SUPPRESS)
     given = parser.parse_args()
     allow_many_clusters()

@@ -42,6 +42,7 @@ class StubApiServer:
         self._objects: dict[str, dict[str, Json]] = defaultdict(dict)
         self._changes: list[tuple[int, str, str, Json]] = []
         self._changed = asyncio.Event()
+        self._bookmarks = 0
 
     def put(self, path: str, item: Json) -> None:
         """Create the object, or change it."""
@@ -62,11 +63,19 @@ class StubApiServer:
         self._changes.clear()
         self._tell("", "", {})
 
+    def send_bookmarks(self) -> None:
+        """Each watch gets the latest version."""
+        self._bookmarks += 1
+        self._wake()
+
     def _tell(self, path: str, change: str, item: Json) -> None:
         self._changes = [
             *self._changes[-_REMEMBERED:],
             (self.version, path, change, json.loads(json.dumps(item))),
         ]
+        self._wake()
+
+    def _wake(self) -> None:
         told, self._changed = self._changed, asyncio.Event()
         told.set()
 
@@ -118,6 +127,7 @@ class StubApiServer:
         response = web.StreamResponse()
         response.content_type = "application/json"
         version, seconds = int(request.query["resourceVersion"]), float(request.query["timeoutSeconds"])
+        bookmarks = self._bookmarks
         # Who asks may leave at any time, also before the answer begins.
         with suppress(ConnectionError):
             await response.prepare(request)
@@ -129,12 +139,15 @@ class StubApiServer:
                             await self._send(response, "ERROR", status)
                             return response
                         changed = self._changed
+                        if bookmarks != self._bookmarks:
+                            bookmarks = self._bookmarks
+                            await self._send(response, "BOOKMARK", _bookmark(version))
                         for at, path, change, item in self._changes:
                             if at > version and path == request.path and _is_selected(request, item):
                                 await self._send(response, change, _event(request, item))
                         version = self.version
                         await changed.wait()
-            await self._send(response, "BOOKMARK", {"metadata": {"resourceVersion": str(version)}})
+            await self._send(response, "BOOKMARK", _bookmark(version))
         return response
 
     async def _send(self, response: web.StreamResponse, change: str, item: Json) -> None:
@@ -172,6 +185,10 @@ def filled() -> StubApiServer:
     server.put(NODE_POOLS, node_pool("default-nodepool"))
     server.put(NODES, node("192.168.0.77.i-1"))
     return server
+
+
+def _bookmark(version: int) -> Json:
+    return {"metadata": {"resourceVersion": str(version)}}
 
 
 def _is_selected(request: web.Request, item: Json) -> bool:

@@ -1,10 +1,10 @@
 """One large cluster: `python -m benchmarks.crowd NODES PODS`, by hand; it needs neither root nor machines.
 
 etcd and the API server are real, from the software package. Nodes and pods are objects, and
-`benchmarks.kubelets` writes what their kubelets would. The watch and the passes are wdrip's own; ECS, ROS and
-the bucket are in memory.
+`benchmarks.kubelets` writes what their kubelets would. Temporal, the worker, its watch and its passes are
+real; ECS, ROS and the bucket are in memory. No backups are taken: they do not use the API server.
 
-wdrip runs in this process. What the API server does for the kubelets is measured first, and left out.
+The worker runs in this process. What the API server does for the kubelets is measured last, and left out.
 """
 
 import argparse
@@ -12,32 +12,37 @@ import asyncio
 import dataclasses
 import json
 import os
+import statistics
 import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import AbstractAsyncContextManager, ExitStack, contextmanager
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import ExitStack, asynccontextmanager, contextmanager
 from datetime import UTC, datetime, timedelta
-from itertools import pairwise
 from pathlib import Path
+from typing import Any
 
-from temporalio.testing import ActivityEnvironment
+from temporalio import activity
 
 from activities.reconcile.following import Following
 from activities.reconcile.reconcile import Reconcile
 from activities.reconcile.tasks import Pass, PassTask
-from benchmarks.kubelets import Crowd
+from activities.tasks import StepResult, StepTask
+from benchmarks.kubelets import LEASE_SECONDS, Crowd
 from tests.activities.masters.test_steps import report
 from tests.activities.scripted import ScriptedCloud
+from tests.temporal_server import temporal_server
 from tests.world.guide import guide_config
+from tests.world.stage import Stage
 from wdrip import names
 from wdrip.clients.cluster_stream import ClusterStream
 from wdrip.clients.kubernetes import ADMINISTRATORS, ClusterApi
 from wdrip.clients.ros import Stack
 from wdrip.errors import WdripError
 from wdrip.leaving import leave
-from wdrip.models.cluster import ClusterRecord, Phase, Versions
+from wdrip.models.backup_health import BackupHealth
+from wdrip.models.cluster import ClusterKey, ClusterRecord, Phase, Versions
 from wdrip.models.resources import (
     DEFAULT_NODE_POOL,
     default_node_pool,
@@ -51,12 +56,16 @@ from wdrip.package.versions import companions
 from wdrip.security import pki
 from wdrip.security.bundle import SecretsBundle
 from wdrip.security.sealing import load_key, seal
+from worker import activities, allow_many_clusters, running_workers
 from workflows.cluster.wakeup import IDLE
 
 _SERVER, _RELAY = "127.49.0.1", "127.49.0.2"
 _ETCD = f"http://{_SERVER}:2379"
 _START_SECONDS = 300
-_PASSES = 5
+_EDITS = 3
+"""Of each kind."""
+_REST_SECONDS = 25
+"""Between edits: with taking it back each is two changes, and a watch delays more than six in a minute."""
 _WATCH = timedelta(hours=1)
 """How often the watch lists everything again."""
 _DAY = timedelta(days=1)
@@ -72,7 +81,9 @@ class Used:
     server: float
     """Processor seconds of the API server."""
     read: int
-    """Bytes that wdrip read from it."""
+    """Bytes that wdrip read from it, with those of TLS."""
+    renewed: int
+    """Leases."""
 
     def since(self, before: "Used") -> "Used":
         """The difference."""
@@ -81,6 +92,7 @@ class Used:
             self.wdrip - before.wdrip,
             self.server - before.server,
             self.read - before.read,
+            self.renewed - before.renewed,
         )
 
 
@@ -92,9 +104,72 @@ class _Cloud(ScriptedCloud):
         with ClusterApi.open(names.api_server(_RELAY), bundle) as api:
             yield api
 
+    @asynccontextmanager
+    async def stream(self, _: str, bundle: SecretsBundle) -> AsyncIterator[ClusterStream]:
+        async with ClusterStream.open(names.api_server(_RELAY), bundle) as stream:
+            yield stream
 
-def main(nodes: int, pods: int, seconds: int) -> None:
-    """Measure for so many seconds without wdrip, then with it, and print the shares."""
+
+class _Activities:
+    """The worker's own, but a step on the pool only takes the edit back."""
+
+    def __init__(self, cloud: _Cloud, api: ClusterApi, workers: int) -> None:
+        self._cloud, self._api, self._workers = cloud, api, workers
+        self.passes = list[tuple[Pass, float]]()
+        """Each with its processor seconds."""
+        self._steps = list[float]()
+        """When each began."""
+
+    def all_of(self) -> list[Callable[..., Any]]:
+        own = (self.reconcile_pass, self.grow_pools, self.shrink_pool, self.look_at_backups)
+        every: list[Callable[..., Any]] = [*activities(self._cloud), *own]
+        return list({activity._Definition.must_from_callable(each).name: each for each in every}.values())
+
+    @activity.defn
+    def reconcile_pass(self, task: PassTask) -> Pass:
+        before = time.process_time()
+        found = Reconcile(self._cloud).reconcile_pass(task)
+        self.passes.append((found, time.process_time() - before))
+        return found
+
+    @activity.defn
+    def grow_pools(self, _: StepTask) -> StepResult:
+        return self._take_back()
+
+    @activity.defn
+    def shrink_pool(self, _: StepTask) -> StepResult:
+        return self._take_back()
+
+    @activity.defn
+    def look_at_backups(self, _: ClusterKey) -> BackupHealth:
+        return BackupHealth(ok=True, reason="BackupRecent", message="")
+
+    def _take_back(self) -> StepResult:
+        self._steps.append(time.monotonic())
+        self._api.set_desired_capacity(DEFAULT_NODE_POOL, self._workers)
+        return StepResult(attempts=())
+
+    async def first_step(self, stage: Stage, more: int) -> float:
+        """Seconds from asking for so many more workers until the step begins."""
+        await self.rest(stage)
+        self._steps.clear()
+        began = time.monotonic()
+        await asyncio.to_thread(self._api.set_desired_capacity, DEFAULT_NODE_POOL, self._workers + more)
+        await stage.until_seen("begun", lambda: bool(self._steps), _START_SECONDS)
+        return self._steps[0] - began
+
+    async def rest(self, stage: Stage) -> None:
+        """Wait until the cluster is idle."""
+        await asyncio.sleep(_REST_SECONDS)
+        await stage.until_seen(
+            "idle",
+            lambda: any(each.decision.kind == "settled" for each, _ in self.passes[-1:]),
+            _START_SECONDS,
+        )
+
+
+def main(nodes: int, pods: int, passes: int, *, autoscaled: bool) -> None:
+    """Time edits, then measure for so many idle passes, then as long without wdrip; print the figures."""
     with tempfile.TemporaryDirectory(prefix="wdrip-crowd-") as place, ExitStack() as ends:
         folder, bundle = Path(place), SecretsBundle.new("abcdef.0123456789abcdef")
         cloud, record = _cluster(folder, bundle, nodes)
@@ -116,60 +191,72 @@ def main(nodes: int, pods: int, seconds: int) -> None:
             assert kubelets.stdin
             assert kubelets.stdout
             print(file=kubelets.stdin, flush=True)
-            read = int(kubelets.stdout.readline())
-            return Used(time.monotonic(), time.process_time(), _processor_seconds(server.pid), read)
+            read, renewed = map(int, kubelets.stdout.readline().split())
+            return Used(time.monotonic(), time.process_time(), _processor_seconds(server.pid), read, renewed)
 
+        print(f"{nodes} Nodes, {pods} pods, Kubernetes {NEWEST_VERSION}", flush=True)
+        # Not through the relay: a person's edits are not wdrip's bytes.
+        api = ends.enter_context(ClusterApi.open(names.api_server(_SERVER), bundle))
+        if autoscaled:
+            bounds = {"min": nodes - 1, "max": nodes}
+            api.change_node_pool(DEFAULT_NODE_POOL, {"spec": {"autoscaling": bounds}})
+        # The autoscaler would take back a number below its bounds.
+        edits = (1,) if autoscaled else (1, -1)
+        idle = asyncio.run(_keep(_Activities(cloud, api, nodes - 1), record, edits, passes, used))
+        listed = asyncio.run(_list(cloud, bundle, used))
         before = used()
-        time.sleep(seconds)
-        alone = used().since(before)
-        print(f"{nodes} Nodes, {pods} pods")
-        print(f"the API server without wdrip: {alone.server / alone.at:.1%} of a core")
-        moments = asyncio.run(_follow(bundle, seconds, used))
-        listed, followed = (after.since(before) for before, after in pairwise(moments))
+        time.sleep(idle.at)
+        _print(nodes, idle, listed, used().since(before))
+
+
+async def _keep(
+    work: _Activities, record: ClusterRecord, edits: tuple[int, ...], passes: int, used: Callable[[], Used]
+) -> Used:
+    """Print what the edits take; return what is used in the time of so many idle passes."""
+    async with temporal_server() as temporal, running_workers(temporal.client, work.all_of()):
+        stage = Stage(temporal.client, name=record.name, queue=names.TASK_QUEUE)
+        stage.world.index[record.name] = record.without_workers
+        await stage.adopt()
+        for more in edits:
+            seconds = [await work.first_step(stage, more) for _ in range(_EDITS)]
+            times = f"median {statistics.median(seconds):.2f} s, worst {max(seconds):.2f} s"
+            print(f"edit to first step, {more:+} worker: {times}", flush=True)
+        await work.rest(stage)
+        work.passes.clear()
         before = used()
-        for _ in range(_PASSES):
-            _pass(cloud, record)
-        passes = used().since(before)
-
-        print(f"{'because of':28}{'wdrip':>10}{'API server':>14}{'read a day':>14}")
-        _print("the watch", followed, timedelta(seconds=followed.at), alone)
-        _print("its lists, each hour", listed, _WATCH, alone)
-        _print("passes, each five minutes", passes, _PASSES * IDLE, alone)
-
-
-def _print(what: str, used: Used, span: timedelta, alone: Used) -> None:
-    """One row: shares of a core, and bytes. span: the time in which an idle cluster uses this much."""
-    # What is less than the noise of the kubelets' own writes comes out as nothing.
-    server = max(0.0, used.server - alone.server / alone.at * used.at)
-    shares = [f"{each / span.total_seconds():.2%}" for each in (used.wdrip, server)]
-    print(f"{what:28}{shares[0]:>10}{shares[1]:>14}{used.read * (_DAY / span) / 1e6:>11.0f} MB")
+        await asyncio.sleep(passes * IDLE.total_seconds())
+        # Each wait begins when a pass has ended, so the last one may be late.
+        await stage.until_seen("reconciled", lambda: len(work.passes) >= passes, _START_SECONDS)
+        idle = used().since(before)
+        if busy := [each.decision for each, _ in work.passes if each.decision.kind != "settled"]:
+            raise RuntimeError(f"the cluster was not idle: {busy}")
+        cost = statistics.mean(each for _, each in work.passes)
+        print(f"idle passes in {idle.at:.0f} s: {len(work.passes)}, each {cost * 1000:.0f} ms of a core")
+        return idle
 
 
-async def _follow(bundle: SecretsBundle, seconds: int, used: Callable[[], Used]) -> Sequence[Used]:
-    """Before the watch, once it has listed everything, and after following for a while."""
-    moments = [used()]
-    async with Following(lambda: _stream(bundle)) as cluster:
+async def _list(cloud: _Cloud, bundle: SecretsBundle, used: Callable[[], Used]) -> Used:
+    """What a new watch uses until it has listed everything."""
+    before = used()
+    async with asyncio.timeout(_START_SECONDS), Following(lambda: cloud.stream("", bundle)) as cluster:
         while not cluster.watched.digest(datetime.now(UTC)):
             await cluster.change(_START_SECONDS)
-        moments.append(used())
-        await asyncio.sleep(seconds)
-        moments.append(await asyncio.to_thread(used))
-    return moments
+        return used().since(before)
 
 
-def _stream(bundle: SecretsBundle) -> AbstractAsyncContextManager[ClusterStream]:
-    return ClusterStream.open(names.api_server(_RELAY), bundle)
-
-
-def _pass(cloud: _Cloud, record: ClusterRecord) -> None:
-    environment = ActivityEnvironment()
-    now, limit = datetime.now(UTC), timedelta(minutes=5)
-    environment.info = dataclasses.replace(
-        environment.info, scheduled_time=now, started_time=now, schedule_to_close_timeout=limit
-    )
-    found: Pass = environment.run(Reconcile(cloud.clients()).reconcile_pass, PassTask(cluster=record.key))
-    if found.decision.kind != "settled":
-        print(f"this pass was not idle: {found.decision}")
+def _print(nodes: int, idle: Used, listed: Used, alone: Used) -> None:
+    """The idle cluster's figures, with the lists that begin each watch."""
+    spans = ((idle, idle.at), (listed, _WATCH.total_seconds()))
+    usual = alone.server / alone.at
+    worker = sum(each.wdrip / seconds for each, seconds in spans)
+    # Below zero when it is less than the noise of the kubelets' own writes.
+    server = sum((each.server - usual * each.at) / seconds for each, seconds in spans)
+    read = sum(each.read / seconds for each, seconds in spans) * _DAY.total_seconds()
+    renewed = [each.renewed * LEASE_SECONDS / each.at / nodes for each in (idle, alone)]
+    print(f"idle, the worker: {worker:.2%} of a core")
+    print(f"idle, the API server because of wdrip: {server:.2%} of a core, beside {usual:.2%} without it")
+    print(f"idle, read from the API server: {read / 1e6:.1f} MB a day")
+    print(f"leases renewed, of those that were due: {renewed[0]:.0%} with wdrip, {renewed[1]:.0%} without")
 
 
 def _cluster(folder: Path, bundle: SecretsBundle, nodes: int) -> tuple[_Cloud, ClusterRecord]:
@@ -273,8 +360,8 @@ def _define(bundle: SecretsBundle, workers: int) -> None:
     while True:
         try:
             with ClusterApi.open(names.api_server(_SERVER), bundle) as api:
-                # The API server makes both itself, later.
-                for name in ("default", "kube-node-lease"):
+                # The API server makes them itself, later.
+                for name in ("default", "kube-system", "kube-node-lease"):
                     api.apply({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}})
                 api.apply_definition(master_set_definition())
                 api.apply_definition(node_pool_definition())
@@ -310,9 +397,11 @@ def _processor_seconds(process: int) -> float:
 
 if __name__ == "__main__":
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("nodes", type=int)
+    parser.add_argument("nodes", type=int, help="one master, and at least one worker")
     parser.add_argument("pods", type=int)
-    parser.add_argument("--seconds", type=int, default=300, help="of each of the two longer measurements")
+    parser.add_argument("--passes", type=int, default=1, help="idle ones to measure; each takes ten minutes")
+    parser.add_argument("--autoscaled", action="store_true", help="then each pass reads all pods")
     given = parser.parse_args()
-    main(given.nodes, given.pods, given.seconds)
+    allow_many_clusters()
+    main(given.nodes, given.pods, given.passes, autoscaled=given.autoscaled)
     leave(0)

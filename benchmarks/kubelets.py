@@ -2,7 +2,8 @@
 
 A process of its own. Its input is a line with the settings of `Crowd`. It fills the API server, prints a
 line, and from then on writes what kubelets write: each Node's lease every ten seconds, its status every five
-minutes. It also relays wdrip's connections, and answers each further line with the bytes that wdrip has read.
+minutes. It also relays wdrip's connections, and answers each further line with the bytes that wdrip has read
+and the number of leases that were renewed.
 """
 
 import asyncio
@@ -10,6 +11,7 @@ import json
 import random
 import ssl
 import sys
+import time
 from collections.abc import Coroutine
 from contextlib import suppress
 from dataclasses import dataclass
@@ -26,11 +28,15 @@ Json = dict[str, Any]
 
 _LEASES = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases"
 _PODS = "/api/v1/namespaces/default/pods"
-_LEASE_SECONDS = 10
+_SYSTEM_PODS = "/api/v1/namespaces/kube-system/pods"
+_SYSTEM_APPS = "/apis/apps/v1/namespaces/kube-system"
+LEASE_SECONDS = 10
 _LEASES_A_STATUS = 30
 _AT_ONCE = 20
 _IMAGES = 50
 """As many as a kubelet reports: most of a Node's size."""
+_ALL_IMAGES = 200
+"""Of the cluster. With the same ones on each Node, a list would be compressed to almost nothing."""
 
 
 @dataclass(frozen=True)
@@ -46,7 +52,7 @@ class Crowd:
     certificate: str
     key: str
     nodes: tuple[str, ...]
-    """Names."""
+    """Names; the first is the master."""
     pods: int
 
 
@@ -57,34 +63,53 @@ class _Kubelets:
         self._gate = asyncio.Semaphore(_AT_ONCE)
         self.relayed = 0
         """Bytes from the API server to wdrip."""
+        self.renewed = 0
+        """Leases."""
 
     async def fill(self) -> None:
         """Create everything."""
         nodes = self._crowd.nodes
         await asyncio.gather(*map(self._register, nodes))
+        await self._start_system(nodes[0])
         await asyncio.gather(
             *(self._start(each, nodes[each % len(nodes)]) for each in range(self._crowd.pods))
         )
+
+    async def _start_system(self, master: str) -> None:
+        """What each pass reads of kube-system."""
+        name = f"kube-apiserver-{master}"
+        pod = _pod(name, master)
+        pod["metadata"] |= {
+            "labels": {"component": "kube-apiserver"},
+            "annotations": {"kubernetes.io/config.mirror": "1"},
+        }
+        await self._send("POST", _SYSTEM_PODS, pod)
+        await self._send("PATCH", f"{_SYSTEM_PODS}/{name}/status", {"status": _running(name)})
+        for plural, addon in (("daemonsets", "kube-proxy"), ("deployments", "coredns")):
+            spec = {"selector": {"matchLabels": {"app": addon}}, "template": _pod(f"{addon}-0", "")}
+            await self._send("POST", f"{_SYSTEM_APPS}/{plural}", {"metadata": {"name": addon}, "spec": spec})
 
     async def _register(self, node: str) -> None:
         await self._send("POST", NODES, _node(node))
         await self._send("POST", _LEASES, {"metadata": {"name": node}, "spec": _renewed(node)})
 
     async def _start(self, number: int, node: str) -> None:
-        name = f"service-{number % 100}-{sha256(str(number).encode()).hexdigest()[:10]}"
+        name = f"service-{number % 100}-{_digest(str(number))[:10]}"
         await self._send("POST", _PODS, _pod(name, node))
-        await self._send("PATCH", f"{_PODS}/{name}/status", {"status": _running()})
+        await self._send("PATCH", f"{_PODS}/{name}/status", {"status": _running(name)})
 
     async def report(self, node: str) -> None:
         """Write as this Node's kubelet does, forever."""
-        await asyncio.sleep(random.uniform(0, _LEASE_SECONDS))
+        await asyncio.sleep(random.uniform(0, LEASE_SECONDS))
         count = random.randrange(_LEASES_A_STATUS)
         while True:
+            began = time.monotonic()
             await self._send("PATCH", f"{_LEASES}/{node}", {"spec": _renewed(node)})
+            self.renewed += 1
             if count % _LEASES_A_STATUS == 0:
                 await self._send("PATCH", f"{NODES}/{node}/status", {"status": {"conditions": _conditions()}})
             count += 1
-            await asyncio.sleep(_LEASE_SECONDS)
+            await asyncio.sleep(began + LEASE_SECONDS - time.monotonic())
 
     async def _send(self, method: str, path: str, body: Json) -> None:
         kind = "application/merge-patch+json" if method == "PATCH" else "application/json"
@@ -95,8 +120,10 @@ class _Kubelets:
                 method, url, data=json.dumps(body), headers={"Content-Type": kind}
             ) as answer,
         ):
+            # A connection whose answer is not read would be closed.
+            text = await answer.text()
             if answer.status >= 300:
-                raise RuntimeError(f"{method} {path}: {await answer.text()}")
+                raise RuntimeError(f"{method} {path}: {text}")
 
     async def relay(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         """Pass one connection on to the API server."""
@@ -122,6 +149,10 @@ async def _quietly(work: Coroutine[Any, Any, None]) -> None:
     """Either side may break the connection off."""
     with suppress(ConnectionError):
         await work
+
+
+def _digest(text: str) -> str:
+    return sha256(text.encode()).hexdigest()
 
 
 def _now() -> str:
@@ -151,7 +182,7 @@ def _conditions() -> list[Json]:
 def _node(name: str) -> Json:
     address = name.partition(".i-")[0]
     room = {"cpu": "4", "memory": "7915928Ki", "pods": "110", "ephemeral-storage": "41151808Ki"}
-    digests = [sha256(f"image {number}".encode()).hexdigest() for number in range(_IMAGES)]
+    digests = [_digest(f"image {each}") for each in random.Random(name).sample(range(_ALL_IMAGES), _IMAGES)]
     images = [f"registry.example/team-{each[:2]}/service-{each[2:8]}" for each in digests]
     return {
         "metadata": {
@@ -160,6 +191,7 @@ def _node(name: str) -> Json:
                 "kubernetes.io/hostname": name,
                 "kubernetes.io/os": "linux",
                 "kubernetes.io/arch": "amd64",
+                "topology.kubernetes.io/region": "cn-hangzhou",
                 "topology.kubernetes.io/zone": "cn-hangzhou-k",
                 "node.kubernetes.io/instance-type": "ecs.c6.xlarge",
             },
@@ -204,7 +236,7 @@ def _pod(name: str, node: str) -> Json:
     }
 
 
-def _running() -> Json:
+def _running(pod: str) -> Json:
     since = "2026-01-01T00:00:00Z"
     kinds = ("Initialized", "Ready", "ContainersReady", "PodScheduled")
     return {
@@ -218,8 +250,8 @@ def _running() -> Json:
                 "ready": True,
                 "restartCount": 0,
                 "image": "registry.example/team/service:v1.2.3",
-                "imageID": f"registry.example/team/service@sha256:{'ab' * 32}",
-                "containerID": f"containerd://{'cd' * 32}",
+                "imageID": f"registry.example/team/service@sha256:{_digest(pod.rpartition('-')[0])}",
+                "containerID": f"containerd://{_digest(pod)}",
                 "state": {"running": {"startedAt": since}},
             }
         ],
@@ -237,12 +269,14 @@ async def main() -> None:
         await kubelets.fill()
         server = await asyncio.start_server(kubelets.relay, crowd.relay, names.API_PORT)
         reports = [asyncio.create_task(kubelets.report(each)) for each in crowd.nodes]
+        # Until each has renewed its lease: filling may take minutes.
+        await asyncio.sleep(LEASE_SECONDS)
         print("filled", flush=True)
         while await asyncio.to_thread(sys.stdin.readline):
             for each in reports:
                 if each.done():
                     each.result()
-            print(kubelets.relayed, flush=True)
+            print(kubelets.relayed, kubelets.renewed, flush=True)
         server.close()
         for each in reports:
             each.cancel()

@@ -1,4 +1,8 @@
-"""Tables: fitted to a terminal's width, whole lines in files and pipes."""
+"""Tables: fitted to a terminal's width, whole lines in files and pipes.
+
+Not by rich, which draws the live views: lists must start without loading it, and it has no column that
+moves below its row.
+"""
 
 import sys
 from collections.abc import Iterable, Sequence

@@ -2,7 +2,8 @@
 
 Asynchronous, unlike `wdrip.clients.kubernetes`: a worker follows a thousand clusters without a thread each.
 The Kubernetes package's own `Watch` opens a second client for each watch, connects again without a pause and
-does not bound what it reads, so only its client is used.
+does not bound what it reads, so only its client is used. Streaming lists are not asked for: they save the
+server memory for large objects, and these lists are rows of a table, or a few objects.
 """
 
 import asyncio

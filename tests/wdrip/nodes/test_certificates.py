@@ -102,3 +102,28 @@ def test_certificates_are_read_again_only_when_one_has_changed(
         sandbox.path("/etc/kubernetes/pki/apiserver.crt").write_text(pair.certificate, encoding="utf-8")
         assert [days_left(), days_left()] == [days, days]
     assert sandbox.path("/run/openssl").read_text(encoding="utf-8").split() == ["read", "read"]
+
+
+def test_a_renewal_asks_no_api_server_and_restarts_it_last_without_waiting_for_watches(
+    sandbox: Sandbox,
+) -> None:
+    sandbox.program(
+        "kubeadm", '#!/bin/bash\n[[ $4 == --kubeconfig && ! -e $5 ]] && echo "$3" >>/run/renewed\n'
+    )
+    sandbox.program(
+        "ctr", '#!/bin/bash\n[[ $4 == kill ]] || exec echo "${6##*==}"\necho "$7 $6" >>/run/killed\n'
+    )
+    for program in ("openssl", "kubectl"):
+        sandbox.program(program, "#!/bin/bash\n")
+    result = sandbox.launch(renew_certificates())
+    assert result.code == 0, result.output
+    assert set(sandbox.path("/run/renewed").read_text(encoding="utf-8").split()) == {
+        *("apiserver", "apiserver-kubelet-client", "front-proxy-client"),
+        *("admin.conf", "controller-manager.conf", "scheduler.conf"),
+    }
+    assert sandbox.path("/run/killed").read_text(encoding="utf-8").splitlines() == [
+        "kube-controller-manager SIGTERM",
+        "kube-scheduler SIGTERM",
+        "kube-apiserver SIGTERM",
+        "kube-apiserver SIGKILL",
+    ]

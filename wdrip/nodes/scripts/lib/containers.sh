@@ -1,14 +1,18 @@
 #!/bin/bash
 # Ending what runs for the cluster on this machine.
 
-# restart_program PROGRAM [SIGNAL]: end its static pod's container; the kubelet starts another.
+# restart_program PROGRAM SIGNAL...: end its static pod's container by these signals, three seconds apart; the kubelet
+# starts another.
 restart_program() {
-    local container
-    ctr --namespace k8s.io containers list --quiet "labels.\"io.kubernetes.container.name\"==$1" |
-        while IFS= read -r container; do
+    local containers container
+    containers=$(ctr --namespace k8s.io containers list --quiet "labels.\"io.kubernetes.container.name\"==$1")
+    while shift && (($#)); do
+        for container in $containers; do
             # An earlier container of the pod has no task any more.
-            ctr --namespace k8s.io tasks kill --signal "${2:-SIGTERM}" "$container" 2>/dev/null || true
+            ctr --namespace k8s.io tasks kill --signal "$1" "$container" 2>/dev/null || true
         done
+        (($# == 1)) || sleep 3
+    done
 }
 
 # Static pods run on without their kubelet.

@@ -21,9 +21,11 @@ openssl x509 -noout -checkend $((60 * 86400)) -in /etc/kubernetes/pki/apiserver.
     fail 1 "kubeadm did not renew the API server's certificate; nothing was restarted"
 # Without its kubelet, no API server starts.
 if tell_ended_kubelet_certificate; then exit 0; fi
-restart_program kube-apiserver
+# The API server comes last: if this ends early, only its age shows that something still has an old certificate.
+restart_program kube-controller-manager SIGTERM
+restart_program kube-scheduler SIGTERM
+# It closes its port at once, and would then wait a minute for watches, which never end.
+restart_program kube-apiserver SIGTERM SIGKILL
 wait_until 180 "the API server to serve the new certificate" serves_new ||
     fail "$NOT_IN_TIME" "the API server does not serve the new certificate"
-restart_program kube-controller-manager
-restart_program kube-scheduler
 say "renewed"

@@ -78,6 +78,9 @@ def wait(recovery: Recovery, run: Run) -> list[str]:
 
 def test_n1_add_ons_that_hold_out_end_the_wait(recovery: Recovery, api: ScriptedApi, clock: Clock) -> None:
     wait(recovery, recovery.run)
+    assert clock.now == 0, "a name that resolves proves both"
+    del api.system["deployments"]["coredns"]
+    wait(recovery, recovery.run)
     assert 3 <= clock.now < 4
     assert look(recovery).ok
 

@@ -190,9 +190,11 @@ def test_a3_nobody_leaves_and_no_pool_shrinks_while_tags_are_missing() -> None:
     assert held(history.look()).condition == "TagsMissing"
     history.cluster.scale(3)
     history.cluster.apply_pool("a", 3)
+    assert held(history.look()).condition == "TagsMissing"
+    history.cluster.apply_pool("a", 0)
     act = history.look()
     assert isinstance(act, Act)
-    # Who is surely the pool's may go.
+    # One that is too many even without the others may go.
     assert (act.step, act.target.instance_ids) == (StepKind.SHRINK_POOL, (history.workers[0],))
     history.cluster.untag(history.workers)
     assert held(history.look()).condition == "TagsMissing"

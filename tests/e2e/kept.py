@@ -215,7 +215,8 @@ class Kept:
         return datetime.fromisoformat(said.strip().removeprefix("notAfter="))
 
     def serving(self, among: set[str]) -> set[str]:
-        """The masters that answer behind the load balancer, by the addresses in their certificates."""
+        """The masters that answer behind the load balancer, by the Node names in their certificates; their
+        addresses. Each certificate has the first master's address, too."""
         host, port, context = tls_context(self.kubeconfig)
         seen: set[str] = set()
         for _ in range(8 * len(among)):
@@ -224,8 +225,12 @@ class Kept:
                 context.wrap_socket(raw, server_hostname=host) as connection,
             ):
                 certificate: Any = connection.getpeercert()
-                seen |= {value for kind, value in certificate["subjectAltName"] if kind == "IP Address"}
-        return seen & {each.private_ip for each in self.masters()}
+                seen |= {value for kind, value in certificate["subjectAltName"] if kind == "DNS"}
+        return {
+            each.private_ip
+            for each in self.masters()
+            if names.node_name(each.private_ip, each.instance_id) in seen
+        }
 
     def _settled(self, kind: str, name: str, count: int) -> bool:
         found = self.get(kind, name)

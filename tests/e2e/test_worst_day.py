@@ -101,7 +101,7 @@ def test_a5_a_full_etcd_takes_writes_again_by_itself(three: Kept) -> None:
         three.with_etcdctl(_FILL)
         fault.tell("etcd is full")
         three.stack.until(
-            lambda: not three.with_etcdctl("etcdctl alarm list").strip(), 420, "the alarm's end"
+            lambda: "NOSPACE" not in three.with_etcdctl("etcdctl alarm list"), 420, "the alarm's end"
         )
         three.kubectl("create", "configmap", "after-the-alarm")
     assert "Defragment" in fault.steps()

@@ -11,7 +11,7 @@ from activities.reconcile.following import Following
 from activities.reconcile.kept_streams import KeptStreams
 from activities.support.clients import Clients
 from activities.support.records import read_record
-from activities.support.secrets import read_bundle
+from activities.support.secrets import session_bundle
 from activities.support.waiting import Waiting, deadline
 from activities.tasks import Change, WatchTask
 from wdrip import names
@@ -50,7 +50,7 @@ class Watch:
         Asynchronous: a worker has thousands of these, and a thread for none.
         """
         record = await asyncio.to_thread(read_record, self._clients, task.cluster)
-        bundle = await asyncio.to_thread(read_bundle, self._clients, record)
+        bundle = await asyncio.to_thread(session_bundle, self._clients, record)
         server = names.api_server(record.endpoints.public)
         connect = partial(self._clients.stream, server, bundle)
         async with self._streams.follow(server, bundle, connect) as cluster:

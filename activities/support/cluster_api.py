@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from activities.support.clients import Clients
-from activities.support.secrets import read_bundle
+from activities.support.secrets import session_bundle
 from activities.support.waiting import Look, wait_for
 from wdrip import names
 from wdrip.clients.kubernetes import ClusterApi
@@ -15,7 +15,7 @@ from wdrip.models.cluster import ClusterRecord
 @contextmanager
 def cluster_api(clients: Clients, record: ClusterRecord) -> Iterator[ClusterApi]:
     """The API of the cluster, as its administrator."""
-    with clients.cluster(names.api_server(record.endpoints.public), read_bundle(clients, record)) as api:
+    with clients.cluster(names.api_server(record.endpoints.public), session_bundle(clients, record)) as api:
         api.network_is_ours = record.config.network.is_ours
         yield api
 

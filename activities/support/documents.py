@@ -1,4 +1,4 @@
-"""Small JSON documents of the bucket that every pass reads; the worker keeps copies for when the bucket does
+"""Small documents of the bucket that every pass reads; the worker keeps copies for when the bucket does
 not answer."""
 
 from collections import OrderedDict
@@ -9,8 +9,8 @@ from threading import Lock
 from wdrip.clients.oss import Bucket
 from wdrip.errors import WdripError
 
-MOST_DOCUMENTS = 5000
-"""Copies that a worker keeps; the least recently read is dropped first. A cluster has three."""
+MOST_DOCUMENTS = 8000
+"""Copies that a worker keeps; the least recently read is dropped first. A cluster has four."""
 
 _log = getLogger(__name__)
 

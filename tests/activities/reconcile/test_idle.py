@@ -22,6 +22,7 @@ from tests.world.stocked import stock
 from wdrip import names
 from wdrip.clients.errors import QuotaExceededError, UnreadableError
 from wdrip.errors import PermanentError
+from wdrip.errors import TemporaryError
 from wdrip.models.cluster import ClusterRecord
 from wdrip.models.decision import Settled
 from wdrip.models.members import Health
@@ -333,3 +334,20 @@ def test_more_masters_cost_no_command_until_one_of_them_has_a_machine(
     tags = {names.TAG_CLUSTER: record.name, names.TAG_CLUSTER_UID: record.uid}
     cloud.machines.add("i-m3", tags, names.ROLE_MASTER)
     assert look(memory).members_read
+
+
+@pytest.mark.parametrize(("has_copy", "health"), [(True, Health.HEALTHY), (False, Health.UNKNOWN)])
+def test_c4_a_bucket_that_is_down_is_not_taken_for_an_api_server_that_is(
+    cloud: ScriptedCloud, look: Look, monkeypatch: pytest.MonkeyPatch, has_copy: bool, health: Health
+) -> None:
+    """The secrets with which wdrip signs in are in the bucket."""
+
+    def unavailable(*_: object) -> None:
+        raise TemporaryError("ServiceUnavailable")
+
+    cloud.oss.name = f"own-{has_copy}"
+    if has_copy:
+        look(Memory())
+    for call in ("get", "read"):
+        monkeypatch.setattr(cloud.oss, call, unavailable)
+    assert look(Memory()).api is health

@@ -41,6 +41,7 @@ from wdrip import names
 from wdrip.clients.ecs import EcsClient
 from wdrip.clients.oss import Bucket
 from wdrip.clients.ros import RosClient
+from wdrip.clients.throttling import throttling
 from wdrip.models.package import PackageIndex
 from wdrip.models.provider_config import Provider, WdripConfig
 from wdrip.security import pki
@@ -149,6 +150,7 @@ class Small:
     def reset(self) -> None:
         """Everything well again: faults, machines, configuration, package index."""
         self.cloud.admin.clear_faults()
+        throttling.cache_clear()
         self.runtime.failing.clear()
         self.runtime.endless.clear()
         self.runtime.deaf = False

@@ -47,7 +47,7 @@ class CloudCalls:
     """Calls of one provider's APIs; see `wdrip.clients.throttling`."""
 
     def __init__(self, provider: Provider) -> None:
-        self._throttling = throttling(provider.access_key_id, provider.region)
+        self._account = (provider.access_key_id, provider.region)
         self._labels = {"provider": provider.key, "region": provider.region}
 
     def __call__(self, operation: Callable[[Any], Any], request: Any, doing: str) -> Any:
@@ -58,7 +58,7 @@ class CloudCalls:
         workflow_id = (activity.in_activity() and activity.info().workflow_id) or ""
         try:
             # Backups and recoveries have workflows below their cluster's.
-            self._throttling.require_open(api, cluster=workflow_id.partition("/")[0])
+            throttling(*self._account).require_open(api, cluster=workflow_id.partition("/")[0])
         except ThrottledError:
             self._measure("postponed")
             raise
@@ -67,7 +67,7 @@ class CloudCalls:
                 return operation(request).body
         except ThrottledError as error:
             self._measure("refused")
-            error.retry_after = self._throttling.close(api, error.named)
+            error.retry_after = throttling(*self._account).close(api, error.named)
             raise
 
     def _measure(self, outcome: str) -> None:

@@ -8,6 +8,7 @@ For some minutes after a refusal, each cluster has its share of half the calls t
 more in the first half of a minute; the rest is for whoever calls.
 """
 
+import math
 import random
 import time
 from collections import Counter, defaultdict
@@ -21,6 +22,9 @@ _SPREAD_SECONDS = 5.0
 
 _SHARED_MINUTES = 5
 """How long after a refusal the calls are shared."""
+
+_LEAST_SHARE = 5
+"""Enough for a pass. Other programs may have used up the account's calls, and this process made only one."""
 
 
 @dataclass
@@ -36,13 +40,14 @@ class _Api:
     """How many calls it took in the last minute in which it refused one."""
     refused: int = -_SHARED_MINUTES
     """That minute."""
-    share: int = 0
-    """Of each cluster, in the first half of this minute."""
+    share: float = math.inf
+    """Of each cluster, in the first half of this minute; one that calls alone shares with nobody."""
 
     def begin(self, minute: int) -> None:
         """Count from now on for this minute."""
         if minute > self.minute:
-            self.share = max(1, self.limit // 2 // max(1, len(self.made)))
+            clusters = len(self.made.keys() - {""})
+            self.share = max(_LEAST_SHARE, self.limit // 2 // clusters) if clusters > 1 else math.inf
             self.minute, self.made = minute, Counter()
 
     def is_used_up(self, cluster: str) -> bool:

@@ -96,3 +96,17 @@ def test_the_backups_of_a_cluster_share_its_calls(now: list[float]) -> None:
     with pytest.raises(ThrottledError, match="other clusters"):
         call("busy/backup/5")
     call("quiet")
+
+
+@pytest.mark.parametrize(("others", "calls"), [((), 100), (("another",), 5)])
+def test_a_refusal_that_others_caused_stops_no_pass_in_the_next_minutes(
+    now: list[float], others: tuple[str, ...], calls: int
+) -> None:
+    """Other programs use the same account, so that this process saw hardly any call succeed."""
+    found = Throttling()
+    for cluster in ("one", *others):
+        found.require_open("DescribeInstances", cluster)
+    found.close("DescribeInstances", None)
+    now.append(MINUTE + 65)
+    for _ in range(calls):
+        found.require_open("DescribeInstances", "one")

@@ -334,7 +334,8 @@ def test_a_list_loads_only_what_it_uses(cluster: str, verb: str) -> None:
     )
     script = (
         f"import sys; from starters.{verb} import main; main([]);"
-        f"print([name for name in {unused!r} if name in sys.modules], file=sys.stderr)"
+        f"print([name for name in {unused!r} if name in sys.modules], file=sys.stderr);"
+        "from wdrip.leaving import leave; leave(0)"
     )
     done = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True)
     assert cluster in done.stdout

@@ -35,7 +35,7 @@ is_node() {
 }
 
 own_api_server_is_ready() {
-    kubectl --kubeconfig /etc/kubernetes/admin.conf --server "https://$WDRIP_IP:6443" get --raw /readyz
+    kubectl --kubeconfig /etc/kubernetes/admin.conf --server "https://$WDRIP_IP:6443" --request-timeout=10s get --raw /readyz
 }
 
 # An interrupted run may have made this machine a node. kubeadm would refuse to register it again; what comes
@@ -53,8 +53,13 @@ resume() {
     fi
 }
 
-# Until it serves the API itself, a master is a client like any other.
-resolve_endpoint "$WDRIP_ENDPOINT_NAME" "$WDRIP_ENDPOINT_ADDRESS"
+# Until it serves the API itself, a master is a client like any other. One that does since an earlier attempt may be
+# behind the load balancer by now, which carries no traffic of its own backends.
+address=$WDRIP_ENDPOINT_ADDRESS
+if [[ -n $WDRIP_IP && -e /etc/kubernetes/kubelet.conf ]] && own_api_server_is_ready >/dev/null 2>&1; then
+    address=$WDRIP_IP
+fi
+resolve_endpoint "$WDRIP_ENDPOINT_NAME" "$address"
 write_discovery
 cat >"$KUBEADM_CONFIG" <<<"$WDRIP_KUBEADM_YAML"
 resume
@@ -73,9 +78,10 @@ else
     }
 fi
 if [[ -n $WDRIP_IP ]]; then
+    # Before the wait, which may fail: its Node may be Ready all the same, and then the master is put in service.
+    resolve_endpoint "$WDRIP_ENDPOINT_NAME" "$WDRIP_IP"
     wait_until 120 "this machine's API server to be ready" own_api_server_is_ready ||
         fail "$NOT_IN_TIME" "the API server of this machine is not ready"
-    resolve_endpoint "$WDRIP_ENDPOINT_NAME" "$WDRIP_IP"
 fi
 # It has done its part.
 rm -f "$certificate" "$key" "$WDRIP_DISCOVERY_FILE"

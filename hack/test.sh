@@ -23,7 +23,7 @@ run_tests() { # run_tests MARKS DISTRIBUTION
 
 hack/apt-install.sh curl iproute2 openssl procps
 if [ "$1" = all ]; then
-  # Two versions of Kubernetes take about eighteen minutes of both cores when nothing is cached: they are built while the
+  # Two versions of Kubernetes take about half an hour of both cores when nothing is cached: they are built while the
   # tests run that wait more than they compute. In a process group of its own, so that it can be ended as a whole.
   set -m
   nice -n 10 hack/prepare-machines.sh 1.20.2 1.37.3 &

@@ -21,8 +21,7 @@ from tests.world.planes import config
 from tests.world.stocked import stock
 from wdrip import names
 from wdrip.clients.errors import QuotaExceededError, UnreadableError
-from wdrip.errors import PermanentError
-from wdrip.errors import TemporaryError
+from wdrip.errors import PermanentError, TemporaryError
 from wdrip.models.cluster import ClusterRecord
 from wdrip.models.decision import Settled
 from wdrip.models.members import Health

@@ -23,7 +23,7 @@ Connect = Callable[[], AbstractAsyncContextManager[ClusterStream]]
 """Opens a session with the cluster's API server."""
 
 PROBE_SECONDS = 10.0
-"""Pause between two reads of a small object: an idle stream does not show whether the server is healthy."""
+"""Pause between two checks of the server and its etcd: an idle stream does not show their health."""
 
 FIRST_PAUSE_SECONDS, LONGEST_PAUSE_SECONDS = 0.5, 10.0
 """Before a stream is opened again; doubled with each failure, and spread: streams that broke together do not

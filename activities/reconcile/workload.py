@@ -108,11 +108,7 @@ def _needs_workload(
 
 def _addons(api: ClusterApi) -> tuple[str, ...]:
     kinds = {"daemonsets": "DaemonSet", "deployments": "Deployment"}
-    found = {
-        f"{kind} {each['metadata']['name']}"
-        for plural, kind in kinds.items()
-        for each in api.list_system_objects(plural)
-    }
+    found = {f"{kind} {name}" for plural, kind in kinds.items() for name in api.list_system_names(plural)}
     return tuple(sorted(found & ADDONS))
 
 

@@ -85,6 +85,9 @@ class ScriptedApi(MemoryApi):
         self._answer()
         return list(self.system.get(plural, {}).values())
 
+    def list_system_names(self, plural: str) -> list[str]:
+        return [each["metadata"]["name"] for each in self.list_system_objects(plural)]
+
     def list_system_pods(self) -> list[Json]:
         return self.system_pods
 

@@ -13,7 +13,7 @@ from typing import Any
 from aiohttp import web
 
 from wdrip import names
-from wdrip.clients.cluster_stream import SMALL_OBJECT
+from wdrip.clients.cluster_stream import ETCD_CHECK
 from wdrip.clients.kubernetes import MASTER_SETS, NODE_POOLS, NODES, PODS
 from wdrip.security import pki
 from wdrip.security.pki import KeyPair
@@ -109,8 +109,8 @@ class StubApiServer:
 
     async def serve(self, request: web.Request) -> web.StreamResponse:
         """Answer as an API server does."""
-        if request.path == SMALL_OBJECT:
-            return web.json_response({"kind": "Namespace"}, status=200 if self.has_etcd else 500)
+        if request.path == ETCD_CHECK:
+            return web.Response(text="ok") if self.has_etcd else web.Response(status=500)
         self.asked.append(request.path_qs)
         if "watch" in request.query:
             return await self._watch(request)

@@ -28,11 +28,11 @@ if TYPE_CHECKING:
 
 Json = dict[str, Any]
 
-SMALL_OBJECT = "/api/v1/namespaces/default"
-"""Every cluster has it, and it cannot be deleted."""
+ETCD_CHECK = "/readyz/etcd"
+"""The API server's own check: it reads a key through etcd's quorum, and answers with one word."""
 
 REACH_SECONDS = 5
-"""Time limit of reading one small object, and of a connection."""
+"""Time limit of that check, and of a connection."""
 
 LIST_SECONDS = 15
 """Time limit of a list, and until a watch begins."""
@@ -49,8 +49,6 @@ MOST_BYTES = 32 * 2**20
 
 MOST_EVENT_BYTES = 4 * 2**20
 """Of one event: etcd takes objects of up to 1.5 MB."""
-
-_TABLE = "application/json;as=Table;v=v1;g=meta.k8s.io"
 
 
 class Trouble(StrEnum):
@@ -149,12 +147,12 @@ class ClusterStream:
 
     async def reach(self) -> None:
         """Return if the API server reads from etcd: without etcd it still answers from its cache."""
-        async with self._answer(SMALL_OBJECT, REACH_SECONDS) as answer:
+        async with self._answer(ETCD_CHECK, REACH_SECONDS) as answer:
             text = await _text(answer)
             with readable():
                 # Whatever else listens there may answer as well, e.g. with a page that asks for a password.
-                if json.loads(text)["kind"] != "Namespace":
-                    raise ValueError(SMALL_OBJECT)
+                if text != b"ok":
+                    raise ValueError(ETCD_CHECK)
 
     async def read(self, kind: Kind) -> tuple[list[Seen], str]:
         """All objects as the server's cache has them, and the version from which to watch."""
@@ -198,7 +196,7 @@ class ClusterStream:
         """
         from aiohttp import ClientTimeout
 
-        accept = _TABLE if kind and kind.table else "application/json"
+        accept = kubernetes.TABLE if kind and kind.table else "application/json"
         limits: Any = ClientTimeout(total=None, sock_connect=REACH_SECONDS)
         with _named():
             async with asyncio.timeout(seconds) as limit:

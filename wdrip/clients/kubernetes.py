@@ -70,6 +70,11 @@ _LOG_SECONDS = 3
 _APPLY = "application/apply-patch+yaml"
 """Media type of a server-side apply; JSON is YAML, too."""
 
+_JSON = "application/json"
+_METADATA = f"{_JSON};as=PartialObjectMetadata;v=v1;g=meta.k8s.io"
+TABLE = f"{_JSON};as=Table;v=v1;g=meta.k8s.io"
+"""Media types of objects: whole, without spec and status, and as the rows that `kubectl get` shows."""
+
 _PAGE = 500
 """Objects per page, as in kubectl."""
 
@@ -153,8 +158,8 @@ class ClusterApi:
         return any(each.type == "Established" and each.status == "True" for each in conditions)
 
     def definition(self, name: str) -> Json | None:
-        """The CustomResourceDefinition of that name, as JSON; None when there is none."""
-        return self._read(f"{_DEFINITIONS}/{name}", f"read definition {name}")
+        """The CustomResourceDefinition of that name with only its metadata; None when there is none."""
+        return self._read(f"{_DEFINITIONS}/{name}", f"read definition {name}", _METADATA)
 
     def create_if_missing(self, plural: str, manifest: dict[str, Any]) -> None:
         """Create a cluster-scoped object; an existing one belongs to the person and is left unchanged."""
@@ -246,6 +251,12 @@ class ClusterApi:
     def list_system_objects(self, plural: str) -> list[Json]:
         """The `daemonsets`, `deployments` or `configmaps` of kube-system, as JSON."""
         return self._list(_SYSTEM_OBJECTS[plural], f"list the {plural} of {SYSTEM}")
+
+    def list_system_names(self, plural: str) -> list[str]:
+        """Only the names of `list_system_objects`."""
+        path = f"{_SYSTEM_OBJECTS[plural]}?includeObject=None"
+        table = self._call("GET", path, f"list the {plural} of {SYSTEM}", accept=TABLE)
+        return [each["cells"][0] for each in table["rows"] or ()]
 
     def system_object(self, plural: str, name: str) -> Json | None:
         """One of `list_system_objects`; None when there is none."""
@@ -414,9 +425,9 @@ class ClusterApi:
     def _policy(self) -> str:
         return "v1" if self._minor >= _POLICY_V1_SINCE else "v1beta1"
 
-    def _read(self, path: str, doing: str) -> Json | None:
+    def _read(self, path: str, doing: str, accept: str = _JSON) -> Json | None:
         try:
-            return self._call("GET", path, doing)
+            return self._call("GET", path, doing, accept=accept)
         except NotFoundError:
             return None
 
@@ -434,10 +445,10 @@ class ClusterApi:
     def _patch(self, path: str, body: Json, doing: str) -> None:
         self._call("PATCH", f"{path}?fieldManager={FIELD_MANAGER}", doing, body)
 
-    def _call(self, method: str, path: str, doing: str, body: Json | None = None) -> Json:
+    def _call(self, method: str, path: str, doing: str, body: Json | None = None, accept: str = _JSON) -> Json:
         """Plain JSON: the client's classes have only the API versions of its own time, and reject nulls that
         older servers send."""
-        text = self._send(method, path, doing, body)
+        text = self._send(method, path, doing, body, accept)
         try:
             answer = json.loads(text)
         except (ValueError, RecursionError):
@@ -452,14 +463,14 @@ class ClusterApi:
         path: str,
         doing: str,
         body: Json | str | None = None,
-        accept: str = "application/json",
+        accept: str = _JSON,
         seconds: float = REQUEST_SECONDS,
         kind: str = "",
     ) -> str:
         """The text of the answer. kind: the body's media type, if it is not the method's usual one."""
         from kubernetes.client.exceptions import ApiException
 
-        kind = kind or ("application/merge-patch+json" if method == "PATCH" else "application/json")
+        kind = kind or ("application/merge-patch+json" if method == "PATCH" else _JSON)
         # Servers compress what is larger than 128 kB, to a tenth.
         headers = {"Accept": accept, "Accept-Encoding": "gzip", "Content-Type": kind}
         with translated(doing):

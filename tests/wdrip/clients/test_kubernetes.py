@@ -399,6 +399,13 @@ def test_n1_the_add_ons_of_the_system_are_listed_with_their_pods(server: ApiServ
     assert api.system_object("deployments", "coredns") is None
 
 
+def test_names_of_add_ons_are_read_from_a_table(server: ApiServer, api: ClusterApi) -> None:
+    system = "GET /apis/apps/v1/namespaces/kube-system"
+    server.answers[f"{system}/daemonsets"] = (200, {"rows": [{"cells": ["kube-proxy", 3]}]})
+    server.answers[f"{system}/deployments"] = (200, {"rows": None})
+    assert (api.list_system_names("daemonsets"), api.list_system_names("deployments")) == (["kube-proxy"], [])
+
+
 def test_n2_an_add_on_that_was_changed_meanwhile_is_left(server: ApiServer, api: ClusterApi) -> None:
     path = "PATCH /apis/apps/v1/namespaces/kube-system/daemonsets/kube-proxy"
     server.answers[path] = (409, {"reason": "Conflict", "message": "the object has been modified"})

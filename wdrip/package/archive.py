@@ -44,7 +44,7 @@ def write_tar(target: IO[bytes], members: Members) -> None:
     """Writes members sorted by path, owned by root, with one fixed time; parent directories come first."""
     with tarfile.open(fileobj=target, mode="w", format=tarfile.PAX_FORMAT) as archive:
         written: set[str] = set()
-        for path in sorted(members):
+        for path in sorted(members, key=_position):
             _add_parents(archive, path, written)
             member = members[path]
             header = _header(path, member)
@@ -56,6 +56,12 @@ def write_tar(target: IO[bytes], members: Members) -> None:
                 content_bytes = member.source or b""
                 header.size = len(content_bytes)
                 archive.addfile(header, io.BytesIO(content_bytes))
+
+
+def _position(path: str) -> str:
+    """The sandbox image comes before the others: a machine needs its name to start containerd, which then
+    imports them while they are still unpacked."""
+    return "images/" if path == "images/pause.tar" else path
 
 
 def _add_parents(archive: tarfile.TarFile, path: str, written: set[str]) -> None:

@@ -21,18 +21,21 @@ OLD, TODAY = ("1.6.20~ds1", ""), ("v2.4.3", "--config-dir string   Path to a dir
 DNS = "wdrip.local/coredns:v1.14.6"
 CTR = f"""#!/bin/bash
 echo "$*" >>/run/calls
+[[ $* != *"images import"* ]] || echo "$(basename "$5") $(wc -c <"$5")" >>/run/imported
 [[ $* != *"images list"* ]] || echo {DNS}
 """
 
 
 def _package(folder: Path) -> Path:
-    """A package with nothing but the pause image."""
+    """A package with the pause image, one before it and one after it."""
     image = io.BytesIO()
     with tarfile.open(fileobj=image, mode="w") as archive:
         _add(archive, "manifest.json", json.dumps([{"RepoTags": ["wdrip.local/pause:3.10.2"]}]).encode())
     path = folder / "package.tar.gz"
     with tarfile.open(path, "w:gz") as archive:
+        _add(archive, "images/before.tar", b"image")
         _add(archive, "images/pause.tar", image.getvalue())
+        _add(archive, "images/after.tar", bytes(10_000_000))
     return path
 
 
@@ -153,3 +156,9 @@ def test_the_images_have_the_clusters_names_and_are_never_removed_to_save_space(
     calls = machine.path("/run/calls").read_text().splitlines()
     assert f"--namespace k8s.io images label {DNS} io.cri-containerd.pinned=pinned" in calls
     assert f"--namespace k8s.io images tag --force {DNS} registry.example/acs/coredns:v1.14.6" in calls
+
+
+def test_each_image_is_imported_whole_wherever_the_package_has_it(machine: Sandbox) -> None:
+    install(machine, TODAY, "tmpfs", container=True)
+    imported = machine.path("/run/imported").read_text().splitlines()
+    assert sorted(imported) == ["after.tar 10000000", "before.tar 5", "pause.tar 10240"]

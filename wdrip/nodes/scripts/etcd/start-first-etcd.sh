@@ -1,6 +1,11 @@
 #!/bin/bash
 # Starts etcd as a cluster of one. Existing data is kept: etcd then ignores the initial cluster.
+
+# The port first: a client that was refused waits a second before it connects again.
+is_healthy() {
+    curl --silent --max-time 3 http://127.0.0.1:2381/health && etcd_at "https://$WDRIP_IP:2379" endpoint health
+}
+
 start_etcd new "$WDRIP_MEMBER_NAME=https://$WDRIP_IP:2380"
-wait_until 90 "etcd to be healthy" etcd_at "https://$WDRIP_IP:2379" endpoint health ||
-    give_up_on_etcd "the first member did not become healthy"
+wait_until 90 "etcd to be healthy" is_healthy || give_up_on_etcd "the first member did not become healthy"
 etcd_at "https://$WDRIP_IP:2379" member list

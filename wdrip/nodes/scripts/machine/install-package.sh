@@ -15,16 +15,23 @@ place() {
     say "$1: $(find "$files/$1" -mindepth 1 -maxdepth 1 | wc -l) files are in $2"
 }
 
+# Prints the file of each image as soon as it is complete. The programs come before them in a package.
 unpack_package() {
-    local left_out=()
+    local left_out=() name before=''
     [[ -n $WDRIP_CONTROL_PLANE ]] ||
         left_out=(--exclude=images/kube-{apiserver,controller-manager,scheduler}.tar)
     rm -rf "$files"
     mkdir -p "$files"
-    tar --extract --gzip --file "$archive" --directory "$files" --no-same-owner ${left_out[@]+"${left_out[@]}"}
-    place bin /usr/local/bin
-    place sbin /usr/local/sbin
-    place cni /opt/cni/bin
+    # tar names a file when it begins to write it.
+    {
+        tar --extract --gzip --verbose --file "$archive" --directory "$files" --no-same-owner \
+            ${left_out[@]+"${left_out[@]}"}
+        echo
+    } | while read -r name; do
+        [[ $before != images/*.tar ]] || echo "$files/$before"
+        before=$name
+    done
+    rm -f "$archive"
 }
 
 # The kubelet's settings that follow from this machine alone; cluster-wide ones come from kubeadm. A kubelet that
@@ -134,9 +141,29 @@ start_containerd() {
     }
 }
 
-import_images() {
+install_programs() {
+    place bin /usr/local/bin
+    place cni /opt/cni/bin
+    write_units >/dev/null
+    systemctl daemon-reload
+    start_containerd
+}
+
+# Reads what unpack_package prints, and works beside it: unpacking uses only one core.
+install_unpacked() {
+    local image='' unpacked=''
+    until [[ $image == */pause*.tar ]]; do
+        read -r image || fail 1 "the package was not unpacked up to its sandbox image"
+        unpacked+=$image$'\n'
+    done
+    install_programs </dev/null
     say "importing the container images"
-    printf '%s\n' "$files"/images/*.tar | xargs --max-procs=2 --max-args=1 ctr --namespace k8s.io images import
+    # shellcheck disable=SC2016  # the shells that xargs starts expand it
+    { printf %s "$unpacked" && cat; } |
+        xargs --max-procs=2 --max-args=1 /bin/sh -ec 'ctr --namespace k8s.io images import "$0"; rm "$0"'
+}
+
+pin_images() {
     # The kubelet removes unused images when the disk fills up, and no registry has these. CoreDNS' is unused on most
     # machines, until its pod has to move there.
     # shellcheck disable=SC2016  # the shells that xargs starts expand it
@@ -148,11 +175,6 @@ import_images() {
 
 choose_snapshotter
 fetch_archive "$archive" "$WDRIP_SHA256" "Kubernetes $WDRIP_VERSION"
-unpack_package
-write_units >/dev/null
-systemctl daemon-reload
-start_containerd
-import_images
-# The images live in containerd now.
-rm -rf "$files/images" "$archive"
+unpack_package | install_unpacked
+pin_images
 say "installed: $(kubelet --version), containerd $(containerd --version | cut -d' ' -f3), etcd $(etcd --version | sed -n 's/^etcd Version: //p')"

@@ -41,6 +41,8 @@ from activities.create.objects import Kubernetes
 from activities.create.owners import Owners
 from activities.create.secrets import Secrets
 from activities.create.validation import Validation
+from activities.delete.bucket import BucketObjects
+from activities.delete.resources import CloudResources
 from activities.masters.steps import MasterSteps
 from activities.pools.steps import PoolSteps
 from activities.reconcile.definitions import DefinitionSteps
@@ -131,6 +133,8 @@ def activities(clients: Clients) -> list[Callable[..., Any]]:
         Secrets(clients),
         Infrastructure(clients),
         Machines(clients),
+        CloudResources(clients),
+        BucketObjects(clients),
         Bootstrap(clients),
         Kubernetes(clients),
         Addons(clients),

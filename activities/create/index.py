@@ -11,16 +11,16 @@ from activities.support.logs import remove_logs
 from activities.support.records import DOCUMENTS, require_owner
 from wdrip import names
 from wdrip.clients.oss import Bucket
-from wdrip.clients.owners import find_owner, remove_owners, write_owner
+from wdrip.clients.owners import find_owner, write_owner
 from wdrip.errors import InvalidInput, PermanentError, WdripError
-from wdrip.models.cluster import ClusterRecord, Phase
+from wdrip.models.cluster import ClusterRecord
 from wdrip.models.kept_objects import KeptObjects
 from wdrip.models.owner import Owner
 from wdrip.models.stored import Stored, read_stored
 
 
 class Index:
-    """Writes and removes index entries. An entry of another cluster of the same name is never touched."""
+    """Writes index entries. An entry of another cluster of the same name is never touched."""
 
     def __init__(self, clients: Clients) -> None:
         self._clients = clients
@@ -37,7 +37,7 @@ class Index:
         if bucket.create(key, _text(record)):
             with suppress(WdripError):
                 remove_logs(bucket, record.name)
-        elif not self._is_ours(record):
+        elif not is_own_entry(bucket, record):
             # An earlier attempt of this very activity may have taken the name.
             raise InvalidInput(
                 "clusterid",
@@ -62,23 +62,12 @@ class Index:
         """
         store_record(self._clients.bucket(record.provider), record)
 
-    @activity.defn(no_thread_cancel_exception=True)
-    def remove_record(self, record: ClusterRecord) -> None:
-        """Remove the cluster's own entry and the objects kept beside it; backups stay, and so do the logs of
-        a failed create."""
-        if self._is_ours(record):
-            bucket = self._clients.bucket(record.provider)
-            if record.phase is Phase.DELETING:
-                remove_logs(bucket, record.name)
-            bucket.delete(names.kept_objects_key(record.name))
-            bucket.delete(names.memory_key(record.name))
-            remove_owners(bucket, record.uid)
-            bucket.delete(names.cluster_key(record.name))
 
-    def _is_ours(self, record: ClusterRecord) -> bool:
-        found = self._clients.bucket(record.provider).get(names.cluster_key(record.name))
-        owned = None if found is None else _owned(found)
-        return owned is not None and owned.uid == record.uid and owned.epoch <= record.epoch
+def is_own_entry(bucket: Bucket, record: ClusterRecord) -> bool:
+    """Whether the index has an entry of this very cluster, and no later owner has written it."""
+    found = bucket.get(names.cluster_key(record.name))
+    owned = None if found is None else _owned(found)
+    return owned is not None and owned.uid == record.uid and owned.epoch <= record.epoch
 
 
 def store_record(bucket: Bucket, record: ClusterRecord) -> None:

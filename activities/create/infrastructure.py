@@ -18,7 +18,7 @@ _LOOK_AT_STACK = "check the stack's events in the ROS console, then create the c
 
 
 class Infrastructure:
-    """Creates, changes and deletes the stack. Client tokens make every call safe to repeat."""
+    """Creates and changes the stack. Client tokens make every call safe to repeat."""
 
     def __init__(self, clients: Clients) -> None:
         self._clients = clients
@@ -41,7 +41,7 @@ class Infrastructure:
             )
         except AlreadyExistsError:
             # Possibly an earlier attempt's, whose token the service has forgotten.
-            found = _own_stack(ros, record)
+            found = own_stack(ros, record)
             if found:
                 return found.stack_id
             raise PermanentError(
@@ -72,25 +72,6 @@ class Infrastructure:
                 return
         self._await(ros, task.stack_id)
 
-    @activity.defn(no_thread_cancel_exception=True)
-    def delete_stack(self, record: ClusterRecord) -> None:
-        """Delete the cluster's stack and wait until it is gone; a missing stack counts as deleted."""
-        ros = self._clients.ros(record.provider)
-        stack = _own_stack(ros, record)
-        if stack is None:
-            return
-
-        def gone() -> bool | Look:
-            now = ros.stack(stack.stack_id)
-            if now is None or now.deleted:
-                return True
-            if now.status == "DELETE_FAILED":
-                raise PermanentError(f"stack {now.name}: {_why(ros, now)}")
-            return Look(seen=now.status)
-
-        ros.delete_stack(stack.stack_id)
-        wait_for(f"stack {stack.name} to be gone", gone, "check the stack's events in the ROS console")
-
     def _await(self, ros: RosClient, stack_id: str) -> Stack:
         def complete() -> Stack | Look:
             stack = ros.stack(stack_id)
@@ -101,7 +82,7 @@ class Infrastructure:
             if stack.created:
                 return stack
             if not stack.in_progress:
-                raise PermanentError(f"stack {stack.name}: {_why(ros, stack)}")
+                raise PermanentError(f"stack {stack.name}: {why_failed(ros, stack)}")
             resources = ros.resources(stack_id)
             done = sum(resource.status.endswith("_COMPLETE") for resource in resources)
             return Look(seen=f"{stack.status}, {done} of {len(resources)} resources complete")
@@ -109,7 +90,7 @@ class Infrastructure:
         return wait_for(f"stack {stack_id} to be complete", complete, _LOOK_AT_STACK)
 
 
-def _own_stack(ros: RosClient, record: ClusterRecord) -> Stack | None:
+def own_stack(ros: RosClient, record: ClusterRecord) -> Stack | None:
     """The stack that was made for this very cluster, not for another of the same name."""
     stack_id = record.stack_id or ros.find_stack(names.stack_name(record.name))
     stack = ros.stack(stack_id) if stack_id else None
@@ -118,7 +99,8 @@ def _own_stack(ros: RosClient, record: ClusterRecord) -> Stack | None:
     return stack
 
 
-def _why(ros: RosClient, stack: Stack) -> str:
+def why_failed(ros: RosClient, stack: Stack) -> str:
+    """The status of a failed stack, with its own reasons and the remedy."""
     failures = ros.failures(stack.stack_id)
     return f"{stack.status}: {'; '.join(failures) or stack.reason}; {_LOOK_AT_STACK}"
 

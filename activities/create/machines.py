@@ -1,22 +1,16 @@
-"""A cluster's ECS machines: started once, found by their tags, deleted without a trace."""
-
-from contextlib import suppress
+"""The first master's ECS machine."""
 
 from temporalio import activity
 
-from activities.machine.lookup import await_running, cluster_tags, instances_of, recorded
+from activities.machine.lookup import await_running, cluster_tags, recorded
 from activities.support.clients import Clients
-from activities.support.records import read_record
-from activities.support.waiting import Look, wait_for
 from activities.tasks import MachineTask, StartedMachine
 from wdrip import names
-from wdrip.clients.ecs import Instance
-from wdrip.errors import PermanentError, TemporaryError
-from wdrip.models.cluster import ClusterRecord, MachineRecord
+from wdrip.models.cluster import MachineRecord
 
 
 class Machines:
-    """Starts, finds and deletes machines."""
+    """Starts the machine and waits for it."""
 
     def __init__(self, clients: Clients) -> None:
         self._clients = clients
@@ -47,47 +41,3 @@ class Machines:
         """Wait until the machine runs, has its address, and its Cloud Assistant accepts commands."""
         instance = await_running(self._clients.ecs(task.record.provider), task.instance_id)
         return recorded(instance, names.ROLE_MASTER)
-
-    @activity.defn(no_thread_cancel_exception=True)
-    def delete_machines(self, record: ClusterRecord) -> None:
-        """Delete every machine that has the cluster's tags, or that the index names and that has lost them,
-        and wait until they are gone."""
-        ecs, whole = self._clients.ecs(record.provider), record
-        # A bucket that does not answer must not keep the others running; `confirm_gone` reads it again.
-        with suppress(TemporaryError):
-            whole = self._with_workers(record)
-
-        def gone() -> bool | Look:
-            left = instances_of(ecs, whole)
-            for instance in left:
-                ecs.delete_instance(instance.instance_id)
-            return not left or Look(seen=_listed(left))
-
-        wait_for(f"the machines of {record.name} to be gone", gone, "delete them in the ECS console")
-
-    @activity.defn(no_thread_cancel_exception=True)
-    def confirm_gone(self, record: ClusterRecord) -> None:
-        """Raise PermanentError naming what still costs money: machines by tag, the stack by name."""
-        found = instances_of(self._clients.ecs(record.provider), self._with_workers(record))
-        left = [_listed(found)] if found else []
-        ros = self._clients.ros(record.provider)
-        stack_id = ros.find_stack(names.stack_name(record.name))
-        stack = ros.stack(stack_id) if stack_id else None
-        if stack and not stack.deleted and stack.tags.get(names.TAG_CLUSTER_UID) == record.uid:
-            left.append(f"stack {stack.stack_id} ({stack.status})")
-        if left:
-            raise PermanentError(f"still exists: {'; '.join(left)}")
-
-    def _with_workers(self, record: ClusterRecord) -> ClusterRecord:
-        """The record with all machines that the index names; unchanged when the index has no such record."""
-        try:
-            machines = read_record(self._clients, record.key.any_copy).machines
-        except PermanentError:
-            return record
-        known = {each.instance_id for each in machines}
-        others = [each for each in record.machines if each.instance_id not in known]
-        return record.model_copy(update={"machines": [*machines, *others]})
-
-
-def _listed(instances: list[Instance]) -> str:
-    return ", ".join(f"machine {instance.instance_id} ({instance.status})" for instance in instances)

@@ -7,14 +7,13 @@ from activities.tasks import SecretsTask, TransitObject
 from wdrip import names
 from wdrip.clients.master_key import first_key
 from wdrip.errors import PermanentError
-from wdrip.models.cluster import ClusterRecord
 from wdrip.security.bundle import SecretsBundle
 from wdrip.security.sealing import load_key, seal, unseal
 from wdrip.security.tokens import new_token
 
 
 class Secrets:
-    """Makes and removes the sealed bundle."""
+    """Makes the sealed bundle."""
 
     def __init__(self, clients: Clients) -> None:
         self._clients = clients
@@ -42,14 +41,6 @@ class Secrets:
         bucket.put(key, seal(SecretsBundle.new(token).to_bytes(), master_key, key))
         if task.token_reference:
             bucket.delete(task.token_reference)
-
-    @activity.defn(no_thread_cancel_exception=True)
-    def remove_secrets(self, record: ClusterRecord) -> None:
-        """Delete the sealed bundle, and the copies that a recovery kept beside it."""
-        bucket = self._clients.bucket(record.provider)
-        bucket.delete(names.secrets_key(record.name))
-        for kept in bucket.list(names.kept_secrets_prefix(record.name)):
-            bucket.delete(kept.key)
 
     @activity.defn(no_thread_cancel_exception=True)
     def discard_transit(self, found: TransitObject) -> None:

@@ -445,7 +445,9 @@ class ClusterApi:
     def _patch(self, path: str, body: Json, doing: str) -> None:
         self._call("PATCH", f"{path}?fieldManager={FIELD_MANAGER}", doing, body)
 
-    def _call(self, method: str, path: str, doing: str, body: Json | None = None, accept: str = _JSON) -> Json:
+    def _call(
+        self, method: str, path: str, doing: str, body: Json | None = None, accept: str = _JSON
+    ) -> Json:
         """Plain JSON: the client's classes have only the API versions of its own time, and reject nulls that
         older servers send."""
         text = self._send(method, path, doing, body, accept)

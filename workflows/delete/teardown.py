@@ -10,10 +10,8 @@ from temporalio.exceptions import FailureError
 with workflow.unsafe.imports_passed_through():
     from activities.backup.backups import Backups
     from activities.backup.schedules import BackupSchedules
-    from activities.create.index import Index
-    from activities.create.infrastructure import Infrastructure
-    from activities.create.machines import Machines
-    from activities.create.secrets import Secrets
+    from activities.delete.bucket import BucketObjects
+    from activities.delete.resources import CloudResources
     from wdrip.models.cluster import ClusterRecord
 from workflows.common.failures import reason
 from workflows.common.progress import ProgressTracker, StepInfo
@@ -29,13 +27,13 @@ class Undo:
     method: Callable[[Any, ClusterRecord], Any]
 
 
-ENTRY = Undo(plans.DELETE_ENTRY, Index.remove_record)
-SECRETS = Undo(plans.DELETE_SECRETS, Secrets.remove_secrets)
-STACK = Undo(plans.DELETE_STACK, Infrastructure.delete_stack)
-MACHINES = Undo(plans.DELETE_MACHINES, Machines.delete_machines)
+ENTRY = Undo(plans.DELETE_ENTRY, BucketObjects.remove_record)
+SECRETS = Undo(plans.DELETE_SECRETS, BucketObjects.remove_secrets)
+STACK = Undo(plans.DELETE_STACK, CloudResources.delete_stack)
+MACHINES = Undo(plans.DELETE_MACHINES, CloudResources.delete_machines)
 SCHEDULE = Undo(plans.DELETE_SCHEDULE, BackupSchedules.unschedule_backups)
 BACKUPS = Undo(plans.DELETE_BACKUPS, Backups.remove_backups)
-CONFIRM = Undo(plans.CONFIRM_GONE, Machines.confirm_gone)
+CONFIRM = Undo(plans.CONFIRM_GONE, CloudResources.confirm_gone)
 
 EVERYTHING = (ENTRY, CONFIRM, SECRETS, STACK, MACHINES, SCHEDULE)
 """In the order in which a create makes it; backups stay unless requested otherwise. The check that nothing

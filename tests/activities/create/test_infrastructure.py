@@ -5,6 +5,7 @@ import dataclasses
 import pytest
 
 from activities.create.infrastructure import Infrastructure
+from activities.delete.resources import CloudResources
 from activities.tasks import BackendsTask
 from tests.activities.conftest import Run
 from tests.world.cloud import MemoryCloud
@@ -49,7 +50,7 @@ def test_a_stack_of_another_owner_is_refused_and_left_alone(
 
     with pytest.raises(PermanentError, match="not this cluster's"):
         run(infrastructure.create_stack, record)
-    run(infrastructure.delete_stack, record)
+    run(CloudResources(cloud.clients()).delete_stack, record)
     assert not any("DELETE" in stack.status for stack in cloud.stacks.stacks.values())
 
 
@@ -91,8 +92,8 @@ def test_deleting_waits_until_the_stack_is_gone_and_may_be_repeated(
     cloud: MemoryCloud, run: Run, infrastructure: Infrastructure, record: ClusterRecord
 ) -> None:
     record = with_stack(run, infrastructure, record)
-    run(infrastructure.delete_stack, record)
-    run(infrastructure.delete_stack, record)
+    run(CloudResources(cloud.clients()).delete_stack, record)
+    run(CloudResources(cloud.clients()).delete_stack, record)
 
     assert [stack.deleted for stack in cloud.stacks.stacks.values()] == [True]
 
@@ -108,4 +109,4 @@ def test_a_delete_that_fails_is_reported(
     cloud.stacks.reasons = ["Vpc (ALIYUN::ECS::VPC): DependencyViolation"]
 
     with pytest.raises(PermanentError, match=r"DELETE_FAILED: Vpc .* DependencyViolation"):
-        run(infrastructure.delete_stack, record)
+        run(CloudResources(cloud.clients()).delete_stack, record)

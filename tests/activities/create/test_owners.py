@@ -5,6 +5,7 @@ import pytest
 from activities.backup.backups import Backups
 from activities.create.index import Index
 from activities.create.owners import Owners
+from activities.delete.bucket import BucketObjects
 from activities.support.records import read_record
 from activities.tasks import TakeTask
 from tests.activities.conftest import Run
@@ -57,7 +58,7 @@ def test_whoever_takes_a_cluster_keeps_it_and_the_former_owner_changes_nothing(
         read_record(clients, kept.key)
     with pytest.raises(TakenOverError):
         run(Index(clients).save_record, kept)
-    run(Index(clients).remove_record, kept)
+    run(BucketObjects(clients).remove_record, kept)
     assert read_record(clients, taken.key) == taken
 
 
@@ -65,7 +66,7 @@ def test_a_deleted_cluster_is_not_listed_again_by_a_former_owner(
     cloud: MemoryCloud, run: Run, kept: ClusterRecord
 ) -> None:
     taken = take(cloud, run, kept, "run-2")
-    run(Index(cloud.clients()).remove_record, taken)
+    run(BucketObjects(cloud.clients()).remove_record, taken)
     with pytest.raises(TakenOverError):
         run(Index(cloud.clients()).save_record, kept)
 
@@ -74,7 +75,7 @@ def test_without_a_takeover_nothing_of_a_deleted_cluster_s_owner_stays(
     cloud: MemoryCloud, run: Run, kept: ClusterRecord
 ) -> None:
     assert list(cloud.oss.list(names.owners_prefix(kept.uid)))
-    run(Index(cloud.clients()).remove_record, kept)
+    run(BucketObjects(cloud.clients()).remove_record, kept)
     assert not list(cloud.oss.list(names.owners_prefix(kept.uid)))
 
 

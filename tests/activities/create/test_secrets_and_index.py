@@ -6,6 +6,7 @@ import pytest
 
 from activities.create.index import Index, kept_objects
 from activities.create.secrets import Secrets
+from activities.delete.bucket import BucketObjects
 from activities.reconcile.access import CloudAccess
 from activities.support.secrets import read_bundle
 from activities.tasks import SecretsTask
@@ -76,11 +77,11 @@ def test_a_name_is_claimed_once_and_again_by_the_same_cluster(
 def test_only_the_cluster_s_own_entry_is_removed(cloud: MemoryCloud, run: Run, record: ClusterRecord) -> None:
     index = Index(cloud.clients())
     run(index.claim_name, record)
-    run(index.remove_record, record.model_copy(update={"uid": "another"}))
+    run(BucketObjects(cloud.clients()).remove_record, record.model_copy(update={"uid": "another"}))
     assert "wdrip/clusters/c1.json" in cloud.oss.objects
 
-    run(index.remove_record, record)
-    run(index.remove_record, record)
+    run(BucketObjects(cloud.clients()).remove_record, record)
+    run(BucketObjects(cloud.clients()).remove_record, record)
     assert "wdrip/clusters/c1.json" not in cloud.oss.objects
 
 
@@ -128,7 +129,7 @@ def test_c5_the_copy_of_the_objects_is_the_cluster_s_own_and_goes_with_its_entry
     assert kept_objects(clients, record) == kept
     assert kept_objects(clients, record.model_copy(update={"uid": "another"})) is None
 
-    run(index.remove_record, record)
+    run(BucketObjects(cloud.clients()).remove_record, record)
     assert not [key for key in cloud.oss.objects if "c1" in key and "transit" not in key]
 
 
@@ -141,7 +142,7 @@ def test_c1_an_entry_that_is_not_understood_still_holds_its_name(
     with pytest.raises(InvalidInput, match="c1 already exists"):
         run(index.claim_name, record.model_copy(update={"uid": "another"}))
     assert cloud.oss.objects[key] == newer
-    run(index.remove_record, record)
+    run(BucketObjects(cloud.clients()).remove_record, record)
     assert key not in cloud.oss.objects
 
 
@@ -150,7 +151,7 @@ def test_c1_an_entry_of_nobody_knows_whom_is_never_removed(
     cloud: MemoryCloud, run: Run, record: ClusterRecord, content: bytes
 ) -> None:
     cloud.oss.objects["wdrip/clusters/c1.json"] = content
-    run(Index(cloud.clients()).remove_record, record)
+    run(BucketObjects(cloud.clients()).remove_record, record)
     with pytest.raises(InvalidInput, match="c1 already exists"):
         run(Index(cloud.clients()).claim_name, record)
     assert cloud.oss.objects["wdrip/clusters/c1.json"] == content

@@ -7,6 +7,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from activities.create.index import Index
+from activities.delete.bucket import BucketObjects
 from activities.machine.run_command import LAST_WORDS, last_words, run_operation
 from activities.support import clock
 from activities.support.logs import MOST_LOGS, logs_kept
@@ -160,7 +161,7 @@ def test_d3_logs_go_with_their_cluster(cloud: MemoryCloud, record: ClusterRecord
     fail(cloud, record, run)
     other = "wdrip/logs/c1-b/uid-2/20260101-000000-join-worker-ab12.log"
     cloud.oss.objects[other] = b"another cluster's"
-    run(index.remove_record, record.model_copy(update={"phase": Phase.DELETING}))
+    run(BucketObjects(cloud.clients()).remove_record, record.model_copy(update={"phase": Phase.DELETING}))
 
     assert list(logs(cloud)) == [other]
 
@@ -171,7 +172,7 @@ def test_d3_the_log_that_tells_why_a_create_failed_stays_until_the_next(
     index = Index(cloud.clients())
     run(index.claim_name, record)
     fail(cloud, record, run)
-    run(index.remove_record, record)
+    run(BucketObjects(cloud.clients()).remove_record, record)
     assert len(logs(cloud)) == 1
 
     run(index.claim_name, record.model_copy(update={"uid": "uid-2"}))

@@ -5,6 +5,7 @@ import dataclasses
 import pytest
 
 from activities.create.machines import Machines
+from activities.delete.resources import CloudResources
 from activities.tasks import MachineTask, StartedMachine
 from tests.activities.conftest import Run
 from tests.activities.kept import kept
@@ -72,46 +73,46 @@ def test_a_machine_that_never_runs_is_given_up_with_its_state(
 
 
 def test_only_the_clusters_own_machines_are_deleted(
-    cloud: MemoryCloud, run: Run, machines: Machines, record: ClusterRecord, started: StartedMachine
+    cloud: MemoryCloud, run: Run, record: ClusterRecord, started: StartedMachine
 ) -> None:
     own = cloud.machines.machines[started.instance_id]
     earlier = {**own.tags, names.TAG_CLUSTER_UID: "uid-0"}
     cloud.machines.machines["i-9"] = dataclasses.replace(own, instance_id="i-9", tags=earlier)
 
-    run(machines.delete_machines, record)
-    run(machines.delete_machines, record)
+    run(CloudResources(cloud.clients()).delete_machines, record)
+    run(CloudResources(cloud.clients()).delete_machines, record)
 
     assert list(cloud.machines.machines) == ["i-9"]
 
 
 def test_a_machine_that_does_not_go_is_named(
-    cloud: MemoryCloud, run_late: Run, machines: Machines, record: ClusterRecord, started: StartedMachine
+    cloud: MemoryCloud, run_late: Run, record: ClusterRecord, started: StartedMachine
 ) -> None:
     cloud.machines.delete_instance = lambda instance_id: None  # type: ignore[method-assign]
     with pytest.raises(PermanentError, match=r"to be gone; last seen: machine i-1 \(Pending\)"):
-        run_late(machines.delete_machines, record)
+        run_late(CloudResources(cloud.clients()).delete_machines, record)
 
 
 def test_what_still_costs_money_is_named(
-    cloud: MemoryCloud, run: Run, machines: Machines, record: ClusterRecord, started: StartedMachine
+    cloud: MemoryCloud, run: Run, record: ClusterRecord, started: StartedMachine
 ) -> None:
     tags = {names.TAG_CLUSTER_UID: record.uid}
     stack_id = cloud.stacks.create_stack(record.name, {}, {}, "token", tags)
     with pytest.raises(PermanentError) as reported:
-        run(machines.confirm_gone, record)
+        run(CloudResources(cloud.clients()).confirm_gone, record)
     assert f"machine {started.instance_id}" in str(reported.value)
     assert f"stack {stack_id}" in str(reported.value)
 
 
 def test_a_stack_of_another_cluster_of_the_name_is_not_ours_to_tell(
-    cloud: MemoryCloud, run: Run, machines: Machines, record: ClusterRecord
+    cloud: MemoryCloud, run: Run, record: ClusterRecord
 ) -> None:
     cloud.stacks.create_stack(record.name, {}, {}, "token", {names.TAG_CLUSTER_UID: "uid-0"})
-    run(machines.confirm_gone, record)
+    run(CloudResources(cloud.clients()).confirm_gone, record)
 
 
 def test_a3_a_machine_of_the_index_that_has_lost_its_tags_is_found_by_a_delete(
-    cloud: MemoryCloud, run: Run, machines: Machines, record: ClusterRecord, started: StartedMachine
+    cloud: MemoryCloud, run: Run, record: ClusterRecord, started: StartedMachine
 ) -> None:
     """Nothing else would find what costs money and keeps the network from going."""
     own = cloud.machines.machines[started.instance_id]
@@ -124,7 +125,7 @@ def test_a3_a_machine_of_the_index_that_has_lost_its_tags_is_found_by_a_delete(
     other = machine.model_copy(update={"instance_id": "i-9"})
     kept(cloud, record.model_copy(update={"machines": [machine, other]}))
     with pytest.raises(PermanentError, match=f"machine {own.instance_id}"):
-        run(machines.confirm_gone, record)
-    run(machines.delete_machines, record)
+        run(CloudResources(cloud.clients()).confirm_gone, record)
+    run(CloudResources(cloud.clients()).delete_machines, record)
     assert list(cloud.machines.machines) == ["i-9"]
-    run(machines.confirm_gone, record)
+    run(CloudResources(cloud.clients()).confirm_gone, record)

@@ -1,0 +1,1 @@
+"""Removing a cluster, or what a failed create has made."""

@@ -1,0 +1,38 @@
+"""Deleting what the bucket has of a cluster, except its backups."""
+
+from temporalio import activity
+
+from activities.create.index import is_own_entry
+from activities.support.clients import Clients
+from activities.support.logs import remove_logs
+from wdrip import names
+from wdrip.clients.owners import remove_owners
+from wdrip.models.cluster import ClusterRecord, Phase
+
+
+class BucketObjects:
+    """Removes them; one that is gone counts as removed."""
+
+    def __init__(self, clients: Clients) -> None:
+        self._clients = clients
+
+    @activity.defn(no_thread_cancel_exception=True)
+    def remove_secrets(self, record: ClusterRecord) -> None:
+        """Delete the sealed bundle, and the copies that a recovery kept beside it."""
+        bucket = self._clients.bucket(record.provider)
+        bucket.delete(names.secrets_key(record.name))
+        for kept in bucket.list(names.kept_secrets_prefix(record.name)):
+            bucket.delete(kept.key)
+
+    @activity.defn(no_thread_cancel_exception=True)
+    def remove_record(self, record: ClusterRecord) -> None:
+        """Remove the cluster's own entry and the objects kept beside it; backups stay, and so do the logs of
+        a failed create."""
+        bucket = self._clients.bucket(record.provider)
+        if is_own_entry(bucket, record):
+            if record.phase is Phase.DELETING:
+                remove_logs(bucket, record.name)
+            bucket.delete(names.kept_objects_key(record.name))
+            bucket.delete(names.memory_key(record.name))
+            remove_owners(bucket, record.uid)
+            bucket.delete(names.cluster_key(record.name))

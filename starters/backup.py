@@ -99,15 +99,17 @@ def policy(name: str, changes: tuple[str, ...], output: str) -> int:
     Backups that a new policy no longer keeps are deleted after the next backup.
     """
     from starters.client.session import load_config, open_bucket, require_record
-    from starters.client.settings import changed, configure
+    from starters.client.settings import changed, configure, requested_policy
     from starters.view.backups import policy_table
     from wdrip.clients.second_copies import require_second_bucket
     from wdrip.models.settings import Settings
 
     provider = load_config().provider()
-    shown = require_record(open_bucket(provider), name).config.backup
+    record = require_record(open_bucket(provider), name)
+    shown = record.config.backup
     if changes:
-        before, shown = shown, changed(shown, changes)
+        before = asyncio.run(requested_policy(record))
+        shown = changed(before, changes)
         if shown.copy_to != before.copy_to:
             require_second_bucket(provider, shown)
         asyncio.run(configure(name, Settings(backup=shown)))

@@ -206,12 +206,18 @@ async def query_progress(client: Client, name: str) -> Progress:
     return progress
 
 
-async def query_notes(client: Client, name: str) -> list[str]:
-    """The notes on a cluster that runs. Raises RPCError when Temporal or the worker does not answer."""
+async def query_record(client: Client, name: str) -> ClusterRecord:
+    """The record of a cluster that runs, as its workflow has it. Raises RPCError when Temporal or the worker
+    does not answer."""
     record: ClusterRecord = await _handle(client, name).query(
         names.QUERY_RECORD, result_type=ClusterRecord, rpc_timeout=_QUERY
     )
-    return record.notes
+    return record
+
+
+async def query_notes(client: Client, name: str) -> list[str]:
+    """The notes on a cluster that runs. Raises RPCError when Temporal or the worker does not answer."""
+    return (await query_record(client, name)).notes
 
 
 async def _update_kept(

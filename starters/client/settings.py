@@ -9,6 +9,7 @@ from wdrip.errors import InvalidInput
 
 if TYPE_CHECKING:
     from wdrip.models.backup import BackupPolicy
+    from wdrip.models.cluster import ClusterRecord
     from wdrip.models.settings import Settings
 
 
@@ -39,6 +40,23 @@ def changed(policy: "BackupPolicy", changes: Iterable[str]) -> "BackupPolicy":
         if place[last] is None:
             del place[last]
     return read_document(BackupPolicy, document)
+
+
+async def requested_policy(record: "ClusterRecord") -> "BackupPolicy":
+    """The policy that was last requested for the cluster: its index entry follows only after the running
+    step."""
+    from starters.client.cluster import query_record
+    from starters.client.keeping import is_open, workflow_status
+    from starters.client.session import load_config
+    from starters.client.temporal import require_worker, rpc_errors_in_words
+    from wdrip.clients.temporal import connect
+
+    client = await connect(load_config())
+    await require_worker(client)
+    with rpc_errors_in_words(record.name):
+        if is_open(await workflow_status(client, record.name, record.uid)):
+            record = await query_record(client, record.name)
+    return record.config.backup
 
 
 async def configure(name: str, settings: "Settings") -> None:

@@ -349,3 +349,14 @@ def test_a_backup_is_downloaded_whole_or_not_at_all(cluster: str, person: Person
     assert backup.main(["download", cluster, "--backup", NEWEST, "-w", str(other)]) == 1
     assert "is damaged" in capsys.readouterr().err
     assert [each for each in person.home.iterdir() if "other.db" in each.name] == []
+
+
+def test_a_change_of_the_policy_keeps_one_that_has_not_reached_the_index(
+    cluster: str, capsys: Output
+) -> None:
+    """The index follows only after the running step; here the bucket's never does."""
+    assert backup.main(["policy", cluster, "--set", "keep=100"]) == 0
+    capsys.readouterr()
+    assert backup.main(["policy", cluster, "--set", "tiers.daily=7", "-o", "json"]) == 0
+    policy = json.loads(capsys.readouterr().out)
+    assert (policy["keep"], policy["tiers"]["daily"]) == (100, 7)

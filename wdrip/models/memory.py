@@ -136,7 +136,7 @@ class Memory(Carried):
     different_members: tuple[str, ...] = ()
     """Ids of the members whose data differed from that of most when it was last compared."""
     data_compared: AwareDatetime | None = None
-    """When wdrip last tried to; None: never."""
+    """When wdrip last tried to; None: a comparison is due."""
     certificates: dict[str, CertificateEnd] = Field(default_factory=dict)
     """By instance id, as the existing masters last reported it."""
     addons: dict[str, bool] = Field(default_factory=lambda: {"DaemonSet kube-proxy": True})

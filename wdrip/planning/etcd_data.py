@@ -25,6 +25,19 @@ def needs_comparison(memory: Memory, members: Sequence[EtcdMember], at: datetime
     return due and len(members) > 1 and well
 
 
+def last_comparison(memory: Memory, members: Sequence[EtcdMember]) -> tuple[tuple[str, ...], datetime | None]:
+    """What still holds of the last comparison: the members that differed, and its time; None: another is due.
+
+    members: as they are now; none when no master lists them.
+    """
+    if members and not set(memory.different_members) <= {each.id for each in members}:
+        # Of two that differed, the one that is left would look like the wrong one.
+        return (), None
+    # A member may come back with other data.
+    down = any(each.health is Health.UNHEALTHY and not each.learner for each in members)
+    return memory.different_members, None if down else memory.data_compared
+
+
 def differing(hashes: Mapping[str, DataHash]) -> frozenset[str]:
     """The members whose data is not that of the majority; without a majority, all of them.
 

@@ -11,6 +11,7 @@ from wdrip.models.memory import REMEMBERED, KnownMachine, Memory, Outcome, PoolM
 from wdrip.models.observation import ClusterObservation, MachineState, NodePoolState, Sight
 from wdrip.models.step_kind import StepKind
 from wdrip.models.workload import PoolOutlook
+from wdrip.planning.etcd_data import last_comparison
 from wdrip.planning.topology import (
     belongs,
     is_well,
@@ -82,6 +83,9 @@ def refreshed(
     seen = [*_symptoms(observation, frozenset(joined)), *_of_absent(memory, observation, machines, joined)]
     if seen or _is_without_node(observation):
         seen += _as_of(observation)
+    different, compared = last_comparison(memory, observation.members or ())
+    if observation.different_members is not None:
+        different, compared = observation.different_members, observation.at
     return memory.at(observation.at).model_copy(
         update={
             "machines": machines,
@@ -91,12 +95,8 @@ def refreshed(
             "members_read": observation.at
             if observation.members and observation.members_read
             else memory.members_read,
-            "different_members": memory.different_members
-            if observation.different_members is None
-            else observation.different_members,
-            "data_compared": memory.data_compared
-            if observation.different_members is None
-            else observation.at,
+            "different_members": different,
+            "data_compared": compared,
             "certificates": {
                 machine: each
                 for machine, each in {**memory.certificates, **observation.certificates}.items()

@@ -63,3 +63,27 @@ def test_c6_a_member_with_other_data_is_named_gives_no_backup_and_leaves_first()
     act = plan_masters(plane(seen, memory))
     assert isinstance(act, Act)
     assert wrong.name.endswith(min(set(seen.backends or ()) - set(act.target.instance_ids)))
+
+
+def test_c6_the_member_that_a_person_kept_of_two_is_not_called_the_wrong_one() -> None:
+    cluster = PlannedCluster.of(2)
+    seen = cluster.look()
+    right, wrong = seen.members or ()
+    memory = refreshed(cluster.memory, seen.model_copy(update={"different_members": (right.id, wrong.id)}))
+    silent = refreshed(memory, seen.model_copy(update={"members": None}))
+    assert silent.different_members == memory.different_members
+    members = (right, wrong.model_copy(update={"id": "new"}))
+    memory = refreshed(memory, seen.model_copy(update={"members": members}))
+    assert difference_in_words(members, memory.different_members) == ""
+    assert needs_comparison(memory, members, seen.at)
+
+
+def test_c6_a_member_that_was_down_is_compared_when_it_is_back() -> None:
+    """Six hours later, every backup that is kept might be of its data."""
+    cluster = PlannedCluster.of(3)
+    seen = cluster.look()
+    members = seen.members or ()
+    memory = refreshed(cluster.memory, seen.model_copy(update={"different_members": ()}))
+    down = (members[0].model_copy(update={"health": Health.UNHEALTHY}), *members[1:])
+    memory = refreshed(memory, seen.model_copy(update={"members": down}))
+    assert needs_comparison(memory, members, seen.at)

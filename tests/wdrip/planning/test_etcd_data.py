@@ -87,3 +87,8 @@ def test_c6_a_member_that_was_down_is_compared_when_it_is_back() -> None:
     down = (members[0].model_copy(update={"health": Health.UNHEALTHY}), *members[1:])
     memory = refreshed(memory, seen.model_copy(update={"members": down}))
     assert needs_comparison(memory, members, seen.at)
+
+
+def test_c6_without_a_majority_the_backup_is_the_leaders() -> None:
+    members = PlannedCluster.of(2).look().members or ()
+    assert backup_source(members, [each.id for each in members]).leader

@@ -10,7 +10,8 @@ def backup_source(members: Sequence[EtcdMember], different: Collection[str] = ()
     """The healthy voter to take a snapshot from: when there is a choice, not one whose data differs from that
     of most, then not the leader, then the one with the newest data.
 
-    different: ids of members whose data differs.
+    different: ids of members whose data differs. If all do, the leader is chosen: a member that is put back
+    with other data starts as a follower.
 
     Raises TemporaryError when no member is suitable: then the quorum is in danger, and a backup would only
     add load.
@@ -18,6 +19,8 @@ def backup_source(members: Sequence[EtcdMember], different: Collection[str] = ()
     fit = [each for each in members if each.started and not each.learner and each.health is Health.HEALTHY]
     if not fit:
         raise TemporaryError("no etcd member is healthy, so no backup can be taken from one")
+    if all(each.id in different for each in fit):
+        fit = [each for each in fit if each.leader] or fit
     return min(fit, key=lambda each: (each.id in different, each.leader, -(each.revision or 0), each.name))
 
 

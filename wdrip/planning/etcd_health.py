@@ -20,8 +20,8 @@ READ_EVERY = timedelta(hours=1)
 """How often masters list the members in any case: only they know alarms, sizes and the leader."""
 
 
-_CHANGE_MEMBERS = frozenset({StepKind.MOVE_LEADER, StepKind.DEFRAGMENT})
-"""Steps after which the API server still shows the same, but the leader or a size has changed."""
+_CHANGE_REPORT = frozenset({StepKind.MOVE_LEADER, StepKind.DEFRAGMENT, StepKind.RENEW_CERTIFICATES})
+"""Steps after which the API server shows the same, but the leader, a size or a certificate has changed."""
 
 
 def needs_masters(memory: Memory, at: datetime) -> bool:
@@ -31,7 +31,7 @@ def needs_masters(memory: Memory, at: datetime) -> bool:
     symptoms = [each for each in memory.first_seen if not _is_of_worker(memory, each)]
     if symptoms or unwell or read is None or not timedelta() <= at - read < READ_EVERY:
         return True
-    changed = [each for each in memory.attempts if each.step in _CHANGE_MEMBERS and each.finished > read]
+    changed = [each for each in memory.attempts if each.step in _CHANGE_REPORT and each.finished > read]
     return bool(changed)
 
 

@@ -25,8 +25,9 @@ from wdrip.errors import PermanentError, TemporaryError
 from wdrip.models.cluster import ClusterRecord
 from wdrip.models.decision import Settled
 from wdrip.models.members import Health
-from wdrip.models.memory import Memory
+from wdrip.models.memory import Attempt, Memory, Outcome
 from wdrip.models.observation import ClusterObservation, Observed
+from wdrip.models.step_kind import StepKind
 from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.masters.status import MEMORY_SUFFICES, masters_status
 from wdrip.planning.symptoms import refreshed
@@ -113,6 +114,14 @@ def test_r15_while_all_is_well_the_masters_are_asked_once_an_hour(cloud: Scripte
     hour_old = memory.model_copy(update={"members_read": first.at - timedelta(hours=1)})
     assert look(hour_old).members_read
     assert asked(cloud) == 4
+
+
+def test_d1_renewed_certificates_are_read_at_once(look: Look) -> None:
+    """Otherwise those that had minutes left are shown as expired for up to an hour."""
+    memory, now = refreshed(Memory(), look(Memory())), clock.now()
+    step = StepKind.RENEW_CERTIFICATES
+    renewed = Attempt(subject="i-m2", step=step, started=now, finished=now, outcome=Outcome.DONE)
+    assert "i-m2" in look(memory.record(renewed)).certificates
 
 
 def test_r15_a_day_of_an_idle_cluster_costs_less_than_200_commands(

@@ -51,6 +51,12 @@ MEMO_CLUSTER_UID = "wdrip-cluster-uid"
 
 METRIC_LAST_GOOD_BACKUP = "wdrip_last_good_backup_timestamp_seconds"
 METRIC_BACKUP_ALARMS = "wdrip_backup_alarms"
+METRIC_ETCD_SIZE = "wdrip_etcd_size_bytes"
+METRIC_ETCD_IN_USE = "wdrip_etcd_in_use_bytes"
+METRIC_ETCD_LIMIT = "wdrip_etcd_limit_bytes"
+METRIC_ETCD_FULL = "wdrip_etcd_full"
+METRIC_ETCD_DIFFERENT = "wdrip_etcd_different_members"
+METRIC_ETCD_OBSERVED = "wdrip_etcd_observed_timestamp_seconds"
 METRIC_PASSES_DELAY = "wdrip_pass_delay"
 METRIC_THROTTLED_CALLS = "wdrip_throttled_calls"
 

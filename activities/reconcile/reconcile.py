@@ -14,6 +14,7 @@ from logging import getLogger
 from temporalio import activity
 
 from activities.reconcile.access import Access, CloudAccess
+from activities.reconcile.metrics import measure_etcd
 from activities.reconcile.status import StatusTask, digest
 from activities.reconcile.tasks import (
     NOT_SEEN_YET,
@@ -88,6 +89,7 @@ def reconcile(access: Access, task: PassTask) -> Pass:
     """One pass over the cluster that `access` reaches."""
     record = access.record(task.cluster)
     look = _look(access, record, task)
+    measure_etcd(record.name, look.observed.observation, look.memory)
     change = _recorded(access, look, task.cluster)
     verdict = _verdict(look, task)
     reported = _report(access, look, verdict, task)

@@ -8,6 +8,7 @@ import pytest
 from activities.reconcile.reconcile import reconcile, watch
 from activities.reconcile.tasks import NOT_SEEN_YET, Forget, LastStep, Pass, PassTask, StepWatchTask
 from activities.support.memory import Remembered
+from tests.activities.test_metrics import reported
 from tests.world.access import SimulatedAccess
 from tests.world.world import World
 from wdrip import names
@@ -71,6 +72,24 @@ def settled(access: Access, record: ClusterRecord) -> Pass:
 def attempt(step: StepKind = StepKind.REBOOT, subject: str = "i-1") -> Attempt:
     now = datetime.now(UTC)
     return Attempt(subject=subject, step=step, started=now, finished=now, outcome=Outcome.FAILED, detail="no")
+
+
+def test_a_pass_reports_etcds_database_as_metrics(
+    access: Access, record: ClusterRecord, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    observed = access.observe(record, Memory())
+    (member,) = observed.observation.members or ()
+    full = member.model_copy(update={"db_size": 900, "db_in_use": 200, "db_limit": 800, "full": True})
+    seen = observed.observation.model_copy(update={"members": (full,), "different_members": (full.id,)})
+    monkeypatch.setattr(access, "observe", lambda *_: observed.model_copy(update={"observation": seen}))
+    assert {name: value for name, value, _ in reported(lambda: one(access, record))} == {
+        "wdrip_etcd_size_bytes": 900,
+        "wdrip_etcd_in_use_bytes": 200,
+        "wdrip_etcd_limit_bytes": 800,
+        "wdrip_etcd_full": 1,
+        "wdrip_etcd_different_members": 1,
+        "wdrip_etcd_observed_timestamp_seconds": int(seen.at.timestamp()),
+    }
 
 
 def test_a_pass_looks_decides_and_says_so(access: Access, world: World, record: ClusterRecord) -> None:

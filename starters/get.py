@@ -43,7 +43,7 @@ _PLURALS = {
     "operation": "operations",
     "package": "packages",
 }
-_RESOURCES = ("cluster", "kubeconfig", "backup", "certificates", "operations", "packages")
+_RESOURCES = ("cluster", "kubeconfig", "backup", "certificates", "etcd", "operations", "packages")
 
 
 class _Resource(click.Choice[str]):
@@ -139,6 +139,8 @@ def command(
         _show_operations(config, provider, name, output)
     elif resource == "certificates":
         _show_certificates(provider, name, output)
+    elif resource == "etcd":
+        _show_etcd(provider, name, output)
     else:
         _show_clusters(config, provider, name, output)
     return DONE
@@ -228,6 +230,26 @@ def _show_certificates(provider: Provider, name: str | None, output: str) -> Non
         print(listing("Certificate", rows, output))
     if not rows:
         log(f"the masters of {name} have not reported their certificates yet; they do so once a day")
+
+
+def _show_etcd(provider: Provider, name: str | None, output: str) -> None:
+    if name is None:
+        raise InvalidInput("--name", "etcd belongs to one cluster", "add `-n NAME`")
+    from starters.client.cluster_status import read_memory
+    from starters.view.etcd import member_items, member_table
+    from wdrip.models.memory import Memory
+
+    bucket = open_bucket(provider)
+    kept = read_memory(bucket, require_record(bucket, name))
+    memory = kept.memory if kept else Memory()
+    if output in TABLES:
+        print(member_table(memory, output))
+    else:
+        print(listing("EtcdMember", member_items(memory), output))
+    if not memory.last_members:
+        log(f"the masters of {name} have not listed etcd's members yet")
+    elif memory.members_read:
+        log(f"as the masters listed them at {memory.members_read.astimezone(UTC):%Y-%m-%dT%H:%M:%SZ}")
 
 
 def _show_packages(provider: Provider, name: str | None, output: str) -> None:

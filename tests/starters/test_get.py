@@ -23,6 +23,7 @@ from tests.world.guide import guide_config
 from wdrip import names
 from wdrip.models.cluster import ClusterRecord, Endpoints, Phase, Versions
 from wdrip.models.kept_memory import KeptMemory
+from wdrip.models.members import EtcdMember
 from wdrip.models.memory import CertificateEnd, Memory
 from wdrip.models.package import AddonEntry, PackageEntry, PackageIndex, PackageVersions
 from wdrip.security.bundle import SecretsBundle
@@ -254,6 +255,28 @@ def test_u2_its_own_file_is_written_again(cluster: str, person: Person) -> None:
     path = person.home / "config.txt"
     for _ in range(2):
         assert get.main(["-r", "kubeconfig", cluster, "-w", str(path)]) == 0
+
+
+def test_etcds_members_are_listed_with_their_problems(cluster: str, person: Person, capsys: Output) -> None:
+    assert get.main(["etcd"]) == 2
+    assert get.main(["etcd", cluster]) == 0
+    assert "have not listed etcd's members yet" in capsys.readouterr().err
+
+    members = (
+        EtcdMember(id="a", name="m1", peer_url="", leader=True, db_size=2048, db_in_use=1024, full=True),
+        EtcdMember(id="b", name="m2", peer_url=""),
+    )
+    known = Memory(last_members=members, different_members=("b",))
+    memory = KeptMemory(cluster_uid="u1", version=1, at=datetime.now(UTC), memory=known)
+    person.bucket.put(names.memory_key(cluster), memory.model_dump_json().encode())
+    assert get.main(["etcd", cluster]) == 0
+    assert [line.split() for line in capsys.readouterr().out.splitlines()[1:]] == [
+        ["m1", "leader", "unknown", "2.0KiB", "1.0KiB", "NOSPACE", "-"],
+        ["m2", "voter", "unknown", "-", "-", "-", "differs"],
+    ]
+    assert get.main(["-r", "etcd", "-n", cluster, "-o", "json"]) == 0
+    items = json.loads(capsys.readouterr().out)["items"]
+    assert [(each["dbSize"], each["dataDiffers"]) for each in items] == [(2048, False), (None, True)]
 
 
 def test_certificates_are_listed_the_first_to_end_first(cluster: str, person: Person, capsys: Output) -> None:

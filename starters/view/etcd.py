@@ -1,0 +1,30 @@
+"""etcd's members and their databases, as they were last observed."""
+
+from starters.view.backups import in_bytes
+from starters.view.tables import table
+from wdrip.models.memory import Memory
+
+
+def member_items(memory: Memory) -> list[dict[str, object]]:
+    """Each member as data."""
+    return [
+        {**each.model_dump(mode="json"), "dataDiffers": each.id in memory.different_members}
+        for each in memory.last_members
+    ]
+
+
+def member_table(memory: Memory, output: str) -> str:
+    """Each member as a row."""
+    rows = [
+        (
+            each.name or each.id,
+            "leader" if each.leader else "learner" if each.learner else "voter",
+            str(each.health),
+            "-" if each.db_size is None else in_bytes(each.db_size),
+            "-" if each.db_in_use is None else in_bytes(each.db_in_use),
+            "NOSPACE" if each.full else "-",
+            "differs" if each.id in memory.different_members else "-",
+        )
+        for each in memory.last_members
+    ]
+    return table(("MEMBER", "ROLE", "HEALTH", "SIZE", "IN USE", "ALARM", "DATA"), rows, output)

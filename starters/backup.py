@@ -100,8 +100,8 @@ def policy(name: str, changes: tuple[str, ...], output: str) -> int:
     """
     from starters.client.session import load_config, open_bucket, require_record
     from starters.client.settings import changed, configure, requested_policy
-    from starters.view.backups import policy_table
-    from wdrip.clients.second_copies import require_second_bucket
+    from starters.view.backups import policy_table, warn_of_settings
+    from wdrip.clients.second_copies import require_second_bucket, second_bucket
     from wdrip.models.settings import Settings
 
     provider = load_config().provider()
@@ -110,8 +110,9 @@ def policy(name: str, changes: tuple[str, ...], output: str) -> int:
     if changes:
         before = asyncio.run(requested_policy(record))
         shown = changed(before, changes)
-        if shown.copy_to != before.copy_to:
+        if shown.copy_to is not None and shown.copy_to != before.copy_to:
             require_second_bucket(provider, shown)
+            warn_of_settings(second_bucket(provider, shown.copy_to.bucket, shown.copy_to.region))
         asyncio.run(configure(name, Settings(backup=shown)))
     if output in TABLES:
         print(policy_table(shown, output))

@@ -360,3 +360,11 @@ def test_a_change_of_the_policy_keeps_one_that_has_not_reached_the_index(
     assert backup.main(["policy", cluster, "--set", "tiers.daily=7", "-o", "json"]) == 0
     policy = json.loads(capsys.readouterr().out)
     assert (policy["keep"], policy["tiers"]["daily"]) == (100, 7)
+
+
+def test_whoever_names_a_public_second_bucket_is_warned_at_once(
+    cluster: str, capsys: Output, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(Bucket, "settings", lambda _bucket: BucketSettings("public-read", ""))
+    assert backup.main(["policy", cluster, "--set", "copyTo.bucket=wdrip-copies"]) == 0
+    assert "warning: anyone on the internet may read bucket wdrip-copies" in capsys.readouterr().err

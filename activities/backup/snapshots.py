@@ -99,7 +99,7 @@ class Snapshots:
         fit = [each for each in members if each.name in on]
         before = [each for each in fit if on[each.name].instance_id == chosen]
         if beyond is not None and not has_quorum(members):
-            return on[surviving_source(before or fit, beyond).name], False
+            return on[surviving_source(before or fit, beyond, different).name], False
         return on[backup_source(before or fit, different).name], True
 
     def begin(self, date: str) -> str:

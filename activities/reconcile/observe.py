@@ -15,7 +15,6 @@ from activities.support.clients import Clients
 from activities.support.cluster_api import cluster_api
 from activities.support.load_balancer import backends_of, incomplete_update
 from activities.support.parallel import both, side_by_side
-from wdrip.clients.ecs import EcsClient
 from wdrip.clients.errors import UnreadableError
 from wdrip.clients.ros import Stack
 from wdrip.errors import PermanentError, TemporaryError, WdripError
@@ -66,6 +65,9 @@ def observe(clients: Clients, record: ClusterRecord, memory: Memory) -> Observed
     sightings = replace(sightings, at=at, nodes=nodes, members=heard.members)
     more = [each for each in sightings.to_look_up() if each not in asked]
     looked_up = looked_up.and_also(look_up(ecs, record, more))
+    etcd = Membership(heard.members or (), tuple(machines))
+    compare = needs_comparison(memory, etcd.members, at)
+    different = different_members(ecs, etcd) if compare else None
     observation = ClusterObservation(
         # Not the time when the masters answered: the Nodes' leases are judged by it.
         at=at,
@@ -74,7 +76,8 @@ def observe(clients: Clients, record: ClusterRecord, memory: Memory) -> Observed
         nodes=nodes,
         members=heard.members,
         members_read=confirmed is None,
-        different_members=_compared(ecs, memory, at, machines, heard.members),
+        different_members=different,
+        comparison_failed=compare and different is None,
         certificates=dict(heard.certificates),
         heard=heard.machines,
         commands_refused=heard.refused,
@@ -99,20 +102,6 @@ def _confirmed(
     memory: Memory, at: datetime, machines: Sequence[MachineState], view: ApiView
 ) -> tuple[EtcdMember, ...] | None:
     return confirmed_members(memory, at, machines, view.nodes, view.master_set, view.ready_api_servers)
-
-
-def _compared(
-    ecs: EcsClient,
-    memory: Memory,
-    at: datetime,
-    machines: Sequence[MachineState],
-    members: tuple[EtcdMember, ...] | None,
-) -> tuple[str, ...] | None:
-    """The members with other data, when it is time to compare them; without an answer the remembered ones."""
-    if not members or not needs_comparison(memory, members, at):
-        return None
-    found = different_members(ecs, Membership(members, tuple(machines)))
-    return memory.different_members if found is None else found
 
 
 def _api(

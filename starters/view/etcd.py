@@ -15,6 +15,7 @@ def member_items(memory: Memory) -> list[dict[str, object]]:
 
 def member_table(memory: Memory, output: str) -> str:
     """Each member as a row."""
+    others = "unknown" if memory.comparison_failed else "-"
     rows = [
         (
             each.name or each.id,
@@ -23,7 +24,7 @@ def member_table(memory: Memory, output: str) -> str:
             "-" if each.db_size is None else in_bytes(each.db_size),
             "-" if each.db_in_use is None else in_bytes(each.db_in_use),
             "NOSPACE" if each.full else "-",
-            "differs" if each.id in memory.different_members else "-",
+            "differs" if each.id in memory.different_members else others,
         )
         for each in memory.last_members
     ]

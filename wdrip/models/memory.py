@@ -137,6 +137,8 @@ class Memory(Carried):
     """Ids of the members whose data differed from that of most when it was last compared."""
     data_compared: AwareDatetime | None = None
     """When wdrip last tried to; None: a comparison is due."""
+    comparison_failed: bool = False
+    """Whether that try gave no result."""
     certificates: dict[str, CertificateEnd] = Field(default_factory=dict)
     """By instance id, as the existing masters last reported it."""
     addons: dict[str, bool] = Field(default_factory=lambda: {"DaemonSet kube-proxy": True})

@@ -177,6 +177,8 @@ class ClusterObservation(Carried):
     server has confirmed that it is healthy."""
     different_members: tuple[str, ...] | None = None
     """Ids of the members whose data differs from that of most; None: it was not compared."""
+    comparison_failed: bool = False
+    """Whether it was time to compare it, and the masters gave no result."""
     certificates: dict[str, CertificateEnd] = Field(default_factory=dict)
     """By instance id, of the masters that were asked and reported one."""
     heard: tuple[str, ...] = ()

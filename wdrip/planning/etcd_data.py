@@ -13,6 +13,9 @@ from wdrip.models.memory import Memory
 COMPARE_EVERY = timedelta(hours=6)
 """How often members are compared: each reads its whole database for that."""
 
+RETRY_AFTER = timedelta(hours=1)
+"""The same while comparisons fail."""
+
 
 def needs_comparison(memory: Memory, members: Sequence[EtcdMember], at: datetime) -> bool:
     """Whether the members' data has to be compared: not while one of them is not well.
@@ -20,8 +23,8 @@ def needs_comparison(memory: Memory, members: Sequence[EtcdMember], at: datetime
     What else is wrong in the cluster may last for weeks.
     """
     well = all(each.health is Health.HEALTHY and not each.learner for each in members)
-    last = memory.data_compared
-    due = last is None or not timedelta() <= at - last < COMPARE_EVERY
+    last, interval = memory.data_compared, RETRY_AFTER if memory.comparison_failed else COMPARE_EVERY
+    due = last is None or not timedelta() <= at - last < interval
     return due and len(members) > 1 and well
 
 

@@ -84,8 +84,11 @@ def refreshed(
     if seen or _is_without_node(observation):
         seen += _as_of(observation)
     different, compared = last_comparison(memory, observation.members or ())
+    failed = memory.comparison_failed
     if observation.different_members is not None:
-        different, compared = observation.different_members, observation.at
+        different, compared, failed = observation.different_members, observation.at, False
+    elif observation.comparison_failed:
+        compared, failed = observation.at, True
     return memory.at(observation.at).model_copy(
         update={
             "machines": machines,
@@ -97,6 +100,7 @@ def refreshed(
             else memory.members_read,
             "different_members": different,
             "data_compared": compared,
+            "comparison_failed": failed,
             "certificates": {
                 machine: each
                 for machine, each in {**memory.certificates, **observation.certificates}.items()

@@ -5,7 +5,7 @@ from datetime import timedelta
 
 from wdrip.errors import InvalidInput
 
-LONGEST = timedelta(days=366)
+LONGEST = timedelta(days=365)
 """For which a person may have a certificate."""
 
 

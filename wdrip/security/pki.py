@@ -21,7 +21,8 @@ ETCD_LIFETIME = CA_LIFETIME
 cluster."""
 
 SESSION_LIFETIME = timedelta(days=1)
-"""Longer than any activity."""
+"""Of wdrip's own certificate, which never leaves the worker. Longer than any activity. With an hour, a master
+whose clock is set to local time would reject wdrip."""
 
 BOOTSTRAP_LIFETIME = timedelta(hours=1)
 """How long a machine may join with its certificate: joining follows within minutes, and another attempt gets

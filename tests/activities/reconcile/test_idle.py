@@ -294,6 +294,17 @@ def test_c6_members_with_other_data_are_remembered(cloud: ScriptedCloud, look: L
     assert refreshed(later, look(later)).different_members == ("1", "2")
 
 
+def test_c6_a_comparison_that_fails_is_not_taken_for_equal_data(cloud: ScriptedCloud, look: Look) -> None:
+    cloud.machines.failing = {"compare-etcd-data"}
+    observation = look(Memory())
+    memory = refreshed(Memory(), observation)
+    assert memory.comparison_failed
+    cloud.machines.failing = set()
+    assert refreshed(memory, look(memory)).comparison_failed
+    later = memory.model_copy(update={"data_compared": observation.at - timedelta(hours=1)})
+    assert not refreshed(later, look(later)).comparison_failed
+
+
 def _api_server_unready(cloud: ScriptedCloud) -> None:
     cloud.api.pods[1] = api_server(MASTERS["i-m2"], "False")
 

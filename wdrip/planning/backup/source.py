@@ -24,13 +24,15 @@ def backup_source(members: Sequence[EtcdMember], different: Collection[str] = ()
     return min(fit, key=lambda each: (each.id in different, each.leader, -(each.revision or 0), each.name))
 
 
-def surviving_source(members: Sequence[EtcdMember], beyond: int) -> EtcdMember:
+def surviving_source(
+    members: Sequence[EtcdMember], beyond: int, different: Collection[str] = ()
+) -> EtcdMember:
     """The voter to take a snapshot from when etcd has lost its quorum: the one with the highest revision.
 
+    different: see `backup_source`. Such a member is used only when no other has anything newer to save.
     Raises PermanentError when none that answers has a later revision than `beyond`.
     """
-    voters = [(each.revision or 0, each) for each in members if each.started and not each.learner]
-    revision, found = max(voters, key=lambda each: each[0], default=(0, None))
-    if found is None or revision <= beyond:
+    newer = [each for each in members if each.started and not each.learner and (each.revision or 0) > beyond]
+    if not newer:
         raise PermanentError(f"no etcd member that answers has a revision above {beyond}")
-    return found
+    return max(newer, key=lambda each: (each.id not in different, each.revision or 0))

@@ -142,6 +142,10 @@ def _of_etcd(plane: ControlPlane) -> list[Condition]:
         found.append(
             Condition(type=ETCD_CONSISTENT, status="False", reason="DataDiffers", message=difference)
         )
+    elif plane.memory.comparison_failed and len(members) > 1:
+        words = "the members' data could not be compared, and wdrip tries again each hour; "
+        words += "see /var/lib/wdrip/operations/compare-etcd-data/log on the masters"
+        found.append(Condition(type=ETCD_CONSISTENT, status="Unknown", reason="NotCompared", message=words))
     return found
 
 

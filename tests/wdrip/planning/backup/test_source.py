@@ -59,3 +59,8 @@ def test_without_a_quorum_the_voter_that_holds_most_is_chosen() -> None:
 def test_a_survivor_that_holds_no_more_than_a_backup_is_of_no_use(members: list[EtcdMember]) -> None:
     with pytest.raises(PermanentError, match="no etcd member that answers has a revision above 9"):
         surviving_source(members, 9)
+
+
+@pytest.mark.parametrize(("beyond", "chosen"), [(6, "little"), (8, "most")])
+def test_c6_a_survivor_with_other_data_is_the_last_choice(beyond: int, chosen: str) -> None:
+    assert surviving_source(SURVIVORS, beyond, [SURVIVORS[1].id]).name == chosen

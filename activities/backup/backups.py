@@ -5,6 +5,7 @@ from contextlib import suppress
 from temporalio import activity
 
 from activities.backup.snapshots import Snapshots, Taken
+from activities.create.index import require_own_entry
 from activities.support import clock
 from activities.support.clients import Clients
 from activities.support.memory import read_memory
@@ -73,6 +74,7 @@ class Backups:
     @activity.defn(no_thread_cancel_exception=True)
     def remove_backups(self, record: ClusterRecord) -> None:
         """Delete every backup of the cluster, the index first."""
+        require_own_entry(self._clients.bucket(record.provider), record)
         store = self._store(record)
         store.delete(names.backup_index_key(record.name))
         for key in store.sizes():

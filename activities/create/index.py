@@ -12,7 +12,7 @@ from activities.support.records import DOCUMENTS, require_owner
 from wdrip import names
 from wdrip.clients.oss import Bucket
 from wdrip.clients.owners import find_owner, write_owner
-from wdrip.errors import InvalidInput, PermanentError, WdripError
+from wdrip.errors import InvalidInput, PermanentError, TakenOverError, WdripError
 from wdrip.models.cluster import ClusterRecord
 from wdrip.models.kept_objects import KeptObjects
 from wdrip.models.owner import Owner
@@ -73,20 +73,41 @@ def is_own_entry(bucket: Bucket, record: ClusterRecord) -> bool:
 def store_record(bucket: Bucket, record: ClusterRecord) -> None:
     """See `Index.save_record`."""
     key = names.cluster_key(record.name)
+    if (found := require_own_entry(bucket, record)) is not None:
+        record = record.with_workers_of(read_stored(ClusterRecord, found, key))
+    bucket.put(key, _text(record))
+
+
+def require_own_entry(bucket: Bucket, record: ClusterRecord) -> bytes | None:
+    """The cluster's entry; None when it is gone or damaged.
+
+    Raises PermanentError when another cluster has the name, TakenOverError when another workflow keeps it.
+    """
+    key = names.cluster_key(record.name)
     found = bucket.get(key)
     if found is None or (owned := _owned(found)) is None:
         # A takeover outlasts the entry: the new owner may have deleted the cluster.
         owner = find_owner(bucket, record.uid)
         require_owner(owner.epoch if owner else 0, record)
-    elif owned.uid != record.uid:
+        return None
+    if owned.uid != record.uid:
         raise PermanentError(
             f"oss://{bucket.name}/{key} belongs to another cluster (uid {owned.uid}, not {record.uid}); "
             f"check whether the worker's provider {record.provider} names the right bucket"
         )
-    else:
-        require_owner(owned.epoch, record)
-        record = record.with_workers_of(read_stored(ClusterRecord, found, key))
-    bucket.put(key, _text(record))
+    require_owner(owned.epoch, record)
+    return found
+
+
+def reject_former_owner(bucket: Bucket, record: ClusterRecord) -> None:
+    """Raise TakenOverError when the bucket shows a takeover. Before deleting what has the cluster's uid and
+    costs money: no other problem of the bucket keeps that running."""
+    try:
+        require_own_entry(bucket, record)
+    except TakenOverError:
+        raise
+    except WdripError:
+        return
 
 
 def uid_of(entry: bytes) -> str:

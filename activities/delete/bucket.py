@@ -2,7 +2,7 @@
 
 from temporalio import activity
 
-from activities.create.index import is_own_entry
+from activities.create.index import is_own_entry, require_own_entry
 from activities.support.clients import Clients
 from activities.support.logs import remove_logs
 from wdrip import names
@@ -20,6 +20,7 @@ class BucketObjects:
     def remove_secrets(self, record: ClusterRecord) -> None:
         """Delete the sealed bundle, and the copies that a recovery kept beside it."""
         bucket = self._clients.bucket(record.provider)
+        require_own_entry(bucket, record)
         bucket.delete(names.secrets_key(record.name))
         for kept in bucket.list(names.kept_secrets_prefix(record.name)):
             bucket.delete(kept.key)

@@ -4,6 +4,7 @@ from contextlib import suppress
 
 from temporalio import activity
 
+from activities.create.index import reject_former_owner
 from activities.create.infrastructure import own_stack, why_failed
 from activities.machine.lookup import instances_of
 from activities.support.clients import Clients
@@ -25,6 +26,7 @@ class CloudResources:
     def delete_machines(self, record: ClusterRecord) -> None:
         """Delete every machine that has the cluster's tags, or that the index names and that has lost them,
         and wait until they are gone."""
+        reject_former_owner(self._clients.bucket(record.provider), record)
         ecs, whole = self._clients.ecs(record.provider), record
         # A bucket that does not answer must not keep the others running; `confirm_gone` reads it again.
         with suppress(TemporaryError):
@@ -41,6 +43,7 @@ class CloudResources:
     @activity.defn(no_thread_cancel_exception=True)
     def delete_stack(self, record: ClusterRecord) -> None:
         """Delete the cluster's stack and wait until it is gone; a missing stack counts as deleted."""
+        reject_former_owner(self._clients.bucket(record.provider), record)
         ros = self._clients.ros(record.provider)
         stack = own_stack(ros, record)
         if stack is None:

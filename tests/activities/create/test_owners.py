@@ -6,6 +6,7 @@ from activities.backup.backups import Backups
 from activities.create.index import Index
 from activities.create.owners import Owners
 from activities.delete.bucket import BucketObjects
+from activities.delete.resources import CloudResources
 from activities.support.records import read_record
 from activities.tasks import TakeTask
 from tests.activities.conftest import Run
@@ -13,7 +14,7 @@ from tests.world.cloud import MemoryCloud
 from wdrip import names
 from wdrip.clients.oss import ObjectContent
 from wdrip.clients.owners import find_owner
-from wdrip.errors import InvalidInput, TakenOverError, TemporaryError
+from wdrip.errors import InvalidInput, PermanentError, TakenOverError, TemporaryError
 from wdrip.models.backup_request import BackupRequest
 from wdrip.models.cluster import ClusterRecord, MachineRecord, Phase
 
@@ -182,3 +183,35 @@ def test_of_two_that_take_it_at_the_same_time_one_does(
     monkeypatch.setattr(cloud.oss, "create", too_late)
     with pytest.raises(TemporaryError, match="right now"):
         take(cloud, run, kept, "run-2")
+
+
+@pytest.mark.parametrize("what", ["machines", "stack", "secrets", "backups"])
+def test_b5_a_former_owner_does_not_continue_its_delete(
+    cloud: MemoryCloud, run: Run, kept: ClusterRecord, what: str
+) -> None:
+    clients = cloud.clients()
+    removal = {
+        "machines": CloudResources(clients).delete_machines,
+        "stack": CloudResources(clients).delete_stack,
+        "secrets": BucketObjects(clients).remove_secrets,
+        "backups": Backups(clients).remove_backups,
+    }[what]
+    taken = take(cloud, run, kept, "run-2")
+    with pytest.raises(TakenOverError):
+        run(removal, kept)
+    run(removal, taken)
+
+
+def test_b5_a_delete_that_continues_late_takes_nothing_from_a_new_cluster_of_the_name(
+    cloud: MemoryCloud, run: Run, kept: ClusterRecord
+) -> None:
+    clients = cloud.clients()
+    run(BucketObjects(clients).remove_record, take(cloud, run, kept, "run-2"))
+    run(Index(clients).claim_name, kept.model_copy(update={"uid": "uid-2"}))
+    for key in (names.secrets_key(kept.name), names.backup_index_key(kept.name)):
+        cloud.oss.put(key, b"of the new cluster")
+    before = dict(cloud.oss.objects)
+    for removal in (BucketObjects(clients).remove_secrets, Backups(clients).remove_backups):
+        with pytest.raises(PermanentError, match="belongs to another cluster"):
+            run(removal, kept)
+    assert cloud.oss.objects == before

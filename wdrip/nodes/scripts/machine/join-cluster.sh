@@ -78,7 +78,7 @@ else
     }
 fi
 if [[ -n $WDRIP_IP ]]; then
-    # Before the wait, which may fail: its Node may be Ready all the same, and then the master is put in service.
+    # Before the wait, which may fail: a master that is behind the load balancer already cannot use it.
     resolve_endpoint "$WDRIP_ENDPOINT_NAME" "$WDRIP_IP"
     wait_until 120 "this machine's API server to be ready" own_api_server_is_ready ||
         fail "$NOT_IN_TIME" "the API server of this machine is not ready"

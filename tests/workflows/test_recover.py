@@ -1038,3 +1038,16 @@ async def test_b6_a_recovery_cancelled_twice_is_taken_back_to_its_end(stage: Sta
     assert "release_recovery_master" in stage.world.calls
     assert machines - set(stage.world.machines)
     assert {"write_sizes", "shrink_pool"} & set(stage.world.calls) == set()
+
+
+async def test_c5_a_recovery_that_was_lost_with_its_workflow_takes_no_worker_away(stage: Stage) -> None:
+    """The loop runs again while the person looks at the new offer."""
+    await hung_at(stage, "bind_addons")
+    await stage.handle.terminate("the Temporal database is lost")
+    looks = stage.world.looks.count("observe")
+    await stage.recover(record=stage.world.index[stage.name])
+    await stage.until_seen("looked", lambda: stage.world.looks.count("observe") > looks)
+    stage.world.lift_faults()
+
+    assert stage.world.cluster.pools["blue"].desired == 2
+    assert "shrink_pool" not in stage.world.calls

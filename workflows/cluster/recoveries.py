@@ -21,6 +21,7 @@ with workflow.unsafe.imports_passed_through():
         Recovered,
         RecoverTask,
         RetireTask,
+        SizesTask,
     )
     from wdrip import names
     from wdrip.failures import (
@@ -386,6 +387,12 @@ class Recoveries:
         )
 
     # --- afterwards -------------------------------------------------------------------------------
+
+    def distrust_sizes(self) -> None:
+        """A recovery was lost with its workflow, so the API server may have the sizes of a backup. Those that
+        were last requested are written before anything acts on them."""
+        cluster = self._record.key.any_copy
+        self._state.unwritten = SizesTask(cluster=cluster, in_place=True, masters=self._wanted_masters())
 
     async def write_sizes(self) -> str:
         """Write the sizes that a recovery could not write; returns why that failed, or an empty text."""

@@ -313,6 +313,8 @@ class Cluster:
         # Another request may have done the same meanwhile.
         if self._state.progress.phase is Phase.PENDING:
             self._state.record, self._state.has_owner = record, True
+            if record.phase is Phase.RECOVERING:
+                self._recoveries.distrust_sizes()
             self._state.reach(Phase.RUNNING)
 
     async def _take(self, *, take_over: bool) -> ClusterRecord:

@@ -231,7 +231,14 @@ class ControlPlane:
             and each.etcd_healthy
             and each.node is not None
             and topology.is_well(each.node, self.at)
+            and not self._has_failed_join(each)
         )
+
+    def _has_failed_join(self, master: Master) -> bool:
+        """Whether its last join failed: its Node may be Ready all the same, without an API server. One that
+        is in service already is judged by its health."""
+        last = self.memory.last(master.id, StepKind.JOIN_CONTROL_PLANE)
+        return last is not None and last.outcome is Outcome.FAILED and not master.behind
 
     @cached_property
     def serving(self) -> tuple[Master, ...]:
@@ -280,7 +287,8 @@ class ControlPlane:
 
     def _serves_etcd(self, master: Master) -> bool:
         """Whether it is a healthy voter that is, or once was, part of the control plane."""
-        joined = master.node is not None or not self.has_given_up(master.id, StepKind.JOIN_CONTROL_PLANE)
+        registered = master.node is not None and not self._has_failed_join(master)
+        joined = registered or not self.has_given_up(master.id, StepKind.JOIN_CONTROL_PLANE)
         return master.votes and master.etcd_healthy and joined
 
     def given_time(self, master: Master) -> datetime | None:

@@ -163,6 +163,7 @@ class Loop:
             attempts = failed_attempts(act, started, self._cluster.now(), "it did not end in time")
         else:
             attempts = self._ended(act, f"step-{self._steps}", started, mishap)
+        self.judge.note(attempts)
         state.remember_attempts(attempts, self._cluster.now())
         state.last_step, state.repeated, state.quiet = act.key, state.repeated + 1, 0
 

@@ -9,6 +9,7 @@ from tests.world.effects import Failures
 from tests.world.machines import Host
 from wdrip import names
 from wdrip.models.decision import Act, QuorumLost
+from wdrip.models.memory import Attempt, Outcome
 from wdrip.models.step_kind import StepKind
 from wdrip.planning.masters.outage import LOST_AFTER, START_PATIENCE
 from wdrip.planning.quorum import quorum
@@ -54,6 +55,8 @@ class Judge:
     _asked: list[tuple[datetime, dict[str, int]]] = field(default_factory=list)
     _hidden: dict[str, datetime] = field(default_factory=dict)
     """Since when nothing has shown that a machine exists."""
+    _half_joined: set[str] = field(default_factory=set)
+    """Masters whose last join failed."""
     _rebooted: set[str] = field(default_factory=set)
     _refused: dict[str, datetime] = field(default_factory=dict)
     """Since when a machine refuses to start."""
@@ -75,8 +78,18 @@ class Judge:
         if not self._asked or self._asked[-1][1] != asked:
             self._asked.append((now, asked))
 
+    def note(self, attempts: tuple[Attempt, ...]) -> None:
+        """Note how a step has ended."""
+        for each in attempts:
+            if each.step is StepKind.JOIN_CONTROL_PLANE and each.outcome is Outcome.FAILED:
+                self._half_joined.add(each.subject)
+            elif each.step is StepKind.JOIN_CONTROL_PLANE:
+                self._half_joined.discard(each.subject)
+
     def is_sound(self, host: Host) -> bool:
         """Whether it is a complete part of the cluster in which nothing is wrong."""
+        if host.id in self._half_joined and host.id not in self.cluster.backends:
+            return False
         node, member = self.cluster.nodes.get(host.node_name), self.cluster.member_of(host)
         votes = member is not None and not member.learner and member.data
         well = host.works and not (host.loops or host.blank or host.cut_off)

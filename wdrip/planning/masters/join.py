@@ -34,7 +34,8 @@ def plan_join(plane: ControlPlane, master: Master) -> Act | Wait | None:
     if master.member.learner:
         return _promote(plane, master, master.member)
     if _has_to_join_control_plane(plane, master):
-        return _try(plane, master, StepKind.JOIN_CONTROL_PLANE, "it votes but has no Node")
+        why = "it votes but has no Node" if master.node is None else "its join is not complete"
+        return _try(plane, master, StepKind.JOIN_CONTROL_PLANE, why)
     return None
 
 

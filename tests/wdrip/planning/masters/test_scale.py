@@ -1,6 +1,6 @@
 """Masters come and go one step at a time, whatever happens in the middle."""
 
-from datetime import timedelta
+from datetime import datetime, timedelta
 
 import pytest
 from hypothesis import given, settings
@@ -12,7 +12,7 @@ from tests.world.planned import PlannedCluster
 from wdrip.models.decision import Act, Settled, StepKind, Wait
 from wdrip.models.masters_target import judge_target
 from wdrip.models.members import Health
-from wdrip.models.memory import Memory, Outcome
+from wdrip.models.memory import Attempt, Memory, Outcome
 from wdrip.models.observation import MasterSetState
 from wdrip.planning.masters.backup_first import BRIEFLY
 from wdrip.planning.masters.scale import plan_masters
@@ -396,3 +396,29 @@ def test_masters_that_never_join_are_removed_and_not_bought_without_end(step: St
     cluster.failing = {}
     settled(cluster)
     assert len(cluster.masters()) == 3
+
+
+class LateFailures(PlannedCluster):
+    """So many joins fail after their Nodes have become Ready, e.g. since no API server starts there."""
+
+    left = 0
+
+    def _effect(self, act: Act, started: datetime) -> tuple[Attempt, ...]:
+        attempts = super()._effect(act, started)
+        if act.step is not StepKind.JOIN_CONTROL_PLANE or not self.left:
+            return attempts
+        self.left -= 1
+        return tuple(each.model_copy(update={"outcome": Outcome.FAILED}) for each in attempts)
+
+
+@pytest.mark.parametrize("failures", [1, 12])
+def test_a_master_whose_join_failed_gets_no_requests_although_its_node_is_ready(failures: int) -> None:
+    cluster = LateFailures()
+    cluster.start_masters(1)
+    cluster.scale(3)
+    cluster.left = failures
+    while cluster.left:
+        cluster.turn()
+        assert len(cluster.backends) == 1 and len(cluster.masters()) <= 3
+    settled(cluster)
+    assert cluster.steps().count(StepKind.JOIN_CONTROL_PLANE) > failures

@@ -1051,3 +1051,30 @@ async def test_c5_a_recovery_that_was_lost_with_its_workflow_takes_no_worker_awa
 
     assert stage.world.cluster.pools["blue"].desired == 2
     assert "shrink_pool" not in stage.world.calls
+
+
+async def test_b2_the_policy_consents_to_its_own_old_offer_only_after_it_is_planned_again(
+    stage: Stage, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await running(stage)
+    stage.world.cluster.hurry(600)
+    lose_masters(stage)
+    await waits_for(stage, "approval of a recovery")
+    offer = (await stage.handle.query(Cluster.offer)).offer
+    assert offer
+    await stage.handle.terminate("another run goes on")
+    stage.world.store.append(entry(LATER, Quality.SOUND, name=stage.name))
+    monkeypatch.setattr(recovering, "consent", lambda *_, **__: Consent("policy"))
+    then = offer.at - timedelta(hours=5)
+    state = ClusterState(
+        cluster=stage.name,
+        record=stage.world.index[stage.name],
+        progress=Progress(phase=Phase.RUNNING),
+        offer=offer.model_copy(update={"at": then}),
+        lost_since=then,
+    )
+    await stage.client.start_workflow(Cluster.run, state, id=stage.name, task_queue=stage.name)
+    await stage.until_seen("recovered", lambda: "switch_endpoint" in stage.world.calls, 90)
+    assert (await ended(stage)).failure == ""
+
+    assert f"recovered from backup {LATER} of {stage.name}" in stage.world.index[stage.name].notes

@@ -225,8 +225,9 @@ class Recoveries:
         return self._consent_by_policy(offer, found.by)
 
     def _consent_by_policy(self, offer: Offer, by: str) -> Wait:
-        """Begin wdrip's own offer. One that a person requested and has not approved makes way for it."""
-        if offer.request != _OWN_REQUEST:
+        """Begin wdrip's own offer. One that a person requested and has not approved makes way for it, and so
+        does an old one: a surviving member may give a newer backup by now."""
+        if offer.request != _OWN_REQUEST or workflow.now() - offer.at > _AGAIN:
             self._state.offer = self._next_offer = None
             return Wait(reason="a recovery to be planned", until=workflow.now(), condition="QuorumLost")
         self._consent(offer, by)

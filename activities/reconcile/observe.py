@@ -5,6 +5,7 @@ from dataclasses import replace
 from datetime import datetime
 from functools import partial
 from logging import getLogger
+from typing import NamedTuple
 
 from activities.machine.etcd_members import Heard, Membership, different_members, hear_masters
 from activities.machine.lookup import listed_machines, look_up
@@ -35,6 +36,16 @@ balancer fails every third, and waits for Nodes would start over each time."""
 _log = getLogger(__name__)
 
 
+class ApiLook(NamedTuple):
+    """What a query of the API server has shown."""
+
+    health: Health
+    view: ApiView | None = None
+    """None unless it is healthy."""
+    failure: str = ""
+    """Why its health is unknown."""
+
+
 def observe(clients: Clients, record: ClusterRecord, memory: Memory) -> Observed:
     """Observe everything; what cannot be read is None or unknown, never empty.
 
@@ -51,12 +62,12 @@ def observe(clients: Clients, record: ClusterRecord, memory: Memory) -> Observed
     unread = certificates_to_read(memory, machines, clock.now())
     if needs_masters(memory, clock.now()):
         # Each may wait for an answer that never comes.
-        (api, view, at), heard = both(
+        ((api, view, failure), at), heard = both(
             lambda: _api(clients, record, machines), lambda: hear_masters(ecs, machines, unread)
         )
         confirmed = None
     else:
-        api, view, at = _api(clients, record, machines)
+        (api, view, failure), at = _api(clients, record, machines)
         confirmed = _confirmed(memory, at, machines, view) if view else None
         heard = Heard(confirmed) if confirmed else hear_masters(ecs, machines, unread)
     # Nodes and members may name machines that no other source knows.
@@ -72,6 +83,7 @@ def observe(clients: Clients, record: ClusterRecord, memory: Memory) -> Observed
         # Not the time when the masters answered: the Nodes' leases are judged by it.
         at=at,
         api=api,
+        api_failure=failure,
         machines=sightings.machines(looked_up),
         nodes=nodes,
         members=heard.members,
@@ -106,9 +118,8 @@ def _confirmed(
 
 def _api(
     clients: Clients, record: ClusterRecord, machines: Sequence[MachineState]
-) -> tuple[Health, ApiView | None, datetime]:
-    health, view = look_at_api(clients, record, machines)
-    return health, view, clock.now()
+) -> tuple[ApiLook, datetime]:
+    return look_at_api(clients, record, machines), clock.now()
 
 
 def _stack(clients: Clients, record: ClusterRecord) -> Stack | None:
@@ -121,21 +132,21 @@ def _stack(clients: Clients, record: ClusterRecord) -> Stack | None:
 
 def look_at_api(
     clients: Clients, record: ClusterRecord, machines: Sequence[MachineState] | None = None
-) -> tuple[Health, ApiView | None]:
-    """The API server's health, and what it returned; None unless it is healthy. machines: see `read_api`."""
+) -> ApiLook:
+    """The API server's health, and what it returned. machines: see `read_api`."""
     found = [_try_api(clients, record, machines)]
-    if found[0] is None or found[0][0] is not Health.HEALTHY:
+    if found[0] is None or found[0].health is not Health.HEALTHY:
         # A server that hangs uses the whole timeout at each try.
         found += side_by_side([partial(_try_api, clients, record, machines)] * (API_TRIES - 1), API_TRIES)
     answers = [each for each in found if each is not None]
     # One server may refuse what the others accept, e.g. because its clock is wrong.
-    well = next((each for each in answers if each[0] is Health.HEALTHY), None)
-    return well or next(iter(answers), (Health.UNHEALTHY, None))
+    well = next((each for each in answers if each.health is Health.HEALTHY), None)
+    return well or next(iter(answers), ApiLook(Health.UNHEALTHY))
 
 
 def _try_api(
     clients: Clients, record: ClusterRecord, machines: Sequence[MachineState] | None
-) -> tuple[Health, ApiView | None] | None:
+) -> ApiLook | None:
     """Over a separate connection; None when there was no answer.
 
     Whatever is wrong with an answer, the masters behind the API server are cared for all the same.
@@ -143,12 +154,12 @@ def _try_api(
     try:
         with cluster_api(clients, record) as api:
             api.reach()
-            return Health.HEALTHY, read_api(api, record.uid, machines)
-    except (PermanentError, UnreadableError):
+            return ApiLook(Health.HEALTHY, read_api(api, record.uid, machines))
+    except (PermanentError, UnreadableError) as error:
         # It answers, but rejects the request, or the secrets are gone: that says nothing about its health.
-        return Health.UNKNOWN, None
+        return ApiLook(Health.UNKNOWN, failure=str(error))
     except TemporaryError:
         return None
     except (ValueError, TypeError, LookupError, AttributeError):
         _log.exception("what the API server of %s answers cannot be understood", record.name)
-        return Health.UNKNOWN, None
+        return ApiLook(Health.UNKNOWN, failure="its answer is not understood; see the worker's log")

@@ -27,7 +27,7 @@ def require_loss(clients: Clients, record: ClusterRecord) -> None:
     """Raise as `LastLook.look_again` does, unless the quorum is still lost."""
     ecs = clients.ecs(record.provider)
     members = read_members(ecs, machines_in_service(ecs, record))
-    api, _ = look_at_api(clients, record)
+    api = look_at_api(clients, record).health
     back = end_of_loss(api, members)
     if back:
         raise QuorumBackError(f"{back}, and nothing was disturbed yet: the recovery ends")

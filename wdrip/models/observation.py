@@ -184,6 +184,8 @@ class ClusterObservation(Carried):
     heard: tuple[str, ...] = ()
     """Instance ids of masters whose Cloud Assistant answered. Without a quorum every running one was asked:
     the others are silent, and their state is unknown."""
+    api_failure: Text = ""
+    """Why the health of the API server is unknown; otherwise empty."""
     commands_refused: Text = ""
     """Why the cloud passed no command on to masters, e.g. since a quota is used up: then their silence shows
     nothing. Otherwise empty."""

@@ -23,12 +23,13 @@ from wdrip import names
 from wdrip.clients.errors import QuotaExceededError, UnreadableError
 from wdrip.errors import PermanentError, TemporaryError
 from wdrip.models.cluster import ClusterRecord
-from wdrip.models.decision import Settled
+from wdrip.models.decision import Settled, Wait
 from wdrip.models.members import Health
 from wdrip.models.memory import Attempt, Memory, Outcome
 from wdrip.models.observation import ClusterObservation, Observed
 from wdrip.models.step_kind import StepKind
 from wdrip.planning.control_plane import ControlPlane
+from wdrip.planning.masters.outage import plan_control_plane
 from wdrip.planning.masters.status import MEMORY_SUFFICES, masters_status
 from wdrip.planning.symptoms import refreshed
 from wdrip.planning.topology import is_well
@@ -370,3 +371,13 @@ def test_c4_a_bucket_that_is_down_is_not_taken_for_an_api_server_that_is(
     for call in ("get", "read"):
         monkeypatch.setattr(cloud.oss, call, unavailable)
     assert look(Memory()).api is health
+
+
+def test_a6_the_wait_says_why_the_api_server_could_not_be_queried(
+    cloud: ScriptedCloud, look: Look, record: ClusterRecord
+) -> None:
+    key = names.secrets_key(record.name)
+    cloud.oss.delete(key)
+    seen = look(Memory())
+    wait = plan_control_plane(ControlPlane(seen, refreshed(Memory(), seen), record.config))
+    assert isinstance(wait, Wait) and f"{key} is missing from the bucket" in wait.reason

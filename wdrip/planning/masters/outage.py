@@ -142,9 +142,10 @@ class _Outage:
         """Do nothing when only wdrip cannot query the API server, unless etcd is observed to be unhealthy."""
         if self._plane.observation.api is not Health.UNKNOWN or (self._suspects() and not self._quorate):
             return None
+        why = self._plane.observation.api_failure or "no reason given"
+        etcd = "etcd has its quorum" if self._quorate else self._trouble()
         return Wait(
-            reason="the API server could not be queried: it rejects wdrip or sends invalid data, or the "
-            f"cluster's secrets cannot be read; wdrip restarts nothing for that ({self._trouble()})",
+            reason=f"the API server could not be queried: {why}; wdrip restarts nothing for that ({etcd})",
             until=self._at + timedelta(minutes=1),
             condition="ApiUnknown",
         )

@@ -22,13 +22,17 @@ def session_bundle(clients: Clients, record: ClusterRecord) -> SecretsBundle:
 
     Raises PermanentError when there are none, UnreadableError when neither bucket nor worker has them now.
     """
+    return _opened(clients, record, names.secrets_key(record.name), sealed_for_session(clients, record))
+
+
+def sealed_for_session(clients: Clients, record: ClusterRecord) -> bytes | None:
+    """What `session_bundle` opens; None when the bucket has none."""
     key = names.secrets_key(record.name)
     try:
-        sealed = DOCUMENTS.read(clients.bucket(record.provider), key).content
+        return DOCUMENTS.read(clients.bucket(record.provider), key).content
     except TemporaryError as error:
         # Callers would take any other temporary error for the API server's silence.
         raise UnreadableError(str(error), error.retry_after) from error
-    return _opened(clients, record, key, sealed)
 
 
 def _opened(clients: Clients, record: ClusterRecord, key: str, sealed: bytes | None) -> SecretsBundle:

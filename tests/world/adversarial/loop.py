@@ -13,15 +13,18 @@ from activities.reconcile.reconcile import reconcile, watch
 from activities.reconcile.status import StatusTask
 from activities.reconcile.tasks import LastStep, Pass, PassTask, StepWatchTask
 from activities.support.clients import Clients
+from activities.support.secrets import sealed_for_session
 from activities.support.step_activity import DECIDED_LATELY
 from tests.world.adversarial.rules import Judge
 from tests.world.adversarial.sources import HostileBucket, HostileCluster, Word
 from tests.world.effects import Effects, attempts_of
 from wdrip import names
+from wdrip.clients.errors import UnreadableError
 from wdrip.errors import PermanentError, RecordGoneError, TemporaryError, WdripError
 from wdrip.models.cluster import ClusterRecord
 from wdrip.models.decision import Act, Decision, QuorumLost, Wait
 from wdrip.models.kept_objects import KeptObjects
+from wdrip.models.members import Health
 from wdrip.models.memory import Attempt, Memory
 from wdrip.models.observation import Observed
 from wdrip.models.step_kind import StepKind
@@ -65,8 +68,16 @@ class HostileAccess(CloudAccess):
         self._cluster = cluster
 
     def observe(self, record: ClusterRecord, memory: Memory) -> Observed:
-        """See `Access`."""
-        return self._cluster.observed(record, memory)
+        """See `Access`. The secrets with which wdrip signs in to the API server are in the bucket."""
+        try:
+            self._cluster.locked_out = None if sealed_for_session(self._clients, record) else Health.UNKNOWN
+        except TemporaryError as error:
+            unreadable = isinstance(error, UnreadableError)
+            self._cluster.locked_out = Health.UNKNOWN if unreadable else Health.UNHEALTHY
+        try:
+            return self._cluster.observed(record, memory)
+        finally:
+            self._cluster.locked_out = None
 
     def write_status(self, task: StatusTask) -> None:
         """See `Access`."""
@@ -89,6 +100,7 @@ class Loop:
         self._access = HostileAccess(cluster, self.bucket)
         self._effects = Effects(cluster, self._still_to_go, self._kept)
         self._steps = 0
+        self.bucket.objects[names.secrets_key(record.name)] = b"sealed"
         self._save_record()
 
     def turn(self, patience: float = 0) -> None:

@@ -57,6 +57,8 @@ class HostileCluster(SimulatedCluster):
     """When a Node's lease was last renewed, by its kubelet's clock and as far as anybody looked."""
     frozen: dict[Source, Any] = field(default_factory=dict)
     """What a source that lags answers."""
+    locked_out: Health | None = None
+    """How the API server seems to a worker that lacks the secrets; None: it has them."""
 
     def lie(self, source: Source, lie: Lie, every: int) -> None:
         """Let the source fail from now on."""
@@ -176,6 +178,8 @@ class HostileCluster(SimulatedCluster):
         super().back_up()
 
     def _read_api(self, cluster_uid: str) -> tuple[Health, ApiAnswer | None]:
+        if self.locked_out is not None:
+            return self.locked_out, None
         found = super()._read_api(cluster_uid)
         if found[1] is not None and self.lies.get(Source.API, (None, 0))[0] is Lie.LOSES:
             return Health.UNKNOWN, None

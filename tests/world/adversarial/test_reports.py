@@ -135,3 +135,12 @@ def test_a_zone_that_is_down_for_an_hour_keeps_its_workers_and_its_master_moves(
     stage.play((ZoneDown(60, 0, 3600),))
     assert {each.id for each in stage.cluster.workers(POOL)} == before
     assert ZONES[0] not in {each.zone for each in stage.cluster.masters()}
+
+
+def test_c4_a_dead_member_is_removed_while_the_bucket_with_the_secrets_is_down() -> None:
+    stage = Stage(3, 1)
+    voters: list[int] = []
+    stage.later(3000, lambda: voters.append(stage.cluster.voting()))
+    stage.play((Fails(60, Source.BUCKET, Lie.SILENT, 1, 3600), Released(10, 1)))
+    assert voters == [2]
+    assert not any(StepKind.RESTART_SERVICES.value in each for each in stage.loop.judge.log)

@@ -15,7 +15,7 @@ from wdrip.leaving import leave
 @click.option("--off", is_flag=True, help="End the protection.")
 @in_context
 def command(name: str, off: bool) -> int:
-    """Reject `wdrip delete` for this cluster, until `--off` removes the protection."""
+    """Reject `wdrip delete` and `wdrip recover -f` for this cluster, until `--off`."""
     from starters.client.settings import configure
     from starters.log import log
     from wdrip.models.settings import Settings

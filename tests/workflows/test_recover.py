@@ -21,6 +21,7 @@ from wdrip.models.decision import Wait
 from wdrip.models.memory import Outcome
 from wdrip.models.quorum_loss import QuorumLossPolicy
 from wdrip.models.recovery import ApproveRequest, Offer, SizesChoice, WithdrawRequest
+from wdrip.models.settings import Settings
 from wdrip.planning.create.addons import not_well, well
 from wdrip.planning.recovery.consent import Consent
 from workflows.cluster.state import ClusterState
@@ -390,6 +391,27 @@ async def test_c2_an_earlier_cluster_of_the_name_replaces_this_one(stage: Stage)
     assert "bind_pools" in stage.world.calls
     assert "renew_workers" not in stage.world.calls
     assert stage.world.cluster.broken_rules == []
+
+
+@pytest.mark.parametrize("earlier", [False, True], ids=["another name", "the same name"])
+async def test_another_cluster_does_not_replace_a_protected_one(stage: Stage, earlier: bool) -> None:
+    await running(stage)
+    source = stage.name if earlier else "kubernetes-id-120"
+    stage.world.store = [entry(NEWEST, Quality.VERIFIED, name=source)]
+    await stage.recover(source=source, date=NEWEST)
+    await stage.configure(Settings(deletion_protection=True))
+
+    with pytest.raises(WorkflowUpdateFailedError) as requested:
+        await stage.recover(source=source, date=NEWEST, consented=True)
+    with pytest.raises(WorkflowUpdateFailedError) as approved:
+        await stage.approve(NEWEST)
+    for each in (requested, approved):
+        assert "is protected from deletion" in refused(each.value)
+        assert f"`wdrip protect {stage.name} --off`" in refused(each.value)
+
+    await stage.configure(Settings(deletion_protection=False))
+    await stage.approve(NEWEST)
+    assert (await ended(stage)).failure == ""
 
 
 async def test_nothing_to_approve_and_nothing_to_recover_from_are_refused(stage: Stage) -> None:

@@ -340,7 +340,7 @@ class ClusterConfig(StoredDocument):
     deletion_protection: Annotated[bool, Strict()] = Field(
         default=False,
         alias="deletionProtection",
-        description="Reject `wdrip delete` until `wdrip protect NAME --off`.",
+        description="Reject `wdrip delete` and `wdrip recover -f` until `wdrip protect NAME --off`.",
     )
     certificates_after: AwareDatetime | None = Field(
         default=None,

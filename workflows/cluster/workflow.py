@@ -353,6 +353,17 @@ class Cluster:
                 f"is {request.source} itself",
                 "leave it out to recover it in place, or name a backup of an earlier cluster of that name",
             )
+        self._require_replaceable(request)
+
+    def _require_replaceable(self, request: RecoverRequest) -> None:
+        """Reject a recovery of another cluster onto a protected one, which would end like a deleted one."""
+        name = self._state.cluster
+        if request.source and self._record.config.deletion_protection:
+            raise invalid_request(
+                "from",
+                f"cluster {name} is protected from deletion, and this would replace its identity and data",
+                f"`wdrip protect {name} --off` removes the protection; its own backups need no --from",
+            )
 
     @workflow.update(description="Consent to the recovery that is offered")
     async def approve(self, request: ApproveRequest) -> Accepted:
@@ -383,6 +394,8 @@ class Cluster:
         if request.offered != offer.at:
             words = f"another recovery is offered now, planned at {offer.at.isoformat()}"
             raise invalid_request("offered", words, f"{look}; `offered` is the offer's `at`")
+        # The protection may be newer than the offer.
+        self._require_replaceable(offer.request)
 
     @workflow.update(description="Withdraw the recovery that is offered")
     async def withdraw(self, request: WithdrawRequest | None = None) -> Accepted:

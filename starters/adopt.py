@@ -71,9 +71,12 @@ async def _adopt(name: str | None, take_over: bool) -> int:
     async def adopted(record: "ClusterRecord", keeping: "Keeping") -> bool:
         async with gate:
             try:
-                if record.phase is not Phase.RUNNING or not keeping.orphaned:
+                running = record.phase is Phase.RUNNING
+                # The command that continues a cluster is rejected while another installation owns it.
+                if keeping.orphaned and (running or take_over):
+                    log(await _keep(client, provider, record, take_over))
+                if not running or not keeping.orphaned:
                     raise PermanentError(keeping.detail)
-                log(await _keep(client, provider, record, take_over))
             except WdripError as error:
                 log(f"{record.name}: not adopted: {error}")
                 return False

@@ -72,15 +72,34 @@ def test_one_cluster_is_kept_again(lost: list[str], capsys: Output) -> None:
     assert phases(capsys, lost) == ["Running", *["Running, not kept"] * 2]
 
 
+@pytest.mark.parametrize(
+    ("phase", "remedy"),
+    [
+        (Phase.CREATING, "`wdrip delete -n {}` removes what was created"),
+        (Phase.RECOVERING, "`wdrip recover -n {}` starts the recovery again"),
+        (Phase.DELETING, "`wdrip delete -n {}` continues the delete"),
+    ],
+)
 def test_all_are_kept_again_but_those_that_need_a_decision(
-    lost: list[str], person: Person, capsys: Output
+    lost: list[str], person: Person, capsys: Output, phase: Phase, remedy: str
 ) -> None:
-    write(person, lost[2], phase=Phase.RECOVERING)
+    write(person, lost[2], phase=phase)
     assert adopt.main(["--all"]) == 1
     said = capsys.readouterr().err
-    assert f"{lost[2]}: not adopted: nobody keeps {lost[2]}, which is Recovering" in said
-    assert f"`wdrip recover -n {lost[2]}` starts the recovery again" in said
-    assert phases(capsys, lost) == ["Running", "Running", "Recovering, not kept"]
+    assert f"{lost[2]}: not adopted: nobody keeps {lost[2]}, which is {phase}" in said
+    assert remedy.format(lost[2]) in said
+    assert phases(capsys, lost) == ["Running", "Running", f"{phase}, not kept"]
+
+
+def test_all_with_take_over_includes_those_that_need_a_decision(
+    lost: list[str], person: Person, capsys: Output
+) -> None:
+    """Otherwise the command that is named would be refused: the cluster is another installation's."""
+    write(person, lost[2], phase=Phase.RECOVERING)
+    person.world.installation = "default at other.test:7233"
+    assert adopt.main(["--all", "--take-over"]) == 1
+    assert f"`wdrip recover -n {lost[2]}` starts the recovery again" in capsys.readouterr().err
+    assert {each.installation for each in person.world.owners.values()} == {person.world.installation}
 
 
 def test_living_clusters_come_back_after_temporals_database_was_deleted(

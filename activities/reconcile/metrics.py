@@ -22,6 +22,7 @@ def measure_etcd(cluster: str, observation: ClusterObservation, memory: Memory) 
         (names.METRIC_ETCD_IN_USE, "The part of the largest file that holds data", largest.db_in_use),
         (names.METRIC_ETCD_LIMIT, "The size at which etcd takes no writes", largest.db_limit or LIMIT),
         (names.METRIC_ETCD_FULL, "1 during the alarm NOSPACE", int(any(each.full for each in members))),
+        (names.METRIC_ETCD_CORRUPT, "1 during the alarm CORRUPT", int(any(each.corrupt for each in members))),
         (names.METRIC_ETCD_DIFFERENT, "Members whose data differs", len(memory.different_members)),
         (names.METRIC_ETCD_OBSERVED, "When this worker last observed etcd", int(observation.at.timestamp())),
     )

@@ -32,7 +32,7 @@ from wdrip.models.recovery import Offer, Offered
 from wdrip.models.stored import read_stored
 from wdrip.planning.backup.health import backup_health
 from wdrip.planning.certificates import end_in_words
-from wdrip.planning.etcd_data import difference_in_words
+from wdrip.planning.etcd_data import alarm_in_words, difference_in_words
 from wdrip.planning.etcd_space import is_nearly_full, size_in_words
 
 if TYPE_CHECKING:
@@ -218,6 +218,8 @@ def _wrong(facts: Facts, keeping: Keeping | None, phase: Phase, now: datetime) -
         found.append(f"a recovery waits for consent: wdrip approve -n {record.name}")
     elif progress and progress.needs_person:
         found.append(progress.waits)
+    if alarm := alarm_in_words(facts.members):
+        found.append(alarm)
     sick = [each for each in facts.members if each.health is Health.UNHEALTHY]
     found += [f"etcd member {each.name or each.id} is not healthy" for each in sick]
     if any(map(is_nearly_full, facts.members)):

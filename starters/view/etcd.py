@@ -23,7 +23,7 @@ def member_table(memory: Memory, output: str) -> str:
             str(each.health),
             "-" if each.db_size is None else in_bytes(each.db_size),
             "-" if each.db_in_use is None else in_bytes(each.db_in_use),
-            "NOSPACE" if each.full else "-",
+            "CORRUPT" if each.corrupt else "NOSPACE" if each.full else "-",
             "differs" if each.id in memory.different_members else others,
         )
         for each in memory.last_members

@@ -265,6 +265,7 @@ def test_etcds_members_are_listed_with_their_problems(cluster: str, person: Pers
     members = (
         EtcdMember(id="a", name="m1", peer_url="", leader=True, db_size=2048, db_in_use=1024, full=True),
         EtcdMember(id="b", name="m2", peer_url=""),
+        EtcdMember(id="c", name="m3", peer_url="", corrupt=True),
     )
     known = Memory(last_members=members, different_members=("b",))
     memory = KeptMemory(cluster_uid="u1", version=1, at=datetime.now(UTC), memory=known)
@@ -273,10 +274,15 @@ def test_etcds_members_are_listed_with_their_problems(cluster: str, person: Pers
     assert [line.split() for line in capsys.readouterr().out.splitlines()[1:]] == [
         ["m1", "leader", "unknown", "2.0KiB", "1.0KiB", "NOSPACE", "-"],
         ["m2", "voter", "unknown", "-", "-", "-", "differs"],
+        ["m3", "voter", "unknown", "-", "-", "CORRUPT", "-"],
     ]
     assert get.main(["-r", "etcd", "-n", cluster, "-o", "json"]) == 0
     items = json.loads(capsys.readouterr().out)["items"]
-    assert [(each["dbSize"], each["dataDiffers"]) for each in items] == [(2048, False), (None, True)]
+    assert [(each["dbSize"], each["dataDiffers"]) for each in items] == [
+        (2048, False),
+        (None, True),
+        (None, False),
+    ]
 
 
 def test_certificates_are_listed_the_first_to_end_first(cluster: str, person: Person, capsys: Output) -> None:

@@ -37,6 +37,8 @@ class EtcdMember(Carried):
     """The size at which it takes no more writes; None: its version does not report it."""
     full: bool = False
     """Its alarm NOSPACE is raised: etcd takes no writes."""
+    corrupt: bool = False
+    """It reports the alarm CORRUPT. All members do, whichever has the wrong data: etcd takes no writes."""
     data_missing: bool = False
     """Its machine was checked and has no data directory of this member, which can therefore never come
     back."""

@@ -11,6 +11,8 @@ _BEGIN, _END = "-----BEGIN ETCD MEMBERS-----", "-----END ETCD MEMBERS-----"
 _FULL = "alarm:NOSPACE"
 """The error of a member whose database is full: it votes and answers reads, and takes no writes."""
 
+_CORRUPT = "alarm:CORRUPT"
+
 _Json = Mapping[str, Any]
 
 
@@ -73,6 +75,7 @@ def _member(listed: _Json, answers: Mapping[str, _Json]) -> tuple[EtcdMember, in
         db_in_use=status.get("dbSizeInUse"),
         db_limit=status.get("dbSizeQuota"),
         full=any(_FULL in each for each in status.get("errors", ())),
+        corrupt=any(_CORRUPT in each for each in status.get("errors", ())),
     ), int(status.get("raftTerm", 0)) if leads else 0
 
 

@@ -9,6 +9,7 @@ from datetime import datetime, timedelta
 
 from wdrip.models.members import DataHash, EtcdMember, Health
 from wdrip.models.memory import Memory
+from wdrip.planning.quorum import has_quorum
 
 COMPARE_EVERY = timedelta(hours=6)
 """How often members are compared: each reads its whole database for that."""
@@ -70,4 +71,15 @@ def difference_in_words(members: Sequence[EtcdMember], different: Collection[str
     return (
         f"the data of {found[0]} differs from that of the other members; replace this master: "
         f"`kubectl delete node {found[0]}`"
+    )
+
+
+def alarm_in_words(members: Sequence[EtcdMember]) -> str:
+    """The alarm CORRUPT, and what a person can do; empty when there is none, or a quorum has cleared it."""
+    if not any(each.corrupt for each in members) or has_quorum(members):
+        return ""
+    return (
+        "etcd has raised the alarm CORRUPT and takes no writes; wdrip heals nothing meanwhile. On a master, "
+        "`etcdctl alarm list` names the member: `etcdctl member remove` it, then `etcdctl alarm disarm`; "
+        "or restore a backup with `wdrip recover`"
     )

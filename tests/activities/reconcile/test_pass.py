@@ -87,6 +87,7 @@ def test_a_pass_reports_etcds_database_as_metrics(
         "wdrip_etcd_in_use_bytes": 200,
         "wdrip_etcd_limit_bytes": 800,
         "wdrip_etcd_full": 1,
+        "wdrip_etcd_corrupt": 0,
         "wdrip_etcd_different_members": 1,
         "wdrip_etcd_observed_timestamp_seconds": int(seen.at.timestamp()),
     }

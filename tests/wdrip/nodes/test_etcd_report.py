@@ -99,6 +99,7 @@ def test_a5_a_member_whose_database_is_full_still_votes() -> None:
     assert (member.health, member.full) == (Health.HEALTHY, True)
     (corrupt,) = read([listed(FIRST, 77, "n1")], answer(77, FIRST, leader=FIRST, errors=["alarm:CORRUPT"]))
     assert corrupt.health is Health.UNHEALTHY
+    assert (corrupt.corrupt, member.corrupt) == (True, False)
 
 
 def test_an_unstarted_member_is_unknown_and_nameless() -> None:

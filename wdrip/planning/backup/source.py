@@ -30,9 +30,13 @@ def surviving_source(
     """The voter to take a snapshot from when etcd has lost its quorum: the one with the highest revision.
 
     different: see `backup_source`. Such a member is used only when no other has anything newer to save.
-    Raises PermanentError when none that answers has a later revision than `beyond`.
+    Raises PermanentError when none that answers has a later revision than `beyond`, or all that have one
+    report the alarm CORRUPT: their snapshot would be the newest backup, and restore the alarm.
     """
     newer = [each for each in members if each.started and not each.learner and (each.revision or 0) > beyond]
     if not newer:
         raise PermanentError(f"no etcd member that answers has a revision above {beyond}")
-    return max(newer, key=lambda each: (each.id not in different, each.revision or 0))
+    sound = [each for each in newer if not each.corrupt]
+    if not sound:
+        raise PermanentError("etcd has raised the alarm CORRUPT, which a snapshot would contain")
+    return max(sound, key=lambda each: (each.id not in different, each.revision or 0))

@@ -14,6 +14,7 @@ from wdrip.models.memory import Outcome
 from wdrip.models.step_kind import StepKind
 from wdrip.planning import symptoms
 from wdrip.planning.control_plane import ControlPlane
+from wdrip.planning.etcd_data import alarm_in_words
 from wdrip.planning.quorum import has_quorum, quorum, quorum_in_words, voters
 from wdrip.planning.remedies import ILL_AFTER, PATIENCE, SEEN_TWICE, tried_in_words
 from wdrip.planning.retries import RECENT
@@ -46,6 +47,8 @@ def plan_control_plane(plane: ControlPlane) -> Act | Wait | Settled | QuorumLost
     remedy except a fresh disk is safe: a restart costs nothing that is not already lost, and the data stays.
     But of several masters, only those that show some sign are touched: silent ones may still serve.
     """
+    if (corrupt := plan_corrupt(plane)) is not None:
+        return corrupt
     listed = plane.observation.members is not None
     quorate = has_quorum(plane.members)
     if quorate and plane.observation.api is Health.HEALTHY:
@@ -63,6 +66,17 @@ def plan_control_plane(plane: ControlPlane) -> Act | Wait | Settled | QuorumLost
         or outage.exhausted()
         or outage.silent()
     )
+
+
+def plan_corrupt(plane: ControlPlane) -> Wait | None:
+    """The wait while etcd's alarm CORRUPT is raised; None when it is not.
+
+    No restart clears it, and most members may have all the data, which a recovery would lose. Silence does
+    not end it: a person may have stopped etcd to repair it.
+    """
+    if alarm := alarm_in_words(plane.members or plane.memory.last_members):
+        return Wait(reason=alarm, until=plane.at + timedelta(minutes=1), condition="EtcdCorrupt")
+    return None
 
 
 def _remembering(plane: ControlPlane) -> ControlPlane:

@@ -1,0 +1,71 @@
+"""etcd's alarm CORRUPT is named, and left to a person."""
+
+import pytest
+
+from tests.world.planes import config, plane
+from tests.world.planned import PlannedCluster
+from wdrip.errors import PermanentError
+from wdrip.models.decision import Act, Wait
+from wdrip.models.members import Health
+from wdrip.models.observation import ClusterObservation, Observed
+from wdrip.planning.backup.source import surviving_source
+from wdrip.planning.decide import decide
+from wdrip.planning.symptoms import refreshed
+
+
+class Alarmed(PlannedCluster):
+    """No restart clears the alarm."""
+
+    reporting = 3
+    """How many members report it."""
+
+    def look(self) -> ClusterObservation:
+        seen = super().look()
+        members = tuple(
+            each.model_copy(update={"corrupt": True, "health": Health.UNHEALTHY})
+            if number < self.reporting
+            else each
+            for number, each in enumerate(seen.members or ())
+        )
+        return seen.model_copy(update={"members": members or None})
+
+
+def is_named(decision: object) -> bool:
+    return isinstance(decision, Wait) and decision.condition == "EtcdCorrupt" and "CORRUPT" in decision.reason
+
+
+@pytest.mark.parametrize("masters", [1, 3])
+@pytest.mark.parametrize("api_up", [False, True])
+def test_no_master_is_touched_and_no_quorum_is_called_lost(masters: int, api_up: bool) -> None:
+    cluster = Alarmed.of(masters)
+    cluster.api_up = api_up
+    assert is_named(cluster.run(60))
+    assert cluster.steps() == []
+
+
+def test_silence_does_not_end_the_alarm() -> None:
+    cluster = Alarmed.of(1)
+    cluster.turn()
+    cluster.fall_silent()
+    assert is_named(cluster.run(60))
+    assert cluster.steps() == []
+
+
+def test_no_pool_shrinks_by_what_a_corrupt_etcd_answers() -> None:
+    cluster = Alarmed.of(3)
+    cluster.start_workers("a", 3)
+    cluster.apply_pool("a", 1)
+    seen = cluster.look()
+    assert is_named(decide(Observed(observation=seen), refreshed(cluster.memory, seen), config()).chosen)
+
+
+def test_a_member_that_missed_the_end_of_the_alarm_is_healed() -> None:
+    cluster = Alarmed()
+    cluster.start_masters(3)
+    cluster.reporting = 1
+    assert any(isinstance(cluster.turn(), Act) for _ in range(10))
+
+
+def test_a_recovery_does_not_restore_the_alarm() -> None:
+    with pytest.raises(PermanentError, match="CORRUPT"):
+        surviving_source(plane(Alarmed.of(3).look()).members, 0)

@@ -23,7 +23,7 @@ from wdrip.nodes.etcd_operations import (
 from wdrip.nodes.etcd_report import read_hashes, read_report
 from wdrip.nodes.operations import NodeOperation
 from wdrip.planning.etcd_data import differing
-from wdrip.planning.quorum import believed, has_quorum
+from wdrip.planning.quorum import believed, disagreement_in_words, has_quorum
 from wdrip.planning.topology import belongs
 
 LOOK_SECONDS = 20
@@ -45,6 +45,8 @@ class Heard:
     """By instance id, of those that reported one."""
     refused: str = ""
     """Why the cloud did not pass every query on; otherwise empty."""
+    disagreement: str = ""
+    """Which of the queried masters contradict the believed one; otherwise empty."""
 
 
 @dataclass(frozen=True)
@@ -117,7 +119,9 @@ def hear_masters(ecs: EcsClient, machines: Sequence[MachineState], also: Collect
     members = believed(lists)
     if members is not None:
         members = _with_losses(ecs, members, masters)
-    return Heard(members, tuple(sorted(answering)), certificates, next(iter(refusals), ""))
+    queried = [each.instance_id for each in (*masters[:1], *others)]
+    disagreement = disagreement_in_words(dict(zip(queried, lists, strict=True)))
+    return Heard(members, tuple(sorted(answering)), certificates, next(iter(refusals), ""), disagreement)
 
 
 def read_members(ecs: EcsClient, machines: Sequence[MachineState]) -> tuple[EtcdMember, ...] | None:

@@ -92,6 +92,7 @@ def observe(clients: Clients, record: ClusterRecord, memory: Memory) -> Observed
         comparison_failed=compare and different is None,
         certificates=dict(heard.certificates),
         heard=heard.machines,
+        disagreement=heard.disagreement,
         commands_refused=heard.refused,
         lookup_failure="; ".join(sorted(set(looked_up.silent.values())))[:300],
         master_set=view.master_set if view else None,

@@ -81,6 +81,7 @@ def digest(task: StatusTask, chosen: Decision) -> str:
         sorted((each.id, each.learner, each.leader, each.health) for each in observation.members or ()),
         size_in_words(observation.members or ()),
         (task.memory.different_members, task.memory.comparison_failed),
+        observation.disagreement,
         task.memory.deleted_addons,
         observation.master_set.model_dump_json() if observation.master_set else "",
         [each.model_dump_json() for each in observation.node_pools or ()],

@@ -186,6 +186,8 @@ class ClusterObservation(Carried):
     the others are silent, and their state is unknown."""
     api_failure: Text = ""
     """Why the health of the API server is unknown; otherwise empty."""
+    disagreement: Text = ""
+    """Which masters report something else than `members`, in words; otherwise empty."""
     commands_refused: Text = ""
     """Why the cloud passed no command on to masters, e.g. since a quota is used up: then their silence shows
     nothing. Otherwise empty."""

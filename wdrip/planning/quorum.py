@@ -5,7 +5,7 @@ every member of unknown health. Learners never vote. Members of unknown health m
 so they count as voters, but never as healthy.
 """
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 
@@ -69,10 +69,33 @@ def believed(reports: Sequence[Sequence[EtcdMember] | None]) -> tuple[EtcdMember
     """The membership, from what several masters report; None when none lists it.
 
     One that reports a quorum is right. Without any, the one that knows the latest revision: a master that is
-    cut off, or that was removed, lists the members as they once were. reports: oldest master first.
+    cut off, or that was removed, lists the members as they once were. Terms do not rank them: see "The whole
+    control plane" in docs/operations/healing.md. reports: oldest master first.
     """
     listed = [tuple(each) for each in reports if each]
     return max(listed, key=lambda each: (has_quorum(each), _newest(each)), default=None)
+
+
+def disagreement_in_words(reports: Mapping[str, Sequence[EtcdMember] | None]) -> str:
+    """Which masters contradict the believed one about the quorum or the members; empty when none does.
+
+    reports: by instance id, oldest master first.
+    """
+    listed = {master: tuple(each) for master, each in reports.items() if each}
+    right = believed(list(listed.values())) or ()
+    found = []
+    for master, members in listed.items():
+        if {each.id for each in members} != {each.id for each in right}:
+            found.append(f"{master} lists other members")
+        elif has_quorum(members) != has_quorum(right):
+            found.append(f"{master} reports {quorum_in_words(members)}")
+    if not found:
+        return ""
+    source = next(master for master, members in listed.items() if members == right)
+    return (
+        f"{'; '.join(found)}; wdrip believes {source}: {quorum_in_words(right)}; "
+        "check ports 2379 and 2380 between the masters"
+    )
 
 
 def _newest(members: Sequence[EtcdMember]) -> int:

@@ -282,6 +282,20 @@ def test_masters_that_the_cloud_refuses_to_ask_are_not_called_silent(
     assert (seen.members, seen.heard, seen.commands_refused) == (None, (), "CmdCount.ExceedQuota")
 
 
+def test_a4_masters_that_disagree_about_etcd_are_named(cloud: ScriptedCloud, look: Look) -> None:
+    def said() -> list[tuple[str, str]]:
+        status = masters_status(ControlPlane(look(Memory()), Memory(), config()), Settled())
+        return [(each.status, each.message) for each in status.conditions if each.type == "EtcdReportsAgree"]
+
+    assert said() == []
+    cloud.machines.reports = {"i-m1": REPORT.replace('"health": true', '"health": false')}
+    words = (
+        "i-m1 reports 0 of 2 voters healthy, 2 needed; wdrip believes i-m2: 2 of 2 voters healthy, 2 needed; "
+        "check ports 2379 and 2380 between the masters"
+    )
+    assert said() == [("False", words)]
+
+
 def test_c6_members_with_other_data_are_remembered(cloud: ScriptedCloud, look: Look) -> None:
     answers = [
         {"HashKV": {"header": {"member_id": each}, "hash": each, "compact_revision": 3}} for each in (1, 2)

@@ -25,6 +25,7 @@ ADDONS_PRESENT = "AddOnsPresent"
 MEMORY_SUFFICES = "MemorySuffices"
 ETCD_HAS_SPACE = "EtcdHasSpace"
 ETCD_CONSISTENT = "EtcdConsistent"
+ETCD_REPORTS_AGREE = "EtcdReportsAgree"
 
 
 class MasterSetStatus(Document):
@@ -99,6 +100,10 @@ def masters_status(
     if starved := _starved(plane):
         conditions.append(
             Condition(type=MEMORY_SUFFICES, status="False", reason="OutOfMemory", message=starved)
+        )
+    if disagreement := plane.observation.disagreement:
+        conditions.append(
+            Condition(type=ETCD_REPORTS_AGREE, status="False", reason="ReportsDiffer", message=disagreement)
         )
     conditions += _of_etcd(plane)
     return MasterSetStatus(

@@ -1,5 +1,5 @@
-"""Random histories through the real workflows: people change their minds, steps hang, replies are lost, and
-the worker dies again and again. The cluster ends as it was asked.
+"""Random histories through the real workflows: people change their minds and cancel the workflow, steps hang,
+replies are lost, and the worker dies again and again. The cluster ends as it was asked.
 
 `tests/world/adversarial` plays many more against the planners alone. WDRIP_WORKFLOW_SEEDS has the first seed
 and how many, e.g. `17:1` to play that of seed 17 again.
@@ -77,7 +77,9 @@ async def play(stage: Stage, seed: int, creates: asyncio.Semaphore) -> None:
         await stage.create()
         await stage.until(Phase.RUNNING)
         cluster.apply_pool(POOL, 1)
-    for _ in range(DEATHS):
+    # Temporal delivers one cancellation to a run. Every fourth history has none.
+    cancelled = seed % (DEATHS + 1)
+    for life in range(DEATHS):
         # What hung died with its worker.
         world.lift_faults()
         happened += [event(stage, random) for event in random.choices(EVENTS, k=2)]
@@ -89,9 +91,13 @@ async def play(stage: Stage, seed: int, creates: asyncio.Semaphore) -> None:
 
         async with stage.worker(grace=timedelta()):
             await stage.until_seen(f"so far, after {happened}", is_over, PATIENCE)
+            if life == cancelled:
+                happened.append("just before that, the workflow is cancelled")
+                await stage.handle.cancel()
     world.lift_faults()
     async with stage.worker():
         await stage.until_seen(f"as asked, after {happened}", lambda: is_as_asked(cluster), PATIENCE)
+    assert (await stage.handle.describe()).close_time is None, happened
     assert cluster.broken_rules == [], happened
     assert len(world.machines) == len(cluster.hosts), happened
 

@@ -206,12 +206,22 @@ class Masters(Event):
 
 @dataclass(frozen=True)
 class Workers(Event):
-    """`kubectl apply` of the pool."""
+    """`kubectl apply` of the pool: one that is gone is created again, but no deletion is taken back."""
 
     desired: int
 
     def happen(self, stage: "Stage") -> None:
-        stage.cluster.apply_pool(POOL, self.desired)
+        pool = stage.cluster.pools.get(POOL)
+        stage.cluster.apply_pool(POOL, self.desired, deleting=pool is not None and pool.deleting)
+
+
+@dataclass(frozen=True)
+class PoolDeleted(Event):
+    """`kubectl delete nodepool`."""
+
+    def happen(self, stage: "Stage") -> None:
+        if pool := stage.cluster.pools.get(POOL):
+            stage.cluster.apply_pool(POOL, pool.desired, deleting=True)
 
 
 @dataclass(frozen=True)
@@ -249,6 +259,7 @@ Happening = (
     | Fails
     | Masters
     | Workers
+    | PoolDeleted
     | Worker
     | OtherWorker
 )
@@ -332,10 +343,12 @@ class Stage:
             return "" if known else "a lost quorum is not noticed"
         masters, workers = cluster.masters(), cluster.workers(POOL)
         node_names = {each.node_name for each in cluster.hosts.values()}
+        pool = cluster.pools.get(POOL)
         wrong = {
             "the number of masters": len(masters)
             != (cluster.master_set.replicas if cluster.master_set else 0),
-            "the number of workers": len(workers) != cluster.pools[POOL].desired,
+            "the number of workers": len(workers) != (pool.desired if pool else 0),
+            "a deleted pool": pool is not None and pool.deleting,
             "a machine of nobody": len(cluster.hosts) != len(masters) + len(workers),
             "etcd's members": {each.name for each in cluster.members.values()}
             != {each.node_name for each in masters},

@@ -102,7 +102,9 @@ class Judge:
         quorate = cluster.is_quorate()
         hosts, members, nodes = dict(cluster.hosts), dict(cluster.members), dict(cluster.nodes)
         cordoned = {name for name, node in nodes.items() if node.unschedulable}
-        for group in {each.node_pool for each in act.target.launches if not each.instance_id}:
+        # The step reads its pools again and skips deleted ones: those are judged by its effect.
+        living = {"", *(each.name for each in cluster.pools.values() if not each.deleting)}
+        for group in living & {each.node_pool for each in act.target.launches if not each.instance_id}:
             self._require(not self._is_complete(group), f"buys machines for {group or 'masters'}", act)
         self._require_quorum_without(act, quorate=quorate)
         unowned = self._bucket_silent is not None and cluster.now() - self._bucket_silent > GRACE
@@ -110,6 +112,8 @@ class Judge:
         self._require(may, "buys or deletes on an old word of its owner", act)
         sound = {key for key, host in hosts.items() if self._is_to_stay(host)}
         failures = effect()
+        grown = {host.node_pool for key, host in cluster.hosts.items() if key not in hosts}
+        self._require(grown <= living, "buys machines for a deleted pool", act)
         self.log.append(f"{cluster.now():%H:%M:%S} {act.step.value} {act.target.subject}: {act.reason}")
         for (subject, _), failure in failures.items():
             if act.step is StepKind.REBOOT:

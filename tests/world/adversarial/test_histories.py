@@ -47,6 +47,7 @@ PEOPLE = [
     st.builds(happens.Untagged, AFTER, EVERY, LASTS),
     st.builds(happens.Masters, AFTER, st.sampled_from([1, 3, 5])),
     st.builds(happens.Workers, AFTER, st.integers(0, 4)),
+    st.builds(happens.PoolDeleted, AFTER),
 ]
 WORKERS = [
     st.builds(happens.Worker, AFTER, st.sampled_from(Mishap)),

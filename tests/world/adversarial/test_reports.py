@@ -14,6 +14,7 @@ from tests.world.adversarial.history import (
     Masters,
     NoStock,
     Part,
+    PoolDeleted,
     Released,
     Stage,
     Stops,
@@ -112,6 +113,11 @@ REPORTS: dict[str, tuple[int, int, tuple[Happening, ...]]] = {
         3,
         3,
         (Workers(60, 4), Fails(5, Source.API, Lie.LAGS, 1, 2500)),
+    ),
+    "an-api-server-with-old-data-while-a-growing-pool-is-deleted": (
+        1,
+        1,
+        (Workers(400, 2), Fails(60, Source.API, Lie.LAGS, 3, 2500), PoolDeleted(60)),
     ),
     "the-only-master-is-stopped-and-its-type-is-sold-out": (1, 3, (NoStock(60, 1500), Stops(0, 0))),
     "e1-stopped-workers-that-the-cloud-cannot-start": (

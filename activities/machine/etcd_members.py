@@ -23,7 +23,7 @@ from wdrip.nodes.etcd_operations import (
 from wdrip.nodes.etcd_report import read_hashes, read_report
 from wdrip.nodes.operations import NodeOperation
 from wdrip.planning.etcd_data import differing
-from wdrip.planning.quorum import believed, disagreement_in_words, has_quorum
+from wdrip.planning.quorum import believed, disagreement_in_words, has_quorum, split_in_words
 from wdrip.planning.topology import belongs
 
 LOOK_SECONDS = 20
@@ -47,6 +47,8 @@ class Heard:
     """Why the cloud did not pass every query on; otherwise empty."""
     disagreement: str = ""
     """Which of the queried masters contradict the believed one; otherwise empty."""
+    split: str = ""
+    """Which of them belong to different clusters of etcd: then none is believed. Otherwise empty."""
 
 
 @dataclass(frozen=True)
@@ -84,14 +86,17 @@ class Membership:
         return sorted(found, key=lambda each: (not each[1].leader, each[0].instance_id))
 
 
-def hear_masters(ecs: EcsClient, machines: Sequence[MachineState], also: Collection[str] = ()) -> Heard:
+def hear_masters(
+    ecs: EcsClient, machines: Sequence[MachineState], also: Collection[str] = (), joined: Collection[str] = ()
+) -> Heard:
     """What the masters report of etcd's members.
 
     The oldest machine first: a joining master has no etcd yet, or a learner, which takes seconds to reject a
     query. Unless that machine reports a quorum, the others are queried as well: it may be the isolated one.
     For members that do not answer, their own machines are queried whether they still have their data.
 
-    also: instance ids of masters to query in any case, for their certificates.
+    also: instance ids of masters to query in any case, for their certificates. joined: of those that once
+    had a Node. If the oldest lists no member of two of them, they may have a quorum of their own.
     """
     running = [each for each in machines if each.role == names.ROLE_MASTER and each.status == "Running"]
     masters = sorted(running, key=lambda each: (each.created, each.instance_id))
@@ -114,14 +119,19 @@ def hear_masters(ecs: EcsClient, machines: Sequence[MachineState], also: Collect
 
     lists = [asked(each) for each in masters[:1]]
     quorate = any(each and has_quorum(each) for each in lists)
-    others = [each for each in masters[1:] if not quorate or each.instance_id in also]
+    listed = [member for each in lists for member in each or ()]
+    former = [each for each in masters if each.instance_id in joined]
+    unlisted = [each for each in former if not any(belongs(member, each) for member in listed)]
+    others = [each for each in masters[1:] if not quorate or len(unlisted) > 1 or each.instance_id in also]
     lists += side_by_side([partial(asked, each) for each in others], MOST_ASKED_AT_ONCE)
+    reports = dict(zip((each.instance_id for each in (*masters[:1], *others)), lists, strict=True))
+    heard, refused = tuple(sorted(answering)), next(iter(refusals), "")
+    if split := split_in_words(reports):
+        return Heard(None, heard, certificates, refused, split=split)
     members = believed(lists)
     if members is not None:
         members = _with_losses(ecs, members, masters)
-    queried = [each.instance_id for each in (*masters[:1], *others)]
-    disagreement = disagreement_in_words(dict(zip(queried, lists, strict=True)))
-    return Heard(members, tuple(sorted(answering)), certificates, next(iter(refusals), ""), disagreement)
+    return Heard(members, heard, certificates, refused, disagreement_in_words(reports))
 
 
 def read_members(ecs: EcsClient, machines: Sequence[MachineState]) -> tuple[EtcdMember, ...] | None:

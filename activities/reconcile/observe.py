@@ -60,16 +60,15 @@ def observe(clients: Clients, record: ClusterRecord, memory: Memory) -> Observed
     looked_up = look_up(ecs, record, sightings.to_look_up())
     machines = sightings.machines(looked_up)
     unread = certificates_to_read(memory, machines, clock.now())
+    hear = partial(hear_masters, ecs, machines, unread, memory.joined)
     if needs_masters(memory, clock.now()):
         # Each may wait for an answer that never comes.
-        ((api, view, failure), at), heard = both(
-            lambda: _api(clients, record, machines), lambda: hear_masters(ecs, machines, unread)
-        )
+        ((api, view, failure), at), heard = both(lambda: _api(clients, record, machines), hear)
         confirmed = None
     else:
         (api, view, failure), at = _api(clients, record, machines)
         confirmed = _confirmed(memory, at, machines, view) if view else None
-        heard = Heard(confirmed) if confirmed else hear_masters(ecs, machines, unread)
+        heard = Heard(confirmed) if confirmed else hear()
     # Nodes and members may name machines that no other source knows.
     asked = frozenset(sightings.to_look_up())
     nodes = view.nodes if view else None
@@ -93,6 +92,7 @@ def observe(clients: Clients, record: ClusterRecord, memory: Memory) -> Observed
         certificates=dict(heard.certificates),
         heard=heard.machines,
         disagreement=heard.disagreement,
+        split=heard.split,
         commands_refused=heard.refused,
         lookup_failure="; ".join(sorted(set(looked_up.silent.values())))[:300],
         master_set=view.master_set if view else None,

@@ -188,6 +188,8 @@ class ClusterObservation(Carried):
     """Why the health of the API server is unknown; otherwise empty."""
     disagreement: Text = ""
     """Which masters report something else than `members`, in words; otherwise empty."""
+    split: Text = ""
+    """Two masters that belong to different clusters of etcd, each with a quorum; otherwise empty."""
     commands_refused: Text = ""
     """Why the cloud passed no command on to masters, e.g. since a quota is used up: then their silence shows
     nothing. Otherwise empty."""

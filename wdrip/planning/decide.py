@@ -17,7 +17,7 @@ from wdrip.planning.definitions import plan_definitions
 from wdrip.planning.evidence import plan_tags, spared
 from wdrip.planning.masters.heal import heal_masters
 from wdrip.planning.masters.orphans import plan_orphaned_member, plan_orphaned_node
-from wdrip.planning.masters.outage import plan_control_plane, plan_corrupt
+from wdrip.planning.masters.outage import plan_control_plane, plan_corrupt, plan_split
 from wdrip.planning.masters.scale import plan_masters
 from wdrip.planning.masters.space import plan_defragmentation, plan_full
 from wdrip.planning.pools.heal import heal_workers
@@ -41,6 +41,8 @@ def decide(
     observation.
     """
     plane = ControlPlane(observed.observation, memory, config)
+    if (split := plan_split(plane)) is not None:
+        return Verdict(split, split)
     if (alarm := plan_corrupt(plane) or plan_full(plane)) is not None:
         chosen = first_of((plan_tags(plane), renew_urgent(plane), plan_control_plane(plane), alarm))
         return Verdict(chosen, chosen)

@@ -8,6 +8,7 @@ so they count as voters, but never as healthy.
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
+from itertools import combinations
 
 from wdrip.models.members import EtcdMember, Health
 
@@ -74,6 +75,21 @@ def believed(reports: Sequence[Sequence[EtcdMember] | None]) -> tuple[EtcdMember
     """
     listed = [tuple(each) for each in reports if each]
     return max(listed, key=lambda each: (has_quorum(each), _newest(each)), default=None)
+
+
+def split_in_words(reports: Mapping[str, Sequence[EtcdMember] | None]) -> str:
+    """Which masters see quorums that have no voter in common; empty when none do.
+
+    They are two clusters that both take writes, e.g. after `etcd --force-new-cluster` on one master.
+    reports: by instance id.
+    """
+    quorums = {
+        master: {each.id for each in healthy(voters(members))}
+        for master, members in reports.items()
+        if members and has_quorum(members)
+    }
+    pairs = (each for each in combinations(quorums, 2) if quorums[each[0]].isdisjoint(quorums[each[1]]))
+    return " and ".join(next(pairs, ()))
 
 
 def disagreement_in_words(reports: Mapping[str, Sequence[EtcdMember] | None]) -> str:

@@ -95,9 +95,7 @@ def refreshed(
             "joined": joined,
             "first_seen": {key: memory.first_seen.get(key, observation.at) for key in sorted(set(seen))},
             "last_members": observation.members or memory.last_members,
-            "members_read": observation.at
-            if observation.members and observation.members_read
-            else memory.members_read,
+            "members_read": _members_read(memory, observation),
             "different_members": different,
             "data_compared": compared,
             "comparison_failed": failed,
@@ -112,6 +110,13 @@ def refreshed(
             "pools": _pools(memory, observation, outlooks),
         }
     )
+
+
+def _members_read(memory: Memory, observation: ClusterObservation) -> datetime | None:
+    if observation.split:
+        # The API servers of both sides are ready, and would confirm the remembered members.
+        return None
+    return observation.at if observation.members and observation.members_read else memory.members_read
 
 
 def _without_future(memory: Memory, at: datetime) -> Memory:

@@ -14,7 +14,7 @@ from activities.reconcile.observe import observe
 from activities.support import clock
 from tests.activities.conftest import Run
 from tests.activities.masters.test_steps import REPORT as MEMBERS
-from tests.activities.masters.test_steps import indexed
+from tests.activities.masters.test_steps import indexed, report
 from tests.activities.scripted import ScriptedCloud, node_item, pod_item, pool_item
 from tests.world.addons import addon_item
 from tests.world.planes import config
@@ -29,6 +29,7 @@ from wdrip.models.memory import Attempt, Memory, Outcome
 from wdrip.models.observation import ClusterObservation, Observed
 from wdrip.models.step_kind import StepKind
 from wdrip.planning.control_plane import ControlPlane
+from wdrip.planning.decide import decide
 from wdrip.planning.masters.outage import plan_control_plane
 from wdrip.planning.masters.status import MEMORY_SUFFICES, masters_status
 from wdrip.planning.symptoms import refreshed
@@ -294,6 +295,24 @@ def test_a4_masters_that_disagree_about_etcd_are_named(cloud: ScriptedCloud, loo
         "check ports 2379 and 2380 between the masters"
     )
     assert said() == [("False", words)]
+
+
+def test_a4_an_oldest_master_that_became_a_cluster_of_its_own_is_not_believed(
+    cloud: ScriptedCloud, look: Look
+) -> None:
+    """The other two would be replaced as masters without a member, with all that was written to them."""
+    cloud.machines.add("i-m3", dict(cloud.machines.machines["i-m1"].tags), names.ROLE_MASTER)
+    cloud.api.node_items["192.168.0.3.i-m3"] = node_item("192.168.0.3.i-m3")
+    cloud.machines.report = REPORT.replace(MEMBERS, report(3))
+    memory = refreshed(Memory(), look(Memory()))
+    cloud.machines.report = report(3).replace('"health": true', '"health": false', 1)
+    cloud.machines.reports = {"i-m1": report(1)}
+    observation = look(memory)
+    memory = refreshed(memory, observation)
+    chosen = decide(Observed(observation=observation), memory, config()).chosen
+    assert isinstance(chosen, Wait)
+    assert chosen.reason.startswith("i-m1 and i-m2 belong to two clusters of etcd")
+    assert (len(memory.last_members), memory.members_read) == (3, None)
 
 
 def test_c6_members_with_other_data_are_remembered(cloud: ScriptedCloud, look: Look) -> None:

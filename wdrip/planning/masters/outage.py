@@ -79,6 +79,20 @@ def plan_corrupt(plane: ControlPlane) -> Wait | None:
     return None
 
 
+def plan_split(plane: ControlPlane) -> Wait | None:
+    """The wait while the masters form two clusters of etcd; None when they do not.
+
+    Each has writes that the other lacks, and the API server answers for either of them.
+    """
+    if not (masters := plane.observation.split):
+        return None
+    reason = (
+        f"{masters} belong to two clusters of etcd that both take writes; wdrip changes nothing until you "
+        "release the machines of the side whose data you give up (`etcdctl member list` shows the sides)"
+    )
+    return Wait(reason=reason, until=plane.at + timedelta(minutes=1), condition="EtcdSplit")
+
+
 def _remembering(plane: ControlPlane) -> ControlPlane:
     """With the last known members; their present health is unknown."""
     members = tuple(

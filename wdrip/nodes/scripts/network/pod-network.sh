@@ -23,7 +23,7 @@ say() {
 
 hardware_address() {
     # shellcheck disable=SC2046,SC2086  # four numbers
-    printf '02:77:%02x:%02x:%02x:%02x' ${1//./ }
+    printf '02:77:%02x:%02x:%02x:%02x\n' ${1//./ }
 }
 
 # first_address RANGE: the bridge's, which the VXLAN device has too: what the node itself sends to pods
@@ -96,7 +96,10 @@ ensure_rules() {
 peers() {
     local name
     for name in "${!nodes[@]}"; do
-        [[ $name == "$WDRIP_NODE_NAME" ]] || echo "${nodes[$name]} $(hardware_address "${nodes[$name]% *}")"
+        [[ $name != "$WDRIP_NODE_NAME" ]] || continue
+        # No subshell: this runs for each of a thousand nodes, every five seconds.
+        printf '%s ' "${nodes[$name]}"
+        hardware_address "${nodes[$name]% *}"
     done
 }
 

@@ -208,7 +208,13 @@ def _cluster(given: KubeadmInput, version: str) -> _Document:
             **({"extraVolumes": volumes} if volumes else {}),
         },
         "controllerManager": _component(
-            {"node-cidr-mask-size": str(given.node_mask), **given.kubernetes.controller_manager.extra_args},
+            {
+                "node-cidr-mask-size": str(given.node_mask),
+                # At its start it requests an account and a token for each controller. With the default of 30
+                # that takes five seconds, in which no pod is created. The steady rate is unchanged.
+                "kube-api-burst": "200",
+                **given.kubernetes.controller_manager.extra_args,
+            },
             version,
         ),
         "scheduler": _component(given.kubernetes.scheduler.extra_args, version),

@@ -132,7 +132,7 @@ def test_cluster_configuration_says_what_was_asked() -> None:
         "serviceSubnet": "172.19.0.0/20",
         "dnsDomain": "cluster.domain",
     }
-    assert cluster["controllerManager"]["extraArgs"] == {"node-cidr-mask-size": "25"}
+    assert cluster["controllerManager"]["extraArgs"] == {"node-cidr-mask-size": "25", "kube-api-burst": "200"}
     assert cluster["etcd"]["external"]["endpoints"] == ["https://127.0.0.1:2379"]
     assert cluster["imageRepository"] == "registry-vpc.cn-hangzhou.aliyuncs.com/acs"
 
@@ -259,6 +259,7 @@ def test_what_a_person_asks_of_the_programs_reaches_kubeadm(kubernetes: str, ver
     ]
     assert arguments("controllerManager") == {
         "node-cidr-mask-size": "25",
+        "kube-api-burst": "200",
         "terminated-pod-gc-threshold": "50",
     }
     assert arguments("scheduler") == {"v": "4"}

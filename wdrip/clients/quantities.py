@@ -1,8 +1,11 @@
 """Kubernetes' notation of amounts, e.g. `100m`, `2`, `8Gi`, `1e3`."""
 
 from decimal import ROUND_CEILING, Decimal
+from functools import lru_cache
 
 
+# Thousands of Nodes and pods have the same few amounts.
+@lru_cache(maxsize=1024)
 def amount(resource: str, quantity: str) -> int:
     """The whole number that `Amounts` holds for it: `cpu` in thousandths, anything else in units; rounded up.
 

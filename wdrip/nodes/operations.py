@@ -140,7 +140,8 @@ def launch(operation: NodeOperation, wait_seconds: int) -> str:
         f"    printf '%s\\n' {shlex.quote(content)} >\"$private/{name}\"\n"
         for name, content in operation.private.items()
     )
-    launcher = _without_comments(_body("launcher"))
+    # Unlike the operations, it contains no text whose indentation matters.
+    launcher = re.sub(r"(?m)^ +", "", _without_comments(_body("launcher")))
     content = "".join(
         (
             "#!/bin/bash\n",

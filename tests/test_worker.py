@@ -120,6 +120,8 @@ async def test_the_metrics_are_served_that_the_page_about_sizing_names(
     named = set(re.findall(r"`((?:temporal|wdrip)_\w+)`", page.read_text(encoding="utf-8")))
     # A refused call and a backup are counted in tests/activities.
     named -= {METRIC_THROTTLED_CALLS, METRIC_LAST_GOOD_BACKUP, METRIC_BACKUP_ALARMS}
+    # So are those of etcd, which this cloud does not run.
+    named = {each for each in named if not each.startswith("wdrip_etcd_")}
     assert METRIC_PASSES_DELAY in named
     with socket.create_server(("127.0.0.1", 0)) as free:
         address = f"127.0.0.1:{free.getsockname()[1]}"

@@ -6,9 +6,10 @@ from wdrip.models.memory import Memory
 
 
 def member_items(memory: Memory) -> list[dict[str, object]]:
-    """Each member as data."""
+    """Each member as data; `dataDiffers` is None where a failed comparison leaves that unknown."""
+    others = None if memory.comparison_failed else False
     return [
-        {**each.model_dump(mode="json"), "dataDiffers": each.id in memory.different_members}
+        {**each.model_dump(mode="json"), "dataDiffers": each.id in memory.different_members or others}
         for each in memory.last_members
     ]
 

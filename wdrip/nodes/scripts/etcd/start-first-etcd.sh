@@ -3,7 +3,7 @@
 
 # The port first: a client that was refused waits a second before it connects again.
 is_healthy() {
-    curl --silent --max-time 3 http://127.0.0.1:2381/health && etcd_at "https://$WDRIP_IP:2379" endpoint health
+    (: <"/dev/tcp/$WDRIP_IP/2379") && etcd_at "https://$WDRIP_IP:2379" endpoint health
 }
 
 start_etcd new "$WDRIP_MEMBER_NAME=https://$WDRIP_IP:2380"

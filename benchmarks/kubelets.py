@@ -95,7 +95,10 @@ class _Kubelets:
 
     async def _start(self, number: int, node: str) -> None:
         name = f"service-{number % 100}-{_digest(str(number))[:10]}"
-        await self._send("POST", _PODS, _pod(name, node))
+        pod = _pod(name, node)
+        owner = {"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "service", "uid": "1"}
+        pod["metadata"]["ownerReferences"] = [{**owner, "controller": True}]
+        await self._send("POST", _PODS, pod)
         await self._send("PATCH", f"{_PODS}/{name}/status", {"status": _running(name)})
 
     async def report(self, node: str) -> None:

@@ -20,7 +20,6 @@ from wdrip.models.step_kind import StepKind
 from wdrip.models.workload import INSTANCE_TYPE, REGION, ZONE, NodeRoom, PoolOutlook, ScaleVerdict
 from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.pools.autoscale import ScaledPool, decide_scale, estimated_room, template_of
-from wdrip.planning.pools.drain import loads
 from wdrip.planning.pools.gpus import FIRST_ALONE, measured_room, with_expected
 from wdrip.planning.pools.instance_types import TypeChoice, choose_types
 from wdrip.planning.pools.scale import (
@@ -38,7 +37,6 @@ def outlooks(
     ecs: EcsClient, record: ClusterRecord, memory: Memory, observation: ClusterObservation, view: ApiView
 ) -> dict[str, PoolOutlook]:
     """The outlook of each pool that can be read, by its name."""
-    by_node = loads(view.pods)
     rooms = view.rooms({each.node_name: each.node_pool for each in observation.machines if each.node_pool})
     types = {each.node_name: each.instance_type for each in observation.machines}
     found = {}
@@ -47,7 +45,7 @@ def outlooks(
         type_id, gpus, refusal = _instance_type(ecs, record, memory, observation, pool)
         like = [each for each in rooms if each.name in own and each.ready and types[each.name] == type_id]
         found[pool.name] = PoolOutlook(
-            loads={name: load for name, load in by_node.items() if name in own},
+            loads={name: load for name, load in view.loads.items() if name in own},
             refusal=refusal,
             instance_type=type_id,
             gpus=gpus,

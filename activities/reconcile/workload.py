@@ -1,11 +1,11 @@
 """What a cluster's API returns: Nodes, wdrip's own objects, and the workload."""
 
-from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any
 
+from activities.reconcile.loads import read_loads
 from wdrip.clients import cluster_objects as objects
 from wdrip.clients.kubernetes import ClusterApi
 from wdrip.errors import InvalidInput
@@ -13,7 +13,8 @@ from wdrip.models.kept_objects import KeptObject, KeptObjects
 from wdrip.models.observation import Definition, MachineState, MasterSetState, NodePoolState, NodeState
 from wdrip.models.optional_addon import ADDONS
 from wdrip.models.resources import MASTER_SETS_DEFINITION, NODE_POOLS_DEFINITION
-from wdrip.models.workload import BudgetState, NodeRoom, PodState
+from wdrip.models.workload import BudgetState, NodeLoad, NodeRoom, PodState
+from wdrip.planning.pools.drain import loads
 
 
 @dataclass(frozen=True)
@@ -30,9 +31,11 @@ class ApiView:
     objects deleted with their definition were not deleted by a person."""
     ending: tuple[KeptObject, ...]
     """The NodePools that are being deleted with their definition, or with an earlier one."""
+    loads: Mapping[str, NodeLoad]
+    """See `PoolOutlook.loads`."""
     raw_nodes: tuple[dict[str, Any], ...]
     pods: tuple[PodState, ...]
-    """Empty, as are the budgets, while no decision depends on them."""
+    """Empty, as are `raw_nodes` and the budgets, unless a pool is scaled automatically."""
     ready_api_servers: frozenset[str]
     """Names of the Nodes whose API server is Ready."""
     budgets: tuple[BudgetState, ...]
@@ -56,24 +59,26 @@ def read_api(api: ClusterApi, cluster_uid: str, machines: Sequence[MachineState]
     machines: the cluster's, which show whether its workload matters; None: the caller does not need that.
     """
     leases = {each["metadata"]["name"]: objects.lease_renewal(each) for each in api.list_node_leases()}
-    raw_nodes = tuple(api.list_nodes())
+    starts = objects.starts_by_node(api.list_kubelet_events(objects.KUBELET_STARTED))
+    victims = objects.victims_by_node(api.list_kubelet_events(objects.OUT_OF_MEMORY))
+    crashing = {name for name, times in starts.items() if objects.is_crashing(times, leases.get(name))}
     master_set, pools = api.master_set(), api.served_node_pools()
     # After the objects: those deleted with their definition were deleted after it was.
     definitions = read_definitions(api)
     understood = None if pools is None else _understood(pools)
-    with_workload = machines is not None and _needs_workload(understood or (), machines, raw_nodes)
-    raw_pods, budgets = (api.list_pods(), api.list_budgets()) if with_workload else ([], [])
-    autoscaled = any(each.spec.autoscaling for each in understood or ())
-    pods, attachable = _pods(api, raw_pods, autoscaled=autoscaled)
-    starts = objects.starts_by_node(api.list_kubelet_events(objects.KUBELET_STARTED))
-    victims = objects.victims_by_node(api.list_kubelet_events(objects.OUT_OF_MEMORY))
+    autoscaled = machines is not None and any(each.spec.autoscaling for each in understood or ())
+    raw_nodes = tuple(api.list_nodes() if autoscaled or crashing else api.list_nodes_briefly())
+    pods, attachable = _pods(api) if autoscaled else ((), {})
+    by_node = loads(pods)
+    if machines is not None and not autoscaled:
+        named = frozenset(each["metadata"]["name"] for each in raw_nodes)
+        by_node = read_loads(api, understood or (), machines, named)
 
     def node_state(found: dict[str, Any]) -> NodeState:
         name = found["metadata"]["name"]
-        renewed = leases.get(name)
-        state = objects.node_state(found, renewed, network_is_ours=api.network_is_ours)
+        state = objects.node_state(found, leases.get(name), network_is_ours=api.network_is_ours)
         state = state.model_copy(update={"victims": victims.get(name, ())})
-        if not objects.is_crashing(starts.get(name, ()), renewed):
+        if name not in crashing:
             return state
         return state.model_copy(update={"crashing": True, "not_ready": "its kubelet keeps restarting"})
 
@@ -84,25 +89,13 @@ def read_api(api: ClusterApi, cluster_uid: str, machines: Sequence[MachineState]
         definitions=definitions,
         objects=_objects(cluster_uid, definitions, master_set, pools),
         ending=_ending(definitions, pools or ()),
-        raw_nodes=raw_nodes,
+        loads=by_node,
+        raw_nodes=raw_nodes if autoscaled else (),
         pods=pods,
         ready_api_servers=frozenset(filter(None, map(objects.ready_api_server, api.list_api_server_pods()))),
-        budgets=tuple(objects.budget_state(each) for each in budgets),
+        budgets=tuple(objects.budget_state(each) for each in api.list_budgets()) if autoscaled else (),
         addons=_addons(api),
         attachable=attachable,
-    )
-
-
-def _needs_workload(
-    pools: Sequence[NodePoolState], machines: Sequence[MachineState], raw_nodes: Sequence[dict[str, Any]]
-) -> bool:
-    """Whether pods may decide something: the size of a pool, or which of its machines are removed first."""
-    sizes = Counter(each.node_pool for each in machines)
-    # Their machines are looked up later, and may belong to any pool.
-    unknown = {each["metadata"]["name"] for each in raw_nodes} - {each.node_name for each in machines}
-    return any(
-        each.spec.autoscaling or each.deleting or sizes[each.name] + len(unknown) > each.desired
-        for each in pools
     )
 
 
@@ -112,12 +105,10 @@ def _addons(api: ClusterApi) -> tuple[str, ...]:
     return tuple(sorted(found & ADDONS))
 
 
-def _pods(
-    api: ClusterApi, raw_pods: Sequence[dict[str, Any]], *, autoscaled: bool
-) -> tuple[tuple[PodState, ...], dict[str, dict[str, int]]]:
-    """All pods; for the autoscaler with their volumes, and with how many of these each Node takes."""
-    pods = tuple(objects.pod_state(each) for each in raw_pods)
-    if not autoscaled or not any(each.claims for each in pods):
+def _pods(api: ClusterApi) -> tuple[tuple[PodState, ...], dict[str, dict[str, int]]]:
+    """All pods with their volumes, and how many of these each Node takes."""
+    pods = tuple(objects.pod_state(each) for each in api.list_pods())
+    if not any(each.claims for each in pods):
         return pods, {}
     attachable = {each["metadata"]["name"]: objects.attachable_volumes(each) for each in api.list_csi_nodes()}
     volumes = api.list_claims(), api.list_volumes(), api.list_storage_classes()

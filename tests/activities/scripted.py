@@ -1,5 +1,6 @@
 """A cluster's API and machines for the steps: what they hold is plain, and every change is remembered."""
 
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any
@@ -34,6 +35,8 @@ class ScriptedApi(MemoryApi):
     crds: dict[str, Json] = field(default_factory=lambda: {name: crd_item(name, "1") for name in DEFINITIONS})
     """wdrip's definitions that are there, by name."""
     pods: list[Json] = field(default_factory=list)
+    pods_read: list[str] = field(default_factory=list)
+    """The Nodes whose pods were read; an empty name for all."""
     budgets: list[Json] = field(default_factory=list)
     claims: list[Json] = field(default_factory=list)
     volumes: list[Json] = field(default_factory=list)
@@ -60,6 +63,14 @@ class ScriptedApi(MemoryApi):
         self._answer()
         return list(self.node_items.values())
 
+    def list_nodes_briefly(self) -> list[Json]:
+        def brief(node: Json) -> Json:
+            state, ready = node_state(node), {"conditions": [{"type": "Ready", "status": "True"}]}
+            well = state.is_ready and not state.unschedulable
+            return {"metadata": node["metadata"], "status": ready} if well else node
+
+        return [brief(each) for each in self.list_nodes()]
+
     def list_node_leases(self) -> list[Json]:
         self._answer()
         return [
@@ -75,7 +86,11 @@ class ScriptedApi(MemoryApi):
         return [node_state(each) for each in self.node_items.values()]
 
     def list_pods(self, node: str = "") -> list[Json]:
+        self.pods_read.append(node)
         return [each for each in self.pods if node in ("", each["spec"]["nodeName"])]
+
+    def count_pods(self) -> Mapping[str, int]:
+        return Counter(each["spec"]["nodeName"] for each in self.pods)
 
     def list_api_server_pods(self) -> list[Json]:
         labelled = [(each, each["metadata"].get("labels", {})) for each in self.pods]

@@ -5,6 +5,7 @@ import os
 import re
 import tempfile
 import time
+from collections import Counter
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from functools import cached_property
@@ -77,6 +78,9 @@ TABLE = f"{_JSON};as=Table;v=v1;g=meta.k8s.io"
 
 _PAGE = 500
 """Objects per page, as in kubectl."""
+
+_MOST_SINGLE_NODES = 10
+"""More Nodes than this are read in one list."""
 
 _POLICY_V1_SINCE = 22
 """Minor version from which the eviction of policy/v1 is served; before, v1beta1's."""
@@ -203,6 +207,20 @@ class ClusterApi:
         """All Nodes, as JSON."""
         return self._list(NODES, "list the cluster's nodes")
 
+    def list_nodes_briefly(self) -> list[Json]:
+        """As `list_nodes`, but a Node that is Ready and not cordoned may have no more than its metadata and
+        the status of that condition. Most of a Node is the list of its images."""
+        rows = self._rows(NODES, "list the cluster's nodes", "includeObject=Metadata")
+        others = [each["Name"] for each in rows if each["Status"] != "Ready"]
+        if len(others) > _MOST_SINGLE_NODES:
+            return self.list_nodes()
+        try:
+            whole = {name: self._call("GET", f"{NODES}/{name}", f"read node {name}") for name in others}
+        except NotFoundError:
+            return self.list_nodes()
+        ready = {"conditions": [{"type": "Ready", "status": "True"}]}
+        return [whole.get(each["Name"], {"metadata": each["metadata"], "status": ready}) for each in rows]
+
     def node_images(self, name: str) -> frozenset[str]:
         """The complete names of the images on that Node's machine, as its kubelet reports them; none when
         there is no such Node."""
@@ -222,6 +240,12 @@ class ClusterApi:
         """
         selector = f"fieldSelector=spec.nodeName%3D{node}" if node else "resourceVersion=0"
         return self._list(PODS, "list the pods", selector)
+
+    def count_pods(self) -> Mapping[str, int]:
+        """How many pods that have not ended are on each Node, by its name, as the server's cache has them."""
+        selector = quote("spec.nodeName!=,status.phase!=Succeeded,status.phase!=Failed")
+        query = f"includeObject=None&resourceVersion=0&fieldSelector={selector}"
+        return Counter(each["Node"] for each in self._rows(PODS, "count the pods", query))
 
     def list_api_server_pods(self) -> list[Json]:
         """The pods of the API servers as the server's cache has them, as JSON."""
@@ -254,9 +278,8 @@ class ClusterApi:
 
     def list_system_names(self, plural: str) -> list[str]:
         """Only the names of `list_system_objects`."""
-        path = f"{_SYSTEM_OBJECTS[plural]}?includeObject=None"
-        table = self._call("GET", path, f"list the {plural} of {SYSTEM}", accept=TABLE)
-        return [each["cells"][0] for each in table["rows"] or ()]
+        rows = self._rows(_SYSTEM_OBJECTS[plural], f"list the {plural} of {SYSTEM}", "includeObject=None")
+        return [each["Name"] for each in rows]
 
     def system_object(self, plural: str, name: str) -> Json | None:
         """One of `list_system_objects`; None when there is none."""
@@ -432,15 +455,30 @@ class ClusterApi:
             return None
 
     def _list(self, path: str, doing: str, selector: str = "") -> list[Json]:
-        items: list[Json] = []
+        return [each for page in self._pages(path, doing, selector) for each in page.get("items") or ()]
+
+    def _rows(self, path: str, doing: str, selector: str) -> list[Json]:
+        """The cells of each row by the names of their columns, with what the row includes of its object."""
+        rows = []
+        for page in self._pages(path, doing, selector, TABLE):
+            if "rows" not in page:
+                raise UnreadableError(f"cannot {doing}: the answer is not a table")
+            columns = [each["name"] for each in page.get("columnDefinitions") or ()]
+            rows += [
+                dict(zip(columns, each["cells"], strict=True)) | (each.get("object") or {})
+                for each in page["rows"] or ()
+            ]
+        return rows
+
+    def _pages(self, path: str, doing: str, selector: str, accept: str = _JSON) -> Iterator[Json]:
         token = ""
         while True:
             query = "&".join(filter(None, (f"limit={_PAGE}", selector, token and f"continue={token}")))
-            page = self._call("GET", f"{path}?{query}", doing)
-            items += page.get("items") or []
+            page = self._call("GET", f"{path}?{query}", doing, accept=accept)
+            yield page
             token = page.get("metadata", {}).get("continue") or ""
             if not token:
-                return items
+                return
 
     def _patch(self, path: str, body: Json, doing: str) -> None:
         self._call("PATCH", f"{path}?fieldManager={FIELD_MANAGER}", doing, body)

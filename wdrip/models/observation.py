@@ -86,6 +86,7 @@ class NodeState(Carried):
     not_ready: Text = ""
     """The message of its Ready condition while it is not Ready."""
     ready_changed: AwareDatetime | None = None
+    """When its Ready condition last changed; not always read while the Node is well."""
     unschedulable: bool = False
     cordoned_by_wdrip: bool = False
     """It is unschedulable because wdrip cordoned it, not a person."""

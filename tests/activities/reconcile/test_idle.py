@@ -171,7 +171,7 @@ def test_a_worker_that_stays_unhealthy_costs_no_commands_on_masters(
         ("may have an unlisted machine", True),
     ],
 )
-def test_all_pods_are_read_only_where_a_decision_needs_them(
+def test_pods_are_read_only_where_a_decision_needs_them(
     cloud: ScriptedCloud, record: ClusterRecord, run: Run, pool: str, needed: bool
 ) -> None:
     tags = {names.TAG_CLUSTER: record.name, names.TAG_CLUSTER_UID: record.uid}
@@ -187,6 +187,35 @@ def test_all_pods_are_read_only_where_a_decision_needs_them(
         cloud.api.node_items["192.168.0.9.i-x"] = node_item("192.168.0.9.i-x")
     seen: Observed = run(partial(observe, cloud.clients(), record, Memory()))
     assert (node in seen.outlooks["p"].loads) is needed
+    assert ("" in cloud.api.pods_read) is (pool == "is autoscaled")
+
+
+@pytest.mark.parametrize("lightest_are_bare", [False, True])
+def test_a_large_pool_reads_all_pods_only_if_it_would_lose_one_otherwise(
+    cloud: ScriptedCloud, record: ClusterRecord, run: Run, lightest_are_bare: bool
+) -> None:
+    tags = {names.TAG_CLUSTER: record.name, names.TAG_CLUSTER_UID: record.uid}
+    nodes = []
+    for number in range(30):
+        made = cloud.machines.add(f"i-w{number}", tags, names.ROLE_WORKER, "p")
+        nodes.append(node := names.node_name(made.private_ip, made.instance_id))
+        cloud.api.node_items[node] = node_item(node)
+        # The machine in the middle is the only empty one.
+        pods = [pod_item(f"pod-{number}-{each}", node) for each in range(1 + abs(number - 15))]
+        pods[0]["metadata"]["ownerReferences"][0]["kind"] = "DaemonSet"
+        if lightest_are_bare and number not in (0, 15):
+            del pods[1]["metadata"]["ownerReferences"]
+        cloud.api.pods += pods
+    cloud.api.pools["p"] = pool_item(desired=28)
+    seen: Observed = run(partial(observe, cloud.clients(), record, Memory()))
+    loads = seen.outlooks["p"].loads
+    assert [each for each in nodes if not loads[each].pods] == [nodes[15]]
+    harmless = {each for each in nodes if not loads[each].bare}
+    if lightest_are_bare:
+        assert harmless == {nodes[0], nodes[15]}
+    else:
+        assert harmless == set(cloud.api.pods_read)
+        assert len(harmless) == 10
 
 
 def test_the_clusters_own_add_ons_are_seen_and_no_other(cloud: ScriptedCloud, look: Look) -> None:

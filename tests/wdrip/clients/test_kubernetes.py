@@ -16,6 +16,7 @@ from urllib.parse import parse_qs
 import pytest
 
 from wdrip.clients import kubernetes
+from wdrip.clients.cluster_objects import node_state
 from wdrip.clients.errors import ForbiddenError, NotFoundError, UnreadableError
 from wdrip.clients.kubernetes import ClusterApi
 from wdrip.errors import PermanentError, TemporaryError
@@ -353,6 +354,48 @@ def test_the_pods_of_api_servers_are_selected_by_the_server(server: ApiServer, a
     assert server.query["labelSelector"] == ["component=kube-apiserver"]
 
 
+def table(columns: list[str], *rows: list[str]) -> tuple[int, Any]:
+    return 200, {
+        "columnDefinitions": [{"name": each} for each in columns],
+        "rows": [{"cells": each, "object": {"metadata": {"name": each[0]}}} for each in rows],
+    }
+
+
+@pytest.mark.parametrize("status", ["NotReady", "Unknown", "Ready,SchedulingDisabled"])
+def test_only_a_node_that_is_not_simply_ready_is_read_whole(
+    server: ApiServer, api: ClusterApi, status: str
+) -> None:
+    server.answers["GET /api/v1/nodes"] = table(["Name", "Status"], ["a", "Ready"], ["b", status])
+    server.answers["GET /api/v1/nodes/b"] = (200, node("False", "why"))
+    brief, whole = api.list_nodes_briefly()
+    assert (node_state(brief).name, node_state(brief).is_ready) == ("a", True)
+    assert whole == node("False", "why")
+    assert len(server.asked) == 2
+
+
+@pytest.mark.parametrize(("unwell", "requests"), [(11, 2), (1, 3)], ids=["many", "one that is not found"])
+def test_the_whole_list_is_read_for_nodes_that_are_not_read_one_by_one(
+    server: ApiServer, api: ClusterApi, unwell: int, requests: int
+) -> None:
+    _, rows = table(["Name", "Status"], *([f"n{each}", "NotReady"] for each in range(unwell)))
+    server.answers["GET /api/v1/nodes"] = (200, {**rows, "items": [node("False", "why")]})
+    assert api.list_nodes_briefly() == [node("False", "why")]
+    assert len(server.asked) == requests
+
+
+def test_an_answer_that_is_no_table_is_not_a_cluster_without_nodes(
+    server: ApiServer, api: ClusterApi
+) -> None:
+    server.answers["GET /api/v1/nodes"] = (200, {"items": [node("True", "")]})
+    with pytest.raises(UnreadableError):
+        api.list_nodes_briefly()
+
+
+def test_pods_are_counted_by_node(server: ApiServer, api: ClusterApi) -> None:
+    server.answers["GET /api/v1/pods"] = table(["Name", "Node"], ["a", "n"], ["b", "m"], ["c", "n"])
+    assert api.count_pods() == {"n": 2, "m": 1}
+
+
 def test_a_list_may_be_compressed(server: ApiServer, api: ClusterApi) -> None:
     server.answers["GET /api/v1/nodes"] = (200, {"items": [{"metadata": {"name": "n"}}]})
     server.compressed = True
@@ -400,9 +443,9 @@ def test_n1_the_add_ons_of_the_system_are_listed_with_their_pods(server: ApiServ
 
 
 def test_names_of_add_ons_are_read_from_a_table(server: ApiServer, api: ClusterApi) -> None:
-    system = "GET /apis/apps/v1/namespaces/kube-system"
-    server.answers[f"{system}/daemonsets"] = (200, {"rows": [{"cells": ["kube-proxy", 3]}]})
-    server.answers[f"{system}/deployments"] = (200, {"rows": None})
+    apps = "GET /apis/apps/v1/namespaces/kube-system"
+    server.answers[f"{apps}/daemonsets"] = table(["Name", "Desired"], ["kube-proxy", "1"])
+    server.answers[f"{apps}/deployments"] = (200, {"rows": None})
     assert (api.list_system_names("daemonsets"), api.list_system_names("deployments")) == (["kube-proxy"], [])
 
 

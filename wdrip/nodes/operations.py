@@ -194,7 +194,7 @@ def install_package(
             "PREPARE_HOST": _program("prepare-host"),
             **{parameter: _text("units", file) for parameter, file in _UNITS.items()},
         },
-        parts=("fetch", "capabilities"),
+        parts=("fetch", "capabilities", "snapshotter"),
         url=url,
     )
 
@@ -207,7 +207,9 @@ def install_addon(url: str, sha256: str, image: str) -> NodeOperation:
     name = image.rpartition("/")[2].partition(":")[0]
     parameters = {"SHA256": sha256, "IMAGE": image}
     # Each has an operation of its own, so that each one's success is kept.
-    return render(f"install-{name}", parameters, script="install-addon", parts=("fetch",), url=url)
+    return render(
+        f"install-{name}", parameters, script="install-addon", parts=("fetch", "snapshotter"), url=url
+    )
 
 
 def receive_secrets(url: str, digest: str) -> NodeOperation:
@@ -249,7 +251,7 @@ def init_control_plane(kubeadm_yaml: str, node_name: str, *, restored: bool = Fa
     return render(
         "init-control-plane",
         {"KUBEADM_YAML": kubeadm_yaml, "NODE_NAME": node_name, "RESTORED": "yes" if restored else "no"},
-        parts=("kubeadm",),
+        parts=("kubeadm", "snapshotter"),
     )
 
 

@@ -21,7 +21,7 @@ OLD, TODAY = ("1.6.20~ds1", ""), ("v2.4.3", "--config-dir string   Path to a dir
 DNS = "wdrip.local/coredns:v1.14.6"
 CTR = f"""#!/bin/bash
 echo "$*" >>/run/calls
-[[ $* != *"images import"* ]] || echo "$(basename "$5") $(wc -c <"$5")" >>/run/imported
+[[ $* != *"images import"* ]] || echo "$(basename "${{!#}}") $(wc -c <"${{!#}}")" >>/run/imported
 [[ $* != *"images list"* ]] || echo {DNS}
 """
 

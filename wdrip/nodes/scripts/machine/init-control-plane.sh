@@ -33,6 +33,7 @@ nftables_works() {
         add rule ip wdrip-probe nat fib daddr type local numgen random mod 2 vmap { 0 : accept, 1 : return }
         add rule ip wdrip-probe nat ip protocol tcp dnat to 127.0.0.1:1'
     image=$(ctr --namespace k8s.io images list --quiet | grep '^wdrip\.local/kube-proxy:')
+    use_snapshotter
     ctr --namespace k8s.io run --rm --net-host --privileged "$image" wdrip-probe nft --check "$rules" 2>&1
 }
 

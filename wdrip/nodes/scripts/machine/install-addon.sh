@@ -3,8 +3,9 @@
 archive=/var/lib/wdrip/package/$WDRIP_SHA256.tar.gz
 
 fetch_archive "$archive" "$WDRIP_SHA256" "$WDRIP_IMAGE"
+use_snapshotter
 tar --extract --gzip --to-stdout --file "$archive" --wildcards 'images/*.tar' |
-    ctr --namespace k8s.io images import -
+    ctr --namespace k8s.io images import ${import_flag:+"$import_flag"} -
 # The kubelet removes unused images when the disk fills up, and no registry has this one.
 ctr --namespace k8s.io images label "$WDRIP_IMAGE" io.cri-containerd.pinned=pinned
 rm -f "$archive"

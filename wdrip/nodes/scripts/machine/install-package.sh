@@ -157,10 +157,11 @@ install_unpacked() {
         unpacked+=$image$'\n'
     done
     install_programs </dev/null
+    use_snapshotter
     say "importing the container images"
     # shellcheck disable=SC2016  # the shells that xargs starts expand it
     { printf %s "$unpacked" && cat; } |
-        xargs --max-procs=2 --max-args=1 /bin/sh -ec 'ctr --namespace k8s.io images import "$0"; rm "$0"'
+        xargs --max-procs=2 --max-args=1 /bin/sh -ec 'ctr --namespace k8s.io images import $import_flag "$0"; rm "$0"'
 }
 
 pin_images() {

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # The guide's steps on this machine, with the newest Kubernetes that the tests run: local stack, package, create, watch,
-# get, kubectl (`make demo`).
+# get, kubectl, and a pod that reaches a Service by its name (`make demo`).
 # Leaves everything running; `make down` removes it. Run again, it continues where it stopped.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -78,7 +78,52 @@ fi
 step wdrip watch --name "$CLUSTER_NAME"
 step wdrip get
 step wdrip get -r kubeconfig -n "$CLUSTER_NAME" -w "$demo/kubeconfig"
-step "$demo/bin/kubectl" --kubeconfig "$demo/kubeconfig" get nodes
+export PATH=$demo/bin:$PATH KUBECONFIG=$demo/kubeconfig
+step kubectl get nodes
+
+# A pod asks for a Service by its name: that of CoreDNS, which serves metrics over HTTP. The machines reach no registry
+# and the official images have no HTTP client, so the pod has CoreDNS' image and borrows curl from its machine.
+image=$(kubectl --namespace kube-system get deployment coredns --output 'jsonpath={.spec.template.spec.containers[0].image}')
+cat >"$demo/pod.yaml" <<POD
+apiVersion: v1
+kind: Pod
+metadata: {name: wdrip-demo}
+spec:
+  restartPolicy: Never
+  terminationGracePeriodSeconds: 0
+  tolerations: [{operator: Exists}]
+  containers:
+  - name: curl
+    image: $image
+    command: [/usr/bin/curl, --silent, --show-error, --fail, --max-time, "3", --retry, "4", --retry-all-errors]
+    args:
+    - --output
+    - /dev/null
+    - --write-out
+    - '%{url}: resolved to %{remote_ip}, HTTP status %{http_code}\\n'
+    - http://kube-dns.kube-system.svc:9153/metrics
+    volumeMounts:
+    - {name: usr, mountPath: /usr, readOnly: true}
+    - {name: lib, mountPath: /lib, readOnly: true}
+    - {name: lib64, mountPath: /lib64, readOnly: true}
+  volumes:
+  - {name: usr, hostPath: {path: /usr}}
+  - {name: lib, hostPath: {path: /usr/lib}}
+  - {name: lib64, hostPath: {path: /usr/lib64}}
+POD
+remove_pod() {
+  kubectl delete pod wdrip-demo --ignore-not-found --timeout=30s >/dev/null
+}
+# A run that was killed may have left it.
+remove_pod
+trap remove_pod EXIT
+step kubectl create --filename "$demo/pod.yaml"
+step kubectl wait pod wdrip-demo '--for=jsonpath={.status.phase}=Succeeded' --timeout=60s || {
+  kubectl describe pod wdrip-demo
+  kubectl logs wdrip-demo
+  exit 1
+}
+step kubectl logs wdrip-demo
 
 cat <<NEXT
 

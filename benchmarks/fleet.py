@@ -61,6 +61,11 @@ _AT_ONCE = 50
 """Clusters whose keeping begins at the same time."""
 _EDITS = 50
 """Clusters that are scaled at the same moment."""
+_ROUNDS, _REST_SECONDS = 3, 10
+"""Of such edits, and the pause after each."""
+_LAUNCH_SECONDS = 10
+"""How long the first step takes; a real machine needs longer. Without it the first clusters would run through
+all their further steps while the last ones wait for their first."""
 _NODES = ("node-0", "node-1", "node-2")
 _STATUS_SECONDS = 300
 _BOOKMARK_SECONDS = 60
@@ -102,14 +107,8 @@ async def main(count: int, idle_seconds: int) -> None:
         await _idle(activities, count, idle_seconds, metrics)
         await _backups(activities, _due(stages, since, datetime.now(UTC)))
 
-        edited = stages[:_EDITS]
-        waits = [asyncio.create_task(_first_step(each)) for each in edited]
-        for number, stage in enumerate(edited):
-            stage.world.cluster.scale(3)
-            servers.stdin.write(f"{number}\n".encode())
-        seconds = await asyncio.gather(*waits)
-        median, worst = statistics.median(seconds), max(seconds)
-        print(f"edit to first step, {len(edited)} at once: median {median:.1f} s, worst {worst:.1f} s")
+        for first in range(0, min(count, _ROUNDS * _EDITS), _EDITS):
+            await _edit(dict(enumerate(stages[first : first + _EDITS], first)), activities, servers.stdin)
         print(f"most memory at any time: {_status('VmHWM') * 1024 / 1e6:.0f} MB", flush=True)
         # Each watch would report that the worker is stopping.
         logging.disable(logging.WARNING)
@@ -209,10 +208,20 @@ def _record(stage: Stage) -> ClusterRecord:
     )
 
 
-async def _first_step(stage: Stage) -> float:
+async def _edit(edited: dict[int, Stage], activities: "_Activities", servers: asyncio.StreamWriter) -> None:
+    """Scale these clusters, given by number, at the same moment; print when their first steps began."""
     began = time.monotonic()
-    await stage.until_seen("begun", lambda: "launch_master" in stage.world.calls, _PATIENCE_SECONDS)
-    return time.monotonic() - began
+    for number, stage in edited.items():
+        stage.world.cluster.scale(3)
+        servers.write(f"{number}\n".encode())
+    async with asyncio.timeout(_PATIENCE_SECONDS):
+        # The next round begins on an idle fleet.
+        while any(len(each.world.cluster.backends) < 3 for each in edited.values()):  # noqa: ASYNC110
+            await asyncio.sleep(1)
+    seconds = [activities.launched[each.name] - began for each in edited.values()]
+    times = f"median {statistics.median(seconds):.1f} s, worst {max(seconds):.1f} s"
+    print(f"edit to first step, {len(edited)} at once: {times}", flush=True)
+    await asyncio.sleep(_REST_SECONDS)
 
 
 class _Activities:
@@ -229,6 +238,8 @@ class _Activities:
         """By cluster and time: how many seconds later the backup was there."""
         self.begun = Counter[str]()
         """Activities of the clusters' own workflows, by name."""
+        self.launched = dict[str, float]()
+        """By cluster: when its first step began, on the monotonic clock."""
         self.followed = list[Following]()
         """Of the watches that run."""
         secrets = SecretsBundle.new("abcdef.0123456789abcdef")
@@ -273,6 +284,9 @@ class _Activities:
             name = workflow_id.partition("/")[0]
             if name == workflow_id:
                 self.begun[method.__name__] += 1
+            if method.__name__ == "launch_master" and name not in self.launched:
+                self.launched[name] = time.monotonic()
+                time.sleep(_LAUNCH_SECONDS)
             if method.__name__ == "find_due_drill":
                 # The schedule's workflow, whose id ends with the time, asks for it after the backup.
                 at = datetime.fromisoformat(workflow_id.removeprefix(f"{name}/backup/scheduled-"))

@@ -1,6 +1,6 @@
 """One observation of a cluster, from every source that answers."""
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import replace
 from datetime import datetime
 from functools import partial
@@ -28,6 +28,7 @@ from wdrip.planning.certificates import certificates_to_read
 from wdrip.planning.etcd_data import needs_comparison
 from wdrip.planning.etcd_health import confirmed_members, needs_masters
 from wdrip.planning.evidence import Sightings
+from wdrip.planning.pools.scale import failed_removals
 
 API_TRIES = 3
 """New connections to the API server before it counts as down: one unhealthy master of three behind the load
@@ -63,10 +64,10 @@ def observe(clients: Clients, record: ClusterRecord, memory: Memory) -> Observed
     hear = partial(hear_masters, ecs, machines, unread, memory.joined)
     if needs_masters(memory, clock.now()):
         # Each may wait for an answer that never comes.
-        ((api, view, failure), at), heard = both(lambda: _api(clients, record, machines), hear)
+        ((api, view, failure), at), heard = both(lambda: _api(clients, record, machines, memory), hear)
         confirmed = None
     else:
-        (api, view, failure), at = _api(clients, record, machines)
+        (api, view, failure), at = _api(clients, record, machines, memory)
         confirmed = _confirmed(memory, at, machines, view) if view else None
         heard = Heard(confirmed) if confirmed else hear()
     # Nodes and members may name machines that no other source knows.
@@ -118,9 +119,9 @@ def _confirmed(
 
 
 def _api(
-    clients: Clients, record: ClusterRecord, machines: Sequence[MachineState]
+    clients: Clients, record: ClusterRecord, machines: Sequence[MachineState], memory: Memory
 ) -> tuple[ApiLook, datetime]:
-    return look_at_api(clients, record, machines), clock.now()
+    return look_at_api(clients, record, machines, failed_removals(memory)), clock.now()
 
 
 def _stack(clients: Clients, record: ClusterRecord) -> Stack | None:
@@ -132,13 +133,17 @@ def _stack(clients: Clients, record: ClusterRecord) -> Stack | None:
 
 
 def look_at_api(
-    clients: Clients, record: ClusterRecord, machines: Sequence[MachineState] | None = None
+    clients: Clients,
+    record: ClusterRecord,
+    machines: Sequence[MachineState] | None = None,
+    stuck: Collection[str] = (),
 ) -> ApiLook:
-    """The API server's health, and what it returned. machines: see `read_api`."""
-    found = [_try_api(clients, record, machines)]
+    """The API server's health, and what it returned. machines, stuck: see `read_api`."""
+    look = partial(_try_api, clients, record, machines, stuck)
+    found = [look()]
     if found[0] is None or found[0].health is not Health.HEALTHY:
         # A server that hangs uses the whole timeout at each try.
-        found += side_by_side([partial(_try_api, clients, record, machines)] * (API_TRIES - 1), API_TRIES)
+        found += side_by_side([look] * (API_TRIES - 1), API_TRIES)
     answers = [each for each in found if each is not None]
     # One server may refuse what the others accept, e.g. because its clock is wrong.
     well = next((each for each in answers if each.health is Health.HEALTHY), None)
@@ -146,7 +151,7 @@ def look_at_api(
 
 
 def _try_api(
-    clients: Clients, record: ClusterRecord, machines: Sequence[MachineState] | None
+    clients: Clients, record: ClusterRecord, machines: Sequence[MachineState] | None, stuck: Collection[str]
 ) -> ApiLook | None:
     """Over a separate connection; None when there was no answer.
 
@@ -155,7 +160,7 @@ def _try_api(
     try:
         with cluster_api(clients, record) as api:
             api.reach()
-            return ApiLook(Health.HEALTHY, read_api(api, record.uid, machines))
+            return ApiLook(Health.HEALTHY, read_api(api, record.uid, machines, stuck))
     except (PermanentError, UnreadableError) as error:
         # It answers, but rejects the request, or the secrets are gone: that says nothing about its health.
         return ApiLook(Health.UNKNOWN, failure=str(error))

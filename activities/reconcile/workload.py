@@ -1,6 +1,6 @@
 """What a cluster's API returns: Nodes, wdrip's own objects, and the workload."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any
@@ -53,10 +53,16 @@ class ApiView:
         )
 
 
-def read_api(api: ClusterApi, cluster_uid: str, machines: Sequence[MachineState] | None = None) -> ApiView:
+def read_api(
+    api: ClusterApi,
+    cluster_uid: str,
+    machines: Sequence[MachineState] | None = None,
+    stuck: Collection[str] = (),
+) -> ApiView:
     """Read what decisions depend on. Raises what the client raises.
 
     machines: the cluster's, which show whether its workload matters; None: the caller does not need that.
+    stuck: see `read_loads`.
     """
     leases = {each["metadata"]["name"]: objects.lease_renewal(each) for each in api.list_node_leases()}
     starts = objects.starts_by_node(api.list_kubelet_events(objects.KUBELET_STARTED))
@@ -69,10 +75,6 @@ def read_api(api: ClusterApi, cluster_uid: str, machines: Sequence[MachineState]
     autoscaled = machines is not None and any(each.spec.autoscaling for each in understood or ())
     raw_nodes = tuple(api.list_nodes() if autoscaled or crashing else api.list_nodes_briefly())
     pods, attachable = _pods(api) if autoscaled else ((), {})
-    by_node = loads(pods)
-    if machines is not None and not autoscaled:
-        named = frozenset(each["metadata"]["name"] for each in raw_nodes)
-        by_node = read_loads(api, understood or (), machines, named)
 
     def node_state(found: dict[str, Any]) -> NodeState:
         name = found["metadata"]["name"]
@@ -82,8 +84,11 @@ def read_api(api: ClusterApi, cluster_uid: str, machines: Sequence[MachineState]
             return state
         return state.model_copy(update={"crashing": True, "not_ready": "its kubelet keeps restarting"})
 
+    nodes, by_node = tuple(map(node_state, raw_nodes)), loads(pods)
+    if machines is not None and not autoscaled:
+        by_node = read_loads(api, understood or (), machines, nodes, stuck)
     return ApiView(
-        nodes=tuple(map(node_state, raw_nodes)),
+        nodes=nodes,
         master_set=objects.master_set_state(master_set) if master_set else None,
         node_pools=understood,
         definitions=definitions,

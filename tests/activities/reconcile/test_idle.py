@@ -3,6 +3,7 @@
 import json
 from collections import Counter
 from collections.abc import Callable
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from functools import partial
 from pathlib import Path
@@ -23,7 +24,7 @@ from wdrip import names
 from wdrip.clients.errors import QuotaExceededError, UnreadableError
 from wdrip.errors import PermanentError, TemporaryError
 from wdrip.models.cluster import ClusterRecord
-from wdrip.models.decision import Settled, Wait
+from wdrip.models.decision import Act, Settled, Wait
 from wdrip.models.members import Health
 from wdrip.models.memory import Attempt, Memory, Outcome
 from wdrip.models.observation import ClusterObservation, Observed
@@ -32,6 +33,7 @@ from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.decide import decide
 from wdrip.planning.masters.outage import plan_control_plane
 from wdrip.planning.masters.status import MEMORY_SUFFICES, masters_status
+from wdrip.planning.pools.scale import plan_pools
 from wdrip.planning.symptoms import refreshed
 from wdrip.planning.topology import is_well
 from wdrip.security.bundle import SecretsBundle
@@ -216,6 +218,37 @@ def test_a_large_pool_reads_all_pods_only_if_it_would_lose_one_otherwise(
     else:
         assert harmless == set(cloud.api.pods_read)
         assert len(harmless) == 10
+
+
+@pytest.mark.parametrize("case", ["cordoned", "not Ready", "drains given up", "foreign Nodes", "not counted"])
+def test_a_large_pool_loses_no_bare_pod_while_an_equal_machine_has_none(
+    cloud: ScriptedCloud, record: ClusterRecord, run: Run, case: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    tags = {names.TAG_CLUSTER: record.name, names.TAG_CLUSTER_UID: record.uid}
+    light, now = [f"i-light{number}" for number in range(10)], clock.now()
+    for age, name in enumerate([*light, "i-bare", "i-other"]):
+        made = cloud.machines.add(name, tags, names.ROLE_WORKER, "p")
+        hours = 1 if name == "i-bare" and case != "not counted" else 2 + age
+        cloud.machines.machines[name] = replace(made, created=now - timedelta(hours=hours))
+        node, heavy = names.node_name(made.private_ip, name), name not in light
+        cloud.api.node_items[node] = node_item(node, "False" if heavy and case == "not Ready" else "True")
+        cloud.api.node_items[node]["spec"]["unschedulable"] = heavy and case == "cordoned"
+        cloud.api.pods += [pod_item(f"{name}-{each}", node) for each in range(1 + heavy)]
+        if name == "i-bare":
+            del cloud.api.pods[-1]["metadata"]["ownerReferences"]
+    cloud.api.pools["p"] = pool_item(desired=11)
+    failed = partial(Attempt, step=StepKind.SHRINK_POOL, started=now, finished=now, outcome=Outcome.FAILED)
+    memory = Memory(attempts=tuple(failed(subject=each) for each in light if case == "drains given up"))
+    if case == "foreign Nodes":
+        cloud.api.node_items |= {f"edge-{each}": node_item(f"edge-{each}") for each in range(10)}
+    if case == "not counted":
+        monkeypatch.setattr(cloud.api, "count_pods", dict)
+    seen: Observed = run(partial(observe, cloud.clients(), record, memory))
+    plane = ControlPlane(seen.observation, memory, record.config)
+    decision = plan_pools(plane, seen.outlooks, record.config.iaas.all_zones)
+    assert isinstance(decision, Act)
+    expected = "i-light0" if case in ("foreign Nodes", "not counted") else "i-other"
+    assert (decision.step, decision.target.instance_ids) == (StepKind.SHRINK_POOL, (expected,))
 
 
 def test_the_clusters_own_add_ons_are_seen_and_no_other(cloud: ScriptedCloud, look: Look) -> None:

@@ -524,6 +524,12 @@ def left_alone(
     return (until, last.detail) if plane.at < until else None
 
 
+def failed_removals(memory: Memory) -> frozenset[str]:
+    """The instance ids of all machines that may be `left_alone`."""
+    removals = (each for each in memory.attempts if each.step is StepKind.SHRINK_POOL)
+    return frozenset(each.subject for each in removals if each.outcome is not Outcome.DONE)
+
+
 def _is_kept(plane: ControlPlane, machine: MachineState, outlook: PoolOutlook) -> bool:
     """Whether deleting it was rejected a short while ago."""
     last = plane.memory.last(machine.instance_id, StepKind.SHRINK_POOL)

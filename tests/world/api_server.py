@@ -8,7 +8,7 @@ from collections import defaultdict
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
-from typing import Any
+from typing import Any, Literal
 
 from aiohttp import web
 
@@ -33,6 +33,8 @@ class StubApiServer:
     def __init__(self) -> None:
         self.version = 1
         self.has_etcd = True
+        self.streaming_lists: Literal["served", "rejected", "failing", "ignored"] = "served"
+        """1.37 serves them and 1.20 rejects them; they fail where etcd is too old for them."""
         self.misbehave: Callable[[web.Request], Awaitable[web.StreamResponse]] | None = None
         """Answers everything instead, when it is set."""
         self.asked: list[str] = []
@@ -112,9 +114,11 @@ class StubApiServer:
         if request.path == ETCD_CHECK:
             return web.Response(text="ok") if self.has_etcd else web.Response(status=500)
         self.asked.append(request.path_qs)
+        if "sendInitialEvents" in request.query and self.streaming_lists == "rejected":
+            return web.Response(status=422, text="resourceVersionMatch is forbidden for watch")
         if "watch" in request.query:
             return await self._watch(request)
-        found = [each for each in self._objects[request.path].values() if _is_selected(request, each)]
+        found = self._selected(request)
         answer: Json = {"metadata": {"resourceVersion": str(self.version)}}
         text = json.dumps(answer | (_table(found) if _wants_table(request) else {"items": found}))
         self.sent += len(text)
@@ -122,6 +126,24 @@ class StubApiServer:
         if len(text) > _COMPRESSED_FROM:
             response.enable_compression()
         return response
+
+    def _selected(self, request: web.Request) -> list[Json]:
+        return [each for each in self._objects[request.path].values() if _is_selected(request, each)]
+
+    async def _send_all(self, request: web.Request, response: web.StreamResponse) -> int:
+        """Begin a watch that names no version; return the version of what was sent."""
+        version = self.version
+        streaming = self.streaming_lists if "sendInitialEvents" in request.query else "ignored"
+        if streaming == "failing":
+            await self._send(response, "ERROR", {"code": 500, "message": "RequestWatchProgress is disabled"})
+            return version
+        for each in self._selected(request):
+            await self._send(response, "ADDED", _event(request, each))
+        if streaming == "served":
+            end = _bookmark(version)
+            end["metadata"]["annotations"] = {"k8s.io/initial-events-end": "true"}
+            await self._send(response, "BOOKMARK", end)
+        return version
 
     async def _watch(self, request: web.Request) -> web.StreamResponse:
         response = web.StreamResponse()
@@ -131,6 +153,7 @@ class StubApiServer:
         # Who asks may leave at any time, also before the answer begins.
         with suppress(ConnectionError):
             await response.prepare(request)
+            version = version or await self._send_all(request, response)
             with suppress(TimeoutError):
                 async with asyncio.timeout(seconds):
                     while True:

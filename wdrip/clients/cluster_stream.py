@@ -2,8 +2,8 @@
 
 Asynchronous, unlike `wdrip.clients.kubernetes`: a worker follows a thousand clusters without a thread each.
 The Kubernetes package's own `Watch` opens a second client for each watch, connects again without a pause and
-does not bound what it reads, so only its client is used. Streaming lists are not asked for: they save the
-server memory for large objects, and these lists are rows of a table, or a few objects.
+does not bound what it reads, so only its client is used. Whole objects are read as a streaming list where
+the server has them, which saves it memory; the rows of a table are small, and always listed.
 """
 
 import asyncio
@@ -36,6 +36,9 @@ REACH_SECONDS = 5
 
 LIST_SECONDS = 15
 """Time limit of a list, and until a watch begins."""
+
+STREAMING_LIST_SECONDS = 5
+"""Time limit of a streaming list: a server that takes it for a usual watch never says that it is complete."""
 
 WATCH_SECONDS = 120
 """After this time the server ends a watch. Two seconds before it sends a bookmark: older versions send no
@@ -122,6 +125,8 @@ class ClusterStream:
 
     def __init__(self, api: "ApiClient") -> None:
         self._api = api
+        self._has_streaming_lists = True
+        """Until one fails."""
 
     @classmethod
     @asynccontextmanager
@@ -156,6 +161,40 @@ class ClusterStream:
 
     async def read(self, kind: Kind) -> tuple[list[Seen], str]:
         """All objects as the server's cache has them, and the version from which to watch."""
+        if self._has_streaming_lists and not kind.table:
+            try:
+                return await self._stream_list(kind)
+            except StreamError as error:
+                # A list would get the same answer.
+                if error.trouble in (Trouble.THROTTLED, Trouble.NOT_SERVED):
+                    raise
+                self._has_streaming_lists = False
+        return await self._list(kind)
+
+    async def _stream_list(self, kind: Kind) -> tuple[list[Seen], str]:
+        """A watch that begins with all objects, and is closed at the bookmark that follows them."""
+        query = (
+            "watch=1&allowWatchBookmarks=true&sendInitialEvents=true&resourceVersionMatch=NotOlderThan"
+            f"&timeoutSeconds={STREAMING_LIST_SECONDS}&resourceVersion=0"
+        )
+        objects, size = dict[str, Seen](), 0
+        async with self._answer(_path(kind) + query, STREAMING_LIST_SECONDS, kind) as answer:
+            async for line in _lines(answer):
+                size += len(line)
+                if size > MOST_BYTES:
+                    break
+                with readable():
+                    change, found = _event(line)
+                    metadata = found["metadata"]
+                    if change != "BOOKMARK":
+                        seen = _of_object(found, change == "DELETED")
+                        objects[seen.name] = seen
+                    elif metadata.get("annotations", {}).get("k8s.io/initial-events-end") == "true":
+                        existing = [each for each in objects.values() if each.item is not None]
+                        return existing, str(metadata["resourceVersion"])
+        raise StreamError(Trouble.UNREADABLE, "a streaming list that is not complete")
+
+    async def _list(self, kind: Kind) -> tuple[list[Seen], str]:
         async with self._answer(f"{_path(kind)}resourceVersion=0", LIST_SECONDS, kind) as answer:
             text = await _text(answer)
             with readable():
@@ -172,10 +211,7 @@ class ClusterStream:
         async with self._answer(_path(kind) + query, LIST_SECONDS, kind, endless=True) as answer:
             async for line in _lines(answer):
                 with readable():
-                    event = json.loads(line)
-                    change, found = event["type"], event["object"]
-                    if change == "ERROR":
-                        raise _refusal(found["code"], found.get("message") or "")
+                    change, found = _event(line)
                     if change == "BOOKMARK":
                         seen: Seen | str = str(found["metadata"]["resourceVersion"])
                     elif kind.table:
@@ -226,6 +262,15 @@ def _path(kind: Kind) -> str:
     """With the beginning of a query."""
     columns = "includeObject=None&" if kind.table else ""
     return f"{kind.path}?{columns}{kind.selector and kind.selector + '&'}"
+
+
+def _event(line: bytes) -> tuple[str, Json]:
+    """Its type and object. Raises StreamError when it reports an error."""
+    event = json.loads(line)
+    change, found = event["type"], event["object"]
+    if change == "ERROR":
+        raise _refusal(found["code"], found.get("message") or "")
+    return change, found
 
 
 def _of_object(item: Json, gone: bool = False) -> Seen:

@@ -29,7 +29,7 @@ from tests.world.api_server import StubApiServer, filled, master_set, node, node
 from tests.world.cloud import MemoryCloud
 from wdrip import names
 from wdrip.clients import cluster_stream
-from wdrip.clients.cluster_stream import ClusterStream, Trouble
+from wdrip.clients.cluster_stream import ClusterStream, StreamError, Trouble
 from wdrip.clients.kubernetes import MASTER_SETS, NODE_POOLS, NODES, PODS
 from wdrip.errors import TemporaryError
 from wdrip.models.cluster import ClusterRecord, Endpoints
@@ -151,7 +151,7 @@ async def test_the_watch_after_a_change_goes_on_with_the_same_streams(cluster: W
         found = await cluster.change(before, worker=worker)
         assert found.changed
         before = found.seen
-    assert all("watch=1" in each for each in cluster.server.asked)
+    assert all("watch=1" in each and "sendInitialEvents" not in each for each in cluster.server.asked)
 
 
 async def test_a_node_that_changes_all_the_time_does_not_make_passes_follow_each_other(
@@ -401,6 +401,48 @@ async def test_bad_servers_have_a_name_stay_small_and_heal(
     cluster.server.misbehave = None
     cluster.server.put(NODES, node(MASTER, ready="False"))
     assert (await waits).changed
+
+
+@pytest.mark.parametrize("server", ["served", "rejected", "failing", "ignored", "endless", "stalled"])
+async def test_whole_objects_are_streamed_or_else_listed_for_the_rest_of_the_session(
+    cluster: Watched, server: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    seconds = 1 if server in ("ignored", "stalled") else 2 * ENOUGH_SECONDS
+    monkeypatch.setattr(cluster_stream, "STREAMING_LIST_SECONDS", seconds)
+    monkeypatch.setattr(cluster_stream, "MOST_BYTES", 2**16)
+    stub, streamed = cluster.server, list[bool]()
+    stub.streaming_lists = server
+    added = IRRELEVANT.replace(b"DELETED", b"ADDED")
+    odd = {"endless": in_watches(stub, added), "stalled": in_watches(stub, added, 2 * ENOUGH_SECONDS)}
+
+    async def note(request: web.Request) -> web.StreamResponse:
+        streamed.append("sendInitialEvents" in request.query)
+        return await odd.get(server, stub.serve)(request)
+
+    stub.misbehave = note
+    session = ClusterStream.open(names.api_server(HOST), secrets_of(cluster.record.name))
+    async with asyncio.timeout(ENOUGH_SECONDS), session as stream:
+        for kind, expected in (
+            (cluster_stream.NODES, [MASTER]),
+            (cluster_stream.NODE_POOLS, ["default-nodepool"]),
+            (cluster_stream.UNASSIGNED_PODS, []),
+        ):
+            found, version = await stream.read(kind)
+            assert ([each.name for each in found], version) == (expected, str(stub.version))
+    assert streamed == ([False, True, True] if server == "served" else [False, True, False, False])
+
+
+@pytest.mark.parametrize(("status", "trouble"), [(404, Trouble.NOT_SERVED), (429, Trouble.THROTTLED)])
+async def test_a_busy_server_or_a_missing_kind_does_not_end_streaming_lists(
+    cluster: Watched, status: int, trouble: Trouble
+) -> None:
+    async with ClusterStream.open(names.api_server(HOST), secrets_of(cluster.record.name)) as stream:
+        cluster.server.misbehave = answering(status)
+        with pytest.raises(StreamError, match=trouble):
+            await stream.read(cluster_stream.NODE_POOLS)
+        cluster.server.misbehave = None
+        await stream.read(cluster_stream.NODE_POOLS)
+    assert "sendInitialEvents" in cluster.server.asked[0]
 
 
 @pytest.mark.parametrize("status", [200, 404, 410])

@@ -55,4 +55,4 @@ def read_loads(
 
 
 def _read_load(api: ClusterApi, node: str) -> NodeLoad:
-    return node_load(map(pod_state, api.list_pods(node)))
+    return node_load(map(pod_state, api.list_pods(node, cached=True)))

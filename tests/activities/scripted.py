@@ -37,6 +37,7 @@ class ScriptedApi(MemoryApi):
     pods: list[Json] = field(default_factory=list)
     pods_read: list[str] = field(default_factory=list)
     """The Nodes whose pods were read; an empty name for all."""
+    pod_lists_from_etcd: int = 0
     budgets: list[Json] = field(default_factory=list)
     claims: list[Json] = field(default_factory=list)
     volumes: list[Json] = field(default_factory=list)
@@ -85,8 +86,9 @@ class ScriptedApi(MemoryApi):
         self._answer()
         return [node_state(each) for each in self.node_items.values()]
 
-    def list_pods(self, node: str = "") -> list[Json]:
+    def list_pods(self, node: str = "", *, cached: bool = False) -> list[Json]:
         self.pods_read.append(node)
+        self.pod_lists_from_etcd += bool(node) and not cached
         return [each for each in self.pods if node in ("", each["spec"]["nodeName"])]
 
     def count_pods(self) -> Mapping[str, int]:

@@ -232,13 +232,16 @@ class ClusterApi:
         """The leases that kubelets renew, as JSON, named like their Nodes."""
         return self._list(_LEASES, "list the nodes' leases")
 
-    def list_pods(self, node: str = "") -> list[Json]:
+    def list_pods(self, node: str = "", *, cached: bool = False) -> list[Json]:
         """All pods as the server's cache has them, or those on a Node as they are, as JSON.
 
         All of them are megabytes, which cost etcd nothing this way. The cache may be old: no decision that
         cannot be taken back may depend on it alone.
+
+        cached: a Node's come from the cache, too. Otherwise 1.20 reads all pods from etcd to find them.
         """
-        selector = f"fieldSelector=spec.nodeName%3D{node}" if node else "resourceVersion=0"
+        version = "&resourceVersion=0" if cached else ""
+        selector = f"fieldSelector=spec.nodeName%3D{node}{version}" if node else "resourceVersion=0"
         return self._list(PODS, "list the pods", selector)
 
     def count_pods(self) -> Mapping[str, int]:

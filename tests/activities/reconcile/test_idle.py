@@ -190,6 +190,7 @@ def test_pods_are_read_only_where_a_decision_needs_them(
     seen: Observed = run(partial(observe, cloud.clients(), record, Memory()))
     assert (node in seen.outlooks["p"].loads) is needed
     assert ("" in cloud.api.pods_read) is (pool == "is autoscaled")
+    assert not cloud.api.pod_lists_from_etcd
 
 
 @pytest.mark.parametrize("lightest_are_bare", [False, True])

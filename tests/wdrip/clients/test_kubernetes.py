@@ -346,6 +346,8 @@ def test_all_pods_come_from_the_servers_cache_and_those_of_a_node_from_etcd(
     assert api.list_pods("n") == []
     assert server.query["fieldSelector"] == ["spec.nodeName=n"]
     assert "resourceVersion" not in server.query
+    assert api.list_pods("n", cached=True) == []
+    assert (server.query["fieldSelector"], server.query["resourceVersion"]) == (["spec.nodeName=n"], ["0"])
 
 
 def test_the_pods_of_api_servers_are_selected_by_the_server(server: ApiServer, api: ClusterApi) -> None:

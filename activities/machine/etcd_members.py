@@ -20,7 +20,7 @@ from wdrip.nodes.etcd_operations import (
     list_etcd_members,
     look_at_etcd_data,
 )
-from wdrip.nodes.etcd_report import read_hashes, read_report
+from wdrip.nodes.etcd_report import has_several_leaders, read_hashes, read_report
 from wdrip.nodes.operations import NodeOperation
 from wdrip.planning.etcd_data import differing
 from wdrip.planning.quorum import believed, disagreement_in_words, has_quorum, split_in_words
@@ -93,6 +93,7 @@ def hear_masters(
 
     The oldest machine first: a joining master has no etcd yet, or a learner, which takes seconds to reject a
     query. Unless that machine reports a quorum, the others are queried as well: it may be the isolated one.
+    So they are when it reports several leaders: one may lead a cluster of its own.
     For members that do not answer, their own machines are queried whether they still have their data.
 
     also: instance ids of masters to query in any case, for their certificates. joined: of those that once
@@ -104,6 +105,7 @@ def hear_masters(
     answering: list[str] = []
     certificates: dict[str, CertificateEnd] = {}
     refusals: list[str] = []
+    several_leaders: list[bool] = []
 
     def asked(machine: MachineState) -> tuple[EtcdMember, ...] | None:
         found = looked_at(ecs, machine.instance_id, list_etcd_members(urls), LOOK_SECONDS)
@@ -115,6 +117,7 @@ def hear_masters(
             return None
         if certificate := first_to_end(found.output, clock.now()):
             certificates[machine.instance_id] = certificate
+        several_leaders.append(has_several_leaders(found.output))
         return read_report(found.output)
 
     lists = [asked(each) for each in masters[:1]]
@@ -122,7 +125,8 @@ def hear_masters(
     listed = [member for each in lists for member in each or ()]
     former = [each for each in masters if each.instance_id in joined]
     unlisted = [each for each in former if not any(belongs(member, each) for member in listed)]
-    others = [each for each in masters[1:] if not quorate or len(unlisted) > 1 or each.instance_id in also]
+    doubted = not quorate or len(unlisted) > 1 or any(several_leaders)
+    others = [each for each in masters[1:] if doubted or each.instance_id in also]
     lists += side_by_side([partial(asked, each) for each in others], MOST_ASKED_AT_ONCE)
     reports = dict(zip((each.instance_id for each in (*masters[:1], *others)), lists, strict=True))
     heard, refused = tuple(sorted(answering)), next(iter(refusals), "")

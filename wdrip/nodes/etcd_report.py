@@ -34,6 +34,12 @@ def read_report(output: str) -> tuple[EtcdMember, ...] | None:
     return tuple(member.model_copy(update={"leader": term == leading > 0}) for member, term in members)
 
 
+def has_several_leaders(output: str) -> bool:
+    """Whether several members in the output of `list_etcd_members` report that they lead."""
+    statuses = [each["Status"] for answer in _between_marks(output)["endpoints"] for each in answer["status"]]
+    return sum(each.get("leader") == each["header"]["member_id"] for each in statuses) > 1
+
+
 def read_hashes(output: str) -> dict[str, DataHash] | None:
     """By id of the member (hex), from the output of `compare_etcd_data`; None when it has none."""
     _, found, text = output.rpartition("wdrip-result ")

@@ -83,13 +83,18 @@ def split_in_words(reports: Mapping[str, Sequence[EtcdMember] | None]) -> str:
     They are two clusters that both take writes, e.g. after `etcd --force-new-cluster` on one master.
     reports: by instance id.
     """
-    quorums = {
-        master: {each.id for each in healthy(voters(members))}
-        for master, members in reports.items()
-        if members and has_quorum(members)
-    }
-    pairs = (each for each in combinations(quorums, 2) if quorums[each[0]].isdisjoint(quorums[each[1]]))
-    return " and ".join(next(pairs, ()))
+    quorate = {master: members for master, members in reports.items() if members and has_quorum(members)}
+    for (first, one), (second, other) in combinations(quorate.items(), 2):
+        if _has_quorum_without(one, other) or _has_quorum_without(other, one):
+            return f"{first} and {second}"
+    return ""
+
+
+def _has_quorum_without(members: Sequence[EtcdMember], others: Sequence[EtcdMember]) -> bool:
+    """A member that became a cluster of its own keeps its id: its former peers may report it as healthy."""
+    taken = {each.id for each in healthy(voters(others))}
+    left = [each for each in healthy(voters(members)) if each.id not in taken]
+    return len(left) >= quorum(len(voters(members)))
 
 
 def disagreement_in_words(reports: Mapping[str, Sequence[EtcdMember] | None]) -> str:

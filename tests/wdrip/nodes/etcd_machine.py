@@ -38,11 +38,11 @@ LEADERS_LEASE = "/registry/leases/kube-system/kube-scheduler"
 class EtcdMachine(Sandbox):
     """A master up to the point where etcd can be started; its address is a loopback one of its own."""
 
-    def __init__(self, folder: Path, programs: Path, bundle: SecretsBundle) -> None:
+    def __init__(self, folder: Path, programs: Path, bundle: SecretsBundle, instance: str = "i-test") -> None:
         """programs: folder with `etcd`, `etcdctl` and, where it has one, `etcdutl`."""
         super().__init__(folder)
         self.ip = f"127.77.{random.randrange(256)}.{random.randrange(1, 255)}"
-        self.name = f"{self.ip}.i-test"
+        self.name = f"{self.ip}.{instance}"
         self.program("systemctl", _SYSTEMCTL)
         for program in programs.iterdir():
             self.program(program.name, f'#!/bin/bash\nexec {program} "$@"\n')

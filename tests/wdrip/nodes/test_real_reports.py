@@ -1,0 +1,145 @@
+"""What wdrip makes of the reports of three real etcd members that are split, or have the alarm CORRUPT."""
+
+import json
+import subprocess
+import time
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, closing, suppress
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+from unittest.mock import Mock, patch
+
+import pytest
+
+from activities.machine import etcd_members
+from activities.machine.run_command import Glance
+from tests.wdrip.nodes.etcd_machine import EtcdMachine
+from tests.world.planes import config
+from wdrip import names
+from wdrip.models.decision import Wait
+from wdrip.models.members import Health
+from wdrip.models.memory import Memory
+from wdrip.models.observation import ClusterObservation, MachineState, Observed
+from wdrip.nodes import operations
+from wdrip.planning.decide import decide
+from wdrip.planning.symptoms import refreshed
+from wdrip.planning.topology import instance_of
+from wdrip.security.bundle import SecretsBundle
+
+# They need the software package.
+pytestmark = [pytest.mark.machines, pytest.mark.long, pytest.mark.timeout(300)]
+
+
+@pytest.fixture
+def three(
+    tmp_path_factory: pytest.TempPathFactory, programs: Path, bundle: SecretsBundle
+) -> Iterator[list[EtcdMachine]]:
+    """The members of one cluster."""
+    with ExitStack() as stack:
+        machines = [
+            stack.enter_context(closing(EtcdMachine(tmp_path_factory.mktemp(name), programs, bundle, name)))
+            for name in ("i-0", "i-1", "i-2")
+        ]
+        first = machines[0]
+        assert first.launch(operations.start_first_etcd(first.name, first.ip, "uid")).code == 0
+        assert first.run("systemctl stop etcd; rm -r /var/lib/etcd").code == 0
+        settings = first.path("/etc/etcd/etcd.env").read_text()
+        peers = ",".join(f"{each.name}=https://{each.ip}:2380" for each in machines)
+        for each in machines:
+            # Its own member does not listen on 127.0.0.1 here.
+            each.program("etcdctl", f'#!/bin/bash\nexec {programs}/etcdctl "${{@/127.0.0.1/{each.ip}}}"\n')
+            each.path("/etc/etcd/etcd.env").write_text(
+                settings.replace(first.name, each.name).replace(first.ip, each.ip)
+            )
+            restart(each, f"ETCD_INITIAL_CLUSTER={peers}")
+        until(lambda: all(takes_writes(each) for each in machines))
+        yield machines
+
+
+def restart(machine: EtcdMachine, *settings: str) -> None:
+    with machine.path("/etc/etcd/etcd.env").open("a") as file:
+        file.writelines(f"{each}\n" for each in settings)
+    assert machine.run("systemctl stop etcd; sleep 1; systemctl start etcd").code == 0
+
+
+def takes_writes(machine: EtcdMachine) -> bool:
+    with suppress(subprocess.CalledProcessError):
+        return "OK" in machine.etcdctl("put", "/written-by", machine.name)
+    return False
+
+
+def until(is_so: Callable[[], bool]) -> None:
+    deadline = time.monotonic() + 60
+    while not is_so():
+        assert time.monotonic() < deadline
+        time.sleep(0.5)
+
+
+def observe(machines: list[EtcdMachine]) -> ClusterObservation:
+    """As a pass hears the masters. machines: the oldest first."""
+    now, by_id = datetime.now(UTC), {instance_of(each.name): each for each in machines}
+    masters = tuple(
+        MachineState(
+            instance_id=key,
+            private_ip=each.ip,
+            zone_id="a",
+            role=names.ROLE_MASTER,
+            status="Running",
+            created=now - timedelta(days=9 - number),
+        )
+        for number, (key, each) in enumerate(by_id.items())
+    )
+
+    def looked_at(
+        _ecs: object, instance_id: str, operation: operations.NodeOperation, _seconds: int
+    ) -> Glance:
+        result = by_id[instance_id].launch(operation)
+        assert result.code == 0, result.output
+        return Glance(True, result.output)
+
+    with patch.object(etcd_members, "looked_at", looked_at):
+        heard = etcd_members.hear_masters(Mock(), masters, joined=by_id)
+    return ClusterObservation(
+        at=now, api=Health.HEALTHY, machines=masters, nodes=None, members=heard.members, split=heard.split
+    )
+
+
+def condition(seen: ClusterObservation) -> str:
+    chosen = decide(Observed(observation=seen), refreshed(Memory(), seen), config()).chosen
+    return chosen.condition if isinstance(chosen, Wait) else ""
+
+
+def test_the_alarm_corrupt_is_named_until_it_is_disarmed(three: list[EtcdMachine]) -> None:
+    first, pki = three[0], "/etc/etcd/pki"
+    member = json.loads(first.etcdctl("member", "list", "--write-out=json"))["members"][0]["ID"]
+    # The request that etcd's own check makes.
+    alarm = json.dumps({"action": "ACTIVATE", "memberID": str(member), "alarm": "CORRUPT"})
+    raised = first.run(
+        f"curl -sS --cacert {pki}/ca.crt --cert {pki}/server.crt --key {pki}/server.key "
+        f"-d '{alarm}' https://{first.ip}:2379/v3/maintenance/alarm"
+    )
+    assert "CORRUPT" in raised.output
+    assert not takes_writes(first)
+    seen = observe(three)
+    assert [each.corrupt for each in seen.members or ()] == [True] * 3
+    assert condition(seen) == "EtcdCorrupt"
+
+    first.etcdctl("alarm", "disarm")
+    assert [(each.corrupt, each.health) for each in observe(three).members or ()] == [
+        (False, Health.HEALTHY)
+    ] * 3
+
+
+def test_a_forced_member_that_its_peers_cannot_reach_is_a_split(three: list[EtcdMachine]) -> None:
+    """It keeps its id, so the other two still report three healthy members."""
+    forced, *others = three
+    restart(forced, "ETCD_FORCE_NEW_CLUSTER=true", f"ETCD_LISTEN_PEER_URLS=https://{forced.ip}:2390")
+    until(lambda: all(takes_writes(each) for each in three))
+    as_oldest, as_newest = observe([forced, *others]), observe([*others, forced])
+    assert (condition(as_oldest), condition(as_newest)) == ("EtcdSplit", "EtcdSplit")
+
+    # When they reach it, they learn that they were removed, and stop: one cluster is left.
+    restart(forced, "ETCD_FORCE_NEW_CLUSTER=false", f"ETCD_LISTEN_PEER_URLS=https://{forced.ip}:2380")
+    until(lambda: all("inactive" in each.run("systemctl show etcd").output for each in others))
+    until(lambda: takes_writes(forced))
+    assert [each.name for each in observe(three).members or ()] == [forced.name]

@@ -67,8 +67,15 @@ class Backups:
 
     @activity.defn(no_thread_cancel_exception=True)
     def retain_backups(self, cluster: ClusterKey) -> Retained:
-        """Remove surplus backups, and objects that never became a backup; nothing that is not understood."""
+        """Remove surplus backups, and objects that never became a backup; nothing that is not understood.
+
+        Raises PermanentError while etcd is split: newer backups may be of the side that is given up.
+        """
         record = read_record(self._clients, cluster)
+        if read_memory(self._clients, cluster).memory.split:
+            raise PermanentError(
+                "etcd was split, and all backups stay until the masters are one cluster again"
+            )
         return retain(self._store(record), record)
 
     @activity.defn(no_thread_cancel_exception=True)

@@ -68,10 +68,10 @@ class Copies:
     @activity.defn(no_thread_cancel_exception=True)
     def retain_copies(self, cluster: ClusterKey) -> Retained:
         """Remove surplus copies, by the same policy as the backups, but only by what the second bucket has:
-        whatever happens to the first, its copies stay."""
+        whatever happens to the first, its copies stay. All stay while etcd is split."""
         record = read_record(self._clients, cluster)
         target = record.config.backup.copy_to
-        if target is None:
+        if target is None or read_memory(self._clients, cluster).memory.split:
             return Retained()
         second = self._clients.second_bucket(record.provider, target)
         return retain(BackupStore(second, record.name, indexed=False), record)

@@ -96,7 +96,7 @@ def hear_masters(
     So they are when it reports several leaders: one may lead a cluster of its own.
     For members that do not answer, their own machines are queried whether they still have their data.
 
-    also: instance ids of masters to query in any case, for their certificates. joined: of those that once
+    also: instance ids of masters to query in any case, e.g. for certificates. joined: of those that once
     had a Node. If the oldest lists no member of two of them, they may have a quorum of their own.
     """
     running = [each for each in machines if each.role == names.ROLE_MASTER and each.status == "Running"]

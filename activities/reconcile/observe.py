@@ -61,7 +61,8 @@ def observe(clients: Clients, record: ClusterRecord, memory: Memory) -> Observed
     looked_up = look_up(ecs, record, sightings.to_look_up())
     machines = sightings.machines(looked_up)
     unread = certificates_to_read(memory, machines, clock.now())
-    hear = partial(hear_masters, ecs, machines, unread, memory.joined)
+    also = [each.instance_id for each in machines] if memory.split else unread
+    hear = partial(hear_masters, ecs, machines, also, memory.joined)
     if needs_masters(memory, clock.now()):
         # Each may wait for an answer that never comes.
         ((api, view, failure), at), heard = both(lambda: _api(clients, record, machines, memory), hear)

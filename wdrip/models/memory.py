@@ -133,6 +133,8 @@ class Memory(Carried):
     """The last membership that could be read."""
     members_read: AwareDatetime | None = None
     """When masters last listed it; None: not recorded."""
+    split: bool = False
+    """Whether the masters were seen as two clusters of etcd, and not as one since."""
     different_members: tuple[str, ...] = ()
     """Ids of the members whose data differed from that of most when it was last compared."""
     data_compared: AwareDatetime | None = None

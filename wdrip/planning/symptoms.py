@@ -96,6 +96,7 @@ def refreshed(
             "first_seen": {key: memory.first_seen.get(key, observation.at) for key in sorted(set(seen))},
             "last_members": observation.members or memory.last_members,
             "members_read": _members_read(memory, observation),
+            "split": bool(observation.split) or (memory.split and not _is_one_cluster(observation)),
             "different_members": different,
             "data_compared": compared,
             "comparison_failed": failed,
@@ -117,6 +118,16 @@ def _members_read(memory: Memory, observation: ClusterObservation) -> datetime |
         # The API servers of both sides are ready, and would confirm the remembered members.
         return None
     return observation.at if observation.members and observation.members_read else memory.members_read
+
+
+def _is_one_cluster(observation: ClusterObservation) -> bool:
+    """Whether every master has answered and has a healthy member: a side that is silent may still exist."""
+    well = [each for each in observation.members or () if each.health is Health.HEALTHY]
+    return bool(well) and all(
+        each.instance_id in observation.heard and any(belongs(member, each) for member in well)
+        for each in observation.machines
+        if each.role == names.ROLE_MASTER
+    )
 
 
 def _without_future(memory: Memory, at: datetime) -> Memory:

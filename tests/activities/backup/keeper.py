@@ -180,7 +180,7 @@ def commands(cloud: ScriptedCloud) -> list[str]:
     return [name for _, name, _ in cloud.machines.commands]
 
 
-def remember(keeper: Keeper, *leaders: bool) -> None:
+def remember(keeper: Keeper, *leaders: bool, split: bool = False) -> None:
     """The last pass saw these healthy members, on the machines i-m1, i-m2, …"""
     members = tuple(
         EtcdMember(
@@ -196,6 +196,6 @@ def remember(keeper: Keeper, *leaders: bool) -> None:
         cluster_uid=keeper.record.uid,
         version=1,
         at=datetime.now(UTC),
-        memory=Memory(last_members=members),
+        memory=Memory(last_members=members, split=split),
     )
     keeper.objects[names.memory_key(keeper.record.name)] = memory.model_dump_json().encode()

@@ -132,6 +132,19 @@ def test_copies_are_retained_like_backups_whatever_happens_to_the_first_bucket(c
     assert copied_keys(copying, dates[1]) == EVERYTHING
 
 
+def test_no_backup_and_no_copy_is_removed_while_etcd_is_split(copying: Keeper) -> None:
+    before = copy(copying, copying.take("first").date).date
+    remember(copying, False, True, split=True)
+    copy(copying, copying.take("second").date)
+    retain_copies = Copies(copying.cloud.clients()).retain_copies
+    with pytest.raises(PermanentError, match="split"):
+        copying.retain()
+    assert copying.run(retain_copies, copying.key) == Retained()
+    assert copying.keys(before) == copied_keys(copying, before) == EVERYTHING
+    remember(copying, False, True)
+    assert copying.retain() == copying.run(retain_copies, copying.key) == Retained(removed=(before,))
+
+
 def test_a_backup_that_the_first_bucket_lost_is_kept_and_read_from_its_copy(copying: Keeper) -> None:
     date = copying.take("first").date
     entry = copy(copying, date)

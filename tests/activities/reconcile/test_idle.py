@@ -378,6 +378,24 @@ def test_a4_an_oldest_master_that_became_a_cluster_of_its_own_is_not_believed(
     assert (len(memory.last_members), memory.members_read) == (3, None)
 
 
+def test_a_split_is_remembered_until_every_master_is_heard_in_one_cluster(
+    cloud: ScriptedCloud, look: Look
+) -> None:
+    cloud.machines.add("i-m3", dict(cloud.machines.machines["i-m1"].tags), names.ROLE_MASTER)
+    cloud.api.node_items["192.168.0.3.i-m3"] = node_item("192.168.0.3.i-m3")
+    cloud.machines.report = REPORT.replace(MEMBERS, report(3))
+    memory = refreshed(Memory(), look(Memory()))
+    assert not memory.split
+    cloud.machines.reports = {"i-m1": report(1)}
+    memory = refreshed(memory, look(memory))
+    assert memory.split
+    cloud.machines.reports = {}
+    whole = look(memory)
+    for doubt in ({"members": None}, {"members": (whole.members or ())[:1]}, {"heard": ("i-m1", "i-m2")}):
+        assert refreshed(memory, whole.model_copy(update=doubt)).split
+    assert not refreshed(memory, whole).split
+
+
 def test_c6_members_with_other_data_are_remembered(cloud: ScriptedCloud, look: Look) -> None:
     answers = [
         {"HashKV": {"header": {"member_id": each}, "hash": each, "compact_revision": 3}} for each in (1, 2)

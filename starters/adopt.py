@@ -43,7 +43,7 @@ def command(name: str | None, every: bool, take_over: bool) -> int:
 
 
 async def _adopt(name: str | None, take_over: bool) -> int:
-    from starters.client.keeping import look
+    from starters.client.keeping import look, remedy_for
     from starters.client.session import NO_CLUSTERS, list_records, load_config, open_bucket, require_record
     from starters.client.temporal import require_worker
     from starters.log import log
@@ -73,14 +73,14 @@ async def _adopt(name: str | None, take_over: bool) -> int:
             try:
                 running = record.phase is Phase.RUNNING
                 # The command that continues a cluster is rejected while another installation owns it.
-                if keeping.orphaned and (running or take_over):
-                    log(await _keep(client, provider, record, take_over))
-                if not running or not keeping.orphaned:
+                if not keeping.orphaned or not (running or take_over):
                     raise PermanentError(keeping.detail)
+                result = await _keep(client, provider, record, take_over)
             except WdripError as error:
                 log(f"{record.name}: not adopted: {error}")
                 return False
-        return True
+        log(result if running else f"{result}: {remedy_for(record.name, record.phase)}")
+        return running
 
     asked = [(each, found[each.name]) for each in records if each.name in found]
     done = await asyncio.gather(*(adopted(*each) for each in asked if not each[1].kept))

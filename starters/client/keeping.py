@@ -78,7 +78,12 @@ def needs_workflow(phase: Phase) -> bool:
 def unkept(name: str, phase: Phase, status: int | None) -> str:
     """What to say of a cluster that nobody keeps. status: of its workflow; None: Temporal has none."""
     why = f"its workflow {_ENDS.get(status, 'does not run')}" if status else "Temporal has no workflow for it"
-    return f"nobody keeps {name}, which is {phase}: {why}; {_REMEDIES[phase]}".format(name=name)
+    return f"nobody keeps {name}, which is {phase}: {why}; {remedy_for(name, phase)}"
+
+
+def remedy_for(name: str, phase: Phase) -> str:
+    """The command that continues a cluster which nobody keeps, and what it does."""
+    return _REMEDIES[phase].format(name=name)
 
 
 async def workflow_status(client: HasService, name: str, uid: str = "") -> int | None:

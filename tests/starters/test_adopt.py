@@ -98,7 +98,10 @@ def test_all_with_take_over_includes_those_that_need_a_decision(
     write(person, lost[2], phase=Phase.RECOVERING)
     person.world.installation = "default at other.test:7233"
     assert adopt.main(["--all", "--take-over"]) == 1
-    assert f"`wdrip recover -n {lost[2]}` starts the recovery again" in capsys.readouterr().err
+    (said,) = [line for line in capsys.readouterr().err.splitlines() if lost[2] in line]
+    assert f"{lost[2]} (Recovering) belongs to this installation" in said
+    assert said.count(f"`wdrip recover -n {lost[2]}` starts the recovery again") == 1
+    assert "not adopted" not in said
     assert {each.installation for each in person.world.owners.values()} == {person.world.installation}
 
 

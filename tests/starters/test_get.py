@@ -284,6 +284,15 @@ def test_etcds_members_are_listed_with_their_problems(cluster: str, person: Pers
         (None, False),
     ]
 
+    failed = memory.model_copy(update={"memory": known.model_copy(update={"comparison_failed": True})})
+    person.bucket.put(names.memory_key(cluster), failed.model_dump_json().encode())
+    assert get.main(["-r", "etcd", "-n", cluster, "-o", "json"]) == 0
+    assert [each["dataDiffers"] for each in json.loads(capsys.readouterr().out)["items"]] == [
+        None,
+        True,
+        None,
+    ]
+
 
 def test_certificates_are_listed_the_first_to_end_first(cluster: str, person: Person, capsys: Output) -> None:
     assert get.main(["certificates", cluster]) == 0

@@ -324,15 +324,18 @@ def _show_operations(config: WdripConfig, provider: Provider, name: str | None, 
     if name is None:
         raise InvalidInput("--name", "operations belong to one cluster", "add `-n NAME`")
     import asyncio
+    import heapq
 
-    from starters.view.operations import ask_operations, logs_by_operation, operations_table
+    from starters.view.operations import ask_operations, logs_by_operation, operations_table, read_comparisons
 
     answer = asyncio.run(ask_operations(config, name))
-    operations, folder = answer.operations, names.logs_folder(name, answer.uid)
-    logs = logs_by_operation(operations, (each.key for each in open_bucket(provider).list(folder)))
+    bucket, folder = open_bucket(provider), names.logs_folder(name, answer.uid)
+    compared = read_comparisons(bucket, name, answer.uid)
+    operations = list(heapq.merge(answer.operations, compared, key=lambda each: each.started))
+    logs = logs_by_operation(operations, (each.key for each in bucket.list(folder)))
     if output in TABLES:
         print(operations_table(operations, logs, output))
-        if not operations:
+        if not answer.operations:
             log(f"wdrip has changed nothing since the create, which `wdrip watch -n {name}` shows")
     else:
         shown = [

@@ -142,11 +142,11 @@ class Kept:
     # --- how it is ------------------------------------------------------------------------------
 
     def operations(self) -> list[Json]:
-        """What was done to the cluster, oldest first."""
+        """What was done to the cluster, oldest first; without comparisons, which change nothing."""
         done: list[Json] = json.loads(
             self.stack.wdrip("get", "-r", "operations", "-n", self.name, "-o", "json").out
         )["items"]
-        return done
+        return [each for each in done if each["what"] != "CompareData"]
 
     def steps(self, since: datetime) -> list[str]:
         """The kinds of operations since then, oldest first, whatever came of them."""

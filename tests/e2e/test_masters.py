@@ -93,6 +93,7 @@ spec: {replicas: 3}
 def test_what_was_done_is_told_by_operations_and_events(kept: Kept) -> None:
     table = kept.stack.wdrip("get", "-r", "operations", "-n", NAME).out
     assert table.splitlines()[0].split() == ["TIME", "SECONDS", "OPERATION", "SUBJECT", "OUTCOME", "WHY"]
+    assert "CompareData" in table
     done = kept.operations()
     # A backup comes before every change to the membership.
     changes = [each["what"] for each in done if each["what"] in ("BackUp", "RemoveMember")]

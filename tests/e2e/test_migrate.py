@@ -135,7 +135,10 @@ def test_d4_a_cluster_of_0_2_0_is_kept_on(own_stack: Stack, released: Path) -> N
     assert after["machines"][0] == before["machines"][0]
     assert len(machines(stack, CLUSTER)) == 2
     operations = json.loads(stack.wdrip("get", "-r", "operations", "-n", CLUSTER, "-o", "json").out)["items"]
-    assert [each["what"] for each in operations][:2] == ["migrate", "GrowPools"]
+    assert [each["what"] for each in operations if each["what"] != "CompareData"][:2] == [
+        "migrate",
+        "GrowPools",
+    ]
     stack.wdrip("delete", "-n", CLUSTER, "--delete-backups", "--yes", "--wait")
     assert_nothing_left(stack, CLUSTER)
 

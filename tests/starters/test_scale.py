@@ -2,11 +2,17 @@
 
 import json
 import time
+from datetime import timedelta
 
 import pytest
 
 from starters import create, get, scale
 from tests.starters.conftest import Person
+from tests.world.planned import PlannedCluster
+from wdrip import names
+from wdrip.models.kept_memory import KeptMemory
+from wdrip.models.memory import Memory
+from wdrip.planning.symptoms import refreshed
 
 Output = pytest.CaptureFixture[str]
 
@@ -49,6 +55,28 @@ def test_masters_come_and_what_was_done_is_listed(cluster: str, person: Person, 
     head, first, *_ = capsys.readouterr().out.splitlines()
     assert head.split() == ["TIME", "SECONDS", "OPERATION", "SUBJECT", "OUTCOME", "WHY"]
     assert "masters to 2" in first
+
+
+def test_c6_comparisons_of_etcds_data_are_listed(cluster: str, person: Person, capsys: Output) -> None:
+    seen, memory = PlannedCluster.of(3).look(), Memory()
+    wrong = (seen.members or ())[0]
+    for hours, found in enumerate([None, (wrong.id,), *[()] * 20]):
+        result = {"different_members": found, "comparison_failed": found is None}
+        memory = refreshed(memory, seen.model_copy(update={"at": seen.at + timedelta(hours=hours), **result}))
+    kept = KeptMemory(cluster_uid=person.world.index[cluster].uid, version=1, at=seen.at, memory=memory)
+    person.bucket.put(names.memory_key(cluster), kept.model_dump_json().encode())
+    assert get.main(["-r", "operations", "-n", cluster, "-o", "json"]) == 0
+    done = json.loads(capsys.readouterr().out)["items"]
+    assert [(each["what"], each["outcome"], each["detail"]) for each in done] == [
+        ("CompareData", "failed", "the masters gave no result"),
+        ("CompareData", "failed", f"the data of {wrong.name} differs"),
+        ("CompareData", "done", ""),
+    ]
+    assert f"the same result since {seen.at + timedelta(hours=2):%Y-%m-%dT%H:%M:%SZ}" in done[2]["why"]
+
+    person.bucket.put(names.memory_key(cluster), b"{")
+    assert get.main(["-r", "operations", "-n", cluster]) == 0
+    assert "comparisons of etcd's data are not listed" in capsys.readouterr().err
 
 
 def test_a_cluster_to_which_nothing_was_done_yet(cluster: str, capsys: Output) -> None:

@@ -119,6 +119,15 @@ class PoolMemory(Carried):
     """Uids of waiting pods that a new machine of this shape did not help."""
 
 
+class Comparison(Carried):
+    """Comparisons of etcd's data that had the same result in a row."""
+
+    first: AwareDatetime
+    last: AwareDatetime
+    problem: Text = ""
+    """Empty: all members had the same data."""
+
+
 class Memory(Carried):
     """What is known beyond one observation; `wdrip/planning/symptoms.py` updates it before each decision."""
 
@@ -141,6 +150,8 @@ class Memory(Carried):
     """When wdrip last tried to; None: a comparison is due."""
     comparison_failed: bool = False
     """Whether that try gave no result."""
+    comparisons: tuple[Comparison, ...] = ()
+    """The latest results, oldest first, for `wdrip get -r operations`."""
     certificates: dict[str, CertificateEnd] = Field(default_factory=dict)
     """By instance id, as the existing masters last reported it."""
     addons: dict[str, bool] = Field(default_factory=lambda: {"DaemonSet kube-proxy": True})

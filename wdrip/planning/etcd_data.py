@@ -8,7 +8,8 @@ from collections.abc import Collection, Mapping, Sequence
 from datetime import datetime, timedelta
 
 from wdrip.models.members import DataHash, EtcdMember, Health
-from wdrip.models.memory import Memory
+from wdrip.models.memory import Comparison, Memory
+from wdrip.models.observation import ClusterObservation
 from wdrip.planning.quorum import has_quorum
 
 COMPARE_EVERY = timedelta(hours=6)
@@ -16,6 +17,9 @@ COMPARE_EVERY = timedelta(hours=6)
 
 RETRY_AFTER = timedelta(hours=1)
 """The same while comparisons fail."""
+
+MOST_COMPARISONS = 10
+"""Results that are remembered."""
 
 
 def needs_comparison(memory: Memory, members: Sequence[EtcdMember], at: datetime) -> bool:
@@ -40,6 +44,22 @@ def last_comparison(memory: Memory, members: Sequence[EtcdMember]) -> tuple[tupl
     # A member may come back with other data.
     down = any(each.health is Health.UNHEALTHY and not each.learner for each in members)
     return memory.different_members, None if down else memory.data_compared
+
+
+def comparisons(memory: Memory, observation: ClusterObservation) -> tuple[Comparison, ...]:
+    """The remembered results, with that of this observation if it has one."""
+    before, different, problem = memory.comparisons, observation.different_members, ""
+    if observation.comparison_failed:
+        problem = "the masters gave no result"
+    elif different is None:
+        return before
+    elif different:
+        found = sorted(each.name for each in observation.members or () if each.id in different)
+        problem = f"the data of {' and '.join(found)} differs"
+    new = Comparison(first=observation.at, last=observation.at, problem=problem)
+    if before and before[-1].problem == new.problem:
+        return (*before[:-1], new.model_copy(update={"first": before[-1].first}))
+    return (*before, new)[-MOST_COMPARISONS:]
 
 
 def differing(hashes: Mapping[str, DataHash]) -> frozenset[str]:

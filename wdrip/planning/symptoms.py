@@ -11,7 +11,7 @@ from wdrip.models.memory import REMEMBERED, KnownMachine, Memory, Outcome, PoolM
 from wdrip.models.observation import ClusterObservation, MachineState, NodePoolState, Sight
 from wdrip.models.step_kind import StepKind
 from wdrip.models.workload import PoolOutlook
-from wdrip.planning.etcd_data import last_comparison
+from wdrip.planning.etcd_data import comparisons, last_comparison
 from wdrip.planning.topology import (
     belongs,
     is_well,
@@ -100,6 +100,7 @@ def refreshed(
             "different_members": different,
             "data_compared": compared,
             "comparison_failed": failed,
+            "comparisons": comparisons(memory, observation),
             "certificates": {
                 machine: each
                 for machine, each in {**memory.certificates, **observation.certificates}.items()

@@ -92,3 +92,13 @@ def test_c6_a_member_that_was_down_is_compared_when_it_is_back() -> None:
 def test_c6_without_a_majority_the_backup_is_the_leaders() -> None:
     members = PlannedCluster.of(2).look().members or ()
     assert backup_source(members, [each.id for each in members]).leader
+
+
+def test_c6_only_the_latest_results_are_remembered() -> None:
+    cluster = PlannedCluster.of(3)
+    seen, memory = cluster.look(), cluster.memory
+    for _ in range(20):
+        memory = refreshed(memory, seen.model_copy(update={"comparison_failed": True}))
+        memory = refreshed(memory, seen.model_copy(update={"different_members": ()}))
+    assert len(memory.comparisons) == 10
+    assert refreshed(memory, seen).comparisons == memory.comparisons

@@ -1,16 +1,19 @@
 """A Temporal server for tests: the dev server of the environment, as `wdrip up` starts it."""
 
+import os
 import shutil
 import sys
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from datetime import timedelta
 from pathlib import Path
+from unittest.mock import patch
 
 from temporalio.common import SearchAttributeKey
 from temporalio.contrib.pydantic import pydantic_data_converter
 from temporalio.testing import WorkflowEnvironment
 
+from starters.local.stack import TEMPORAL_ENVIRONMENT
 from tests.abandoned import if_killed
 from wdrip import names
 
@@ -36,15 +39,17 @@ async def temporal_server(*dynamic_config: str) -> AsyncIterator[WorkflowEnviron
         *dynamic_config,
     )
     arguments = [part for setting in settings for part in ("--dynamic-config-value", setting)]
-    async with await WorkflowEnvironment.start_local(
-        dev_server_existing_path=temporal_program(),
-        dev_server_extra_args=arguments,
-        dev_server_log_level="error",
-        # Far more than it needs alone: other tests may run beside.
-        dev_server_startup_timeout=timedelta(minutes=1),
-        data_converter=pydantic_data_converter,
-        search_attributes=[SearchAttributeKey.for_keyword(name) for name in names.SEARCH_ATTRIBUTES],
-    ) as environment:
+    with patch.dict(os.environ, TEMPORAL_ENVIRONMENT):
+        environment = await WorkflowEnvironment.start_local(
+            dev_server_existing_path=temporal_program(),
+            dev_server_extra_args=arguments,
+            dev_server_log_level="error",
+            # Far more than it needs alone: other tests may run beside.
+            dev_server_startup_timeout=timedelta(minutes=1),
+            data_converter=pydantic_data_converter,
+            search_attributes=[SearchAttributeKey.for_keyword(name) for name in names.SEARCH_ATTRIBUTES],
+        )
+    async with environment:
         port = environment.client.service_client.config.target_host.rpartition(":")[2]
         # Process 1 is the parent of what has lost its own.
         removal = f"pkill --parent 1 --full 'temporal server start-dev --port {port} ' || true"

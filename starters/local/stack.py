@@ -24,6 +24,11 @@ from wdrip.errors import InvalidInput, PermanentError
 from wdrip.planning.rollout import VersionUse, stranded_words
 
 DEFAULT_STATE = Path("~/.wdrip/local")
+
+TEMPORAL_ENVIRONMENT = {"GOGC": "400"}
+"""Of the development server. Collecting garbage less often saves it a fifth of its processor time, measured
+with `benchmarks.fleet`."""
+
 _TEMPORAL_SECONDS = 60
 _CLOUD_SECONDS = 60
 _WORKER_SECONDS = 60
@@ -166,7 +171,9 @@ class LocalStack:
             command += ["--search-attribute", f"{attribute}=Keyword"]
         # The default of 20 makes one server hand out no more than twenty tasks a second.
         command += ["--dynamic-config-value", "history.transferProcessorMaxPollRPS=2000"]
-        return self._temporal.ensure(command, {}, lambda: answers(address), _TEMPORAL_SECONDS)
+        return self._temporal.ensure(
+            command, TEMPORAL_ENVIRONMENT, lambda: answers(address), _TEMPORAL_SECONDS
+        )
 
     def _start_cloud(self) -> bool:
         self._cloud_dir.mkdir(mode=0o700, exist_ok=True)

@@ -12,6 +12,9 @@ with workflow.unsafe.imports_passed_through():
 def show_details(request: BackupRequest, operation: str, words: str) -> None:
     """Show the workflow's state. operation: its value of the search attribute `WdripOperation`."""
     workflow.set_current_details(words)
+    # Each change is a write to Temporal's index of workflows.
+    if workflow.info().typed_search_attributes.get(_attribute(names.SEARCH_OPERATION)) == operation:
+        return
     workflow.upsert_search_attributes(
         [
             _attribute(names.SEARCH_CLUSTER).value_set(request.cluster),

@@ -11,11 +11,11 @@ case "${1:-}" in
     ;;
 esac
 # Tests have deadlines, since they wait for real servers: a host that stands still for a while breaks some. What failed
-# must pass by itself, and both results are shown. Tests wait more than they compute: two run in parallel, each process
-# with its own servers and clouds.
-run_tests() { # run_tests MARKS DISTRIBUTION
+# must pass by itself, and both results are shown. Tests wait more than they compute: several run in parallel, each
+# process with its own servers and clouds. Two cores bear two clusters of real machines.
+run_tests() { # run_tests MARKS PROCESSES DISTRIBUTION
   local code=0
-  .venv/bin/python -m pytest -m "$1" --numprocesses 2 --dist "$2" || code=$?
+  .venv/bin/python -m pytest -m "$1" --numprocesses "$2" --dist "$3" --durations 15 || code=$?
   [ "$code" -eq 1 ] || return "$code"
   echo "wdrip: the failed tests run once more, one at a time, and must pass" >&2
   .venv/bin/python -m pytest -m "$1" --last-failed --last-failed-no-failures none --exitfirst
@@ -31,8 +31,8 @@ if [ "$1" = all ]; then
   set +m
   trap 'kill -- "-$preparing" 2>/dev/null || true' EXIT
 fi
-run_tests "not machines" worksteal
+run_tests "not machines" 3 worksteal
 if [ "$1" = all ]; then
   wait "$preparing"
-  run_tests "machines and not long" loadfile
+  run_tests "machines and not long" 2 loadfile
 fi

@@ -3,6 +3,7 @@
 import json
 import re
 from collections.abc import Iterator
+from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
@@ -174,6 +175,16 @@ def test_a_second_cluster_of_the_name_is_refused(
     said = stack.wdrip("create", "--config", str(guide_config.write(NAME)), fails=2).err
     assert "clusterid" in said
     assert "exists" in said
+
+
+def test_its_certificates_are_renewed_on_request(stack: Stack, created: tuple[Path, str]) -> None:
+    cluster, since = Kept(stack, created[0], NAME), datetime.now(UTC)
+    (master,) = cluster.masters()
+    before = cluster.served_until(master.instance_id)
+    stack.wdrip("certificates", "renew", NAME)
+    cluster.await_step(master.instance_id, "RenewCertificates", since)
+    assert cluster.served_until(master.instance_id) > before
+    cluster.await_healthy(1)
 
 
 def test_it_is_recovered_from_a_backup(stack: Stack, created: tuple[Path, str]) -> None:

@@ -167,7 +167,7 @@ def test_a_second_master_and_a_worker_join(
                 (second, worker),
             )
         )
-    assert images(second) >= images(worker) == {"kube-proxy", "pause"}
+    assert images(second) >= images(worker) == {"coredns", "kube-proxy", "pause"}
     assert "kube-apiserver" in images(second)
     hand_over_secrets(second, bundle)
     hand_over(worker, worker_archive(bundle, worker.node.name, worker.ip))

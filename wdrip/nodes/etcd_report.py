@@ -37,7 +37,7 @@ def read_report(output: str) -> tuple[EtcdMember, ...] | None:
 def has_several_leaders(output: str) -> bool:
     """Whether several members in the output of `list_etcd_members` report that they lead."""
     statuses = [each["Status"] for answer in _between_marks(output)["endpoints"] for each in answer["status"]]
-    return sum(each.get("leader") == each["header"]["member_id"] for each in statuses) > 1
+    return len([each for each in statuses if each.get("leader") == each["header"]["member_id"]]) > 1
 
 
 def read_hashes(output: str) -> dict[str, DataHash] | None:

@@ -38,6 +38,7 @@ from temporalio.runtime import PrometheusConfig, Runtime, TelemetryConfig
 from activities.backup.schedules import BackupSchedules
 from activities.reconcile.following import Following
 from activities.reconcile.kept_streams import KeptStreams
+from activities.reconcile.pace import Pace
 from activities.reconcile.watch import next_change
 from activities.tasks import Change, WatchTask
 from tests.activities.kept import kept
@@ -234,6 +235,7 @@ class _Activities:
         self._stages = {each.name: each for each in stages}
         self._worlds = {each.name: SimulatedActivities(each.world) for each in stages}
         self._cloud, self._streams = cloud, KeptStreams()
+        self._pace = Pace()
         self.backups = dict[tuple[str, datetime], float]()
         """By cluster and time: how many seconds later the backup was there."""
         self.begun = Counter[str]()
@@ -264,7 +266,7 @@ class _Activities:
         ) as cluster:
             self.followed.append(cluster)
             try:
-                return await next_change(cluster, task)
+                return await next_change(cluster, task, self._pace)
             finally:
                 self.followed.remove(cluster)
 

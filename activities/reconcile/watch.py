@@ -9,6 +9,7 @@ from temporalio import activity
 
 from activities.reconcile.following import Following
 from activities.reconcile.kept_streams import KeptStreams
+from activities.reconcile.pace import Pace
 from activities.support.clients import Clients
 from activities.support.records import read_record
 from activities.support.secrets import session_bundle
@@ -41,6 +42,7 @@ class Watch:
     def __init__(self, clients: Clients) -> None:
         self._clients = clients
         self._streams = KeptStreams()
+        self._pace = Pace()
 
     @activity.defn
     async def await_change(self, task: WatchTask) -> Change:
@@ -54,17 +56,20 @@ class Watch:
         server = names.api_server(record.endpoints.public)
         connect = partial(self._clients.stream, server, bundle)
         async with self._streams.follow(server, bundle, connect) as cluster:
-            return await next_change(cluster, task)
+            return await next_change(cluster, task, self._pace)
 
 
-async def next_change(cluster: Following, task: WatchTask) -> Change:
+async def next_change(cluster: Following, task: WatchTask, pace: Pace) -> Change:
     """See `Watch.await_change`."""
     stops = asyncio.create_task(activity.wait_for_worker_shutdown())
     stops.add_done_callback(lambda _: cluster.wake())
     try:
-        return await _change(cluster, task)
+        change = await _change(cluster, task)
     finally:
         stops.cancel()
+    if change.changed:
+        await asyncio.sleep(pace.take_turn(asyncio.get_running_loop().time()))
+    return change
 
 
 async def _change(cluster: Following, task: WatchTask) -> Change:

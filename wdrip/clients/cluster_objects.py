@@ -76,6 +76,9 @@ def node_state(
         lease_renewed=lease_renewed,
         node_pool=labels.get(names.TAG_NODE_POOL, ""),
         places=tuple(key for key in (REGION, ZONE, INSTANCE_TYPE) if key in labels),
+        deleted=deleted_at(node),
+        finalizers=tuple(node["metadata"].get("finalizers") or ()),
+        volumes_attached=tuple(volume["name"] for volume in _list(_path(node, "status"), "volumesAttached")),
     )
 
 

@@ -11,6 +11,7 @@ from contextlib import contextmanager
 from typing import Any
 
 from wdrip.errors import InvalidInput, PermanentError, TemporaryError, UnreachableError, WdripError
+from wdrip.models.refusal import Refusal, find_refusal
 
 THROTTLE_SECONDS = 15.0
 """Wait after throttling without a given time: limits are per minute, so four attempts cover one."""
@@ -58,8 +59,6 @@ _FORBIDDEN = re.compile(
 )
 _BAD_REQUEST = re.compile(r"^(Invalid|Missing|IoOptimized|DependencyViolation)")
 """ECS answers some requests that can never work with 404, e.g. for a disk smaller than its image."""
-_WEBHOOK = "admission webhook"
-"""How an API server names a webhook that denied a request, also with the code of a missing permission."""
 _OTHER_REGION = re.compile(r"signing region", re.IGNORECASE)
 """OSS has no separate code for a request that was signed for another region."""
 
@@ -165,7 +164,24 @@ def classify(error: BaseException, doing: str) -> WdripError:
         return UnreachableError(f"cannot {doing}: {_server(error)} cannot be reached, {why}")
     if _status(error) <= 0 and (why := _reason(error, _NO_ANSWER)):
         return TemporaryError(f"cannot {doing}: {why} from {_server(error)}")
+    if refusal := find_refusal(_kubernetes(error, "message")):
+        return _refused(refusal, _status(error), doing)
     return of_code(_code(error), _status(error), _message(error), doing, _retry_after(error))
+
+
+def _refused(refusal: Refusal, status: int, doing: str) -> WdripError:
+    """A webhook chooses the status of its denial, so that must not be read as "not found" or "exists"."""
+    text = refusal.describe(f"cannot {doing}: ")
+    if status == 429:
+        return ThrottledError(text)
+    if status >= 500:
+        return TemporaryError(text)
+    return ForbiddenError(text) if status == 403 else PermanentError(text)
+
+
+def refusal_of(error: BaseException) -> Refusal | None:
+    """The refusal that an error of `ClusterApi` reports; None for an outage or any other failure."""
+    return find_refusal(str(error))
 
 
 def of_code(code: str, status: int, message: str, doing: str, retry_after: float | None = None) -> WdripError:
@@ -185,8 +201,8 @@ def _meaning(code: str, status: int, text: str, retry_after: float | None) -> Wd
     if _ABSENT.search(code) or (status == 404 and not _BAD_REQUEST.search(code)):
         return NotFoundError(text)
     if _FORBIDDEN.search(code):
-        # An API server answers so for a webhook's denial, too, which no permission changes.
-        remedy = "" if _WEBHOOK in text else "; grant the access key's user the permission for it"
+        # An API server also uses this code for refusals, which no permission of the cloud changes.
+        remedy = "" if find_refusal(text) else "; grant the access key's user the permission for it"
         return ForbiddenError(text + remedy)
     return PermanentError(text)
 

@@ -23,6 +23,29 @@ from wdrip.models.workload import PoolOutlook
 UNKNOWN_STATUS = "Unknown"
 """`MachineState.status` of a machine that ECS does not list."""
 
+LEADER_LEASES = ("kube-controller-manager", "kube-scheduler")
+"""The leases in kube-system that the active controller manager and scheduler renew."""
+
+
+class ApiRead(StrEnum):
+    """The reads of an observation. Each one succeeds or fails by itself."""
+
+    NODES = "nodes"
+    LEASES = "leases"
+    """Of the Nodes."""
+    EVENTS = "events"
+    PODS = "pods"
+    VOLUMES = "volumes"
+    """Claims, volumes, StorageClasses and CSINodes."""
+    BUDGETS = "poddisruptionbudgets"
+    MASTER_SET = "mastersets"
+    NODE_POOLS = "nodepools"
+    DEFINITIONS = "customresourcedefinitions"
+    API_SERVERS = "apiserver-pods"
+    ADDONS = "addons"
+    LEADERS = "leader-leases"
+    JOIN = "join-configuration"
+
 
 class Sight(StrEnum):
     """How it is known that a machine exists."""
@@ -102,6 +125,12 @@ class NodeState(Carried):
     """The pool in its labels; empty when it has none."""
     places: tuple[str, ...] | None = None
     """Which of the labels of its region, zone and instance type it has; None: not recorded."""
+    deleted: AwareDatetime | None = None
+    """Its deletionTimestamp: it was deleted, and only its `finalizers` hold it."""
+    finalizers: tuple[str, ...] = ()
+    volumes_attached: tuple[str, ...] = ()
+    """Names in its `status.volumesAttached`. Not always read while the Node is Ready and schedulable;
+    `ClusterApi.node` always reads them."""
 
     @property
     def is_ready(self) -> bool:
@@ -211,6 +240,13 @@ class ClusterObservation(Carried):
     """Why machines could not be looked up by their ids; otherwise empty."""
     bucket_answers: bool = True
     """Whether the bucket does; otherwise nobody knows who keeps the cluster by now."""
+    leaders: dict[str, AwareDatetime | None] | None = None
+    """When each lease of LEADER_LEASES was last renewed, None for one that does not exist or has no holder.
+    None: they could not be read."""
+    join_problem: Text = ""
+    """What is missing or damaged of the objects that `kubeadm join` needs. Empty: nothing, or unknown."""
+    unreadable: dict[str, Text] = Field(default_factory=dict)
+    """The error of each read that failed although the API server answers, by the value of its `ApiRead`."""
 
 
 class Observed(Carried):

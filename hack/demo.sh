@@ -51,6 +51,7 @@ kubernetes:
   name: kubernetes
   version: 1.37.3
   kubeadmToken: ${TOKEN}
+  encryptSecrets: true
 etcd:
   name: etcd
   version: v3.7.4

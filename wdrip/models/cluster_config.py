@@ -219,6 +219,13 @@ class Kubernetes(StoredDocument):
         alias="auditPolicyFile",
         description="File with that policy, relative to this one; `wdrip create` reads it.",
     )
+    encrypt_secrets: Annotated[bool, Strict()] = Field(
+        default=False,
+        alias="encryptSecrets",
+        description="Encrypt Secrets in etcd (`secretbox`), with a key that is in the cluster's sealed "
+        "secrets and in those of each backup.",
+        exclude_if=lambda encrypt: not encrypt,
+    )
 
     @property
     def has_arguments(self) -> bool:

@@ -10,6 +10,9 @@ OIDC_CA_FILE = "etc/kubernetes/pki/oidc-ca.crt"
 """Members of a master's archive of secrets, where the configuration has them. kubeadm mounts the second's
 folder into the API server's pod."""
 
+ENCRYPTION_FILE = "etc/kubernetes/pki/encryption-config.yaml"
+"""The EncryptionConfiguration: a member of that archive where the cluster's secrets have a key for it."""
+
 AUDIT_LOG = "/var/log/kubernetes/audit/audit.log"
 """On each master: what its own API server did."""
 
@@ -38,6 +41,8 @@ def api_server_arguments(kubernetes: Kubernetes) -> dict[str, str]:
             "audit-log-path": AUDIT_LOG,
             **_AUDIT_LOG_LIMITS,
         }
+    if kubernetes.encrypt_secrets:
+        arguments["encryption-provider-config"] = f"/{ENCRYPTION_FILE}"
     arguments |= kubernetes.api_server.extra_args
     if ADMISSION_PLUGINS in arguments:
         # A person's list replaces kubeadm's own, and without this one each kubelet may change every Node.

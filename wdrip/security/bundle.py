@@ -1,11 +1,15 @@
 """A cluster's secrets: its identity, without which none of its backups can be used."""
 
+import base64
 import hashlib
 import hmac
 import json
+import secrets
 from collections.abc import Mapping
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, dataclass, field, replace
 from typing import Any, Self
+
+import yaml
 
 from wdrip.errors import PermanentError
 from wdrip.security import pki
@@ -13,6 +17,8 @@ from wdrip.security.pki import KeyPair
 
 _AUTHORITIES = ("cluster_ca", "front_proxy_ca", "etcd_ca")
 _TEXTS = ("service_account_key", "kubeadm_token")
+_SECRETBOX_KEY = "secretbox_key"
+_SECRETBOX_KEY_BYTES = 32
 
 
 @dataclass(frozen=True, repr=False)
@@ -28,6 +34,8 @@ class SecretsBundle:
     """Bootstrap token with which machines join."""
     stored: Mapping[str, Any] = field(default_factory=dict, compare=False)
     """The document that it was read from; what a newer version added is written back."""
+    secretbox_key: str = ""
+    """Base64 of the key with which the API servers encrypt Secrets in etcd; empty when they do not."""
 
     @property
     def backup_key(self) -> str:
@@ -47,10 +55,43 @@ class SecretsBundle:
             kubeadm_token=kubeadm_token,
         )
 
+    def for_encryption(self, encrypt_secrets: bool) -> Self:
+        """The bundle of a cluster with that `kubernetes.encryptSecrets`: it gets a key if it needs one.
+
+        Raises PermanentError when it has a key that the API server would not use.
+        """
+        if self.secretbox_key and not encrypt_secrets:
+            raise PermanentError(
+                "the backup's Secrets are encrypted at rest, but the recovery was planned without their key; "
+                "run `wdrip recover` again"
+            )
+        if self.secretbox_key or not encrypt_secrets:
+            return self
+        key = base64.b64encode(secrets.token_bytes(_SECRETBOX_KEY_BYTES)).decode()
+        return replace(self, secretbox_key=key)
+
+    def encryption_configuration(self) -> str:
+        """The file for kube-apiserver's `--encryption-provider-config`; empty when there is no key."""
+        if not self.secretbox_key:
+            return ""
+        providers = [
+            {"secretbox": {"keys": [{"name": "key1", "secret": self.secretbox_key}]}},
+            # Secrets restored from a cluster without encryption stay readable.
+            {"identity": {}},
+        ]
+        document = {
+            "apiVersion": "apiserver.config.k8s.io/v1",
+            "kind": "EncryptionConfiguration",
+            "resources": [{"resources": ["secrets"], "providers": providers}],
+        }
+        return yaml.safe_dump(document, sort_keys=False)
+
     def to_bytes(self) -> bytes:
         """Plain JSON, to be sealed immediately."""
         authorities = {name: self._pair(name, getattr(self, name)) for name in _AUTHORITIES}
         texts = {name: getattr(self, name) for name in _TEXTS}
+        if self.secretbox_key:
+            texts[_SECRETBOX_KEY] = self.secretbox_key
         return json.dumps({**self.stored, **authorities, **texts}).encode()
 
     def _pair(self, name: str, pair: KeyPair) -> dict[str, Any]:
@@ -65,7 +106,7 @@ class SecretsBundle:
             known: dict[str, Any] = {name: stored[name] for name in _TEXTS}
             for name in _AUTHORITIES:
                 known[name] = KeyPair(stored[name]["certificate"], stored[name]["key"])
-            return cls(**known, stored=stored)
+            return cls(**known, stored=stored, secretbox_key=stored.get(_SECRETBOX_KEY, ""))
         except (ValueError, KeyError, TypeError):
             # Not chained: the exception could quote the content.
             raise PermanentError("the cluster's secrets bundle is damaged") from None

@@ -5,6 +5,7 @@ import tarfile
 from collections.abc import Mapping
 from types import MappingProxyType
 
+from wdrip.nodes.api_server import ENCRYPTION_FILE
 from wdrip.nodes.operations import (
     BACKUP_KEY_FILE,
     BOOTSTRAP_CERTIFICATE_FILE,
@@ -56,7 +57,9 @@ def master_archive(
         **_bootstrap_certificate(bundle),
         **_kubelet_certificate(bundle, node_name, private_ip),
     }
-    return _archive({name: files[name] for name in MASTER_SECRET_FILES} | dict(configured))
+    # By the bundle, not by the configuration: a joining master takes its arguments from the cluster.
+    encryption = {ENCRYPTION_FILE: bundle.encryption_configuration()} if bundle.secretbox_key else {}
+    return _archive({name: files[name] for name in MASTER_SECRET_FILES} | dict(configured) | encryption)
 
 
 def worker_archive(bundle: SecretsBundle, node_name: str, private_ip: str) -> bytes:

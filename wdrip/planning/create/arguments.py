@@ -22,6 +22,7 @@ _HAS_CERTIFICATE = "leave it out: each kubelet has a certificate of the cluster'
 _SET_BY_WDRIP: Mapping[str, str] = MappingProxyType(
     {
         "audit-policy-file": "use kubernetes.auditPolicy",
+        "encryption-provider-config": "use kubernetes.encryptSecrets",
         "oidc-ca-file": "use kubernetes.oidc.ca",
         "service-cluster-ip-range": "use network.svccidr",
         "cluster-cidr": "use network.podcidr",

@@ -7,13 +7,14 @@ from datetime import datetime, timedelta
 from temporalio import activity
 from temporalio.client import (
     Client,
+    ScheduleDescription,
+    WorkflowExecutionDescription,
     WorkflowExecutionStatus,
     WorkflowFailureError,
 )
 from temporalio.exceptions import FailureError
-from temporalio.service import RPCError, RPCStatusCode
 
-from activities.backup.schedules import find_schedule, is_current, is_left_paused
+from activities.backup.schedules import find_attempt, find_schedule, is_current, is_left_paused
 from activities.support import clock
 from activities.support.clients import Clients
 from activities.support.records import read_record
@@ -22,10 +23,10 @@ from wdrip.clients.backup_store import BackupStore
 from wdrip.clients.oss import Bucket
 from wdrip.errors import WdripError
 from wdrip.models.backup import BackupIndex
-from wdrip.models.backup_health import BackupHealth
+from wdrip.models.backup_health import BackupDue, BackupHealth
 from wdrip.models.cluster import ClusterKey, ClusterRecord
 from wdrip.planning.backup.buckets import exposure
-from wdrip.planning.backup.health import backup_health
+from wdrip.planning.backup.health import backup_due, backup_health
 
 _CALL = timedelta(seconds=10)
 _ENDED_BADLY = (
@@ -51,6 +52,7 @@ class BackupHealths:
         client = activity.client()
         record = await asyncio.to_thread(read_record, self._clients, cluster)
         schedule = await find_schedule(client, cluster)
+        attempt = await find_attempt(client, record.name)
         bucket = self._clients.bucket(record.provider)
         store = BackupStore(bucket, record.name)
         index = (await asyncio.to_thread(store.index)).of_cluster(record.uid)
@@ -61,12 +63,13 @@ class BackupHealths:
             schedule.info.created_at if schedule else record.created,
             scheduled=schedule is not None,
             paused=schedule is not None and schedule.schedule.state.paused,
-            failure=await _failure(client, record.name, index),
+            failure=await _failure(client, attempt, index),
             exposed=await asyncio.to_thread(self._exposed, record, bucket),
         ).model_copy(
             update={
                 "left_paused": schedule is not None and is_left_paused(schedule),
                 "schedule_current": schedule is not None and await is_current(client, schedule, record),
+                "due": await _due(record, index, schedule, attempt),
             }
         )
         _measure(record.name, health)
@@ -84,14 +87,27 @@ class BackupHealths:
         return ""
 
 
-async def _failure(client: Client, cluster: str, index: BackupIndex) -> str:
+async def _due(
+    record: ClusterRecord,
+    index: BackupIndex,
+    schedule: ScheduleDescription | None,
+    attempt: WorkflowExecutionDescription | None,
+) -> BackupDue | None:
+    if schedule is None or schedule.schedule.state.paused:
+        return None
+    now, attempted = clock.now(), None
+    if attempt is not None and attempt.status is WorkflowExecutionStatus.RUNNING:
+        attempted = now
+    # The workflow's id has only the name, which an earlier cluster may have had.
+    elif attempt is not None and await attempt.memo_value(names.MEMO_CLUSTER_UID, record.uid) == record.uid:
+        attempted = attempt.start_time
+    written = max(schedule.info.created_at, schedule.info.last_updated_at or schedule.info.created_at)
+    return backup_due(index, record.config.backup, now, written, attempted)
+
+
+async def _failure(client: Client, found: WorkflowExecutionDescription | None, index: BackupIndex) -> str:
     """Why the latest attempt failed; empty when it did not, or when there is a newer backup."""
-    handle = client.get_workflow_handle(names.backup_workflow_id(cluster))
-    try:
-        found = await handle.describe(rpc_timeout=_CALL)
-    except RPCError as error:
-        if error.status is not RPCStatusCode.NOT_FOUND:
-            raise
+    if found is None:
         return ""
     if found.status not in _ENDED_BADLY or found.close_time is None or _newer(index, found.close_time):
         return ""

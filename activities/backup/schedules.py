@@ -1,6 +1,8 @@
 """The Temporal schedule by which a cluster is backed up."""
 
 import asyncio
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from datetime import timedelta
 from typing import Any
 
@@ -19,7 +21,11 @@ from temporalio.client import (
     ScheduleState,
     ScheduleUpdate,
     ScheduleUpdateInput,
+    WorkflowExecutionDescription,
+    WorkflowExecutionStatus,
 )
+from temporalio.common import WorkflowIDReusePolicy
+from temporalio.exceptions import WorkflowAlreadyStartedError
 from temporalio.service import RPCError, RPCStatusCode
 
 from activities.support.clients import Clients
@@ -27,7 +33,7 @@ from activities.support.records import read_record
 from activities.tasks import RecoverTask
 from wdrip import names
 from wdrip.errors import PermanentError
-from wdrip.models.backup_request import BackupRequest
+from wdrip.models.backup_request import MEMO_FIRST_BACKUP, BackupRequest
 from wdrip.models.cluster import ClusterKey, ClusterRecord
 from wdrip.models.cluster_refs import NAMESPACE_EACH
 from wdrip.planning.backup.schedule import backup_spec
@@ -79,6 +85,49 @@ class BackupSchedules:
             await client.get_schedule_handle(schedule_id).update(updated, rpc_timeout=_CALL)
 
     @activity.defn
+    async def start_first_backup(self, cluster: ClusterKey) -> None:
+        """Start a new cluster's first backup, unless a backup is running. Does not wait for it."""
+        record = await asyncio.to_thread(read_record, self._clients, cluster)
+        with suppress(WorkflowAlreadyStartedError):
+            await activity.client().start_workflow(
+                "Backup",
+                _request(record).model_copy(update={"reason": "after its creation"}),
+                id=names.backup_workflow_id(record.name),
+                task_queue=activity.info().task_queue,
+                memo={names.MEMO_CLUSTER_UID: record.uid, MEMO_FIRST_BACKUP: True},
+                static_summary=f"First backup of {record.name}",
+                rpc_timeout=_CALL,
+            )
+
+    @activity.defn
+    async def restart_backups(self, cluster: ClusterKey) -> None:
+        """Start the overdue backup, and replace the schedule that did not. A paused one is left alone.
+
+        The backup does not go through the schedule, and the schedule is deleted rather than updated: one that
+        is stuck may ignore both a trigger and an update.
+        """
+        client = activity.client()
+        found = await find_schedule(client, cluster)
+        if found is not None and found.schedule.state.paused:
+            return
+        record = await asyncio.to_thread(read_record, self._clients, cluster)
+        with suppress(WorkflowAlreadyStartedError):
+            await client.start_workflow(
+                WORKFLOW,
+                _request(record).model_copy(update={"reason": "that was overdue"}),
+                # A retry has the same id; a stuck run of an earlier restart does not.
+                id=f"{names.backup_workflow_id(record.name)}/overdue-{activity.info().scheduled_time:%FT%TZ}",
+                task_queue=activity.info().task_queue,
+                id_reuse_policy=WorkflowIDReusePolicy.REJECT_DUPLICATE,
+                static_summary=f"Overdue backup of {record.name}",
+                rpc_timeout=_CALL,
+            )
+        if found is not None:
+            with _ignore_not_found():
+                await client.get_schedule_handle(found.id).delete(rpc_timeout=_CALL)
+        await self.schedule_backups(cluster)
+
+    @activity.defn
     async def pause_backups(self, task: RecoverTask) -> None:
         """Pause the schedule for a recovery; one that somebody else paused is left unchanged."""
         found = await find_schedule(activity.client(), task.cluster)
@@ -101,7 +150,12 @@ class BackupSchedules:
 
     @activity.defn
     async def unschedule_backups(self, record: ClusterRecord) -> None:
-        """Delete the cluster's schedule; a missing one, or one of a later cluster, counts as deleted."""
+        """Delete the cluster's schedule; a missing one, or one of a later cluster, counts as deleted.
+
+        A first backup that is still running is ended: it would retry for half an hour without its machine,
+        and block the backups of the next cluster of that name.
+        """
+        await _end_first_backup(activity.client(), record)
         found = await find_schedule(activity.client(), record.key)
         if found is None:
             return
@@ -109,11 +163,36 @@ class BackupSchedules:
         if (await _asked(activity.client(), found)).get("uid") not in (None, "", record.uid):
             return
         handle = activity.client().get_schedule_handle(found.id)
-        try:
+        with _ignore_not_found():
             await handle.delete(rpc_timeout=_CALL)
-        except RPCError as error:
-            if error.status is not RPCStatusCode.NOT_FOUND:
-                raise
+
+
+@contextmanager
+def _ignore_not_found() -> Iterator[None]:
+    try:
+        yield
+    except RPCError as error:
+        if error.status is not RPCStatusCode.NOT_FOUND:
+            raise
+
+
+async def find_attempt(client: Client, cluster: str) -> WorkflowExecutionDescription | None:
+    """The latest `Backup` workflow of a cluster of that name; None if Temporal has none."""
+    with _ignore_not_found():
+        return await client.get_workflow_handle(names.backup_workflow_id(cluster)).describe(rpc_timeout=_CALL)
+    return None
+
+
+async def _end_first_backup(client: Client, record: ClusterRecord) -> None:
+    found = await find_attempt(client, record.name)
+    if found is None or found.status is not WorkflowExecutionStatus.RUNNING:
+        return
+    memo = await found.memo()
+    if memo.get(MEMO_FIRST_BACKUP) and memo.get(names.MEMO_CLUSTER_UID) == record.uid:
+        with _ignore_not_found():
+            await client.get_workflow_handle(found.id, run_id=found.run_id).terminate(
+                reason="the cluster's backups have ended", rpc_timeout=_CALL
+            )
 
 
 async def find_schedule(client: Client, cluster: ClusterKey) -> ScheduleDescription | None:

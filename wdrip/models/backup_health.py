@@ -1,8 +1,19 @@
 """Whether a cluster's backups are as its policy requires."""
 
+from enum import StrEnum
+
 from pydantic import AwareDatetime, BaseModel, ConfigDict, Field
 
 from wdrip.models.text import Text
+
+
+class BackupDue(StrEnum):
+    """Why the loop must start a backup itself."""
+
+    FIRST = "First"
+    """The cluster has none, and none was attempted."""
+    OVERDUE = "Overdue"
+    """The schedule is active but did not start the last one."""
 
 
 class BackupHealth(BaseModel):
@@ -22,3 +33,5 @@ class BackupHealth(BaseModel):
     """Whether a recovery paused the schedule."""
     schedule_current: bool = True
     """Whether the schedule identifies its cluster by uid; older ones have only the name."""
+    due: BackupDue | None = Field(None, exclude_if=lambda due: due is None)
+    """Set if a backup must not wait for the schedule."""

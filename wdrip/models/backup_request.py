@@ -8,6 +8,9 @@ from wdrip.models.cluster_ref import ClusterRef
 from wdrip.models.stored import Stored
 from wdrip.models.text import Text
 
+MEMO_FIRST_BACKUP = "firstBackup"
+"""Memo of the `Backup` workflow that wdrip starts right after a create."""
+
 
 class OwnedRef(ClusterRef):
     """A cluster that is kept, and by whom."""

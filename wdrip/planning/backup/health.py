@@ -4,7 +4,7 @@ from datetime import datetime, timedelta
 from itertools import takewhile
 
 from wdrip.models.backup import DATE_FORMAT, BackupEntry, BackupIndex, BackupPolicy, VerdictKind
-from wdrip.models.backup_health import BackupHealth
+from wdrip.models.backup_health import BackupDue, BackupHealth
 from wdrip.models.cron import Cron
 
 _GRACE = timedelta(minutes=5)
@@ -74,6 +74,20 @@ def backup_health(
         last_good=good.taken_at if good is not None else None,
         scheduled=scheduled,
     )
+
+
+def backup_due(
+    index: BackupIndex, policy: BackupPolicy, now: datetime, since: datetime, attempted: datetime | None
+) -> BackupDue | None:
+    """Whether to start a backup without waiting for an active schedule.
+
+    since: when the schedule was last written. attempted: when the cluster's latest attempt started, or now
+    if it is still running. A failed attempt counts: it shows that the schedule fires.
+    """
+    if attempted is None and not index.entries and not index.not_understood:
+        return BackupDue.FIRST
+    taken = [entry.taken_at for entry in index.entries if entry.taken_at <= now + _GRACE]
+    return BackupDue.OVERDUE if _missed(policy, max(since, attempted or since, *taken), now) else None
 
 
 def uncopied_since(index: BackupIndex) -> datetime | None:

@@ -17,8 +17,8 @@ from wdrip.models.backup import (
     Verdict,
     VerdictKind,
 )
-from wdrip.models.backup_health import BackupHealth
-from wdrip.planning.backup.health import backup_health
+from wdrip.models.backup_health import BackupDue, BackupHealth
+from wdrip.planning.backup.health import backup_due, backup_health
 
 MINUTE = timedelta(minutes=1)
 NOW = datetime(2021, 10, 2, 10, 24, 30, tzinfo=UTC)
@@ -200,3 +200,26 @@ def test_backups_without_a_second_copy_are_reported(entries: list[BackupEntry], 
     policy = BackupPolicy(copy_to=CopyTarget(bucket="copies"))
     assert backup_health(index, policy, NOW, NOW - 60 * MINUTE).reason == reason
     assert backup_health(index, BackupPolicy(), NOW, NOW - 60 * MINUTE).reason == "BackupRecent"
+
+
+@pytest.mark.parametrize(
+    ("ages", "since", "attempted", "due"),
+    [
+        ((), 0, None, BackupDue.FIRST),
+        ((), 0, 0, None),
+        ((), 100, 16, BackupDue.OVERDUE),
+        ((14,), 100, 14, None),
+        ((16,), 100, 16, BackupDue.OVERDUE),
+        ((16,), 100, None, BackupDue.OVERDUE),
+        # The schedule fires, and its backups fail.
+        ((600,), 1000, 3, None),
+        # The schedule was just written and has had no chance yet.
+        ((600,), 3, 600, None),
+        # A backup dated by a clock that was ahead hides nothing.
+        ((-600, 16), 100, 16, BackupDue.OVERDUE),
+    ],
+)
+def test_a_backup_is_due_when_nothing_attempted_one_in_time(ages, since, attempted, due) -> None:
+    index = BackupIndex.of(entry(dated(NOW - age * MINUTE)) for age in ages)
+    attempt = None if attempted is None else NOW - attempted * MINUTE
+    assert backup_due(index, BackupPolicy(), NOW, NOW - since * MINUTE, attempt) is due

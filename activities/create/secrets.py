@@ -38,7 +38,8 @@ class Secrets:
             if sealed is None:
                 raise PermanentError("the kubeadm token is no longer in transit; create the cluster again")
             token = unseal(sealed, master_key, task.token_reference).decode()
-        bucket.put(key, seal(SecretsBundle.new(token).to_bytes(), master_key, key))
+        bundle = SecretsBundle.new(token).for_encryption(task.record.config.kubernetes.encrypt_secrets)
+        bucket.put(key, seal(bundle.to_bytes(), master_key, key))
         if task.token_reference:
             bucket.delete(task.token_reference)
 

@@ -38,12 +38,12 @@ class RecoveryIdentity:
             raise PermanentError(f"{beside} is missing from the bucket; choose another backup with --backup")
         key = load_key(self._clients.provider(record.provider))
         content = unseal(sealed, key, names.secrets_key(backup.name))
+        bundle = SecretsBundle.from_bytes(content).for_encryption(record.config.kubernetes.encrypt_secrets)
         if not task.plan.in_place:
-            bundle = SecretsBundle.from_bytes(content)
-            content = replace(bundle, kubeadm_token=new_token()).to_bytes()
+            bundle = replace(bundle, kubeadm_token=new_token())
         staged = names.staged_secrets_key(record.name, task.attempt_id)
         # On a repetition it must not replace secrets that a machine may already have.
-        bucket.create(staged, seal(content, key, staged))
+        bucket.create(staged, seal(bundle.to_bytes(), key, staged))
         return with_network_of(record, record_at(self._clients, record.provider, backup)).config.network
 
     @stage_activity

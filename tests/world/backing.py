@@ -67,6 +67,16 @@ class BackingActivities(KeepingActivities):
             self._world.paused.discard(cluster.name)
 
     @activity.defn(no_thread_cancel_exception=True)
+    def start_first_backup(self, cluster: ClusterKey) -> None:
+        with self._world.call("start_first_backup"):
+            self._world.backup_health = self._world.backup_health.model_copy(update={"due": None})
+
+    @activity.defn(no_thread_cancel_exception=True)
+    def restart_backups(self, cluster: ClusterKey) -> None:
+        with self._world.call("restart_backups"):
+            self._world.backup_health = self._world.backup_health.model_copy(update={"due": None})
+
+    @activity.defn(no_thread_cancel_exception=True)
     def look_at_backups(self, cluster: ClusterKey) -> BackupHealth:
         with self._world.look("look_at_backups"):
             paused = cluster.name in self._world.paused

@@ -18,6 +18,7 @@ from wdrip.models.members import EtcdMember, Health
 from wdrip.models.memory import Memory
 from wdrip.models.node_pool import NodePoolSpec
 from wdrip.models.observation import (
+    LEADER_LEASES,
     ClusterObservation,
     Definition,
     MachineState,
@@ -45,6 +46,7 @@ class ApiAnswer:
     objects: KeptObjects | None
     ending: tuple[KeptObject, ...]
     ready_api_servers: frozenset[str]
+    leaders: dict[str, datetime | None]
 
 
 @dataclass
@@ -71,6 +73,10 @@ class SimulatedCluster(Machines):
     """The stack's status when an update ended halfway."""
     in_stock: bool = True
     """Whether the cloud has machines to start."""
+    leaders_renewed: datetime | None = None
+    """When controller manager and scheduler last renewed their leases, as far as anybody has observed."""
+    join_problem: str = ""
+    """What is damaged of the objects that `kubeadm join` reads; every join fails meanwhile."""
     ticks: int = 0
     """Raised by a test to let every watch's time be up."""
 
@@ -301,6 +307,8 @@ class SimulatedCluster(Machines):
                 definitions=api.definitions if api else None,
                 backends=self._seen_backends(),
                 stack_failed=self.stack_failed,
+                leaders=api.leaders if api else None,
+                join_problem=self.join_problem if api else "",
             )
             self._time_passes()
         zones = record.config.iaas.all_zones
@@ -334,7 +342,10 @@ class SimulatedCluster(Machines):
         pools_end = NODE_POOLS_DEFINITION in self.definitions and (
             self.definitions[NODE_POOLS_DEFINITION].terminating
         )
+        if leader := self.leading_master():
+            self.leaders_renewed = self.now() + leader.ahead
         return Health.HEALTHY, ApiAnswer(
+            leaders=dict.fromkeys(LEADER_LEASES, self.leaders_renewed),
             nodes=self.seen_nodes(),
             master_set=self.master_set,
             pools=tuple(self.pools.values()),

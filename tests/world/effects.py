@@ -166,7 +166,7 @@ class Effects:
     def _replace_disk(self, act: Act) -> None:
         host = self._found(act.target.instance_id)
         host.cure(act.step)
-        host.blank, host.status = True, "Running"
+        host.blank, host.controllers, host.status = True, True, "Running"
         member = self._cluster.member_of(host)
         if member is not None:
             member.data = False
@@ -247,6 +247,10 @@ class Effects:
     def _register(self, host: Host) -> None:
         """`kubeadm join`, up to a Node."""
         self._require_api()
+        if self._cluster.join_problem:
+            raise PermanentError("kubeadm join failed: unable to fetch the kubeadm-config ConfigMap")
+        if not any(master.controllers for master in self._cluster.masters() if master is not host):
+            raise PermanentError("kubeadm join failed: nobody approved the kubelet's certificate in time")
         host.blank = False
         self._cluster.add_node(host.id)
         if not host.kubelet_works:

@@ -42,6 +42,8 @@ class Host:
     """It reboots again and again, whatever is done to it: whoever looks finds it up, just started."""
     blank: bool = False
     """Its system disk is fresh: no kubelet runs before it has joined again."""
+    controllers: bool = True
+    """False on a master whose manifests of controller manager and scheduler are gone."""
     ahead: timedelta = timedelta()
     """How far its clock is ahead."""
     token: str = ""
@@ -186,6 +188,11 @@ class Machines:
         """Whether etcd takes a change."""
         votes = self.voters()
         return sum(map(self.is_well, votes)) > len(votes) // 2
+
+    def leading_master(self) -> Host | None:
+        """The master whose controller manager and scheduler hold the leases; None when none can."""
+        able = (host for host in self.masters() if host.controllers and host.runs and not host.blank)
+        return next((host for host in able if (own := self.member_of(host)) and self.is_well(own)), None)
 
     def seen_members(self) -> tuple[EtcdMember, ...]:
         """As a master that lists them sees them."""

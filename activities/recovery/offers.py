@@ -5,12 +5,13 @@ from temporalio import activity
 from activities.create.index import kept_objects, uid_of
 from activities.support import clock
 from activities.support.clients import Clients
+from activities.support.packages import read_index
 from activities.support.readable import bucket_of
 from activities.support.records import read_record
 from activities.tasks import ConsentFound, ConsentTask, OfferTask
 from wdrip import names
 from wdrip.clients.backup_store import BackupStore
-from wdrip.errors import PermanentError
+from wdrip.errors import InvalidInput, PermanentError
 from wdrip.models.backup import BackupEntry, BackupIndex
 from wdrip.models.cluster import ClusterRecord
 from wdrip.models.decision import Wait
@@ -25,8 +26,10 @@ from wdrip.planning.recovery.plan import (
     source_of,
     with_network_of,
 )
+from wdrip.planning.recovery.settings import differences, recovered_settings
 from wdrip.planning.recovery.sizes import compare_sizes
-from wdrip.security.sealing import load_key
+from wdrip.security.bundle import SecretsBundle
+from wdrip.security.sealing import load_key, unseal
 
 SYSTEM_GIGABYTES = 10
 """What an image, the package and the unpacked container images use of a system disk, estimated generously."""
@@ -68,7 +71,34 @@ class RecoveryOffers:
         sizes = compare_sizes(task.request.sizes, at_backup, now, task.wanted_masters)
         # Scheduled backups go on until somebody consents, and must not push out the one that was shown.
         store.hold(plan.backup.date, "offer")
-        return plan.model_copy(update={"sizes": sizes})
+        return self._with_settings(plan, record).model_copy(update={"sizes": sizes})
+
+    def _with_settings(self, plan: RecoveryPlan, record: ClusterRecord) -> RecoveryPlan:
+        """In place too: the backup may be from before another cluster was recovered onto this one."""
+        try:
+            source = record_at(self._clients, record.provider, plan.backup)
+            encrypted = bool(self._secrets_at(record.provider, plan.backup).secretbox_key)
+        except (PermanentError, InvalidInput):
+            # Staging the identity reads both again, and reports the problem before anything is built.
+            return plan
+        packages: list[str] = []
+        if set(source.addon_packages) - set(record.addon_packages):
+            packages = [each.name for each in read_index(self._clients.bucket(record.provider)).addons]
+        settings = recovered_settings(record, source, encrypted=encrypted, packages=packages)
+        return plan.model_copy(
+            update={
+                "settings": None if settings.applied_to(record) == record else settings,
+                "differences": differences(record, source, settings, encrypted=encrypted),
+            }
+        )
+
+    def _secrets_at(self, provider: str, backup: BackupEntry) -> SecretsBundle:
+        key = names.backup_secrets_key(backup.name, backup.date)
+        sealed = self._clients.bucket(provider).get(key)
+        if sealed is None:
+            raise PermanentError(f"{key} is missing from the bucket; choose another backup with --backup")
+        master_key = load_key(self._clients.provider(provider))
+        return SecretsBundle.from_bytes(unseal(sealed, master_key, names.secrets_key(backup.name)))
 
     def _sizes(self, provider: str, store: BackupStore, index: BackupIndex) -> dict[str, int]:
         """Every object of the backups: bytes by key. A snapshot that is lost has the size of its copy."""

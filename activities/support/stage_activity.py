@@ -19,8 +19,8 @@ class StageCall:
     """One stage to be carried out or undone. Most fields are those of `RecoverTask`."""
 
     record: ClusterRecord
-    """Of the cluster whose infrastructure is used; once the identity is staged, with the restored cluster's
-    network."""
+    """Of the cluster whose infrastructure is used, with the recovered cluster's settings; once the identity
+    is staged, also with its network."""
     plan: RecoveryPlan
     attempt_id: str
     machine: MachineRecord | None
@@ -40,7 +40,7 @@ class StageCall:
 
 def read_stage(clients: Clients, task: RecoverTask) -> StageCall:
     """The task with the cluster's record. Raises as `read_record` does."""
-    record = read_record(clients, task.cluster).with_network(task.network)
+    record = task.plan.recovered(read_record(clients, task.cluster)).with_network(task.network)
     return StageCall(record, task.plan, task.attempt_id, task.machine)
 
 

@@ -8,7 +8,7 @@ from starters.terminal import folded
 from starters.view.documents import TABLES, document
 from wdrip.errors import InvalidInput
 from wdrip.models.cluster_ref import ClusterRef
-from wdrip.models.recovery import Offer, RecoveryPlan, Size, Sizes, SizesChoice
+from wdrip.models.recovery import ENCRYPT_SECRETS, Offer, RecoveryPlan, Size, Sizes, SizesChoice
 
 _MOST_POOLS = 20
 """Node pools that an offer lists."""
@@ -38,6 +38,7 @@ def describe(plan: RecoveryPlan) -> str:
     if plan.fallbacks:
         lines.append(f"older good backups: {', '.join(plan.fallbacks)}")
     lines += describe_sizes(plan)
+    lines += describe_differences(plan)
     if plan.only_while_lost:
         lines.append(
             "if etcd has its quorum again before the old machines are stopped, nothing is recovered; to "
@@ -73,6 +74,20 @@ def describe_sizes(plan: RecoveryPlan) -> list[str]:
             "the current sizes are kept, whatever the backup contains; --sizes backup restores those in the "
             "backup"
         )
+    return lines
+
+
+def describe_differences(plan: RecoveryPlan) -> list[str]:
+    """Each setting that differs between the backup and the cluster, and whose value applies."""
+    lines = []
+    for each in plan.differences:
+        outcome = "the backup's applies" if each.from_backup else f"{plan.target}'s stays"
+        lines.append(f"{each.setting}: {each.at_backup} at the backup, {each.now} now; {outcome}")
+        if each.setting == ENCRYPT_SECRETS and not each.from_backup:
+            lines.append(
+                "restored Secrets are encrypted when they are next written; to do that for all: "
+                "kubectl get secrets -A -o json | kubectl replace -f -"
+            )
     return lines
 
 

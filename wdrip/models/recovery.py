@@ -5,8 +5,14 @@ from enum import StrEnum
 from pydantic import AwareDatetime, BaseModel, ConfigDict, Field
 
 from wdrip.models.backup import BackupEntry, Date
+from wdrip.models.cluster import ClusterRecord
+from wdrip.models.cluster_config import Kubernetes
 from wdrip.models.cluster_ref import ClusterRef
+from wdrip.models.manifests import Addons
 from wdrip.models.text import Text
+
+ENCRYPT_SECRETS = "kubernetes.encryptSecrets"
+"""A `Difference.setting`."""
 
 
 class _Model(BaseModel):
@@ -70,6 +76,30 @@ class Sizes(_Model):
     """By name."""
 
 
+class Difference(_Model):
+    """A setting in which the backup and the cluster that it is restored onto differ."""
+
+    setting: Text
+    """As in config.yaml, e.g. `kubernetes.apiServer.extraArgs.api-audiences`."""
+    at_backup: Text
+    now: Text
+    from_backup: bool
+    """True if the recovered cluster has the backup's value."""
+
+
+class RecoveredSettings(_Model):
+    """The parts of a cluster's record that a recovery replaces, besides the network."""
+
+    kubernetes: Kubernetes
+    addons: Addons
+    addon_packages: tuple[str, ...]
+
+    def applied_to(self, record: ClusterRecord) -> ClusterRecord:
+        """The record with these settings."""
+        config = record.config.model_copy(update={"kubernetes": self.kubernetes, "addons": self.addons})
+        return record.model_copy(update={"config": config, "addon_packages": list(self.addon_packages)})
+
+
 class RecoveryPlan(_Model):
     """What a recovery will do; shown before it starts, and then carried out."""
 
@@ -96,6 +126,14 @@ class RecoveryPlan(_Model):
     """A lost quorum is the only reason: the recovery ends if the quorum is back before anything is
     disturbed."""
     steps: tuple[Stage, ...]
+    # Earlier versions reject a plan with the following fields, and could not carry it out.
+    settings: RecoveredSettings | None = Field(None, exclude_if=lambda settings: settings is None)
+    """Of the recovered cluster; None: those of its record."""
+    differences: tuple[Difference, ...] = Field((), exclude_if=lambda differences: not differences)
+
+    def recovered(self, record: ClusterRecord) -> ClusterRecord:
+        """The target's record with the settings that the recovered cluster has."""
+        return self.settings.applied_to(record) if self.settings else record
 
     @property
     def in_place(self) -> bool:
@@ -109,7 +147,7 @@ class RecoveryPlan(_Model):
             sizes = plan.sizes and (plan.sizes.choice, plan.sizes.masters, plan.sizes.pools)
             return plan.source, plan.earlier, plan.backup.date, plan.wanted_masters, sizes, plan.steps
 
-        return essence(self) == essence(other)
+        return essence(self) == essence(other) and self.settings == other.settings
 
 
 class RecoverRequest(_Model, ClusterRef):

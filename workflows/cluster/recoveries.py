@@ -347,6 +347,7 @@ class Recoveries:
             machines=[recovered.machine],
             notes=[*self._record.notes, said, *notes],
         ).with_network(recovered.network)
+        self._state.record = offer.plan.recovered(self._record)
         await self._save(self._record, "Record the recovered cluster in the index")
         self._remember(offer, started, "; ".join(notes), failed=False)
         self._state.reach(Phase.RUNNING)

@@ -1,0 +1,135 @@
+"""A recovered cluster has the settings that its data depends on, and can read its Secrets."""
+
+import base64
+import io
+import tarfile
+from collections.abc import Mapping
+from typing import Any
+
+import pytest
+import yaml
+
+from activities.create.first_master import kubeadm_input
+from activities.recovery.identity import RecoveryIdentity
+from activities.support.stage_activity import read_stage
+from activities.tasks import RecoverTask
+from starters.view.offers import describe
+from tests.activities.kept import kept
+from tests.activities.recovery.recoveries import ATTEMPT, NEWEST, OLD, Recovery, secrets_of
+from tests.activities.recovery.test_offers import offered
+from wdrip import names
+from wdrip.errors import PermanentError
+from wdrip.models.cluster import ClusterRecord, MachineRecord
+from wdrip.models.cluster_config import Kubernetes
+from wdrip.models.recovery import RecoveryPlan
+from wdrip.nodes.kubeadm import init_config
+from wdrip.security.bundle import SecretsBundle
+from wdrip.security.machine_files import master_archive
+
+STAGED = names.staged_secrets_key("c1", ATTEMPT)
+MACHINE = MachineRecord(instance_id="i-1", private_ip="192.168.0.7", zone_id="z", role=names.ROLE_MASTER)
+
+
+def with_kubernetes(record: ClusterRecord, **settings: Any) -> ClusterRecord:
+    kubernetes = Kubernetes.model_validate({"version": record.config.kubernetes.version, **settings})
+    return record.model_copy(update={"config": record.config.model_copy(update={"kubernetes": kubernetes})})
+
+
+def back_up(recovery: Recovery, source: ClusterRecord, *, encrypted: bool = False) -> SecretsBundle:
+    recovery.back_up(of=source)
+    bundle = secrets_of(source.name).for_encryption(encrypted)
+    sealed = recovery.sealed(bundle, names.secrets_key(source.name))
+    recovery.objects[names.backup_secrets_key(source.name, NEWEST)] = sealed
+    return bundle
+
+
+def task_of(recovery: Recovery, plan: RecoveryPlan) -> RecoverTask:
+    task = RecoverTask(cluster=kept(recovery.cloud, recovery.record), plan=plan, attempt_id=ATTEMPT)
+    return RecoverTask.model_validate_json(task.model_dump_json())
+
+
+def api_server_of(recovery: Recovery, task: RecoverTask) -> Mapping[str, str]:
+    """The arguments that kubeadm gives the new master's API server."""
+    record = read_stage(recovery.cloud.clients(), task).record
+    documents = yaml.safe_load_all(init_config(kubeadm_input(record.config, "v1.30.0", MACHINE, ())))
+    cluster = next(each for each in documents if each["kind"] == "ClusterConfiguration")
+    return cluster["apiServer"].get("extraArgs", {})
+
+
+def files_of(bundle: SecretsBundle) -> dict[str, bytes]:
+    with tarfile.open(fileobj=io.BytesIO(master_archive(bundle, "n", "192.168.0.7"))) as archive:
+        return {f"/{each.name}": archive.extractfile(each).read() for each in archive}
+
+
+@pytest.mark.parametrize("in_place", [True, False])
+@pytest.mark.parametrize("new", [True, False])
+@pytest.mark.parametrize("old", [True, False])
+def test_secrets_are_encrypted_if_the_backup_or_the_target_has_it(
+    recovery: Recovery, old: bool, new: bool, in_place: bool
+) -> None:
+    # The record beside the backup says the opposite of its secrets, which decide.
+    source = with_kubernetes(recovery.record if in_place else recovery.old, encryptSecrets=not old)
+    at_backup = back_up(recovery, source, encrypted=old)
+    recovery.record = with_kubernetes(recovery.record, encryptSecrets=new)
+    plan = offered(recovery, "" if in_place else OLD)
+    task = task_of(recovery, plan)
+    recovery.run(RecoveryIdentity(recovery.cloud.clients()).stage_identity, task)
+    files = files_of(recovery.opened(STAGED))
+    path = api_server_of(recovery, task).get("encryption-provider-config")
+    assert plan.recovered(recovery.record).config.kubernetes.encrypt_secrets == (old or new)
+    assert ("kubernetes.encryptSecrets" in describe(plan)) == (old != new)
+    assert ("kubectl replace" in describe(plan)) == (new and not old)
+    if not old and not new:
+        assert path is None
+        assert not any(b"EncryptionConfiguration" in each for each in files.values())
+        return
+    (resource,) = yaml.safe_load(files[path])["resources"]
+    secretbox, identity = resource["providers"]
+    assert (resource["resources"], identity) == (["secrets"], {"identity": {}})
+    key = secretbox["secretbox"]["keys"][0]["secret"]
+    assert len(base64.b64decode(key)) == 32
+    assert not old or key == at_backup.secretbox_key
+    assert key not in task.model_dump_json()
+
+
+def test_a_plan_that_does_not_know_of_the_encryption_builds_nothing(recovery: Recovery) -> None:
+    back_up(recovery, recovery.old, encrypted=True)
+    of_earlier_version = offered(recovery, OLD).model_copy(update={"settings": None})
+    with pytest.raises(PermanentError, match="encrypted at rest"):
+        recovery.run(
+            RecoveryIdentity(recovery.cloud.clients()).stage_identity, task_of(recovery, of_earlier_version)
+        )
+    assert STAGED not in recovery.objects
+
+
+def test_the_new_master_has_the_arguments_that_the_data_depends_on(recovery: Recovery) -> None:
+    old = {"service-account-issuer": "https://old.example", "service-node-port-range": "1000-2000", "v": "4"}
+    oidc = {"issuerUrl": "https://login.example", "clientId": "kube"}
+    back_up(recovery, with_kubernetes(recovery.old, apiServer={"extraArgs": old}, oidc=oidc))
+    new = {"api-audiences": "new", "max-requests-inflight": "800"}
+    recovery.record = with_kubernetes(recovery.record, apiServer={"extraArgs": new})
+    plan = offered(recovery, OLD)
+    assert api_server_of(recovery, task_of(recovery, plan)) == {
+        "service-account-issuer": "https://old.example",
+        "service-node-port-range": "1000-2000",
+        "oidc-issuer-url": "https://login.example",
+        "oidc-client-id": "kube",
+        "oidc-username-claim": "sub",
+        "max-requests-inflight": "800",
+    }
+    arguments = "kubernetes.apiServer.extraArgs"
+    assert {
+        f"{arguments}.api-audiences: not set at the backup, new now; the backup's applies",
+        f"{arguments}.max-requests-inflight: not set at the backup, 800 now; c1's stays",
+        f"{arguments}.v: 4 at the backup, not set now; c1's stays",
+        "kubernetes.oidc.clientId: kube at the backup, not set now; the backup's applies",
+        "network.domain: old.domain at the backup, cluster.domain now; the backup's applies",
+    } <= set(describe(plan).splitlines())
+
+
+def test_a_plan_without_differences_has_no_field_that_earlier_versions_reject(recovery: Recovery) -> None:
+    recovery.record = with_kubernetes(recovery.record, apiServer={"extraArgs": {"api-audiences": "a"}})
+    back_up(recovery, recovery.record)
+    assert not {"settings", "differences"} & set(offered(recovery).model_dump())
+    assert "encryptSecrets" not in recovery.record.model_dump_json(by_alias=True)
+    assert b"secretbox" not in secrets_of("c1").to_bytes()

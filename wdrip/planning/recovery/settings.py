@@ -1,0 +1,151 @@
+"""Which settings a recovered cluster takes from its backup: those that the restored data depends on.
+
+Everything else tunes the target's machines or names its addresses, and stays the target's.
+"""
+
+import hashlib
+import json
+from collections.abc import Collection, Iterator, Mapping
+from fnmatch import fnmatchcase
+
+from wdrip.models.cluster import ClusterRecord
+from wdrip.models.cluster_config import Kubernetes
+from wdrip.models.component_arguments import Component
+from wdrip.models.recovery import ENCRYPT_SECRETS, Difference, RecoveredSettings
+
+_EVERY_PROGRAM = ("feature-gates", "emulated-version", "min-compatibility-version")
+
+_FROM_BACKUP: Mapping[str, tuple[str, ...]] = {
+    "api_server": (
+        *_EVERY_PROGRAM,
+        # Tokens that were issued stay valid.
+        "service-account-*",
+        "api-audiences",
+        # Stored objects stay served, and valid.
+        "runtime-config*",
+        "emulation-forward-compatible",
+        "service-node-port-range",
+        "kubernetes-service-node-port",
+        "allow-privileged",
+        "storage-media-type",
+        # Workloads are admitted and authorized as before.
+        "*-admission-plugins",
+        "admission-control",
+        "default-*-toleration-seconds",
+        "authorization-mode",
+        # Aggregated APIs stay reachable, and accept the API server's requests.
+        "enable-aggregator-routing",
+        "requestheader-*",
+        "cloud-provider",
+    ),
+    "controller_manager": (
+        *_EVERY_PROGRAM,
+        # The same controllers act on the restored objects, and delete no more of them than before.
+        "controllers",
+        "enable-*",
+        "terminated-pod-gc-threshold",
+        "cloud-provider",
+        "external-cloud-volume-plugin",
+        "configure-cloud-routes",
+    ),
+    "scheduler": _EVERY_PROGRAM,
+}
+"""Patterns of arguments that are the backup's, also where it has none and so relied on the default."""
+
+_NOT_SET = "not set"
+
+
+def recovered_settings(
+    target: ClusterRecord, source: ClusterRecord, *, encrypted: bool, packages: Collection[str]
+) -> RecoveredSettings:
+    """The settings of `target` once the backup of `source` is restored onto it.
+
+    encrypted: whether the backup's secrets have a key for Secrets at rest. packages: names of the add-ons'
+    packages in the bucket.
+    """
+    old, new = source.config.kubernetes, target.config.kubernetes
+    # Data does not depend on the absence of these two, so the target's stay where the backup has none.
+    has_oidc = old.oidc is not None or any(name.startswith("oidc-") for name in old.api_server.extra_args)
+    has_audit = old.audit_policy is not None
+    more = {"api_server": [each for each, has in (("oidc-*", has_oidc), ("audit-*", has_audit)) if has]}
+    components = {
+        field: _merged(getattr(old, field), getattr(new, field), (*patterns, *more.get(field, ())))
+        for field, patterns in _FROM_BACKUP.items()
+    }
+    kubernetes = new.model_copy(
+        update={
+            **components,
+            "oidc": old.oidc if has_oidc else new.oidc,
+            "audit_policy": old.audit_policy if has_audit else new.audit_policy,
+            # Every node that joins reads the restored ConfigMap kubelet-config.
+            "kubelet": old.kubelet,
+            "encrypt_secrets": encrypted or new.encrypt_secrets,
+        }
+    )
+    # No registry has the add-ons' images. One whose package is gone must not fail the recovery.
+    available = {*packages, *target.addon_packages}
+    return RecoveredSettings(
+        kubernetes=kubernetes,
+        addons=source.config.addons,
+        addon_packages=tuple(each for each in source.addon_packages if each in available),
+    )
+
+
+def differences(
+    target: ClusterRecord, source: ClusterRecord, settings: RecoveredSettings, *, encrypted: bool
+) -> tuple[Difference, ...]:
+    """Each setting in which the backup and the target differ, and whose value applies."""
+    old = dict(_settings(source)) | {ENCRYPT_SECRETS: _text(encrypted)}
+    new = dict(_settings(target))
+    result = dict(_settings(settings.applied_to(target).with_network(source.config.network)))
+    return tuple(
+        Difference(
+            setting=name,
+            at_backup=old.get(name, _NOT_SET),
+            now=new.get(name, _NOT_SET),
+            from_backup=result.get(name) == old.get(name),
+        )
+        for name in sorted({*old, *new})
+        if old.get(name) != new.get(name)
+    )
+
+
+def _merged(old: Component, new: Component, patterns: Collection[str]) -> Component:
+    def from_backup(name: str) -> bool:
+        return any(fnmatchcase(name, pattern) for pattern in patterns)
+
+    arguments = {name: value for name, value in new.extra_args.items() if not from_backup(name)}
+    arguments |= {name: value for name, value in old.extra_args.items() if from_backup(name)}
+    return new.model_copy(update={"extra_args": arguments})
+
+
+def _settings(record: ClusterRecord) -> Iterator[tuple[str, str]]:
+    """Name in config.yaml and value of each setting that is compared."""
+    config = record.config
+    kubernetes = config.kubernetes
+    sections = {
+        "network": config.network.model_dump(mode="json"),
+        "addons": config.addons.model_dump(mode="json", exclude={"manifests"}),
+        "kubernetes.kubelet": kubernetes.kubelet,
+        "kubernetes": {"encryptSecrets": kubernetes.encrypt_secrets},
+    }
+    for field in _FROM_BACKUP:
+        alias = Kubernetes.model_fields[field].alias or field
+        sections[f"kubernetes.{alias}.extraArgs"] = getattr(kubernetes, field).extra_args
+    if kubernetes.oidc is not None:
+        oidc = {name: value for name, value in kubernetes.oidc.model_dump(mode="json").items() if value}
+        ca = {"ca": f"a certificate ({_digest(kubernetes.oidc.ca)})"} if kubernetes.oidc.ca else {}
+        sections["kubernetes.oidc"] = oidc | ca
+    if kubernetes.audit_policy is not None:
+        policy = kubernetes.audit_policy
+        sections["kubernetes"]["auditPolicy"] = f"a policy ({_digest(policy.as_json())})"
+    for section, values in sections.items():
+        yield from ((f"{section}.{name}", _text(value)) for name, value in values.items())
+
+
+def _text(value: object) -> str:
+    return value if isinstance(value, str) else json.dumps(value, sort_keys=True, default=str)
+
+
+def _digest(text: str) -> str:
+    return f"sha256 {hashlib.sha256(text.encode()).hexdigest()[:8]}"

@@ -159,6 +159,13 @@ class ClusterStream:
                 if text != b"ok":
                     raise ValueError(ETCD_CHECK)
 
+    async def get(self, path: str) -> Json:
+        """One object. After a failure its connection is closed, so the next call may reach another master."""
+        async with self._answer(path, REACH_SECONDS) as answer:
+            text = await _text(answer)
+            with readable():
+                return dict(json.loads(text).items())
+
     async def read(self, kind: Kind) -> tuple[list[Seen], str]:
         """All objects as the server's cache has them, and the version from which to watch."""
         if self._has_streaming_lists and not kind.table:

@@ -42,6 +42,7 @@ class ApiRead(StrEnum):
     NODE_POOLS = "nodepools"
     DEFINITIONS = "customresourcedefinitions"
     API_SERVERS = "apiserver-pods"
+    ENDPOINTS = "endpoints"
     ADDONS = "addons"
     LEADERS = "leader-leases"
     JOIN = "join-configuration"
@@ -243,6 +244,8 @@ class ClusterObservation(Carried):
     leaders: dict[str, AwareDatetime | None] | None = None
     """When each lease of LEADER_LEASES was last renewed, None for one that does not exist or has no holder.
     None: they could not be read."""
+    api_servers: tuple[str, ...] | None = None
+    """Addresses in the Endpoints `default/kubernetes`; None: not read."""
     join_problem: Text = ""
     """What is missing or damaged of the objects that `kubeadm join` needs. Empty: nothing, or unknown."""
     unreadable: dict[str, Text] = Field(default_factory=dict)

@@ -23,7 +23,7 @@ with workflow.unsafe.imports_passed_through():
     from activities.tasks import AddonsTask, ScaleTask, TakeTask
     from wdrip.failures import PERMANENT, RECORD_GONE, STALLED, TAKEN_OVER
     from wdrip.models.addon import unknown
-    from wdrip.models.backup_health import BackupHealth
+    from wdrip.models.backup_health import BackupDue, BackupHealth
     from wdrip.models.cluster import ClusterRecord, StepStatus
     from wdrip.models.decision import Act, Decision, Wait
     from wdrip.models.members import Health
@@ -194,6 +194,8 @@ class Reconciler:
                 await self._schedule_backups("a recovery that has ended left them paused")
             elif not state.backups.schedule_current:
                 await self._schedule_backups("the schedule was out of date")
+            if state.backups.due is not None:
+                await self._start_backup(state.backups.due)
         except FailureError as error:
             state.backups = BackupHealth(ok=False, reason="BackupsUnknown", message=reason(error))
         state.backups_seen = workflow.now()
@@ -229,6 +231,19 @@ class Reconciler:
             deadline=_WRITE,
         )
         self.remember("schedule", "backups", why, started, "")
+
+    async def _start_backup(self, due: BackupDue) -> None:
+        """Start a backup that must not wait for the schedule. The loop does not wait for it."""
+        started, name, first = workflow.now(), self._record.name, due is BackupDue.FIRST
+        await run_activity(
+            BackupSchedules.start_first_backup if first else BackupSchedules.restart_backups,
+            self._record.key,
+            summary=f"Start the {'first' if first else 'overdue'} backup of {name}",
+            deadline=_WRITE,
+        )
+        if not first:
+            why = "the schedule did not start a backup that was due"
+            self.remember("schedule", "backups", why, started, "")
 
     def look_at_new_backup(self) -> None:
         """A new backup exists: check the backups at once, unless they were healthy before."""

@@ -10,12 +10,12 @@ from datetime import datetime
 from enum import StrEnum
 from typing import Annotated, Any, Literal, Self
 
-from pydantic import BeforeValidator, Field, Strict, StringConstraints
+from pydantic import BeforeValidator, Field, Strict, StringConstraints, model_validator
 
 from wdrip.models import patterns
 from wdrip.models.cluster_config import Disk
 from wdrip.models.patterns import whole
-from wdrip.models.reading import Document, read_document
+from wdrip.models.reading import Document, read_document, refuse
 from wdrip.models.text import Text
 
 MOST_MACHINES = 1000
@@ -70,7 +70,10 @@ _Zone = Annotated[str, StringConstraints(pattern=whole(patterns.PLACE))]
 class PoolInfrastructure(Document):
     """`spec.infra`: the machines of the pool."""
 
-    desired_capacity: _Count = Field(alias="desiredCapacity")
+    desired_capacity: _Count | None = Field(
+        default=None, alias="desiredCapacity", exclude_if=lambda number: number is None
+    )
+    """May be missing only beside `autoscaling`."""
     cpu: Annotated[int, Strict(), Field(ge=1, le=MOST_CPU)] | None = None
     """Virtual CPUs of each machine; with `memory` it chooses the instance type."""
     memory: Annotated[int, Strict(), Field(ge=1, le=MOST_MEMORY)] | None = None
@@ -131,6 +134,27 @@ class NodePoolSpec(Document):
     """Flags of the kubelet without the leading hyphens, e.g. `{"max-pods": "64"}`."""
     autoscaling: AutoscalingBounds | None = None
     drain: DrainPolicy = Field(default_factory=DrainPolicy)
+    deletion_protection: Annotated[bool, Strict()] = Field(
+        default=False, alias="deletionProtection", exclude_if=lambda protected: not protected
+    )
+    """A deletion of the pool waits until this is turned off."""
+
+    @model_validator(mode="after")
+    def _require_size(self) -> Self:
+        if self.infra.desired_capacity is None and self.autoscaling is None:
+            remedy = "set the number of machines, or add `autoscaling` with min and max"
+            raise refuse("is missing", remedy, "infra.desiredCapacity")
+        return self
+
+    @property
+    def requested(self) -> int:
+        """`desiredCapacity`, or `autoscaling.min` without it. An autoscaled pool may have more machines, see
+        `wdrip/planning/pools/size.py`."""
+        if self.infra.desired_capacity is not None:
+            return self.infra.desired_capacity
+        if self.autoscaling is None:
+            raise ValueError("the spec has neither desiredCapacity nor autoscaling")
+        return self.autoscaling.min
 
     @classmethod
     def read(cls, spec: Mapping[str, Any]) -> Self:

@@ -29,6 +29,10 @@ NODE_POOLS_DEFINITION = f"nodepools.{GROUP}"
 POOL_FINALIZER = f"{GROUP}/machines"
 """Keeps a deleted NodePool until its machines are gone; set before the first of them is launched."""
 
+REVISION_ANNOTATION = f"{GROUP}/schema-revision"
+REVISION = 1
+"""Raise it with every change to a CRD: running clusters get the CRDs again when theirs have a lower one."""
+
 _Schema = dict[str, Any]
 _EMPTY_TEXT: _Schema = {"type": "string", "nullable": True}
 """A text that may be empty. The API server of the software package (1.20.2, built with a newer Go than its
@@ -73,6 +77,11 @@ def node_pool_definition() -> dict[str, Any]:
         "type": "object",
         "description": "The desired pool.",
         "required": ["infra"],
+        # Not a CEL rule: Kubernetes 1.20 has none. The API server reports the first alternative's error.
+        "anyOf": [
+            {"properties": {"infra": {"required": ["desiredCapacity"]}}},
+            {"required": ["autoscaling"]},
+        ],
         "properties": {
             "id": _text("Your own identifier; wdrip does not use it.", most=node_pool.IDENTIFIER_LENGTH),
             "infra": _infrastructure(),
@@ -103,6 +112,11 @@ def node_pool_definition() -> dict[str, Any]:
                     "min": _count("The fewest machines."),
                     "max": _count("The most machines; not below min."),
                 },
+            },
+            "deletionProtection": {
+                "type": "boolean",
+                "description": "If true, a deletion of the pool waits, and its machines stay, until this is "
+                "set to false.",
             },
             "drain": {
                 "type": "object",
@@ -152,9 +166,11 @@ def _infrastructure() -> _Schema:
     return {
         "type": "object",
         "description": "The machines of the pool.",
-        "required": ["desiredCapacity"],
         "properties": {
-            "desiredCapacity": _count("Number of machines."),
+            "desiredCapacity": _count(
+                "Number of machines; required without autoscaling. With autoscaling, machines above it are "
+                "removed only when they are underused."
+            ),
             "cpu": _whole(
                 "Virtual CPUs of each machine; with memory it determines the instance type.",
                 1,
@@ -318,7 +334,7 @@ def _definition(
     return {
         "apiVersion": "apiextensions.k8s.io/v1",
         "kind": "CustomResourceDefinition",
-        "metadata": {"name": f"{plural}.{GROUP}"},
+        "metadata": {"name": f"{plural}.{GROUP}", "annotations": {REVISION_ANNOTATION: str(REVISION)}},
         "spec": {
             "group": GROUP,
             "scope": "Cluster",

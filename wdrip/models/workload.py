@@ -234,3 +234,6 @@ class PoolOutlook(_Model):
     changed: datetime | None = None
     """When this spec, apart from its number of machines, was first seen: failures before it say nothing about
     it."""
+    opened: datetime | None = None
+    """Nodes created up to this time are not suspected of a start-up taint that stays: one of that age has
+    been open to pods. None: the pool is not autoscaled."""

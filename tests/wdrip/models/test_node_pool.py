@@ -54,6 +54,25 @@ def test_every_field_is_read_and_written_in_its_own_words() -> None:
     assert spec.infra.disk.gigabytes == 100
 
 
+def test_the_number_may_be_missing_only_beside_autoscaling():
+    autoscaled = {"infra": {}, "autoscaling": {"min": 2, "max": 5}}
+    assert accepts(SPEC, autoscaled)
+    spec = NodePoolSpec.read(autoscaled)
+    assert (spec.infra.desired_capacity, spec.requested) == (None, 2)
+
+    assert not accepts(SPEC, {"infra": {"cpu": 4}})
+    with pytest.raises(InvalidInput) as refused:
+        NodePoolSpec.read({"infra": {"cpu": 4}})
+    assert str(refused.value) == (
+        "infra.desiredCapacity: is missing; set the number of machines, or add `autoscaling` with min and max"
+    )
+
+
+def test_a_spec_without_newer_fields_is_written_without_them():
+    """Its digest identifies the pool's shape across versions, and older versions reject unknown fields."""
+    assert "deletionProtection" not in NodePoolSpec.read({"infra": {"desiredCapacity": 1}}).model_dump()
+
+
 def whole(*edges: int) -> st.SearchStrategy[Any]:
     around = [edge + step for edge in edges for step in (-1, 0, 1)]
     return st.sampled_from([*around, "1", None, True, 1.5])
@@ -90,6 +109,7 @@ SPECS = some(
     ),
     autoscaling=some(min=whole(0, 1000), max=whole(0, 1000)),
     drain=some(timeoutSeconds=whole(1, 86400), onTimeout=st.sampled_from(["Stop", "Delete", "Ask"])),
+    deletionProtection=st.sampled_from([True, False, "true", 1]),
     unknown=st.just(1),
 )
 

@@ -46,7 +46,8 @@ def accepts(schema: dict[str, Any], value: Any) -> bool:
     ):
         return False
     if isinstance(value, dict):
-        return accepts_keys(schema, value)
+        alternatives = schema.get("anyOf", [{}])
+        return accepts_keys(schema, value) and any(has_required(each, value) for each in alternatives)
     if isinstance(value, list):
         keys = schema.get("x-kubernetes-list-map-keys")
         named = [tuple(each.get(key) for key in keys) for each in value] if keys else []
@@ -62,6 +63,11 @@ def accepts(schema: dict[str, Any], value: Any) -> bool:
             and value in schema.get("enum", [value])
         )
     return bool(schema.get("minimum", value) <= value <= schema.get("maximum", value))
+
+
+def has_required(schema: dict[str, Any], value: dict[str, Any]) -> bool:
+    below = [(each, value[key]) for key, each in schema.get("properties", {}).items() if key in value]
+    return set(schema.get("required", ())) <= set(value) and all(has_required(*each) for each in below)
 
 
 def accepts_keys(schema: dict[str, Any], value: dict[str, Any]) -> bool:

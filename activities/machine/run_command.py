@@ -1,5 +1,6 @@
 """Carrying out a `NodeOperation` on a machine through Cloud Assistant, to its end."""
 
+import re
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass
@@ -14,6 +15,8 @@ from activities.support.waiting import FIRST_INTERVAL, Look, check_deadline, pau
 from wdrip.clients.ecs import CommandResult, EcsClient
 from wdrip.clients.errors import ForbiddenError, QuotaExceededError, ThrottledError
 from wdrip.errors import PermanentError, TemporaryError, WdripError
+from wdrip.models.log_reference import QUOTE_BYTES, with_log
+from wdrip.models.text import within_bytes
 from wdrip.nodes.exit_codes import ExitCode
 from wdrip.nodes.operations import NodeOperation, launch
 from wdrip.security.redaction import redacted
@@ -35,6 +38,12 @@ SHORTEST_COMMAND_SECONDS = 10
 
 LAST_WORDS = 160
 """Characters of the end of a failed operation's log that go into the failure; the log is kept apart."""
+
+_TRAP = re.compile(r"ERROR: line \d+: exit code \d+ from: ")
+"""The line of the scripts' ERR trap, which names a command but not why it failed."""
+_TRAP_BYTES = 120
+_CONTEXT_BYTES = 300
+"""Earlier lines are quoted with a reason up to this length."""
 
 _LOOK = "check the machine's log under /var/lib/wdrip/operations"
 
@@ -70,7 +79,7 @@ def run_operation(
     taken_up_within: how long, since the activity was scheduled, to try a machine that starts no command;
     None: until the activity's deadline.
 
-    Raises PermanentError with the last words of the operation's log, and where the log is kept, when it
+    Raises PermanentError with the script's own reason and the command that prints its log when it
     failed, when no command was started or the activity's deadline passed; TemporaryError when the machine or
     its Cloud Assistant did not answer.
     """
@@ -103,12 +112,11 @@ def run_operation(
             raise TemporaryError(
                 f"{operation.name} on {instance_id}: {what} failed: {last_words(result.output)}"
             )
-        explanation = _EXPLANATIONS.get(result.exit_code)
-        if explanation:
-            words = f"{operation.name} on {instance_id}: {explanation}"
-            raise PermanentError(located(words, operation.name, result.output))
-        words = f"{operation.name} on {instance_id}: failed with exit code {result.exit_code}"
-        raise PermanentError(explained(words, operation.name, result.output))
+        problem = _EXPLANATIONS.get(result.exit_code, f"failed with exit code {result.exit_code}")
+        message = ": ".join(
+            filter(None, (f"{operation.name} on {instance_id}", problem, failure_reason(result.output)))
+        )
+        raise PermanentError(located(message, operation.name, result.output))
 
 
 def start_unattended(ecs: EcsClient, instance_id: str, operation: NodeOperation) -> None:
@@ -199,17 +207,40 @@ def _check_deadline(operation: NodeOperation, instance_id: str, log: str) -> Non
 
 
 def explained(words: str, subject: str, log: str) -> str:
-    """What went wrong, the end of the log that shows it, and the log's key in the bucket.
+    """What went wrong, the end of the log that shows it, and the command that prints the log.
 
-    subject: part of that key.
+    subject: part of the log's ID.
     """
     return located(f"{words}: {last_words(log)}", subject, log)
 
 
 def located(words: str, subject: str, log: str) -> str:
-    """The words, and where the log is: the key comes last, since the end of a text is never truncated."""
-    key = keep_log(subject, log)
-    return f"{words}; log: {key}" if key else words
+    """Store the log; returns the message with the command that prints it."""
+    return with_log(words, keep_log(subject, log)) if log.strip() else words
+
+
+def failure_reason(log: str) -> str:
+    """Why a script failed, in its own words: without secrets, on one line, in QUOTE_BYTES at most.
+
+    That is its last `ERROR:` line, after as many of the lines before it as fit: after the ERR trap's line,
+    they are the failing program's output.
+    """
+    lines = [each.strip() for each in redacted(log).splitlines() if each.strip()]
+    errors = [number for number, line in enumerate(lines) if line.startswith("ERROR:")]
+    # What follows is the script's cleanup.
+    lines = lines[: errors[-1] + 1] if errors else lines
+    # A failure in a subshell triggers the trap of each shell around it.
+    while len(lines) > 1 and _TRAP.match(lines[-1]) and lines[-2].startswith("ERROR:"):
+        lines.pop()
+    if not lines:
+        return ""
+    reason = within_bytes(lines.pop(), QUOTE_BYTES)
+    if lines and _TRAP.match(reason):
+        command = f" / {within_bytes(reason, _TRAP_BYTES)}"
+        reason = within_bytes(lines.pop(), QUOTE_BYTES - len(command.encode())) + command
+    while lines and len(f"{lines[-1]} / {reason}".encode()) <= _CONTEXT_BYTES:
+        reason = f"{lines.pop()} / {reason}"
+    return reason
 
 
 def last_words(log: str) -> str:

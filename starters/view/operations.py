@@ -1,43 +1,34 @@
 """What was done to a cluster, when and why: asked of its workflow."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from datetime import UTC
 from typing import TYPE_CHECKING
 
-from starters.client.cluster import expected, require_same
-from starters.client.temporal import require_worker, rpc_errors_in_words
+from starters.client.logs import logs_by_operation
+from starters.client.operations import QUERY, ask_operations
 from starters.log import log
 from starters.view.tables import table
 from wdrip import names
-from wdrip.clients.temporal import connect
 from wdrip.errors import WdripError
 from wdrip.models.kept_memory import KeptMemory
+from wdrip.models.log_reference import log_command, log_id
 from wdrip.models.memory import Comparison, Outcome
-from wdrip.models.operation import Operation, Operations
-from wdrip.models.provider_config import WdripConfig
+from wdrip.models.operation import Operation
 from wdrip.models.stored import read_stored
 
 if TYPE_CHECKING:
     from wdrip.clients.oss import Bucket
 
-QUERY = "operations"
+__all__ = [
+    "COMPARE_DATA",
+    "QUERY",
+    "ask_operations",
+    "logs_by_operation",
+    "operations_table",
+    "read_comparisons",
+]
 
 COMPARE_DATA = "CompareData"
-
-
-async def ask_operations(config: WdripConfig, name: str) -> Operations:
-    """The cluster's latest operations, oldest first.
-
-    Raises InvalidInput when the current context has no such cluster, PermanentError when nobody answers.
-    """
-    client = await connect(config)
-    await require_worker(client)
-    meant = await expected(config.provider(), name)
-    handle = client.get_workflow_handle(names.cluster_workflow_id(name))
-    with rpc_errors_in_words(name):
-        answer: Operations = await handle.query(QUERY, result_type=Operations)
-    require_same(name, meant, answer)
-    return answer
 
 
 def read_comparisons(bucket: "Bucket", name: str, uid: str) -> list[Operation]:
@@ -69,20 +60,10 @@ def _as_operation(comparison: Comparison) -> Operation:
     )
 
 
-def logs_by_operation(operations: Sequence[Operation], logs: Iterable[str]) -> list[list[str]]:
-    """The keys of the logs that were kept during each operation: one runs at a time."""
-    found = [(names.log_time(key), key) for key in logs]
-    # A key has whole seconds.
-    return [
-        [key for at, key in found if at and each.started.replace(microsecond=0) <= at <= each.finished]
-        for each in operations
-    ]
-
-
 def operations_table(
     operations: Sequence[Operation], logs: Sequence[Sequence[str]], output: str = "table"
 ) -> str:
-    """One line for each: when, how long, what, on what, the result, and why; with the keys of its logs."""
+    """One line for each: when, how long, what, on what, the result, why, and how to print its logs."""
     rows = [
         (
             each.started.strftime("%Y-%m-%dT%H:%M:%SZ"),
@@ -93,7 +74,7 @@ def operations_table(
             "; ".join(
                 [
                     f"{each.why}: {each.detail}" if each.detail else each.why,
-                    *(f"log: {key}" for key in keys if key not in each.detail),
+                    *(f"log: {log_command(key)}" for key in keys if log_id(key) not in each.detail),
                 ]
             ),
         )

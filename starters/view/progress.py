@@ -8,6 +8,7 @@ from rich.console import Console, Group
 from rich.table import Table
 from rich.text import Text
 
+from starters.terminal import printable
 from wdrip.models.cluster import Phase, Progress, StepStatus
 
 _MARKS = {"done": ("✓", "green"), "running": ("…", "cyan"), "failed": ("✗", "red"), "pending": ("·", "dim")}
@@ -93,7 +94,7 @@ def _grid(shown: Sequence[Row], rows: Sequence[Row], now: datetime, width: int) 
         times = [] if narrow else [_clock(row.started), _clock(row.finished)]
         grid.add_row(Text(mark, style), *name, Text(row.status, style), *times, elapsed(row, now))
         if row.state == "failed" and row.detail:
-            grid.add_row("", *[""] * (len(name) - 1), Text(row.detail, "red"))
+            grid.add_row("", *[""] * (len(name) - 1), Text(printable(row.detail), "red"))
     return grid
 
 
@@ -146,7 +147,7 @@ def line(row: Row, rows: Sequence[Row], now: datetime) -> str:
         elapsed(row, now),
         row.detail if row.state == "failed" else "",
     ]
-    return " ".join(word for word in words if word)
+    return printable(" ".join(word for word in words if word))
 
 
 def count(rows: Sequence[Row]) -> str:
@@ -173,7 +174,7 @@ def summary(progress: Progress, now: datetime) -> str:
             text += f", until {_clock(progress.waiting_until, zone=True)} at most"
         if progress.then:
             text += f", then {progress.then}"
-    return text
+    return printable(text)
 
 
 def elapsed(row: Row, now: datetime) -> str:

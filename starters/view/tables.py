@@ -9,6 +9,8 @@ from collections.abc import Iterable, Sequence
 from shutil import get_terminal_size
 from textwrap import wrap
 
+from starters.terminal import printable
+
 _GAP = " " * 3
 _INDENT = " " * 4
 
@@ -22,7 +24,7 @@ def table(head: _Row, rows: Iterable[_Row], output: str = "table", *, below: str
     row, and then folds the longest cells of the others. `wide` never does, and nor does either in a file or a
     pipe.
     """
-    lines = [tuple(" ".join(cell.split()) for cell in row) for row in (head, *rows)]
+    lines = [tuple(printable(" ".join(cell.split())) for cell in row) for row in (head, *rows)]
     widths = _widths(lines)
     width = get_terminal_size().columns
     if output == "wide" or not sys.stdout.isatty() or _total(widths) <= width:

@@ -114,7 +114,11 @@ async def size(given: BaseModel) -> int:
     return sum(len(each.data) for each in payloads)
 
 
-@pytest.mark.parametrize("log", ["x" * 16_000, "机" * 16_000], ids=["latin", "chinese"])
+@pytest.mark.parametrize(
+    "log",
+    ["x" * 16_000, "机" * 16_000, f"{'x' * 8000}; log: `wdrip logs c1 id`{'x' * 8000}"],
+    ids=["latin", "chinese", "with-log"],
+)
 async def test_d3_a_day_of_failed_joins_of_a_thousand_nodes_stays_small(log: str) -> None:
     state = a_day_of_failed_joins(log)
     reconcile, cluster = state.reconcile, state.record

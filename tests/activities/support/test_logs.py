@@ -8,16 +8,18 @@ import pytest
 
 from activities.create.index import Index
 from activities.delete.bucket import BucketObjects
-from activities.machine.run_command import LAST_WORDS, last_words, run_operation
+from activities.machine.run_command import LAST_WORDS, failure_reason, last_words, run_operation
 from activities.support import clock
+from activities.support.interceptor import translate
 from activities.support.logs import MOST_LOGS, logs_kept
 from activities.support.parallel import side_by_side
 from tests.activities.conftest import Run
 from tests.world.cloud import MemoryBucket, MemoryCloud, answer
 from wdrip import names
 from wdrip.errors import PermanentError, TemporaryError
-from wdrip.models.cluster import ClusterRecord, Phase
-from wdrip.models.text import LONGEST, shortened
+from wdrip.models.cluster import ClusterRecord, Phase, Progress
+from wdrip.models.log_reference import QUOTE_BYTES, log_command
+from wdrip.models.text import MAX_FAILURE_BYTES, shortened
 from wdrip.nodes.exit_codes import ExitCode
 from wdrip.nodes.operations import NodeOperation
 
@@ -54,12 +56,12 @@ def test_d3_the_whole_log_lies_in_the_bucket_at_the_key_that_is_reported(
 
     assert key.startswith("wdrip/logs/c1/uid-1/")
     assert "join-worker" in key
-    assert said.endswith(f"; log: {key}")
+    assert said.endswith(f"; log: `wdrip logs c1 {key.rpartition('/')[2].removesuffix('.log')}`")
     assert log == LOG.replace("abcdef.0123456789abcdef", "[hidden]")
     assert "ERROR: no" in said
     assert "0123456789abcdef" not in said
-    assert len(said) <= LONGEST
-    assert shortened(f"{said * 3}").endswith(key)
+    assert len(said) <= MAX_FAILURE_BYTES
+    assert shortened(f"{said * 3}").endswith(log_command(key))
 
 
 @pytest.mark.parametrize(
@@ -75,7 +77,8 @@ def test_d3_a_failure_that_is_explained_leaves_its_log_too(
 ) -> None:
     said = fail(cloud, record, run, code=code)
     assert words in said
-    assert said.endswith(f"; log: {next(iter(logs(cloud)))}")
+    assert "ERROR: no" in said
+    assert said.endswith(f"; log: {log_command(next(iter(logs(cloud))))}")
 
 
 def test_d3_an_operation_that_does_not_end_leaves_its_log_too(
@@ -89,7 +92,7 @@ def test_d3_an_operation_that_does_not_end_leaves_its_log_too(
 
     with pytest.raises(PermanentError) as failed:
         run_late(work)
-    assert str(failed.value).endswith(f"; log: {next(iter(logs(cloud)))}")
+    assert str(failed.value).endswith(f"; log: {log_command(next(iter(logs(cloud))))}")
 
 
 @pytest.mark.parametrize(
@@ -105,7 +108,7 @@ def test_d3_a_log_that_cannot_be_kept_fails_nothing_more(
     said = fail(cloud, record, run)
     assert "failed with exit code 1" in said
     assert "ERROR: no" in said
-    assert "log: wdrip" not in said
+    assert said.endswith("; log: not stored")
 
 
 def test_d3_steps_side_by_side_keep_their_logs(cloud: MemoryCloud, record: ClusterRecord, run: Run) -> None:
@@ -122,7 +125,7 @@ def test_d3_steps_side_by_side_keep_their_logs(cloud: MemoryCloud, record: Clust
             return side_by_side([work] * 10, 10)
 
     said = run(together)
-    assert {each.rpartition("log: ")[2] for each in said} == set(logs(cloud))
+    assert {each.rpartition("log: ")[2] for each in said} == set(map(log_command, logs(cloud)))
     assert len(logs(cloud)) == 10
 
 
@@ -184,3 +187,48 @@ def test_the_last_words_of_a_log_are_its_last_whole_lines() -> None:
     assert last_words("\n".join(lines)) == " / ".join(lines[-3:])
     assert len(last_words("y" * 1000)) == LAST_WORDS
     assert last_words("\n \n") == ""
+
+
+REFUSAL = (
+    'ERROR: kubeadm init failed: admission webhook "gate.example.com" denied the request: '.ljust(399, "y")
+    + "!"
+)
+
+
+@pytest.mark.parametrize("stored", [True, False])
+def test_a_long_reason_and_the_log_command_survive_every_wrapping(
+    cloud: MemoryCloud, record: ClusterRecord, run: Run, monkeypatch: pytest.MonkeyPatch, stored: bool
+) -> None:
+    if not stored:
+        monkeypatch.delattr(MemoryBucket, "put")
+    said = fail(cloud, record, run, f"{LOG}\n{REFUSAL}\nremoving temporary files")
+    message = translate(PermanentError(said)).message
+    for _ in range(3):
+        message = Progress(failure=f"{'before ' * 80}{message}; {'not undone ' * 80}").failure
+    reference = log_command(next(iter(logs(cloud)))) if stored else "not stored"
+    assert f"{REFUSAL}; log: {reference}" in message
+    assert len(message.encode()) <= MAX_FAILURE_BYTES
+
+
+TRAP = "ERROR: line 7: exit code 1 from: "
+
+
+@pytest.mark.parametrize(
+    ("log", "reason"),
+    [
+        ("", ""),
+        ("starting\nno ERROR line", "starting / no ERROR line"),
+        (f"{'x' * 300}\nERROR: no space\ncleaning up", "ERROR: no space"),
+        (f"{REFUSAL}\n{TRAP}a=$(b)\n{TRAP}c", REFUSAL),
+        (f"{'e' * 350}\n{TRAP}kubectl apply", f"{'e' * 350} / {TRAP}kubectl apply"),
+        ("ERROR: token: abcdef.0123456789abcdef", "ERROR: token: [hidden]"),
+    ],
+)
+def test_the_reason_of_a_failure_is_the_scripts_own(log: str, reason: str) -> None:
+    assert failure_reason(log) == reason
+
+
+def test_a_reason_that_is_too_long_keeps_its_beginning_and_its_end() -> None:
+    reason = failure_reason(f"ERROR: first {'机' * 1000} last")
+    assert (reason[:12], reason[-4:]) == ("ERROR: first", "last")
+    assert len(reason.encode()) <= QUOTE_BYTES

@@ -4,6 +4,7 @@ from datetime import UTC, datetime, timedelta
 
 from starters.view.operations import logs_by_operation, operations_table
 from wdrip import names
+from wdrip.models.log_reference import log_command
 from wdrip.models.memory import Outcome
 from wdrip.models.operation import Operation
 
@@ -24,7 +25,7 @@ def test_each_operation_names_all_logs_that_were_kept_during_it() -> None:
         finished=BEGIN + timedelta(seconds=30),
         outcome=Outcome.FAILED,
         # An excerpt has room for one.
-        detail=f"it did not join; log: {joins[1]}",
+        detail=f"it did not join; log: {log_command(joins[1])}",
     )
     well = failed.model_copy(
         update={
@@ -36,4 +37,4 @@ def test_each_operation_names_all_logs_that_were_kept_during_it() -> None:
     logs = logs_by_operation([failed, well], [*joins, later, f"{FOLDER}something-else"])
     assert logs == [joins, []]
     table = operations_table([failed, well], logs)
-    assert [table.count(key) for key in (*joins, later)] == [1, 1, 0]
+    assert [table.count(log_command(key)) for key in (*joins, later)] == [1, 1, 0]

@@ -18,7 +18,7 @@ from wdrip.models.node_pool import Condition
 from wdrip.models.observation import ClusterObservation
 from wdrip.models.operation import Operation
 from wdrip.models.step_kind import StepKind
-from wdrip.models.text import LONGEST, shortened
+from wdrip.models.text import LONGEST, MAX_FAILURE_BYTES, shortened
 from wdrip.models.workload import PoolOutlook
 from wdrip.planning.symptoms import refreshed
 
@@ -36,6 +36,15 @@ def test_d3_a_text_keeps_its_beginning_and_its_end(text: str) -> None:
     assert (short == text) == (len(text) <= LONGEST)
     if short != text:
         assert f"({len(text)} characters, cut)" in short
+
+
+@given(st.text(max_size=1000), st.text(max_size=100), st.text(max_size=1000), st.integers(1, 5))
+def test_a_text_keeps_a_scripts_reason_and_its_log(before: str, reason: str, after: str, times: int) -> None:
+    failure = f"{reason}; log: `wdrip logs c1 20260102-000000-join-worker-ab12`"
+    short = shortened(f"{before * 20}{failure}{after * 20}" * times)
+    assert failure in short
+    assert len(short) <= LONGEST or len(short.encode()) <= MAX_FAILURE_BYTES
+    assert shortened(short) == short
 
 
 def attempt(detail: str = "", finished: datetime = NOW, subject: str = "i-1") -> Attempt:

@@ -1,0 +1,64 @@
+"""`wdrip logs`: the stored output of scripts that failed on a cluster's machines."""
+
+from collections.abc import Sequence
+
+import click
+
+from starters.options import complete_names, in_context, one_name, output
+from starters.run import DONE, run
+from starters.view.documents import TABLES, listing
+from wdrip.errors import InvalidInput
+from wdrip.leaving import leave
+
+
+@click.command(name="logs")
+@click.argument("first", metavar="NAME", required=False, shell_complete=complete_names)
+@click.argument("operation", required=False)
+@click.option(
+    "-n", "--name", metavar="NAME", help="The cluster's name (`clusterid`).", shell_complete=complete_names
+)
+@click.option("-l", "--list", "listed", is_flag=True, help="List the logs instead of printing them.")
+@output()
+@in_context
+def command(first: str | None, operation: str | None, name: str | None, listed: bool, output: str) -> int:
+    """Print the log of an operation that failed on a machine; by default the latest.
+
+    OPERATION is a log's ID as a failure's message or --list shows it, a script such as `join-cluster` (its
+    latest log), or `create` or an operation of `wdrip get -r operations` such as `recover` (all logs of its
+    latest run that left any). Only the last kind needs Temporal.
+    """
+    from starters.client.logs import find_logs, list_logs
+    from starters.client.session import load_config, open_bucket, require_record
+    from starters.log import log
+    from starters.view.logs import log_items, log_table, print_logs
+
+    if name and not operation and first != name:
+        first, operation = None, first
+    name = one_name(first, name)
+    if output not in TABLES and not listed:
+        raise InvalidInput("--output", "a log is plain text", "add --list, or leave it out")
+    config = load_config()
+    bucket = open_bucket(config.provider())
+    logs = list_logs(bucket, name)
+    if not logs:
+        require_record(bucket, name)
+    if operation:
+        logs = find_logs(config, bucket, name, logs, operation)
+    if not listed:
+        print_logs(bucket, logs if operation else logs[-1:])
+    elif output in TABLES:
+        print(log_table(logs, output))
+    else:
+        print(listing("Log", log_items(logs), output))
+    if not logs:
+        log(f"cluster {name} has no logs: one is stored when a script fails on a machine")
+    return DONE
+
+
+def main(argv: Sequence[str] | None = None) -> int:
+    """Run the verb with `argv` and give its exit code."""
+    return run(command, argv, name="wdrip logs")
+
+
+if __name__ == "__main__":
+    leave(main())

@@ -48,6 +48,14 @@ class Outcome(StrEnum):
     FAILED = "failed"
 
 
+class Resize(Carried):
+    """A write of a pool's `desiredCapacity` by the autoscaler."""
+
+    before: int | None = None
+    """None: the field was not set."""
+    after: int
+
+
 class Attempt(Carried):
     """One step that was carried out, on one subject."""
 
@@ -71,6 +79,8 @@ class Attempt(Carried):
     only_in: Text = Field("", exclude_if=lambda zone: not zone)
     """The zone that had no machine for pods that can go nowhere else; otherwise empty. Other zones may still
     have some."""
+    resize: Resize | None = Field(None, exclude_if=lambda resize: resize is None)
+    """What the step wrote, so that another writer who undoes it is noticed."""
 
 
 def latest(attempts: Sequence[Attempt], most: int) -> tuple[Attempt, ...]:
@@ -117,6 +127,8 @@ class PoolMemory(Carried):
     """What a machine of this instance type and shape offered pods; empty when none was seen."""
     in_vain: tuple[str, ...] = ()
     """Uids of waiting pods that a new machine of this shape did not help."""
+    opened: AwareDatetime | None = None
+    """See `PoolOutlook.opened`."""
 
 
 class Comparison(Carried):
@@ -126,6 +138,24 @@ class Comparison(Carried):
     last: AwareDatetime
     problem: Text = ""
     """Empty: all members had the same data."""
+
+
+class Repeat(Carried):
+    """A step that was carried out and is still called for."""
+
+    count: int
+    at: AwareDatetime
+    """When a pass first saw the latest of them ended."""
+
+
+class Obstacle(Carried):
+    """Something in the cluster that hinders wdrip although the API server is healthy."""
+
+    reason: str
+    """See `wdrip/planning/obstacles.py`."""
+    message: Text
+    serious: bool = False
+    """True if it makes the cluster unhealthy; otherwise `wdrip status` shows it as a note."""
 
 
 class Memory(Carried):
@@ -159,6 +189,10 @@ class Memory(Carried):
     cluster begins with kube-proxy."""
     machines: dict[str, KnownMachine] = Field(default_factory=dict)
     """By instance id: those of the last observation, and earlier ones for a day."""
+    repeats: dict[str, Repeat] = Field(default_factory=dict)
+    """By digest of `Act.key`; see `wdrip/planning/pacing.py`."""
+    obstacles: tuple[Obstacle, ...] = ()
+    """Of the last pass, for `wdrip status`."""
     pools: dict[str, PoolMemory] | None = None
     """By name of the pool; None: not read yet."""
     reported: str = ""

@@ -193,6 +193,7 @@ def _pool(pool: NodePoolState, outlook: PoolOutlook) -> PoolMemory:
         refusal=outlook.refusal,
         measured=outlook.measured,
         changed=outlook.changed,
+        opened=outlook.opened,
         under_used_since=outlook.scale.under_used_since if outlook.scale else {},
         in_vain=outlook.scale.in_vain if outlook.scale else (),
     )

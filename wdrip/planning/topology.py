@@ -115,9 +115,10 @@ def members_without_machine(observation: ClusterObservation) -> tuple[EtcdMember
 
 
 def nodes_without_machine(observation: ClusterObservation) -> tuple[NodeState, ...]:
-    """Orphaned Nodes: their machine is gone."""
+    """Orphaned Nodes: their machine is gone. One that only finalizers still hold has been dealt with."""
     machines = {each.instance_id: each.private_ip for each in observation.machines}
-    return tuple(node for node in observation.nodes or () if is_orphaned(node.name, machines))
+    nodes = (node for node in observation.nodes or () if node.deleted is None)
+    return tuple(node for node in nodes if is_orphaned(node.name, machines))
 
 
 def is_orphaned(node_name: str, machines: Mapping[str, str]) -> bool:

@@ -42,6 +42,7 @@ from wdrip.models.observation import ClusterObservation, Observed
 from wdrip.models.step_kind import StepKind
 from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.decide import Verdict, decide
+from wdrip.planning.pools.turns import gives_way
 from wdrip.planning.preemption import preempts
 from wdrip.planning.recovery.consent import end_of_loss
 from wdrip.planning.symptoms import of_workers, refreshed
@@ -117,7 +118,10 @@ def _preempted(access: Access, task: StepWatchTask) -> str:
     """Why the step is preempted; empty when it continues."""
     look = _look(access, access.record(task.cluster), task)
     observation = look.observed.observation
-    reason = preempts(ControlPlane(observation, look.memory, look.record.config), task.step)
+    plane = ControlPlane(observation, look.memory, look.record.config)
+    reason = preempts(plane, task.step)
+    if not reason and task.step.step is StepKind.SHRINK_POOL and not task.unwritten:
+        reason = gives_way(plane, task.step, _decided(look).chosen)
     if task.report and not reason:
         masters = _decided(look).masters
         _report(access, look, Verdict(task.step, masters), task, going=task.step.target.instance_ids)

@@ -7,15 +7,16 @@ from temporalio import activity
 from activities.support import clock
 from activities.support.step_activity import StepCall
 from activities.tasks import StepResult
-from wdrip.clients.errors import QuotaExceededError
-from wdrip.errors import PermanentError
+from wdrip.clients.errors import QuotaExceededError, refusal_of
+from wdrip.errors import PermanentError, WdripError
 from wdrip.models.memory import Attempt, Outcome
 
 
 def attempted(task: StepCall, work: Callable[[], str | None]) -> StepResult:
     """Do `work` and return the attempt; the result of `work` is the attempt's detail.
 
-    A PermanentError is an outcome that the next decision considers; anything else is raised.
+    A PermanentError is an outcome that the next decision considers. So is a refusal by a webhook that cannot
+    be called: all other work would wait while Temporal retries it. Anything else is raised.
     """
     return StepResult(attempts=(attempted_on(task, task.act.target.subject, work),))
 
@@ -24,7 +25,9 @@ def attempted_on(task: StepCall, subject: str, work: Callable[[], str | None]) -
     """The same for one of a step's subjects."""
     try:
         detail = work() or ""
-    except PermanentError as error:
+    except WdripError as error:
+        if not isinstance(error, PermanentError) and refusal_of(error) is None:
+            raise
         over_quota = isinstance(error, QuotaExceededError)
         return attempt(task, Outcome.FAILED, str(error), subject=subject, over_quota=over_quota)
     return attempt(task, Outcome.DONE, detail, subject=subject)

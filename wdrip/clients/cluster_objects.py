@@ -64,14 +64,15 @@ def node_state(
     ready = _HEALTH.get(condition.get("status", ""), Health.UNKNOWN)
     if not network_is_ours and _LACKS_NETWORK.match(condition.get("message") or ""):
         ready = Health.HEALTHY
-    labels = node["metadata"].get("labels") or {}
+    labels, cordon = node["metadata"].get("labels") or {}, _wdrip_cordon(node)
     return NodeState(
         name=node["metadata"]["name"],
         ready=ready,
         not_ready="" if ready is Health.HEALTHY else condition.get("message", ""),
         ready_changed=_time(condition.get("lastTransitionTime")),
         unschedulable=bool(node.get("spec", {}).get("unschedulable")),
-        cordoned_by_wdrip=_cordoned_by_wdrip(node),
+        cordoned_by_wdrip=bool(cordon),
+        cordoned=_time(cordon.get("time")),
         created=_time(node["metadata"].get("creationTimestamp")),
         lease_renewed=lease_renewed,
         node_pool=labels.get(names.TAG_NODE_POOL, ""),
@@ -82,13 +83,12 @@ def node_state(
     )
 
 
-def _cordoned_by_wdrip(node: Json) -> bool:
-    """Who cordoned a Node last is in its managed fields: a cordon that is already there is not changed, so it
-    stays the person's."""
-    return bool(node.get("spec", {}).get("unschedulable")) and any(
-        each.get("manager") == FIELD_MANAGER and "f:unschedulable" in _path(each, "fieldsV1", "f:spec")
-        for each in node["metadata"].get("managedFields") or ()
-    )
+def _wdrip_cordon(node: Json) -> Json:
+    """The entry of the managed fields that shows that wdrip cordoned the Node; empty if it did not. wdrip
+    does not change an existing cordon, so that stays the user's."""
+    entries = _list(node["metadata"], "managedFields") if _path(node, "spec").get("unschedulable") else []
+    own = (entry for entry in entries if entry.get("manager") == FIELD_MANAGER)
+    return next((entry for entry in own if "f:unschedulable" in _path(entry, "fieldsV1", "f:spec")), {})
 
 
 def lease_renewal(lease: Json) -> datetime | None:
@@ -368,8 +368,8 @@ def node_pool_state(found: Json) -> NodePoolState:
     return NodePoolState(
         name=found["metadata"]["name"],
         generation=found["metadata"].get("generation", 0),
-        desired=spec.infra.desired_capacity,
-        deleting="deletionTimestamp" in found["metadata"],
+        desired=spec.requested,
+        deleting="deletionTimestamp" in found["metadata"] and not spec.deletion_protection,
         deleted=deleted_at(found),
         spec=spec,
     )

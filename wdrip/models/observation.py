@@ -114,6 +114,8 @@ class NodeState(Carried):
     unschedulable: bool = False
     cordoned_by_wdrip: bool = False
     """It is unschedulable because wdrip cordoned it, not a person."""
+    cordoned: AwareDatetime | None = None
+    """When wdrip cordoned it; None if it did not, or the time is not recorded."""
     created: AwareDatetime | None = None
     lease_renewed: AwareDatetime | None = None
     """When its kubelet last renewed the Node's lease, every 10 s."""
@@ -154,7 +156,8 @@ class NodePoolState(Carried):
     desired: int
     deleting: bool = False
     """It is being deleted and still has wdrip's finalizer; without that it is no longer listed. Whether a
-    person deleted it, or its whole kind ended, follows from `ClusterObservation.definitions`."""
+    person deleted it, or its whole kind ended, follows from `ClusterObservation.definitions`. False while
+    `spec.deletionProtection` holds the deletion back."""
     deleted: AwareDatetime | None = None
     """Since when it is being deleted; None: it is not, or this was not recorded."""
     spec: NodePoolSpec

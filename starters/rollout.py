@@ -18,6 +18,9 @@ if TYPE_CHECKING:
 _build_id = click.option(
     "--build-id", "named", metavar="VERSION", default="", help="The version to use; see `status`."
 )
+_force = click.option(
+    "--force", is_flag=True, help="Also move clusters of which it cannot be read which features they use."
+)
 
 
 @click.group(name="rollout")
@@ -25,7 +28,7 @@ def command() -> None:
     """Move the clusters to another version of wdrip, gradually, and back.
 
     Workers of both versions run side by side meanwhile. A cluster moves between two steps: a step ends on the
-    version on which it began.
+    version on which it began. No cluster moves to a version that lacks a feature which it uses.
     """
 
 
@@ -48,8 +51,9 @@ def status(watch: bool, timeout: float, output: str) -> int:
 @command.command(name="ramp", short_help="move a share of the clusters to a new version")
 @click.argument("percent", type=click.FloatRange(0, 100, min_open=True))
 @_build_id
+@_force
 @in_context
-def ramp(percent: float, named: str) -> int:
+def ramp(percent: float, named: str, force: bool) -> int:
     """Move PERCENT of the clusters to a new version; by default the newest one that has a running worker.
 
     The clusters are chosen by their names: a larger share includes those of a smaller one.
@@ -57,7 +61,7 @@ def ramp(percent: float, named: str) -> int:
     from starters.client import rollout
 
     async def change(client: "Client") -> str:
-        build = await rollout.ramp(client, percent, named)
+        build = await rollout.ramp(client, percent, named, force=force)
         return f"version {build} takes {percent:g} % of the clusters"
 
     return asyncio.run(_changed(change))
@@ -65,46 +69,51 @@ def ramp(percent: float, named: str) -> int:
 
 @command.command(name="promote", short_help="move all clusters to a version")
 @_build_id
+@_force
 @in_context
-def promote(named: str) -> int:
+def promote(named: str, force: bool) -> int:
     """Move all clusters to a version; by default the ramping one, or the newest that has a running worker."""
     from starters.client import rollout
 
     async def change(client: "Client") -> str:
-        return f"version {await rollout.promote(client, named)} is current: it takes all clusters"
+        build = await rollout.promote(client, named, force=force)
+        return f"version {build} is current: it takes all clusters"
 
     return asyncio.run(_changed(change))
 
 
 @command.command(name="undo", short_help="end a ramp, or go back to the version before")
 @_build_id
+@_force
 @in_context
-def undo(named: str) -> int:
+def undo(named: str, force: bool) -> int:
     """End a ramp, or go back to the version before the current one. Its workers must run."""
     from starters.client import rollout
 
     async def change(client: "Client") -> str:
-        return f"version {await rollout.undo(client, named)} is current: clusters go back to it"
+        build = await rollout.undo(client, named, force=force)
+        return f"version {build} is current: clusters go back to it"
 
     return asyncio.run(_changed(change))
 
 
 @command.command(name="rescue", short_help="continue clusters whose version has no worker")
+@_force
 @in_context
-def rescue() -> int:
+def rescue(force: bool) -> int:
     """Let the current version continue clusters whose own version fails, or has no worker any more.
 
     If possible, start a worker of the missing version instead: its clusters then continue, and move by
     themselves. Clusters that the current version cannot continue are left unchanged; the exit code is 1 then.
     """
-    return asyncio.run(_rescue())
+    return asyncio.run(_rescue(force))
 
 
-async def _rescue() -> int:
+async def _rescue(force: bool) -> int:
     from starters.client.rollout import rescue as rescue_all
     from starters.log import log
 
-    build, rescued = await rescue_all(await _connected())
+    build, rescued = await rescue_all(await _connected(), force=force)
     if not rescued:
         log(
             "no workflow fails on another version, and none needs a version without workers; a worker that "
@@ -113,6 +122,11 @@ async def _rescue() -> int:
     for each in rescued:
         if each.goes_on:
             log(f"{each.workflow.id}: version {build} continues it")
+        elif each.obstacle:
+            log(
+                f"{each.workflow.id}: version {build} lacks a feature: the cluster {each.obstacle}; start a "
+                f"worker of version {each.workflow.build_id}, or promote another that has it"
+            )
         else:
             log(
                 f"{each.workflow.id}: version {build} cannot continue what version {each.workflow.build_id} "

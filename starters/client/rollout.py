@@ -7,10 +7,12 @@ from dataclasses import dataclass
 from temporalio.client import Client
 from temporalio.service import RPCError, RPCStatusCode
 
+from starters.client.session import load_config
 from starters.client.temporal import rpc_errors_in_words
 from wdrip.clients.worker_deployment import (
     build_of,
     describe_deployment,
+    features_of,
     live_workers,
     move_no_more,
     move_once,
@@ -20,7 +22,17 @@ from wdrip.clients.worker_deployment import (
 )
 from wdrip.errors import InvalidInput
 from wdrip.models.deployment import Deployment, LiveWorker, OpenWorkflow
-from wdrip.planning.rollout import CLUSTER, VersionUse, to_rescue, uses, version_to_ramp, version_to_undo_to
+from wdrip.planning.features import SUPPORTED, obstacle
+from wdrip.planning.rollout import (
+    CLUSTER,
+    VersionUse,
+    lacking_features,
+    leaving_ramp,
+    to_rescue,
+    uses,
+    version_to_ramp,
+    version_to_undo_to,
+)
 
 _SIGNAL = "go_over"
 _PASSING = (RPCStatusCode.FAILED_PRECONDITION, RPCStatusCode.RESOURCE_EXHAUSTED)
@@ -43,6 +55,11 @@ class Rollout:
     former: tuple[LiveWorker, ...]
     """Workers without a version."""
 
+    @property
+    def clusters(self) -> list[OpenWorkflow]:
+        """The clusters' workflows of all versions."""
+        return [one for each in self.versions for one in each.clusters]
+
 
 @dataclass(frozen=True)
 class Rescue:
@@ -51,6 +68,8 @@ class Rescue:
     workflow: OpenWorkflow
     goes_on: bool
     """Whether the current version has taken it over; otherwise that version cannot continue its history."""
+    obstacle: str = ""
+    """Why it was not tried: the feature of its cluster that the current version lacks."""
 
 
 async def look(client: Client) -> Rollout:
@@ -67,58 +86,98 @@ async def look(client: Client) -> Rollout:
     )
 
 
-async def ramp(client: Client, percentage: float, named: str) -> str:
+async def ramp(client: Client, percentage: float, named: str, *, force: bool = False) -> str:
     """Move a share of the clusters to a version; returns its build id. Raises InvalidInput when there is no
-    suitable version."""
-    _, build = await _version_to_ramp(client, named)
+    suitable version. force: see `_obstacles`."""
+    found, build = await _version_to_ramp(client, named, force)
+    going_back = leaving_ramp(found.versions, found.deployment, build, percentage)
+    await _require_features(client, going_back, found.deployment.current, force)
     await _change(client, lambda latest: set_ramping_version(client, latest, build, percentage))
     await _tell_clusters(client)
     return build
 
 
-async def promote(client: Client, named: str) -> str:
+async def promote(client: Client, named: str, *, force: bool = False) -> str:
     """Move all clusters to a version; returns its build id. Raises InvalidInput when there is no suitable
-    version."""
-    deployment, build = await _version_to_ramp(client, named)
-    await _make_current(client, deployment, build)
+    version. force: see `_obstacles`."""
+    found, build = await _version_to_ramp(client, named, force)
+    await _make_current(client, found.deployment, build)
     return build
 
 
-async def _version_to_ramp(client: Client, named: str) -> tuple[Deployment, str]:
-    """The versions and the build id of the one that is meant; its worker may have been started just now."""
+async def _version_to_ramp(client: Client, named: str, force: bool) -> tuple[Rollout, str]:
+    """The versions and the build id of the one that is meant. Its worker may have been started just now, and
+    not have advertised its features yet."""
     deadline = asyncio.get_running_loop().time() + _PATIENCE_SECONDS
     while True:
         found = await look(client)
         try:
-            chosen = version_to_ramp(found.versions, found.deployment, named)
+            build = version_to_ramp(found.versions, found.deployment, named).version.build_id
+            # All clusters, also for a share: only Temporal knows which are in it.
+            await _require_features(client, found.clusters, build, force)
         except InvalidInput:
             if asyncio.get_running_loop().time() > deadline:
                 raise
             await asyncio.sleep(0.5)
         else:
-            return found.deployment, chosen.version.build_id
+            return found, build
 
 
-async def undo(client: Client, named: str) -> str:
+async def undo(client: Client, named: str, *, force: bool = False) -> str:
     """End a ramp, or go back to the version before the current one; the build id of what is current then.
 
-    Raises InvalidInput when there is none, or no worker of it runs.
+    Raises InvalidInput when there is none, no worker of it runs, or it lacks a feature that a cluster uses.
+    force: see `_obstacles`.
     """
     found = await look(client)
     back = version_to_undo_to(found.versions, found.deployment, named)
     if back is None:
+        going_back = leaving_ramp(found.versions, found.deployment)
+        await _require_features(client, going_back, found.deployment.current, force)
         await _end_ramp(client)
         await _tell_clusters(client)
         return found.deployment.current
+    await _require_features(client, found.clusters, back.version.build_id, force)
     await _make_current(client, found.deployment, back.version.build_id, back=True)
     return back.version.build_id
 
 
-async def rescue(client: Client) -> tuple[str, list[Rescue]]:
+async def _require_features(client: Client, moving: Sequence[OpenWorkflow], build: str, force: bool) -> None:
+    if obstacles := await _obstacles(client, moving, build, force):
+        raise lacking_features(build, obstacles)
+
+
+async def _obstacles(
+    client: Client, workflows: Sequence[OpenWorkflow], build: str, force: bool
+) -> dict[str, str]:
+    """By cluster, why its workflows must not move to that version. force: it is no obstacle that the
+    features of a cluster cannot be read."""
+    from wdrip.clients.features import stored_clusters
+
+    moving = [each for each in workflows if each.build_id != build]
+    with rpc_errors_in_words():
+        builds = {build, *(each.build_id for each in moving)} if moving else set()
+        advertised = {each: await features_of(client, each) for each in builds}
+    # Between versions with the same features no bucket has to answer.
+    moving = [each for each in moving if (SUPPORTED | advertised[each.build_id]) - advertised[build]]
+    if not moving:
+        return {}
+    stored = await asyncio.to_thread(stored_clusters, load_config, {each.cluster for each in moving})
+    return {
+        each.cluster: why
+        for each in moving
+        for cluster in stored[each.cluster]
+        if (
+            why := obstacle(cluster, present=advertised[each.build_id], target=advertised[build], force=force)
+        )
+    }
+
+
+async def rescue(client: Client, *, force: bool = False) -> tuple[str, list[Rescue]]:
     """Let the current version continue the workflows whose version has no running worker, and those that fail
     on another version. Returns the current version, and the result for each workflow.
 
-    Raises InvalidInput when no worker of the current version runs either.
+    Raises InvalidInput when no worker of the current version runs either. force: see `_obstacles`.
     """
     found = await look(client)
     current = next(
@@ -127,14 +186,18 @@ async def rescue(client: Client) -> tuple[str, list[Rescue]]:
     if current is None or not current.workers:
         raise InvalidInput("worker", "no worker of the current version runs", "start one, then try again")
     build = current.version.build_id
+    workflows = to_rescue(found.versions, build)
+    obstacles = await _obstacles(client, workflows, build, force)
     gate = asyncio.Semaphore(_AT_ONCE)
 
     async def one(workflow: OpenWorkflow) -> Rescue:
+        if workflow.cluster in obstacles:
+            return Rescue(workflow, goes_on=False, obstacle=obstacles[workflow.cluster])
         async with gate:
             return Rescue(workflow, await _moved(client, workflow, build))
 
     with rpc_errors_in_words():
-        return build, list(await asyncio.gather(*map(one, to_rescue(found.versions, build))))
+        return build, list(await asyncio.gather(*map(one, workflows)))
 
 
 async def _moved(client: Client, workflow: OpenWorkflow, build: str) -> bool:
@@ -153,9 +216,10 @@ async def _moved(client: Client, workflow: OpenWorkflow, build: str) -> bool:
 
 async def _make_current(client: Client, deployment: Deployment, build: str, *, back: bool = False) -> None:
     """back: see `set_current_version`."""
+    await _change(client, lambda latest: set_current_version(client, latest, build, back=back))
+    # Afterwards: the ramp's clusters must not pass through the former version, which may lack their features.
     if deployment.ramping and deployment.ramping != build:
         await _end_ramp(client)
-    await _change(client, lambda latest: set_current_version(client, latest, build, back=back))
     await _tell_clusters(client)
 
 

@@ -1,12 +1,14 @@
 """wdrip's Worker Deployment in Temporal: which versions there are, and which takes new workflows."""
 
 import asyncio
+import json
+from collections.abc import Awaitable, Callable, Collection
 from datetime import UTC, datetime, timedelta
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, TypeVar
 
 from google.protobuf.field_mask_pb2 import FieldMask
 from google.protobuf.timestamp_pb2 import Timestamp
-from temporalio.api.common.v1 import WorkflowExecution
+from temporalio.api.common.v1 import Payload, WorkflowExecution
 from temporalio.api.deployment.v1 import WorkerDeploymentInfo, WorkerDeploymentVersion
 from temporalio.api.enums.v1 import (
     RoutingConfigUpdateState,
@@ -23,8 +25,10 @@ from temporalio.api.workflow.v1 import (
 from temporalio.api.workflowservice.v1 import (
     DescribeTaskQueueRequest,
     DescribeWorkerDeploymentRequest,
+    DescribeWorkerDeploymentVersionRequest,
     SetWorkerDeploymentCurrentVersionRequest,
     SetWorkerDeploymentRampingVersionRequest,
+    UpdateWorkerDeploymentVersionMetadataRequest,
     UpdateWorkflowExecutionOptionsRequest,
 )
 from temporalio.service import RPCError, RPCStatusCode
@@ -42,6 +46,11 @@ _BUSY_PAUSE_SECONDS = 0.5
 _CALL = timedelta(seconds=10)
 _POLL = timedelta(seconds=75)
 """A worker asks at least this often: a long poll takes up to 60 s (SDK), the rest is for slow networks."""
+
+_FEATURES = "features"
+"""Key in a version's metadata."""
+
+_Answer = TypeVar("_Answer")
 
 _PROBLEMS_ATTRIBUTE = "TemporalReportedProblems"
 _VERSION_ATTRIBUTE = "TemporalWorkerDeploymentVersion"
@@ -88,18 +97,9 @@ async def live_workers(client: HasService) -> list[LiveWorker]:
 async def describe_deployment(client: "Client") -> Deployment:
     """The deployment as it is; without versions when no versioned worker has ever come. Raises RPCError."""
     request = DescribeWorkerDeploymentRequest(namespace=client.namespace, deployment_name=names.DEPLOYMENT)
-    deadline = asyncio.get_running_loop().time() + _BUSY_SECONDS
-    while True:
-        try:
-            answer = await client.workflow_service.describe_worker_deployment(request, timeout=_CALL)
-            break
-        except RPCError as error:
-            if error.status is RPCStatusCode.NOT_FOUND:
-                return Deployment()
-            late = asyncio.get_running_loop().time() > deadline
-            if late or error.status is not RPCStatusCode.RESOURCE_EXHAUSTED:
-                raise
-        await asyncio.sleep(_BUSY_PAUSE_SECONDS)
+    answer = await _found(lambda: client.workflow_service.describe_worker_deployment(request, timeout=_CALL))
+    if answer is None:
+        return Deployment()
     found = answer.worker_deployment_info
     routing = found.routing_config
     versions = [_version(each) for each in found.version_summaries]
@@ -111,6 +111,52 @@ async def describe_deployment(client: "Client") -> Deployment:
         spread=found.routing_config_update_state != _SPREADING,
         token=answer.conflict_token,
     )
+
+
+async def features_of(client: "Client", build_id: str) -> frozenset[str]:
+    """The features that a version advertises. Raises RPCError."""
+    request = DescribeWorkerDeploymentVersionRequest(
+        namespace=client.namespace,
+        deployment_version=WorkerDeploymentVersion(deployment_name=names.DEPLOYMENT, build_id=build_id),
+    )
+    service = client.workflow_service
+    answer = await _found(lambda: service.describe_worker_deployment_version(request, timeout=_CALL))
+    if answer is None or _FEATURES not in (entries := answer.worker_deployment_version_info.metadata.entries):
+        return frozenset()
+    try:
+        return frozenset(map(str, json.loads(entries[_FEATURES].data)))
+    except (ValueError, TypeError):
+        return frozenset()
+
+
+async def advertise_features(client: "Client", build_id: str, features: Collection[str]) -> None:
+    """Record the features of a version that Temporal knows, unless it has them. Raises RPCError."""
+    if await features_of(client, build_id) == set(features):
+        return
+    payload = Payload(metadata={"encoding": b"json/plain"}, data=json.dumps(sorted(features)).encode())
+    request = UpdateWorkerDeploymentVersionMetadataRequest(
+        namespace=client.namespace,
+        deployment_version=WorkerDeploymentVersion(deployment_name=names.DEPLOYMENT, build_id=build_id),
+        upsert_entries={_FEATURES: payload},
+        identity=client.identity,
+    )
+    service = client.workflow_service
+    await _found(lambda: service.update_worker_deployment_version_metadata(request, timeout=_CALL))
+
+
+async def _found(call: Callable[[], Awaitable[_Answer]]) -> _Answer | None:
+    """The answer about a deployment or version, asked again while Temporal is busy; None: it has no such."""
+    deadline = asyncio.get_running_loop().time() + _BUSY_SECONDS
+    while True:
+        try:
+            return await call()
+        except RPCError as error:
+            if error.status is RPCStatusCode.NOT_FOUND:
+                return None
+            late = asyncio.get_running_loop().time() > deadline
+            if late or error.status is not RPCStatusCode.RESOURCE_EXHAUSTED:
+                raise
+        await asyncio.sleep(_BUSY_PAUSE_SECONDS)
 
 
 async def set_current_version(

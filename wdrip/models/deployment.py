@@ -89,3 +89,8 @@ class OpenWorkflow:
     """Of a cluster: its current operation, in one word."""
     failing: bool = False
     """Whether its tasks fail one after the other, so that it does not go on."""
+
+    @property
+    def cluster(self) -> str:
+        """The name of the cluster that it works on, with which its id begins."""
+        return self.id.partition("/")[0]

@@ -1,6 +1,6 @@
 """Rolling a version of wdrip out to the clusters, and back."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
 from wdrip import names
@@ -184,6 +184,26 @@ def is_settled(deployment: Deployment, found: Iterable[VersionUse]) -> bool:
     if deployment.ramping and deployment.percentage:
         wanted = {deployment.ramping} if deployment.percentage >= 100 else {*wanted, deployment.ramping}
     return all(each.version.build_id in wanted for each in found if each.clusters)
+
+
+def leaving_ramp(
+    found: Iterable[VersionUse], deployment: Deployment, build: str = "", percentage: float = 0
+) -> list[OpenWorkflow]:
+    """The clusters that may go back to the current version when `build` ramps at `percentage` from now on."""
+    if percentage >= 100 or (build == deployment.ramping and percentage >= deployment.percentage):
+        return []
+    return [one for each in found if each.version.build_id == deployment.ramping for one in each.clusters]
+
+
+def lacking_features(build: str, obstacles: Mapping[str, str]) -> InvalidInput:
+    """The refusal to move clusters to a version. obstacles: by cluster, e.g. `uses …`."""
+    named = [f"cluster {name} {why}" for name, why in sorted(obstacles.items())[:_NAMED]]
+    more = f", and {len(obstacles) - _NAMED} more" if len(obstacles) > _NAMED else ""
+    return InvalidInput(
+        "--build-id",
+        f"version {build} lacks a feature: {', '.join(named)}{more}",
+        "choose a version that has it; nothing was changed",
+    )
 
 
 # --- which version is meant ----------------------------------------------------------------------

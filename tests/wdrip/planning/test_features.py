@@ -1,0 +1,63 @@
+"""Which features keep a cluster from moving to another version."""
+
+from datetime import UTC, datetime
+
+import pytest
+
+from tests.world.guide import guide_config
+from wdrip.models.cluster import ClusterRecord, Phase, Versions
+from wdrip.models.kept_objects import KeptObject, KeptObjects
+from wdrip.planning.features import SUPPORTED, StoredCluster, obstacle
+
+NOW = datetime(2026, 1, 1, tzinfo=UTC)
+FIXED = {"infra": {"desiredCapacity": 0}}
+
+
+def cluster(spec=FIXED, phase=Phase.RUNNING, **objects):
+    record = ClusterRecord(
+        name="c1",
+        uid="u",
+        provider="p",
+        region="r",
+        phase=phase,
+        config=guide_config("c1"),
+        asked=Versions(kubernetes="1", etcd="1", runtime="1"),
+        created=NOW,
+        updated=NOW,
+    )
+    pools, masters = (KeptObject(name="p", spec=spec),), KeptObject(name="m", spec={})
+    return StoredCluster(
+        record, KeptObjects(cluster_uid="u", seen=NOW, master_set=masters, node_pools=pools, **objects)
+    )
+
+
+def test_a_cluster_without_new_features_may_go_back():
+    assert obstacle(cluster(), present=SUPPORTED, target=()) == ""
+
+
+@pytest.mark.parametrize(
+    ("spec", "field"),
+    [
+        ({**FIXED, "deletionProtection": True}, "deletionProtection"),
+        ({**FIXED, "deletionProtection": False}, "deletionProtection"),
+        ({"infra": {}, "autoscaling": {"min": 0, "max": 3}}, "desiredCapacity"),
+        ({"autoscaling": {"min": 0, "max": 3}}, "desiredCapacity"),
+    ],
+)
+def test_a_pool_that_the_other_version_would_not_understand_is_an_obstacle(spec, field):
+    assert obstacle(cluster(spec), present=SUPPORTED, target=(), force=True).endswith(field)
+    assert obstacle(cluster(spec), present=SUPPORTED, target=SUPPORTED) == ""
+
+
+@pytest.mark.parametrize(
+    "stored", ["the bucket does not answer", cluster(phase=Phase.RECOVERING), cluster(left_out={"large": 1})]
+)
+def test_unknown_use_is_an_obstacle_where_the_cluster_would_lose_a_feature(stored):
+    assert obstacle(stored, present=SUPPORTED, target=()).startswith("may use")
+    assert obstacle(stored, present=SUPPORTED, target=(), force=True) == ""
+    assert obstacle(stored, present=(), target=()) == ""
+
+
+def test_a_feature_of_a_newer_version_than_the_command_counts_as_unknown():
+    found = obstacle(cluster(), present={*SUPPORTED, "upgrades"}, target=SUPPORTED)
+    assert found.startswith("may use upgrades (unknown to this command)")

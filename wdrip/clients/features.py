@@ -1,0 +1,57 @@
+"""Reads from the buckets what decides which features clusters use. No worker has to run for it."""
+
+from collections.abc import Callable, Collection
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+
+from wdrip import names
+from wdrip.clients.oss import Bucket
+from wdrip.errors import WdripError
+from wdrip.models.cluster import ClusterRecord
+from wdrip.models.kept_objects import KeptObjects
+from wdrip.models.provider_config import WdripConfig
+from wdrip.models.stored import read_stored
+from wdrip.planning.features import StoredCluster
+
+_AT_ONCE = 10
+
+
+def stored_clusters(
+    load_config: Callable[[], WdripConfig], clusters: Collection[str]
+) -> dict[str, list[StoredCluster | str]]:
+    """By name, what the buckets of all providers have of each cluster, or why that is unknown.
+
+    One Temporal namespace may serve several providers, and a workflow's id does not say which.
+    """
+    found: dict[str, list[StoredCluster | str]] = {name: [] for name in clusters}
+    problems = []
+    try:
+        config = load_config()
+    except WdripError as error:
+        return {name: [str(error)] for name in clusters}
+    for entry in config.file.providers:
+        try:
+            bucket = Bucket(config.provider(entry.name))
+            indexed = {each.key for each in bucket.list(names.CLUSTERS_PREFIX)}
+        except WdripError as error:
+            problems.append(str(error))
+            continue
+        here = [name for name in clusters if names.cluster_key(name) in indexed]
+        with ThreadPoolExecutor(_AT_ONCE) as pool:
+            for name, stored in zip(here, pool.map(partial(_read, bucket), here), strict=True):
+                found[name].append(stored)
+    missing = problems[0] if problems else f"no bucket of {config.path} has its index entry"
+    return {name: stored or [missing] for name, stored in found.items()}
+
+
+def _read(bucket: Bucket, name: str) -> StoredCluster | str:
+    record_key, objects_key = names.cluster_key(name), names.kept_objects_key(name)
+    try:
+        entry, copy = bucket.get(record_key), bucket.get(objects_key)
+        if entry is None:
+            return f"{record_key} is gone"
+        record = read_stored(ClusterRecord, entry, record_key)
+        objects = None if copy is None else read_stored(KeptObjects, copy, objects_key)
+    except WdripError as error:
+        return str(error)
+    return StoredCluster(record, objects if objects and objects.cluster_uid == record.uid else None)

@@ -27,6 +27,7 @@ as JSON Schema.
 | `WDRIP_DEBUG` | `1` shows tracebacks |
 | `WDRIP_BUILD_ID` | the worker's version in Temporal, instead of the one made from release and code, \
 e.g. `0.3.0-1f2e3d4c`; workers of one version must run the same code |
+| `WDRIP_GENERATE_KEY` | `0`: only `wdrip key create` generates a key; set in the container image |
 | `WDRIP_METRICS_ADDRESS` | `host:port` on which the worker serves metrics for Prometheus; none by default |
 """
 _CONFIG = """

@@ -2,6 +2,7 @@
 
 import asyncio
 import getpass
+import os
 import uuid
 from collections.abc import Sequence
 from contextlib import suppress
@@ -16,6 +17,7 @@ from wdrip.errors import WdripError
 from wdrip.leaving import leave
 
 if TYPE_CHECKING:
+    from wdrip.clients.oss import Bucket
     from wdrip.models.cluster_config import ClusterConfig
     from wdrip.models.provider_config import Provider, WdripConfig
 
@@ -79,6 +81,7 @@ async def _create(
     try:
         for part in (token, addons):
             await asyncio.to_thread(part.leave)
+        await asyncio.to_thread(_announce_key, provider)
         accepted = await request_create(client, request)
     except BaseException:
         # The person needs the reason for the rejection, not that the bucket does not answer either.
@@ -110,6 +113,7 @@ def _require_possible(provider: "Provider", cluster: "ClusterConfig") -> None:
     bucket = open_bucket(provider)
     for check in (
         lambda: require_new(cluster.clusterid, bucket),
+        lambda: _check_key(provider, bucket),
         lambda: require_offered(cluster, provider, EcsClient(provider)),
         lambda: require_software(cluster, provider, bucket),
         lambda: require_second_bucket(provider, cluster.backup),
@@ -120,6 +124,32 @@ def _require_possible(provider: "Provider", cluster: "ClusterConfig") -> None:
             raise
         except WdripError:
             continue
+
+
+def _check_key(provider: "Provider", bucket: "Bucket") -> None:
+    """Raise InvalidInput if this user's key file is damaged or another bucket's. A user may have none: then
+    the worker's is used."""
+    from wdrip.clients.master_key import require_key
+
+    if os.access(provider.encryption_key_file, os.R_OK):
+        require_key(provider, bucket)
+
+
+def _announce_key(provider: "Provider") -> None:
+    """Tell the user if the worker is about to generate the bucket's key; its log may never be read."""
+    from starters.client.session import open_bucket
+    from starters.log import log
+    from wdrip.clients.master_key import bucket_keys
+    from wdrip.security.key_file import LOSS, is_missing
+
+    path = provider.encryption_key_file
+    with suppress(WdripError):
+        if is_missing(path) and bucket_keys(open_bucket(provider)) is None:
+            log(
+                f"note: the worker seals this cluster with its encryptionKeyFile (here: {path}), and creates "
+                f"that file if it is missing; {LOSS}. Save it on the worker's machine with "
+                "`wdrip key export FILE`"
+            )
 
 
 class _Sealed:
@@ -135,13 +165,14 @@ class _Sealed:
     def leave(self) -> None:
         """Put it into the bucket, which is made when it is missing."""
         from starters.client.session import open_bucket
+        from starters.log import log
         from wdrip.clients.master_key import first_key
         from wdrip.security.sealing import seal
 
         bucket = open_bucket(self._provider)
         bucket.ensure()
         if self.reference and self._content:
-            sealed = seal(self._content, first_key(self._provider, bucket), self.reference)
+            sealed = seal(self._content, first_key(self._provider, bucket, log), self.reference)
             bucket.put(self.reference, sealed)
 
     def take_back(self) -> None:

@@ -91,6 +91,8 @@ NEUTRAL_REPOSITORY = "wdrip.local"
 TRANSIT_PREFIX = f"{BUCKET_PREFIX}/transit/"
 BACKUP_PREFIX = f"{BUCKET_PREFIX}/backup"
 SECRETS_PREFIX = f"{BUCKET_PREFIX}/secrets/"
+KEY_INDEX_PREFIX = f"{BUCKET_PREFIX}/keys/index/"
+KEY_REPORTS_PREFIX = f"{BUCKET_PREFIX}/keys/workers/"
 LOGS_PREFIX = f"{BUCKET_PREFIX}/logs/"
 _LOG_TIME = "%Y%m%d-%H%M%S"
 
@@ -188,6 +190,21 @@ def staged_secrets_key(cluster: str, attempt_id: str) -> str:
 def former_secrets_key(cluster: str, attempt_id: str) -> str:
     """Bucket key of the sealed secrets that a recovery replaced, as they were sealed."""
     return f"{kept_secrets_prefix(cluster)}{attempt_id}.former.sealed"
+
+
+def key_index_key(revision: int) -> str:
+    """Bucket key of a revision of the list of encryption keys (JSON, fingerprints only)."""
+    return f"{KEY_INDEX_PREFIX}{revision:06d}"
+
+
+def key_report_key(worker: str) -> str:
+    """Bucket key of the fingerprints that the worker of this identity has (JSON)."""
+    return f"{KEY_REPORTS_PREFIX}{hashlib.sha256(worker.encode()).hexdigest()[:16]}"
+
+
+def key_locks_prefix(subject: str) -> str:
+    """Prefix of the markers of those who are writing a cluster's sealed secrets (empty)."""
+    return f"{BUCKET_PREFIX}/keys/locks/{subject}/"
 
 
 def backup_folder(cluster: str) -> str:

@@ -1,7 +1,7 @@
 """Second copies of backups, in a bucket of their own.
 
 A copy has the same keys as the backup, so a provider with that bucket can list and restore it when the first
-bucket is lost. It has no index, and nothing in it is written twice: it may be immutable.
+bucket is lost. It has no index, and only a key rotation writes anything in it twice: it may be immutable.
 """
 
 from contextlib import suppress
@@ -20,6 +20,7 @@ from wdrip import names
 from wdrip.clients.backup_store import BackupStore
 from wdrip.clients.errors import ImmutableError
 from wdrip.clients.oss import Bucket
+from wdrip.clients.secrets_lock import writing_secrets
 from wdrip.errors import PermanentError
 from wdrip.models.backup import BackupEntry
 from wdrip.models.backup_request import Retained
@@ -84,11 +85,12 @@ class Copies:
         found = second.head(entry.path)
         if found is None or found.size != entry.stored.size:
             self._send(record, entry, first, second, claim.upload_id)
-        for key_of in (names.backup_config_key, names.backup_secrets_key, names.backup_objects_key):
-            key = key_of(record.name, entry.date)
-            content = first.get(key)
-            if content is not None:
-                second.create(key, content)
+        with writing_secrets(first, record.name, "copy"):
+            for key_of in (names.backup_config_key, names.backup_secrets_key, names.backup_objects_key):
+                key = key_of(record.name, entry.date)
+                content = first.get(key)
+                if content is not None:
+                    second.create(key, content)
 
     def _send(
         self, record: ClusterRecord, entry: BackupEntry, first: Bucket, second: Bucket, upload_id: str

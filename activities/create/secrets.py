@@ -6,6 +6,7 @@ from activities.support.clients import Clients
 from activities.tasks import SecretsTask, TransitObject
 from wdrip import names
 from wdrip.clients.master_key import first_key
+from wdrip.clients.secrets_lock import writing_secrets
 from wdrip.errors import PermanentError
 from wdrip.security.bundle import SecretsBundle
 from wdrip.security.sealing import load_key, seal, unseal
@@ -27,8 +28,6 @@ class Secrets:
         """
         bucket = self._clients.bucket(task.record.provider)
         provider = self._clients.provider(task.record.provider)
-        # The token in transit was sealed with the present key.
-        master_key = load_key(provider) if task.token_reference else first_key(provider, bucket)
         key = names.secrets_key(task.record.name)
         token = new_token()
         if task.token_reference:
@@ -37,9 +36,10 @@ class Secrets:
                 return
             if sealed is None:
                 raise PermanentError("the kubeadm token is no longer in transit; create the cluster again")
-            token = unseal(sealed, master_key, task.token_reference).decode()
+            token = unseal(sealed, load_key(provider), task.token_reference).decode()
         bundle = SecretsBundle.new(token).for_encryption(task.record.config.kubernetes.encrypt_secrets)
-        bucket.put(key, seal(bundle.to_bytes(), master_key, key))
+        with writing_secrets(bucket, task.record.name, "create"):
+            bucket.put(key, seal(bundle.to_bytes(), first_key(provider, bucket), key))
         if task.token_reference:
             bucket.delete(task.token_reference)
 

@@ -7,6 +7,7 @@ from activities.support.clients import Clients
 from activities.support.logs import remove_logs
 from wdrip import names
 from wdrip.clients.owners import remove_owners
+from wdrip.clients.secrets_lock import writing_secrets
 from wdrip.models.cluster import ClusterRecord, Phase
 
 
@@ -21,9 +22,10 @@ class BucketObjects:
         """Delete the sealed bundle, and the copies that a recovery kept beside it."""
         bucket = self._clients.bucket(record.provider)
         require_own_entry(bucket, record)
-        bucket.delete(names.secrets_key(record.name))
-        for kept in bucket.list(names.kept_secrets_prefix(record.name)):
-            bucket.delete(kept.key)
+        with writing_secrets(bucket, record.name, "delete"):
+            bucket.delete(names.secrets_key(record.name))
+            for kept in bucket.list(names.kept_secrets_prefix(record.name)):
+                bucket.delete(kept.key)
 
     @activity.defn(no_thread_cancel_exception=True)
     def remove_record(self, record: ClusterRecord) -> None:

@@ -9,12 +9,16 @@ from activities.support.clients import Clients
 from activities.support.stage_activity import StageCall, stage_activity
 from activities.tasks import RetireTask
 from wdrip import names
+from wdrip.clients.master_key import require_key
+from wdrip.clients.secrets_lock import writing_secrets
 from wdrip.errors import PermanentError
 from wdrip.models.cluster_config import Network
 from wdrip.planning.recovery.plan import with_network_of
 from wdrip.security.bundle import SecretsBundle
 from wdrip.security.sealing import load_key, seal, unseal
 from wdrip.security.tokens import new_token
+
+_HOLDER = "recovery"
 
 
 class RecoveryIdentity:
@@ -36,14 +40,15 @@ class RecoveryIdentity:
         sealed = bucket.get(beside)
         if sealed is None:
             raise PermanentError(f"{beside} is missing from the bucket; choose another backup with --backup")
-        key = load_key(self._clients.provider(record.provider))
-        content = unseal(sealed, key, names.secrets_key(backup.name))
+        provider = self._clients.provider(record.provider)
+        content = unseal(sealed, load_key(provider), names.secrets_key(backup.name))
         bundle = SecretsBundle.from_bytes(content).for_encryption(record.config.kubernetes.encrypt_secrets)
         if not task.plan.in_place:
             bundle = replace(bundle, kubeadm_token=new_token())
         staged = names.staged_secrets_key(record.name, task.attempt_id)
-        # On a repetition it must not replace secrets that a machine may already have.
-        bucket.create(staged, seal(bundle.to_bytes(), key, staged))
+        with writing_secrets(bucket, record.name, _HOLDER):
+            # On a repetition it must not replace secrets that a machine may already have.
+            bucket.create(staged, seal(bundle.to_bytes(), require_key(provider, bucket), staged))
         return with_network_of(record, record_at(self._clients, record.provider, backup)).config.network
 
     @stage_activity
@@ -52,22 +57,24 @@ class RecoveryIdentity:
         deleted."""
         name, attempt_id = task.record.name, task.attempt_id
         bucket = self._clients.bucket(task.record.provider)
-        key = load_key(self._clients.provider(task.record.provider))
         own, staged = names.secrets_key(name), names.staged_secrets_key(name, attempt_id)
-        sealed = bucket.get(staged)
-        if sealed is None:
-            raise PermanentError(f"{staged} is missing from the bucket; recover again")
-        former = bucket.get(own)
-        if former is not None:
-            bucket.create(names.former_secrets_key(name, attempt_id), former)
-        bucket.put(own, seal(unseal(sealed, key, staged), key, own))
+        with writing_secrets(bucket, name, _HOLDER):
+            key = require_key(self._clients.provider(task.record.provider), bucket)
+            sealed = bucket.get(staged)
+            if sealed is None:
+                raise PermanentError(f"{staged} is missing from the bucket; recover again")
+            former = bucket.get(own)
+            if former is not None:
+                bucket.create(names.former_secrets_key(name, attempt_id), former)
+            bucket.put(own, seal(unseal(sealed, key, staged), key, own))
 
     @activity.defn(no_thread_cancel_exception=True)
     def forget_former(self, task: RetireTask) -> None:
         """Delete the recovery's copy of the former secrets, and the staged ones."""
         name, bucket = task.cluster.name, self._clients.bucket(task.cluster.provider)
-        bucket.delete(names.former_secrets_key(name, task.attempt_id))
-        bucket.delete(names.staged_secrets_key(name, task.attempt_id))
+        with writing_secrets(bucket, name, _HOLDER):
+            bucket.delete(names.former_secrets_key(name, task.attempt_id))
+            bucket.delete(names.staged_secrets_key(name, task.attempt_id))
 
     @stage_activity
     def put_identity_back(self, task: StageCall) -> None:
@@ -75,8 +82,9 @@ class RecoveryIdentity:
         name, attempt_id = task.record.name, task.attempt_id
         bucket = self._clients.bucket(task.record.provider)
         former = names.former_secrets_key(name, attempt_id)
-        kept = bucket.get(former)
-        if kept is not None:
-            bucket.put(names.secrets_key(name), kept)
-            bucket.delete(former)
-        bucket.delete(names.staged_secrets_key(name, attempt_id))
+        with writing_secrets(bucket, name, _HOLDER):
+            kept = bucket.get(former)
+            if kept is not None:
+                bucket.put(names.secrets_key(name), kept)
+                bucket.delete(former)
+            bucket.delete(names.staged_secrets_key(name, attempt_id))

@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import shutil
 import threading
 from collections.abc import Callable, Coroutine, Iterator
 from contextlib import contextmanager
@@ -168,9 +169,11 @@ def cloud(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RunningCloud]:
 def person_at(address: str, cloud: RunningCloud, home: Path, monkeypatch: pytest.MonkeyPatch) -> Person:
     """A person with this Temporal server and cloud, whose queue is their own and has no worker yet."""
     config = home / "config"
-    write_access(config, "local", cloud.context.state_dir, address, home / "encryption.key")
-    # The bucket is every test's: a key that is made only by the first create would be missing.
-    make_key(home / "encryption.key")
+    # Every test of a cloud uses the same bucket, and a bucket has one key.
+    shared, key_file = cloud.context.state_dir / "encryption.key", home / "encryption.key"
+    make_key(shared)
+    shutil.copy(shared, key_file)
+    write_access(config, "local", cloud.context.state_dir, address, key_file)
     for variable in ("WDRIP_CONTEXT", "TEMPORAL_ADDRESS", "TEMPORAL_NAMESPACE"):
         monkeypatch.delenv(variable, raising=False)
     monkeypatch.setenv("WDRIP_CONFIG", str(config))

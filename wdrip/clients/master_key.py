@@ -1,29 +1,152 @@
-"""The master key of a bucket: generated once, before anything in the bucket is sealed."""
+"""The master key of a bucket: generated once, before anything is sealed, and named by the bucket."""
 
-from wdrip import names
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from logging import getLogger
+from pathlib import Path
+
+from wdrip.clients.key_index import read_index, update_index
 from wdrip.clients.oss import Bucket
-from wdrip.errors import PermanentError
+from wdrip.clients.sealed_objects import backup_secrets, cluster_secrets
+from wdrip.errors import InvalidInput
+from wdrip.models.keys import KeyIndex, KeyState
 from wdrip.models.provider_config import Provider
-from wdrip.security.sealing import MasterKey, key_from, make_key, missing_key
+from wdrip.models.stored import NotUnderstoodError
+from wdrip.security.key_file import FIELD, LOSS, MasterKey, is_missing, missing_file
+from wdrip.security.sealing import load_key, make_key, sealed_with
+
+PARALLEL_READS = 8
+
+_log = getLogger(__name__)
 
 
-def first_key(provider: Provider, bucket: Bucket) -> MasterKey:
-    """The provider's master key; generated (mode 0600) if nothing in its bucket was sealed before.
+def bucket_keys(bucket: Bucket) -> KeyIndex | None:
+    """The keys that the bucket names, or else those of its sealed objects; None if it has no key yet."""
+    try:
+        return read_index(bucket) or derive_index(bucket)
+    except NotUnderstoodError as error:
+        # A recovery must not depend on this document.
+        _log.warning("%s; the keys are derived from the sealed objects", error)
+        return derive_index(bucket)
 
-    Raises PermanentError as `load_key`.
+
+def derive_index(bucket: Bucket) -> KeyIndex | None:
+    """The keys of a bucket that an earlier version wrote: those of its clusters or, if it has only backups,
+    those of each cluster's newest one."""
+    newest = cluster_secrets(bucket) or {sealed.cluster: sealed for sealed in backup_secrets(bucket)}.values()
+    with ThreadPoolExecutor(PARALLEL_READS) as pool:
+        found = set(pool.map(lambda sealed: sealed_with(bucket.get(sealed.key) or b""), newest)) - {""}
+    return KeyIndex.of(found) if found else None
+
+
+def record_index(bucket: Bucket, index: KeyIndex) -> KeyIndex:
+    """Store the bucket's first index; returns the one that the bucket has now."""
+    try:
+        return update_index(bucket, lambda latest: latest or index)
+    except NotUnderstoodError:
+        return index
+
+
+def active_key(
+    keys: MasterKey, index: KeyIndex, source: Path | str, bucket: str, field: str = FIELD
+) -> MasterKey:
+    """The keys of a file, with the bucket's active one sealing. Raises InvalidInput if the file lacks it."""
+    for fingerprint in keys.ids:
+        if fingerprint in index.active:
+            return keys.select(fingerprint)
+    difference = f"is sealed with key {' or '.join(index.active)}, the file has {', '.join(keys.ids)}"
+    if set(keys.ids) & set(index.fingerprints(KeyState.RETIRED)):
+        raise InvalidInput(
+            field,
+            f"{source} is from before a rotation: bucket {bucket} {difference}",
+            "use the key file that `wdrip key rotate` wrote, or a copy that was exported after it",
+        )
+    raise InvalidInput(
+        field,
+        f"{source} is not the key of bucket {bucket}: the bucket {difference}",
+        "use this bucket's key file: the saved copy, or the file of a worker that has it",
+    )
+
+
+def require_key(provider: Provider, bucket: Bucket) -> MasterKey:
+    """The provider's keys, checked against the bucket; nothing is written.
+
+    Raises InvalidInput if the file is missing or damaged, or lacks the bucket's active key.
     """
+    keys, index = load_key(provider), bucket_keys(bucket)
+    return keys if index is None else active_key(keys, index, provider.encryption_key_file, bucket.name)
+
+
+def sealing_key(provider: Provider, bucket: Bucket) -> MasterKey:
+    """The key with which to seal an object now. A bucket without a key takes the file's first.
+
+    Raises InvalidInput as `require_key`.
+    """
+    keys, path = load_key(provider), provider.encryption_key_file
+    index = bucket_keys(bucket) or KeyIndex.of([keys.id])
+    active_key(keys, index, path, bucket.name)
+    # Another writer may have recorded its own key since.
+    return active_key(keys, record_index(bucket, index), path, bucket.name)
+
+
+def first_key(provider: Provider, bucket: Bucket, say: Callable[[str], None] = _log.warning) -> MasterKey:
+    """As `sealing_key`, but generates the key file if the bucket has no key yet. say: is given the notice."""
     path = provider.encryption_key_file
-    if not path.exists():
-        sealed = sealed_objects(bucket)
-        if sealed:
-            more = f" and {len(sealed) - 1} more" if len(sealed) > 1 else ""
-            raise PermanentError(f"{missing_key(path)}; bucket {bucket.name} has {sealed[0]}{more}")
-        make_key(path)
-    return key_from(path)
+    if is_missing(path):
+        require_keyless(path, bucket)
+        if not provider.generates_key:
+            raise not_generated(path)
+        if make_key(path):
+            say(creation_notice(path))
+    return sealing_key(provider, bucket)
+
+
+def require_keyless(path: Path, bucket: Bucket) -> None:
+    """Raise InvalidInput if the bucket has a key, so that the missing file `path` cannot be generated."""
+    require_nothing_sealed(path, bucket)
+    index = bucket_keys(bucket)
+    if index is not None:
+        raise InvalidInput(
+            FIELD,
+            f"{path} is missing, and bucket {bucket.name} has key {' and '.join(index.active)}",
+            "copy that key file here; if it is lost, `wdrip key create --replace` creates another, since "
+            "nothing is sealed with it",
+        )
+
+
+def require_nothing_sealed(path: Path, bucket: Bucket) -> None:
+    """Raise InvalidInput about the missing file `path` if the bucket has sealed secrets."""
+    sealed = sealed_objects(bucket)
+    if sealed:
+        more = f" and {len(sealed) - 1} more" if len(sealed) > 1 else ""
+        raise missing_file(path, f"; bucket {bucket.name} has {sealed[0]}{more}")
+
+
+def not_generated(path: Path) -> InvalidInput:
+    """The error of a process that must not generate the missing key."""
+    return InvalidInput(
+        FIELD,
+        f"{path} is missing, and a key that was generated in a container would be lost with the container",
+        "run `wdrip key create` on the host (or restore the saved copy), and mount the file",
+    )
+
+
+def creation_notice(path: Path) -> str:
+    """What a user must learn when a key is generated."""
+    return (
+        f"created the encryption key {path}. It is the only copy, and {LOSS}. Run `wdrip key export FILE`, "
+        "store FILE on another machine, and check it with `wdrip key verify FILE`"
+    )
+
+
+def usable_fingerprints(provider: Provider, bucket: Bucket) -> frozenset[str]:
+    """The values of `BackupEntry.key_id` that do not rule a backup out. An entry names the key of its time: a
+    rotation reseals the backup's secrets and leaves the entry alone."""
+    index = bucket_keys(bucket) or KeyIndex()
+    own = frozenset(load_key(provider).ids)
+    return own.union(index.fingerprints(KeyState.RETIRED)) if own.intersection(index.active) else own
 
 
 def sealed_objects(bucket: Bucket) -> list[str]:
     """Bucket keys of the sealed secrets of clusters and of their backups."""
-    prefixes = (names.SECRETS_PREFIX, f"{names.BACKUP_PREFIX}/")
-    keys = (entry.key for prefix in prefixes for entry in bucket.list(prefix))
-    return [key for key in keys if key.endswith(".sealed")]
+    return [sealed.key for sealed in (*cluster_secrets(bucket), *backup_secrets(bucket))]

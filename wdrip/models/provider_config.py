@@ -4,6 +4,7 @@ import os
 import re
 import stat
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import lru_cache
 from pathlib import Path
@@ -20,6 +21,7 @@ DEFAULT_KEY_FILE = "~/.wdrip/encryption.key"
 
 ENV_CONFIG = "WDRIP_CONFIG"
 ENV_CONTEXT = "WDRIP_CONTEXT"
+ENV_GENERATE_KEY = "WDRIP_GENERATE_KEY"
 ENV_KEY_ID = "ALIBABA_CLOUD_ACCESS_KEY_ID"
 ENV_KEY_SECRET = "ALIBABA_CLOUD_ACCESS_KEY_SECRET"  # noqa: S105 - a variable's name
 
@@ -84,8 +86,9 @@ class ProviderValue(Document):
     encryption_key_file: str = Field(
         default=DEFAULT_KEY_FILE,
         alias="encryptionKeyFile",
-        description="Key that seals secrets in the bucket; made with mode 0600 by the bucket's first create. "
-        "Without it the sealed secrets cannot be read: keep a copy.",
+        description="Key that seals secrets in the bucket; created with mode 0600 by `wdrip key create`, or "
+        "by the bucket's first create. Without it no cluster can be recovered: save a copy with "
+        "`wdrip key export FILE`.",
     )
     version_policy: Literal["exact", "nearest"] = Field(
         default="nearest",
@@ -178,6 +181,8 @@ class Provider:
     endpoints: Endpoints
     encryption_key_file: Path
     version_policy: Literal["exact", "nearest"]
+    generates_key: bool = True
+    """Whether a bucket's first create may generate the key file. False in the container image."""
 
     @property
     def oss_endpoint(self) -> str:
@@ -234,9 +239,12 @@ class WdripConfig:
 
     def warnings(self) -> list[str]:
         """What a person should fix although wdrip can continue: secrets that others can read."""
-        if self.mode & (stat.S_IRWXG | stat.S_IRWXO):
-            return [f"{self.path} contains secrets and others can read it; run `chmod 600 {self.path}`"]
-        return []
+        modes = {self.path: self.mode}
+        for entry in self.file.providers:
+            with suppress(OSError, RuntimeError):
+                key_file = _home(entry.provider.value.encryption_key_file, self.environment)
+                modes[key_file] = key_file.stat().st_mode
+        return [warning for path, mode in modes.items() for warning in permission_warnings(path, mode)]
 
     @property
     def current_provider_key(self) -> str:
@@ -303,7 +311,15 @@ class WdripConfig:
             endpoints=value.endpoints,
             encryption_key_file=_home(value.encryption_key_file, self.environment),
             version_policy=value.version_policy,
+            generates_key=self.environment.get(ENV_GENERATE_KEY, "").lower() not in ("0", "false"),
         )
+
+
+def permission_warnings(path: Path, mode: int) -> list[str]:
+    """A warning if other users have access to a file with secrets. mode: as `stat` gives it."""
+    if mode & (stat.S_IRWXG | stat.S_IRWXO):
+        return [f"{path} contains secrets and others can read it; run `chmod 600 {path}`"]
+    return []
 
 
 @lru_cache(maxsize=1)

@@ -5,65 +5,39 @@ master key is a local file of the person or the worker and never enters the buck
 """
 
 import base64
-import hashlib
 import json
 import os
 from binascii import Error as Base64Error
-from dataclasses import dataclass
 from pathlib import Path
 
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-from wdrip.errors import PermanentError
+from wdrip.errors import InvalidInput, PermanentError
 from wdrip.models.provider_config import Provider
+from wdrip.security.key_file import FIELD, KEY_BYTES, create_file, is_missing, missing_file, read_keys
+from wdrip.security.key_file import MasterKey as MasterKey  # noqa: PLC0414 - part of this module's interface
 
 _VERSION = 1
-_KEY_BYTES = 32
 # 96 bits, the size that AES-GCM is specified for; random, since every key seals only one object.
 _NONCE_BYTES = 12
 
 
-@dataclass(frozen=True, repr=False)
-class MasterKey:
-    """The key that wraps data keys. Its id, a hash, identifies it without revealing anything."""
-
-    key: bytes
-
-    @property
-    def id(self) -> str:
-        """First 16 hex digits of the key's sha256."""
-        return hashlib.sha256(self.key).hexdigest()[:16]
-
-
 def load_key(provider: Provider) -> MasterKey:
-    """The provider's master key. Raises PermanentError when its file is missing, cannot be read or is not a
-    key: a missing one is not generated here, since a new key opens nothing."""
+    """The keys of the provider's file, to open objects with; `wdrip.clients.master_key.sealing_key` selects
+    the one that seals. Raises InvalidInput when the file is missing, cannot be read or is damaged: a missing
+    one is not generated here, since a new key opens nothing."""
     return key_from(provider.encryption_key_file)
 
 
 def key_from(path: Path) -> MasterKey:
-    """The master key in a file. Raises PermanentError as `load_key`."""
-    try:
-        key = base64.b64decode(path.read_text(encoding="ascii"), validate=False)
-    except FileNotFoundError:
-        raise PermanentError(missing_key(path)) from None
-    except (OSError, ValueError) as error:
-        raise PermanentError(f"encryptionKeyFile: {path} cannot be read ({error}); restore it") from error
-    if len(key) != _KEY_BYTES:
-        raise PermanentError(
-            f"encryptionKeyFile: {path} is not a key of {_KEY_BYTES} bytes in base64; restore it"
-        )
-    return MasterKey(key)
+    """The keys in a file. Raises InvalidInput as `load_key`."""
+    return read_keys(path)
 
 
 def missing_key(path: Path) -> str:
     """What is lost without the key file, and the remedy."""
-    return (
-        f"encryptionKeyFile: {path} is missing; restore it from a copy, e.g. of the worker's machine: "
-        "without it nothing that is sealed in the bucket can be opened, so there is no kubeconfig, no new "
-        "machine and no recovery of the clusters there"
-    )
+    return str(missing_file(path))
 
 
 def sealed_with(sealed: bytes) -> str:
@@ -77,7 +51,7 @@ def sealed_with(sealed: bytes) -> str:
 def seal(content: bytes, key: MasterKey, purpose: str) -> bytes:
     """The sealed form of `content`. `purpose` (its bucket key) is bound to it: it opens only with the
     same."""
-    data_key = AESGCM.generate_key(_KEY_BYTES * 8)
+    data_key = AESGCM.generate_key(KEY_BYTES * 8)
     bound = _bound(key.id, purpose)
     return json.dumps(
         {
@@ -92,7 +66,8 @@ def seal(content: bytes, key: MasterKey, purpose: str) -> bytes:
 def unseal(sealed: bytes, key: MasterKey, purpose: str) -> bytes:
     """The content of a sealed object.
 
-    Raises PermanentError when it was sealed with another key, for another purpose, or is damaged.
+    Raises InvalidInput when it was sealed with none of the keys, PermanentError when it was sealed for
+    another purpose or is damaged.
     """
     try:
         envelope = json.loads(sealed)
@@ -106,11 +81,13 @@ def unseal(sealed: bytes, key: MasterKey, purpose: str) -> bytes:
         raise PermanentError(
             f"{purpose} was sealed by a newer version of wdrip (format {version}); use that version"
         )
-    if key_id != key.id:
-        raise PermanentError(
-            f"{purpose} was sealed with another key (id {key_id}, this one is {key.id}); "
-            "set encryptionKeyFile to the key file that was in use when the cluster was created"
+    if key_id not in key.ids:
+        raise InvalidInput(
+            FIELD,
+            f"{purpose} was sealed with another key (id {key_id}, this one is {' or '.join(key.ids)})",
+            "use this bucket's latest key file; `wdrip key show` compares the file with the bucket",
         )
+    key = key.select(key_id)
     bound = _bound(key.id, purpose)
     try:
         return _decrypt(_decrypt(key.key, data_key, bound), content, bound)
@@ -131,21 +108,14 @@ def _decrypt(key: bytes, sealed: bytes, bound: bytes) -> bytes:
     return AESGCM(key).decrypt(sealed[:_NONCE_BYTES], sealed[_NONCE_BYTES:], bound)
 
 
-def make_key(path: Path) -> None:
-    """Generate the key file (mode 0600) unless it exists; of two concurrent callers one wins."""
-    if path.exists():
-        return
-    path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-    own = path.with_name(f"{path.name}.{os.getpid()}.new")
-    descriptor = os.open(own, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
-    with os.fdopen(descriptor, "w", encoding="ascii") as stream:
-        stream.write(base64.b64encode(os.urandom(_KEY_BYTES)).decode() + "\n")
-        stream.flush()
-        os.fsync(stream.fileno())
+def make_key(path: Path) -> bool:
+    """Generate the key file (mode 0600) unless it exists; True if this call did. Of two concurrent callers
+    one wins. Raises InvalidInput when it cannot be written."""
+    if not is_missing(path):
+        return False
     try:
-        # A link fails if the name exists; a rename would replace the other's key.
-        os.link(own, path)
-    except FileExistsError:
-        return
-    finally:
-        own.unlink()
+        path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+        return create_file(path, MasterKey.generate())
+    except OSError as error:
+        remedy = "run `wdrip key create` where it can be written, or name another path"
+        raise InvalidInput(FIELD, f"{path} cannot be written ({error.strerror})", remedy) from error

@@ -1,0 +1,93 @@
+"""Locks in the bucket that separate a key rotation from everything else that writes sealed secrets.
+
+A rotation reads an object and writes it back, and OSS has no conditional write: unlocked, it could undo the
+identity that a recovery adopted in between. Each party writes a marker and then lists the others' markers, so
+of two at least one sees the other. Workers do not exclude each other; the cluster's workflow orders them.
+"""
+
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from datetime import timedelta
+
+from wdrip import names
+from wdrip.clients.oss import Bucket
+from wdrip.errors import TemporaryError, WdripError
+
+LEASE = timedelta(seconds=90)
+"""A marker of a killed process is ignored after this long, by the bucket's clock."""
+
+_RENEW_SECONDS = 20
+"""Leaves most of the lease for the request that follows a renewal."""
+
+_ROTATION = "rotation-"
+
+
+class LockedError(TemporaryError):
+    """Another party holds the lock."""
+
+
+class Lock:
+    """A marker in the bucket."""
+
+    def __init__(self, bucket: Bucket, subject: str, holder: str) -> None:
+        self._bucket = bucket
+        self._subject = subject
+        self._prefix = names.key_locks_prefix(subject)
+        self._holder = holder
+        self._renewed = 0.0
+
+    @contextmanager
+    def held(self) -> Iterator["Lock"]:
+        """Hold the lock. Raises LockedError if another party does."""
+        try:
+            self._acquire()
+            yield self
+        finally:
+            # It expires if it cannot be removed.
+            with suppress(WdripError):
+                self._bucket.delete(self._prefix + self._holder)
+
+    def renew(self) -> None:
+        """Extend the lease if it is no longer fresh."""
+        if not self._is_fresh():
+            self._acquire()
+
+    def require_fresh(self) -> None:
+        """Raise LockedError if so much time has passed that what was read under the lock may be outdated."""
+        if not self._is_fresh():
+            raise LockedError(f"the lock on the secrets of {self._subject} is about to expire")
+
+    def _is_fresh(self) -> bool:
+        # The wall clock, since the monotonic one stops while a laptop sleeps.
+        return 0 <= time.time() - self._renewed < _RENEW_SECONDS
+
+    def _acquire(self) -> None:
+        own, began = self._prefix + self._holder, time.time()
+        self._bucket.put(own, b"")
+        markers = {found.key: found.modified for found in self._bucket.list(self._prefix)}
+        now = markers.pop(own, None)
+        for key, modified in markers.items():
+            by_rotation = key.removeprefix(self._prefix).startswith(_ROTATION)
+            if now is not None and now - modified > LEASE:
+                continue
+            if by_rotation:
+                raise LockedError(f"`wdrip key rotate` is resealing the secrets of {self._subject}")
+            if self._holder.startswith(_ROTATION):
+                raise LockedError(f"a worker is writing the secrets of {self._subject}")
+        self._renewed = began
+
+
+def rotation_lock(bucket: Bucket, subject: str, holder: str) -> Lock:
+    """A rotation's lock on a cluster's secrets. holder: the same for a rotation that is run again."""
+    return Lock(bucket, subject, f"{_ROTATION}{holder}")
+
+
+@contextmanager
+def writing_secrets(bucket: Bucket, cluster: str, activity: str) -> Iterator[None]:
+    """Exclude a rotation while a worker reads and writes the cluster's sealed secrets.
+
+    Raises TemporaryError while a rotation reseals them, which takes a few requests.
+    """
+    with Lock(bucket, cluster, activity).held():
+        yield

@@ -1,0 +1,100 @@
+"""What a bucket records about the encryption keys of its sealed objects: fingerprints, never a key."""
+
+from collections.abc import Collection, Iterable
+from datetime import datetime
+from typing import Self
+
+from pydantic import AwareDatetime, ConfigDict
+
+from wdrip.models.stored import Stored, StoredEnum
+
+
+class KeyState(StoredEnum):
+    """What a key is used for."""
+
+    ACTIVE = "active"
+    """It seals new objects."""
+    PENDING = "pending"
+    """A rotation has added it. It seals nothing until every worker has it."""
+    RETIRED = "retired"
+    """A rotation has replaced it. It still opens what could not be resealed."""
+
+
+class KeyEntry(Stored):
+    """One key of a bucket."""
+
+    model_config = ConfigDict(frozen=True)
+
+    fingerprint: str
+    state: KeyState = KeyState.ACTIVE
+    verified_at: AwareDatetime | None = None
+    """When `wdrip key verify` first found it in a saved copy."""
+
+
+class KeyIndex(Stored):
+    """`wdrip/keys/index/<revision>`: the keys of a bucket, oldest first.
+
+    Several are active only if workers of an earlier version sealed clusters with different keys.
+    """
+
+    model_config = ConfigDict(frozen=True)
+
+    keys: tuple[KeyEntry, ...] = ()
+    resealing: bool = False
+    """True from the activation of a new key until no object is left to reseal."""
+
+    @classmethod
+    def of(cls, fingerprints: Iterable[str]) -> Self:
+        """An index in which these keys are active."""
+        return cls(keys=tuple(KeyEntry(fingerprint=name) for name in sorted(set(fingerprints))))
+
+    def fingerprints(self, *states: KeyState) -> list[str]:
+        """Fingerprints of the keys in these states."""
+        return [key.fingerprint for key in self.keys if key.state in states]
+
+    @property
+    def active(self) -> list[str]:
+        """Fingerprints of the keys that seal."""
+        return self.fingerprints(KeyState.ACTIVE)
+
+    @property
+    def required(self) -> list[str]:
+        """Fingerprints that a complete key file has."""
+        return self.fingerprints(KeyState.ACTIVE, KeyState.PENDING)
+
+    @property
+    def rotating_to(self) -> str:
+        """Fingerprint of the new key of an unfinished rotation; empty if there is none."""
+        new = self.active if self.resealing else self.fingerprints(KeyState.PENDING)
+        return new[-1] if new else ""
+
+    def with_pending(self, fingerprint: str) -> Self:
+        """This index with a new key that seals nothing yet."""
+        added = KeyEntry(fingerprint=fingerprint, state=KeyState.PENDING)
+        return self.model_copy(update={"keys": (*self.keys, added)})
+
+    def with_active(self, fingerprint: str) -> Self:
+        """This index with that key active, all others retired, and the objects still to be resealed."""
+        states = {True: KeyState.ACTIVE, False: KeyState.RETIRED}
+        keys = [key.model_copy(update={"state": states[key.fingerprint == fingerprint]}) for key in self.keys]
+        return self.model_copy(update={"keys": tuple(keys), "resealing": True})
+
+    def with_verified(self, fingerprints: Collection[str], now: datetime) -> Self:
+        """This index after those keys were found in a saved copy."""
+        keys = [
+            key.model_copy(update={"verified_at": key.verified_at or now})
+            if key.fingerprint in fingerprints
+            else key
+            for key in self.keys
+        ]
+        return self.model_copy(update={"keys": tuple(keys)})
+
+
+class WorkerKeys(Stored):
+    """`wdrip/keys/workers/<digest>`: the keys that a worker has. Written only during a rotation."""
+
+    model_config = ConfigDict(frozen=True)
+
+    identity: str
+    """As Temporal lists the worker."""
+    fingerprints: tuple[str, ...] = ()

@@ -1,0 +1,41 @@
+"""Decisions about encryption keys: what to remind users of, and which workers a rotation waits for."""
+
+from collections.abc import Collection, Iterable
+
+from wdrip.models.keys import KeyIndex, WorkerKeys
+
+
+def reminders(index: KeyIndex | None, bucket: str) -> list[str]:
+    """What a team has left to do about the bucket's key. index: None if an earlier version has sealed objects
+    and no key is recorded yet."""
+    found = []
+    if index is not None and index.rotating_to:
+        found.append(
+            f"the rotation of the encryption key of bucket {bucket} is not finished; "
+            "run `wdrip key rotate` to continue it"
+        )
+    if index is None or any(key.fingerprint in index.required and not key.verified_at for key in index.keys):
+        new = (
+            "new " if index is not None and index.required != [key.fingerprint for key in index.keys] else ""
+        )
+        found.append(
+            f"no saved copy of the {new}encryption key of bucket {bucket} has been verified, and without the "
+            "key no cluster can be recovered; run `wdrip key export FILE`, store FILE on another machine, "
+            "and check it with `wdrip key verify FILE`"
+        )
+    return found
+
+
+def workers_without(fingerprint: str, running: Collection[str], reports: Iterable[WorkerKeys]) -> list[str]:
+    """The workers that are not known to have a key, each with the reason. running: their identities.
+
+    A worker that reports counts as running, even if it polls another Temporal namespace.
+    """
+    reported = {report.identity: fingerprint in report.fingerprints for report in reports}
+    return [
+        f"{identity} (its key file lacks the key)"
+        if identity in reported
+        else f"{identity} (no answer: it is of a version without `wdrip key`, or does not read this bucket)"
+        for identity in sorted({*running, *reported})
+        if not reported.get(identity)
+    ]

@@ -65,6 +65,7 @@ from wdrip import __version__, names
 from wdrip.build_id import build_id
 from wdrip.clients import temporal
 from wdrip.clients.worker_deployment import (
+    advertise_features,
     describe_deployment,
     live_workers,
     open_workflows,
@@ -74,6 +75,7 @@ from wdrip.errors import PermanentError, WdripError
 from wdrip.leaving import leave
 from wdrip.models.provider_config import WdripConfig
 from wdrip.names import Queue
+from wdrip.planning import features
 from wdrip.planning.rollout import Arrival, arrival, stranded_words, uses
 from workflows.backup.copy import CopyBackup
 from workflows.backup.verify import VerifyBackup
@@ -307,6 +309,8 @@ async def look_at_versions(client: Client, build: str) -> tuple[Arrival, list[st
     found = arrival(deployment, workers, build)
     if found.make_current:
         await set_current_version(client, deployment, build)
+    if deployment.version(build) is not None:
+        await advertise_features(client, build, features.SUPPORTED)
     if not deployment.current:
         return found, []
     return found, stranded_words(uses(deployment, workers, await open_workflows(client)))

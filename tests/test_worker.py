@@ -30,11 +30,13 @@ from wdrip.clients.ecs import CommandResult
 from wdrip.clients.worker_deployment import describe_deployment
 from wdrip.errors import PermanentError
 from wdrip.models.cluster import ClusterRecord, Phase
+from wdrip.models.log_reference import log_command
 from wdrip.names import (
     METRIC_BACKUP_ALARMS,
     METRIC_LAST_GOOD_BACKUP,
     METRIC_PASSES_DELAY,
     METRIC_THROTTLED_CALLS,
+    logs_prefix,
 )
 from wdrip.security.sealing import load_key, seal
 from worker import (
@@ -170,7 +172,8 @@ async def test_d3_the_log_of_a_failed_create_lies_where_its_reason_says(
         await stage.result()
 
     assert "ERROR: etcd is not healthy" in progress.failure
-    key = progress.failure.rpartition("; log: ")[2]
+    (key,) = (found for found in cloud.oss.objects if found.startswith(logs_prefix(stage.name)))
+    assert progress.failure.endswith(f"; log: {log_command(key)}")
     log = cloud.oss.objects[key].decode()
     assert log.count("a line of its log") == 500
     assert TOKEN not in log

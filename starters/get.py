@@ -1,6 +1,7 @@
 """`wdrip get`: the clusters in the bucket's index, all details of one, or a kubeconfig for it."""
 
 from collections.abc import Iterable, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime, timedelta
 from functools import partial
 from pathlib import Path
@@ -23,9 +24,9 @@ from starters.suggestions import nearest, unknown
 from starters.view.documents import TABLES, document, listing
 from starters.view.tables import table
 from wdrip import names
-from wdrip.errors import InvalidInput, PermanentError
+from wdrip.errors import InvalidInput, PermanentError, WdripError
 from wdrip.leaving import leave
-from wdrip.models.cluster import ClusterRecord
+from wdrip.models.cluster import ClusterRecord, Phase
 from wdrip.models.provider_config import Provider, WdripConfig
 from wdrip.models.version import numbers
 from wdrip.security.holder import Holder
@@ -140,7 +141,7 @@ def command(
     elif resource == "certificates":
         _show_certificates(provider, name, output)
     elif resource == "etcd":
-        _show_etcd(provider, name, output)
+        _show_etcd(config, provider, name, output)
     else:
         _show_clusters(config, provider, name, output)
     return DONE
@@ -152,20 +153,42 @@ def _show_clusters(config: WdripConfig, provider: Provider, name: str | None, ou
         records, not_understood = list_records(bucket)
     else:
         records, not_understood = [require_record(bucket, name)], {}
-    keeping = _look_whether_kept(config, bucket, records)
+    with ThreadPoolExecutor() as pool:
+        outages = pool.map(partial(_api_down_since, bucket), records)
+        keeping = _look_whether_kept(config, bucket, records)
+        down = {record.name: since for record, since in zip(records, outages, strict=True) if since}
     if output in TABLES:
         print(_table(records, keeping, not_understood, output))
         if not records and not not_understood:
             log(NO_CLUSTERS)
     elif name is not None:
-        print(document("Cluster", _shown(records[0], keeping.get(name)), output))
+        print(document("Cluster", _shown(records[0], keeping.get(name), down.get(name)), output))
     else:
-        shown = [_shown(each, keeping.get(each.name)) for each in records]
+        shown = [_shown(each, keeping.get(each.name), down.get(each.name)) for each in records]
         shown += [{"name": each, "notUnderstood": why} for each, why in not_understood.items()]
         print(listing("Cluster", shown, output))
     for each in keeping.values():
         if each.detail:
             log(f"warning: {each.detail}")
+    for cluster, since in down.items():
+        moment = f"{since.astimezone(UTC):%Y-%m-%dT%H:%M:%SZ}"
+        log(
+            f"warning: the API server of {cluster} has been down since {moment}, "
+            f"and its phase and machines are shown as last recorded; see `wdrip status {cluster}`"
+        )
+
+
+def _api_down_since(bucket: "Bucket", record: ClusterRecord) -> datetime | None:
+    """By the last observation; None also if that cannot be read, since a list needs only the index."""
+    from starters.client.last_seen import last_seen, read_memory
+
+    try:
+        stored = read_memory(bucket, record) if record.phase is Phase.RUNNING else None
+    except WdripError:
+        return None
+    if stored is None:
+        return None
+    return last_seen(record, stored.memory, stored.at, datetime.now(UTC), observing=True).api_down_since
 
 
 def _look_whether_kept(
@@ -183,10 +206,13 @@ def _look_whether_kept(
     return asyncio.run(look_at_all())
 
 
-def _shown(record: ClusterRecord, keeping: "Keeping | None") -> Mapping[str, object]:
+def _shown(
+    record: ClusterRecord, keeping: "Keeping | None", down_since: datetime | None
+) -> Mapping[str, object]:
     """The index entry, and whether the cluster is kept: null when that is unknown or not needed."""
     kept = {"kept": keeping.kept if keeping else None, "keptDetail": keeping.detail if keeping else ""}
-    return {**record.model_dump(mode="json", by_alias=True), **kept}
+    down = {"apiServerDownSince": down_since.isoformat()} if down_since else {}
+    return {**record.model_dump(mode="json", by_alias=True), **kept, **down}
 
 
 def _show_backups(provider: Provider, name: str | None, date: str, output: str) -> None:
@@ -218,36 +244,46 @@ def _show_backups(provider: Provider, name: str | None, date: str, output: str) 
 def _show_certificates(provider: Provider, name: str | None, output: str) -> None:
     if name is None:
         raise InvalidInput("--name", "certificates belong to one cluster", "add `-n NAME`")
-    from starters.client.cluster_status import read_memory
+    from starters.client.last_seen import read_memory
     from starters.view.certificates import certificate_rows, certificate_table
 
     bucket = open_bucket(provider)
     memory = read_memory(bucket, require_record(bucket, name))
-    rows = certificate_rows(memory.memory.certificates if memory else {})
+    certificates = memory.memory.certificates if memory else {}
+    rows = certificate_rows(certificates)
     if output in TABLES:
         print(certificate_table(rows, datetime.now(UTC), output))
     else:
         print(listing("Certificate", rows, output))
     if not rows:
         log(f"the masters of {name} have not reported their certificates yet; they do so once a day")
+    else:
+        read = min(each.read for each in certificates.values())
+        log(f"as the masters reported them at {read.astimezone(UTC):%Y-%m-%dT%H:%M:%SZ} or later")
 
 
-def _show_etcd(provider: Provider, name: str | None, output: str) -> None:
+def _show_etcd(config: WdripConfig, provider: Provider, name: str | None, output: str) -> None:
     if name is None:
         raise InvalidInput("--name", "etcd belongs to one cluster", "add `-n NAME`")
-    from starters.client.cluster_status import read_memory
+    from starters.client.last_seen import last_seen, read_memory
+    from starters.view.ages import remembered
     from starters.view.etcd import member_items, member_table
     from wdrip.models.memory import Memory
 
     bucket = open_bucket(provider)
-    kept = read_memory(bucket, require_record(bucket, name))
-    memory = kept.memory if kept else Memory()
+    record = require_record(bucket, name)
+    kept = read_memory(bucket, record)
+    memory, now = kept.memory if kept else Memory(), datetime.now(UTC)
+    observing = all(each.kept for each in _look_whether_kept(config, bucket, [record]).values())
+    seen = last_seen(record, memory, kept.at if kept else None, now, observing=observing)
     if output in TABLES:
-        print(member_table(memory, output))
+        print(member_table(memory, output, seen))
     else:
-        print(listing("EtcdMember", member_items(memory), output))
+        print(listing("EtcdMember", member_items(memory, seen), output))
     if not memory.last_members:
         log(f"the masters of {name} have not listed etcd's members yet")
+    elif seen.members_remembered:
+        log(f"warning: the members are {remembered(seen.members_seen, now)}; see `wdrip status {name}`")
     elif memory.members_read:
         log(f"as the masters listed them at {memory.members_read.astimezone(UTC):%Y-%m-%dT%H:%M:%SZ}")
 
@@ -326,7 +362,9 @@ def _show_operations(config: WdripConfig, provider: Provider, name: str | None, 
     import asyncio
     import heapq
 
-    from starters.view.operations import ask_operations, logs_by_operation, operations_table, read_comparisons
+    from starters.client.logs import logs_by_operation
+    from starters.client.operations import ask_operations
+    from starters.view.operations import operations_table, read_comparisons
 
     answer = asyncio.run(ask_operations(config, name))
     bucket, folder = open_bucket(provider), names.logs_folder(name, answer.uid)

@@ -7,30 +7,30 @@ import asyncio
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
-from enum import StrEnum
 from functools import partial
 from typing import TYPE_CHECKING, TypeVar
 
-from pydantic import AwareDatetime, BaseModel, Field
 from temporalio.service import RPCError
 
 from starters.client.keeping import Keeping, look, owner_elsewhere, service_or_why
+from starters.client.last_seen import STALE_AFTER, LastSeen, last_seen, read_memory
 from starters.client.session import list_records, open_bucket, require_record
+from starters.client.status_models import BackupStatus, ClusterHealth, ClusterStatus, MasterStatus, PoolStatus
 from starters.log import log
 from wdrip import names
 from wdrip.clients.workflow_service import Service, query_workflow
 from wdrip.errors import PermanentError, WdripError
 from wdrip.models.backup import BackupEntry, BackupIndex, Quality
-from wdrip.models.cluster import ClusterRecord, Phase, Progress, StepStatus, Versions
-from wdrip.models.kept_memory import KeptMemory
+from wdrip.models.cluster import ClusterRecord, Phase, Progress, StepStatus
 from wdrip.models.kept_objects import KeptObjects
 from wdrip.models.members import EtcdMember, Health
-from wdrip.models.memory import CertificateEnd, KnownMachine
+from wdrip.models.memory import CertificateEnd, KnownMachine, Memory
 from wdrip.models.provider_config import Provider, WdripConfig
 from wdrip.models.quorum_loss import APPROVAL_NEEDED
 from wdrip.models.recovery import Offer, Offered
 from wdrip.models.stored import read_stored
 from wdrip.planning.backup.health import backup_health
+from wdrip.planning.backup.schedule import in_words
 from wdrip.planning.certificates import end_in_words
 from wdrip.planning.etcd_data import alarm_in_words, difference_in_words
 from wdrip.planning.etcd_space import is_nearly_full, size_in_words
@@ -38,99 +38,28 @@ from wdrip.planning.etcd_space import is_nearly_full, size_in_words
 if TYPE_CHECKING:
     from wdrip.clients.oss import Bucket
 
+__all__ = [
+    "BackupStatus",
+    "ClusterHealth",
+    "ClusterStatus",
+    "Facts",
+    "MasterStatus",
+    "Overview",
+    "PoolStatus",
+    "all_statuses",
+    "conclude",
+    "one_status",
+    "read_memory",
+    "warn",
+]
+
+_NOT_SEEN = "NotSeen"
+"""`Progress.condition` after a pass that failed."""
+
 _PATIENCE = timedelta(seconds=5)
 """A status must not hang because Temporal is away."""
 
 _Answer = TypeVar("_Answer")
-
-
-class ClusterHealth(StrEnum):
-    """A cluster's state in one word."""
-
-    HEALTHY = "Healthy"
-    PROGRESSING = "Progressing"
-    """An operation is running, and nothing is wrong."""
-    UNHEALTHY = "Unhealthy"
-
-
-class MasterStatus(BaseModel):
-    """One master."""
-
-    instance_id: str
-    private_ip: str
-    zone_id: str
-    member: str = ""
-    """Id of its member of etcd; empty: it has none, or none is known."""
-    leader: bool = False
-    learner: bool = False
-    health: Health = Health.UNKNOWN
-    version: str = ""
-    """Kubernetes, of the software package that the machines run."""
-
-
-class PoolStatus(BaseModel):
-    """One node pool; or, with an empty name, workers of which no pool is known."""
-
-    name: str
-    desired: int | None = None
-    machines: int | None = None
-    """None: how many there are is not known."""
-    autoscaling: str = ""
-    """E.g. `1-5`; empty when the number is a person's alone."""
-
-
-class BackupStatus(BaseModel):
-    """A backup."""
-
-    date: str
-    taken_at: AwareDatetime
-    quality: Quality
-
-
-class ClusterStatus(BaseModel):
-    """All that is shown of a cluster."""
-
-    name: str
-    context: str
-    provider: str
-    region: str
-    health: ClusterHealth
-    reasons: list[str] = Field(default_factory=list)
-    """Why it is not healthy, the most urgent reason first."""
-    phase: Phase
-    operation: str = ""
-    """The running operation; empty when there is none."""
-    waiting_for: str = ""
-    waiting_since: datetime | None = None
-    waiting_until: datetime | None = None
-    then: str = ""
-    kept: bool | None = None
-    """None: not known."""
-    kept_by: str = ""
-    endpoint: str = ""
-    asked: Versions
-    actual: Versions | None = None
-    package: str = ""
-    desired_masters: int | None = None
-    masters: list[MasterStatus] = Field(default_factory=list)
-    members_seen: AwareDatetime | None = None
-    """When the members were last looked at; None: not known."""
-    database: str = ""
-    """The size of etcd's, in words; empty: not known."""
-    certificates: str = ""
-    """Until when all of the masters' are valid, in words; empty: not known."""
-    deleted_addons: list[str] = Field(default_factory=list)
-    """Add-ons that a person has deleted, e.g. `DaemonSet kube-proxy`: wdrip does not make them again."""
-    pools: list[PoolStatus] = Field(default_factory=list)
-    objects_seen: AwareDatetime | None = None
-    """When MasterSet and NodePools were last seen to be as they are shown."""
-    last_backup: BackupStatus | None = None
-    """The newest that is good."""
-    last_verified_backup: BackupStatus | None = None
-    """The newest that was restored as a drill."""
-    offer: str = ""
-    """The recovery that waits for consent, in words."""
-    notes: list[str] = Field(default_factory=list)
 
 
 @dataclass
@@ -152,6 +81,8 @@ class Facts:
     """None: could not be read."""
     problems: list[str] = field(default_factory=list)
     """What could not be queried, in words."""
+    memory: Memory = field(default_factory=Memory)
+    """As stored at `looked`."""
 
 
 # --- what is concluded ----------------------------------------------------------------------------
@@ -161,9 +92,17 @@ def conclude(facts: Facts, keeping: Keeping | None, context: str, now: datetime)
     """The cluster's status, derived from the facts."""
     record, progress = facts.record, facts.progress
     phase = progress.phase if progress and progress.phase is not Phase.PENDING else record.phase
-    masters = _masters(facts)
+    observing = (
+        phase is Phase.RUNNING
+        and (keeping is None or bool(keeping.kept))
+        and not (progress and progress.condition == _NOT_SEEN)
+    )
+    seen = last_seen(record, facts.memory, facts.looked, now, observing=observing)
+    masters = _masters(facts, seen)
     desired = _desired_masters(facts)
     wrong, under_way = _wrong(facts, keeping, phase, now), _under_way(facts, phase)
+    if phase is Phase.RUNNING:
+        wrong += _outages(facts, seen, now)
     if wrong:
         health = ClusterHealth.UNHEALTHY
     else:
@@ -191,7 +130,11 @@ def conclude(facts: Facts, keeping: Keeping | None, context: str, now: datetime)
         package=record.package,
         desired_masters=desired,
         masters=masters,
-        members_seen=facts.looked if facts.members else None,
+        members_seen=seen.members_seen if facts.members else None,
+        members_remembered=seen.members_remembered,
+        observed_at=facts.looked,
+        stale=seen.stale,
+        api_server_down_since=seen.api_down_since,
         database=size_in_words(facts.members),
         certificates=end_in_words(facts.certificates, now),
         deleted_addons=list(facts.deleted_addons),
@@ -235,6 +178,25 @@ def _wrong(facts: Facts, keeping: Keeping | None, phase: Phase, now: datetime) -
     return found
 
 
+def _outages(facts: Facts, seen: LastSeen, now: datetime) -> list[str]:
+    """What is down, or why wdrip cannot tell."""
+    found = []
+    if seen.api_down_since and not seen.stale:
+        found.append(f"the API server has been down for {in_words(now - seen.api_down_since)}")
+    elif seen.api_down_since:
+        found.append("the API server was down when the cluster was last observed")
+    found += [
+        f"the machine of master {each.instance_id} is {each.machine}"
+        for each in _masters(facts, seen)
+        if each.machine
+    ]
+    if facts.progress and facts.progress.condition == _NOT_SEEN:
+        found.append(facts.progress.waits)
+    elif facts.looked and now - facts.looked > STALE_AFTER and not _operation(facts.progress):
+        found.append(f"the latest stored observation is {in_words(now - facts.looked)} old")
+    return found
+
+
 def _under_way(facts: Facts, phase: Phase) -> list[str]:
     progress = facts.progress
     found = [] if phase in (Phase.RUNNING, Phase.DELETED, Phase.FAILED) else [f"it is {phase}"]
@@ -266,7 +228,7 @@ def _desired_masters(facts: Facts) -> int | None:
     return replicas if isinstance(replicas, int) else None
 
 
-def _masters(facts: Facts) -> list[MasterStatus]:
+def _masters(facts: Facts, seen: LastSeen) -> list[MasterStatus]:
     record = facts.record
     members = {each.name: each for each in facts.members if each.name}
     version = (record.actual or record.asked).kubernetes
@@ -279,10 +241,12 @@ def _masters(facts: Facts) -> list[MasterStatus]:
             private_ip=machine.private_ip,
             zone_id=machine.zone_id,
             version=version,
+            machine=seen.machines.get(machine.instance_id, ""),
         )
         member = members.get(names.node_name(machine.private_ip, machine.instance_id))
         if member is not None:
-            status.member, status.health = member.id, member.health
+            status.member, status.last_health = member.id, member.health
+            status.health = Health.UNKNOWN if seen.members_remembered else member.health
             status.leader, status.learner = member.leader, member.learner
         found.append(status)
     return found
@@ -294,11 +258,14 @@ def _pools(facts: Facts) -> list[PoolStatus]:
     found = []
     for kept in facts.objects.node_pools if facts.objects else ():
         limits = kept.spec.get("autoscaling") or {}
+        machines = sum(pool == kept.name for pool in by_pool.values()) if facts.looked else None
+        # In an autoscaled pool, machines above `desiredCapacity` stay for as long as pods need them.
+        needed = min(machines or 0, limits.get("max") or 0)
         found.append(
             PoolStatus(
                 name=kept.name,
-                desired=kept.desired,
-                machines=sum(pool == kept.name for pool in by_pool.values()) if facts.looked else None,
+                desired=max(kept.desired, needed),
+                machines=machines,
                 autoscaling=f"{limits.get('min')}-{limits.get('max')}" if limits else "",
             )
         )
@@ -426,7 +393,7 @@ async def _facts(client: Service | str, bucket: "Bucket", record: ClusterRecord)
         facts.different_members = memory.memory.different_members
         facts.certificates = memory.memory.certificates
         facts.deleted_addons = memory.memory.deleted_addons
-        facts.looked = memory.at
+        facts.memory, facts.looked = memory.memory, memory.at
     return facts
 
 
@@ -461,14 +428,6 @@ def _read_objects(bucket: "Bucket", record: ClusterRecord) -> KeptObjects | None
     found = bucket.get(key)
     objects = None if found is None else read_stored(KeptObjects, found, key)
     return objects if objects and objects.cluster_uid == record.uid else None
-
-
-def read_memory(bucket: "Bucket", record: ClusterRecord) -> KeptMemory | None:
-    """What was last observed of the cluster; None when nothing was."""
-    key = names.memory_key(record.name)
-    found = bucket.get(key)
-    memory = None if found is None else read_stored(KeptMemory, found, key)
-    return memory if memory and memory.cluster_uid == record.uid else None
 
 
 def warn(missing: dict[str, str]) -> None:

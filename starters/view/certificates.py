@@ -13,7 +13,13 @@ def certificate_rows(certificates: Mapping[str, CertificateEnd]) -> list[dict[st
         (ends, master, path) for master, each in certificates.items() for path, ends in each.every.items()
     ]
     return [
-        {"master": master, "path": path, "ends": ends.isoformat()} for ends, master, path in sorted(found)
+        {
+            "master": master,
+            "path": path,
+            "ends": ends.isoformat(),
+            "read": certificates[master].read.isoformat(),
+        }
+        for ends, master, path in sorted(found)
     ]
 
 

@@ -7,13 +7,16 @@ from rich.console import Console
 from rich.text import Text
 from rich.tree import Tree
 
-from starters.client.cluster_status import (
+from starters.client.last_seen import GONE
+from starters.client.status_models import (
     BackupStatus,
     ClusterHealth,
     ClusterStatus,
     MasterStatus,
     PoolStatus,
 )
+from starters.terminal import printable
+from starters.view.ages import remembered
 from wdrip.models.cluster import wait_in_words
 from wdrip.models.members import Health
 from wdrip.planning.backup.schedule import in_words
@@ -51,21 +54,26 @@ def tree(status: ClusterStatus, output: str = "table") -> Tree:
     below = (status.operation, waits)
     for reason in status.reasons:
         if reason not in below:
-            root.add(Text(reason, style))
+            root.add(Text(printable(reason), style))
     if status.operation:
         root.add(f"now: {status.operation}")
     if status.waiting_for:
-        root.add(_waits(status, waits))
+        root.add(printable(_waits(status, waits)))
     if status.offer:
         root.add(Text(f"offer: {status.offer}; consent with: wdrip approve -n {status.name}", "yellow"))
+    for warning in status.warnings:
+        root.add(Text(printable(f"warning: {warning}"), "yellow"))
     _add_masters(root, status, now, wide=wide)
-    pools = root.add("node pools" if status.pools else "node pools: none is known")
+    pools = root.add(f"node pools{_pools_age(status, now)}" if status.pools else "node pools: none is known")
     for pool in status.pools:
         pools.add(_pool(pool))
     backups = root.add("backups")
     backups.add(f"last good: {_backup(status.last_backup, now)}")
     backups.add(f"last restored as a drill: {_backup(status.last_verified_backup, now)}")
-    root.add(f"etcd's database: {status.database or 'not known'}")
+    age = (
+        f" ({remembered(status.members_seen, now)})" if status.database and status.members_remembered else ""
+    )
+    root.add(f"etcd's database: {status.database or 'not known'}{age}")
     root.add(f"certificates: {status.certificates or 'not known'}")
     if status.deleted_addons:
         root.add(f"deleted add-ons, not created again: {', '.join(status.deleted_addons)}")
@@ -74,7 +82,7 @@ def tree(status: ClusterStatus, output: str = "table") -> Tree:
     root.add(f"kept: {_kept(status)}")
     root.add(f"place: context {status.context}, provider {status.provider}, region {status.region}")
     for note in status.notes if wide else ():
-        root.add(f"note: {note}")
+        root.add(printable(f"note: {note}"))
     return root
 
 
@@ -87,33 +95,39 @@ def _waits(status: ClusterStatus, words: str) -> str:
 
 def _add_masters(root: Tree, status: ClusterStatus, now: datetime, *, wide: bool) -> None:
     asked = "" if status.desired_masters is None else f" of {status.desired_masters}"
-    seen = ""
-    if status.members_seen is None:
+    known, seen = any(each.member for each in status.masters) or status.members_seen is not None, ""
+    if not known:
         seen = "; etcd's members are not known"
-    elif wide or (now - status.members_seen).total_seconds() > 900:
+    elif status.members_remembered:
+        seen = f"; etcd's members are {remembered(status.members_seen, now)}"
+    elif status.members_seen and (wide or (now - status.members_seen).total_seconds() > 900):
         seen = f"; members as of {in_words(now - status.members_seen)} ago"
-    branch = root.add(f"masters: {len(status.masters)}{asked}{seen}")
+    branch = root.add(f"masters: {sum(each.machine != GONE for each in status.masters)}{asked}{seen}")
     for master in status.masters:
-        branch.add(_master(master, known=status.members_seen is not None))
+        branch.add(_master(master, known=known, current=not status.members_remembered))
 
 
-def _master(master: MasterStatus, *, known: bool) -> Text:
+def _master(master: MasterStatus, *, known: bool, current: bool) -> Text:
     mark, style = _MEMBERS[master.health] if known else ("·", "dim")
-    part = (
-        "leader"
-        if master.leader
-        else "learner"
-        if master.learner
-        else "voter"
-        if master.member
-        else "no member known"
-    )
     words = [f"{master.private_ip}.{master.instance_id}", master.zone_id]
+    if master.machine:
+        mark, style = _MEMBERS[Health.UNHEALTHY]
+        words.append(f"its machine is {master.machine}")
     if known:
-        words.append(f"{part} {master.member}".strip())
-        words.append(str(master.health))
+        role = "leader" if master.leader else "learner" if master.learner else "voter"
+        member = f"{role} {master.member}" if current else f"was {role} {master.member}"
+        words.append(member if master.member else "no member known")
+        words.append(str(master.health) if current else "health unknown")
     words.append(f"Kubernetes {master.version.lstrip('v')}")
     return Text.assemble((f"{mark} ", style), ", ".join(words))
+
+
+def _pools_age(status: ClusterStatus, now: datetime) -> str:
+    if status.stale:
+        return f": {remembered(status.observed_at, now)}"
+    if status.api_server_down_since:
+        return f": desired sizes are {remembered(status.api_server_down_since, now)}"
+    return ""
 
 
 def _pool(pool: PoolStatus) -> str:

@@ -36,6 +36,10 @@ class KeptMemory(Stored):
 
     def is_due(self, memory: Memory, at: datetime) -> bool:
         """Whether `memory`, observed at `at`, has to be written in place of this one."""
+        read, was_read = memory.members_read == at, self.memory.members_read == self.at
+        # `wdrip status` tells current members from remembered ones by this.
+        if read != was_read and (read or memory.first_seen):
+            return True
         return at - self.at >= REWRITE_AFTER or _essence(memory) != _essence(self.memory)
 
 

@@ -1,0 +1,142 @@
+"""What is only remembered is shown as remembered, with its age, and never as healthy."""
+
+import json
+from datetime import UTC, datetime, timedelta
+
+import pytest
+
+from starters import get, status
+from starters.client.cluster_status import ClusterHealth, Facts, Overview, conclude
+from starters.client.keeping import Keeping
+from starters.view.status import tree
+from starters.view.status_table import status_table
+from tests.starters.test_status import KEPT, cluster, facts, member, rendered  # noqa: F401
+from wdrip import names
+from wdrip.models.cluster import Phase, Progress
+from wdrip.models.kept_memory import KeptMemory
+from wdrip.models.members import Health
+from wdrip.models.memory import KnownMachine, Memory
+from wdrip.models.observation import ClusterObservation, MachineState
+from wdrip.planning.symptoms import API_AWAY, refreshed, symptom
+
+MINUTE = timedelta(minutes=1)
+
+
+def shown(memory: Memory, at: datetime, keeping: Keeping = KEPT, **changes):
+    found: Facts = facts(
+        memory=memory,
+        members=memory.last_members,
+        machines=memory.machines,
+        looked=at,
+        backups=None,
+        **changes,
+    )
+    return conclude(found, keeping, "local", datetime.now(UTC))
+
+
+def healthy(at: datetime, instance: str = "i-1") -> Memory:
+    master = KnownMachine(role=names.ROLE_MASTER, created=at - 60 * MINUTE, seen=at)
+    return Memory(last_members=(member(),), members_read=at, machines={instance: master}, joined=(instance,))
+
+
+def after_the_masters_deletion(memory: Memory, at: datetime) -> Memory:
+    machines: tuple[MachineState, ...] = ()
+    lost = ClusterObservation(at=at, api=Health.UNKNOWN, machines=machines, nodes=None, members=None)
+    return refreshed(memory, lost)
+
+
+def test_a_deleted_master_is_not_shown_as_it_was():
+    now = datetime.now(UTC)
+    found = shown(after_the_masters_deletion(healthy(now - 7 * MINUTE), now - 2 * MINUTE), now - 2 * MINUTE)
+
+    assert found.health is ClusterHealth.UNHEALTHY
+    assert found.reasons[:2] == [
+        "the API server has been down for 2 min",
+        "the machine of master i-1 is gone",
+    ]
+    (master,) = found.masters
+    assert (master.health, master.last_health, master.machine) == (Health.UNKNOWN, Health.HEALTHY, "gone")
+    assert (found.members_remembered, found.members_seen) == (True, now - 7 * MINUTE)
+    text = rendered(tree(found), 200)
+    assert "masters: 0 of 1; etcd's members are remembered from 7 min ago" in text
+    assert "✗ 192.168.0.1.i-1, cn-hangzhou-k, its machine is gone, was leader a1, health unknown" in text
+    assert "node pools: desired sizes are remembered from 2 min ago" in text
+    assert ("✓" in text, ", healthy" in text) == (False, False)
+    row = status_table(Overview([found], {}, {}), "table").splitlines()[1]
+    assert " 0/1? " in row
+    assert row.endswith("?: etcd's members are remembered from 7 min ago")
+
+
+@pytest.mark.parametrize(
+    ("minutes", "keeping", "progress"),
+    [
+        (3, Keeping(False, detail="no worker takes tasks"), None),
+        (3, Keeping(None, detail="Temporal does not answer"), None),
+        (3, KEPT, Progress(phase=Phase.RUNNING, condition="NotSeen", waiting_for="it could not be observed")),
+        (3, KEPT, Progress(phase=Phase.RECOVERING)),
+        (45, KEPT, Progress(phase=Phase.RUNNING)),
+    ],
+)
+def test_everything_is_remembered_while_nothing_observes_the_cluster(minutes, keeping, progress):
+    at = datetime.now(UTC) - minutes * MINUTE
+    found = shown(healthy(at), at, keeping, progress=progress, objects=None)
+    assert found.health is not ClusterHealth.HEALTHY
+    assert (found.stale, found.masters[0].health) == (True, Health.UNKNOWN)
+    assert f"etcd's members are remembered from {minutes} min ago" in rendered(tree(found), 200)
+
+
+@pytest.mark.parametrize(
+    ("read", "symptoms", "health"),
+    [
+        # API servers confirm the members for an hour.
+        (50, (), Health.HEALTHY),
+        (70, (), Health.UNKNOWN),
+        (0, (API_AWAY,), Health.HEALTHY),
+        (1, (API_AWAY,), Health.UNKNOWN),
+    ],
+)
+def test_members_are_current_if_the_last_pass_read_or_confirmed_them(read, symptoms, health):
+    at = datetime.now(UTC)
+    first_seen = {symptom(each): at for each in symptoms}
+    memory = healthy(at - read * MINUTE).model_copy(update={"first_seen": first_seen})
+    assert shown(memory, at).masters[0].health is health
+
+
+def test_the_outage_before_a_recovery_is_not_reported_after_it():
+    at = datetime.now(UTC) - 2 * MINUTE
+    found = shown(after_the_masters_deletion(healthy(at - MINUTE, "i-old"), at), at)
+    assert (found.api_server_down_since, found.stale) == (None, True)
+    assert found.health is not ClusterHealth.UNHEALTHY
+
+
+def test_the_memory_is_stored_when_members_can_no_longer_be_read_and_when_they_can_again():
+    at = datetime.now(UTC)
+    read = healthy(at).model_copy(update={"first_seen": {symptom(API_AWAY): at}})
+    assert KeptMemory(cluster_uid="u1", version=1, at=at, memory=read).is_due(read, at + MINUTE)
+    unread = KeptMemory(cluster_uid="u1", version=2, at=at + MINUTE, memory=read)
+    assert not unread.is_due(read, at + 2 * MINUTE)
+    assert unread.is_due(read.model_copy(update={"members_read": at + 2 * MINUTE}), at + 2 * MINUTE)
+
+
+def test_every_command_marks_the_members_of_a_dead_cluster(cluster, person, capsys):  # noqa: F811
+    record, now = person.world.index[cluster], datetime.now(UTC)
+    memory = after_the_masters_deletion(healthy(now - 7 * MINUTE, record.machines[0].instance_id), now)
+    stored = KeptMemory(cluster_uid=record.uid, version=2, at=now, memory=memory)
+    person.bucket.put(names.memory_key(cluster), stored.model_dump_json().encode())
+
+    assert status.main([cluster, "-o", "json"]) == 1
+    found = json.loads(capsys.readouterr().out)
+    assert (found["membersRemembered"], found["masters"][0]["machine"]) == (True, "gone")
+
+    assert get.main(["etcd", cluster]) == 0
+    said = capsys.readouterr()
+    assert said.out.splitlines()[1].split()[2] == "unknown"
+    assert "warning: the members are remembered from 7 min ago" in said.err
+    assert get.main(["etcd", cluster, "-o", "json"]) == 0
+    (item,) = json.loads(capsys.readouterr().out)["items"]
+    assert (item["health"], item["lastHealth"], item["remembered"]) == ("unknown", "healthy", True)
+
+    assert get.main([cluster, "-o", "json"]) == 0
+    said = capsys.readouterr()
+    assert json.loads(said.out)["apiServerDownSince"] == now.isoformat()
+    assert f"warning: the API server of {cluster} has been down since" in said.err

@@ -1,5 +1,6 @@
 """What goes wrong in a cluster, when, and whether wdrip keeps the rules through it and ends well."""
 
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from heapq import heappop, heappush
@@ -11,6 +12,7 @@ from tests.world.adversarial.sources import HostileCluster, Lie, Source, Word
 from tests.world.machines import ZONES, Host
 from tests.world.planes import record
 from wdrip import names
+from wdrip.models.cluster import ClusterRecord
 from wdrip.models.decision import QuorumLost, Wait
 from wdrip.models.step_kind import StepKind
 
@@ -32,6 +34,9 @@ class Event:
 
     after: int
     """Seconds since the previous event."""
+
+    def happen(self, stage: "Stage") -> None:
+        raise NotImplementedError
 
 
 @dataclass(frozen=True)
@@ -139,7 +144,7 @@ class NodeDeleted(Machine):
 
     def happen(self, stage: "Stage") -> None:
         if host := self.of(stage):
-            stage.cluster.nodes.pop(host.node_name, None)
+            stage.cluster.delete_node(host.node_name)
 
 
 @dataclass(frozen=True)
@@ -280,8 +285,13 @@ class Stage:
         cluster.stop_clock(BEGIN)
         cluster.start_masters(self.masters)
         cluster.start_workers(POOL, self.workers)
-        machines = tuple(each.record for each in cluster.hosts.values())
-        self.loop = Loop(cluster, record(BEGIN - timedelta(days=1), machines), self.pass_time)
+        self.loop = self._start_loop()
+
+    def _start_loop(self) -> Loop:
+        return Loop(self.cluster, self._record(), self.pass_time)
+
+    def _record(self) -> ClusterRecord:
+        return record(BEGIN - timedelta(days=1), tuple(host.record for host in self.cluster.hosts.values()))
 
     def later(self, seconds: float, happen: object) -> None:
         """Let something happen after that time."""
@@ -295,12 +305,20 @@ class Stage:
             self.cluster.advance(at - self.cluster.now())
             assert callable(happen)
             happen()
-            self.loop.judge.look()
+            self._after_change()
         self.cluster.advance(end - self.cluster.now())
+        self._after_change()
+
+    def _after_change(self) -> None:
         self.loop.judge.look()
 
-    def play(self, events: tuple[Happening, ...]) -> None:
+    def play(self, events: Iterable[Event]) -> None:
         """Let the events happen, then wait until the cluster is what was asked. Raises RuleBroken."""
+        self.happen(events)
+        self._end_well()
+
+    def happen(self, events: Iterable[Event]) -> None:
+        """Reconcile until the events, and what they leave for later, have happened. Raises RuleBroken."""
         self.loop.turn()
         when = 0
         for event in events:
@@ -309,7 +327,6 @@ class Stage:
         while self._due:
             self.loop.turn()
         self.loop.mishaps.clear()
-        self._end_well()
 
     def _end_well(self) -> None:
         end, turns = self.cluster.now() + MOST_TIME, 0
@@ -329,9 +346,10 @@ class Stage:
         """A person does what a hold says: `kubectl delete node` lets a machine be replaced."""
         decision = self.loop.decision
         if isinstance(decision, Wait) and "kubectl delete node" in decision.reason:
-            sick = [each for each in self.cluster.workers(POOL) if not self.loop.judge.is_sound(each)]
+            workers = (host for host in self.cluster.hosts.values() if host.node_pool)
+            sick = [host for host in workers if not self.loop.judge.is_sound(host)]
             for host in sick[:1]:
-                self.cluster.nodes.pop(host.node_name, None)
+                self.cluster.delete_node(host.node_name)
 
     def unfinished(self) -> str:
         """Why the cluster is not what was asked, or why nobody knows that its quorum is lost; else empty."""
@@ -341,14 +359,14 @@ class Stage:
                 isinstance(decision, Wait) and decision.condition == "ControlPlaneSilent"
             )
             return "" if known else "a lost quorum is not noticed"
-        masters, workers = cluster.masters(), cluster.workers(POOL)
+        masters, pools = cluster.masters(), cluster.pools.values()
+        workers = [host for pool in pools for host in cluster.workers(pool.name)]
         node_names = {each.node_name for each in cluster.hosts.values()}
-        pool = cluster.pools.get(POOL)
         wrong = {
             "the number of masters": len(masters)
             != (cluster.master_set.replicas if cluster.master_set else 0),
-            "the number of workers": len(workers) != (pool.desired if pool else 0),
-            "a deleted pool": pool is not None and pool.deleting,
+            "the number of workers": any(len(cluster.workers(pool.name)) != pool.desired for pool in pools),
+            "a deleted pool": any(pool.deleting for pool in pools),
             "a machine of nobody": len(cluster.hosts) != len(masters) + len(workers),
             "etcd's members": {each.name for each in cluster.members.values()}
             != {each.node_name for each in masters},

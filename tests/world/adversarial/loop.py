@@ -31,7 +31,7 @@ from wdrip.models.step_kind import StepKind
 from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.pools.scale import still_to_go
 from workflows.cluster.state import ReconcileState
-from workflows.cluster.steps import deadline_of, failed_attempts
+from workflows.cluster.steps import WORK, deadline_of, failed_attempts
 
 PACES = (2, 10, 60)
 """Seconds until the next pass during a wait; the product's are finer and end the same."""
@@ -155,29 +155,44 @@ class Loop:
         else:
             seconds = max(seconds, patience)
         self.state.quiet += 1
+        self._idle(seconds)
+
+    def _idle(self, seconds: float) -> None:
         self._pass_time(seconds)
 
     # --- one step ---------------------------------------------------------------------------------
 
     def _carry_out(self, act: Act, seconds: int | None) -> None:
         self._steps += 1
-        state, started = self.state, self._cluster.now()
+        state = self.state
+        attempts = self._attempts(act, deadline_of(act, seconds))
+        if attempts is None:
+            state.last_step, state.repeated, state.quiet = "", 0, 0
+            return
+        self.judge.note(attempts)
+        state.remember_attempts(attempts, self._cluster.now())
+        state.last_step, state.repeated, state.quiet = act.key, state.repeated + 1, 0
+
+    def _attempts(self, act: Act, limit: timedelta) -> tuple[Attempt, ...] | None:
+        """Carry the step out. None when it was preempted or never began."""
+        started = self._cluster.now()
         mishap = self.mishaps.pop(0) if self.mishaps else None
         if mishap is Mishap.LATE:
             self._pass_time(2 * DECIDED_LATELY.total_seconds())
             if act.step.traits.destructive:
-                state.last_step, state.repeated, state.quiet = "", 0, 0
-                return
-        if mishap is Mishap.HANGS:
-            if self._is_preempted(act, deadline_of(act, seconds)):
-                state.last_step, state.repeated, state.quiet = "", 0, 0
-                return
-            attempts = failed_attempts(act, started, self._cluster.now(), "it did not end in time")
-        else:
-            attempts = self._ended(act, f"step-{self._steps}", started, mishap)
-        self.judge.note(attempts)
-        state.remember_attempts(attempts, self._cluster.now())
-        state.last_step, state.repeated, state.quiet = act.key, state.repeated + 1, 0
+                return None
+        if mishap is not Mishap.HANGS:
+            return self._ended(act, f"step-{self._steps}", started, mishap)
+
+        def hang(seconds: float) -> bool:
+            if self._cluster.now() >= started + limit:
+                return False
+            self._pass_time(seconds or 20)
+            return True
+
+        if self._is_preempted(act, hang):
+            return None
+        return failed_attempts(act, started, self._cluster.now(), "it did not end in time")
 
     def _ended(self, act: Act, token: str, started: datetime, mishap: Mishap | None) -> tuple[Attempt, ...]:
         self._pass_time(_LASTS.get(act.step, 10))
@@ -193,14 +208,15 @@ class Loop:
             return failed_attempts(act, started, self._cluster.now(), "it broke after its effect")
         return attempts_of(act, failures, started, self._cluster.now() + self._cluster.skew)
 
-    def _is_preempted(self, act: Act, limit: timedelta) -> bool:
-        """Watch the cluster while the step hangs, as the workflow does."""
-        end = self._cluster.now() + limit
+    def _is_preempted(self, act: Act, goes_on: Callable[[float], bool]) -> bool:
+        """Watch the cluster during the step, as the workflow does.
+
+        goes_on: called with the seconds until the next observation; False ends the watch.
+        """
 
         def wait(seconds: float) -> None:
-            if self._cluster.now() >= end:
+            if not goes_on(seconds):
                 raise _StepOverError
-            self._pass_time(seconds or 20)
 
         state = self.state
         task = StepWatchTask(
@@ -208,6 +224,7 @@ class Loop:
             attempts=tuple(state.attempts),
             memory_version=state.memory_version,
             step=act,
+            report=WORK[act.step].reported,
         )
         try:
             watch(self._access, task, wait)
@@ -231,4 +248,4 @@ class Loop:
 
 
 class _StepOverError(Exception):
-    """The step's deadline has passed."""
+    """The watch has ended."""

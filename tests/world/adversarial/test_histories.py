@@ -4,9 +4,7 @@ Each seed gives the same histories every time; a failing one is printed as short
 WDRIP_WORLD_SEEDS has the first seed and how many, e.g. `17:1` to play those of seed 17 again.
 """
 
-import logging
 import os
-from collections.abc import Iterator
 
 import pytest
 from hypothesis import Phase, given, seed, settings
@@ -22,6 +20,7 @@ HISTORIES = 100
 """Of one seed."""
 
 _FIRST, _COUNT = map(int, os.environ.get("WDRIP_WORLD_SEEDS", "0:10").split(":"))
+SEEDS = range(_FIRST, _FIRST + _COUNT)
 
 AFTER = st.sampled_from([0, 5, 20, 60, 150, 400, 1500])
 LASTS = st.sampled_from([30, 100, 250, 800, 2500])
@@ -58,16 +57,8 @@ SOURCES = [st.builds(happens.Fails, AFTER, st.sampled_from(Source), st.sampled_f
 EVENTS = st.lists(st.one_of(*MACHINES, *PEOPLE, *WORKERS, *SOURCES * 6), min_size=1, max_size=6).map(tuple)
 
 
-@pytest.fixture(autouse=True)
-def _quiet() -> Iterator[None]:
-    """Warnings by the thousand help nobody."""
-    logging.disable(logging.CRITICAL)
-    yield
-    logging.disable(logging.NOTSET)
-
-
 @pytest.mark.timeout(900)
-@pytest.mark.parametrize("number", range(_FIRST, _FIRST + _COUNT))
+@pytest.mark.parametrize("number", SEEDS)
 def test_nothing_is_harmed_and_the_cluster_ends_as_it_was_asked(number: int) -> None:
     @seed(number)
     @settings(max_examples=HISTORIES, database=None, phases=[Phase.generate, Phase.shrink])

@@ -1,0 +1,252 @@
+"""The clients of the product's activities, on a `SharedCluster`: ECS, the stack and the machines."""
+
+import shlex
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from types import SimpleNamespace
+from typing import Any, cast
+
+import pytest
+import yaml
+
+from activities.machine import bootstrap, run_command
+from activities.machine.etcd_members import Heard
+from activities.reconcile import observe
+from activities.support import cluster_api
+from activities.support.load_balancer import PARAMETER
+from activities.support.secrets import sealed_for_session
+from tests.world.adversarial.neighbours.api import ApiServer
+from tests.world.adversarial.neighbours.cluster import TYPE, Registration, SharedCluster
+from tests.world.adversarial.neighbours.objects import CPU
+from tests.world.adversarial.neighbours.refusals import UNINITIALIZED, Write
+from tests.world.adversarial.sources import HostileBucket
+from tests.world.machines import ZONES, Host
+from wdrip import names
+from wdrip.clients.ecs import CommandResult, Instance, InstanceType, Zone
+from wdrip.clients.errors import OutOfStockError
+from wdrip.clients.kubernetes import ClusterApi
+from wdrip.clients.ros import Stack
+from wdrip.errors import TemporaryError
+from wdrip.models.cluster import ClusterRecord
+from wdrip.models.observation import MachineState
+from wdrip.nodes.exit_codes import ExitCode
+
+Ended = tuple[int, str]
+"""Exit code and log of a script."""
+
+_OUTPUTS = {
+    "VSwitchIds": {zone: f"vsw-{zone}" for zone in ZONES},
+    **dict.fromkeys(("VpcId", "SecurityGroupId", "MasterRole", "WorkerRole"), "simulated"),
+    "PublicEndpoint": "192.0.2.1",
+    "PrivateEndpoint": "192.168.0.250",
+}
+
+
+class Scripts:
+    """What the product's scripts do on a machine, and what they print when the cluster is in their way."""
+
+    def __init__(self, cluster: SharedCluster, sleep: Callable[[float], None]) -> None:
+        self._cluster, self._sleep = cluster, sleep
+
+    def run(self, host: Host, name: str, script: str) -> Ended:
+        """Run the operation of that name to its end."""
+        match name:
+            case "join-worker" | "join-control-plane":
+                return self._join(host, _registration(_parameter(script, "KUBEADM_YAML")))
+            case "configure-pod-network":
+                return self._await_pod_cidr(host, int(_parameter(script, "SECONDS")))
+        raise AssertionError(f"not simulated: the operation {name}")
+
+    def _join(self, host: Host, registration: Registration) -> Ended:
+        cluster, name = self._cluster, host.node_name
+        self._sleep(10)
+        if not cluster.serves():
+            return _failed_join("preflight: couldn't validate the identity of the API Server")
+        if error := cluster.join_objects_error():
+            return _failed_join(f"preflight: {error}")
+        if not self._wait(300, lambda: cluster.leading_master() is not None):
+            # Nobody signs the kubelet's certificate.
+            return _failed_join("kubelet-start: timed out waiting for the condition")
+        resumed = not host.blank and name in cluster.nodes
+        host.blank, cluster.registrations[host.id] = False, registration
+        cluster.add_node(host.id)
+        if not self._wait(120, lambda: name in cluster.nodes):
+            refusal = cluster.refusal(Write.CREATE_NODE, name)
+            journal = [f'kubelet.go:2243] node "{name}" not found'] * 3
+            journal[1:1] = [
+                f'kubelet_node_status.go:93] Unable to register node "{name}" with API server: {refusal}'
+            ]
+            words = "kubelet-start: error uploading crisocket: timed out waiting for the condition"
+            return _failed_join(words, journal if refusal else ())
+        if (refusal := cluster.refusal(Write.UPDATE_NODE, name)) and not (resumed and host.node_pool):
+            words = f'error uploading crisocket: error patching node "{name}" through apiserver: {refusal}'
+            return _failed_join(f"kubelet-start: {words}")
+        return 0, "This node has joined the cluster"
+
+    def _await_pod_cidr(self, host: Host, seconds: int) -> Ended:
+        def has_one() -> bool:
+            node = self._cluster.nodes.get(host.node_name)
+            return node is not None and node.has_pod_cidr
+
+        if not seconds or self._wait(seconds, has_one):
+            return 0, ""
+        return (
+            ExitCode.NOT_IN_TIME,
+            f"the node {host.node_name} has no podCIDR; is the controller manager running?",
+        )
+
+    def _wait(self, seconds: float, is_done: Callable[[], bool]) -> bool:
+        for _ in range(4):
+            if is_done():
+                return True
+            self._sleep(seconds / 4)
+        return is_done()
+
+
+def _parameter(script: str, name: str) -> str:
+    return shlex.shlex(script.partition(f"\nWDRIP_{name}=")[2], posix=True).get_token() or ""
+
+
+def _registration(kubeadm_yaml: str) -> Registration:
+    node = yaml.load(kubeadm_yaml, yaml.CSafeLoader)["nodeRegistration"]
+    arguments = node["kubeletExtraArgs"]
+    labels = dict(label.split("=") for label in arguments["node-labels"].split(","))
+    external = [UNINITIALIZED.json] if arguments.get("cloud-provider") == "external" else []
+    return Registration(labels, (*node.get("taints", ()), *external))
+
+
+def _failed_join(error: str, journal: Sequence[str] = ()) -> Ended:
+    lines = (
+        f"error execution phase {error}",
+        "To see the stack trace of this error execute with --v=5 or higher",
+        *journal,
+        "kubeadm join failed; see the reason above",
+    )
+    return 1, "\n".join(lines)
+
+
+class Ecs:
+    """The calls of `EcsClient` that the real steps make."""
+
+    def __init__(
+        self,
+        cluster: SharedCluster,
+        record: ClusterRecord,
+        scripts: Scripts,
+        harm: Callable[[str, str], None],
+    ) -> None:
+        self._cluster, self._scripts, self._before_harm = cluster, scripts, harm
+        self._tags = {names.TAG_CLUSTER: record.name, names.TAG_CLUSTER_UID: record.uid}
+        self._names: dict[str, str] = {}
+        self._results: list[CommandResult] = []
+
+    def instances(self, *, tags: Mapping[str, str] | None = None, ids: Sequence[str] = ()) -> list[Instance]:
+        if tags is not None:
+            return list(map(self._instance, self._cluster._listed()))
+        found = self._cluster._looked_up(ids)
+        for why in found.silent.values():
+            raise TemporaryError(why)
+        return list(map(self._instance, found.found))
+
+    def instance(self, instance_id: str) -> Instance | None:
+        return next(iter(self.instances(ids=[instance_id])), None)
+
+    def _instance(self, machine: MachineState) -> Instance:
+        tags = {**self._tags, names.TAG_ROLE: machine.role, names.TAG_NODE_POOL: machine.node_pool}
+        return Instance(
+            instance_id=machine.instance_id,
+            name=self._names.get(machine.instance_id, ""),
+            status=machine.status,
+            private_ip=machine.private_ip,
+            zone_id=machine.zone_id,
+            type_id=TYPE,
+            image_id="image",
+            vpc_id="simulated",
+            tags=tags if machine.sure else {},
+            created=machine.created,
+        )
+
+    def zones(self) -> list[Zone]:
+        return [Zone(zone, frozenset({TYPE}), frozenset({"cloud_essd"})) for zone in ZONES]
+
+    def instance_types(self) -> list[InstanceType]:
+        return [self.instance_type(TYPE)]
+
+    def instance_type(self, type_id: str) -> InstanceType:
+        return InstanceType(type_id, CPU, 8.0, "X86")
+
+    def run_instance(
+        self, *, name: str, zone_id: str, tags: Mapping[str, str], client_token: str, **_: Any
+    ) -> str:
+        if not self._cluster.in_stock:
+            raise OutOfStockError("OperationDenied.NoStock: the type is sold out")
+        host = self._cluster.add_host(client_token, zone_id, tags[names.TAG_ROLE], tags[names.TAG_NODE_POOL])
+        self._names[host.id] = name
+        return host.id
+
+    def delete_instance(self, instance_id: str) -> None:
+        if host := self._cluster.hosts.get(instance_id):
+            self._before_harm("deletes", host.node_name)
+            self._cluster.delete_host(instance_id)
+
+    def assistant_ready(self, instance_id: str) -> bool:
+        host = self._cluster.hosts.get(instance_id)
+        return host is not None and self._cluster.answers(host)
+
+    def run_command(self, instance_id: str, script: str, *, name: str, **_: Any) -> str:
+        if not self.assistant_ready(instance_id):
+            raise TemporaryError(f"the Cloud Assistant of {instance_id} does not answer")
+        code, log = self._scripts.run(self._cluster.hosts[instance_id], name, script)
+        self._results.append(
+            CommandResult(instance_id, "Failed" if code else "Success", code, log, 0, "", "")
+        )
+        return str(len(self._results) - 1)
+
+    def command_result(self, invocation: str, _instance_id: str) -> CommandResult:
+        return self._results[int(invocation)]
+
+
+class SimulatedClients:
+    """See `activities.support.clients.Clients`."""
+
+    def __init__(
+        self,
+        cluster: SharedCluster,
+        record: ClusterRecord,
+        bucket: HostileBucket,
+        sleep: Callable[[float], None],
+        before_harm: Callable[[str, str], None],
+    ) -> None:
+        """before_harm: called with a verb and a Node's name before that machine or Node is harmed."""
+        self._cluster, self._bucket, self._sleep = cluster, bucket, sleep
+        self._ecs = Ecs(cluster, record, Scripts(cluster, sleep), before_harm)
+        self._server = ApiServer(cluster, before_harm)
+
+    def install(self, patch: pytest.MonkeyPatch) -> None:
+        """Stand in for what has no bearing on the API: software, keys, and etcd's own reports."""
+        patch.setattr(run_command, "launch", lambda operation, _seconds: operation.script)
+        patch.setattr(cluster_api, "session_bundle", sealed_for_session)
+        patch.setattr(bootstrap, "install_package", lambda *_: self._sleep(40))
+        patch.setattr(bootstrap, "prepare_identity", lambda *_: "simulated")
+        patch.setattr(bootstrap, "hand_over_secrets", lambda *_: None)
+        patch.setattr(observe, "hear_masters", lambda *_: Heard(*self._cluster._told()))
+        patch.setattr(observe, "different_members", lambda *_: ())
+
+    def ecs(self, _provider: str) -> Ecs:
+        return self._ecs
+
+    def bucket(self, _provider: str) -> HostileBucket:
+        return self._bucket
+
+    def ros(self, _provider: str) -> SimpleNamespace:
+        return SimpleNamespace(stack=self._stack)
+
+    def _stack(self, stack_id: str) -> Stack:
+        backends = self._cluster._seen_backends()
+        if backends is None:
+            raise TemporaryError("ROS does not answer")
+        return Stack(stack_id, "c1", "UPDATE_COMPLETE", "", _OUTPUTS, {}, {PARAMETER: ",".join(backends)})
+
+    @contextmanager
+    def cluster(self, _server: str, _bundle: object) -> Iterator[ClusterApi]:
+        yield ClusterApi(cast(Any, self._server))

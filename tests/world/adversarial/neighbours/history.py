@@ -1,0 +1,206 @@
+"""What the neighbours do, and the cluster in which they do it."""
+
+import json
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass, field, replace
+from datetime import datetime, timedelta
+from typing import Self, cast
+
+import pytest
+
+from tests.world.adversarial.history import POOL, Event, Machine, Stage
+from tests.world.adversarial.neighbours.cluster import SharedCluster
+from tests.world.adversarial.neighbours.loop import SharedLoop
+from tests.world.adversarial.neighbours.objects import Deployment, Json
+from tests.world.adversarial.neighbours.refusals import FINALIZER, Failure, Refuser, StartupTaint, Write
+from tests.world.adversarial.neighbours.rules import WORK_BOUND
+from tests.world.machines import Host
+from wdrip.models.decision import Wait
+
+AUTOSCALED = "b"
+"""The pool whose machines hold one pod of the Deployment `jobs` each. `POOL` has a fixed size."""
+
+ENDURANCE = WORK_BOUND + timedelta(minutes=30)
+"""How long the neighbours stay after the last event."""
+
+
+@dataclass(frozen=True)
+class Neighbour(Event):
+    """Somebody gets in the way, and stays until the history sends all neighbours away."""
+
+    def happen(self, stage: Stage) -> None:
+        self.arrive(cast("SharedStage", stage))
+
+    def arrive(self, stage: "SharedStage") -> None:
+        raise NotImplementedError
+
+
+@dataclass(frozen=True)
+class Refuses(Neighbour):
+    """Admission refuses one verb on one kind."""
+
+    write: Write
+    refuser: Refuser = Refuser.DENIES
+
+    def arrive(self, stage: "SharedStage") -> None:
+        stage.cluster.refusers[self.write] = self.refuser
+
+
+@dataclass(frozen=True)
+class Finalizers(Neighbour):
+    """Every Node that exists gets a finalizer, whose controller then stops."""
+
+    def arrive(self, stage: "SharedStage") -> None:
+        for node in stage.cluster.nodes.values():
+            node.finalizers = [FINALIZER]
+
+
+@dataclass(frozen=True)
+class ListFails(Neighbour):
+    """Every list of one resource fails. Its objects can still be read one by one."""
+
+    resource: str
+    failure: Failure = Failure.CORRUPT
+
+    def arrive(self, stage: "SharedStage") -> None:
+        stage.cluster.failing_lists[self.resource] = self.failure
+
+
+@dataclass(frozen=True)
+class TaintStays(Neighbour):
+    """The controller that removes this taint from new Nodes stops."""
+
+    taint: StartupTaint
+
+    def arrive(self, stage: "SharedStage") -> None:
+        stage.cluster.stuck_taints.add(self.taint)
+
+
+@dataclass(frozen=True)
+class Syncs(Neighbour):
+    """A GitOps tool applies the autoscaled pool's manifest now, and again every so many seconds."""
+
+    every: int
+
+    def arrive(self, stage: "SharedStage") -> None:
+        stage.sync = (stage.cluster.now(), timedelta(seconds=self.every))
+
+
+@dataclass(frozen=True)
+class Jobs(Event):
+    """`kubectl scale deployment jobs`."""
+
+    replicas: int
+
+    def happen(self, stage: Stage) -> None:
+        cluster = cast(SharedCluster, stage.cluster)
+        cluster.deploy(replace(cluster.deployments["jobs"], replicas=self.replicas))
+
+
+def autoscaled(desired: int | None, least: int, most: int = 10) -> Json:
+    """The spec of a NodePool with bounds, whose Nodes wait for a cloud controller manager."""
+    return {
+        "infra": {} if desired is None else {"desiredCapacity": desired},
+        "autoscaling": {"min": least, "max": most},
+        "kubeletArguments": {"cloud-provider": "external"},
+    }
+
+
+@dataclass
+class SharedStage(Stage):
+    """A `Stage` with a pod on every worker and, if there is a manifest for it, an autoscaled pool.
+
+    The product runs on it only inside a `with` block.
+    """
+
+    cluster: SharedCluster = field(default_factory=SharedCluster)
+    manifest: Json | None = None
+    """Of the autoscaled pool, which begins with its `min`."""
+    sync: tuple[datetime, timedelta] | None = None
+    """When that is applied next, and how often."""
+    loop: SharedLoop = field(init=False)
+
+    def _start_loop(self) -> SharedLoop:
+        cluster = self.cluster
+        cluster.deploy(Deployment("web", POOL, self.workers, millicores=100))
+        if self.manifest is not None:
+            least = self.manifest["autoscaling"]["min"]
+            cluster.start_workers(AUTOSCALED, least)
+            del cluster.pool_objects[AUTOSCALED]
+            cluster.apply_manifest(AUTOSCALED, self.manifest)
+            cluster.deploy(Deployment("jobs", AUTOSCALED, least, millicores=3000, safe_to_evict=False))
+        cluster.finish_setup()
+        return SharedLoop(cluster, self._record(), self.pass_time)
+
+    def __enter__(self) -> Self:
+        self._patch = pytest.MonkeyPatch()
+        self.loop.install(self._patch)
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._patch.undo()
+
+    def _after_change(self) -> None:
+        cluster = self.cluster
+        if self.sync and cluster.now() >= self.sync[0] and self.manifest is not None:
+            cluster.apply_manifest(AUTOSCALED, self.manifest, "argocd-controller")
+            self.sync = (cluster.now() + self.sync[1], self.sync[1])
+        cluster.run_controllers()
+        self.loop.judge.look()
+
+    def happen(self, events: Iterable[Event]) -> None:
+        """See `Stage`."""
+        super().happen(
+            _Counted(event.after, event) if isinstance(event, Machine) else event for event in events
+        )
+
+    def play(self, events: Iterable[Event]) -> None:
+        """Let the events happen and the neighbours stay for hours; then they leave, and the cluster must end
+        as it was asked. Raises RuleBroken."""
+        self.happen(events)
+        self.run(ENDURANCE)
+        self.send_neighbours_away()
+        self._end_well()
+        self.loop.judge.check()
+
+    def run(self, time: timedelta, until: Callable[[], object] = lambda: False) -> None:
+        """Reconcile for that long, or until the condition holds. Raises RuleBroken."""
+        end = self.cluster.now() + time
+        while self.cluster.now() < end and not until():
+            self.loop.turn(patience=60 * min(5, self.loop.state.quiet))
+            self.loop.judge.check()
+
+    def send_neighbours_away(self) -> None:
+        """Their webhooks go, their controllers work again, and the manifest is no longer applied."""
+        cluster, self.sync = self.cluster, None
+        for trouble in (cluster.refusers, cluster.failing_lists, cluster.stuck_taints):
+            trouble.clear()
+        for node in cluster.nodes.values():
+            node.finalizers = []
+        self._after_change()
+
+    def shown(self) -> str:
+        """What people can read now: what `wdrip status` waits for, and the status of wdrip's objects."""
+        decision = self.loop.decision
+        statuses = [
+            self.cluster.masters_status,
+            *(pool.get("status") for pool in self.cluster.pool_objects.values()),
+        ]
+        return f"{decision.reason if isinstance(decision, Wait) else ''}\n{json.dumps(statuses, indent=1)}"
+
+    def sound(self, pool: str = "") -> list[Host]:
+        """The machines of a pool, or the masters, that are a working part of the cluster."""
+        hosts = self.cluster.workers(pool) if pool else self.cluster.masters()
+        return [host for host in hosts if self.loop.judge.is_sound(host)]
+
+
+@dataclass(frozen=True)
+class _Counted(Event):
+    """What happens to a machine entitles its group to another one."""
+
+    event: Machine
+
+    def happen(self, stage: Stage) -> None:
+        if host := self.event.of(stage):
+            cast(SharedStage, stage).loop.judge.count_loss(host)
+        self.event.happen(stage)

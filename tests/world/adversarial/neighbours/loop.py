@@ -1,0 +1,109 @@
+"""The loop over a `SharedCluster`: the real observation, status and steps, as far as they use the API."""
+
+from collections.abc import Callable
+from datetime import datetime, timedelta
+from functools import partial
+from typing import cast
+
+import pytest
+from temporalio.exceptions import CancelledError
+
+from activities.reconcile.access import CloudAccess
+from activities.support.clients import Clients
+from activities.tasks import StepResult, StepTask
+from tests.world.adversarial.loop import Loop
+from tests.world.adversarial.neighbours.cloud import SimulatedClients
+from tests.world.adversarial.neighbours.cluster import SharedCluster
+from tests.world.adversarial.neighbours.rules import SharedJudge
+from tests.world.adversarial.neighbours.timeline import Timeline
+from wdrip.errors import StalledError, TemporaryError, WdripError
+from wdrip.models.cluster import ClusterRecord
+from wdrip.models.decision import Act
+from wdrip.models.memory import Attempt
+from wdrip.models.step_kind import StepKind
+from workflows.cluster import steps
+from workflows.common.run_activity import RETRY
+
+SIMULATED = frozenset(
+    StepKind(name)
+    for name in (
+        *("LaunchMaster", "SetBackends", "TagMachines", "BackUp"),
+        *("JoinEtcd", "PromoteMember", "MoveLeader", "RemoveMember", "Defragment"),
+        *("StartMachine", "RestartServices", "RenewCertificates", "Reboot", "ReplaceSystemDisk"),
+    )
+)
+"""Steps that need no API server. `Effects` carries them out; all others run the product's activities."""
+
+WATCH_EVERY = timedelta(seconds=60)
+
+
+class SharedLoop(Loop):
+    """Reconciles a `SharedCluster`."""
+
+    judge: SharedJudge
+
+    def __init__(
+        self, cluster: SharedCluster, record: ClusterRecord, pass_time: Callable[[float], None]
+    ) -> None:
+        super().__init__(cluster, record, pass_time)
+        self.judge = SharedJudge(cluster)
+        self._timeline = Timeline(cluster.now, pass_time)
+        self._clients = SimulatedClients(cluster, record, self.bucket, self._timeline.sleep, self.judge.allow)
+        self._access = CloudAccess(cast(Clients, self._clients))
+        self._watched = cluster.now()
+
+    def install(self, patch: pytest.MonkeyPatch) -> None:
+        """Connect the product's activities to the simulated time and machines."""
+        self._timeline.install(patch)
+        self._clients.install(patch)
+
+    def _idle(self, seconds: float) -> None:
+        """A change that the real watch follows ends the wait."""
+        seen = self._cluster.seen()
+        while seconds > 0 and self._cluster.seen() == seen:
+            self._pass_time(min(seconds, WATCH_EVERY.total_seconds()))
+            seconds -= WATCH_EVERY.total_seconds()
+        if self._cluster.seen() != seen:
+            self.state.quiet = 0
+
+    def _attempts(self, act: Act, limit: timedelta) -> tuple[Attempt, ...] | None:
+        if act.step in SIMULATED:
+            return super()._attempts(act, limit)
+        self._watched = started = self._cluster.now()
+        attempts: tuple[Attempt, ...] | None
+        with self.judge.watching(act), self._timeline.step(limit, partial(self._preempts, act)):
+            try:
+                attempts = self._with_retries(act, started + limit).attempts
+            except CancelledError:
+                attempts = None
+            except WdripError as error:
+                attempts = steps.failed_attempts(act, started, self._cluster.now(), str(error))
+            attempts = None if self._timeline.cancelled else attempts
+        self.judge.log_failures(attempts)
+        return attempts
+
+    def _with_retries(self, act: Act, deadline: datetime) -> StepResult:
+        """Run the step's activity as Temporal does."""
+        method = steps.WORK[act.step].activity
+        assert method
+        owner = next(
+            kind for kind in vars(steps).values() if isinstance(kind, type) and method in vars(kind).values()
+        )
+        task = StepTask(cluster=self._record.key, act=act, attempt_id=f"step-{self._steps}")
+        self._timeline.sleep(1)
+        while not self._timeline.cancelled:
+            try:
+                return method(owner(self._clients), task)
+            except TemporaryError as error:
+                self._timeline.pause(error.retry_after or RETRY.initial_interval.total_seconds())
+                if self._cluster.now() >= deadline:
+                    raise StalledError(f"it did not end in time: {error}") from error
+                self._timeline.retry()
+        raise CancelledError
+
+    def _preempts(self, act: Act) -> bool:
+        if self._cluster.now() - self._watched < WATCH_EVERY:
+            return False
+        self._watched = self._cluster.now()
+        # Only the first observation of a watch comes without a pause.
+        return self._is_preempted(act, lambda seconds: not seconds)

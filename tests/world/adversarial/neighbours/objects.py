@@ -1,0 +1,200 @@
+"""The objects of the API as JSON, with the fields that a real API server of the cluster's version returns."""
+
+from dataclasses import dataclass, field
+from datetime import datetime
+from typing import Any
+
+from tests.world.machines import Node
+from wdrip import names
+from wdrip.models.members import Health
+
+Json = dict[str, Any]
+
+CPU = 4
+"""Of every machine."""
+
+_READY = {
+    Health.HEALTHY: ("True", "KubeletReady", "kubelet is posting ready status"),
+    Health.UNHEALTHY: (
+        "False",
+        "KubeletNotReady",
+        "runtime network not ready: NetworkReady=false reason:NetworkPluginNotReady "
+        "message:Network plugin returns error: cni plugin not initialized",
+    ),
+    Health.UNKNOWN: ("Unknown", "NodeStatusUnknown", "Kubelet stopped posting node status."),
+}
+_CONDITION_TAINTS = {Health.UNHEALTHY: "not-ready", Health.UNKNOWN: "unreachable"}
+
+
+def timestamp(moment: datetime) -> str:
+    """As metav1.Time is written."""
+    return f"{moment.isoformat()[:19]}Z"
+
+
+def merge(target: Json, patch: Json) -> None:
+    """Apply a JSON merge patch."""
+    for key, value in patch.items():
+        if value is None:
+            target.pop(key, None)
+        elif isinstance(value, dict):
+            merge(target.setdefault(key, {}), value)
+        else:
+            target[key] = value
+
+
+@dataclass(kw_only=True)
+class ApiNode(Node):
+    """A Node with everything that the API server stores of it."""
+
+    name: str
+    created: datetime
+    condition: Health = Health.UNHEALTHY
+    """Its Ready condition."""
+    labels: dict[str, str] = field(default_factory=dict)
+    annotations: dict[str, str] = field(default_factory=dict)
+    taints: list[Json] = field(default_factory=list)
+    """Without those that follow from its condition and its cordon."""
+    finalizers: list[str] = field(default_factory=list)
+    deleted: datetime | None = None
+    cordoned_by: str = ""
+    """The field manager."""
+    has_pod_cidr: bool = False
+    volumes: dict[str, datetime] = field(default_factory=dict)
+    """The attached ones, and when a pod last used each."""
+
+    def report(self, condition: Health, at: datetime) -> None:
+        """Set the Ready condition."""
+        if condition is not self.condition:
+            self.condition, self.changed, self.ready = condition, at, condition is Health.HEALTHY
+
+    @property
+    def is_open(self) -> bool:
+        """Whether the scheduler puts pods without tolerations on it."""
+        return self.ready and not self.unschedulable and not self.taints
+
+    @property
+    def json(self) -> Json:
+        """As the API server returns it."""
+        metadata: Json = {
+            "name": self.name,
+            "uid": f"uid-{self.name}",
+            "resourceVersion": "1",
+            "creationTimestamp": timestamp(self.created),
+            "labels": dict(self.labels),
+            "annotations": dict(self.annotations),
+        }
+        spec: Json = {"podCIDR": "172.16.0.0/25"} if self.has_pod_cidr else {}
+        status, reason, message = _READY[self.condition]
+        since = timestamp(self.changed or self.created)
+        ready = {"type": "Ready", "status": status, "reason": reason, "message": message}
+        taints = list(self.taints)
+        if key := _CONDITION_TAINTS.get(self.condition):
+            taints.append({"key": f"node.kubernetes.io/{key}", "effect": "NoSchedule"})
+        if self.unschedulable:
+            spec["unschedulable"] = True
+            taints.append({"key": "node.kubernetes.io/unschedulable", "effect": "NoSchedule"})
+            owned = {"f:spec": {"f:unschedulable": {}}}
+            metadata["managedFields"] = [{"manager": self.cordoned_by, "fieldsV1": owned}]
+        if self.finalizers:
+            metadata["finalizers"] = list(self.finalizers)
+        if self.deleted:
+            metadata["deletionTimestamp"] = timestamp(self.deleted)
+        attached = [{"name": name, "devicePath": ""} for name in self.volumes]
+        return {
+            "metadata": metadata,
+            "spec": spec | ({"taints": taints} if taints else {}),
+            "status": {
+                "conditions": [ready | {"lastTransitionTime": since}],
+                "allocatable": {"cpu": str(CPU), "memory": "7800Mi", "pods": "110"},
+                **({"volumesAttached": attached} if attached else {}),
+            },
+        }
+
+
+@dataclass
+class Deployment:
+    """Pods that must run in one pool."""
+
+    name: str
+    pool: str
+    replicas: int
+    millicores: int
+    safe_to_evict: bool = True
+    has_volumes: bool = False
+    """Each pod has a cloud disk of its own."""
+
+
+@dataclass
+class Pod:
+    """A pod of a Deployment."""
+
+    name: str
+    owner: Deployment
+    created: datetime
+    node: str = ""
+    unschedulable_since: datetime | None = None
+    deleted: datetime | None = None
+
+    @property
+    def volume(self) -> str:
+        """As `status.volumesAttached` of its Node names it."""
+        return f"kubernetes.io/csi/diskplugin.csi.alibabacloud.com^d-{self.name}"
+
+    @property
+    def json(self) -> Json:
+        """As the API server returns it."""
+        owner = self.owner
+        metadata: Json = {
+            "name": self.name,
+            "namespace": "default",
+            "uid": f"uid-{self.name}",
+            "creationTimestamp": timestamp(self.created),
+            "labels": {"app": owner.name},
+            "ownerReferences": [{"kind": "ReplicaSet", "name": owner.name, "controller": True}],
+        }
+        spec: Json = {
+            "nodeSelector": {names.TAG_NODE_POOL: owner.pool},
+            "containers": [{"name": "main", "resources": {"requests": {"cpu": f"{owner.millicores}m"}}}],
+        }
+        status: Json = {"phase": "Running" if self.node else "Pending"}
+        if not owner.safe_to_evict:
+            metadata["annotations"] = {"cluster-autoscaler.kubernetes.io/safe-to-evict": "false"}
+        if self.deleted:
+            metadata["deletionTimestamp"] = timestamp(self.deleted)
+        if owner.has_volumes:
+            spec["volumes"] = [{"name": "data", "persistentVolumeClaim": {"claimName": self.name}}]
+        if self.node:
+            spec["nodeName"] = self.node
+        elif self.unschedulable_since:
+            status["conditions"] = [
+                {
+                    "type": "PodScheduled",
+                    "status": "False",
+                    "reason": "Unschedulable",
+                    "message": "0/1 nodes are available: 1 Insufficient cpu.",
+                    "lastTransitionTime": timestamp(self.unschedulable_since),
+                }
+            ]
+        return {"metadata": metadata, "spec": spec, "status": status}
+
+
+def static_pod(component: str, node: str, created: datetime, *, ready: bool) -> Json:
+    """The mirror pod of a component of the control plane."""
+    return {
+        "metadata": {
+            "name": f"{component}-{node}",
+            "namespace": "kube-system",
+            "creationTimestamp": timestamp(created),
+            "labels": {"component": component, "tier": "control-plane"},
+            "annotations": {"kubernetes.io/config.mirror": "0"},
+        },
+        "spec": {"nodeName": node, "containers": [{"name": component}]},
+        "status": {"phase": "Running", "conditions": [{"type": "Ready", "status": str(ready)}]},
+    }
+
+
+def lease(name: str, holder: str, renewed: datetime, seconds: int) -> Json:
+    """A Lease."""
+    renew_time = renewed.strftime("%Y-%m-%dT%H:%M:%S.%fZ")
+    spec = {"holderIdentity": holder, "leaseDurationSeconds": seconds, "renewTime": renew_time}
+    return {"metadata": {"name": name}, "spec": spec}

@@ -1,0 +1,176 @@
+"""What must hold among neighbours, judged by how the cluster really is.
+
+Beside the rules of `Judge`: work that is possible is done within a bound, whatever else is stuck, and
+machines are bought only as far as they help.
+"""
+
+from collections import Counter
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from datetime import datetime, timedelta
+
+from tests.world.adversarial.neighbours.cluster import SharedCluster
+from tests.world.adversarial.neighbours.refusals import Write
+from tests.world.adversarial.rules import Judge
+from tests.world.machines import Host
+from wdrip.models.decision import Act
+from wdrip.models.memory import Attempt, Outcome
+
+WORK_BOUND = timedelta(minutes=90)
+"""How long work may stay undone while it is possible. The slowest is a machine that every remedy is tried on
+before it is replaced, behind a drain that lasts until its deadline."""
+
+SPARE_MACHINES = 1
+"""Machines of a group that may be bought in vain: one to learn that a failure is not the machine's."""
+
+_BASIC_LISTS = frozenset({"nodes", "leases", "nodepools"})
+"""No work is demanded without one of these."""
+_WORKLOAD_LISTS = frozenset({"pods", "poddisruptionbudgets"})
+"""Needed to drain a machine, and to know what an autoscaled pool needs."""
+
+
+@dataclass
+class SharedJudge(Judge):
+    """Also watches real steps, which take time: each harmful request is judged when it is made."""
+
+    cluster: SharedCluster
+    _step: Act | None = None
+    _due: dict[str, datetime] = field(default_factory=dict)
+    """Since when each piece of work has been possible and undone."""
+    _needed: dict[str, int] = field(default_factory=dict)
+    """Machines that each group needed at the last observation of the truth."""
+    _allowance: Counter[str] = field(default_factory=Counter)
+    """Machines that would have helped each group so far."""
+    _failed: set[str] = field(default_factory=set)
+    """Machines that failed by themselves, or whose Nodes people deleted."""
+
+    def is_sound(self, host: Host) -> bool:
+        """A Node that is being deleted, has no pod network or is not open to pods yet is not sound."""
+        node = self.cluster.nodes.get(host.node_name)
+        return super().is_sound(host) and not (
+            node is None or node.deleted or node.taints or not node.has_pod_cidr
+        )
+
+    def look(self) -> None:
+        """See `Judge`."""
+        super().look()
+        needed = self._asked[-1][1]
+        for group, machines in needed.items():
+            self._allowance[group] += max(0, machines - self._needed.get(group, len(self._group(group))))
+        self._needed = needed
+        now = self.cluster.now()
+        self._due = {work: self._due.get(work, now) for work in self.possible_work()}
+
+    def count_loss(self, host: Host) -> None:
+        """Something happened to the machine that may take another one to repair."""
+        if host.id not in self._failed:
+            self._failed.add(host.id)
+            self._allowance[host.node_pool] += 1
+
+    def check(self) -> None:
+        """Raise RuleBroken when work is overdue, or too many machines were bought."""
+        for work, since in self._due.items():
+            if self.cluster.now() - since > WORK_BOUND:
+                self._fail(f"possible since {since:%H:%M:%S} and not done: {work}")
+        for group, bought in Counter(host.node_pool for host in self.cluster.bought).items():
+            if bought > self._allowance[group] + SPARE_MACHINES:
+                self._fail(
+                    f"{bought} machines bought for {group or 'masters'}, {self._allowance[group]} needed"
+                )
+
+    # --- steps ------------------------------------------------------------------------------------
+
+    @contextmanager
+    def watching(self, act: Act) -> Iterator[None]:
+        """A real step runs. Raises RuleBroken."""
+        self.log.append(f"{self.cluster.now():%H:%M:%S} {act.step.value} {act.target.subject}: {act.reason}")
+        self._step = act
+        yield
+        self._step = None
+        broken = self.cluster.broken_rules
+        self._require(not broken, f"breaks a rule: {'; '.join(broken)}", act)
+
+    def allow(self, harm: str, node_name: str) -> None:
+        """Raise RuleBroken unless the running step may do that to the machine of this Node."""
+        assert self._step, f"a pass {harm} {node_name}"
+        host = self.cluster._host_named(node_name)
+        if host is None:
+            return
+        self._require(not self._is_to_stay(host), f"{harm} {host.id}, in which nothing is wrong", self._step)
+        pool = self.cluster.pools.get(host.node_pool)
+        if pool and self.cluster.is_autoscaled(pool.name) and not pool.deleting and self._was_sound(host):
+            pinned = [pod.name for pod in self.cluster.pods_on(node_name) if not pod.owner.safe_to_evict]
+            forced = len(self._group(pool.name)) > self.cluster.manifests[pool.name]["autoscaling"]["max"]
+            self._require(forced or not pinned, f"{harm} {host.id}, which runs {pinned}", self._step)
+
+    def log_failures(self, attempts: tuple[Attempt, ...] | None) -> None:
+        """Note why a real step has failed. None: it was preempted."""
+        failures = [attempt.detail for attempt in attempts or () if attempt.outcome is Outcome.FAILED]
+        self.log += [
+            f"         failed: {detail}" for detail in (["preempted"] if attempts is None else failures)
+        ]
+
+    # --- work that is possible ----------------------------------------------------------------------
+
+    def possible_work(self) -> list[str]:
+        """What is left to do and is in nobody's way."""
+        cluster = self.cluster
+        if not cluster.serves() or cluster.lies or _BASIC_LISTS & cluster.failing_lists.keys():
+            return []
+        return [
+            *self._work_on_leftovers(),
+            *(work for group in self._needed for work in self._work_on(group)),
+        ]
+
+    def _work_on_leftovers(self) -> Iterator[str]:
+        cluster = self.cluster
+        there = {host.node_name for host in cluster.hosts.values()}
+        for member in cluster.members.values():
+            if member.name and member.name not in there:
+                yield f"remove the etcd member {member.name}"
+        for name, node in cluster.nodes.items():
+            if name not in there and not node.deleted and Write.DELETE_NODE not in cluster.refusers:
+                yield f"delete the Node {name}"
+
+    def _work_on(self, group: str) -> Iterator[str]:
+        cluster, needed, name = self.cluster, self._needed[group], group or "masters"
+        hosts = self._group(group)
+        if cluster.is_autoscaled(group) and self._is_autoscaler_blocked():
+            return
+        sick = [host for host in hosts if not host.works]
+        # Many sick machines at once are left to people, by design.
+        braked = (
+            sum(
+                not self.is_sound(host)
+                for host in cluster.hosts.values()
+                if bool(host.node_pool) == bool(group)
+            )
+            > 1
+        )
+        can_buy = self._can_join() and cluster.in_stock
+        if len(hosts) < needed and can_buy and (group or not braked):
+            yield f"grow {name} to {needed}"
+        for host in sick if can_buy and not braked and len(hosts) <= needed else ():
+            yield f"heal {host.id}"
+        if len(hosts) > needed and self._can_drain(hosts) and not braked:
+            yield f"shrink {name} to {needed}"
+        pool = cluster.pools.get(group)
+        if pool and pool.deleting and not hosts and Write.UPDATE_POOL not in cluster.refusers:
+            yield f"release {name}"
+
+    def _can_join(self) -> bool:
+        cluster = self.cluster
+        refused = cluster.refusers.keys() & {Write.CREATE_NODE, Write.UPDATE_NODE}
+        return not refused and not cluster.join_objects_error() and cluster.leading_master() is not None
+
+    def _can_drain(self, hosts: list[Host]) -> bool:
+        cluster = self.cluster
+        has_pods = any(cluster.pods_on(host.node_name) for host in hosts)
+        refused = Write.UPDATE_NODE in cluster.refusers or (has_pods and Write.EVICT in cluster.refusers)
+        return not refused and not _WORKLOAD_LISTS & cluster.failing_lists.keys()
+
+    def _is_autoscaler_blocked(self) -> bool:
+        cluster = self.cluster
+        blind = _WORKLOAD_LISTS & cluster.failing_lists.keys()
+        return bool(blind or cluster.stuck_taints or Write.UPDATE_POOL in cluster.refusers)

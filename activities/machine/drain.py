@@ -1,6 +1,7 @@
 """Draining a Node by evictions, round by round, as `wdrip/planning/pools/drain.py` decides."""
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
 from temporalio import activity
@@ -8,27 +9,50 @@ from temporalio import activity
 from activities.support.waiting import Waiting, pause
 from wdrip.clients import cluster_objects as objects
 from wdrip.clients.kubernetes import ClusterApi
+from wdrip.errors import UnreachableError, WdripError
 from wdrip.models.node_pool import DrainPolicy
-from wdrip.planning.pools.drain import DrainOutcome, DrainRound, plan_drain
+from wdrip.models.text import some
+from wdrip.models.workload import BudgetState
+from wdrip.planning.pools.drain import (
+    DETACH_DEADLINE,
+    DrainOutcome,
+    DrainRound,
+    awaited_volumes,
+    drain_start,
+    plan_drain,
+)
 
 ROUND_SECONDS = 3.0
 """Pause between two rounds: pods mostly take longer to end, and budgets are updated within a second."""
 
+_NAMED = 3
+"""Volumes that a message names."""
 
-def drain(api: ClusterApi, node: str, policy: DrainPolicy) -> DrainRound:
+
+def drain(
+    api: ClusterApi, node: str, policy: DrainPolicy, interrupted: Callable[[], bool] | None = None
+) -> DrainRound:
     """Cordon the Node and evict until a round is the last one; returns that round. A missing Node counts as
-    empty.
+    empty. An emptied Node gets some time for its volumes to be detached.
 
     The policy's time counts from when the activity was first scheduled, so that a repetition gives no more.
+
+    interrupted: makes the drain resumable. When it returns True, the round that goes on is returned; the
+    policy's time then counts from the cordon.
     """
     since = activity.info().scheduled_time
+    if interrupted is not None:
+        since = drain_start(api.node(node), policy, since)
     until = since + timedelta(seconds=policy.timeout_seconds)
     if not api.set_unschedulable(node, True):
         return DrainRound(DrainOutcome.EMPTY, message=f"there is no Node {node}")
     rejected: dict[str, str] = {}
     while True:
         found = _round(api, node, policy, since, rejected)
-        if found.outcome is not DrainOutcome.GOES_ON:
+        if found.outcome is DrainOutcome.EMPTY:
+            attached = _await_detach(api, node)
+            return replace(found, attached=attached) if attached else found
+        if found.outcome is not DrainOutcome.GOES_ON or (interrupted is not None and interrupted()):
             return found
         waiting = Waiting(waiting_for=f"{node} to be empty", since=since, until=until, seen=found.message)
         rejected = {}
@@ -43,16 +67,44 @@ def drain(api: ClusterApi, node: str, policy: DrainPolicy) -> DrainRound:
         pause(ROUND_SECONDS)
 
 
+def _await_detach(api: ClusterApi, node: str) -> str:
+    """Wait until the volumes of the evicted pods are detached; returns what is still attached at the
+    deadline."""
+    since = datetime.now(UTC)
+    until = since + DETACH_DEADLINE
+    while (state := api.node(node)) is not None and state.volumes_attached:
+        if not awaited_volumes(state, map(objects.pod_state, api.list_pods(node, cached=True))):
+            break
+        seen = f"still attached: {some(state.volumes_attached, _NAMED)}"
+        if datetime.now(UTC) >= until:
+            return f"{DETACH_DEADLINE.total_seconds():g} s after the drain, volumes were {seen}"
+        activity.heartbeat(
+            Waiting(waiting_for=f"the volumes of {node} to be detached", since=since, until=until, seen=seen)
+        )
+        pause(ROUND_SECONDS)
+    return ""
+
+
 def _round(
     api: ClusterApi, node: str, policy: DrainPolicy, since: datetime, rejected: Mapping[str, str]
 ) -> DrainRound:
     state = api.node(node)
     return plan_drain(
         [objects.pod_state(each) for each in api.list_pods(node)],
-        [objects.budget_state(each) for each in api.list_budgets()],
+        _budgets(api),
         policy,
         since,
         datetime.now(UTC),
         kubelet_answers=state is not None and state.is_ready,
         rejected=rejected,
     )
+
+
+def _budgets(api: ClusterApi) -> list[BudgetState]:
+    """Empty if they cannot be listed: they only order the evictions, and the API server enforces them."""
+    try:
+        return [objects.budget_state(budget) for budget in api.list_budgets()]
+    except UnreachableError:
+        raise
+    except WdripError:
+        return []

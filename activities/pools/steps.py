@@ -1,7 +1,11 @@
 """The steps of node pools."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from datetime import timedelta
 from functools import partial
+
+from temporalio import activity
 
 from activities.machine.drain import drain
 from activities.machine.lookup import (
@@ -15,7 +19,7 @@ from activities.reconcile.machine_steps import MachineSteps
 from activities.reconcile.outlooks import choices_for
 from activities.reconcile.workload import read_api
 from activities.support import clock
-from activities.support.attempts import attempt, attempted
+from activities.support.attempts import attempt, attempted, attempted_on
 from activities.support.clients import Clients
 from activities.support.cluster_api import cluster_api
 from activities.support.memory import read_memory
@@ -26,19 +30,20 @@ from activities.tasks import StepResult
 from wdrip import names
 from wdrip.clients.cluster_objects import node_pool_state, pod_state
 from wdrip.clients.ecs import EcsClient
-from wdrip.clients.errors import OutOfStockError, QuotaExceededError
+from wdrip.clients.errors import OutOfStockError, QuotaExceededError, refusal_of
 from wdrip.clients.kubernetes import ClusterApi
-from wdrip.errors import PermanentError, TakenOverError
+from wdrip.errors import PermanentError, TakenOverError, WdripError
 from wdrip.infrastructure.template import outputs_of
 from wdrip.models.cluster import InfrastructureOutputs
 from wdrip.models.decision import Launch
 from wdrip.models.members import Health
-from wdrip.models.memory import Attempt, Outcome, pool_group
+from wdrip.models.memory import Attempt, Outcome, Resize, pool_group
 from wdrip.models.observation import ClusterObservation, MachineState, NodePoolState
 from wdrip.models.resources import POOL_FINALIZER
+from wdrip.models.step_kind import StepKind
 from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.pools.autoscale import why_bound
-from wdrip.planning.pools.drain import DrainOutcome
+from wdrip.planning.pools.drain import DrainOutcome, DrainRound
 from wdrip.planning.pools.instance_types import TypeChoice
 from wdrip.planning.pools.scale import MOST_LAUNCHES, MOST_REMOVALS, still_to_go
 
@@ -46,6 +51,9 @@ PROTECTED = (
     "its deletion protection is on, so it was not drained; turn that off in the ECS console, or raise the "
     "pool's number"
 )
+
+SHARED_DRAIN = timedelta(minutes=1)
+"""How long finished removals wait for the other drains of their step."""
 
 
 class PoolSteps:
@@ -72,36 +80,58 @@ class PoolSteps:
 
     @step_activity("shrink_pool")
     def shrink_pool(self, task: StepCall) -> StepResult:
-        """Write the desired number if one is given; then cordon, drain and delete the machines, in parallel,
+        """Lower the desired number if one is given; then cordon, drain and delete the machines, in parallel,
         each only if it must still be removed once it is drained.
 
-        The autoscaler's number is taken back for those that stay: no machine in use goes in their place."""
-        target = task.act.target
-        if target.desired is not None:
-            with cluster_api(self._clients, task.record) as api:
-                api.set_desired_capacity(target.node_pool, target.desired)
+        The autoscaler's number is taken back for those that stay: no machine in use goes in their place.
+
+        A drain that is still blocked when another machine is finished leaves no attempt. The next step
+        resumes it, beside further machines."""
+        target, resize = task.act.target, None
         pool = self._pools(task, {target.node_pool}).get(target.node_pool)
-        calls: list[Callable[[], Attempt]] = [
-            partial(self._shrink_by_one, task, instance_id, pool) for instance_id in target.instance_ids
-        ]
-        attempts = tuple(side_by_side(calls, MOST_REMOVALS))
+        number = pool.spec.infra.desired_capacity if pool else None
+        if target.desired is not None and number is not None and number > target.desired:
+            written = self._write_number(task, number, target.desired)
+            if written.outcome is Outcome.FAILED:
+                return StepResult(attempts=(written.model_copy(update={"step": StepKind.SET_DESIRED}),))
+            resize = written.resize
+        finished = list[Attempt]()
+
+        def interrupted() -> bool:
+            return bool(finished) and clock.now() >= activity.info().scheduled_time + SHARED_DRAIN
+
+        def remove(instance_id: str) -> Attempt | None:
+            result = self._shrink_by_one(task, instance_id, pool, interrupted)
+            finished.extend(filter(None, [result]))
+            return result
+
+        calls: list[Callable[[], Attempt | None]] = [partial(remove, each) for each in target.instance_ids]
+        attempts = [result for result in side_by_side(calls, MOST_REMOVALS) if result is not None]
         staying = sum(each.outcome is Outcome.FAILED for each in attempts)
-        if target.desired is not None and staying:
-            self._take_back(task, target.node_pool, target.desired, target.desired + staying)
-        return StepResult(attempts=attempts)
+        if resize is not None and staying:
+            resize = self._take_back(task, resize, resize.after + staying)
+        attempts[0] = attempts[0].model_copy(update={"resize": resize})
+        return StepResult(attempts=tuple(attempts))
 
     @step_activity("set_desired")
     def set_desired(self, task: StepCall) -> StepResult:
         """Write the pool's desiredCapacity."""
+        target = task.act.target
+        if target.desired is None:
+            return StepResult(attempts=(attempt(task, Outcome.FAILED, "no number was given"),))
+        pool = self._pools(task, {target.node_pool}).get(target.node_pool)
+        before = pool.spec.infra.desired_capacity if pool else None
+        return StepResult(attempts=(self._write_number(task, before, target.desired),))
 
+    def _write_number(self, task: StepCall, before: int | None, after: int) -> Attempt:
         def work() -> None:
-            target = task.act.target
-            if target.desired is None:
-                raise PermanentError("no number was given")
             with cluster_api(self._clients, task.record) as api:
-                api.set_desired_capacity(target.node_pool, target.desired)
+                api.set_desired_capacity(task.act.target.node_pool, after)
 
-        return attempted(task, work)
+        written = attempted_on(task, "", work)
+        if written.outcome is Outcome.FAILED:
+            return written
+        return written.model_copy(update={"resize": Resize(before=before, after=after)})
 
     @step_activity("release_pool")
     def release_pool(self, task: StepCall) -> StepResult:
@@ -210,7 +240,10 @@ class PoolSteps:
 
     # --- shrinking ------------------------------------------------------------------------------
 
-    def _shrink_by_one(self, task: StepCall, instance_id: str, pool: NodePoolState | None) -> Attempt:
+    def _shrink_by_one(
+        self, task: StepCall, instance_id: str, pool: NodePoolState | None, interrupted: Callable[[], bool]
+    ) -> Attempt | None:
+        """None if its drain was interrupted."""
         ecs, record = self._ecs(task), task.record
         machine = find_machine(ecs, record, instance_id)
         if machine is None:
@@ -221,16 +254,45 @@ class PoolSteps:
         if _is_protected(ecs, instance_id):
             return attempt(task, Outcome.FAILED, PROTECTED, subject=instance_id, not_deletable=True)
         try:
+            if pool is None:
+                raise PermanentError(f"there is no node pool {machine.node_pool}")
             with cluster_api(self._clients, record) as api:
-                kept = self._emptied(task, api, machine, pool)
-                if kept is not None:
-                    return kept
-                self._delete(task, api, machine)
+                return self._remove(task, api, machine, pool, interrupted)
         except TakenOverError:
             raise
-        except PermanentError as error:
+        except WdripError as error:
+            # A webhook that cannot be called is a TemporaryError, whose retries would delay all other steps.
+            if not isinstance(error, PermanentError) and refusal_of(error) is None:
+                raise
             return attempt(task, Outcome.FAILED, str(error), subject=instance_id, not_deletable=True)
-        return attempt(task, Outcome.DONE, subject=instance_id)
+
+    def _remove(
+        self,
+        task: StepCall,
+        api: ClusterApi,
+        machine: MachineState,
+        pool: NodePoolState,
+        interrupted: Callable[[], bool],
+    ) -> Attempt | None:
+        """Drain the machine, and delete it if it must still be removed; otherwise it takes pods again."""
+
+        def stays(outcome: Outcome, why: str, blocked_by: str = "") -> Attempt:
+            _uncordon(api, machine)
+            return attempt(task, outcome, why, subject=machine.instance_id, blocked_by=blocked_by)
+
+        last = DrainRound(DrainOutcome.EMPTY)
+        if machine.private_ip and api.node(machine.node_name) is not None:
+            if task.act.target.desired is not None and (bound := _bound(api, machine.node_name)):
+                return stays(Outcome.FAILED, f"it is kept: {bound}")
+            last = drain(api, machine.node_name, pool.spec.drain, interrupted)
+        if last.outcome is DrainOutcome.GOES_ON:
+            return None
+        if last.outcome is DrainOutcome.GAVE_UP:
+            return stays(Outcome.FAILED, last.message, last.blocked[0].budget if last.blocked else "")
+        if machine.instance_id not in self._still_to_go(task, api):
+            return stays(Outcome.DONE, "it is kept: it no longer has to be removed")
+        self._delete(task, api, machine)
+        return attempt(task, Outcome.DONE, last.attached, subject=machine.instance_id)
 
     def _delete(self, task: StepCall, api: ClusterApi, machine: MachineState) -> None:
         """Delete the machine and its Node. One that ECS keeps takes pods again."""
@@ -243,42 +305,18 @@ class PoolSteps:
                 _uncordon(api, machine)
             raise
         if machine.private_ip:
-            api.delete_node(machine.node_name)
+            with _unless_refused():
+                api.delete_node(machine.node_name)
 
-    def _emptied(
-        self, task: StepCall, api: ClusterApi, machine: MachineState, pool: NodePoolState | None
-    ) -> Attempt | None:
-        """Drain the machine; None when it is to be deleted, else why it is kept."""
-        if pool is None:
-            raise PermanentError(f"there is no node pool {machine.node_pool}")
-        if machine.private_ip and api.node(machine.node_name) is not None:
-            if task.act.target.desired is not None and (bound := _bound(api, machine.node_name)):
-                _uncordon(api, machine)
-                return attempt(task, Outcome.FAILED, f"it is kept: {bound}", subject=machine.instance_id)
-            last = drain(api, machine.node_name, pool.spec.drain)
-            if last.outcome is DrainOutcome.GAVE_UP:
-                _uncordon(api, machine)
-                blocked_by = last.blocked[0].budget if last.blocked else ""
-                return attempt(
-                    task,
-                    Outcome.FAILED,
-                    last.message,
-                    subject=machine.instance_id,
-                    blocked_by=blocked_by,
-                )
-        if machine.instance_id not in self._still_to_go(task, api):
-            _uncordon(api, machine)
-            return attempt(
-                task, Outcome.DONE, "it is kept: it no longer has to be removed", subject=machine.instance_id
-            )
-        return None
-
-    def _take_back(self, task: StepCall, pool: str, written: int, number: int) -> None:
-        """Write `number` unless somebody has changed what this step wrote."""
-        with cluster_api(self._clients, task.record) as api:
+    def _take_back(self, task: StepCall, written: Resize, number: int) -> Resize:
+        """Write `number` unless somebody has changed what this step wrote; returns the step's net write."""
+        pool = task.act.target.node_pool
+        with cluster_api(self._clients, task.record) as api, _unless_refused():
             found = api.node_pool(pool)
-            if found is not None and node_pool_state(found).desired == written:
+            if found is not None and node_pool_state(found).desired == written.after:
                 api.set_desired_capacity(pool, number)
+                return written.model_copy(update={"after": number})
+        return written
 
     def _still_to_go(self, task: StepCall, api: ClusterApi) -> tuple[str, ...]:
         # Another workflow may have taken the cluster over during the drain.
@@ -330,7 +368,18 @@ def _uncordon(api: ClusterApi, machine: MachineState) -> None:
     """Uncordon the machine's Node, unless it was a person who cordoned it."""
     node = api.node(machine.node_name) if machine.private_ip else None
     if node is not None and node.cordoned_by_wdrip:
-        api.set_unschedulable(machine.node_name, False)
+        with _unless_refused():
+            api.set_unschedulable(machine.node_name, False)
+
+
+@contextmanager
+def _unless_refused() -> Iterator[None]:
+    """For a clean-up whose refusal must not replace the step's result: a later step repeats it."""
+    try:
+        yield
+    except WdripError as error:
+        if refusal_of(error) is None:
+            raise
 
 
 def _offers(choices: Sequence[TypeChoice], launch: Launch) -> list[tuple[TypeChoice, str]]:

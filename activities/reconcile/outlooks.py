@@ -3,7 +3,7 @@ type."""
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime
 from functools import cached_property
 
@@ -15,22 +15,22 @@ from wdrip.models.cluster import ClusterRecord
 from wdrip.models.cluster_config import ClusterConfig
 from wdrip.models.memory import Memory, Outcome, PoolMemory, pool_group
 from wdrip.models.node_pool import AutoscalingBounds, AutoscalingMemory
-from wdrip.models.observation import ClusterObservation, NodePoolState
+from wdrip.models.observation import ApiRead, ClusterObservation, NodePoolState
 from wdrip.models.step_kind import StepKind
 from wdrip.models.workload import INSTANCE_TYPE, REGION, ZONE, NodeRoom, PoolOutlook, ScaleVerdict
 from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.pools.autoscale import ScaledPool, decide_scale, estimated_room, template_of
 from wdrip.planning.pools.gpus import FIRST_ALONE, measured_room, with_expected
 from wdrip.planning.pools.instance_types import TypeChoice, choose_types
-from wdrip.planning.pools.scale import (
-    left_alone,
-    pool_machines,
-    why_closed,
-    why_not_coming,
-    why_unavailable,
-    zones_for,
-)
+from wdrip.planning.pools.machines import pool_machines
+from wdrip.planning.pools.pauses import left_alone, why_closed, why_not_coming, why_unavailable
+from wdrip.planning.pools.scale import zones_for
 from wdrip.planning.pools.scheduling import PODS
+from wdrip.planning.pools.size import bounds_in_force, sized
+from wdrip.planning.pools.startup import is_starting, last_opened, stuck_node
+
+_WORKLOAD = frozenset(read.value for read in (ApiRead.PODS, ApiRead.VOLUMES, ApiRead.BUDGETS))
+"""Without one of these the autoscaler would guess."""
 
 
 def outlooks(
@@ -51,7 +51,10 @@ def outlooks(
             gpus=gpus,
             measured=measured_room(like, gpus or 0, _measured_before(memory, pool, type_id), observation.at),
             changed=_changed(memory, pool, observation.at),
+            opened=_opened(memory, pool, rooms, observation.at),
         )
+    if not _WORKLOAD.isdisjoint(observation.unreadable):
+        return found
     verdicts = _verdicts(ecs, record, memory, observation, view, rooms, found)
     return {name: each.model_copy(update={"scale": verdicts.get(name)}) for name, each in found.items()}
 
@@ -67,6 +70,15 @@ def _measured_before(memory: Memory, pool: NodePoolState, type_id: str) -> dict[
     before = (memory.pools or {}).get(pool.name, PoolMemory())
     same = (before.shape, before.instance_type) == (pool.shape, type_id)
     return before.measured if same else {}
+
+
+def _opened(memory: Memory, pool: NodePoolState, rooms: Sequence[NodeRoom], now: datetime) -> datetime | None:
+    """See `PoolOutlook.opened`. Machines of another spec may come without the taint, so that starts over."""
+    if pool.spec.autoscaling is None:
+        return None
+    before = (memory.pools or {}).get(pool.name, PoolMemory())
+    own = [room for room in rooms if room.pool == pool.name]
+    return last_opened(own, pool.spec.taints, before.opened if before.shape == pool.shape else None, now)
 
 
 def _changed(memory: Memory, pool: NodePoolState, now: datetime) -> datetime | None:
@@ -120,7 +132,7 @@ def _verdicts(
     """The autoscaler's verdict on each pool that has bounds and whose machines' size is known."""
     plane = ControlPlane(observation, memory, record.config)
     templates = _Templates(ecs, record, observation, view, rooms)
-    scaled = []
+    scaled, starting = [], set[str]()
     for pool in view.node_pools or ():
         bounds = pool.spec.autoscaling
         if bounds is None or pool.deleting:
@@ -128,7 +140,14 @@ def _verdicts(
         outlook = found[pool.name]
         template = templates.of(pool, outlook)
         if template is not None:
-            scaled.append(_scaled(plane, pool, bounds, outlook, template, templates.zone_labels))
+            of_pool, taints = [room for room in rooms if room.pool == pool.name], pool.spec.taints
+            starting |= {room.name for room in of_pool if is_starting(room, taints, outlook.opened, plane.at)}
+            seen = _scaled(plane, sized(plane, pool), bounds, outlook, template, templates.zone_labels)
+            coming = [
+                each.zone_id for each in plane.machines_of.get(pool.name, ()) if each.node_name in starting
+            ]
+            stuck = stuck_node(of_pool, taints, outlook.opened, plane.at)
+            scaled.append(replace(seen, coming=(*seen.coming, *coming), stuck=stuck))
     if not scaled:
         return {}
     gpus = {
@@ -136,6 +155,8 @@ def _verdicts(
         for each in observation.machines
         if (own := found.get(each.node_pool)) and own.instance_type == each.instance_type
     }
+    # To the autoscaler a Node that waits for its start-up taint to go is one that is not Ready yet.
+    rooms = [room.model_copy(update={"ready": False}) if room.name in starting else room for room in rooms]
     nodes = with_expected(rooms, gpus, observation.at)
     return decide_scale(scaled, nodes, view.pods, view.budgets, observation.at)
 
@@ -157,13 +178,13 @@ def _scaled(
     kept = {each.node_name: left_alone(plane, each, outlook) for each in machines.there}
     return ScaledPool(
         name=pool.name,
-        bounds=bounds,
+        bounds=bounds_in_force(plane, pool, bounds),
         desired=pool.desired,
         machines=len(machines.there),
         template=template,
         memory=_past(plane.memory, pool),
         lost=len(machines.unhealthy) - len(healing),
-        coming=tuple(each.zone_id for each in (*machines.joining, *healing)),
+        coming=tuple(each.zone_id for each in (*machines.joining, *machines.refused, *healing)),
         zones={zone: count[zone] for zone in zones},
         closed=closed,
         not_coming=why_not_coming(plane, pool),

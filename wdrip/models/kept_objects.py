@@ -24,9 +24,16 @@ _LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
 """kubectl's own copy of the spec; the next `kubectl apply` writes it again."""
 
 
+def written_number(spec: Mapping[str, Any]) -> int | None:
+    """`desiredCapacity` of a NodePool's spec as JSON; None if it is missing."""
+    number = (spec.get("infra") or {}).get("desiredCapacity")
+    return None if number is None else int(number)
+
+
 def desired_capacity(spec: Mapping[str, Any]) -> int:
-    """Of a NodePool's spec, as JSON."""
-    return int((spec.get("infra") or {}).get("desiredCapacity") or 0)
+    """The least that a NodePool's spec as JSON asks for: `desiredCapacity`, or else `autoscaling.min`."""
+    number = written_number(spec)
+    return int((spec.get("autoscaling") or {}).get("min") or 0) if number is None else number
 
 
 class _Kept(Stored):
@@ -60,7 +67,7 @@ class KeptObject(_Kept):
 
     @property
     def desired(self) -> int:
-        """A NodePool's `desiredCapacity`."""
+        """A NodePool's `desiredCapacity`, or else its `autoscaling.min`. An autoscaled one may have more."""
         return desired_capacity(self.spec)
 
     @property
@@ -78,7 +85,7 @@ class KeptObjects(_Kept):
     """When they were last seen like this."""
     master_set: KeptObject
     node_pools: tuple[KeptObject, ...] = ()
-    """By name; without those that a person has deleted."""
+    """By name; without those that a user has deleted, unless `deletionProtection` holds that back."""
     left_out: dict[str, int] = Field(default_factory=dict)
     """`desiredCapacity`, by name, of NodePools whose specs are too large to be kept."""
     definitions: dict[str, str] = Field(default_factory=dict)
@@ -106,7 +113,9 @@ class KeptObjects(_Kept):
         deleted = [
             name
             for each in found
-            if "deletionTimestamp" in each["metadata"] and (name := each["metadata"]["name"]) not in ended
+            if "deletionTimestamp" in each["metadata"]
+            and not each["spec"].get("deletionProtection")
+            and (name := each["metadata"]["name"]) not in ended
         ]
         pools = [KeptObject.of(each) for each in found if each["metadata"]["name"] not in deleted]
         kept, room = list[KeptObject](), MOST_BYTES

@@ -34,6 +34,7 @@ from wdrip.models.workload import (
 from wdrip.planning.pools import gpus, scheduling
 from wdrip.planning.pools.drain import admit, must_leave
 from wdrip.planning.pools.layout import Layout, Place
+from wdrip.planning.pools.startup import StuckNode
 
 UNDER_USED = 0.5
 """Share of cpu and of memory that the pods ask for, below which a machine counts as under-used."""
@@ -118,6 +119,8 @@ class ScaledPool:
     """Why it gets a second machine only later; empty when it may have more."""
     kept: Mapping[str, str] = field(default_factory=dict)
     """Why a machine is not removed at present, by the name of its Node."""
+    stuck: StuckNode | None = None
+    """Its Node whose start-up taint stays."""
 
     def new_place(self, zone: str, number: int) -> Place:
         """An empty machine. number: how many others are not Ready yet."""
@@ -212,7 +215,9 @@ def decide_scale(
     for growth in growths:
         grown, unplaced = growth.decide(unplaced)
         # Of a full pool, too: a machine that waiting pods cannot use makes room for one that they can.
-        verdict = grown or _shrink(growth.pool, nodes, on_node, budgets, moving_in, now)
+        verdict = grown or _shrink(
+            growth.pool, growth.with_probe(nodes, unplaced), on_node, budgets, moving_in, now
+        )
         more: dict[str, object] = {"in_vain": in_vain[growth.pool.name], "bound": tuple(growth.bound)}
         if growth.held_back and verdict.desired == growth.pool.desired:
             more["reason"] = growth.held_back
@@ -305,6 +310,16 @@ class _Growth:
         labels = {**self.pool.template.labels, **zone, HOSTNAME: f"like-{node.name}"}
         return self.pool.template.model_copy(update={"labels": labels})
 
+    def with_probe(self, nodes: Sequence[NodeRoom], unplaced: Iterable[PodState]) -> Sequence[NodeRoom]:
+        """The Nodes, of which a stuck one stays while pods wait for it: only it can show that the taint is
+        removed again, and without it the pool would buy the next machine."""
+        stuck = self.pool.stuck
+        if stuck is None or not any(self._zones_for(pod)[0] and stuck.why_not(pod) for pod in unplaced):
+            return nodes
+        return [
+            node.model_copy(update={"stays": True}) if node.name == stuck.name else node for node in nodes
+        ]
+
     def launch_for(self, pod: PodState) -> Place | None:
         """Place the pod on a machine that is still to be launched; None when there is none that helps."""
         if not self._to_launch or self.why_not(pod):
@@ -338,7 +353,9 @@ class _Growth:
             elif len(added) >= room:
                 too_many.append(pod)
             else:
-                added.append(self._add(pod)[0])
+                place, only_in = self._add(pod)
+                added.append(place)
+                self.bound += filter(None, (only_in,))
                 placed.append(pod)
         self.full = self._why_full(pool.desired + len(added))
         self.goes_on = len(added) == MOST_AT_ONCE and not self.full
@@ -366,6 +383,8 @@ class _Growth:
         zones, elsewhere = self._zones_for(pod)
         if not zones:
             return elsewhere
+        if self.pool.stuck is not None and (tainted := self.pool.stuck.why_not(pod)):
+            return tainted
         closed = [f"{zone}: {self.pool.closed[zone]}" for zone in zones if zone in self.pool.closed]
         return closed[0] if len(closed) == len(zones) else ""
 

@@ -10,6 +10,7 @@
   Budgets are read here to evict in a good order and to name the one that blocks.
 * A rejected eviction is asked for again until the deadline, whoever rejected it: budgets change by the
   second, and what an admission webhook denies now it may allow later.
+* When the pods have left, their volumes get some time to be detached.
 * Whatever blocks, there is a deadline.
 """
 
@@ -20,13 +21,21 @@ from enum import StrEnum
 from types import MappingProxyType
 
 from wdrip.models.node_pool import DrainPolicy
-from wdrip.models.workload import BudgetState, NodeLoad, NodeTaint, PodState
-from wdrip.planning.pools.scheduling import selects, tolerates
+from wdrip.models.observation import NodeState
+from wdrip.models.refusal import find_refusal
+from wdrip.models.workload import BudgetState, NodeLoad, PodState
+from wdrip.planning.pools.scheduling import CORDON, selects, tolerates
 
 MOST_EVICTIONS = 20
 """Evictions requested in one round: enough to be quick, few enough not to flood the scheduler."""
 
-_CORDON = NodeTaint(key="node.kubernetes.io/unschedulable", effect="NoSchedule")
+DETACH_DEADLINE = timedelta(minutes=2)
+"""How long an emptied Node may keep volumes attached. Deleting its machine before they are detached makes the
+moved pods wait for Kubernetes' forced detach, six minutes later."""
+
+MIN_RESUMED = timedelta(minutes=1)
+"""How long evictions are tried when an interrupted drain is resumed after its deadline."""
+
 _NAMED = 3
 """How many pods a message names."""
 _REJECTION = 170
@@ -64,6 +73,8 @@ class DrainRound:
     """To be evicted now, in this order; the API server may still reject each (429)."""
     blocked: tuple[BlockedPod, ...] = ()
     message: str = ""
+    attached: str = ""
+    """Of the last round: which volumes were not detached in time; empty if none."""
 
 
 def must_leave(pod: PodState, cordoned_at: datetime | None = None) -> bool:
@@ -71,7 +82,7 @@ def must_leave(pod: PodState, cordoned_at: datetime | None = None) -> bool:
     if pod.mirror or pod.owner == "DaemonSet" or pod.phase in ("Succeeded", "Failed"):
         return False
     came_back = cordoned_at is not None and pod.created > cordoned_at
-    return not (came_back and any(tolerates(each, _CORDON) for each in pod.tolerations))
+    return not (came_back and any(tolerates(each, CORDON) for each in pod.tolerations))
 
 
 def node_load(pods: Iterable[PodState]) -> NodeLoad:
@@ -114,9 +125,36 @@ def plan_drain(
     denied = [rejected[pod.full_name] for pod in admitted if pod.full_name in rejected]
     until = cordoned_at + timedelta(seconds=policy.timeout_seconds)
     if now >= until:
+        refusal = find_refusal(denied[0]) if denied and not blocked else None
+        if refusal is not None and policy.on_timeout == "Stop":
+            message = refusal.describe("the machine stays; make the eviction possible, or set drain.onTimeout to Delete: ")
+            return DrainRound(DrainOutcome.GAVE_UP, message=message)
         return _ended(policy, _why(leaving, blocked, denied), blocked, len(leaving) + len(staying))
     message = f"{_waits(_why(leaving, blocked, denied), evict)}, until {until:%H:%M:%S} UTC"
     return DrainRound(DrainOutcome.GOES_ON, evict, blocked, message)
+
+
+def drain_start(node: NodeState | None, policy: DrainPolicy, scheduled: datetime) -> datetime:
+    """From when the policy's time counts: an interrupted drain keeps its deadline.
+
+    scheduled: when the running step was first scheduled.
+    """
+    if node is None or node.cordoned is None:
+        return scheduled
+    earliest = scheduled + MIN_RESUMED - timedelta(seconds=policy.timeout_seconds)
+    return min(scheduled, max(node.cordoned, earliest))
+
+
+def awaited_volumes(node: NodeState | None, pods: Iterable[PodState]) -> int:
+    """How many volumes are still to be detached from a drained Node. pods: those left on it.
+
+    None are awaited from a kubelet that does not answer, nor those of pods that stay, such as a DaemonSet's.
+    """
+    if node is None or not node.is_ready:
+        return 0
+    running = (pod for pod in pods if pod.phase not in ("Succeeded", "Failed"))
+    in_use = {(pod.namespace, claim) for pod in running for claim in pod.claims}
+    return max(0, len(node.volumes_attached) - len(in_use))
 
 
 def held(pods: Sequence[PodState], budgets: Sequence[BudgetState]) -> tuple[BlockedPod, ...]:

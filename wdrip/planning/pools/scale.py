@@ -4,7 +4,8 @@
   it works.
 * A machine whose launch or join failed, or that has no Node when `JOIN_DEADLINE` has passed, is replaced. One
   that had a Node before, or is older than the memory, is left to healing (restart, reboot, …) and counts as
-  existing. One whose growth was interrupted is continued by the next growth.
+  existing. One whose growth was interrupted is continued by the next growth. One whose join a webhook or
+  policy refused is joined again, and the pool buys no other meanwhile.
 * A pool grows in parallel batches, spread evenly over the zones. When launches keep failing, the pauses grow.
 * Shrinking removes broken machines first, then empty ones, then the newest. A machine whose drain was given
   up is left alone for a while; another is removed instead. No other is removed in place of one that could
@@ -18,10 +19,8 @@
 Masters come first: the caller puts their decisions before these (`decision.first_of`).
 """
 
-import re
 from collections import Counter
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime, timedelta
 
 from wdrip.models.decision import (
@@ -38,18 +37,59 @@ from wdrip.models.decision import (
     Wait,
     first_of,
 )
-from wdrip.models.members import Health
-from wdrip.models.memory import Attempt, Memory, Outcome, pool_group
+from wdrip.models.memory import pool_group
 from wdrip.models.node_pool import NodePoolSpec
-from wdrip.models.observation import MachineState, NodePoolState
+from wdrip.models.observation import ApiRead, MachineState, NodePoolState
+from wdrip.models.refusal import explain, find_refusal
 from wdrip.models.workload import NodeLoad, PoolOutlook
 from wdrip.planning.brakes import BRAKE, BRAKED, is_braked
 from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.definitions import pools_trouble
 from wdrip.planning.evidence import spared, unsure
+from wdrip.planning.pools.machines import PoolMachines, pool_machines
+from wdrip.planning.pools.pauses import (
+    PAUSE_AFTER_STUCK_DRAIN,
+    REQUEST_REFUSED,
+    SAME_FAILURES,
+    LaunchFailures,
+    failed_removals,
+    is_undeletable,
+    join_pause,
+    launch_failures,
+    left_alone,
+    step_pause,
+    why_closed,
+    why_not_coming,
+    why_unavailable,
+)
+from wdrip.planning.pools.size import contested_until, is_leaving, size_in_force, sized
 from wdrip.planning.pools.spec import name_problems, spec_problems
+from wdrip.planning.pools.turns import next_step
 from wdrip.planning.symptoms import JOIN_DEADLINE
 from wdrip.planning.topology import some_of
+
+__all__ = [
+    "DELETION_PROTECTED",
+    "MOST_LAUNCHES",
+    "MOST_REMOVALS",
+    "PAUSE_AFTER_STUCK_DRAIN",
+    "LaunchFailures",
+    "PoolMachines",
+    "deletion_hold",
+    "failed_removals",
+    "launch_failures",
+    "left_alone",
+    "plan_pool",
+    "plan_pools",
+    "pool_machines",
+    "still_to_go",
+    "why_closed",
+    "why_not_coming",
+    "why_unavailable",
+    "zones_for",
+]
+
+DELETION_PROTECTED = "DeletionProtected"
 
 MOST_LAUNCHES = 10
 """Machines that start in parallel, over all pools: ECS throttles RunInstances, and all of them load the
@@ -58,71 +98,19 @@ package download and the API server."""
 MOST_REMOVALS = 5
 """Machines that are drained in parallel: evicted pods need new places at once."""
 
-FIRST_PAUSE = timedelta(minutes=1)
-LONGEST_PAUSE = timedelta(minutes=30)
-"""Launches that keep failing wait 1, 2, 4, … minutes. The first failure is retried at once."""
-
-PAUSE_AFTER_STUCK_DRAIN = timedelta(minutes=30)
-"""How long a machine whose drain was given up, or whose deletion was rejected, is left alone."""
-
-LEFT_OUT_FOR = timedelta(minutes=5)
-"""How long the autoscaler prefers other pools to one whose launches failed twice in a row; it doubles up to
-LONGEST_PAUSE. As `--initial-node-group-backoff-duration` of Kubernetes' own."""
-
-SAME_FAILURES = 6
-"""How many batches of machines may fail for the same reason in a row. Then only one machine is tried now and
-then, until the spec changes: each of them costs money, and the next one would most likely fail as well."""
-
-PAUSE_AFTER_SAME_FAILURES = timedelta(hours=6)
-
-DOUBLINGS = 4
-"""How often that pause doubles while deleting the machine is rejected again and again: up to 8 hours."""
-
-
-@dataclass(frozen=True)
-class PoolMachines:
-    """The machines of one pool, by state."""
-
-    ready: tuple[MachineState, ...] = ()
-    joining: tuple[MachineState, ...] = ()
-    """Starting: they have no Ready Node yet."""
-    unhealthy: tuple[MachineState, ...] = ()
-    """They were Ready or have a Node, and are not Ready now: healing handles them."""
-    failed: tuple[MachineState, ...] = ()
-    """They did not become Ready in time, or reported a failure."""
-
-    @property
-    def there(self) -> tuple[MachineState, ...]:
-        """Those that count towards the desired number."""
-        return (*self.ready, *self.joining, *self.unhealthy)
-
-    @property
-    def certain(self) -> tuple[MachineState, ...]:
-        """Those of them that are known to exist: none is removed because there is one that may be gone."""
-        return tuple(each for each in self.there if each.sure)
-
-    @property
-    def all(self) -> tuple[MachineState, ...]:
-        """Every machine that costs money."""
-        return (*self.there, *self.failed)
-
-
-def pool_machines(plane: ControlPlane, pool: str) -> PoolMachines:
-    """The pool's machines. The observation must have Nodes."""
-    found: dict[str, list[MachineState]] = {"ready": [], "joining": [], "unhealthy": [], "failed": []}
-    for machine in plane.machines_of.get(pool, ()):
-        found[_state(plane, machine)].append(machine)
-    return PoolMachines(**{state: tuple(machines) for state, machines in found.items()})
-
 
 def plan_pools(
-    plane: ControlPlane, outlooks: Mapping[str, PoolOutlook], cluster_zones: Sequence[str]
+    plane: ControlPlane,
+    outlooks: Mapping[str, PoolOutlook],
+    cluster_zones: Sequence[str],
+    gate: Callable[[Decision], Decision] = lambda decision: decision,
 ) -> Decision:
-    """The next step for all pools: at most one, in the order of their names.
+    """The next step for all pools: at most one. Pools take turns (`turns.py`).
 
     When the step is growth, other pools that must grow do so in the same step. A pool that must wait delays
     no other. outlooks: by name of the pool; without one, nothing is known of the pool's workload.
-    cluster_zones: those with a vSwitch.
+    cluster_zones: those with a vSwitch. gate: may replace one pool's step by a wait, before the pools are
+    compared.
     """
     observation = plane.observation
     trouble = pools_trouble(plane)
@@ -132,14 +120,11 @@ def plan_pools(
         return Wait(reason="the node pools cannot be read", condition="ApiUnreachable")
     pools = sorted(observation.node_pools, key=lambda each: each.name)
     decisions = [
-        spared(plane, plan_pool(plane, pool, outlooks.get(pool.name, PoolOutlook()), cluster_zones))
+        gate(spared(plane, plan_pool(plane, pool, outlooks.get(pool.name, PoolOutlook()), cluster_zones)))
         for pool in pools
     ]
-    first = first_of([*decisions, _unclaimed(plane)])
-    if isinstance(first, Act) and first.step is StepKind.GROW_POOLS:
-        grows = [each for each in decisions if isinstance(each, Act) and each.step is StepKind.GROW_POOLS]
-        return _together(grows)
-    return first
+    acts = [decision for decision in decisions if isinstance(decision, Act)]
+    return next_step(plane, acts, MOST_LAUNCHES) if acts else first_of([*decisions, _unclaimed(plane)])
 
 
 def plan_pool(
@@ -163,13 +148,30 @@ def plan_pool(
     )
     if problems:
         return Wait(reason=" | ".join(map(str, problems)), condition=REFUSED)
-    decision = (
-        _autoscaled_number(pool, outlook)
-        or _uncordon(plane, pool, machines)
-        or _towards_desired(plane, pool, machines, outlook, cluster_zones)
+    pool, resize = _resized(plane, sized(plane, pool), outlook)
+    if isinstance(resize, Act):
+        return resize
+    decision = first_of(
+        (
+            resize,
+            _uncordon(plane, pool, machines),
+            _towards_desired(plane, pool, machines, outlook, cluster_zones),
+        )
     )
-    waits = unsure(plane, machines.all) if isinstance(decision, Settled) else None
+    waits = (unsure(plane, machines.all) or deletion_hold(pool)) if isinstance(decision, Settled) else None
     return waits or decision
+
+
+def deletion_hold(pool: NodePoolState) -> Wait | None:
+    """How to consent to the deletion of a protected pool; None unless such a deletion waits."""
+    if pool.deleted is None or not pool.spec.deletion_protection:
+        return None
+    patch = '{"spec":{"deletionProtection":false}}'
+    return Wait(
+        reason=f"the pool was deleted, but is protected; to delete its machines, run "
+        f"`kubectl patch nodepool {pool.name} --type merge -p '{patch}'`",
+        condition=DELETION_PROTECTED,
+    )
 
 
 def still_to_go(plane: ControlPlane, pool: str, planned: Sequence[str]) -> tuple[str, ...]:
@@ -184,7 +186,11 @@ def still_to_go(plane: ControlPlane, pool: str, planned: Sequence[str]) -> tuple
     machines = pool_machines(plane, pool)
     failed = [machine.instance_id for machine in machines.failed]
     there = {machine.instance_id for machine in machines.there}
-    excess = len(there) if state.deleting else max(0, len(machines.certain) - state.desired)
+    size = size_in_force(plane, state, going=planned)
+    if state.spec.autoscaling is not None:
+        # A number above max may stay in the spec: another writer resets it, or wdrip's write is refused.
+        size = min(size, state.spec.autoscaling.max)
+    excess = len(there) if state.deleting else max(0, len(machines.certain) - size)
     due = [instance_id for instance_id in planned if instance_id in there][:excess]
     return tuple(instance_id for instance_id in planned if instance_id in failed or instance_id in due)
 
@@ -192,132 +198,6 @@ def still_to_go(plane: ControlPlane, pool: str, planned: Sequence[str]) -> tuple
 def zones_for(spec: NodePoolSpec, cluster_zones: Sequence[str]) -> tuple[str, ...]:
     """The zones over which a pool is spread: its own, else those of the cluster."""
     return tuple(dict.fromkeys(spec.infra.zones)) or tuple(cluster_zones)
-
-
-@dataclass(frozen=True)
-class LaunchFailures:
-    """The batches of launches that failed since one succeeded.
-
-    A batch counts once, however many of its machines failed: they mostly fail for the same reason."""
-
-    batches: int = 0
-    last: datetime | None = None
-    why: str = ""
-    """Of the last one."""
-    alike: int = 0
-    """How many of the latest brought machines that all failed for the same reason. Launches that bring none,
-    e.g. without stock, cost nothing and are not counted."""
-    over_quota: bool = False
-    """Whether the last one failed because the account's quota is used up."""
-
-    @property
-    def retry_at(self) -> datetime | None:
-        """When the next launch may be tried; None: at once."""
-        if self.last is None or self.batches <= 1:
-            return None
-        if self.alike >= SAME_FAILURES:
-            return self.last + PAUSE_AFTER_SAME_FAILURES
-        pause: timedelta = FIRST_PAUSE * 2 ** min(self.batches - 2, 10)
-        return self.last + min(pause, LONGEST_PAUSE)
-
-
-def why_unavailable(plane: ControlPlane, pool: NodePoolState, outlook: PoolOutlook) -> str:
-    """Why the pool gets no machines at present, so that pods must look to other pools; empty when it does."""
-    if outlook.refusal:
-        return outlook.refusal
-    return _why_left_out(launch_failures(pool.name, plane.memory, outlook.changed), plane.at)
-
-
-def why_closed(plane: ControlPlane, pool: NodePoolState, outlook: PoolOutlook, zone: str) -> str:
-    """Why pods that can go only to this zone get no machine of the pool at present; empty when they do."""
-    return _why_left_out(launch_failures(pool.name, plane.memory, outlook.changed, zone), plane.at)
-
-
-def why_not_coming(plane: ControlPlane, pool: NodePoolState) -> str:
-    """Why some machines that the pool should have do not come: they would have helped in one zone only.
-    Empty when they do, and once the number was written again."""
-    steps = StepKind.GROW_POOLS, StepKind.SET_DESIRED
-    own = [each for each in plane.memory.attempts if each.group == pool_group(pool.name)]
-    own = [each for each in own if each.step in steps]
-    last = max((each.started for each in own), default=None)
-    return next((each.detail for each in own if each.only_in and each.started == last), "")
-
-
-def _why_left_out(failures: LaunchFailures, now: datetime) -> str:
-    if failures.last is None or failures.retry_at is None:
-        return ""
-    pause: timedelta = LEFT_OUT_FOR * 2 ** min(failures.batches - 2, 10)
-    until = max(failures.retry_at, failures.last + min(pause, LONGEST_PAUSE))
-    if now >= until:
-        return ""
-    return f"its launches fail until {until:%H:%M:%S} UTC at least: {failures.why or 'no reason was given'}"
-
-
-def launch_failures(pool: str, memory: Memory, since: datetime | None, zone: str = "") -> LaunchFailures:
-    """Those of a pool; with a zone those of machines that could come only there.
-
-    since: when its spec changed; failures before that do not count."""
-    attempts = [
-        each
-        for each in memory.attempts
-        if each.group == pool_group(pool)
-        and each.step is StepKind.GROW_POOLS
-        and (since is None or each.finished > since)
-    ]
-    good = [
-        each
-        for each in attempts
-        if each.outcome is Outcome.DONE and (not zone or _zone_of(memory, each.subject) == zone)
-    ]
-    last_good = max((each.started for each in good), default=None)
-    bad = [
-        each
-        for each in attempts
-        if each.outcome is Outcome.FAILED
-        and each.only_in == zone
-        and (last_good is None or each.started > last_good)
-    ]
-    if not bad:
-        return LaunchFailures()
-    last = max(bad, key=lambda each: each.finished)
-    batches = {each.started: each for each in sorted(bad, key=lambda each: each.finished)}
-    same = [_kind_of_failure(each) for _, each in sorted(batches.items(), reverse=True)]
-    alike = next((number for number, kind in enumerate(same) if not kind or kind != same[0]), len(same))
-    return LaunchFailures(len(batches), last.finished, last.detail, alike, last.over_quota)
-
-
-def _zone_of(memory: Memory, instance_id: str) -> str:
-    known = memory.machines.get(instance_id)
-    return known.zone_id if known is not None else ""
-
-
-def _kind_of_failure(attempt: Attempt) -> str:
-    """Why a machine failed, without what differs from one to the next (ids, addresses, times); empty when
-    there was no machine."""
-    if not attempt.subject.startswith("i-"):
-        return ""
-    return re.sub(r"\S*\d\S*", "#", attempt.detail) or "#"
-
-
-def _state(plane: ControlPlane, machine: MachineState) -> str:
-    node = plane.nodes.get(machine.node_name)
-    if node is not None and node.ready is Health.HEALTHY:
-        return "ready"
-    if not machine.sure:
-        # It counts as existing, but is not judged.
-        return "unhealthy"
-    growth = plane.memory.last(machine.instance_id, StepKind.GROW_POOLS)
-    launched_badly = growth is not None and growth.outcome is Outcome.FAILED
-    overdue = plane.at >= machine.created + JOIN_DEADLINE
-    if node is None:
-        if machine.instance_id in plane.memory.joined:
-            return "unhealthy"
-        return "failed" if launched_badly or overdue else "joining"
-    if growth is None:
-        return "unhealthy" if overdue else "joining"
-    # Once its Ready condition has changed after the launch, the launch no longer describes its state.
-    unchanged = node.ready_changed is None or node.ready_changed <= growth.finished
-    return "failed" if launched_badly and unchanged else "unhealthy"
 
 
 def _towards_desired(
@@ -336,13 +216,30 @@ def _towards_desired(
         return _replace(pool, removable)
     if braked:
         return _braked(had_node, machines, plane.at)
-    if len(machines.there) <= pool.desired and _interrupted(plane, machines):
+    if len(machines.there) <= pool.desired:
+        return _fill(plane, pool, machines, outlook, cluster_zones)
+    held = unsure(plane, machines.there) if len(machines.certain) <= pool.desired else None
+    return held or _shrink(plane, pool, machines, outlook)
+
+
+def _fill(
+    plane: ControlPlane,
+    pool: NodePoolState,
+    machines: PoolMachines,
+    outlook: PoolOutlook,
+    cluster_zones: Sequence[str],
+) -> Decision:
+    """The next step for a pool that has no machine too many."""
+    interrupted = _interrupted(plane, machines)
+    if machines.refused:
+        paused = join_pause(plane, machines.refused, outlook)
+        if paused is None or interrupted:
+            return _join_again(pool, [*interrupted, *machines.refused])
+        return first_of((paused, _autoscale(plane, pool, machines, outlook)))
+    if interrupted:
         return _grow(plane, pool, machines, outlook, cluster_zones)
     if len(machines.there) == pool.desired:
         return _wait_for(machines.joining) if machines.joining else _autoscale(plane, pool, machines, outlook)
-    if len(machines.there) > pool.desired:
-        held = unsure(plane, machines.there) if len(machines.certain) <= pool.desired else None
-        return held or _shrink(plane, pool, machines, outlook)
     gone = plane.gone_just_now(pool.name) or plane.brake_on_gone(pool.name)
     return gone or _grow(plane, pool, machines, outlook, cluster_zones)
 
@@ -351,7 +248,7 @@ def _delete(
     plane: ControlPlane, pool: NodePoolState, machines: PoolMachines, outlook: PoolOutlook
 ) -> Decision:
     if not machines.all:
-        return Act(
+        return step_pause(plane, pool.name, StepKind.RELEASE_POOL) or Act(
             step=StepKind.RELEASE_POOL,
             target=Target(node_pool=pool.name),
             reason=f"pool {pool.name} is deleted and has no machines left",
@@ -428,6 +325,19 @@ def _grow(
     )
 
 
+def _join_again(pool: NodePoolState, machines: Sequence[MachineState]) -> Act:
+    launches = [
+        Launch(node_pool=pool.name, zone_id=machine.zone_id, instance_id=machine.instance_id)
+        for machine in machines[:MOST_LAUNCHES]
+    ]
+    return Act(
+        step=StepKind.GROW_POOLS,
+        target=Target(launches=tuple(launches)),
+        reason=f"the join of {some_of(machines)} was refused, and is tried again",
+        group=pool_group(pool.name),
+    )
+
+
 def _interrupted(plane: ControlPlane, machines: PoolMachines) -> list[MachineState]:
     """Starting machines that no step continues: no step runs while the next one is planned, and a growth that
     ended has left an attempt on each of its machines."""
@@ -453,8 +363,15 @@ def _shrink(
 ) -> Decision:
     excess = len(machines.certain) - pool.desired
     reason = f"pool {pool.name} has {len(machines.there)} machines, {pool.desired} wanted"
+    bounds = pool.spec.autoscaling
+    leaving = [machine for machine in machines.certain if is_leaving(plane, machine)][
+        : min(excess, MOST_REMOVALS)
+    ]
+    if bounds is not None and leaving and len(machines.certain) <= bounds.max:
+        # The autoscaler chose these; with its number the step checks their pods by its rules again.
+        return _workload_unknown(plane, pool, leaving) or _removal(pool, leaving, reason, pool.desired)
     candidates = _by_dispensability(plane, machines, outlook)
-    kept = [each for each in candidates if _is_kept(plane, each, outlook)]
+    kept = [each for each in candidates if is_undeletable(plane, each, outlook)]
     most = min(max(0, excess - len(kept)), MOST_REMOVALS)
     return _remove(plane, pool, candidates, most, outlook, reason)
 
@@ -498,42 +415,28 @@ def _remove(
     stuck = {machine.instance_id: left_alone(plane, machine, outlook) for machine in candidates}
     going = [machine for machine in candidates if stuck[machine.instance_id] is None][:most]
     if going:
-        return _removal(pool, going, reason)
+        return _workload_unknown(plane, pool, going) or _removal(pool, going, reason)
     until, why, machine = min(
         ((*found, each) for each in candidates if (found := stuck[each.instance_id]) is not None),
         key=lambda found: found[0],
     )
+    if find_refusal(why) is not None:
+        prefix = f"{machine.instance_id} of pool {pool.name} stays until {until:%H:%M:%S} UTC: "
+        condition = REQUEST_REFUSED if is_undeletable(plane, machine, outlook) else "DrainBlocked"
+        return Wait(reason=explain(prefix, why), until=until, condition=condition)
     words = f"{reason}, but {machine.instance_id} stays: {why or 'its drain was given up'}; next try at"
-    condition = "NotDeletable" if _is_kept(plane, machine, outlook) else "DrainBlocked"
+    condition = "NotDeletable" if is_undeletable(plane, machine, outlook) else "DrainBlocked"
     return Wait(reason=f"{words} {until:%H:%M:%S} UTC", until=until, condition=condition)
 
 
-def left_alone(
-    plane: ControlPlane, machine: MachineState, outlook: PoolOutlook
-) -> tuple[datetime, str] | None:
-    """Until when, and why, the machine is left alone; None when it may be tried: also after the spec
-    changed."""
-    last = plane.memory.last(machine.instance_id, StepKind.SHRINK_POOL)
-    if last is None or last.outcome is Outcome.DONE:
+def _workload_unknown(plane: ControlPlane, pool: NodePoolState, going: Sequence[MachineState]) -> Wait | None:
+    """The wait while it cannot be read what these machines run, or what protects it."""
+    unreadable = plane.observation.unreadable
+    read = next((read.value for read in (ApiRead.PODS, ApiRead.BUDGETS) if read.value in unreadable), None)
+    if read is None or not any(machine.node_name in plane.nodes for machine in going):
         return None
-    if outlook.changed is not None and last.finished <= outlook.changed:
-        return None
-    # Each try drains the machine again: those that cannot succeed become rare.
-    rejections = sum(each.not_deletable and each.subject == last.subject for each in plane.memory.attempts)
-    until = last.finished + PAUSE_AFTER_STUCK_DRAIN * 2 ** min(max(0, rejections - 1), DOUBLINGS)
-    return (until, last.detail) if plane.at < until else None
-
-
-def failed_removals(memory: Memory) -> frozenset[str]:
-    """The instance ids of all machines that may be `left_alone`."""
-    removals = (each for each in memory.attempts if each.step is StepKind.SHRINK_POOL)
-    return frozenset(each.subject for each in removals if each.outcome is not Outcome.DONE)
-
-
-def _is_kept(plane: ControlPlane, machine: MachineState, outlook: PoolOutlook) -> bool:
-    """Whether deleting it was rejected a short while ago."""
-    last = plane.memory.last(machine.instance_id, StepKind.SHRINK_POOL)
-    return last is not None and last.not_deletable and left_alone(plane, machine, outlook) is not None
+    prefix = f"pool {pool.name} does not shrink while {read} cannot be read: "
+    return Wait(reason=explain(prefix, unreadable[read]), condition="WorkloadUnreadable")
 
 
 def _removal(
@@ -548,38 +451,51 @@ def _removal(
     )
 
 
-def _autoscaled_number(pool: NodePoolState, outlook: PoolOutlook) -> Act | None:
-    """The autoscaler's change of the desired number, unless it names the machines to remove. It does not wait
-    for the pool to have the present number: that may never come."""
+def _resized(
+    plane: ControlPlane, pool: NodePoolState, outlook: PoolOutlook
+) -> tuple[NodePoolState, Act | Wait | Settled]:
+    """The pool with the size to work towards, and the write of the autoscaler's new number if one is due.
+
+    A verdict that names machines to remove is left to `_autoscale`. The write does not wait for the pool to
+    have its present number: that may never come.
+    """
     verdict = outlook.scale
-    if verdict is None or pool.spec.autoscaling is None or verdict.remove or verdict.desired == pool.desired:
-        return None
-    return Act(
+    if verdict is None or pool.spec.autoscaling is None:
+        return pool, Settled()
+    number = pool.desired if verdict.remove else verdict.desired
+    if contested_until(plane, pool) is not None:
+        return pool.model_copy(update={"desired": number}), Settled()
+    if (paused := step_pause(plane, pool.name, StepKind.SET_DESIRED)) is not None:
+        return pool.model_copy(update={"desired": min(number, pool.desired)}), paused
+    if number == pool.desired:
+        return pool, Settled()
+    return pool, Act(
         step=StepKind.SET_DESIRED,
-        target=Target(node_pool=pool.name, desired=verdict.desired),
+        target=Target(node_pool=pool.name, desired=number),
         reason=verdict.reason,
         group=pool_group(pool.name),
     )
 
 
-def _uncordon(plane: ControlPlane, pool: NodePoolState, machines: PoolMachines) -> Act | None:
+def _uncordon(plane: ControlPlane, pool: NodePoolState, machines: PoolMachines) -> Decision:
     """Uncordon a machine that an interrupted step was going to remove, and that is needed again. A cordon set
     by a person or by healing stays."""
     if len(machines.there) > pool.desired:
-        return None
+        return Settled()
 
     def is_left(machine: MachineState) -> bool:
         healing = plane.is_left_cordoned(machine.instance_id)
         return plane.nodes[machine.node_name].cordoned_by_wdrip and not healing
 
-    machine = next(filter(is_left, machines.ready), None)
-    if machine is None:
-        return None
-    return Act(
-        step=StepKind.UNCORDON,
-        target=Target(instance_id=machine.instance_id, node_name=machine.node_name, node_pool=pool.name),
-        reason=f"{machine.node_name} no longer has to be removed",
-        group=pool_group(pool.name),
+    return first_of(
+        step_pause(plane, pool.name, StepKind.UNCORDON, machine.instance_id)
+        or Act(
+            step=StepKind.UNCORDON,
+            target=Target(instance_id=machine.instance_id, node_name=machine.node_name, node_pool=pool.name),
+            reason=f"{machine.node_name} no longer has to be removed",
+            group=pool_group(pool.name),
+        )
+        for machine in filter(is_left, machines.ready)
     )
 
 
@@ -588,10 +504,11 @@ def _autoscale(
 ) -> Decision:
     """The machines that the autoscaler removes from a pool that has its desired number."""
     verdict = outlook.scale
-    if verdict is not None and pool.spec.autoscaling is not None:
+    writable = step_pause(plane, pool.name, StepKind.SET_DESIRED) is None
+    if verdict is not None and pool.spec.autoscaling is not None and writable:
         named = frozenset(verdict.remove)
         going = [machine for machine in machines.there if machine.node_name in named]
-        if going and len(going) == pool.desired - verdict.desired:
+        if going and len(going) == len(machines.there) - verdict.desired:
             return _removal(pool, going[:MOST_LAUNCHES], verdict.reason, verdict.desired)
     unhealthy = [machine for machine in machines.unhealthy if machine.sure]
     if unhealthy:
@@ -630,17 +547,3 @@ def _wait_for(joining: Sequence[MachineState]) -> Wait:
     until = min(machine.created for machine in joining) + JOIN_DEADLINE
     words = f"{some_of(joining)} must be Ready by {until:%H:%M:%S} UTC, else replaced"
     return Wait(reason=words, until=until, condition="Joining")
-
-
-def _together(grows: Sequence[Act]) -> Act:
-    """One step for all growing pools, in order when there is not room for all."""
-    launches = tuple(launch for act in grows for launch in act.target.launches)[:MOST_LAUNCHES]
-    served = {launch.node_pool for launch in launches}
-    acts = [act for act in grows if act.target.launches[0].node_pool in served]
-    if len(acts) == 1:
-        return acts[0]
-    return Act(
-        step=StepKind.GROW_POOLS,
-        target=Target(launches=launches),
-        reason="; ".join(act.reason for act in acts),
-    )

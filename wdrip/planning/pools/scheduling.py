@@ -26,6 +26,9 @@ PODS = "pods"
 UNBEARABLE = ("NoSchedule", "NoExecute")
 """Taint effects that keep a new pod away."""
 
+CORDON = NodeTaint(key="node.kubernetes.io/unschedulable", effect="NoSchedule")
+"""The taint of a cordoned Node."""
+
 
 def takes(pod: PodState) -> dict[str, int]:
     """What a pod uses of a Node, including one of its pod slots."""

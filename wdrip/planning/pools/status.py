@@ -1,20 +1,27 @@
 """A pool's status: for `kubectl get nodepool`, and to explain why it waits."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from datetime import datetime
 
 from wdrip.models.decision import REFUSED, Act, Decision, StepKind, Wait
 from wdrip.models.memory import Outcome
 from wdrip.models.node_pool import Condition, NodePoolStatus, PoolPhase
 from wdrip.models.observation import NodePoolState
+from wdrip.models.refusal import explain
 from wdrip.models.workload import PoolOutlook, ScaleVerdict
 from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.pools.drain import BlockedPod
-from wdrip.planning.pools.scale import PAUSE_AFTER_STUCK_DRAIN, PoolMachines, pool_machines
+from wdrip.planning.pools.machines import PoolMachines, pool_machines
+from wdrip.planning.pools.pauses import PAUSE_AFTER_STUCK_DRAIN, REQUEST_REFUSED
+from wdrip.planning.pools.scale import deletion_hold
+from wdrip.planning.pools.size import contested_until
 
 READY = "Ready"
 DRAIN_BLOCKED = "DrainBlocked"
 PODS_UNPLACED = "PodsUnplaced"
+DELETION_BLOCKED = "DeletionBlocked"
+SIZE_CONTESTED = "SizeContested"
+WRITES_REFUSED = "WritesRefused"
 
 
 def pool_status(
@@ -24,9 +31,11 @@ def pool_status(
     outlook: PoolOutlook,
     previous: Iterable[Condition] = (),
     blocked: Sequence[BlockedPod] = (),
+    refused: str = "",
 ) -> NodePoolStatus:
     """The status after an observation. decision: of `plan_pool` for this pool. previous: its present
-    conditions. blocked: the pods that delay a running drain.
+    conditions. blocked: the pods that delay a running drain. refused: why wdrip's finalizer or a Node's
+    labels could not be written.
 
     The observation must have Nodes.
     """
@@ -53,6 +62,7 @@ def pool_status(
     ]
     if outlook.scale is not None:
         conditions.append(_unplaced(outlook.scale))
+    conditions += _interference(plane, pool, refused)
     return NodePoolStatus(
         observed_generation=pool.generation,
         replicas=len(machines.all),
@@ -64,6 +74,22 @@ def pool_status(
         autoscaling_reason=outlook.scale.reason if outlook.scale is not None else "",
         conditions=dated(conditions, previous, pool.generation, plane.at),
     )
+
+
+def _interference(plane: ControlPlane, pool: NodePoolState, refused: str) -> Iterator[Condition]:
+    """The conditions that exist only while they are true."""
+    if (hold := deletion_hold(pool)) is not None:
+        yield Condition(type=DELETION_BLOCKED, status="True", reason=hold.condition, message=hold.reason)
+    if (until := contested_until(plane, pool)) is not None:
+        message = (
+            f"another writer reset desiredCapacity; until {until:%H:%M:%S} UTC wdrip does not write it, and "
+            f"the pool does not shrink below {pool.spec.requested}; remove the field from the manifest"
+        )
+        yield Condition(type=SIZE_CONTESTED, status="True", reason="ResetByAnotherWriter", message=message)
+    if refused:
+        yield Condition(
+            type=WRITES_REFUSED, status="True", reason=REQUEST_REFUSED, message=explain("", refused)
+        )
 
 
 def _unplaced(verdict: ScaleVerdict) -> Condition:

@@ -50,6 +50,9 @@ def gives_way(plane: ControlPlane, running: Act, chosen: Decision) -> str:
     nodes = [
         plane.nodes.get(each.node_name) for each in plane.observation.machines if each.instance_id in own
     ]
+    if len(nodes) < len(own):
+        # It has deleted a machine, and ends by itself to record that; a preempted step records nothing.
+        return ""
     # Without a time the cordon is a user's, and older than the drain.
     cordons = [node.cordoned for node in nodes if node is not None and node.unschedulable]
     if not cordons or any(since is not None and plane.at < since + UNDISTURBED for since in cordons):

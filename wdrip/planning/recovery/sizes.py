@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Any
 
-from wdrip.models.kept_objects import KeptObject, KeptObjects, desired_capacity
+from wdrip.models.kept_objects import KeptObject, KeptObjects, desired_capacity, written_number
 from wdrip.models.recovery import Size, Sizes, SizesChoice
 
 Json = dict[str, Any]
@@ -139,7 +139,8 @@ def _fate_in_place(found: Json, kept: KeptObjects, there: int) -> _Fate:
     if now is not None:
         return _Fate(exactly=now)
     if name in kept.left_out:
-        return _Fate(exactly=_of_size(found, kept.left_out[name]))
+        # It may be autoscaled by now, and have more machines than its number says.
+        return _Fate(exactly=_of_size(found, max(kept.left_out[name], there)))
     if _since(found, kept.seen - _CLOCKS):
         return _Fate(at_least=there)
     if there:
@@ -176,7 +177,9 @@ def _pool(found: Json, fate: _Fate) -> _Pool:
     name, spec = found["metadata"]["name"], found["spec"]
     going = "deletionTimestamp" in found["metadata"]
     if fate.deleted:
-        return _Pool(name, {}, deleted=not going)
+        # Whoever deleted it since the backup had to turn its protection off.
+        consent = {"deletionProtection": False} if spec.get("deletionProtection") else {}
+        return _Pool(name, consent, deleted=not going)
     changes = _exactly(spec, fate.exactly.spec) if fate.exactly else _at_least(spec, fate)
     if not going:
         return _Pool(name, changes, note=fate.note)
@@ -191,12 +194,14 @@ def _pool(found: Json, fate: _Fate) -> _Pool:
 
 
 def _exactly(spec: Json, wanted: Json) -> Json:
-    """The change that makes the spec as large as the wanted one: the number, and the autoscaling bounds."""
+    """The change that makes the spec as large as the wanted one: the number, the autoscaling bounds, and
+    the protection against deletion."""
     changes: Json = {}
-    if desired_capacity(spec) != desired_capacity(wanted):
-        changes["infra"] = {"desiredCapacity": desired_capacity(wanted)}
-    if spec.get("autoscaling") != wanted.get("autoscaling"):
-        changes["autoscaling"] = wanted.get("autoscaling")
+    if written_number(spec) != written_number(wanted):
+        changes["infra"] = {"desiredCapacity": written_number(wanted)}
+    for key in ("autoscaling", "deletionProtection"):
+        if spec.get(key) != wanted.get(key):
+            changes[key] = wanted.get(key)
     return changes
 
 

@@ -265,7 +265,7 @@ def test_e4_a_pod_that_is_bound_to_a_zone_gets_its_machine_there() -> None:
     there, filling = zoned("n1", "h"), pod("fills", cpu=4000, node="n1")
     pods = [filling, pod("db", cpu=2000, volumes=(IN_H,)), pod("web", cpu=1000)]
     first = verdict(scaled_pool(1, zones={"k": 0, "h": 1}), [there], pods)
-    assert (first.desired, first.bound, first.unplaced_count) == (2, (), 0)
+    assert (first.desired, first.bound, first.unplaced_count) == (2, ("h",), 0)
     then = verdict(scaled_pool(2, machines=1, zones={"k": 0, "h": 1}), [there], pods)
     assert (then.desired, then.bound) == (2, ("h",))
     free = verdict(scaled_pool(2, machines=1, zones={"k": 0, "h": 1}), [there], [filling, pods[2]])

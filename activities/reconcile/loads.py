@@ -28,9 +28,11 @@ def read_loads(
 
     stuck: instance ids of the machines whose removal has failed.
     """
-    named = {each.name for each in nodes}
+    running = {machine.node_name for machine in machines}
+    # A finalizer may hold a deleted machine's Node for ever.
+    named = {node.name for node in nodes if node.deleted is None or node.name in running}
     # Their machines are looked up later, and may belong to any pool.
-    unknown = sorted(named - {each.node_name for each in machines})
+    unknown = sorted(named - running)
     ordinary = {each.name for each in nodes if each.is_ready and not each.unschedulable}
     ordinary &= {each.node_name for each in machines if each.sure and each.instance_id not in stuck}
     newest_first = sorted(machines, key=lambda each: each.created, reverse=True)

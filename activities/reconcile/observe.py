@@ -1,6 +1,6 @@
 """One observation of a cluster, from every source that answers."""
 
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import replace
 from datetime import datetime
 from functools import partial
@@ -16,7 +16,8 @@ from activities.support.clients import Clients
 from activities.support.cluster_api import cluster_api
 from activities.support.load_balancer import backends_of, incomplete_update
 from activities.support.parallel import both, side_by_side
-from wdrip.clients.errors import UnreadableError
+from wdrip.clients.errors import EtcdCheckError, ThrottledError, UnreadableError
+from wdrip.clients.kubernetes import ClusterApi
 from wdrip.clients.ros import Stack
 from wdrip.errors import PermanentError, TemporaryError, WdripError
 from wdrip.infrastructure.template import outputs_of
@@ -24,6 +25,7 @@ from wdrip.models.cluster import ClusterRecord
 from wdrip.models.members import EtcdMember, Health
 from wdrip.models.memory import Memory
 from wdrip.models.observation import ClusterObservation, MachineState, Observed
+from wdrip.models.resources import MASTER_SETS_DEFINITION
 from wdrip.planning.certificates import certificates_to_read
 from wdrip.planning.etcd_data import needs_comparison
 from wdrip.planning.etcd_health import confirmed_members, needs_masters
@@ -45,6 +47,8 @@ class ApiLook(NamedTuple):
     """None unless it is healthy."""
     failure: str = ""
     """Why its health is unknown."""
+    etcd_fails: bool = False
+    """It answers, and reports that its check of etcd fails."""
 
 
 def observe(clients: Clients, record: ClusterRecord, memory: Memory) -> Observed:
@@ -65,10 +69,10 @@ def observe(clients: Clients, record: ClusterRecord, memory: Memory) -> Observed
     hear = partial(hear_masters, ecs, machines, also, memory.joined)
     if needs_masters(memory, clock.now()):
         # Each may wait for an answer that never comes.
-        ((api, view, failure), at), heard = both(lambda: _api(clients, record, machines, memory), hear)
+        ((api, view, failure, _), at), heard = both(lambda: _api(clients, record, machines, memory), hear)
         confirmed = None
     else:
-        (api, view, failure), at = _api(clients, record, machines, memory)
+        (api, view, failure, _), at = _api(clients, record, machines, memory)
         confirmed = _confirmed(memory, at, machines, view) if view else None
         heard = Heard(confirmed) if confirmed else hear()
     # Nodes and members may name machines that no other source knows.
@@ -101,6 +105,10 @@ def observe(clients: Clients, record: ClusterRecord, memory: Memory) -> Observed
         node_pools=view.node_pools if view else None,
         definitions=view.definitions if view else None,
         addons=view.addons if view else None,
+        leaders=dict(view.leaders) if view and view.leaders is not None else None,
+        api_servers=view.api_servers if view else None,
+        join_problem=view.join_problem if view else "",
+        unreadable=dict(view.unreadable) if view else {},
         backends=backends_of(stack) if stack else None,
         stack_failed=incomplete_update(stack) if stack else "",
     )
@@ -108,7 +116,7 @@ def observe(clients: Clients, record: ClusterRecord, memory: Memory) -> Observed
         objects=view.objects if view else None,
         ending=view.ending if view else (),
         observation=observation,
-        outlooks=outlooks(ecs, record, memory, observation, view) if view else {},
+        outlooks=outlooks(ecs, record, memory, observation, view) if view and nodes is not None else {},
         vswitch_ids=outputs_of(stack.stack_id, stack.outputs).vswitch_ids if stack else {},
     )
 
@@ -116,13 +124,18 @@ def observe(clients: Clients, record: ClusterRecord, memory: Memory) -> Observed
 def _confirmed(
     memory: Memory, at: datetime, machines: Sequence[MachineState], view: ApiView
 ) -> tuple[EtcdMember, ...] | None:
-    return confirmed_members(memory, at, machines, view.nodes, view.master_set, view.ready_api_servers)
+    nodes = view.nodes or ()
+    return confirmed_members(memory, at, machines, nodes, view.master_set, view.ready_api_servers)
 
 
 def _api(
     clients: Clients, record: ClusterRecord, machines: Sequence[MachineState], memory: Memory
 ) -> tuple[ApiLook, datetime]:
-    return look_at_api(clients, record, machines, failed_removals(memory)), clock.now()
+    # Like etcd's members: each hour, and whenever anything is wrong.
+    check_joins = bool(memory.first_seen) or needs_masters(memory, clock.now())
+    return look_at_api(
+        clients, record, machines, failed_removals(memory), check_joins=check_joins
+    ), clock.now()
 
 
 def _stack(clients: Clients, record: ClusterRecord) -> Stack | None:
@@ -138,35 +151,45 @@ def look_at_api(
     record: ClusterRecord,
     machines: Sequence[MachineState] | None = None,
     stuck: Collection[str] = (),
+    *,
+    check_joins: bool = False,
 ) -> ApiLook:
-    """The API server's health, and what it returned. machines, stuck: see `read_api`."""
-    look = partial(_try_api, clients, record, machines, stuck)
-    found = [look()]
-    if found[0] is None or found[0].health is not Health.HEALTHY:
+    """The API server's health, and what it returned. For the last three arguments, see `read_api`."""
+
+    def read(api: ClusterApi) -> ApiView:
+        return read_api(api, record.uid, machines, stuck, check_joins=check_joins)
+
+    attempt = partial(_try_api, clients, record, read)
+    found = [attempt()]
+    if found[0].health is not Health.HEALTHY:
         # A server that hangs uses the whole timeout at each try.
-        found += side_by_side([look] * (API_TRIES - 1), API_TRIES)
-    answers = [each for each in found if each is not None]
+        found += side_by_side([attempt] * (API_TRIES - 1), API_TRIES)
+    if all(look.health is Health.UNHEALTHY for look in found) and any(look.etcd_fails for look in found):
+        found.append(attempt(slow=True))
     # One server may refuse what the others accept, e.g. because its clock is wrong.
-    well = next((each for each in answers if each.health is Health.HEALTHY), None)
-    return well or next(iter(answers), ApiLook(Health.UNHEALTHY))
+    return min(found, key=lambda look: (look.health is not Health.HEALTHY, look.health is Health.UNHEALTHY))
 
 
 def _try_api(
-    clients: Clients, record: ClusterRecord, machines: Sequence[MachineState] | None, stuck: Collection[str]
-) -> ApiLook | None:
-    """Over a separate connection; None when there was no answer.
+    clients: Clients, record: ClusterRecord, read: Callable[[ClusterApi], ApiView], *, slow: bool = False
+) -> ApiLook:
+    """One try, over a separate connection.
 
-    Whatever is wrong with an answer, the masters behind the API server are cared for all the same.
+    slow: test etcd by an ordinary read. The server's own check allows it only two seconds, and restarting
+    the masters of an overloaded etcd would make things worse.
     """
     try:
         with cluster_api(clients, record) as api:
-            api.reach()
-            return ApiLook(Health.HEALTHY, read_api(api, record.uid, machines, stuck))
-    except (PermanentError, UnreadableError) as error:
+            if slow:
+                api.definition(MASTER_SETS_DEFINITION)
+            else:
+                api.reach()
+            return ApiLook(Health.HEALTHY, read(api))
+    except (PermanentError, UnreadableError, ThrottledError) as error:
         # It answers, but rejects the request, or the secrets are gone: that says nothing about its health.
         return ApiLook(Health.UNKNOWN, failure=str(error))
-    except TemporaryError:
-        return None
+    except TemporaryError as error:
+        return ApiLook(Health.UNHEALTHY, etcd_fails=isinstance(error, EtcdCheckError))
     except (ValueError, TypeError, LookupError, AttributeError):
         _log.exception("what the API server of %s answers cannot be understood", record.name)
         return ApiLook(Health.UNKNOWN, failure="its answer is not understood; see the worker's log")

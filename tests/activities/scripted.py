@@ -5,6 +5,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any
 
+from activities.support import clock
 from tests.world.addons import addon_item
 from tests.world.cloud import MemoryApi, MemoryCloud, MemoryMachines
 from wdrip import names
@@ -13,7 +14,13 @@ from wdrip.clients.ecs import CommandResult, Instance, InstanceType, Zone
 from wdrip.clients.errors import OutOfStockError
 from wdrip.errors import PermanentError, TemporaryError
 from wdrip.models.observation import NodeState
-from wdrip.models.resources import MASTER_SETS_DEFINITION, NODE_POOLS_DEFINITION
+from wdrip.models.resources import (
+    MASTER_SETS_DEFINITION,
+    NODE_POOLS_DEFINITION,
+    REVISION,
+    REVISION_ANNOTATION,
+)
+from wdrip.planning.topology import address_of
 
 Json = dict[str, Any]
 
@@ -39,12 +46,17 @@ class ScriptedApi(MemoryApi):
     """The Nodes whose pods were read; an empty name for all."""
     pod_lists_from_etcd: int = 0
     budgets: list[Json] = field(default_factory=list)
+    services: list[Json] = field(default_factory=list)
+    cron_jobs: list[Json] = field(default_factory=list)
     claims: list[Json] = field(default_factory=list)
     volumes: list[Json] = field(default_factory=list)
     storage_classes: list[Json] = field(default_factory=list)
     csi_nodes: list[Json] = field(default_factory=list)
     system: dict[str, dict[str, Json]] = field(
-        default_factory=lambda: {"daemonsets": {"kube-proxy": addon_item("kube-proxy")}}
+        default_factory=lambda: {
+            "daemonsets": {"kube-proxy": addon_item("kube-proxy")},
+            "configmaps": join_config_maps(),
+        }
     )
     """Objects of kube-system by plural and name."""
     system_pods: list[Json] = field(default_factory=list)
@@ -54,6 +66,26 @@ class ScriptedApi(MemoryApi):
     involved: list[Json] = field(default_factory=list)
     """What each Event is about."""
     down: int = 0
+    minor_version: int = 37
+    system_leases: dict[str, Json | None] = field(default_factory=dict)
+    """By name; None: there is none. One that is not set here was renewed just now."""
+    addresses: list[str] | None = None
+    """Of the API servers; None: those of all Nodes."""
+    denied: list[Mapping[str, str]] = field(default_factory=list)
+    """Joining machines may not make requests that have all attributes of one of these."""
+
+    def reach(self) -> None:
+        self._answer()
+
+    def system_lease(self, name: str) -> Json | None:
+        fresh = {"spec": {"holderIdentity": "a", "renewTime": clock.now().isoformat()}}
+        return self.system_leases.get(name, fresh)
+
+    def api_server_addresses(self) -> list[str]:
+        return sorted(map(address_of, self.node_items)) if self.addresses is None else self.addresses
+
+    def is_allowed(self, groups: Sequence[str], attributes: Mapping[str, str]) -> bool:
+        return not any(denied.items() <= attributes.items() for denied in self.denied)
 
     def _answer(self) -> None:
         if self.down:
@@ -194,6 +226,12 @@ class ScriptedApi(MemoryApi):
 
     def label_node(self, node: str, labels: Mapping[str, str]) -> None:
         self.node_items[node]["metadata"].setdefault("labels", {}).update(labels)
+
+    def list_services(self) -> list[Json]:
+        return self.services
+
+    def list_cron_jobs(self) -> list[Json]:
+        return self.cron_jobs
 
     def list_claims(self) -> list[Json]:
         return self.claims
@@ -434,9 +472,22 @@ def node_item(name: str, ready: str = "True") -> Json:
     }
 
 
+def join_config_maps() -> dict[str, Json]:
+    """The ConfigMaps that `kubeadm join` reads, by name."""
+    data = {
+        "kubeadm-config": {
+            "ClusterConfiguration": "apiVersion: kubeadm.k8s.io/v1beta4\nkind: ClusterConfiguration"
+        },
+        "kubelet-config": {
+            "kubelet": "apiVersion: kubelet.config.k8s.io/v1beta1\nkind: KubeletConfiguration"
+        },
+    }
+    return {name: {"metadata": {"name": name}, "data": content} for name, content in data.items()}
+
+
 def crd_item(name: str, uid: str) -> Json:
     """A CustomResourceDefinition."""
-    return {"metadata": {"name": name, "uid": uid}}
+    return {"metadata": {"name": name, "uid": uid, "annotations": {REVISION_ANNOTATION: str(REVISION)}}}
 
 
 def pool_item(name: str = "p", desired: int = 1, generation: int = 1, **more: Any) -> Json:

@@ -100,6 +100,10 @@ class UnreadableError(TemporaryError):
     """There is an answer, but no complete one that makes sense: whether the server is healthy is unknown."""
 
 
+class EtcdCheckError(TemporaryError):
+    """An API server answers that its check of etcd fails."""
+
+
 class NotFoundError(PermanentError):
     """The requested resource does not exist (any more)."""
 

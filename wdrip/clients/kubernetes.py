@@ -6,7 +6,7 @@ import re
 import tempfile
 import time
 from collections import Counter
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from functools import cached_property
 from pathlib import Path
@@ -14,7 +14,13 @@ from typing import TYPE_CHECKING, Any
 from urllib.parse import quote
 
 from wdrip.clients.cluster_objects import FIELD_MANAGER, node_state
-from wdrip.clients.errors import AlreadyExistsError, NotFoundError, UnreadableError, translated
+from wdrip.clients.errors import (
+    AlreadyExistsError,
+    EtcdCheckError,
+    NotFoundError,
+    UnreadableError,
+    translated,
+)
 from wdrip.errors import UnreachableError, WdripError
 from wdrip.models.observation import NodeState
 from wdrip.models.resources import API_VERSION, MASTER_SET_NAME
@@ -30,6 +36,12 @@ REQUEST_SECONDS = 15
 
 REACH_SECONDS = 5
 """Time limit of a request that the server answers from memory."""
+
+WEBHOOK_SECONDS = 35
+"""Time limit of a request whose refusal must be named: a webhook that does not answer takes up to 30 s."""
+
+ETCD_CHECK = "/readyz/etcd"
+"""The API server's own check: it reads a key through etcd's quorum, and answers with one word."""
 
 ANSWER_SECONDS = 30
 """Time limit of a whole answer: a server that always sends a little more must not keep a thread for ever."""
@@ -60,6 +72,7 @@ _SYSTEM_OBJECTS = {
     "daemonsets": f"/apis/apps/v1/namespaces/{SYSTEM}/daemonsets",
     "deployments": f"/apis/apps/v1/namespaces/{SYSTEM}/deployments",
 }
+_SYSTEM_LEASES = f"/apis/coordination.k8s.io/v1/namespaces/{SYSTEM}/leases"
 _SYSTEM_PODS = f"/api/v1/namespaces/{SYSTEM}/pods"
 
 LOG_LINES = 500
@@ -82,6 +95,8 @@ _PAGE = 500
 _MOST_SINGLE_NODES = 10
 """More Nodes than this are read in one list."""
 
+_CRON_JOB_V1_SINCE = 21
+
 _POLICY_V1_SINCE = 22
 """Minor version from which the eviction of policy/v1 is served; before, v1beta1's."""
 
@@ -94,6 +109,8 @@ class ClusterApi:
 
     def __init__(self, api: "ApiClient") -> None:
         self._api = api
+        self.request_seconds: float = REQUEST_SECONDS
+        """Time limit of a request that has none of its own."""
 
     @classmethod
     @contextmanager
@@ -117,11 +134,14 @@ class ClusterApi:
                 yield cls(api)
 
     def reach(self) -> None:
-        """Return if the API server answers at all; raises TemporaryError quickly if it does not.
+        """Return if the API server reads from etcd; without etcd it still answers from its cache.
 
-        The kernel of a machine that hangs still accepts connections, and each request would time out.
+        Raises TemporaryError quickly if it does not. The kernel of a machine that hangs still accepts
+        connections, and each request would time out.
         """
-        self._send("GET", "/version", "reach the API server", seconds=REACH_SECONDS)
+        doing = "reach the API server"
+        if self._send("GET", ETCD_CHECK, doing, seconds=REACH_SECONDS, server_error=EtcdCheckError) != "ok":
+            raise UnreadableError(f"cannot {doing}: this is not what an API server sends")
 
     def nodes(self) -> list[NodeState]:
         """All Nodes, without their leases."""
@@ -232,6 +252,25 @@ class ClusterApi:
         """The leases that kubelets renew, as JSON, named like their Nodes."""
         return self._list(_LEASES, "list the nodes' leases")
 
+    def system_lease(self, name: str) -> Json | None:
+        """A lease of kube-system, as JSON; None when there is none."""
+        return self._read(f"{_SYSTEM_LEASES}/{name}", f"read the lease {name}")
+
+    def api_server_addresses(self) -> list[str]:
+        """The addresses in the Endpoints `default/kubernetes`: the API servers that can write to etcd."""
+        path = "/api/v1/namespaces/default/endpoints/kubernetes"
+        subsets = self._call("GET", path, "read the API servers' Endpoints").get("subsets") or ()
+        return sorted(address["ip"] for subset in subsets for address in subset.get("addresses") or ())
+
+    def is_allowed(self, groups: Sequence[str], attributes: Mapping[str, str]) -> bool:
+        """Whether a member of these groups may make a request with these `resourceAttributes`."""
+        version, doing = "authorization.k8s.io/v1", "review a permission"
+        spec = {"groups": list(groups), "resourceAttributes": dict(attributes)}
+        body = {"apiVersion": version, "kind": "SubjectAccessReview", "spec": spec}
+        return bool(
+            self._call("POST", f"/apis/{version}/subjectaccessreviews", doing, body)["status"]["allowed"]
+        )
+
     def list_pods(self, node: str = "", *, cached: bool = False) -> list[Json]:
         """All pods as the server's cache has them, or those on a Node as they are, as JSON.
 
@@ -254,6 +293,15 @@ class ClusterApi:
         """The pods of the API servers as the server's cache has them, as JSON."""
         selector = "labelSelector=component%3Dkube-apiserver&resourceVersion=0"
         return self._list(_SYSTEM_PODS, "list the pods of the API servers", selector)
+
+    def list_services(self) -> list[Json]:
+        """All Services, as JSON."""
+        return self._list("/api/v1/services", "list the services")
+
+    def list_cron_jobs(self) -> list[Json]:
+        """All CronJobs, as JSON."""
+        version = "v1" if self.minor_version >= _CRON_JOB_V1_SINCE else "v1beta1"
+        return self._list(f"/apis/batch/{version}/cronjobs", "list the cron jobs")
 
     def list_claims(self) -> list[Json]:
         """All PersistentVolumeClaims, as JSON."""
@@ -429,7 +477,7 @@ class ClusterApi:
     def delete_node(self, name: str) -> None:
         """Delete a Node; one that is gone counts as deleted."""
         try:
-            self._call("DELETE", f"{NODES}/{name}", f"delete node {name}")
+            self._send("DELETE", f"{NODES}/{name}", f"delete node {name}", seconds=WEBHOOK_SECONDS)
         except NotFoundError:
             return
 
@@ -442,14 +490,15 @@ class ClusterApi:
             return
 
     @cached_property
-    def _minor(self) -> int:
+    def minor_version(self) -> int:
+        """Of the API server: 37 for 1.37."""
         version = self._call("GET", "/version", "read the API server's version")
         # Some distributions write `20+`.
         return int(re.sub(r"\D", "", version["minor"]))
 
     @property
     def _policy(self) -> str:
-        return "v1" if self._minor >= _POLICY_V1_SINCE else "v1beta1"
+        return "v1" if self.minor_version >= _POLICY_V1_SINCE else "v1beta1"
 
     def _read(self, path: str, doing: str, accept: str = _JSON) -> Json | None:
         try:
@@ -458,7 +507,12 @@ class ClusterApi:
             return None
 
     def _list(self, path: str, doing: str, selector: str = "") -> list[Json]:
-        return [each for page in self._pages(path, doing, selector) for each in page.get("items") or ()]
+        items: list[Json] = []
+        for page in self._pages(path, doing, selector):
+            if "items" not in page:
+                raise UnreadableError(f"cannot {doing}: the answer is not a list")
+            items += page["items"] or ()
+        return items
 
     def _rows(self, path: str, doing: str, selector: str) -> list[Json]:
         """The cells of each row by the names of their columns, with what the row includes of its object."""
@@ -507,10 +561,14 @@ class ClusterApi:
         doing: str,
         body: Json | str | None = None,
         accept: str = _JSON,
-        seconds: float = REQUEST_SECONDS,
+        seconds: float | None = None,
         kind: str = "",
+        server_error: type[WdripError] | None = None,
     ) -> str:
-        """The text of the answer. kind: the body's media type, if it is not the method's usual one."""
+        """The text of the answer.
+
+        kind: the body's media type, if it is not the method's usual one. server_error: raised for status 500.
+        """
         from kubernetes.client.exceptions import ApiException
 
         kind = kind or ("application/merge-patch+json" if method == "PATCH" else _JSON)
@@ -522,9 +580,11 @@ class ClusterApi:
                 self._api.configuration.host + path,
                 header_params=headers,
                 body=body,
-                _request_timeout=seconds,
+                _request_timeout=seconds or self.request_seconds,
             )
             text = _read(response.response, doing).decode(errors="replace")
+            if server_error and response.status == 500:
+                raise server_error(f"cannot {doing}: {text.strip()}")
             if not 200 <= response.status < 300:
                 raise ApiException.from_response(http_resp=response, body=text, data=None)
         return text

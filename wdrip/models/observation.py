@@ -200,7 +200,8 @@ class ClusterObservation(Carried):
     at: AwareDatetime
     """By the worker's clock; times of different observations may be compared."""
     api: Health
-    """`/readyz` of the API server through the load balancer; healthy implies that etcd has its quorum."""
+    """Whether an API server behind the load balancer reads from etcd, which then has its quorum. Single reads
+    may fail all the same: see `unreadable`."""
     machines: tuple[MachineState, ...] = ()
     nodes: tuple[NodeState, ...] | None = None
     """None: the API could not be asked."""

@@ -322,7 +322,7 @@ def test_an_api_server_that_sends_nonsense_does_not_end_the_care_for_the_masters
     cloud.api.pools["p"] = pool_item(autoscaling={"min": 0, "max": 2})
     monkeypatch.setattr(cloud.api, read, lambda *_: answers)
     seen = look(Memory())
-    assert (seen.api, seen.nodes, seen.heard) == (Health.UNKNOWN, None, tuple(MASTERS))
+    assert (seen.api, len(seen.unreadable), seen.heard) == (Health.HEALTHY, 1, tuple(MASTERS))
 
 
 def test_an_answer_that_cannot_be_read_does_not_show_that_the_api_server_is_down(
@@ -331,7 +331,7 @@ def test_an_answer_that_cannot_be_read_does_not_show_that_the_api_server_is_down
     def endless() -> None:
         raise UnreadableError("the answer has no end")
 
-    monkeypatch.setattr(cloud.api, "list_nodes", endless)
+    monkeypatch.setattr(cloud.api, "reach", endless)
     assert look(Memory()).api is Health.UNKNOWN
 
 

@@ -72,6 +72,10 @@ class Effects:
                 return self._on_each(act, lambda instance: self._shrink(act, instance))
             case StepKind.JOIN_CONTROL_PLANE:
                 return self._on_each(act, lambda instance: self._register(self._answering(instance)))
+            case "RestartControllers":
+                return self._on_each(act, self._restart_controllers)
+            case "RepairJoins":
+                return self._on_each(act, self._repair_joins)
             case StepKind.TAG_MACHINES:
                 return self._on_each(act, lambda instance: self._cluster.tag([instance]))
             case _:
@@ -162,6 +166,14 @@ class Effects:
         host.cure(act.step)
         if host.kubelet_works and host.node_name not in self._cluster.nodes:
             self._cluster.add_node(host.id)
+
+    def _restart_controllers(self, instance_id: str) -> None:
+        self._answering(instance_id).controllers = True
+
+    def _repair_joins(self, instance_id: str) -> None:
+        self._answering(instance_id)
+        self._require_api()
+        self._cluster.join_problem = ""
 
     def _replace_disk(self, act: Act) -> None:
         host = self._found(act.target.instance_id)

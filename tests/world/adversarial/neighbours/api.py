@@ -13,13 +13,14 @@ from tests.world.adversarial.neighbours.cluster import SharedCluster
 from tests.world.adversarial.neighbours.objects import Json, lease, merge, static_pod, timestamp
 from tests.world.adversarial.neighbours.refusals import StatusError, Write
 from tests.world.adversarial.sources import Source
-from wdrip.models.resources import API_VERSION, MASTER_SET_NAME
+from wdrip.models.resources import API_VERSION, MASTER_SET_NAME, master_set_definition, node_pool_definition
 
 _PATH = re.compile(
     r"/(?:api/v1|apis/[^/]+/[^/]+)(?:/namespaces/(?P<namespace>[^/]+))?"
     r"/(?P<resource>[^/]+)(?:/(?P<name>[^/]+))?(?:/(?P<subresource>[^/]+))?"
 )
 _CONTROLLERS = ("kube-controller-manager", "kube-scheduler")
+_DEFINITIONS = (master_set_definition()["metadata"], node_pool_definition()["metadata"])
 _EMPTY = ("poddisruptionbudgets", "persistentvolumeclaims", "persistentvolumes", "storageclasses", "csinodes")
 
 
@@ -84,6 +85,8 @@ class ApiServer:
         )
         if method == "GET":
             return self._get(request) if request.name else self._list(request)
+        if request.resource == "subjectaccessreviews":
+            return {"status": {"allowed": True}}
         self._write(request)
         cluster.run_controllers()
         return {}
@@ -129,8 +132,10 @@ class ApiServer:
                 return [self._master_set()]
             case "customresourcedefinitions", _:
                 created = {"creationTimestamp": timestamp(self._created)}
-                there = cluster.definitions.values()
-                return [{"metadata": {"name": found.name, "uid": found.uid, **created}} for found in there]
+                return [{"metadata": {**found, "uid": found["name"], **created}} for found in _DEFINITIONS]
+            case "endpoints", "default":
+                ips = [{"ip": member.ip} for member in cluster.voters() if cluster.is_well(member)]
+                return [{"metadata": {"name": "kubernetes"}, "subsets": [{"addresses": ips}]}]
             case "configmaps", "kube-system":
                 return cluster.config_maps.values()
             case "events", _:
@@ -180,11 +185,6 @@ class ApiServer:
                 self._evict(request)
             case "POST", "events", "":
                 self._create(Write.CREATE_EVENT, request, cluster.events)
-            case "POST", "configmaps", "":
-                self._create(Write.CREATE_CONFIG_MAP, request, cluster.config_maps)
-            case "PATCH", "configmaps", "":
-                self._admit(Write.UPDATE_CONFIG_MAP, request, cluster.config_maps)
-                merge(cluster.config_maps[request.name], request.body)
             case "PATCH", "mastersets", "status":
                 cluster.admit(Write.MASTERS_STATUS, request.name)
                 merge(cluster.masters_status, request.body["status"])

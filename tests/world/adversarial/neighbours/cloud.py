@@ -55,6 +55,12 @@ class Scripts:
                 return self._join(host, _registration(_parameter(script, "KUBEADM_YAML")))
             case "configure-pod-network":
                 return self._await_pod_cidr(host, int(_parameter(script, "SECONDS")))
+            case "find-unelected":
+                return 0, ""
+            case "restart-controllers":
+                return self._restart_controllers(host)
+            case "repair-joins":
+                return self._upload_configs(_parameter(script, "DAMAGED").split())
         raise AssertionError(f"not simulated: the operation {name}")
 
     def _join(self, host: Host, registration: Registration) -> Ended:
@@ -94,6 +100,21 @@ class Scripts:
             ExitCode.NOT_IN_TIME,
             f"the node {host.node_name} has no podCIDR; is the controller manager running?",
         )
+
+    def _restart_controllers(self, host: Host) -> Ended:
+        host.controllers = True
+        self._sleep(30)
+        if self._cluster.leading_master() is None:
+            return ExitCode.NOT_IN_TIME, "kube-controller-manager runs but gets no lease"
+        return 0, ""
+
+    def _upload_configs(self, config_maps: Sequence[str]) -> Ended:
+        for name in config_maps:
+            self._cluster.config_maps.pop(name, None)
+            if refusal := self._cluster.refusal(Write.CREATE_CONFIG_MAP, name):
+                return 1, f"cannot write ConfigMap {name}: unable to create ConfigMap: {refusal}"
+            self._cluster.upload_config(name)
+        return 0, ""
 
     def _wait(self, seconds: float, is_done: Callable[[], bool]) -> bool:
         for _ in range(4):

@@ -6,8 +6,6 @@ from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from itertools import count
 
-import yaml
-
 from tests.world.adversarial.neighbours.objects import CPU, ApiNode, Deployment, Json, Pod, merge, timestamp
 from tests.world.adversarial.neighbours.refusals import (
     CILIUM,
@@ -34,8 +32,14 @@ TOLERATION = timedelta(seconds=300)
 """How long a pod stays on a Node that is not Ready, by default."""
 
 _ANY_SPEC = NodePoolSpec.read({"infra": {"desiredCapacity": 0}})
-_KUBEADM = {"apiVersion": "kubeadm.k8s.io/v1beta2", "kind": "ClusterConfiguration"}
-_KUBELET = {"apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration"}
+_CONFIG_MAPS = {
+    "kubeadm-config": {
+        "ClusterConfiguration": "apiVersion: kubeadm.k8s.io/v1beta2\nkind: ClusterConfiguration\n"
+    },
+    "kubelet-config-1.20": {
+        "kubelet": "apiVersion: kubelet.config.k8s.io/v1beta1\nkind: KubeletConfiguration\n"
+    },
+}
 
 
 @dataclass(frozen=True)
@@ -79,13 +83,13 @@ class SharedCluster(HostileCluster):
         super().__post_init__()
         self._pod_numbers = count(1)
         self._versions = count(1)
-        version = {"kubernetesVersion": "v1.20.2", "controlPlaneEndpoint": "apiserver:6443"}
-        for name, data in {
-            "kubeadm-config": {"ClusterConfiguration": yaml.safe_dump(_KUBEADM | version)},
-            "kubelet-config-1.20": {"kubelet": yaml.safe_dump(_KUBELET)},
-        }.items():
-            metadata = {"name": name, "namespace": "kube-system", "resourceVersion": "1"}
-            self.config_maps[name] = {"metadata": metadata, "data": data}
+        for name in _CONFIG_MAPS:
+            self.upload_config(name)
+
+    def upload_config(self, name: str) -> None:
+        """`kubeadm init phase upload-config` for that ConfigMap."""
+        metadata = {"name": name, "namespace": "kube-system", "resourceVersion": "1"}
+        self.config_maps[name] = {"metadata": metadata, "data": dict(_CONFIG_MAPS[name])}
 
     def finish_setup(self) -> None:
         """Make the machines that were started so far complete Nodes, with the Deployments' pods on them."""
@@ -220,11 +224,8 @@ class SharedCluster(HostileCluster):
         found = self.config_maps.get("kubeadm-config")
         if found is None:
             return f'{prefix}failed to get config map: configmaps "kubeadm-config" not found'
-        try:
-            kind = yaml.safe_load(found["data"]["ClusterConfiguration"])["kind"]
-        except (yaml.YAMLError, KeyError, TypeError):
-            kind = ""
-        return "" if kind == _KUBEADM["kind"] else f"{prefix}failed to decode cluster configuration data"
+        intact = found["data"] == _CONFIG_MAPS["kubeadm-config"]
+        return "" if intact else f"{prefix}failed to decode cluster configuration data"
 
     def _new_node(self, host: Host, at: datetime) -> ApiNode:
         registration = self.registrations[host.id]

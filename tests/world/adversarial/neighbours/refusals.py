@@ -43,7 +43,6 @@ class Write(Word):
     POOL_STATUS = "UPDATE nodepools/status"
     MASTERS_STATUS = "UPDATE mastersets/status"
     CREATE_CONFIG_MAP = "CREATE configmaps"
-    UPDATE_CONFIG_MAP = "UPDATE configmaps"
 
 
 class Refuser(Word):

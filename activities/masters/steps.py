@@ -10,6 +10,7 @@ from activities.machine.join import Joining
 from activities.machine.launch import read_outputs, run_master
 from activities.machine.lookup import await_running, machines_in_service, require_machine
 from activities.machine.run_command import looked_at, run_operation
+from activities.masters import repairs
 from activities.support.attempts import attempted, attempted_on
 from activities.support.clients import Clients
 from activities.support.load_balancer import put_behind
@@ -127,6 +128,16 @@ class MasterSteps:
     def remove_member(self, task: StepCall) -> StepResult:
         """Remove the member from etcd, then stop what runs on its machine, if that still answers."""
         return attempted(task, lambda: self._remove_member(task))
+
+    @step_activity("restart_controllers")
+    def restart_controllers(self, task: StepCall) -> StepResult:
+        """Make controller manager and scheduler run on the target's masters, in parallel."""
+        return repairs.restart_controllers(self._clients, task)
+
+    @step_activity("repair_joins")
+    def repair_joins(self, task: StepCall) -> StepResult:
+        """Write again what is damaged of the objects that joins need."""
+        return repairs.repair_joins(self._clients, task)
 
     def _launched(self, task: StepCall, number: int, zone_id: str) -> Attempt:
         def launch() -> str:

@@ -25,7 +25,8 @@ from activities.tasks import NodeTask, StepResult
 from wdrip import names
 from wdrip.clients.cluster_objects import node_pool_state
 from wdrip.clients.ecs import EcsClient
-from wdrip.errors import PermanentError
+from wdrip.clients.errors import refusal_of
+from wdrip.errors import PermanentError, WdripError
 from wdrip.models.memory import Outcome
 from wdrip.models.node_pool import DrainPolicy, NodePoolSpec
 from wdrip.models.observation import MachineState
@@ -63,7 +64,13 @@ class MachineSteps:
             policy = node_pool_state(pool).spec.drain if pool else MASTER_DRAIN
             longest = min(policy.timeout_seconds, HEALING_DRAIN_SECONDS)
             policy = policy.model_copy(update={"timeout_seconds": longest})
-            last = drain(api, name, policy)
+            try:
+                last = drain(api, name, policy)
+            except WdripError as error:
+                if refusal_of(error) is None:
+                    raise
+                # Temporal would retry a webhook that is down until the deadline, and all else would wait.
+                return StepResult(attempts=(attempt(task, Outcome.FAILED, str(error)),))
         outcome = Outcome.DONE if last.outcome is DrainOutcome.EMPTY else Outcome.FAILED
         blocked_by = last.blocked[0].budget if last.blocked else ""
         return StepResult(attempts=(attempt(task, outcome, last.message, blocked_by=blocked_by),))

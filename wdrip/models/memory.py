@@ -195,6 +195,8 @@ class Memory(Carried):
     """Of the last pass, for `wdrip status`."""
     pools: dict[str, PoolMemory] | None = None
     """By name of the pool; None: not read yet."""
+    unelected: tuple[str, ...] = ()
+    """Of controller manager and scheduler, those that a user runs without their leader lease."""
     reported: str = ""
     """Digest of the last status."""
 

@@ -87,6 +87,11 @@ class StepKind(StrEnum):
     etcd."""
     BACK_UP = "BackUp", _UNLESS_OUTAGE
     """Take a backup and check its structure."""
+    RESTART_CONTROLLERS = "RestartControllers"
+    """On the masters of `instance_ids`, in parallel: restart controller manager and scheduler, and write
+    their manifests again where these are missing or do not start them."""
+    REPAIR_JOINS = "RepairJoins"
+    """On the one master of `instance_ids`: write again what is damaged of the objects that joins need."""
 
     # Any machine.
     DRAIN = "Drain", StepTraits(preempted_by=Preemption.OUTAGE, destructive=True)

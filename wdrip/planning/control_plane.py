@@ -13,8 +13,9 @@ from wdrip.models.decision import Wait
 from wdrip.models.members import EtcdMember, Health
 from wdrip.models.memory import MASTERS, Memory, Outcome
 from wdrip.models.observation import ClusterObservation, MachineState, NodeState
+from wdrip.models.refusal import Refusal
 from wdrip.models.step_kind import StepKind
-from wdrip.planning import brakes, remedies, retries, symptoms, topology
+from wdrip.planning import brakes, leases, remedies, retries, symptoms, topology
 from wdrip.planning.quorum import Change, ChangeKind, Projection, healthy, projection
 from wdrip.planning.remedies import ILL_AFTER, SEEN_TWICE, Remedy
 from wdrip.planning.retries import JOIN_GRACE, MOST_TRIES, RECENT
@@ -22,6 +23,9 @@ from wdrip.planning.topology import Master
 
 BACKUP_FRESH = timedelta(minutes=5)
 """An older backup does not count as taken before a change: everything written since would be lost."""
+
+LEASE_OVERDUE = timedelta(seconds=12)
+"""A kubelet renews its lease every 10 s. Too short for evidence by itself, enough to confirm another sign."""
 
 
 @dataclass(frozen=True)
@@ -63,12 +67,16 @@ class ControlPlane:
     @cached_property
     def masters(self) -> tuple[Master, ...]:
         """Every master's machine with its member and its Node, oldest first."""
-        return topology.masters_of(self.observation)
+        return topology.masters_of(self._marked)
 
     @cached_property
     def nodes(self) -> dict[str, NodeState]:
-        """By name; none when they could not be read."""
-        return topology.nodes_by_name(self.observation)
+        """By name; none when they could not be read. One whose lease has stopped is not Ready."""
+        return topology.nodes_by_name(self._marked)
+
+    @cached_property
+    def _marked(self) -> ClusterObservation:
+        return leases.mark_stopped(self.observation, self.memory.first_seen)
 
     @cached_property
     def machines_of(self) -> dict[str, tuple[MachineState, ...]]:
@@ -111,8 +119,13 @@ class ControlPlane:
         return retries.failures(self.memory, subject, step, self.at)
 
     def has_given_up(self, subject: str, step: StepKind) -> bool:
-        """Whether the step has failed on the subject as often as it may be tried."""
-        return self.failures(subject, step) >= MOST_TRIES
+        """Whether the step has failed on the subject as often as it may be tried. Never while the cluster's
+        rules refuse it: they would refuse another machine, too."""
+        return self.failures(subject, step) >= MOST_TRIES and self.refusal(subject, step) is None
+
+    def refusal(self, subject: str, step: StepKind) -> Refusal | None:
+        """Who refused the last attempt of the step on the subject; None if nobody did."""
+        return retries.refusal(self.memory, subject, step)
 
     def pause_until(self, subject: str, step: StepKind) -> datetime | None:
         """When the step may be tried again on the subject; None means now."""
@@ -232,7 +245,25 @@ class ControlPlane:
             and each.node is not None
             and topology.is_well(each.node, self.at)
             and not self._has_failed_join(each)
+            and not self.is_cut_off(each)
         )
+
+    def is_cut_off(self, master: Master) -> bool:
+        """True if two independent signs agree that the master's API server cannot write to etcd.
+
+        The API server uses only the member on its machine, and the kubelet there reports only through it.
+        """
+        node = master.node
+        renewed = node.lease_renewed if node is not None else None
+        if renewed is None:
+            silent = self.since(symptoms.UNREADY, master.id) is not None
+        else:
+            age = self.at - renewed
+            # A Node that stays Ready with a much older lease has a clock that is behind.
+            silent = age >= LEASE_OVERDUE and (age < 2 * topology.LEASE_FRESH or not (node and node.is_ready))
+        unlisted = self.since(symptoms.API_UNLISTED, master.id) is not None
+        unhealthy = master.member is not None and master.member.health is Health.UNHEALTHY
+        return silent + unlisted + unhealthy > 1
 
     def _has_failed_join(self, master: Master) -> bool:
         """Whether its last join failed: its Node may be Ready all the same, without an API server. One that
@@ -346,7 +377,11 @@ class ControlPlane:
         grace = self._join_grace(master)
         if grace is not None and self.at < grace:
             return False
-        return any(self.shows(kind, master.id, ILL_AFTER) for kind in (symptoms.UNREADY, symptoms.MEMBER_ILL))
+        if self.shows(symptoms.MEMBER_ILL, master.id, ILL_AFTER):
+            return True
+        # A refused join leaves a Node without its pod network, which no remedy cures.
+        refused = self.refusal(master.id, StepKind.JOIN_CONTROL_PLANE) is not None and not master.behind
+        return self.shows(symptoms.UNREADY, master.id, ILL_AFTER) and not refused
 
     def _why_replaced(self, master: Master) -> str:
         """Why the master must be replaced; empty when it does not have to be."""

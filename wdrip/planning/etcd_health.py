@@ -13,7 +13,8 @@ from wdrip.models.members import EtcdMember, Health
 from wdrip.models.memory import Memory
 from wdrip.models.observation import MachineState, MasterSetState, NodeState
 from wdrip.models.step_kind import StepKind
-from wdrip.planning.symptoms import API_AS_OF
+from wdrip.planning import leases
+from wdrip.planning.symptoms import API_UNLISTED, NODE_WITHOUT_MACHINE
 from wdrip.planning.topology import LEASE_FRESH, belongs
 
 READ_EVERY = timedelta(hours=1)
@@ -28,19 +29,20 @@ def needs_masters(memory: Memory, at: datetime) -> bool:
     """Whether the members have to be read from the masters, whatever the API server says."""
     unwell = [each for each in memory.last_members if each.learner or each.full or not _is_healthy(each)]
     read = memory.members_read
-    symptoms = [each for each in memory.first_seen if not _is_of_worker(memory, each)]
+    symptoms = [each for each in memory.first_seen if not _is_unrelated(memory, each)]
     if symptoms or unwell or read is None or not timedelta() <= at - read < READ_EVERY:
         return True
     changed = [each for each in memory.attempts if each.step in _CHANGE_REPORT and each.finished > read]
     return bool(changed)
 
 
-def _is_of_worker(memory: Memory, symptom: str) -> bool:
-    """Whether it says nothing of the masters. An unhealthy worker may be kept for days, with a pass each
-    minute."""
+def _is_unrelated(memory: Memory, symptom: str) -> bool:
+    """True if it is no reason to doubt a member that its API server confirms. Such a symptom, e.g. of a
+    worker, may last for days, with a pass each minute."""
     kind, _, subject = symptom.partition("/")
     known = memory.machines.get(subject)
-    return kind == API_AS_OF or (known is not None and known.role == names.ROLE_WORKER)
+    of_worker = known is not None and known.role == names.ROLE_WORKER
+    return of_worker or kind in {*leases.KINDS, API_UNLISTED, NODE_WITHOUT_MACHINE}
 
 
 def confirmed_members(

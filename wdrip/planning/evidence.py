@@ -5,7 +5,8 @@ list by the cluster's tags, is looked up by id before it counts as gone:
 
 * found: it exists. Its role and pool come from its tags or else from memory;
 * found with another cluster's uid, or set aside by a recovery: it is gone from this cluster;
-* not found: it is gone, unless its Node or its etcd member still answers;
+* not found: it is gone, unless its Node or its etcd member still answers. The Node of a machine that wdrip
+  has just deleted does not count: it stays Ready for up to a minute;
 * lookup failed: nothing is known.
 
 A machine without its tags, or of which nothing is known, is included wherever machines are counted, and
@@ -22,11 +23,12 @@ from wdrip import names
 from wdrip.models.cluster import ClusterRecord
 from wdrip.models.decision import Act, QuorumLost, Settled, Target, Wait
 from wdrip.models.members import EtcdMember, Health
-from wdrip.models.memory import MASTERS, KnownMachine, Memory, pool_group
+from wdrip.models.memory import MASTERS, KnownMachine, Memory, Outcome, pool_group
 from wdrip.models.observation import UNKNOWN_STATUS, MachineState, NodeState, Sight
 from wdrip.models.step_kind import StepKind
-from wdrip.planning import symptoms
+from wdrip.planning import leases, symptoms
 from wdrip.planning.control_plane import ControlPlane
+from wdrip.planning.problems import JOINS_BROKEN, why_joins_fail
 from wdrip.planning.remedies import ILL_AFTER
 from wdrip.planning.topology import address_of, instance_of, is_alive, some_of
 
@@ -44,6 +46,19 @@ LOOK_AGAIN = timedelta(minutes=1)
 
 BUCKET_SILENT = "BucketSilent"
 """Condition of a step that waits for the bucket to answer."""
+
+JUST_DELETED = timedelta(minutes=2)
+"""How long the Node of a machine that wdrip has deleted may still look alive."""
+
+_JOINS = frozenset(
+    {
+        StepKind.LAUNCH_MASTER,
+        StepKind.JOIN_ETCD,
+        StepKind.JOIN_CONTROL_PLANE,
+        StepKind.GROW_POOLS,
+        StepKind.JOIN_WORKER,
+    }
+)
 
 _Decision = TypeVar("_Decision", Act | Wait | Settled, Act | Wait | Settled | QuorumLost)
 
@@ -136,15 +151,23 @@ class Sightings:
     @cached_property
     def _alive(self) -> set[str]:
         """Ids of machines whose Node or etcd member answers."""
-        nodes = {instance_of(each.name) for each in self.nodes or () if is_alive(each, self.at)}
+        nodes = {instance_of(node.name) for node in self.nodes or () if self._answers(node)}
         healthy = (each for each in self.members or () if each.health is Health.HEALTHY)
         return (nodes | {instance_of(each.name) for each in healthy}) - {""}
+
+    def _answers(self, node: NodeState) -> bool:
+        if not is_alive(node, self.at) or leases.has_stopped(node, self.memory.first_seen):
+            return False
+        last = self.memory.last(instance_of(node.name), StepKind.DELETE_MACHINE, StepKind.SHRINK_POOL)
+        if last is None or last.outcome is not Outcome.DONE or self.at - last.finished > JUST_DELETED:
+            return True
+        return node.lease_renewed is not None and node.lease_renewed > last.finished
 
 
 def spared(plane: ControlPlane, decision: _Decision) -> _Decision | Wait:
     """The decision; a wait instead of a step that would harm a machine not known for certain to be the
-    cluster's, or any machine on the word of an API server that answers with old data, or that needs the
-    bucket while that is silent."""
+    cluster's, or any machine on the word of an API server that answers with old data, that needs the
+    bucket while that is silent, or that depends on a join while no machine can join."""
     if not isinstance(decision, Act):
         return decision
     if decision.step.traits.needs_bucket and not plane.observation.bucket_answers:
@@ -154,8 +177,17 @@ def spared(plane: ControlPlane, decision: _Decision) -> _Decision | Wait:
             until=plane.at + LOOK_AGAIN,
             condition=BUCKET_SILENT,
         )
-    if not decision.step.traits.destructive:
-        return decision
+    if _depends_on_join(decision) and (why := why_joins_fail(plane.observation, plane.memory)):
+        return Wait(
+            reason=f"{decision.step.value} waits until machines can join again: {why}",
+            until=plane.at + LOOK_AGAIN,
+            condition=JOINS_BROKEN,
+        )
+    wait = _before_harm(plane, decision) if decision.step.traits.destructive else None
+    return wait or decision
+
+
+def _before_harm(plane: ControlPlane, decision: Act) -> Wait | None:
     if old := _old_answer(plane):
         return Wait(
             reason=f"{decision.step.value} waits: {old}", until=plane.at + LOOK_AGAIN, condition="ApiStale"
@@ -163,12 +195,17 @@ def spared(plane: ControlPlane, decision: _Decision) -> _Decision | Wait:
     harmed = {decision.target.instance_id, *decision.target.instance_ids}
     found = [each for each in plane.observation.machines if each.instance_id in harmed and not each.sure]
     if not found:
-        return decision
+        return None
     return Wait(
         reason=f"{decision.step.value} waits: {_why(plane, found)}",
         until=plane.at + LOOK_AGAIN,
         condition=_condition(found),
     )
+
+
+def _depends_on_join(act: Act) -> bool:
+    """True if it adds a machine, or gives one up for a replacement. Scaling down has no group."""
+    return act.step in _JOINS or (act.step.traits.replaces and bool(act.group))
 
 
 def _old_answer(plane: ControlPlane) -> str:

@@ -3,6 +3,7 @@
 from datetime import datetime, timedelta
 
 from wdrip.models.memory import Memory, Outcome
+from wdrip.models.refusal import Refusal, find_refusal
 from wdrip.models.step_kind import StepKind
 
 FIRST_PAUSE = timedelta(seconds=30)
@@ -27,6 +28,12 @@ def failures(memory: Memory, subject: str, step: StepKind, at: datetime) -> int:
             break
         count += 1
     return count
+
+
+def refusal(memory: Memory, subject: str, step: StepKind) -> Refusal | None:
+    """Who refused the last attempt of the step; None if it succeeded, or failed for another reason."""
+    last = memory.last(subject, step)
+    return find_refusal(last.detail) if last is not None and last.outcome is Outcome.FAILED else None
 
 
 def pause_until(memory: Memory, subject: str, step: StepKind, at: datetime) -> datetime | None:

@@ -1,6 +1,6 @@
 """Updating the memory from an observation: which symptoms exist since when, and which machines are known."""
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
 from hashlib import sha256
 from types import MappingProxyType
@@ -11,6 +11,7 @@ from wdrip.models.memory import REMEMBERED, KnownMachine, Memory, Outcome, PoolM
 from wdrip.models.observation import ClusterObservation, MachineState, NodePoolState, Sight
 from wdrip.models.step_kind import StepKind
 from wdrip.models.workload import PoolOutlook
+from wdrip.planning import leases
 from wdrip.planning.etcd_data import comparisons, last_comparison
 from wdrip.planning.topology import (
     belongs,
@@ -32,9 +33,11 @@ GONE = "gone"
 """A machine that had a Node no longer exists, and wdrip did not delete it."""
 UNTAGGED = "untagged"
 DEFINITION_MISSING = "definition-missing"
-API_AS_OF = "api-as-of"
-"""Digest of all kubelets' leases, while anything is wrong or a machine has no Node: an API server that shows
-it again answers with old data."""
+API_UNLISTED = "api-unlisted"
+"""A master's API server is missing from the Endpoints of the Service `kubernetes`, which list another one."""
+JOINS_DAMAGED = "joins-damaged"
+"""Makes the next observation read the objects that joins need, too."""
+API_AS_OF = leases.API_AS_OF
 
 JOIN_DEADLINE = timedelta(minutes=10)
 """From the start of a machine to its Ready Node; 90 s is usual. Cluster API allows a node the same time."""
@@ -58,8 +61,7 @@ def since(memory: Memory, kind: str, subject: str = "") -> datetime | None:
 
 def unchanged_since(memory: Memory) -> datetime | None:
     """Since when the API server has shown the same leases; None when nothing is wrong, or it shows none."""
-    prefix = symptom(API_AS_OF)
-    return next((at for key, at in memory.first_seen.items() if key.startswith(prefix)), None)
+    return leases.unchanged_since(memory.first_seen)
 
 
 def refreshed(
@@ -80,9 +82,7 @@ def refreshed(
     memory = _without_future(memory, observation.at)
     machines = _machines(memory, observation)
     joined = _joined(memory, observation, machines)
-    seen = [*_symptoms(observation, frozenset(joined)), *_of_absent(memory, observation, machines, joined)]
-    if seen or _is_without_node(observation):
-        seen += _as_of(observation)
+    first_seen = _first_seen(memory, observation, machines, joined)
     different, compared = last_comparison(memory, observation.members or ())
     failed = memory.comparison_failed
     if observation.different_members is not None:
@@ -93,7 +93,8 @@ def refreshed(
         update={
             "machines": machines,
             "joined": joined,
-            "first_seen": {key: memory.first_seen.get(key, observation.at) for key in sorted(set(seen))},
+            "first_seen": first_seen,
+            "unelected": leases.unelected(memory, first_seen, observation),
             "last_members": observation.members or memory.last_members,
             "members_read": _members_read(memory, observation),
             "split": bool(observation.split) or (memory.split and not _is_one_cluster(observation)),
@@ -112,6 +113,21 @@ def refreshed(
             "pools": _pools(memory, observation, outlooks),
         }
     )
+
+
+def _first_seen(
+    memory: Memory,
+    observation: ClusterObservation,
+    machines: Mapping[str, KnownMachine],
+    joined: Sequence[str],
+) -> dict[str, datetime]:
+    def dated(keys: Iterable[str]) -> dict[str, datetime]:
+        return {key: memory.first_seen.get(key, observation.at) for key in sorted(set(keys))}
+
+    seen, as_of = list(leases.lease_symptoms(observation)), _as_of(observation)
+    marked = leases.mark_stopped(observation, dated([*seen, *as_of]))
+    seen += [*_symptoms(marked, frozenset(joined)), *_of_absent(memory, observation, machines, joined)]
+    return dated([*seen, *as_of] if seen or _is_without_node(observation) else seen)
 
 
 def _members_read(memory: Memory, observation: ClusterObservation) -> datetime | None:
@@ -244,8 +260,11 @@ def _of_absent(
 def _symptoms(observation: ClusterObservation, joined: frozenset[str]) -> Iterator[str]:
     if observation.api is not Health.HEALTHY:
         yield symptom(API_AWAY)
+    if observation.join_problem:
+        yield symptom(JOINS_DAMAGED)
     yield from _of_machines(observation, joined)
     yield from _of_members(observation)
+    yield from _of_api_servers(observation)
     for node in nodes_without_machine(observation):
         yield symptom(NODE_WITHOUT_MACHINE, node.name)
     for definition in observation.definitions or ():
@@ -280,6 +299,15 @@ def _of_machines(observation: ClusterObservation, joined: frozenset[str]) -> Ite
                 yield symptom(UNREADY, machine.instance_id)
             if node is None and machine.instance_id in joined:
                 yield symptom(NODE_MISSING, machine.instance_id)
+
+
+def _of_api_servers(observation: ClusterObservation) -> Iterator[str]:
+    listed = observation.api_servers or ()
+    masters = [machine for machine in observation.machines if machine.role == names.ROLE_MASTER]
+    if any(machine.private_ip in listed for machine in masters):
+        for machine in masters:
+            if machine.private_ip not in listed:
+                yield symptom(API_UNLISTED, machine.instance_id)
 
 
 def _of_members(observation: ClusterObservation) -> Iterator[str]:

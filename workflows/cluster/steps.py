@@ -81,6 +81,15 @@ WORK: Mapping[StepKind, StepWork] = {
     ),
     StepKind.REMOVE_MEMBER: StepWork(MasterSteps.remove_member, "Remove {subject} from etcd"),
     StepKind.BACK_UP: StepWork(None, "Take a backup", minutes=30),
+    StepKind.RESTART_CONTROLLERS: StepWork(
+        MasterSteps.restart_controllers,
+        "Restart controller manager and scheduler on {subject}",
+        minutes=5,
+        subjects=_machines,
+    ),
+    StepKind.REPAIR_JOINS: StepWork(
+        MasterSteps.repair_joins, "Repair what joins need, from {subject}", minutes=5, subjects=_machines
+    ),
     StepKind.DRAIN: StepWork(MachineSteps.drain, "Drain {subject}", minutes=20),
     StepKind.UNCORDON: StepWork(MachineSteps.uncordon, "Uncordon {subject}"),
     StepKind.START_MACHINE: StepWork(MachineSteps.start_machine, "Start {subject}"),

@@ -6,51 +6,28 @@ The last remedy, a new machine, is not planned here: `ControlPlane.to_replace` n
 
 from datetime import timedelta
 
-from wdrip.models.decision import Act, Settled, Target, Wait
+from wdrip.models.decision import Act, Settled, Wait, first_of
 from wdrip.models.memory import MASTERS
 from wdrip.models.step_kind import StepKind
 from wdrip.planning import symptoms
 from wdrip.planning.brakes import BRAKED
 from wdrip.planning.control_plane import ControlPlane
+from wdrip.planning.evidence import spared
+from wdrip.planning.masters.backends import take_out_of_service
 from wdrip.planning.masters.backup_first import backup_first, is_dead
 from wdrip.planning.masters.leave import leave_etcd, move_leader
+from wdrip.planning.masters.repairs import repair_joins, restart_controllers
 from wdrip.planning.remedies import SEEN_TWICE, Remedy
 from wdrip.planning.retries import RECENT
-from wdrip.planning.topology import Master, in_words
+from wdrip.planning.topology import Master
 
 
 def heal_masters(plane: ControlPlane) -> Act | Wait | Settled:
     """The next step for the master that needs it most. The API server answers, and etcd has its quorum."""
-    return (
-        _take_out_of_service(plane)
-        or _finish_new_disk(plane)
-        or _start(plane)
-        or _register_nodes(plane)
-        or _heal(plane)
-        or Settled()
-    )
-
-
-def _take_out_of_service(plane: ControlPlane) -> Act | None:
-    """Remove a master whose API server probably answers nobody from the load balancer while another one
-    serves.
-
-    The API server uses only the member on its machine, and the kubelet there reports only through it. It may
-    accept connections all the same: the load balancer checks the port and would keep sending it requests.
-    """
-    sick = [each for each in plane.masters if each.behind and each.running and _serves_nobody(plane, each)]
-    if not plane.serving or not sick:
-        return None
-    left = tuple(each.id for each in plane.masters if each.behind and each not in sick)
-    reason = f"the etcd member or the kubelet of {in_words(sick)} is silent, and so may be its API server"
-    return Act(step=StepKind.SET_BACKENDS, target=Target(instance_ids=left), reason=reason)
-
-
-def _serves_nobody(plane: ControlPlane, master: Master) -> bool:
-    if not master.etcd_healthy:
-        return plane.shows(symptoms.MEMBER_ILL, master.id, SEEN_TWICE)
-    # Of many that are not Ready at once, the kubelets are at fault: their API servers may be needed.
-    return plane.shows(symptoms.UNREADY, master.id, SEEN_TWICE) and not plane.is_braked(master)
+    machines = _finish_new_disk(plane) or _start(plane) or _register_nodes(plane) or _heal(plane)
+    steps = (take_out_of_service(plane), restart_controllers(plane), repair_joins(plane), machines)
+    decision = first_of(spared(plane, step) for step in steps if step is not None)
+    return decision if isinstance(decision, Act | Wait) else Settled()
 
 
 def _finish_new_disk(plane: ControlPlane) -> Act | None:

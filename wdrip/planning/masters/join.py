@@ -9,6 +9,7 @@ from wdrip.models.step_kind import StepKind
 from wdrip.planning import symptoms
 from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.masters.backup_first import backup_first
+from wdrip.planning.problems import JOIN_REFUSED
 from wdrip.planning.quorum import ChangeKind, voters
 from wdrip.planning.topology import Master
 
@@ -115,6 +116,9 @@ def _try(plane: ControlPlane, master: Master, step: StepKind, why: str) -> Act |
     if master.member is None and plane.has_given_up(master.id, step):
         return _delete(master, f"{step.value} failed {plane.failures(master.id, step)} times on {master.id}")
     until = plane.pause_until(master.id, step)
+    if until is not None and (refusal := plane.refusal(master.id, step)):
+        reason = refusal.describe(f"master {master.id} cannot join: ")
+        return Wait(reason=reason, until=until, condition=JOIN_REFUSED)
     if until is not None:
         last = plane.memory.last(master.id, step)
         detail = last.detail if last is not None else ""

@@ -15,6 +15,7 @@ from wdrip.models.step_kind import StepKind
 from wdrip.planning import symptoms
 from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.etcd_data import alarm_in_words
+from wdrip.planning.masters.backends import remove_unhealthy_backends
 from wdrip.planning.quorum import has_quorum, quorum, quorum_in_words, voters
 from wdrip.planning.remedies import ILL_AFTER, PATIENCE, SEEN_TWICE, tried_in_words
 from wdrip.planning.retries import RECENT
@@ -127,7 +128,7 @@ class _Outage:
                 held = held or Wait(reason=f"{master.id} is stopped", until=stopped + SEEN_TWICE)
             elif until is not None:
                 last = self._plane.memory.last(master.id, StepKind.START_MACHINE)
-                why = last.detail[:200] if last is not None else ""
+                why = last.detail if last is not None else ""
                 reason = f"{master.id} could not be started and will be retried: {why or 'no reason given'}"
                 held = held or Wait(reason=reason, until=until)
             else:
@@ -158,11 +159,14 @@ class _Outage:
         return self._verdict(f"{len(alive)} of {len(votes)} voters can come back")
 
     def reachable(self) -> Act | None:
-        """Put masters behind the load balancer when none that serves is there: this may be the only fault."""
+        """Put the masters that can serve behind the load balancer when none of them is there, or when one
+        whose member is unhealthy is: this may be the only fault."""
         backends = self._plane.observation.backends
         able = tuple(each.id for each in self._masters if each.running and each.votes and each.etcd_healthy)
-        if not self._quorate or backends is None or not able or set(able) & set(backends):
+        if not self._quorate or backends is None or not able:
             return None
+        if set(able) & set(backends):
+            return remove_unhealthy_backends(self._plane)
         reason = "no master with a healthy etcd is behind the load balancer"
         return Act(step=StepKind.SET_BACKENDS, target=Target(instance_ids=able), reason=reason)
 
@@ -235,7 +239,7 @@ class _Outage:
         last = self._plane.memory.last(master.id, remedy)
         until = self._plane.pause_until(master.id, remedy)
         if until is not None and last is not None:
-            why = f"{remedy.value} of {master.id} failed and will be retried: {last.detail[:200]}"
+            why = f"{remedy.value} of {master.id} failed and will be retried: {last.detail}"
             return Wait(reason=f"{self._trouble()}; {why}", until=until, condition="ApiUnreachable")
         tried = self._plane.memory.tried(master.id, (remedy,), self._at - RECENT)
         done = [each for each in tried if each.outcome is Outcome.DONE]

@@ -1,7 +1,7 @@
 """The next step towards as many masters as the MasterSet asks for."""
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from datetime import timedelta
 
 from wdrip.models.decision import (
@@ -13,9 +13,11 @@ from wdrip.models.decision import (
     Settled,
     Target,
     Wait,
+    first_of,
 )
 from wdrip.models.masters_target import judge_target
 from wdrip.models.memory import MASTERS, Attempt, Outcome
+from wdrip.models.refusal import explain
 from wdrip.models.step_kind import StepKind
 from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.evidence import spared, unsure
@@ -44,22 +46,30 @@ def plan_masters(plane: ControlPlane) -> Act | Wait | Settled:
     Unfinished work is completed before anything new begins, so the target may change at any time: it applies
     from the next step.
     """
-    return spared(plane, _cannot_judge(plane) or _plan(plane) or Settled())
+    if (wait := _cannot_judge(plane)) is not None:
+        return wait
+    decision = first_of(spared(plane, step) for step in _plan(plane) if step is not None)
+    return decision if isinstance(decision, Act | Wait) else Settled()
 
 
-def _plan(plane: ControlPlane) -> Act | Wait | None:
-    return (
-        _repair_load_balancer(plane)
-        or plan_orphaned_member(plane)
-        or _delete_former_master(plane)
-        or plan_orphaned_node(plane)
-        or _take_out(plane)
-        or _bring_in(plane)
-        or _put_in_service(plane)
-        or _unsure(plane)
-        or _grow(plane)
-        or _unwell(plane)
-    )
+def _plan(plane: ControlPlane) -> Iterator[Act | Wait | None]:
+    """Possible steps, the most urgent first. Changes to the membership wait for each other; a Node that
+    cannot be deleted or uncordoned delays none of them, and a join that waits does not delay the return of a
+    healthy master to the load balancer."""
+    cleanup = _repair_load_balancer(plane) or plan_orphaned_member(plane) or _delete_former_master(plane)
+    yield cleanup
+    yield plan_orphaned_node(plane)
+    if cleanup is not None:
+        return
+    change = _take_out(plane) or _bring_in(plane)
+    yield change
+    # While there are too many, the one that is leaving still counts as staying.
+    if change is None or _missing(plane) >= 0:
+        yield _uncordon(plane)
+        backends = _put_in_service(plane)
+        yield backends
+        if change is None and backends is None:
+            yield _unsure(plane) or _grow(plane) or _unwell(plane)
 
 
 def _cannot_judge(plane: ControlPlane) -> Wait | None:
@@ -161,12 +171,24 @@ def _side_by_side(acts: Sequence[Act]) -> Act:
     )
 
 
-def _put_in_service(plane: ControlPlane) -> Act | Wait | None:
-    """Uncordon the masters that stay, and put the right ones behind the load balancer."""
+def _uncordon(plane: ControlPlane) -> Act | Wait | None:
+    """Uncordon the masters that were drained and stay."""
+    held: Wait | None = None
     for master in plane.staying:
         cordoned = master.node is not None and master.node.unschedulable
-        if master in plane.complete and cordoned and plane.is_left_cordoned(master.id):
+        if master not in plane.complete or not cordoned or not plane.is_left_cordoned(master.id):
+            continue
+        until = plane.pause_until(master.id, StepKind.UNCORDON)
+        last = plane.memory.last(master.id, StepKind.UNCORDON)
+        if until is None or last is None:
             return Act(step=StepKind.UNCORDON, target=master.target, reason=f"{master.id} is kept")
+        reason = explain(f"{master.id} is still cordoned: ", last.detail)
+        held = held or Wait(reason=reason, until=until, condition="StepFailed")
+    return held
+
+
+def _put_in_service(plane: ControlPlane) -> Act | Wait | None:
+    """Put the right masters behind the load balancer."""
     backends = plane.observation.backends
     if backends is None:
         return Wait(reason="the load balancer's backends could not be read", condition="BackendsUnknown")

@@ -11,6 +11,7 @@ from wdrip.models.masters_target import judge_target
 from wdrip.models.node_pool import Condition
 from wdrip.models.reading import Document
 from wdrip.models.text import Text
+from wdrip.planning import problems
 from wdrip.planning.certificates import end_in_words, is_ending
 from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.etcd_data import difference_in_words
@@ -105,7 +106,7 @@ def masters_status(
         conditions.append(
             Condition(type=ETCD_REPORTS_AGREE, status="False", reason="ReportsDiffer", message=disagreement)
         )
-    conditions += _of_etcd(plane)
+    conditions += [*_of_controllers(plane), *_of_joins(plane), *_of_etcd(plane)]
     return MasterSetStatus(
         observed_generation=wanted.generation,
         replicas=len(plane.masters),
@@ -126,6 +127,26 @@ def _starved(plane: ControlPlane) -> str:
     if not ended:
         return ""
     return f"a machine recently ran out of memory and killed processes: {'; '.join(ended)}"
+
+
+def _of_controllers(plane: ControlPlane) -> list[Condition]:
+    kind = problems.CONTROLLERS_RUNNING
+    if message := problems.describe_controllers(plane.observation, plane.memory):
+        return [Condition(type=kind, status="False", reason=problems.CONTROLLERS_STALLED, message=message)]
+    if names := plane.memory.unelected:
+        message = f"wdrip cannot observe what runs without its leader lease: {', '.join(names)}"
+        return [Condition(type=kind, status="Unknown", reason="NotElected", message=message)]
+    if plane.observation.leaders is None:
+        return []
+    return [Condition(type=kind, status="True", reason="LeasesRenewed", message="")]
+
+
+def _of_joins(plane: ControlPlane) -> list[Condition]:
+    return [
+        Condition(type=problems.JOINABLE, status="False", reason=problem.reason, message=problem.message)
+        for problem in problems.find_problems(plane.observation, plane.memory)
+        if problem.reason != problems.CONTROLLERS_STALLED
+    ][:1]
 
 
 def _of_etcd(plane: ControlPlane) -> list[Condition]:

@@ -243,6 +243,8 @@ def test_c4_a_dead_master_leaves_etcd_while_the_bucket_is_away() -> None:
 def test_growth_waits_for_an_unhealthy_master() -> None:
     cluster = PlannedCluster.of(3, 5)
     cluster.masters()[2].fault = StepKind.REBOOT
+    cluster.turn()
+    assert cluster.steps() == [StepKind.SET_BACKENDS]
     decision = cluster.decide()
     assert isinstance(decision, Wait)
     assert cluster.masters()[2].id in decision.reason

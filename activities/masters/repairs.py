@@ -1,0 +1,86 @@
+"""Repairs of a control plane on masters that run: its controllers, and the objects that joins need."""
+
+from functools import partial
+
+from activities.create.first_master import kubeadm_input
+from activities.machine.etcd_members import LOOK_SECONDS, MOST_ASKED_AT_ONCE
+from activities.machine.lookup import require_machine
+from activities.machine.run_command import DELIVERY, looked_at, run_operation
+from activities.reconcile.join_check import join_problems
+from activities.support.attempts import attempted_on
+from activities.support.clients import Clients
+from activities.support.cluster_api import cluster_api
+from activities.support.parallel import side_by_side
+from activities.support.step_activity import StepCall
+from activities.tasks import StepResult
+from wdrip.clients.kubernetes import SYSTEM
+from wdrip.errors import PermanentError
+from wdrip.models.cluster import ClusterRecord, MachineRecord
+from wdrip.models.observation import LEADER_LEASES
+from wdrip.nodes import repair_operations as operations
+from wdrip.nodes.kubeadm import init_config
+from wdrip.planning.leases import NOT_ELECTED
+
+_CONFIG_MAP = f"ConfigMap {SYSTEM}/"
+
+
+def restart_controllers(clients: Clients, task: StepCall) -> StepResult:
+    """See `StepKind.RESTART_CONTROLLERS`.
+
+    A program that any master runs without its lease is left alone on all of them: another instance would
+    become the leader, and work beside that one.
+    """
+    ecs, masters = clients.ecs(task.record.provider), task.act.target.instance_ids
+    asked = [partial(looked_at, ecs, master, operations.find_unelected(), LOOK_SECONDS) for master in masters]
+    outputs = [answer.output or "" for answer in side_by_side(asked, MOST_ASKED_AT_ONCE)]
+    unelected = operations.unelected_in("\n".join(outputs))
+    programs = [name for name in LEADER_LEASES if name not in unelected]
+    notes = [f"{name} {NOT_ELECTED}" for name in sorted(unelected)]
+
+    def restart(instance_id: str) -> str:
+        if not programs:
+            return "; ".join(notes)
+        config = _kubeadm_config(task.record, require_machine(ecs, task.record, instance_id))
+        operation = operations.restart_controllers(config, programs)
+        try:
+            output = run_operation(ecs, instance_id, operation, taken_up_within=DELIVERY)
+        except PermanentError as error:
+            raise PermanentError("; ".join([*notes, str(error)])) from error
+        return "; ".join([*notes, *_describe_replaced(output)])
+
+    calls = [partial(attempted_on, task, master, partial(restart, master)) for master in masters]
+    return StepResult(attempts=tuple(side_by_side(calls, MOST_ASKED_AT_ONCE)))
+
+
+def repair_joins(clients: Clients, task: StepCall) -> StepResult:
+    """See `StepKind.REPAIR_JOINS`. The objects are read again first: a user may have repaired them."""
+    record, (instance_id,) = task.record, task.act.target.instance_ids
+
+    def problems() -> dict[str, str]:
+        with cluster_api(clients, record) as api:
+            return join_problems(api)
+
+    def repair() -> str:
+        found = problems()
+        if not found:
+            return "nothing is damaged any more"
+        ecs = clients.ecs(record.provider)
+        machine = require_machine(ecs, record, instance_id)
+        damaged = [name.removeprefix(_CONFIG_MAP) for name in found if name.startswith(_CONFIG_MAP)]
+        operation = operations.repair_joins(
+            _kubeadm_config(record, machine), record.kubernetes_version, machine.private_ip, damaged
+        )
+        output = run_operation(ecs, instance_id, operation, taken_up_within=DELIVERY)
+        return "; ".join([f"repaired {', '.join(found)}", *_describe_replaced(output)])
+
+    return StepResult(attempts=(attempted_on(task, instance_id, repair),))
+
+
+def _kubeadm_config(record: ClusterRecord, machine: MachineRecord) -> str:
+    endpoints = (record.endpoints.private, record.endpoints.public)
+    return init_config(kubeadm_input(record.config, record.kubernetes_version, machine, endpoints))
+
+
+def _describe_replaced(output: str) -> list[str]:
+    paths = operations.replaced_in(output)
+    return [f"what was replaced is saved on the machine as {', '.join(paths)}"] if paths else []

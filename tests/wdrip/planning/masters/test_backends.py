@@ -1,0 +1,101 @@
+"""A master that serves nobody leaves the load balancer soon, and one that wdrip deleted is gone at once."""
+
+from datetime import timedelta
+
+import pytest
+
+from tests.wdrip.planning.masters.leased import DROPPED_AFTER, leased
+from tests.world.planes import plane
+from wdrip.models.decision import Act, Settled, StepKind, Wait
+from wdrip.models.members import Health
+from wdrip.planning.masters.outage import plan_control_plane
+from wdrip.planning.symptoms import refreshed
+
+
+@pytest.mark.parametrize("number", [0, 2])
+def test_a_cut_off_master_is_taken_out_by_the_first_pass_and_comes_back(number: int) -> None:
+    cluster = leased()
+    master, all_masters = cluster.masters()[number], set(cluster.backends)
+    master.cut_off = True
+    cluster.advance(DROPPED_AFTER)
+    cluster.turn()
+    assert set(cluster.backends) == all_masters - {master.id}
+    assert isinstance(cluster.turn(), Wait)
+    master.cut_off = False
+    assert cluster.run() == Settled()
+    assert set(cluster.backends) == all_masters
+    assert cluster.steps() == [StepKind.SET_BACKENDS] * 2
+
+
+def test_an_api_server_that_hangs_beside_a_healthy_member_is_taken_out_by_the_first_pass() -> None:
+    cluster = leased()
+    master = cluster.masters()[0]
+    master.fault, master.etcd_hit = StepKind.RESTART_SERVICES, False
+    cluster.advance(DROPPED_AFTER)
+    cluster.turn()
+    assert master.id not in cluster.backends
+
+
+def test_the_last_backend_stays() -> None:
+    cluster = leased()
+    first, second, third = cluster.masters()
+    cluster.backends = (first.id,)
+    for master in (first, second, third):
+        master.fault, master.etcd_hit = StepKind.REBOOT, False
+    cluster.endpoints_frozen = (second.ip,)
+    cluster.advance(timedelta(minutes=1))
+    cluster.live(timedelta(minutes=1))
+    assert cluster.backends
+    assert all(act.target.instance_ids for act in cluster.log if act.step is StepKind.SET_BACKENDS)
+
+
+@pytest.mark.parametrize("behind", [0, 5])
+def test_endpoints_that_a_webhook_has_frozen_take_no_healthy_master_out(behind: int) -> None:
+    cluster = leased()
+    first, second, _ = cluster.masters()
+    cluster.endpoints_frozen, second.ahead = (first.ip,), timedelta(minutes=-behind)
+    cluster.live(timedelta(minutes=10))
+    assert not cluster.log
+    assert cluster.decide() == Settled()
+
+
+def test_a_cut_off_master_is_taken_out_when_every_request_of_the_pass_went_to_it() -> None:
+    cluster = leased()
+    first, *others = cluster.masters()
+    first.cut_off = True
+    cluster.advance(timedelta(minutes=1))
+    seen = cluster.look().model_copy(update={"api": Health.UNHEALTHY, "nodes": None})
+    act = plan_control_plane(plane(seen, refreshed(cluster.memory, seen)))
+    assert isinstance(act, Act)
+    assert (act.step, act.target.instance_ids) == (StepKind.SET_BACKENDS, tuple(m.id for m in others))
+
+
+def test_a_stack_that_takes_no_updates_does_not_delay_the_remedies() -> None:
+    cluster = leased()
+    master = cluster.masters()[0]
+    master.fault, cluster.failing[StepKind.SET_BACKENDS] = StepKind.RESTART_SERVICES, 100
+    cluster.live(timedelta(minutes=3))
+    assert master.fault is None
+
+
+def test_a_shrink_does_not_wait_for_the_nodes_of_machines_that_wdrip_deleted() -> None:
+    cluster = leased()
+    cluster.scale(1)
+    decisions = []
+    while (decision := cluster.turn()) != Settled():
+        decisions.append(decision)
+    assert len(cluster.nodes) == len(cluster.masters()) == 1
+    assert [decision for decision in decisions if not isinstance(decision, Act)] == []
+
+
+def test_a_deleted_machine_whose_kubelet_still_renews_its_lease_is_not_believed_gone() -> None:
+    cluster = leased()
+    cluster.scale(2)
+    while StepKind.DELETE_MACHINE not in cluster.steps():
+        cluster.turn()
+    (name,) = cluster.stale_nodes()
+    cluster.advance(timedelta(seconds=10))
+    cluster.renewed[name] = cluster.now()
+    decision = cluster.decide()
+    assert isinstance(decision, Wait)
+    assert decision.condition == "MachinesUnclear"

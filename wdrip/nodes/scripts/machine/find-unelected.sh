@@ -1,0 +1,13 @@
+#!/bin/bash
+# Names the programs that a user runs on this master without the leader lease that wdrip observes.
+for program in kube-controller-manager kube-scheduler; do
+    manifest=/etc/kubernetes/manifests/$program.yaml
+    [[ -e $manifest ]] || continue
+    # Each flag with its last value, which is the one that counts.
+    flags=$(sed -n "s/^[ -]*[\"']\?--\(leader-elect[a-z-]*=[^\"' ]*\).*/\1/p" "$manifest" |
+        awk -F= '{ last[$1] = $0 } END { for (flag in last) print last[flag] }')
+    usual="leader-elect-resource-(name=$program|namespace=kube-system|lock=.*leases)"
+    if grep -Evx "$usual" <<<"$flags" | grep -Eix 'leader-elect=(false|f|0)|leader-elect-resource-.*' >/dev/null; then
+        echo "wdrip-unelected $program"
+    fi
+done

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 import click
 
 from starters.options import cluster_name, in_context, output
-from starters.run import DONE, FAILED, NOT_YET, run
+from starters.run import DONE, FAILED, NOT_YET, run, say
 from starters.view.documents import TABLES, document, listing
 from wdrip.errors import InvalidInput, PermanentError, TemporaryError
 from wdrip.leaving import leave
@@ -63,12 +63,16 @@ async def _status(config: "WdripConfig", name: str | None, output: str, seconds:
             print_tree(status, output)
         else:
             print(document("ClusterStatus", status.model_dump(mode="json"), output))
+        if seconds and status.health is not ClusterHealth.HEALTHY and status.phase != "Failed":
+            say(_after_timeout(status, seconds))
         return codes[status.health]
     found = await all_statuses(config)
     if output in TABLES:
         from starters.view.status_table import status_table
 
         print(status_table(found, output))
+        for reminder in dict.fromkeys(line for each in found.statuses for line in each.reminders):
+            log(f"reminder: {reminder}")
     else:
         shown = [each.model_dump(mode="json") for each in found.statuses]
         shown += [
@@ -84,6 +88,16 @@ async def _status(config: "WdripConfig", name: str | None, output: str, seconds:
     health = {each.health for each in found.statuses}
     worst = [each for each in reversed(ClusterHealth) if each in health]
     return codes[worst[0]] if worst else DONE
+
+
+def _after_timeout(status: "ClusterStatus", seconds: float) -> str:
+    work = {
+        True: "wdrip goes on with it",
+        False: "nothing happens until it is managed again",
+        None: "what was running goes on when Temporal and a worker answer",
+    }[status.kept]
+    name = status.name
+    return f"{name} is not healthy after {seconds:g} s; {work}; follow it with `wdrip watch {name}`"
 
 
 async def _awaited(config: "WdripConfig", name: str, seconds: float) -> "ClusterStatus":

@@ -3,21 +3,32 @@
 Workflows are addressed by name, not by class: importing the class would load every cloud SDK.
 """
 
+import asyncio
+from contextlib import suppress
+from datetime import timedelta
+from functools import partial
 from typing import TypeVar
 
-from temporalio.client import Client, WorkflowFailureError, WorkflowHandle
+from temporalio.client import Client, WorkflowExecutionStatus, WorkflowFailureError, WorkflowHandle
 from temporalio.common import WorkflowIDConflictPolicy
 from temporalio.exceptions import ApplicationError
+from temporalio.service import RPCError
 
 from starters.client.temporal import rpc_errors_in_words
+from starters.client.waiting import PAUSE_SECONDS, patiently
 from wdrip import failures, names
 from wdrip.errors import InvalidInput, PermanentError, WdripError
 from wdrip.models.backup import BackupEntry
-from wdrip.models.backup_request import BackupRequest, Verified, VerifyRequest
+from wdrip.models.backup_request import MEMO_FIRST_BACKUP, BackupRequest, Verified, VerifyRequest
 from wdrip.models.cluster_refs import NAMESPACE_EACH
+from wdrip.planning.backup.schedule import in_words
 
 WORKFLOW = "Backup"
 VERIFY_WORKFLOW = "VerifyBackup"
+
+_DEADLINES = {WORKFLOW: timedelta(hours=1), VERIFY_WORKFLOW: timedelta(hours=2)}
+"""Longer than the workflows' own, which do not end them while no worker runs."""
+_POLL_SECONDS = 60.0
 
 _Result = TypeVar("_Result", BackupEntry, Verified)
 
@@ -55,10 +66,7 @@ async def begin_backup(client: Client, request: BackupRequest) -> None:
     """
     with rpc_errors_in_words(request.cluster):
         workflow_id = names.backup_workflow_id(request.cluster)
-        handle = await _start(
-            client, WORKFLOW, request, workflow_id, f"Backup of {request.cluster}", BackupEntry
-        )
-        await _says_ours(handle, request)
+        await _start(client, WORKFLOW, request, workflow_id, f"Backup of {request.cluster}", BackupEntry)
 
 
 async def _outcome(
@@ -70,10 +78,9 @@ async def _outcome(
     result_type: type[_Result],
 ) -> _Result:
     with rpc_errors_in_words(request.cluster):
-        handle = await _start(client, workflow, request, workflow_id, summary, result_type)
-        ours = await _says_ours(handle, request)
+        handle, ours = await _start(client, workflow, request, workflow_id, summary, result_type)
         try:
-            found = await handle.result()
+            found = await _result(handle, workflow, request.cluster)
         except WorkflowFailureError as error:
             raise _in_words(error) from error
         if not ours:
@@ -89,29 +96,61 @@ async def _start(
     workflow_id: str,
     summary: str,
     result_type: type[_Result],
-) -> WorkflowHandle[object, _Result]:
-    """The workflow that runs under this id, started unless it runs already."""
-    return await client.start_workflow(
+) -> tuple[WorkflowHandle[object, _Result], bool]:
+    """The run with this ID, started unless it is running, and whether it identifies this cluster: a run that
+    was joined may identify none.
+
+    Raises InvalidInput when it identifies another cluster of that name.
+    """
+    start = partial(
+        client.start_workflow,
         workflow,
         request,
         id=workflow_id,
         task_queue=names.TASK_QUEUE,
-        result_type=result_type,
         id_conflict_policy=WorkflowIDConflictPolicy.USE_EXISTING,
         memo={names.MEMO_CLUSTER_UID: request.uid},
         static_summary=summary,
     )
+    while True:
+        started = await patiently(
+            start, _advice(workflow, request.cluster, "may have started, and then goes on")
+        )
+        handle = client.get_workflow_handle(
+            workflow_id, run_id=started.result_run_id, result_type=result_type
+        )
+        memo = await (await patiently(handle.describe, _advice(workflow, request.cluster))).memo()
+        uid = memo.get(names.MEMO_CLUSTER_UID, "")
+        if uid:
+            _require_uid(uid, workflow_id, request)
+        if not memo.get(MEMO_FIRST_BACKUP):
+            return handle, bool(uid)
+        # A script that creates a cluster, fills it and backs it up must not get the empty cluster's backup.
+        with suppress(WorkflowFailureError):
+            await _result(handle, workflow, request.cluster)
 
 
-async def _says_ours(handle: WorkflowHandle[object, _Result], request: BackupRequest) -> bool:
-    """Whether the run identifies this cluster; a run that was joined may identify none.
+async def _result(handle: WorkflowHandle[object, _Result], workflow: str, cluster: str) -> _Result:
+    """Raises WorkflowFailureError, or PermanentError if the run does not end in time or cannot be asked."""
+    clock, limit, advice = asyncio.get_running_loop().time, _DEADLINES[workflow], _advice(workflow, cluster)
+    deadline = clock() + limit.total_seconds()
+    while True:
+        # A long poll cannot tell a slow run from a silent server; the next call does.
+        with suppress(RPCError, TimeoutError):
+            return await asyncio.wait_for(handle.result(), _POLL_SECONDS)
+        if (await patiently(handle.describe, advice)).status is not WorkflowExecutionStatus.RUNNING:
+            return await patiently(handle.result, advice)
+        if clock() > deadline:
+            raise PermanentError(f"{handle.id} has not ended after {in_words(limit)}; {advice}")
+        await asyncio.sleep(PAUSE_SECONDS)
 
-    Raises InvalidInput when it identifies another cluster of that name.
-    """
-    uid: str = await (await handle.describe()).memo_value(names.MEMO_CLUSTER_UID, "")
-    if uid:
-        _require_uid(uid, handle.id, request)
-    return bool(uid)
+
+def _advice(workflow: str, cluster: str, state: str = "goes on") -> str:
+    what = "backup" if workflow == WORKFLOW else "drill"
+    return (
+        f"the {what} {state} while Temporal and a worker run; repeat this command to wait for it, or see its "
+        f"result with `wdrip get -r backup {cluster}`"
+    )
 
 
 def _require_uid(uid: str, workflow_id: str, request: BackupRequest) -> None:

@@ -4,18 +4,16 @@ The workflow is addressed by name, not by class: importing the class would load 
 """
 
 import asyncio
-import uuid
-from collections.abc import Coroutine, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from datetime import timedelta
-from typing import Any, TypeVar
+from typing import TypeVar
 
 from pydantic import BaseModel
 from temporalio.client import (
     Client,
     WithStartWorkflowOperation,
     WorkflowHandle,
-    WorkflowQueryFailedError,
     WorkflowUpdateFailedError,
     WorkflowUpdateRPCTimeoutOrCancelledError,
 )
@@ -24,7 +22,9 @@ from temporalio.exceptions import ApplicationError
 from temporalio.service import RPCError, RPCStatusCode
 
 from starters.client.session import find_record, open_bucket, place, ref_of
-from starters.client.temporal import no_such_cluster, no_worker, rpc_errors_in_words
+from starters.client.temporal import no_such_cluster, rpc_errors_in_words
+from starters.client.updates import Update
+from starters.client.waiting import preflight
 from starters.log import log
 from wdrip import failures, names
 from wdrip.errors import InvalidInput, PermanentError, WdripError
@@ -61,13 +61,6 @@ CONFIGURE = "configure"
 # The worker's check against the cloud has three minutes: workflows.create.plans.VALIDATE.
 _ACCEPT = timedelta(minutes=4)
 _QUERY = timedelta(seconds=10)
-# A dead worker is listed for minutes, and the call's time-out does not end the SDK's own repetitions of it:
-# after some time without an answer, a query shows whether a worker is alive.
-_UNANSWERED_SECONDS = 8.0
-_SIGN_OF_LIFE = timedelta(seconds=5)
-# Started, first task scheduled, taken, failed: up to here nothing has been done. A first task that succeeds
-# writes more than its own event.
-_EVENTS_BEFORE_ANY_WORK = 4
 
 _NOT_UNDERSTOOD = ("Failed decoding arguments", "Update handler for")
 """How the SDK's words begin when a worker does not know a field of a request, or the request itself."""
@@ -154,7 +147,7 @@ async def find_cluster(
     if record is not None:
         return record, ref_of(provider, record)
     with rpc_errors_in_words(name):
-        kept = await query_progress(client, name)
+        kept = await preflight(lambda: query_progress(client, name))
     if not kept.uid or kept.phase is Phase.DELETED:
         raise no_such_cluster(name)
     ours = place(provider)
@@ -192,8 +185,8 @@ def _not_ours(name: str, meant: Place, kept: ClusterRef) -> InvalidInput:
 
 async def query_offer(client: Client, name: str) -> Offered:
     """The recovery that is offered. Raises RPCError when Temporal or the worker does not answer."""
-    offered: Offered = await _handle(client, name).query(
-        names.QUERY_OFFER, result_type=Offered, rpc_timeout=_QUERY
+    offered: Offered = await preflight(
+        lambda: _handle(client, name).query(names.QUERY_OFFER, result_type=Offered, rpc_timeout=_QUERY)
     )
     return offered
 
@@ -229,82 +222,58 @@ async def _update_kept(
 
 
 async def _update(client: Client, name: str, update: str, arguments: Sequence[BaseModel]) -> Accepted:
-    answer: Coroutine[Any, Any, Accepted] = _handle(client, name).execute_update(
-        update, args=arguments, id=uuid.uuid4().hex, result_type=Accepted, rpc_timeout=_ACCEPT
-    )
-    return await _answered(client, name, answer)
+    async def send(update_id: str) -> Accepted:
+        answer: Accepted = await _handle(client, name).execute_update(
+            update, args=arguments, id=update_id, result_type=Accepted, rpc_timeout=_ACCEPT
+        )
+        return answer
+
+    return await _answered(name, Update(client, name, send, Accepted))
 
 
 async def _update_with_start(
     client: Client, update: str, request: BaseModel, state: ClusterState, answers: type[Answer]
 ) -> Answer:
-    start: WithStartWorkflowOperation[object, str] = WithStartWorkflowOperation(
-        WORKFLOW,
-        state,
-        id=names.cluster_workflow_id(state.cluster),
-        task_queue=names.TASK_QUEUE,
-        id_conflict_policy=WorkflowIDConflictPolicy.USE_EXISTING,
-        static_summary=f"Kubernetes cluster {state.cluster}",
-    )
-    answer: Coroutine[Any, Any, Answer] = client.execute_update_with_start_workflow(
-        update,
-        request,
-        start_workflow_operation=start,
-        id=uuid.uuid4().hex,
-        result_type=answers,
-        rpc_timeout=_ACCEPT,
-    )
-    return await _answered(client, state.cluster, answer)
-
-
-async def _answered(client: Client, name: str, answer: Coroutine[Any, Any, Answer]) -> Answer:
-    try:
-        return await _while_a_worker_lives(client, name, answer)
-    except (WorkflowUpdateFailedError, WorkflowUpdateRPCTimeoutOrCancelledError, RPCError) as error:
-        raise _in_words(error, client, name) from error
-
-
-async def _while_a_worker_lives(client: Client, name: str, answer: Coroutine[Any, Any, Answer]) -> Answer:
-    """The answer to an update. Raises InvalidInput when no worker turns out to live that could give it; a run
-    that was started for it, and that nobody has begun, is then ended."""
-    waiting = asyncio.ensure_future(answer)
-    while not (await asyncio.wait({waiting}, timeout=_UNANSWERED_SECONDS))[0]:
-        if not await _lives(client, name):
-            waiting.cancel()
-            await asyncio.gather(waiting, return_exceptions=True)
-            await _end_unbegun(client, name)
-            raise no_worker(client)
-    return await waiting
-
-
-async def _lives(client: Client, name: str) -> bool:
-    """Whether a worker answers for the cluster's workflow."""
-    try:
-        await _handle(client, name).query(
-            names.QUERY_PROGRESS, result_type=Progress, rpc_timeout=_SIGN_OF_LIFE
+    async def send(update_id: str) -> Answer:
+        start: WithStartWorkflowOperation[object, str] = WithStartWorkflowOperation(
+            WORKFLOW,
+            state,
+            id=names.cluster_workflow_id(state.cluster),
+            task_queue=names.TASK_QUEUE,
+            id_conflict_policy=WorkflowIDConflictPolicy.USE_EXISTING,
+            static_summary=f"Kubernetes cluster {state.cluster}",
         )
-    except WorkflowQueryFailedError:
-        return True
-    except RPCError:
-        return False
-    return True
+        try:
+            answer: Answer = await client.execute_update_with_start_workflow(
+                update,
+                request,
+                start_workflow_operation=start,
+                id=update_id,
+                result_type=answers,
+                rpc_timeout=_ACCEPT,
+            )
+        except (RPCError, WorkflowUpdateRPCTimeoutOrCancelledError):
+            # The start has the same error, and asyncio prints one that nobody has read.
+            with suppress(RPCError, WorkflowUpdateRPCTimeoutOrCancelledError, TimeoutError):
+                await asyncio.wait_for(start.workflow_handle(), 0.1)
+            raise
+        return answer
+
+    return await _answered(state.cluster, Update(client, state.cluster, send, answers))
 
 
-async def _end_unbegun(client: Client, name: str) -> None:
-    with suppress(RPCError):
-        found = await _handle(client, name).describe()
-        if found.history_length <= _EVENTS_BEFORE_ANY_WORK:
-            handle = client.get_workflow_handle(found.id, run_id=found.run_id)
-            await handle.terminate(reason="no worker took the request that started this run")
+async def _answered(name: str, update: Update[Answer]) -> Answer:
+    try:
+        return await update.result()
+    except (WorkflowUpdateFailedError, RPCError) as error:
+        raise _in_words(error, name) from error
 
 
 def _handle(client: Client, name: str) -> WorkflowHandle[object, str]:
     return client.get_workflow_handle(names.cluster_workflow_id(name))
 
 
-def _in_words(error: Exception, client: Client, name: str) -> WdripError:
-    if isinstance(error, WorkflowUpdateRPCTimeoutOrCancelledError):
-        return PermanentError(f"no answer within {_ACCEPT.total_seconds():.0f} s; {no_worker(client)}")
+def _in_words(error: Exception, name: str) -> WdripError:
     if isinstance(error, RPCError):
         if error.status == RPCStatusCode.NOT_FOUND:
             return no_such_cluster(name)

@@ -81,6 +81,8 @@ class Facts:
     """None: could not be read."""
     problems: list[str] = field(default_factory=list)
     """What could not be queried, in words."""
+    unanswered: str = ""
+    """Why the query of its workflow failed."""
     memory: Memory = field(default_factory=Memory)
     """As stored at `looked`."""
 
@@ -103,6 +105,8 @@ def conclude(facts: Facts, keeping: Keeping | None, context: str, now: datetime)
     wrong, under_way = _wrong(facts, keeping, phase, now), _under_way(facts, phase)
     if phase is Phase.RUNNING:
         wrong += _outages(facts, seen, now)
+        if facts.unanswered and observing:
+            under_way.append(f"whether an operation is running is not known: {facts.unanswered}")
     if wrong:
         health = ClusterHealth.UNHEALTHY
     else:
@@ -145,6 +149,7 @@ def conclude(facts: Facts, keeping: Keeping | None, context: str, now: datetime)
             next((each for each in entries if each.quality is Quality.VERIFIED), None)
         ),
         offer=_offer(facts.offer),
+        warnings=[each.message for each in facts.memory.obstacles if not each.serious],
         notes=[*record.notes, *facts.problems],
     )
 
@@ -179,7 +184,7 @@ def _wrong(facts: Facts, keeping: Keeping | None, phase: Phase, now: datetime) -
 
 
 def _outages(facts: Facts, seen: LastSeen, now: datetime) -> list[str]:
-    """What is down, or why wdrip cannot tell."""
+    """What is down or blocks wdrip, or why wdrip cannot tell."""
     found = []
     if seen.api_down_since and not seen.stale:
         found.append(f"the API server has been down for {in_words(now - seen.api_down_since)}")
@@ -190,6 +195,7 @@ def _outages(facts: Facts, seen: LastSeen, now: datetime) -> list[str]:
         for each in _masters(facts, seen)
         if each.machine
     ]
+    found += [each.message for each in facts.memory.obstacles if each.serious]
     if facts.progress and facts.progress.condition == _NOT_SEEN:
         found.append(facts.progress.waits)
     elif facts.looked and now - facts.looked > STALE_AFTER and not _operation(facts.progress):
@@ -364,12 +370,20 @@ async def _statuses(
     records: Sequence[ClusterRecord],
     context: str,
 ) -> list[ClusterStatus]:
-    keeping, facts = await asyncio.gather(
+    keeping, facts, reminders = await asyncio.gather(
         look(client, records, partial(owner_elsewhere, config, bucket)),
         asyncio.gather(*(_facts(client, bucket, each) for each in records)),
+        asyncio.to_thread(_key_reminders, bucket),
     )
     now = datetime.now(UTC)
-    return [conclude(each, keeping.get(each.record.name), context, now) for each in facts]
+    statuses = [conclude(each, keeping.get(each.record.name), context, now) for each in facts]
+    return [each.model_copy(update={"reminders": reminders}) for each in statuses]
+
+
+def _key_reminders(bucket: "Bucket") -> list[str]:
+    from wdrip.clients.key_index import key_reminders
+
+    return key_reminders(bucket)
 
 
 async def _facts(client: Service | str, bucket: "Bucket", record: ClusterRecord) -> Facts:
@@ -408,7 +422,8 @@ async def _ask(client: Service | str, facts: Facts) -> None:
             query_workflow(client, workflow_id, names.QUERY_PROGRESS, Progress, _PATIENCE),
             query_workflow(client, workflow_id, names.QUERY_OFFER, Offered, _PATIENCE),
         )
-    except RPCError:
+    except RPCError as error:
+        facts.unanswered = error.message
         return
     except PermanentError as error:
         facts.problems.append(f"what wdrip does now cannot be read: {error}")

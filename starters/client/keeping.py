@@ -11,6 +11,7 @@ from temporalio.api.enums.v1 import WorkflowExecutionStatus
 from temporalio.api.workflow.v1 import WorkflowExecutionInfo
 from temporalio.service import RPCError
 
+from starters.client.waiting import preflight
 from wdrip import names
 from wdrip.clients.owners import find_owner
 from wdrip.clients.temporal import connect_service, installation
@@ -91,7 +92,7 @@ async def workflow_status(client: HasService, name: str, uid: str = "") -> int |
 
     uid: a workflow that is known to keep another cluster of that name is none; empty: whichever there is.
     """
-    found = await _describe(client, name, uid)
+    found = await preflight(lambda: _describe(client, name, uid))
     return found.status if found else None
 
 

@@ -111,4 +111,6 @@ class ClusterStatus(BaseModel):
     """The recovery that waits for consent, in words."""
     warnings: list[str] = Field(default_factory=list)
     """What needs attention and does not make the cluster unhealthy."""
+    reminders: list[str] = Field(default_factory=list)
+    """What is left to do about the encryption key of its bucket."""
     notes: list[str] = Field(default_factory=list)

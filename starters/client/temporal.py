@@ -8,6 +8,7 @@ from datetime import datetime
 from temporalio.client import Client
 from temporalio.service import RPCError, RPCStatusCode
 
+from starters.client.waiting import is_transient, preflight
 from wdrip import names
 from wdrip.clients.worker_deployment import describe_queue, live_workers
 from wdrip.errors import InvalidInput, PermanentError
@@ -34,10 +35,12 @@ async def former_workers(client: Client) -> dict[str, datetime]:
 async def require_worker(client: Client) -> None:
     """Wait a little for a worker that is given new workflows; InvalidInput with the remedy when none is, or
     when the server has no such namespace."""
-    deadline = asyncio.get_running_loop().time() + _WORKER_SECONDS
+    clock, deadline = asyncio.get_running_loop().time, None
     with rpc_errors_in_words(), _namespace_in_words(client):
-        while not await takers(client):
-            if asyncio.get_running_loop().time() > deadline:
+        while not await preflight(lambda: takers(client)):
+            # From the first answer: a server that has just restarted knows no workers yet.
+            deadline = deadline or clock() + _WORKER_SECONDS
+            if clock() > deadline:
                 raise no_worker(client)
             await asyncio.sleep(0.5)
 
@@ -74,6 +77,11 @@ def rpc_errors_in_words(cluster: str | None = None) -> Iterator[None]:
     except RPCError as error:
         if error.status == RPCStatusCode.NOT_FOUND and cluster is not None:
             raise no_such_cluster(cluster) from error
+        if is_transient(error):
+            remedy = "check that both are running, and repeat the command"
+            raise PermanentError(
+                f"no answer from Temporal or a worker ({error.message}); {remedy}"
+            ) from error
         raise PermanentError(f"the Temporal server refused: {error.message}") from error
 
 

@@ -11,11 +11,12 @@ from pydantic_core import to_jsonable_python
 from rich.console import Console
 from rich.live import Live
 from temporalio.client import Client, WorkflowExecutionStatus
-from temporalio.service import RPCError, RPCStatusCode
+from temporalio.service import RPCError
 
 from starters.client.cluster import query_notes, query_progress, require_same
 from starters.client.keeping import is_open, needs_workflow, unkept
 from starters.client.temporal import rpc_errors_in_words
+from starters.client.waiting import patiently
 from starters.log import log
 from starters.run import DONE, FAILED, say
 from starters.view.documents import one_line
@@ -26,14 +27,6 @@ from wdrip.models.cluster import Phase, Progress, StepStatus
 from wdrip.models.cluster_ref import ClusterRef
 
 _PAUSE_SECONDS = 1.0
-# How long a worker or a Temporal server may be away (a restart, a machine's reboot) before watching ends.
-_SILENCE_SECONDS = 600.0
-_SILENT = (
-    RPCStatusCode.UNAVAILABLE,
-    RPCStatusCode.DEADLINE_EXCEEDED,
-    RPCStatusCode.CANCELLED,
-    RPCStatusCode.FAILED_PRECONDITION,
-)
 
 Resources = Callable[[str, bool], Sequence[Row]]
 """Asks the cloud for the rows of a stack by its id (empty: there is none yet), and once more at the end."""
@@ -193,26 +186,12 @@ def _display(stream: TextIO) -> _Display:
 
 async def _look_patiently(client: Client, cluster: str) -> tuple[WorkflowExecutionStatus | None, Progress]:
     """The workflow's status and its progress; waits while Temporal or the worker is away."""
-    clock = asyncio.get_running_loop().time
-    deadline = clock() + _SILENCE_SECONDS
-    warned = False
-    while True:
-        try:
-            with rpc_errors_in_words(cluster):
-                return await _look(client, cluster)
-        except PermanentError as error:
-            cause = error.__cause__
-            if not isinstance(cause, RPCError) or cause.status not in _SILENT:
-                raise
-            if clock() > deadline:
-                raise PermanentError(
-                    f"no answer for {_SILENCE_SECONDS / 60:.0f} minutes ({cause.message}); "
-                    "are the Temporal server and a worker running (`wdrip up`)?"
-                ) from error
-            if not warned:
-                log(f"no answer from Temporal or a worker ({cause.message}); waiting for one")
-                warned = True
-            await asyncio.sleep(_PAUSE_SECONDS)
+    outcome = (
+        f"this stops no operation on {cluster}: it goes on when they are back (`wdrip up` starts the local "
+        f"ones); follow it with `wdrip watch {cluster}`"
+    )
+    with rpc_errors_in_words(cluster):
+        return await patiently(lambda: _look(client, cluster), outcome)
 
 
 async def _look(client: Client, cluster: str) -> tuple[WorkflowExecutionStatus | None, Progress]:

@@ -63,6 +63,8 @@ def tree(status: ClusterStatus, output: str = "table") -> Tree:
         root.add(Text(f"offer: {status.offer}; consent with: wdrip approve -n {status.name}", "yellow"))
     for warning in status.warnings:
         root.add(Text(printable(f"warning: {warning}"), "yellow"))
+    for reminder in status.reminders:
+        root.add(Text(printable(f"reminder: {reminder}"), "yellow"))
     _add_masters(root, status, now, wide=wide)
     pools = root.add(f"node pools{_pools_age(status, now)}" if status.pools else "node pools: none is known")
     for pool in status.pools:

@@ -21,6 +21,7 @@ def status_table(found: Overview, output: str) -> str:
         workers = sum(pool.machines or 0 for pool in each.pools)
         asked = sum(pool.desired or 0 for pool in each.pools)
         age = in_words(now - each.last_backup.taken_at) if each.last_backup else "none"
+        why = [*each.reasons, *each.warnings]
         rows.append(
             (
                 each.name,
@@ -30,7 +31,7 @@ def status_table(found: Overview, output: str) -> str:
                 f"{masters}{desired}{'?' if each.stale or each.members_remembered else ''}",
                 f"{workers}/{asked}{'?' if each.stale else ''}",
                 age,
-                "; ".join([*(each.reasons if output == "wide" else each.reasons[:1]), *_age(each, now)]),
+                "; ".join([*(why if output == "wide" else why[:1]), *_age(each, now)]),
             )
         )
     rows += [

@@ -77,7 +77,7 @@ def _rows(output: Output) -> list[list[str]]:
 
 @pytest.fixture(scope="module")
 def cluster(stack: Stack, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    """A running cluster without a backup. When it is deleted, its backups stay."""
+    """A running cluster. When it is deleted, its backups stay."""
     config = GuideConfig(stack, tmp_path_factory.mktemp("backups")).write(NAME)
     config.write_text(config.read_text() + POLICY)
     stack.wdrip("create", "--wait", "--config", str(config))
@@ -90,17 +90,30 @@ def cluster(stack: Stack, tmp_path_factory: pytest.TempPathFactory) -> Iterator[
 
 
 @pytest.fixture(scope="module")
-def taken(cluster: Cluster) -> str:
+def first(cluster: Cluster) -> str:
+    """The date of the backup that follows the create, once its workflow has ended."""
+    store = BackupStore(cluster.bucket, NAME)
+    cluster.stack.until(lambda: bool(store.index().entries), 60, "the first backup")
+    cluster.stack.temporal("workflow", "result", "--workflow-id", names.backup_workflow_id(NAME))
+    return store.index().entries[-1].date
+
+
+@pytest.fixture(scope="module")
+def taken(cluster: Cluster, first: str) -> str:
     """The date of a backup that the schedule took."""
     cluster.stack.temporal("schedule", "trigger", "--schedule-id", names.backup_schedule_id(NAME))
     store = BackupStore(cluster.bucket, NAME)
-    cluster.stack.until(lambda: bool(store.index().entries), 60, "the schedule's backup")
+    cluster.stack.until(lambda: store.index().entries[0].date != first, 60, "the schedule's backup")
     return store.index().entries[0].date
 
 
-def test_the_schedules_first_backup_is_restored_as_a_drill(cluster: Cluster, taken: str) -> None:
-    cluster.stack.until(lambda: cluster.listed() == {taken: "restored"}, 60, "the drill")
-    assert cluster.objects() == {taken: WHOLE}
+def test_a_new_cluster_is_backed_up_without_waiting_for_its_schedule(cluster: Cluster, first: str) -> None:
+    assert cluster.listed() == {first: "structure"}
+
+
+def test_the_schedules_first_backup_is_restored_as_a_drill(cluster: Cluster, first: str, taken: str) -> None:
+    cluster.stack.until(lambda: cluster.listed() == {taken: "restored", first: "structure"}, 60, "the drill")
+    assert cluster.objects() == {taken: WHOLE, first: WHOLE}
 
 
 def test_the_list_is_the_guides(cluster: Cluster, taken: str) -> None:
@@ -109,7 +122,7 @@ def test_the_list_is_the_guides(cluster: Cluster, taken: str) -> None:
         *("NAME", "PREFIX", "DATE", "PATH"),
         *("SIZE", "REVISION", "VERIFIED"),
     ]
-    row = _rows(output)[-1]
+    row = _rows(output)[0]
     path = f"wdrip/backup/{NAME}/{taken}/snapshot.db"
     assert row[:4] == [NAME, "wdrip/backup", taken, path]
     assert cluster.bucket.head(path) is not None
@@ -147,8 +160,8 @@ def test_the_cluster_itself_says_how_well_it_is_backed_up(cluster: Cluster, tmp_
         conditions = found.get("status", {}).get("conditions", ())
         return next((each for each in conditions if each["type"] == "BackedUp"), {})
 
-    stack.until(lambda: condition().get("status") == "True", 60, "the condition")
-    assert condition()["reason"] in ("BackupExpected", "BackupRecent")
+    stack.until(lambda: condition().get("reason") == "BackupRecent", 60, "the condition")
+    assert condition()["status"] == "True"
 
 
 def test_each_damage_is_named_and_nothing_is_removed(cluster: Cluster, taken: str) -> None:
@@ -171,7 +184,7 @@ def test_each_damage_is_named_and_nothing_is_removed(cluster: Cluster, taken: st
         assert cluster.bucket.get(path) == damaged
         said = cluster.list()
         assert f"warning: backup {taken} is bad: {reason}" in said.err
-        assert _rows(said)[-1][-1] == "bad"
+        assert _rows(said)[0][-1] == "bad"
     cluster.bucket.put(path, content)
     cluster.verify(taken)
     assert cluster.listed()[taken] == "restored"
@@ -227,7 +240,7 @@ def test_a_crash_only_delays_a_backup(cluster: Cluster, taken: str, program: str
     stack.kill(program)
     stack.wdrip("up")
     stack.until(lambda: set(cluster.listed()) != before, 120, "the backup")
-    running.wait(120)
+    assert running.wait(120) == 0
     stack.until(lambda: set(cluster.objects()) == set(cluster.listed()), 60, "what is too old to go")
     assert set(map(frozenset, cluster.objects().values())) == {frozenset(WHOLE)}
     assert len(set(cluster.listed()) - before) == 1

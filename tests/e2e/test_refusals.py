@@ -14,7 +14,7 @@ import yaml
 from temporalio.client import WorkflowExecutionStatus
 
 from starters import create, delete, get, watch
-from starters.client import cluster as cluster_workflow
+from starters.client import updates
 from tests.e2e.small import Small
 from tests.e2e.stack import BIN
 from tests.localcloud.running import STRANGER, wait_until
@@ -263,8 +263,8 @@ def test_a_worker_that_died_a_moment_ago(
 ) -> None:
     """Temporal still lists it, so only its silence tells."""
     monkeypatch.setattr(names, "TASK_QUEUE", f"dead-{name}")
-    monkeypatch.setattr(cluster_workflow, "_UNANSWERED_SECONDS", 1.0)
-    monkeypatch.setattr(cluster_workflow, "_SIGN_OF_LIFE", timedelta(seconds=2))
+    monkeypatch.setattr(updates, "UNANSWERED_SECONDS", 1.0)
+    monkeypatch.setattr(updates, "SIGN_OF_LIFE", timedelta(seconds=2))
     stage.backend.leave_dead_worker(f"dead-{name}")
 
     line = refused_cleanly(stage, name, capsys)

@@ -27,7 +27,7 @@ from wdrip.models.cluster import ClusterRecord, MachineRecord, Phase, Progress, 
 from wdrip.models.kept_memory import KeptMemory
 from wdrip.models.kept_objects import KeptObject, KeptObjects
 from wdrip.models.members import EtcdMember, Health
-from wdrip.models.memory import KnownMachine, Memory
+from wdrip.models.memory import KnownMachine, Memory, Obstacle
 
 Output = pytest.CaptureFixture[str]
 
@@ -204,6 +204,23 @@ def test_a_deleted_add_on_is_shown_and_the_cluster_is_as_healthy_as_before() -> 
     assert "deleted add-ons, not created again: DaemonSet kube-proxy" in rendered(tree(found), 200)
 
 
+def test_what_blocks_wdrip_is_unhealthy_and_what_only_lingers_is_a_warning() -> None:
+    held = Obstacle(reason="NodeTerminating", message="Node n1 is held by example.com/keep", serious=False)
+    refused = Obstacle(reason="StatusRefused", message="webhook \x1b[2Jgate denies it", serious=True)
+    lingering = concluded(facts(memory=Memory(obstacles=(held,))))
+    assert (lingering.health, lingering.warnings) == (ClusterHealth.HEALTHY, [held.message])
+    blocked = concluded(facts(memory=Memory(obstacles=(held, refused))))
+    assert (blocked.health, blocked.reasons) == (ClusterHealth.UNHEALTHY, [refused.message])
+    shown = rendered(tree(blocked), 200)
+    assert f"warning: {held.message}" in shown
+    assert "webhook \\x1b[2Jgate denies it" in shown
+
+
+def test_an_autoscaled_pool_may_have_more_machines_than_its_manifest_says() -> None:
+    found = concluded(facts(objects=objects(workers=0)))
+    assert (found.health, found.pools[0].desired) == (ClusterHealth.HEALTHY, 1)
+
+
 # --- the command ----------------------------------------------------------------------------------
 
 
@@ -240,6 +257,19 @@ def test_status_exit_code_is_the_health(cluster: str, person: Person, capsys: Ou
     shown = json.loads(capsys.readouterr().out)
     assert (shown["kind"], shown["health"], shown["name"]) == ("ClusterStatus", "Progressing", cluster)
     assert shown["waitingFor"]
+
+
+def test_status_reminds_of_a_key_that_was_never_verified(
+    cluster: str, person: Person, capsys: Output
+) -> None:
+    person.bucket.put(names.secrets_key(cluster), b"sealed")
+    try:
+        assert status.main([cluster]) == 0
+        assert re.search("reminder: .*wdrip key verify", capsys.readouterr().out)
+        status.main([])
+        assert len(re.findall("reminder: .*wdrip key verify", capsys.readouterr().err)) == 1
+    finally:
+        person.bucket.delete(names.secrets_key(cluster))
 
 
 def test_status_answers_while_temporal_is_away(

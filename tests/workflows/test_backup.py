@@ -15,7 +15,7 @@ from tests.world.world import Fault
 from wdrip import names
 from wdrip.failures import INVALID_INPUT, PERMANENT
 from wdrip.models.backup import BackupEntry, Quality
-from wdrip.models.backup_health import BackupHealth
+from wdrip.models.backup_health import BackupDue, BackupHealth
 from wdrip.models.backup_request import BackupRequest, Verified, VerifyRequest
 from wdrip.models.cluster import Phase
 from workflows.backup.verify import VerifyBackup
@@ -62,6 +62,25 @@ async def test_a_backup_does_not_wait_for_its_second_copy(stage: Stage) -> None:
 
     assert stage.world.calls.count("take_backup") == 2
     assert stage.world.calls.count("copy_backup") == 1
+
+
+@pytest.mark.parametrize(
+    ("due", "call", "recorded"),
+    [(BackupDue.FIRST, "start_first_backup", []), (BackupDue.OVERDUE, "restart_backups", ["schedule"])],
+)
+async def test_the_loop_starts_a_backup_that_is_due_after_the_create(
+    stage: Stage, due: BackupDue, call: str, recorded: list[str]
+) -> None:
+    stage.world.backup_health = BackupHealth(ok=True, reason="BackupExpected", message="", due=due)
+    stage.world.fail(call, Fault.HANGS)
+    await running(stage)
+    await stage.until_called(call)
+    assert (await stage.progress()).settled, "the create does not wait for it"
+
+    stage.world.lift_faults()
+    await stage.until_idle()
+    assert [each for each in stage.world.calls if "backup" in each] == ["schedule_backups", call]
+    assert [each.what for each in await stage.operations()] == recorded
 
 
 async def test_u10_the_first_backup_is_known_at_once(stage: Stage) -> None:

@@ -1,0 +1,206 @@
+"""Commands that wait for a durable operation outlast a slow Temporal server, and say how it stands if not.
+
+The server and the workflows are real; calls of the command fail between it and the server.
+"""
+
+import asyncio
+import threading
+from collections import Counter
+from dataclasses import dataclass, field
+from datetime import timedelta
+
+import pytest
+from temporalio.client import Client
+from temporalio.contrib.pydantic import pydantic_data_converter
+from temporalio.service import RPCError, RPCStatusCode, _BridgeServiceClient
+
+from starters import backup, create, delete, scale, status, watch
+from starters.client import backup as backup_client
+from starters.client import updates, waiting
+from tests.starters.conftest import person_at
+from tests.starters.test_status import cluster  # noqa: F401
+from tests.world.world import Fault
+from wdrip import names
+from wdrip.models.backup_request import MEMO_FIRST_BACKUP, BackupRequest
+
+# ruff: noqa: F811
+
+ALWAYS = 10**9
+ANY = "any"
+
+
+@dataclass
+class Server:
+    failures: Counter = field(default_factory=Counter)
+    """How many calls of each name still fail; ANY: of all."""
+    once_each: bool = False
+    """The reply to the first call of each name is lost."""
+    down_after: str = ""
+    """All calls fail after this one has had its effect."""
+    after_loss: object = None
+    calls: Counter = field(default_factory=Counter)
+
+
+@pytest.fixture
+def server(monkeypatch: pytest.MonkeyPatch) -> Server:
+    server, call = Server(), _BridgeServiceClient._rpc_call
+
+    async def unreliable(self, rpc, *arguments, **options):
+        slow = RPCError("context deadline exceeded", RPCStatusCode.DEADLINE_EXCEEDED, b"")
+        if threading.current_thread() is not threading.main_thread():
+            return await call(self, rpc, *arguments, **options)
+        server.calls[rpc] += 1
+        for name in (rpc, ANY):
+            if server.failures[name]:
+                server.failures[name] -= 1
+                raise slow
+        answer = await call(self, rpc, *arguments, **options)
+        if rpc == server.down_after:
+            server.failures[ANY] = ALWAYS
+            raise slow
+        if server.once_each and server.calls[rpc] == 1:
+            if server.after_loss and rpc == "execute_multi_operation":
+                await server.after_loss()
+            raise slow
+        return answer
+
+    monkeypatch.setattr(_BridgeServiceClient, "_rpc_call", unreliable)
+    monkeypatch.setattr(waiting, "PAUSE_SECONDS", 0.05)
+    return server
+
+
+@pytest.fixture
+def impatient(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(waiting, "SILENCE_SECONDS", 3.0)
+    monkeypatch.setattr(updates, "UNANSWERED_SECONDS", 0.5)
+
+
+@pytest.mark.parametrize(
+    ("verb", "arguments"),
+    [
+        (backup, []),
+        (backup, ["verify"]),
+        (watch, []),
+        (scale, ["--target-count", "3", "--wait"]),
+        (delete, ["--yes", "--wait"]),
+        (status, ["--wait"]),
+    ],
+    ids=["backup", "verify", "watch", "scale", "delete", "status"],
+)
+def test_a_command_outlasts_a_lost_reply_to_each_of_its_calls(cluster, server, verb, arguments, capsys):
+    server.calls.clear()
+    server.once_each = True
+    assert verb.main([*arguments, cluster]) == 0, capsys.readouterr().err
+    assert min(server.calls.values()) > 1
+
+
+def test_a_repeated_create_is_not_taken_for_a_second_one(person, name, server):
+    server.once_each = True
+    assert create.main(["--config", person.cluster_file(name), "--wait"]) == 0
+    assert server.calls["execute_multi_operation"] == 2
+
+
+def test_a_request_is_not_repeated_to_a_later_run(person, cluster, server):
+    async def until_deleted() -> None:
+        client = await Client.connect(person.temporal_address)
+        server.once_each = False
+        await client.get_workflow_handle(cluster).result()
+
+    server.calls.clear()
+    server.once_each, server.after_loss = True, until_deleted
+    assert delete.main([cluster, "--yes"]) == 0
+    assert server.calls["execute_multi_operation"] == 1
+
+
+@pytest.mark.parametrize(
+    ("verb", "arguments", "last_call", "advice"),
+    [
+        (backup, [], "start_workflow_execution", "the backup may have started, and then goes on"),
+        (backup, [], "get_workflow_execution_history", "the backup goes on while Temporal and a worker run"),
+        (backup, ["verify"], "get_workflow_execution_history", "see its result with `wdrip get -r backup"),
+        (watch, [], "query_workflow", "this stops no operation on"),
+        (
+            scale,
+            ["--target-count", "3"],
+            "execute_multi_operation",
+            "may have been accepted, and then goes on",
+        ),
+    ],
+    ids=["start", "backup", "verify", "watch", "request"],
+)
+def test_a_command_that_gives_up_says_how_to_follow_the_operation(
+    cluster, server, impatient, verb, arguments, last_call, advice, capsys
+):
+    server.down_after = last_call
+    assert verb.main([*arguments, cluster]) == 1
+    said = capsys.readouterr().err.splitlines()[-1]
+    assert "no answer from Temporal or a worker for 0 minutes (context deadline exceeded)" in said
+    assert advice in said
+
+
+def test_a_backup_that_does_not_end_is_left_running(person, cluster, monkeypatch, capsys):
+    monkeypatch.setattr(backup_client, "_POLL_SECONDS", 0.1)
+    monkeypatch.setitem(backup_client._DEADLINES, "Backup", timedelta())
+    person.world.fail("take_backup", Fault.HANGS)
+    assert backup.main([cluster]) == 1
+    assert f"{cluster}/backup has not ended after 0 s; the backup goes on" in capsys.readouterr().err
+
+
+def test_an_accepted_request_is_not_reported_as_having_no_worker(person, name, server, monkeypatch):
+    monkeypatch.setattr(updates, "UNANSWERED_SECONDS", 0.1)
+    server.failures["query_workflow"] = ALWAYS
+    person.world.fail("validate_cluster", Fault.HANGS)
+    is_accepted, answers = updates.Update._is_accepted, []
+
+    async def asked_during_validation(self, run=""):
+        assert await asyncio.to_thread(person.world.await_call, "validate_cluster", 60)
+        answers.append(await is_accepted(self, run))
+        person.world.lift_faults()
+        return answers[-1]
+
+    monkeypatch.setattr(updates.Update, "_is_accepted", asked_during_validation)
+    assert create.main(["--config", person.cluster_file(name)]) == 0
+    assert answers[0] is True
+
+
+def test_a_dead_worker_is_still_noticed(backend, cloud, tmp_path, name, monkeypatch, capsys):
+    person = person_at(backend.address, cloud, tmp_path, monkeypatch)
+    monkeypatch.setattr("starters.client.temporal.require_worker", lambda _: asyncio.sleep(0))
+    monkeypatch.setattr(updates, "UNANSWERED_SECONDS", 1.0)
+    monkeypatch.setattr(updates, "SIGN_OF_LIFE", timedelta(seconds=2))
+    assert create.main(["--config", person.cluster_file(name)]) == 2
+    assert "no worker takes tasks" in capsys.readouterr().err
+
+
+def test_status_is_not_healthy_while_the_workflow_does_not_answer(cluster, server, capsys):
+    server.failures["query_workflow"] = ALWAYS
+    assert status.main([cluster, "--wait", "--timeout", "0.1"]) == 3
+    said = capsys.readouterr()
+    assert "whether an operation is running is not known: context deadline exceeded" in said.out
+    assert f"wdrip goes on with it; follow it with `wdrip watch {cluster}`" in said.err
+
+
+def test_a_requested_backup_is_not_the_first_one_that_is_still_running(person, cluster, monkeypatch):
+    record = person.world.index[cluster]
+
+    async def start_first() -> None:
+        client = await Client.connect(person.temporal_address, data_converter=pydantic_data_converter)
+        await client.start_workflow(
+            "Backup",
+            BackupRequest(cluster=cluster, reason="after its creation", **dict(record.ref())),
+            id=names.backup_workflow_id(cluster),
+            task_queue=names.TASK_QUEUE,
+            memo={names.MEMO_CLUSTER_UID: record.uid, MEMO_FIRST_BACKUP: True},
+        )
+
+    result = backup_client._result
+
+    async def after_joining(*arguments):
+        person.world.lift_faults()
+        return await result(*arguments)
+
+    person.world.fail("take_backup", Fault.HANGS)
+    asyncio.run(start_first())
+    monkeypatch.setattr(backup_client, "_result", after_joining)
+    assert backup.main([cluster]) == 0
+    assert person.world.calls.count("take_backup") == 2

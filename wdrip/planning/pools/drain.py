@@ -127,7 +127,9 @@ def plan_drain(
     if now >= until:
         refusal = find_refusal(denied[0]) if denied and not blocked else None
         if refusal is not None and policy.on_timeout == "Stop":
-            message = refusal.describe("the machine stays; make the eviction possible, or set drain.onTimeout to Delete: ")
+            message = refusal.describe(
+                "the machine stays; make the eviction possible, or set drain.onTimeout to Delete: "
+            )
             return DrainRound(DrainOutcome.GAVE_UP, message=message)
         return _ended(policy, _why(leaving, blocked, denied), blocked, len(leaving) + len(staying))
     message = f"{_waits(_why(leaving, blocked, denied), evict)}, until {until:%H:%M:%S} UTC"

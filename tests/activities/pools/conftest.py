@@ -6,7 +6,8 @@ from pathlib import Path
 import pytest
 
 from activities.pools.steps import PoolSteps
-from tests.activities.masters.test_steps import indexed, tags
+from tests.activities.masters.test_steps import REPORT, indexed, tags
+from tests.activities.pools.reconciling import Reconciling
 from tests.activities.scripted import ScriptedCloud, node_item, pool_item
 from tests.world.stocked import stock
 from wdrip import names
@@ -51,3 +52,17 @@ def add_worker(cloud: ScriptedCloud, record: ClusterRecord) -> AddWorker:
         return node
 
     return add
+
+
+@pytest.fixture
+def loop(cloud: ScriptedCloud, record: ClusterRecord, monkeypatch: pytest.MonkeyPatch) -> Reconciling:
+    """A master that takes no pods, and no workers yet."""
+    made = Reconciling(cloud, record)
+    cloud.machines.report = REPORT
+    cloud.machines.add("i-m1", tags(record), names.ROLE_MASTER)
+    made.register("i-m1")["spec"]["taints"] = [{"key": "control-plane", "effect": "NoSchedule"}]
+    monkeypatch.setattr("activities.support.clock.now", lambda: made.now)
+    monkeypatch.setattr("activities.reconcile.machine_steps.MachineSteps.join_and_await", made.join)
+    monkeypatch.setattr("activities.support.waiting.FIRST_INTERVAL", 0)
+    monkeypatch.setattr("activities.machine.drain.ROUND_SECONDS", 0)
+    return made

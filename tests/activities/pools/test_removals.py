@@ -2,6 +2,7 @@
 
 from collections.abc import Callable
 from dataclasses import replace
+from datetime import timedelta
 
 import pytest
 
@@ -10,7 +11,7 @@ from activities.pools.steps import PoolSteps
 from tests.activities.conftest import Run
 from tests.activities.masters.test_steps import indexed, task
 from tests.activities.pools.conftest import AddWorker
-from tests.activities.scripted import ScriptedCloud, pod_item, pool_item
+from tests.activities.scripted import ScriptedCloud, budget_item, pod_item, pool_item
 from wdrip import names
 from wdrip.clients.errors import ForbiddenError
 from wdrip.errors import TakenOverError, TemporaryError
@@ -172,3 +173,60 @@ def test_e3_a_denied_eviction_is_asked_for_again(
 
     monkeypatch.setattr(cloud.api, "evict", denies_twice)
     assert shrink().outcome is Outcome.DONE
+
+
+def attach(cloud, node):
+    volumes = [{"name": "kubernetes.io/csi/disk^d-1", "devicePath": ""}]
+    cloud.api.node_items[node]["status"]["volumesAttached"] = volumes
+    return volumes
+
+
+def test_a_machine_is_deleted_only_when_its_volumes_are_detached(cloud, node, shrink, monkeypatch):
+    volumes, existed = attach(cloud, node), []
+
+    def detaches_in_the_third_round(_seconds):
+        existed.append("i-w" in cloud.machines.machines)
+        if len(existed) == 3:
+            volumes.clear()
+
+    monkeypatch.setattr("activities.machine.drain.pause", detaches_in_the_third_round)
+    attempt = shrink()
+    assert (attempt.outcome, attempt.detail, existed) == (Outcome.DONE, "", [True] * 3)
+    assert "i-w" not in cloud.machines.machines
+
+
+def test_a_volume_that_stays_attached_is_named_and_does_not_keep_the_machine(
+    cloud, node, shrink, monkeypatch
+):
+    attach(cloud, node)
+    monkeypatch.setattr("activities.machine.drain.DETACH_DEADLINE", timedelta())
+    assert "still attached: kubernetes.io/csi/disk^d-1" in shrink().detail
+    assert "i-w" not in cloud.machines.machines
+
+
+@pytest.mark.parametrize("why", ["a DaemonSet uses it", "the kubelet is silent"])
+def test_a_volume_that_cannot_be_detached_is_not_awaited(cloud, node, shrink, monkeypatch, why):
+    attach(cloud, node)
+    if why == "the kubelet is silent":
+        cloud.api.node_items[node]["status"]["conditions"][0]["status"] = "Unknown"
+    else:
+        cloud.api.pods = [agent := pod_item("agent", node)]
+        agent["metadata"]["ownerReferences"][0]["kind"] = "DaemonSet"
+        agent["spec"]["volumes"] = [{"name": "v", "persistentVolumeClaim": {"claimName": "data"}}]
+    monkeypatch.setattr("activities.machine.drain.pause", lambda _seconds: pytest.fail("it waits"))
+    assert shrink().outcome is Outcome.DONE
+
+
+def test_a_blocked_drain_does_not_hold_back_the_machines_that_are_finished(
+    cloud, node, add_worker, run, pools, record, monkeypatch
+):
+    add_worker("i-empty")
+    cloud.api.pools["p"] = pool_item(desired=0, drain={"timeoutSeconds": 30})
+    cloud.api.pods = [pod_item("db", node, app="db")]
+    cloud.api.budgets = [budget_item("db", 0, app="db")]
+    monkeypatch.setattr("activities.machine.drain.ROUND_SECONDS", 0.05)
+    monkeypatch.setattr("activities.pools.steps.SHARED_DRAIN", timedelta())
+    step = task(record, StepKind.SHRINK_POOL, node_pool="p", instance_ids=("i-w", "i-empty"))
+    attempts = run(pools.shrink_pool, step).attempts
+    assert [(attempt.subject, attempt.outcome) for attempt in attempts] == [("i-empty", Outcome.DONE)]
+    assert cloud.api.node_items[node]["spec"]["unschedulable"] is True

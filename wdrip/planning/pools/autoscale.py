@@ -479,9 +479,9 @@ def _take(
     """
 
     def without(gone: Sequence[str], reason: str) -> ScaleVerdict:
-        kept = {name: start for name, start in otherwise.under_used_since.items() if name not in gone}
-        desired = pool.desired - len(gone)
-        return ScaleVerdict(desired=desired, remove=tuple(gone), reason=reason, under_used_since=kept)
+        # They stay under-used until they are cordoned, so a refused removal is retried without a new wait.
+        since, desired = otherwise.under_used_since, pool.desired - len(gone)
+        return ScaleVerdict(desired=desired, remove=tuple(gone), reason=reason, under_used_since=since)
 
     order = sorted(due, key=lambda node: (_use(node, on_node.get(node.name, ())), node.name))
     empty = [node.name for node in order if not any(map(must_leave, on_node.get(node.name, ())))]

@@ -194,12 +194,12 @@ def is_undeletable(plane: ControlPlane, machine: MachineState, outlook: PoolOutl
     return last is not None and last.not_deletable and left_alone(plane, machine, outlook) is not None
 
 
-def step_pause(plane: ControlPlane, pool: str, step: StepKind, subject: str = "") -> Wait | None:
+def step_pause(plane: ControlPlane, pool: str, step: StepKind) -> Wait | None:
     """The wait after a write of the pool has failed; None if it may be tried now.
 
     The first failure is retried at once, unless it was a refusal.
     """
-    tried = [each for each in plane.memory.tried(subject, (step,)) if each.group == pool_group(pool)]
+    tried = [each for each in plane.memory.tried("", (step,)) if each.group == pool_group(pool)]
     failures = _failed_in_a_row(tried)
     if not failures:
         return None

@@ -479,7 +479,7 @@ def _resized(
 
 def _uncordon(plane: ControlPlane, pool: NodePoolState, machines: PoolMachines) -> Decision:
     """Uncordon a machine that an interrupted step was going to remove, and that is needed again. A cordon set
-    by a person or by healing stays."""
+    by a person or by healing stays. Healing also retries an uncordon that failed."""
     if len(machines.there) > pool.desired:
         return Settled()
 
@@ -487,15 +487,14 @@ def _uncordon(plane: ControlPlane, pool: NodePoolState, machines: PoolMachines) 
         healing = plane.is_left_cordoned(machine.instance_id)
         return plane.nodes[machine.node_name].cordoned_by_wdrip and not healing
 
-    return first_of(
-        step_pause(plane, pool.name, StepKind.UNCORDON, machine.instance_id)
-        or Act(
-            step=StepKind.UNCORDON,
-            target=Target(instance_id=machine.instance_id, node_name=machine.node_name, node_pool=pool.name),
-            reason=f"{machine.node_name} no longer has to be removed",
-            group=pool_group(pool.name),
-        )
-        for machine in filter(is_left, machines.ready)
+    machine = next(filter(is_left, machines.ready), None)
+    if machine is None:
+        return Settled()
+    return Act(
+        step=StepKind.UNCORDON,
+        target=Target(instance_id=machine.instance_id, node_name=machine.node_name, node_pool=pool.name),
+        reason=f"{machine.node_name} no longer has to be removed",
+        group=pool_group(pool.name),
     )
 
 

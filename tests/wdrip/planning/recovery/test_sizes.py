@@ -247,3 +247,35 @@ def test_c5_onto_another_cluster_no_autoscaler_goes_below_what_the_target_had(
     restored = [pool("p", 2, autoscaling={"min": 1, "max": 9})]
     changes = {**sized(5), **({"autoscaling": bounds} if bounds else {})}
     assert planned(1, restored, now, in_place=False).changed == (("p", changes),)
+
+
+def numberless(name, **spec):
+    return {"metadata": {"name": name}, "spec": {"infra": {}, "autoscaling": {"min": 1, "max": 9}, **spec}}
+
+
+def test_a_number_that_was_removed_since_the_backup_is_removed_and_not_set_to_zero():
+    changes = planned(1, [pool("p", 2)], kept(1, numberless("p")), {"p": 5})
+    wanted = {"infra": {"desiredCapacity": None}, "autoscaling": {"min": 1, "max": 9}}
+    assert changes.changed == (("p", wanted),)
+
+
+def test_a_pool_that_became_fixed_at_its_former_min_gets_its_number():
+    changes = planned(1, [numberless("p")], kept(1, pool("p", 1)), {"p": 1})
+    assert changes.changed == (("p", {**sized(1), "autoscaling": None}),)
+
+
+def test_a_pool_whose_spec_was_not_copied_loses_no_machine():
+    changes = planned(1, [pool("p", 2)], kept(1, left_out={"p": 1}), {"p": 5})
+    assert changes.changed == (("p", sized(5)),)
+
+
+def test_a_protected_pool_whose_deletion_waits_is_recovered_with_its_protection():
+    now = kept(1, pool("p", 2, going=True, deletionProtection=True))
+    assert planned(1, [pool("p", 2)], now, {"p": 2}) == SizeChanges(
+        changed=(("p", {"deletionProtection": True}),)
+    )
+
+
+def test_a_pool_that_was_deleted_with_consent_does_not_come_back_protected():
+    changes = planned(1, [pool("p", 2, deletionProtection=True)], kept(1))
+    assert changes == SizeChanges(changed=(("p", {"deletionProtection": False}),), deleted=("p",))

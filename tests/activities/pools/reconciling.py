@@ -1,0 +1,166 @@
+"""The real observation, pool planner and pool steps in a loop, on a scripted cluster with a clock of its own."""
+
+from collections.abc import Callable
+from dataclasses import dataclass, field, replace
+from datetime import UTC, datetime, timedelta
+from functools import partial
+
+from temporalio.testing import ActivityEnvironment
+
+from activities.pools.steps import PoolSteps
+from activities.reconcile.machine_steps import MachineSteps
+from activities.reconcile.observe import observe
+from activities.tasks import StepTask
+from tests.activities.scripted import ScriptedCloud, node_item, pod_item, pool_item
+from wdrip import names
+from wdrip.errors import PermanentError
+from wdrip.models.cluster import ClusterRecord
+from wdrip.models.decision import Act, Decision
+from wdrip.models.memory import Memory
+from wdrip.models.node_pool import NodePoolStatus
+from wdrip.models.step_kind import StepKind
+from wdrip.models.workload import SAFE_TO_EVICT
+from wdrip.planning.control_plane import ControlPlane
+from wdrip.planning.pools.scale import plan_pool, plan_pools
+from wdrip.planning.pools.status import pool_status
+from wdrip.planning.symptoms import refreshed
+
+DENIED = 'admission webhook "guard.example.com" denied the request: not on Fridays'
+
+_TURN = timedelta(minutes=1)
+"""Between two passes while nothing is to be done."""
+
+
+@dataclass
+class Reconciling:
+    """Each pod fills one machine."""
+
+    cloud: ScriptedCloud
+    record: ClusterRecord
+    now: datetime = field(default_factory=lambda: datetime.now(UTC))
+    memory: Memory = field(default_factory=Memory)
+    steps: list[Act] = field(default_factory=list)
+    new_node_spec: dict = field(default_factory=dict)
+    """The spec that Nodes register with."""
+    join_failure: str = ""
+    neighbour: Callable[[], None] = lambda: None
+    """Acts before every pass."""
+    joined: set[str] = field(default_factory=set)
+    """Instance ids of all machines that were asked to join: those that were bought."""
+
+    def apply(self, number, name="p", **spec):
+        """`kubectl replace`. number: None leaves it out."""
+        wanted = pool_item(name, number, **spec)
+        if number is None:
+            wanted["spec"]["infra"] = {}
+        self.cloud.api.pools.setdefault(name, wanted)["spec"] = wanted["spec"]
+
+    def number(self, name="p"):
+        return self.cloud.api.pools[name]["spec"]["infra"].get("desiredCapacity")
+
+    def machines(self, name="p"):
+        machines = self.cloud.machines.machines.items()
+        return {key for key, machine in machines if machine.tags.get(names.TAG_NODE_POOL) == name}
+
+    def workers(self):
+        """Their Nodes, oldest first."""
+        return [node for name, node in self.cloud.api.node_items.items() if not name.endswith("i-m1")]
+
+    def add_pods(self, *pods, **spec):
+        for name in pods:
+            pod = pod_item(name, "")
+            pod["metadata"] |= {"uid": name, "annotations": {SAFE_TO_EVICT: "false"}}
+            pod["spec"] |= {"containers": [{"name": "c", "resources": {"requests": {"cpu": "3"}}}], **spec}
+            unschedulable = {"type": "PodScheduled", "status": "False", "reason": "Unschedulable"}
+            unschedulable["lastTransitionTime"] = self.now.isoformat()
+            pod["status"] = {"phase": "Pending", "conditions": [unschedulable]}
+            self.cloud.api.pods.append(pod)
+
+    def pending(self):
+        return [pod for pod in self.cloud.api.pods if not pod["spec"]["nodeName"]]
+
+    def count(self, step):
+        return sum(act.step is step for act in self.steps)
+
+    def run(self, minutes) -> Decision:
+        """Reconcile for that long; returns the last decision."""
+        until = self.now + timedelta(minutes=minutes)
+        while True:
+            self.neighbour()
+            self._schedule()
+            plane, outlooks = self._observe()
+            decision = plan_pools(plane, outlooks, self.record.config.iaas.all_zones)
+            if isinstance(decision, Act):
+                self._carry_out(decision)
+            self.now += timedelta(seconds=10) if isinstance(decision, Act) else _TURN
+            if self.now >= until:
+                return decision
+
+    def status(self, name="p") -> NodePoolStatus:
+        plane, outlooks = self._observe()
+        pool = next(pool for pool in plane.observation.node_pools if pool.name == name)
+        decision = plan_pool(plane, pool, outlooks[name], self.record.config.iaas.all_zones)
+        return pool_status(plane, pool, decision, outlooks[name])
+
+    def conditions(self, name="p"):
+        """The messages of those that are true."""
+        return {found.type: found.message for found in self.status(name).conditions if found.status == "True"}
+
+    def join(self, _task, instance_id, _pool, _spec):
+        """Instead of `MachineSteps.join_and_await`."""
+        machines = self.cloud.machines.machines
+        if instance_id not in self.joined:
+            machines[instance_id] = replace(machines[instance_id], created=self.now)
+        self.joined.add(instance_id)
+        if self.join_failure:
+            raise PermanentError(
+                f"join-worker on {instance_id}: failed with exit code 1: {self.join_failure}"
+            )
+        self.register(instance_id)["spec"] |= self.new_node_spec
+
+    def register(self, instance_id):
+        name = names.node_name(self.cloud.machines.machines[instance_id].private_ip, instance_id)
+        node = self.cloud.api.node_items[name] = node_item(name)
+        node["metadata"]["creationTimestamp"] = self.now.isoformat()
+        node["status"]["allocatable"] = {"cpu": "4", "memory": "7Gi", "pods": "110"}
+        return node
+
+    def _schedule(self):
+        used = {pod["spec"]["nodeName"] for pod in self.cloud.api.pods}
+        free = [
+            node["metadata"]["name"]
+            for node in self.workers()
+            if node["metadata"]["name"] not in used
+            and not node["spec"].get("taints")
+            and not node["spec"].get("unschedulable")
+        ]
+        for pod, node in zip(self.pending(), free, strict=False):
+            pod["spec"]["nodeName"], pod["status"] = node, {"phase": "Running"}
+
+    def _observe(self):
+        observed = self._environment().run(partial(observe, self.cloud.clients(), self.record, self.memory))
+        self.memory = refreshed(self.memory, observed.observation, observed.outlooks)
+        return ControlPlane(observed.observation, self.memory, self.record.config), observed.outlooks
+
+    def _carry_out(self, act):
+        self.steps.append(act)
+        pools = PoolSteps(self.cloud.clients())
+        activity = {
+            StepKind.GROW_POOLS: pools.grow_pools,
+            StepKind.SHRINK_POOL: pools.shrink_pool,
+            StepKind.SET_DESIRED: pools.set_desired,
+            StepKind.RELEASE_POOL: pools.release_pool,
+            StepKind.UNCORDON: MachineSteps(self.cloud.clients()).uncordon,
+        }[act.step]
+        task = StepTask(cluster=self.record.key, act=act, attempt_id=str(len(self.steps)))
+        environment = self._environment()
+        self.now += timedelta(seconds=1)
+        for attempt in environment.run(activity, task).attempts:
+            self.memory = self.memory.record(attempt)
+
+    def _environment(self):
+        environment = ActivityEnvironment()
+        environment.info = replace(
+            environment.info, scheduled_time=self.now, schedule_to_close_timeout=timedelta(minutes=2)
+        )
+        return environment

@@ -1,0 +1,33 @@
+"""A running cluster gets the CRDs of this version, and never older ones."""
+
+import hashlib
+import json
+
+import pytest
+
+from activities.reconcile.crd_upgrade import upgrade_definitions
+from tests.activities.scripted import ScriptedApi
+from wdrip.models import resources
+
+
+@pytest.mark.parametrize(
+    ("metadata", "applied"),
+    [
+        ({"annotations": {}}, True),
+        ({"annotations": {resources.REVISION_ANNOTATION: "junk"}}, True),
+        ({"annotations": {resources.REVISION_ANNOTATION: str(resources.REVISION)}}, False),
+        ({"annotations": {resources.REVISION_ANNOTATION: str(resources.REVISION + 1)}}, False),
+        ({"annotations": {}, "deletionTimestamp": "2026-01-01T00:00:00Z"}, False),
+    ],
+)
+def test_only_an_older_crd_is_applied_again(metadata, applied):
+    api = ScriptedApi()
+    api.crds[resources.NODE_POOLS_DEFINITION]["metadata"] |= metadata
+    upgrade_definitions(api)
+    assert (("define", resources.NODE_POOLS_DEFINITION) in api.changes) == applied
+
+
+def test_a_changed_crd_has_a_higher_revision():
+    specs = [resources.master_set_definition()["spec"], resources.node_pool_definition()["spec"]]
+    digest = hashlib.sha256(json.dumps(specs, sort_keys=True).encode()).hexdigest()[:12]
+    assert (resources.REVISION, digest) == (1, "40f121e834f5"), "raise REVISION, then update both values"

@@ -1,0 +1,87 @@
+"""No pool's work delays another pool for long."""
+
+from collections import Counter
+from datetime import timedelta
+
+import pytest
+
+from tests.wdrip.planning.pools.test_scale import ZONES, a_pool, attempt, machine, ready, removed, seen
+from tests.wdrip.planning.workloads import NOW, ago
+from tests.world.planes import plane
+from wdrip.models.decision import Act, Target
+from wdrip.models.memory import Memory, Outcome
+from wdrip.models.node_pool import DrainPolicy
+from wdrip.models.step_kind import StepKind
+from wdrip.planning.pools.drain import drain_start
+from wdrip.planning.pools.machines import pool_machines
+from wdrip.planning.pools.scale import plan_pools
+from wdrip.planning.pools.turns import DRAIN_TURN, gives_way
+
+OF_A, OF_B = machine(1, "a"), machine(2, "b")
+DRAIN = Act(step=StepKind.SHRINK_POOL, target=Target(node_pool="a", instance_ids=("i-1",)), reason="a test")
+
+
+def draining(worker, minutes):
+    return ready(worker, unschedulable=True, cordoned_by_wdrip=True, cordoned=ago(minutes=minutes))
+
+
+def interruption(pools, nodes, running=DRAIN, at=NOW):
+    """Why the running step gives way, and the step that follows."""
+    observed = plane(seen(pools, [OF_A, OF_B], nodes, at=at))
+    chosen = plan_pools(observed, {}, ZONES)
+    return gives_way(observed, running, chosen), chosen
+
+
+def test_the_pool_that_was_served_last_comes_last():
+    memory = Memory(attempts=(attempt("i-9", StepKind.SHRINK_POOL, Outcome.DONE, 1),))
+    observed = plane(seen([a_pool(0), a_pool(0, "b")], [OF_A, OF_B]), memory)
+    assert removed(plan_pools(observed, {}, ZONES)) == ["i-2"]
+
+
+def test_a_large_growth_leaves_room_for_a_small_one():
+    step = plan_pools(plane(seen([a_pool(100), a_pool(2, "b")], [])), {}, ZONES)
+    assert Counter(launch.node_pool for launch in step.target.launches) == {"a": 8, "b": 2}
+
+
+@pytest.mark.parametrize(("of_b", "step"), [(2, StepKind.GROW_POOLS), (0, StepKind.SHRINK_POOL)])
+def test_a_blocked_drain_gives_way_to_another_pool(of_b, step):
+    pools = [a_pool(0), a_pool(of_b, "b")]
+    why, chosen = interruption(pools, [draining(OF_A, 3), ready(OF_B)])
+    assert (chosen.step, chosen.group) == (step, "pool/b")
+    assert chosen.reason in why
+    assert interruption(pools, [draining(OF_A, 1), ready(OF_B)])[0] == ""
+
+
+def test_a_blocked_drain_continues_while_nothing_else_is_to_be_done():
+    assert interruption([a_pool(0), a_pool(1, "b")], [draining(OF_A, 600), ready(OF_B)])[0] == ""
+
+
+def test_a_blocked_drain_ends_when_its_machine_is_needed_again():
+    why, chosen = interruption([a_pool(1), a_pool(1, "b")], [draining(OF_A, 3), ready(OF_B)])
+    assert why
+    assert chosen.step is StepKind.UNCORDON
+
+
+def test_blocked_drains_of_two_pools_alternate():
+    pools, nodes = [a_pool(0), a_pool(0, "b")], [draining(OF_A, 30), draining(OF_B, 30)]
+    turns = [interruption(pools, nodes, at=at) for at in (NOW, NOW + DRAIN_TURN)]
+    assert {(bool(why), chosen.target.node_pool) for why, chosen in turns} == {(False, "a"), (True, "b")}
+
+
+def test_a_step_that_has_deleted_a_machine_is_not_preempted_before_it_records_that():
+    running = DRAIN.model_copy(update={"target": Target(node_pool="a", instance_ids=("i-1", "i-gone"))})
+    assert interruption([a_pool(0), a_pool(2, "b")], [draining(OF_A, 3), ready(OF_B)], running)[0] == ""
+
+
+@pytest.mark.parametrize(("cordoned", "left"), [(5, 10), (60, 1), (None, 15)])
+def test_a_resumed_drain_keeps_its_deadline_but_gets_a_minute(cordoned, left):
+    node = ready(OF_A, unschedulable=True) if cordoned is None else draining(OF_A, cordoned)
+    deadline = drain_start(node, DrainPolicy(), NOW) + timedelta(minutes=15)
+    assert deadline == NOW + timedelta(minutes=left)
+
+
+def test_a_machine_whose_node_is_terminating_is_not_ready_and_is_removed_first():
+    newer = machine(3, "a", minutes=20)
+    observed = plane(seen([a_pool(1)], [OF_A, newer], [ready(OF_A, deleted=ago(minutes=1)), ready(newer)]))
+    assert pool_machines(observed, "a").ready == (newer,)
+    assert removed(plan_pools(observed, {}, ZONES)) == ["i-1"]

@@ -1,6 +1,7 @@
 """Draining a Node by evictions, round by round, as `wdrip/planning/pools/drain.py` decides."""
 
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
@@ -11,6 +12,7 @@ from wdrip.clients import cluster_objects as objects
 from wdrip.clients.kubernetes import ClusterApi
 from wdrip.errors import UnreachableError, WdripError
 from wdrip.models.node_pool import DrainPolicy
+from wdrip.models.refusal import find_refusal
 from wdrip.models.text import some
 from wdrip.models.workload import BudgetState
 from wdrip.planning.pools.drain import (
@@ -47,6 +49,7 @@ def drain(
     if not api.set_unschedulable(node, True):
         return DrainRound(DrainOutcome.EMPTY, message=f"there is no Node {node}")
     rejected: dict[str, str] = {}
+    reported = False
     while True:
         found = _round(api, node, policy, since, rejected)
         if found.outcome is DrainOutcome.EMPTY:
@@ -63,8 +66,38 @@ def drain(
                 rejected[pod.full_name] = why
             if datetime.now(UTC) >= until:
                 break
+        reported = reported or _report_refusal(api, node, rejected)
         activity.heartbeat(waiting)
         pause(ROUND_SECONDS)
+
+
+def _report_refusal(api: ClusterApi, node: str, rejected: Mapping[str, str]) -> bool:
+    """Name a webhook or policy that refuses an eviction in an Event of the Node; False if none does.
+
+    The step's result names it, too, but that may be hours away.
+    """
+    for pod, why in rejected.items():
+        if (refusal := find_refusal(why)) is None:
+            continue
+        now = datetime.now(UTC)
+        event = {
+            "apiVersion": "v1",
+            "kind": "Event",
+            "metadata": {"name": f"{node}.{int(now.timestamp()):x}", "namespace": "default"},
+            # As in a kubelet's Events, the uid is the Node's name.
+            "involvedObject": {"apiVersion": "v1", "kind": "Node", "name": node, "uid": node},
+            "reason": "EvictionRefused",
+            "message": refusal.describe(f"cannot evict {pod}: "),
+            "type": "Warning",
+            "source": {"component": "wdrip"},
+            **dict.fromkeys(("firstTimestamp", "lastTimestamp"), f"{now:%Y-%m-%dT%H:%M:%SZ}"),
+            "count": 1,
+        }
+        # Events may be refused as well.
+        with suppress(WdripError):
+            api.add_event(event)
+        return True
+    return False
 
 
 def _await_detach(api: ClusterApi, node: str) -> str:

@@ -1,4 +1,4 @@
-"""The real observation, pool planner and pool steps in a loop, on a scripted cluster with a clock of its own."""
+"""The real observation, pool planner and pool steps in a loop, on a scripted cluster and clock."""
 
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace

@@ -173,6 +173,9 @@ def test_e3_a_denied_eviction_is_asked_for_again(
 
     monkeypatch.setattr(cloud.api, "evict", denies_twice)
     assert shrink().outcome is Outcome.DONE
+    (event,) = [change for change in cloud.api.changes if change[0] == "event"]
+    assert 'cannot evict default/web: admission webhook "guard.example.com" denied' in event[3]
+    assert cloud.api.involved[-1]["name"] == node
 
 
 def attach(cloud, node):

@@ -4,10 +4,10 @@ from collections.abc import Iterable, Iterator, Sequence
 from datetime import datetime
 
 from wdrip.models.decision import REFUSED, Act, Decision, StepKind, Wait
-from wdrip.models.memory import Outcome
+from wdrip.models.memory import Attempt, Outcome
 from wdrip.models.node_pool import Condition, NodePoolStatus, PoolPhase
 from wdrip.models.observation import NodePoolState
-from wdrip.models.refusal import explain
+from wdrip.models.refusal import explain, find_refusal
 from wdrip.models.workload import PoolOutlook, ScaleVerdict
 from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.pools.drain import BlockedPod
@@ -42,7 +42,8 @@ def pool_status(
     machines = pool_machines(plane, pool.name)
     phase = _phase(pool, decision, machines)
     message = "" if phase is PoolPhase.READY else getattr(decision, "reason", "")
-    budget = _blocking_budget(plane, machines)
+    given_up = _given_up(plane, machines)
+    budget = given_up.blocked_by if given_up is not None else ""
     if blocked:
         budget = blocked[0].budget
         message += f"; PodDisruptionBudget {budget} blocks {blocked[0].pod}"
@@ -53,12 +54,7 @@ def pool_status(
             reason=decision.condition if isinstance(decision, Wait) else phase.value,
             message=message,
         ),
-        Condition(
-            type=DRAIN_BLOCKED,
-            status="True" if budget else "False",
-            reason="PodDisruptionBudget" if budget else "NothingBlocks",
-            message=f"PodDisruptionBudget {budget} allows no eviction" if budget else "",
-        ),
+        _drain_blocked(budget, given_up),
     ]
     if outlook.scale is not None:
         conditions.append(_unplaced(outlook.scale))
@@ -74,6 +70,17 @@ def pool_status(
         autoscaling_reason=outlook.scale.reason if outlook.scale is not None else "",
         conditions=dated(conditions, previous, pool.generation, plane.at),
     )
+
+
+def _drain_blocked(budget: str, given_up: Attempt | None) -> Condition:
+    """It names what blocked a drain also while the next machine is tried."""
+    if budget:
+        message = f"PodDisruptionBudget {budget} allows no eviction"
+        return Condition(type=DRAIN_BLOCKED, status="True", reason="PodDisruptionBudget", message=message)
+    if given_up is not None and (refusal := find_refusal(given_up.detail)) is not None:
+        message = refusal.describe(f"{given_up.subject} was not drained: ")
+        return Condition(type=DRAIN_BLOCKED, status="True", reason=REQUEST_REFUSED, message=message)
+    return Condition(type=DRAIN_BLOCKED, status="False", reason="NothingBlocks")
 
 
 def _interference(plane: ControlPlane, pool: NodePoolState, refused: str) -> Iterator[Condition]:
@@ -140,8 +147,8 @@ def _acting(decision: Act, machines: PoolMachines) -> PoolPhase:
     return PoolPhase.SHRINKING if decision.step is StepKind.SHRINK_POOL else PoolPhase.GROWING
 
 
-def _blocking_budget(plane: ControlPlane, machines: PoolMachines) -> str:
-    """The budget that blocked the newest drain that was given up and has not been retried yet."""
+def _given_up(plane: ControlPlane, machines: PoolMachines) -> Attempt | None:
+    """The newest drain that was given up and has not been retried yet."""
     given_up = [
         last
         for machine in machines.all
@@ -149,5 +156,4 @@ def _blocking_budget(plane: ControlPlane, machines: PoolMachines) -> str:
         and last.outcome is Outcome.FAILED
         and plane.at < last.finished + PAUSE_AFTER_STUCK_DRAIN
     ]
-    newest = max(given_up, key=lambda each: each.finished, default=None)
-    return newest.blocked_by if newest is not None else ""
+    return max(given_up, key=lambda attempt: attempt.finished, default=None)

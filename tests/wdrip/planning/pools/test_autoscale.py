@@ -395,7 +395,7 @@ def test_empty_machines_go_together_after_their_time() -> None:
     found = verdict(scaled_pool(3, least=1, memory=memory), nodes, [])
     assert (found.desired, found.remove) == (1, ("n1", "n2"))
     assert "n1, n2 were empty for 10 minutes" in found.reason
-    assert set(found.under_used_since) == {"n3"}
+    assert set(found.under_used_since) == {"n1", "n2", "n3"}
 
 
 def test_patience_counts_from_the_first_look_and_starts_again_after_use() -> None:

@@ -12,9 +12,11 @@ from wdrip.models.decision import Act, Target
 from wdrip.models.memory import Memory, Outcome
 from wdrip.models.node_pool import DrainPolicy
 from wdrip.models.step_kind import StepKind
+from wdrip.models.workload import PoolOutlook
 from wdrip.planning.pools.drain import drain_start
 from wdrip.planning.pools.machines import pool_machines
 from wdrip.planning.pools.scale import plan_pools
+from wdrip.planning.pools.status import pool_status
 from wdrip.planning.pools.turns import DRAIN_TURN, gives_way
 
 OF_A, OF_B = machine(1, "a"), machine(2, "b")
@@ -85,3 +87,14 @@ def test_a_machine_whose_node_is_terminating_is_not_ready_and_is_removed_first()
     observed = plane(seen([a_pool(1)], [OF_A, newer], [ready(OF_A, deleted=ago(minutes=1)), ready(newer)]))
     assert pool_machines(observed, "a").ready == (newer,)
     assert removed(plan_pools(observed, {}, ZONES)) == ["i-1"]
+
+
+def test_the_refuser_of_an_eviction_is_named_while_the_next_machine_is_drained():
+    denied = 'admission webhook "guard.example.com" denied the request: no'
+    memory = Memory(attempts=(attempt("i-3", StepKind.SHRINK_POOL, Outcome.FAILED, 1, detail=denied),))
+    observed = plane(seen([a_pool(1)], [OF_A, machine(3, "a", minutes=20)]), memory)
+    step = plan_pools(observed, {}, ZONES)
+    assert removed(step) == ["i-1"]
+    blocked = pool_status(observed, a_pool(1), step, PoolOutlook()).conditions[1]
+    assert (blocked.type, blocked.status, blocked.reason) == ("DrainBlocked", "True", "RequestRefused")
+    assert denied in blocked.message

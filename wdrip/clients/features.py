@@ -5,10 +5,12 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
 from wdrip import names
+from wdrip.clients.key_index import read_index
 from wdrip.clients.oss import Bucket
 from wdrip.errors import WdripError
 from wdrip.models.cluster import ClusterRecord
 from wdrip.models.kept_objects import KeptObjects
+from wdrip.models.keys import KeyIndex
 from wdrip.models.provider_config import WdripConfig
 from wdrip.models.stored import read_stored
 from wdrip.planning.features import StoredCluster
@@ -33,18 +35,19 @@ def stored_clusters(
         try:
             bucket = Bucket(config.provider(entry.name))
             indexed = {each.key for each in bucket.list(names.CLUSTERS_PREFIX)}
+            keys = read_index(bucket)
         except WdripError as error:
             problems.append(str(error))
             continue
         here = [name for name in clusters if names.cluster_key(name) in indexed]
         with ThreadPoolExecutor(_AT_ONCE) as pool:
-            for name, stored in zip(here, pool.map(partial(_read, bucket), here), strict=True):
+            for name, stored in zip(here, pool.map(partial(_read, bucket, keys), here), strict=True):
                 found[name].append(stored)
     missing = problems[0] if problems else f"no bucket of {config.path} has its index entry"
     return {name: stored or [missing] for name, stored in found.items()}
 
 
-def _read(bucket: Bucket, name: str) -> StoredCluster | str:
+def _read(bucket: Bucket, keys: KeyIndex | None, name: str) -> StoredCluster | str:
     record_key, objects_key = names.cluster_key(name), names.kept_objects_key(name)
     try:
         entry, copy = bucket.get(record_key), bucket.get(objects_key)
@@ -54,4 +57,4 @@ def _read(bucket: Bucket, name: str) -> StoredCluster | str:
         objects = None if copy is None else read_stored(KeptObjects, copy, objects_key)
     except WdripError as error:
         return str(error)
-    return StoredCluster(record, objects if objects and objects.cluster_uid == record.uid else None)
+    return StoredCluster(record, objects if objects and objects.cluster_uid == record.uid else None, keys)

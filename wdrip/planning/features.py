@@ -9,6 +9,7 @@ from dataclasses import dataclass
 
 from wdrip.models.cluster import ClusterRecord, Phase
 from wdrip.models.kept_objects import KeptObjects
+from wdrip.models.keys import KeyIndex, KeyState
 
 
 @dataclass(frozen=True)
@@ -18,6 +19,8 @@ class StoredCluster:
     record: ClusterRecord
     objects: KeptObjects | None = None
     """None before the first pass."""
+    keys: KeyIndex | None = None
+    """Of its bucket; None when the bucket records none."""
 
 
 @dataclass(frozen=True)
@@ -34,6 +37,12 @@ def _encrypts_secrets(cluster: StoredCluster) -> bool | None:
         return True
     # A recovery may bring it along; the record has it only at the end.
     return None if cluster.record.phase is Phase.RECOVERING else False
+
+
+def _has_rotated_key(cluster: StoredCluster) -> bool:
+    """Earlier versions read only the first key of the file, and reject backups from before a rotation."""
+    keys = cluster.keys
+    return keys is not None and bool(keys.rotating_to or keys.fingerprints(KeyState.RETIRED))
 
 
 def _any_pool(has: Callable[[Mapping[str, object]], bool]) -> Callable[[StoredCluster], bool | None]:
@@ -54,6 +63,7 @@ def _has_no_size(spec: Mapping[str, object]) -> bool:
 
 FEATURES: Mapping[str, Feature] = {
     "encrypt-secrets": Feature("kubernetes.encryptSecrets", _encrypts_secrets),
+    "key-rotation": Feature("a rotated encryption key", _has_rotated_key),
     "pool-deletion-protection": Feature(
         # Also when it is false: earlier versions neither scale nor heal a pool with an unknown field.
         "a NodePool with the field deletionProtection",

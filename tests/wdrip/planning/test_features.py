@@ -1,5 +1,6 @@
 """Which features keep a cluster from moving to another version."""
 
+from dataclasses import replace
 from datetime import UTC, datetime
 
 import pytest
@@ -7,6 +8,7 @@ import pytest
 from tests.world.guide import guide_config
 from wdrip.models.cluster import ClusterRecord, Phase, Versions
 from wdrip.models.kept_objects import KeptObject, KeptObjects
+from wdrip.models.keys import KeyIndex
 from wdrip.planning.features import SUPPORTED, StoredCluster, obstacle
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
@@ -61,3 +63,13 @@ def test_unknown_use_is_an_obstacle_where_the_cluster_would_lose_a_feature(store
 def test_a_feature_of_a_newer_version_than_the_command_counts_as_unknown():
     found = obstacle(cluster(), present={*SUPPORTED, "upgrades"}, target=SUPPORTED)
     assert found.startswith("may use upgrades (unknown to this command)")
+
+
+def test_a_key_is_an_obstacle_from_the_start_of_its_rotation():
+    first = KeyIndex.of(["a"])
+    finished = first.with_pending("b").with_active("b").model_copy(update={"resealing": False})
+    found = [
+        obstacle(replace(cluster(), keys=keys), present=SUPPORTED, target=())
+        for keys in (first, first.with_pending("b"), finished)
+    ]
+    assert found == ["", "uses a rotated encryption key", "uses a rotated encryption key"]

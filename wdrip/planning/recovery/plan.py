@@ -48,6 +48,8 @@ class RecoverySource:
     """Fingerprint of the key that can open its sealed secrets; empty when it is not known."""
     earlier: bool = False
     """Another cluster has its name now."""
+    usable_key_ids: frozenset[str] = frozenset()
+    """Other fingerprints that do not rule a backup out: its entry names the key from before a rotation."""
 
 
 def source_of(
@@ -147,7 +149,8 @@ def rejection(
         (bool(mismatch), mismatch),
         (entry.quality is Quality.BAD, f"it is bad: {entry.rejection}"),
         (
-            bool(source.key_id and entry.key_id) and entry.key_id != source.key_id,
+            bool(source.key_id and entry.key_id)
+            and entry.key_id not in {source.key_id, *source.usable_key_ids},
             "its secrets were sealed with a key other than the configured one",
         ),
         (

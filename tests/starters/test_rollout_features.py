@@ -1,0 +1,100 @@
+"""`wdrip rollout` moves no cluster to a version that lacks a feature which it uses."""
+
+from contextlib import contextmanager
+
+import pytest
+
+from starters import create, rollout
+from tests.starters.test_rollout import NEW, OLD, _without, kept_by, operator, running, until, versions
+from wdrip import names
+from wdrip.clients import worker_deployment
+
+__all__ = ["operator", "running"]
+
+REFUSAL = "version {old} lacks a feature: cluster {name} uses kubernetes.encryptSecrets"
+
+
+@pytest.fixture
+def released(running, monkeypatch):
+    """A worker of OLD, which advertises no feature."""
+
+    @contextmanager
+    def start():
+        with monkeypatch.context() as patch:
+            patch.setattr("wdrip.planning.features.SUPPORTED", frozenset())
+            with running(OLD):
+                patch.undo()
+                yield
+
+    return start
+
+
+def make(operator, name, capsys, *, encrypted=True):
+    path = operator.cluster_file(name, lambda config: config["kubernetes"].update(encryptSecrets=encrypted))
+    assert create.main(["--config", path, "--wait"]) == 0
+    record = operator.world.index[name]
+    operator.bucket.put(names.cluster_key(name), record.model_dump_json(by_alias=True).encode())
+    until(lambda: kept_by(capsys, NEW) == [name])
+
+
+def test_no_command_moves_an_encrypted_cluster_to_a_version_without_encryption(
+    operator, running, released, name, capsys, monkeypatch
+):
+    def refused(*arguments):
+        with monkeypatch.context() as patch:
+            patch.setattr("starters.client.rollout._PATIENCE_SECONDS", 0)
+            assert rollout.main(arguments) == 2
+        assert REFUSAL.format(old=OLD, name=name) in capsys.readouterr().err.splitlines()[-1]
+
+    with released(), running(NEW):
+        assert rollout.main(["ramp", "100"]) == 0
+        make(operator, name, capsys)
+        refused("undo")
+        refused("ramp", "1")
+        assert versions(capsys)[NEW]["state"] == "ramping"
+        assert rollout.main(["promote"]) == 0
+        refused("undo")
+        refused("undo", "--force")
+        refused("ramp", "5", "--build-id", OLD)
+        refused("promote", "--build-id", OLD)
+        assert (versions(capsys)[NEW]["state"], kept_by(capsys, NEW)) == ("current", [name])
+        with running("0.3.2-next"):
+            assert rollout.main(["promote"]) == 0
+            until(lambda: kept_by(capsys, "0.3.2-next") == [name])
+
+
+def test_an_encrypted_cluster_is_not_rescued_by_a_version_without_encryption(
+    operator, running, released, name, capsys, monkeypatch
+):
+    with released():
+        with running(NEW):
+            assert rollout.main(["ramp", "100"]) == 0
+            make(operator, name, capsys)
+        without = _without(worker_deployment.describe_queue, NEW)
+        monkeypatch.setattr(worker_deployment, "describe_queue", without)
+        assert rollout.main(["rescue"]) == 1
+        assert "lacks a feature: the cluster uses kubernetes.encryptSecrets" in capsys.readouterr().err
+        assert kept_by(capsys, NEW) == [name]
+
+
+def test_a_cluster_whose_entry_cannot_be_read_goes_back_only_by_force(
+    operator, running, released, name, capsys
+):
+    with released(), running(NEW):
+        assert rollout.main(["promote"]) == 0
+        make(operator, name, capsys, encrypted=False)
+        operator.bucket.put(names.cluster_key(name), b"{")
+        assert rollout.main(["undo"]) == 2
+        assert f"{names.cluster_key(name)} is damaged" in capsys.readouterr().err
+        assert rollout.main(["undo", "--force"]) == 0
+        until(lambda: kept_by(capsys, OLD) == [name])
+        operator.bucket.delete(names.cluster_key(name))
+
+
+def test_a_ramp_ends_when_a_third_version_is_promoted(operator, running, released, name, capsys):
+    with released(), running(NEW), running("0.3.2-next"):
+        assert rollout.main(["ramp", "100", "--build-id", NEW]) == 0
+        make(operator, name, capsys)
+        assert rollout.main(["promote", "--build-id", "0.3.2-next"]) == 0
+        until(lambda: kept_by(capsys, "0.3.2-next") == [name])
+        assert versions(capsys)[NEW]["state"] != "ramping"

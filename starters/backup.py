@@ -125,8 +125,14 @@ def policy(name: str, changes: tuple[str, ...], output: str) -> int:
 @cluster_name()
 @backup_date("the newest good one")
 @click.option("-w", "--write", "path", metavar="FILE", required=True, help="A new file to write.")
+@click.option(
+    "--write-encryption-config",
+    "config_path",
+    metavar="FILE",
+    help="A new file for the EncryptionConfiguration, without which encrypted Secrets cannot be read.",
+)
 @in_context
-def download_command(name: str, date: str, path: str) -> int:
+def download_command(name: str, date: str, path: str, config_path: str | None) -> int:
     """Write a backup's snapshot to a file, decrypted; `etcdutl snapshot restore FILE` restores it.
 
     It has every Secret of the cluster. Needs neither Temporal nor the cluster.
@@ -147,7 +153,7 @@ def download_command(name: str, date: str, path: str) -> int:
     if entry is None:
         raise InvalidInput("--name", f"{name} has no good backup", f"see `wdrip get -r backup {name}`")
     target = Path(path).expanduser()
-    download(provider, bucket, entry, target)
+    download(provider, bucket, entry, target, Path(config_path).expanduser() if config_path else None)
     log(f"write backup [{entry.date}] of cluster [{name}] to file [{target}]")
     return DONE
 

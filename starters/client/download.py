@@ -1,6 +1,7 @@
 """A backup as a plain snapshot on this computer: with it etcd can be restored without wdrip."""
 
 import hashlib
+import os
 from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -9,55 +10,108 @@ from starters.log import log
 from wdrip import names
 from wdrip.clients.oss import Bucket
 from wdrip.clients.second_copies import readable_bucket, second_bucket
-from wdrip.errors import InvalidInput, PermanentError
+from wdrip.errors import InvalidInput, PermanentError, WdripError
 from wdrip.models.backup import BackupEntry, ObjectFacts, SecondCopy
 from wdrip.models.provider_config import Provider
 from wdrip.security.bundle import SecretsBundle
 from wdrip.security.sealing import load_key, unseal
 from wdrip.security.snapshot_cipher import decrypt
 
+_CONFIG_FLAG = "--write-encryption-config"
 
-def download(provider: Provider, bucket: Bucket, entry: BackupEntry, target: Path) -> None:
-    """Write the backup's snapshot to `target`, decrypted, only for its owner to read.
 
-    Raises InvalidInput when `target` exists or cannot be written; PermanentError when the backup is damaged.
+def download(
+    provider: Provider, bucket: Bucket, entry: BackupEntry, target: Path, config_target: Path | None = None
+) -> None:
+    """Write the backup's snapshot to `target`, decrypted, and to `config_target` the EncryptionConfiguration
+    if its Secrets are encrypted at rest. Only their owner can read the files.
+
+    Raises InvalidInput when a file exists or cannot be written; PermanentError when the backup is damaged.
+    Then neither is written.
     """
-    if target.name == "-":
-        raise InvalidInput("--write", "a snapshot is not written to standard output", "name a new file")
-    if target.exists():
-        raise InvalidInput("--write", f"{target} exists", "name another file")
+    _require_new("--write", target, "a snapshot")
+    if config_target is not None:
+        _require_new(_CONFIG_FLAG, config_target, "a key")
+        if config_target.resolve() == target.resolve():
+            raise InvalidInput(_CONFIG_FLAG, f"{target} is for the snapshot", "name another file")
+    place = readable_bucket(entry, bucket, partial(_second_bucket, provider))
+    if place is not bucket:
+        log(f"warning: oss://{bucket.name}/{entry.path} is lost; the second copy is read")
+    try:
+        secrets = _secrets(provider, place, entry)
+    except WdripError as error:
+        if entry.encrypted or config_target is not None:
+            raise
+        _write_snapshot(place, entry, target, "")
+        log(f"warning: it is unknown whether its Secrets are encrypted at rest: {error}")
+        return
+    if config_target is not None and secrets.secretbox_key:
+        _write_config(config_target, secrets.encryption_configuration())
+        try:
+            _write_snapshot(place, entry, target, secrets.backup_key)
+        except BaseException:
+            config_target.unlink()
+            raise
+        log(f"write the key of its Secrets to file [{config_target}], for --encryption-provider-config")
+        return
+    _write_snapshot(place, entry, target, secrets.backup_key)
+    if secrets.secretbox_key:
+        log(
+            "note: its Secrets are encrypted at rest, and an API server cannot read them without their key: "
+            f"add {_CONFIG_FLAG} FILE"
+        )
+    elif config_target is not None:
+        log(f"note: its Secrets are not encrypted at rest; {config_target} is not needed, and not written")
+
+
+def _require_new(flag: str, path: Path, what: str) -> None:
+    if path.name == "-":
+        raise InvalidInput(flag, f"{what} is not written to standard output", "name a new file")
+    if path.exists():
+        raise InvalidInput(flag, f"{path} exists", "name another file")
+
+
+def _unwritable(flag: str, path: Path, error: OSError) -> InvalidInput:
+    return InvalidInput(flag, f"{path} cannot be written ({error.strerror})", "name another file")
+
+
+def _write_config(path: Path, text: str) -> None:
+    try:
+        with open(path, "x", encoding="ascii", opener=partial(os.open, mode=0o600)) as file:
+            file.write(text)
+    except OSError as error:
+        raise _unwritable(_CONFIG_FLAG, path, error) from error
+
+
+def _write_snapshot(bucket: Bucket, entry: BackupEntry, target: Path, password: str) -> None:
     try:
         with TemporaryDirectory(prefix=f".{target.name}.", dir=target.parent) as folder:
             fetched, opened = Path(folder, "object"), Path(folder, "snapshot")
-            place = readable_bucket(entry, bucket, partial(_second_bucket, provider))
-            if place is not bucket:
-                log(f"warning: oss://{bucket.name}/{entry.path} is lost; the second copy is read")
-            log(f"oss get object from [oss://{place.name}/{entry.path}]")
-            place.download(entry.path, fetched)
+            log(f"oss get object from [oss://{bucket.name}/{entry.path}]")
+            bucket.download(entry.path, fetched)
             _require(fetched, entry.stored, entry)
             if entry.encrypted:
-                decrypt(fetched, opened, _password(provider, place, entry))
+                decrypt(fetched, opened, password)
                 _require(opened, entry, entry)
                 fetched = opened
             fetched.chmod(0o600)
             fetched.replace(target)
     except OSError as error:
-        problem = f"{target} cannot be written ({error.strerror})"
-        raise InvalidInput("--write", problem, "name another file") from error
+        raise _unwritable("--write", target, error) from error
 
 
 def _second_bucket(provider: Provider, copy: SecondCopy) -> Bucket:
     return second_bucket(provider, copy.bucket, copy.region)
 
 
-def _password(provider: Provider, bucket: Bucket, entry: BackupEntry) -> str:
+def _secrets(provider: Provider, bucket: Bucket, entry: BackupEntry) -> SecretsBundle:
     key = names.backup_secrets_key(entry.name, entry.date)
     sealed = bucket.get(key)
     if sealed is None:
         raise PermanentError(f"{key} is missing from the bucket, and with it the key of the snapshot")
     # Sealed for the place that it was copied from.
     content = unseal(sealed, load_key(provider), names.secrets_key(entry.name))
-    return SecretsBundle.from_bytes(content).backup_key
+    return SecretsBundle.from_bytes(content)
 
 
 def _require(path: Path, facts: ObjectFacts, entry: BackupEntry) -> None:

@@ -1,0 +1,79 @@
+"""`wdrip backup download` of a backup whose Secrets are encrypted at rest."""
+
+import hashlib
+
+import pytest
+import yaml
+
+from starters import backup
+from tests.activities.recovery.recoveries import NEWEST, SNAPSHOT, secrets_of
+from tests.wdrip.backup_entries import entry
+from wdrip import names
+from wdrip.clients.backup_store import BackupStore
+from wdrip.security.sealing import load_key, seal
+
+FLAG = "--write-encryption-config"
+
+
+@pytest.fixture
+def back_up(person, name):
+    def store(*, encrypted=True, content=SNAPSHOT):
+        facts = {"size": len(SNAPSHOT), "sha256": hashlib.sha256(SNAPSHOT).hexdigest()}
+        made = entry(NEWEST, name=name).model_copy(update=facts)
+        BackupStore(person.bucket, name).enter(made)
+        person.bucket.put(made.path, content)
+        bundle = secrets_of("c1").for_encryption(encrypted)
+        sealed = seal(bundle.to_bytes(), load_key(person.provider), names.secrets_key(name))
+        person.bucket.put(names.backup_secrets_key(name, NEWEST), sealed)
+        return bundle
+
+    return store
+
+
+@pytest.fixture
+def folder(tmp_path):
+    (tmp_path / "out").mkdir()
+    return tmp_path / "out"
+
+
+def download(name, folder, config=""):
+    more = [FLAG, str(folder / config)] if config else []
+    return backup.main(["download", name, "-w", str(folder / "snapshot.db"), *more])
+
+
+def test_the_key_is_written_for_its_owner_only(back_up, name, folder, capsys):
+    key = back_up().secretbox_key
+    assert download(name, folder, "key.yaml") == 0
+    written = folder / "key.yaml"
+    secretbox = yaml.safe_load(written.read_text())["resources"][0]["providers"][0]["secretbox"]
+    assert (secretbox["keys"][0]["secret"], written.stat().st_mode & 0o777) == (key, 0o600)
+    assert (folder / "snapshot.db").read_bytes() == SNAPSHOT
+    assert key not in "".join(capsys.readouterr())
+
+
+@pytest.mark.parametrize("encrypted", [True, False])
+def test_a_snapshot_that_needs_the_key_says_so(back_up, name, folder, capsys, encrypted):
+    back_up(encrypted=encrypted)
+    assert download(name, folder) == 0
+    assert (f"add {FLAG} FILE" in capsys.readouterr().err) == encrypted
+
+
+def test_no_key_is_written_for_plain_secrets(back_up, name, folder, capsys):
+    back_up(encrypted=False)
+    assert download(name, folder, "key.yaml") == 0
+    assert "not encrypted at rest" in capsys.readouterr().err
+    assert [each.name for each in folder.iterdir()] == ["snapshot.db"]
+
+
+@pytest.mark.parametrize("config", ["snapshot.db", "missing/key.yaml", "-", "../config"])
+def test_a_bad_path_for_the_key_writes_nothing(back_up, name, folder, capsys, config):
+    back_up()
+    assert download(name, folder, config) == 2
+    assert f"wdrip: {FLAG}: " in capsys.readouterr().err
+    assert list(folder.iterdir()) == []
+
+
+def test_a_damaged_snapshot_leaves_no_key_behind(back_up, name, folder):
+    back_up(content=SNAPSHOT.upper())
+    assert download(name, folder, "key.yaml") == 1
+    assert list(folder.iterdir()) == []

@@ -16,18 +16,24 @@ from wdrip.leaving import leave
 @click.command(name="approve")
 @cluster_name()
 @click.option("--yes", is_flag=True, help="Do not ask.")
+@click.option(
+    "--allow-shared-resources",
+    "allow_shared",
+    is_flag=True,
+    help="Go ahead although the backup's cluster still runs and has load balancers or cloud volumes.",
+)
 @waits(default=True)
 @output()
 @in_context
-def command(name: str, yes: bool, wait: bool, output: str) -> int:
+def command(name: str, yes: bool, allow_shared: bool, wait: bool, output: str) -> int:
     """Show the recovery that waits for consent, ask for consent, and start it."""
     from starters.view.offers import require_terminal
 
     require_terminal(yes)
-    return asyncio.run(_approve(name, yes, wait, output))
+    return asyncio.run(_approve(name, yes, allow_shared, wait, output))
 
 
-async def _approve(name: str, yes: bool, wait: bool, output: str) -> int:
+async def _approve(name: str, yes: bool, allow_shared: bool, wait: bool, output: str) -> int:
     from starters.client.cluster import find_cluster, query_offer, request_approve, require_same
     from starters.client.session import load_config
     from starters.client.temporal import require_worker, rpc_errors_in_words
@@ -50,11 +56,17 @@ async def _approve(name: str, yes: bool, wait: bool, output: str) -> int:
     if offer is None or offer.approved_by:
         raise InvalidInput("--name", f"no recovery of {name} waits for approval", f"see `wdrip watch {name}`")
     show(offer.plan, output)
+    if refusal := offer.plan.sharing_refusal(allowed=allow_shared):
+        raise refusal
     if not yes and not consents(offer, ref):
         log("nothing was changed; the offer stays")
         return DONE
     approval = ApproveRequest(
-        offered=offer.at, restores=offer.plan.backup.date, approved_by=getpass.getuser(), **dict(ref)
+        offered=offer.at,
+        restores=offer.plan.backup.date,
+        allow_shared_resources=allow_shared,
+        approved_by=getpass.getuser(),
+        **dict(ref),
     )
     for note in (await request_approve(client, name, approval)).notes:
         log(f"note: {note}")

@@ -42,11 +42,25 @@ if TYPE_CHECKING:
     help="Numbers of masters and workers: as last requested, or the backup's; surplus machines are deleted.",
 )
 @click.option("--yes", is_flag=True, help="Do not ask; if a backup does not restore, take the next good one.")
+@click.option(
+    "--allow-shared-resources",
+    "allow_shared",
+    is_flag=True,
+    help="With -f: go ahead although that cluster still runs and has load balancers or cloud volumes.",
+)
 @waits(default=True)
 @output()
 @in_context
 def command(
-    name: str, source: str | None, date: str | None, sizes: str, yes: bool, wait: bool, output: str
+    *,
+    name: str,
+    source: str | None,
+    date: str | None,
+    sizes: str,
+    yes: bool,
+    allow_shared: bool,
+    wait: bool,
+    output: str,
 ) -> int:
     """Recover a cluster from a backup: in place, or another cluster's backup with -f.
 
@@ -60,7 +74,9 @@ def command(
             f"is {name} itself",
             f"leave it out to recover {name} in place, or add --backup with a backup of an earlier {name}",
         )
-    request = _request(source or "", date, sizes, yes)
+    if allow_shared and not source:
+        raise InvalidInput("--allow-shared-resources", "applies only with --from", "leave it out")
+    request = _request(source or "", date, sizes, yes, allow_shared)
     require_terminal(yes)
     return asyncio.run(_recover(name, request, wait, output))
 
@@ -91,13 +107,17 @@ async def _recover(name: str, request: "RecoverRequest", wait: bool, output: str
         raise InvalidInput("--name", f"there is nothing to recover {name} from", "see `wdrip get -r backup`")
     show(offer.plan, output)
     if not request.consented:
-        if not consents(offer, ref):
+        refusal = offer.plan.sharing_refusal(allowed=request.allow_shared_resources)
+        if refusal or not consents(offer, ref):
             await request_withdraw(client, name, WithdrawRequest(offered=offer.at, **dict(ref)))
+            if refusal:
+                raise refusal
             log("nothing was changed")
             return DONE
         approval = ApproveRequest(
             offered=offer.at,
             restores=offer.plan.backup.date,
+            allow_shared_resources=request.allow_shared_resources,
             approved_by=request.requested_by,
             **dict(ref),
         )
@@ -109,7 +129,7 @@ async def _recover(name: str, request: "RecoverRequest", wait: bool, output: str
     return await follow(client, name, ref, StackResources(provider), aside=output not in TABLES)
 
 
-def _request(source: str, date: str | None, sizes: str, yes: bool) -> "RecoverRequest":
+def _request(source: str, date: str | None, sizes: str, yes: bool, allow_shared: bool) -> "RecoverRequest":
     from pydantic import ValidationError
 
     from wdrip.models.recovery import RecoverRequest, SizesChoice
@@ -120,6 +140,7 @@ def _request(source: str, date: str | None, sizes: str, yes: bool) -> "RecoverRe
             date=date,
             sizes=SizesChoice(sizes),
             consented=yes,
+            allow_shared_resources=allow_shared,
             requested_by=getpass.getuser(),
         )
     except ValidationError:

@@ -4,6 +4,7 @@ from contextlib import suppress
 
 from temporalio import activity
 
+from activities.backup.shared_resources import list_shared_resources
 from activities.backup.snapshots import Snapshots, Taken
 from activities.create.index import require_own_entry
 from activities.support import clock
@@ -112,7 +113,10 @@ class Backups:
         snapshots.complete(date, claim.upload_id, sent.etags, sent.stored.size)
         key_id = self._save_config(record, date)
         entry = self._entry(record, date, sent, key_id)
-        entry = entry.model_copy(update={"second_copy": self._planned_copy(record, store, entry)})
+        # Without a marker etcd took no write, and a recovery may be waiting: the lists would only time out.
+        shared = list_shared_resources(self._clients, record) if sent.facts.marker else None
+        copy = self._planned_copy(record, store, entry)
+        entry = entry.model_copy(update={"second_copy": copy, "shared_resources": shared})
         store.enter(entry)
         if not removed:
             snapshots.discard(claim.instance_id, date)

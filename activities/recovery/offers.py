@@ -1,17 +1,22 @@
 """Planning a recovery, before anything is touched."""
 
+from dataclasses import replace
+
 from temporalio import activity
 
 from activities.create.index import kept_objects, uid_of
 from activities.support import clock
 from activities.support.clients import Clients
 from activities.support.packages import read_index
+from activities.support.parallel import side_by_side
 from activities.support.readable import bucket_of
 from activities.support.records import read_record
 from activities.tasks import ConsentFound, ConsentTask, OfferTask
 from wdrip import names
 from wdrip.clients.backup_store import BackupStore
-from wdrip.errors import InvalidInput, PermanentError
+from wdrip.clients.errors import ThrottledError
+from wdrip.clients.master_key import usable_fingerprints
+from wdrip.errors import InvalidInput, PermanentError, TemporaryError
 from wdrip.models.backup import BackupEntry, BackupIndex
 from wdrip.models.cluster import ClusterRecord
 from wdrip.models.decision import Wait
@@ -34,6 +39,9 @@ from wdrip.security.sealing import load_key, unseal
 SYSTEM_GIGABYTES = 10
 """What an image, the package and the unpacked container images use of a system disk, estimated generously."""
 
+_PROBES = 5
+"""Connections to the source's load balancer, which may still send some to masters that are down."""
+
 
 class RecoveryOffers:
     """Chooses what a recovery restores, and says what that loses."""
@@ -53,8 +61,10 @@ class RecoveryOffers:
         bucket = self._clients.bucket(record.provider)
         store = BackupStore(bucket, source)
         versions, index = record.actual or record.asked, store.index()
+        meant = source_of(task.request, task.cluster, index, self._uid(task, source), self._key_id(record))
+        key_ids = usable_fingerprints(self._clients.provider(record.provider), bucket)
         plan = plan_recovery(
-            source_of(task.request, task.cluster, index, self._uid(task, source), self._key_id(record)),
+            replace(meant, usable_key_ids=key_ids),
             RecoveryTarget(record.name, versions.kubernetes, versions.etcd, task.wanted_masters),
             index,
             self._sizes(record.provider, store, index),
@@ -71,16 +81,20 @@ class RecoveryOffers:
         sizes = compare_sizes(task.request.sizes, at_backup, now, task.wanted_masters)
         # Scheduled backups go on until somebody consents, and must not push out the one that was shown.
         store.hold(plan.backup.date, "offer")
-        return self._with_settings(plan, record).model_copy(update={"sizes": sizes})
+        return self._with_source(plan, record).model_copy(update={"sizes": sizes})
 
-    def _with_settings(self, plan: RecoveryPlan, record: ClusterRecord) -> RecoveryPlan:
-        """In place too: the backup may be from before another cluster was recovered onto this one."""
+    def _with_source(self, plan: RecoveryPlan, record: ClusterRecord) -> RecoveryPlan:
+        """The plan with the settings that come from the backup, and whether its cluster still runs.
+
+        Settings may differ in place too: the backup may be from before another cluster was recovered here.
+        """
         try:
             source = record_at(self._clients, record.provider, plan.backup)
-            encrypted = bool(self._secrets_at(record.provider, plan.backup).secretbox_key)
+            secrets = self._secrets_at(record.provider, plan.backup)
         except (PermanentError, InvalidInput):
             # Staging the identity reads both again, and reports the problem before anything is built.
             return plan
+        encrypted = bool(secrets.secretbox_key)
         packages: list[str] = []
         if set(source.addon_packages) - set(record.addon_packages):
             packages = [each.name for each in read_index(self._clients.bucket(record.provider)).addons]
@@ -89,8 +103,25 @@ class RecoveryOffers:
             update={
                 "settings": None if settings.applied_to(record) == record else settings,
                 "differences": differences(record, source, settings, encrypted=encrypted),
+                "source_answers": not plan.in_place and not plan.earlier and self._answers(source, secrets),
             }
         )
+
+    def _answers(self, source: ClusterRecord, secrets: SecretsBundle) -> bool:
+        """Whether a server with the backup's CA answers at the address that the source had."""
+
+        def answers() -> bool:
+            try:
+                with self._clients.cluster(names.api_server(source.endpoints.public), secrets) as api:
+                    api.reach()
+            except (PermanentError, ThrottledError):
+                # A refusal is an answer.
+                return True
+            except TemporaryError:
+                return False
+            return True
+
+        return bool(source.endpoints.public) and any(side_by_side([answers] * _PROBES, _PROBES))
 
     def _secrets_at(self, provider: str, backup: BackupEntry) -> SecretsBundle:
         key = names.backup_secrets_key(backup.name, backup.date)

@@ -8,7 +8,15 @@ from starters.terminal import folded
 from starters.view.documents import TABLES, document
 from wdrip.errors import InvalidInput
 from wdrip.models.cluster_ref import ClusterRef
-from wdrip.models.recovery import ENCRYPT_SECRETS, Offer, RecoveryPlan, Size, Sizes, SizesChoice
+from wdrip.models.recovery import (
+    ALLOW_SHARED_RESOURCES,
+    ENCRYPT_SECRETS,
+    Offer,
+    RecoveryPlan,
+    Size,
+    Sizes,
+    SizesChoice,
+)
 
 _MOST_POOLS = 20
 """Node pools that an offer lists."""
@@ -35,6 +43,7 @@ def describe(plan: RecoveryPlan) -> str:
     ]
     if not plan.in_place:
         lines.append(f"the present state of {plan.target} is backed up first, and then replaced")
+        lines += describe_sharing(plan)
     if plan.fallbacks:
         lines.append(f"older good backups: {', '.join(plan.fallbacks)}")
     lines += describe_sizes(plan)
@@ -49,6 +58,24 @@ def describe(plan: RecoveryPlan) -> str:
         "and has been backed up"
     )
     return "\n".join(lines)
+
+
+def describe_sharing(plan: RecoveryPlan) -> list[str]:
+    """Whether another cluster's backup is restored while that cluster runs, and what both will act on."""
+    shared = plan.shared_resources.describe()
+    if not plan.source_answers:
+        can_run = shared and not plan.earlier
+        return [f"if {plan.source} runs again, both clusters will act on {shared}"] if can_run else []
+    if not shared:
+        consequence = "the backup has no LoadBalancer Services, cloud volumes or CronJobs"
+        return [f"the API server of {plan.source} still answers; {consequence}"]
+    lines = [f"the API server of {plan.source} still answers: both clusters will act on {shared}"]
+    if plan.shared_resources.may_conflict:
+        lines.append(
+            "either may reconfigure or delete the other's load balancers, and detach or delete its volumes: "
+            f"this needs {ALLOW_SHARED_RESOURCES}"
+        )
+    return lines
 
 
 def describe_sizes(plan: RecoveryPlan) -> list[str]:

@@ -11,6 +11,7 @@ from wdrip import names
 from wdrip.models.cron import Cron
 from wdrip.models.patterns import BUCKET, whole
 from wdrip.models.reading import StoredDocument, Whole, refuse
+from wdrip.models.shared_resources import SharedResources
 from wdrip.models.stored import Stored, StoredEnum
 from wdrip.models.text import Text
 
@@ -116,6 +117,8 @@ class BackupEntry(SnapshotFacts):
     replaces both."""
     second_copy: SecondCopy | None = Field(None, exclude_if=lambda copy: copy is None)
     """None when the policy wanted none."""
+    shared_resources: SharedResources | None = Field(None, exclude_if=lambda found: found is None)
+    """None: unknown, because an earlier version took the backup or the API server did not answer."""
 
     @model_validator(mode="after")
     def _lies_where_it_belongs(self) -> Self:

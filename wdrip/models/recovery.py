@@ -4,15 +4,19 @@ from enum import StrEnum
 
 from pydantic import AwareDatetime, BaseModel, ConfigDict, Field
 
+from wdrip.errors import InvalidInput
 from wdrip.models.backup import BackupEntry, Date
 from wdrip.models.cluster import ClusterRecord
 from wdrip.models.cluster_config import Kubernetes
 from wdrip.models.cluster_ref import ClusterRef
 from wdrip.models.manifests import Addons
+from wdrip.models.shared_resources import SharedResources
 from wdrip.models.text import Text
 
 ENCRYPT_SECRETS = "kubernetes.encryptSecrets"
 """A `Difference.setting`."""
+
+ALLOW_SHARED_RESOURCES = "--allow-shared-resources"
 
 
 class _Model(BaseModel):
@@ -130,6 +134,27 @@ class RecoveryPlan(_Model):
     settings: RecoveredSettings | None = Field(None, exclude_if=lambda settings: settings is None)
     """Of the recovered cluster; None: those of its record."""
     differences: tuple[Difference, ...] = Field((), exclude_if=lambda differences: not differences)
+    source_answers: bool = Field(False, exclude_if=lambda answers: not answers)
+    """The backup is another cluster's, whose API server answered when the recovery was planned."""
+
+    @property
+    def shared_resources(self) -> SharedResources:
+        """What the backup has that its source and the recovered cluster would both act on."""
+        return self.backup.shared_resources or SharedResources()
+
+    def sharing_refusal(self, *, allowed: bool) -> InvalidInput | None:
+        """Why consent is not enough: two running clusters would take cloud resources from each other.
+
+        allowed: the consent says `allow_shared_resources`.
+        """
+        if allowed or not self.source_answers or not self.shared_resources.may_conflict:
+            return None
+        return InvalidInput(
+            "--from",
+            f"the API server of {self.source} still answers, and both clusters would act on "
+            f"{self.shared_resources.describe()}",
+            f"delete or stop {self.source} and run `wdrip recover` again, or add {ALLOW_SHARED_RESOURCES}",
+        )
 
     def recovered(self, record: ClusterRecord) -> ClusterRecord:
         """The target's record with the settings that the recovered cluster has."""
@@ -147,7 +172,8 @@ class RecoveryPlan(_Model):
             sizes = plan.sizes and (plan.sizes.choice, plan.sizes.masters, plan.sizes.pools)
             return plan.source, plan.earlier, plan.backup.date, plan.wanted_masters, sizes, plan.steps
 
-        return essence(self) == essence(other) and self.settings == other.settings
+        shown = (self.settings, self.source_answers) == (other.settings, other.source_answers)
+        return shown and essence(self) == essence(other)
 
 
 class RecoverRequest(_Model, ClusterRef):
@@ -161,6 +187,8 @@ class RecoverRequest(_Model, ClusterRef):
     sizes: SizesChoice = SizesChoice.NOW
     consented: bool = False
     """Start at once, with the first good backup that can be restored (`--yes`)."""
+    allow_shared_resources: bool = Field(False, exclude_if=lambda allowed: not allowed)
+    """`consented` holds even if the source still runs; see `RecoveryPlan.sharing_refusal`."""
     requested_by: Text = ""
 
 
@@ -179,6 +207,8 @@ class ApproveRequest(_Model, ClusterRef):
     give it, and are rejected."""
     restores: str
     """Date of the backup that was shown; the consent is for no other."""
+    allow_shared_resources: bool = Field(False, exclude_if=lambda allowed: not allowed)
+    """The consent holds even if the source still runs; see `RecoveryPlan.sharing_refusal`."""
     approved_by: Text = ""
 
 

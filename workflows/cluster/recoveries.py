@@ -40,6 +40,7 @@ with workflow.unsafe.imports_passed_through():
     from wdrip.models.operation import Operation
     from wdrip.models.quorum_loss import APPROVAL_NEEDED
     from wdrip.models.recovery import (
+        ALLOW_SHARED_RESOURCES,
         ApproveRequest,
         Offer,
         Offered,
@@ -77,6 +78,12 @@ _TAKEN_BACK = (RECOVER_FAILED, BACKUP_REFUSED, QUORUM_BACK)
 _NOT_IN_TIME = "no check of them finished in time"
 
 
+def require_sharing_consent(offer: Offer, *, allowed: bool) -> None:
+    """Raise ApplicationError when the offer needs `allow_shared_resources`, and the consent lacks it."""
+    if refusal := offer.plan.sharing_refusal(allowed=allowed):
+        raise invalid_request(refusal.field, refusal.problem, refusal.remedy)
+
+
 class Recoveries:
     """The recoveries of one cluster, using the state of its `Cluster` workflow."""
 
@@ -102,7 +109,7 @@ class Recoveries:
         again: the offer that this one replaces.
 
         Raises ActivityError when there is nothing to recover from, ApplicationError when another recovery was
-        approved meanwhile, or `again` no longer waits for consent.
+        approved meanwhile, `again` no longer waits for consent, or the request's consent is not enough.
         """
         notes: tuple[str, ...] = ()
         if not request.source:
@@ -114,6 +121,8 @@ class Recoveries:
             raise invalid_request("name", f"cluster {self._record.name} is Recovering", "see `wdrip watch`")
         if again is not None:
             self._require_waiting(again)
+        if request.consented:
+            require_sharing_consent(offer, allowed=request.allow_shared_resources)
         self._lay_before(offer)
         return Offered(offer=self._state.offer, notes=notes)
 
@@ -380,12 +389,17 @@ class Recoveries:
             following = await self._worked_out(request, only_while_lost=offer.plan.only_while_lost)
         except FailureError as error:
             return reason(error)
+        # It may have load balancers or volumes that the other did not have.
+        if following.plan.sharing_refusal(allowed=request.allow_shared_resources):
+            unconsented = request.model_copy(update={"consented": False})
+            following = following.model_copy(update={"request": unconsented})
         self._lay_before(following)
         if self.due:
             return "the next good one is used instead"
+        flag = f" {ALLOW_SHARED_RESOURCES}" if following.plan.sharing_refusal(allowed=False) else ""
         return (
             f"backup {following.plan.backup.date} is offered instead, which loses {following.plan.loss}: "
-            f"`wdrip approve -n {self._record.name}`"
+            f"`wdrip approve -n {self._record.name}{flag}`"
         )
 
     # --- afterwards -------------------------------------------------------------------------------

@@ -52,7 +52,7 @@ with workflow.unsafe.imports_passed_through():
     from wdrip.models.settings import ConfigureRequest
 from workflows.cluster.new_run import begin_new_run, is_new_run_due
 from workflows.cluster.reconcile import OPERATION, Reconciler
-from workflows.cluster.recoveries import Recoveries
+from workflows.cluster.recoveries import Recoveries, require_sharing_consent
 from workflows.cluster.state import ClusterState
 from workflows.common.details import render
 from workflows.common.failures import failure_type, plain, reason
@@ -396,6 +396,7 @@ class Cluster:
             raise invalid_request("offered", words, f"{look}; `offered` is the offer's `at`")
         # The protection may be newer than the offer.
         self._require_replaceable(offer.request)
+        require_sharing_consent(offer, allowed=request.allow_shared_resources)
 
     @workflow.update(description="Withdraw the recovery that is offered")
     async def withdraw(self, request: WithdrawRequest | None = None) -> Accepted:

@@ -13,11 +13,14 @@ from tests.activities.recovery.recoveries import NEWEST, OLD, OLDER, Recovery
 from tests.activities.scripted import pool_item
 from wdrip import names
 from wdrip.clients.backup_store import BackupStore
+from wdrip.clients.key_index import update_index
 from wdrip.errors import InvalidInput, PermanentError
 from wdrip.models.backup import Quality
 from wdrip.models.cluster import Phase
 from wdrip.models.kept_objects import KeptObjects
+from wdrip.models.keys import KeyIndex
 from wdrip.models.recovery import RecoverRequest, RecoveryPlan, Size, Stage
+from wdrip.security.sealing import load_key
 
 GIB = 1024**3
 
@@ -207,3 +210,13 @@ def test_c1_with_none_that_is_understood_nobody_says_that_there_are_none(recover
         PermanentError, match=rf"no backup of c1 can be used \({NEWEST}: this version of wdrip"
     ):
         offered(recovery)
+
+
+def test_a_backup_from_before_a_rotation_of_the_key_is_offered(recovery: Recovery) -> None:
+    recovery.back_up(key_id="retired")
+    with pytest.raises(PermanentError, match="sealed with a key other than"):
+        offered(recovery)
+    active = load_key(recovery.cloud.provider("")).id
+    rotated = KeyIndex.of(["retired"]).with_pending(active).with_active(active)
+    update_index(recovery.cloud.bucket(""), lambda _: rotated)
+    assert offered(recovery).backup.date == NEWEST

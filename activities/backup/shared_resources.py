@@ -1,0 +1,66 @@
+"""Lists what a copy of a cluster would share with it, for the entry of a backup."""
+
+import logging
+from collections.abc import Callable
+from functools import partial
+
+from activities.support.clients import Clients
+from activities.support.cluster_api import cluster_api
+from activities.support.parallel import side_by_side
+from wdrip.clients.kubernetes import Json
+from wdrip.errors import WdripError
+from wdrip.models.cluster import ClusterRecord
+from wdrip.models.shared_resources import ObjectSample, SharedResources
+
+_log = logging.getLogger(__name__)
+
+_UNREADABLE = (WdripError, ValueError, TypeError, LookupError, AttributeError)
+"""No answer of the API server may fail a backup, which needs only etcd."""
+
+
+def list_shared_resources(clients: Clients, record: ClusterRecord) -> SharedResources | None:
+    """Each kind is known or unknown by itself; None when the API server does not answer."""
+    try:
+        with cluster_api(clients, record) as api:
+            api.reach()
+            kinds = (
+                (api.list_services, _is_load_balancer),
+                (api.list_volumes, _is_cloud_volume),
+                (api.list_cron_jobs, _is_scheduled),
+            )
+            found = side_by_side([partial(_sample, record.name, *kind) for kind in kinds], len(kinds))
+    except _UNREADABLE as error:
+        _warn(record.name, error)
+        return None
+    return SharedResources(load_balancers=found[0], volumes=found[1], cron_jobs=found[2])
+
+
+def _sample(
+    cluster: str, list_all: Callable[[], list[Json]], is_shared: Callable[[Json], bool]
+) -> ObjectSample | None:
+    try:
+        return ObjectSample.of(_name(each["metadata"]) for each in list_all() if is_shared(each["spec"]))
+    except _UNREADABLE as error:
+        _warn(cluster, error)
+        return None
+
+
+def _is_load_balancer(spec: Json) -> bool:
+    return spec.get("type") == "LoadBalancer"
+
+
+def _is_cloud_volume(spec: Json) -> bool:
+    """Any driver may keep its data outside the node."""
+    return "local" not in spec and "hostPath" not in spec
+
+
+def _is_scheduled(spec: Json) -> bool:
+    return not spec.get("suspend")
+
+
+def _name(metadata: Json) -> str:
+    return "/".join(filter(None, (metadata.get("namespace"), metadata["name"])))
+
+
+def _warn(cluster: str, error: Exception) -> None:
+    _log.warning("the backup of %s does not record all that a copy would share with it: %s", cluster, error)

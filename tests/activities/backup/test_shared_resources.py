@@ -1,0 +1,56 @@
+"""A backup records what a copy of its cluster would share with it."""
+
+import pytest
+
+from tests.activities.backup.test_backups import cloud, keeper, record
+from tests.activities.recovery.recoveries import secrets_of
+from wdrip import names
+from wdrip.errors import TemporaryError
+from wdrip.models.shared_resources import ObjectSample
+from wdrip.security.sealing import load_key, seal
+
+__all__ = ["cloud", "keeper", "record"]
+
+
+@pytest.fixture(autouse=True)
+def _secrets(keeper):
+    key = names.secrets_key("c1")
+    keeper.objects[key] = seal(secrets_of("c1").to_bytes(), load_key(keeper.cloud.provider("")), key)
+
+
+def item(name, namespace="", **spec):
+    return {"metadata": {"name": name, **({"namespace": namespace} if namespace else {})}, "spec": spec}
+
+
+def fail():
+    raise TemporaryError("cannot list: 500")
+
+
+def test_load_balancers_cloud_volumes_and_active_cron_jobs_are_recorded(keeper):
+    api = keeper.cloud.api
+    api.services = [item("web", "shop", type="LoadBalancer"), item("db", "shop", type="NodePort")]
+    api.volumes = [
+        *(item(f"disk-{number}", csi={"driver": "diskplugin.csi.alibabacloud.com"}) for number in range(9)),
+        item("nas", nfs={}),
+        item("ssd", local={}),
+        item("tmp", hostPath={}),
+    ]
+    api.cron_jobs = [item("bill", "shop"), item("paused", "shop", suspend=True)]
+    found = keeper.store.entry(keeper.take("a").date).shared_resources
+    assert found.describe() == (
+        "1 LoadBalancer Service (shop/web), 10 cloud volumes (disk-0, disk-1, disk-2 and 7 more), "
+        "1 CronJob (shop/bill)"
+    )
+
+
+@pytest.mark.parametrize("answer", [fail, lambda: [{"spec": None}]])
+def test_a_list_that_fails_is_unknown_by_itself(keeper, monkeypatch, answer):
+    monkeypatch.setattr(keeper.cloud.api, "list_volumes", answer)
+    found = keeper.take("a").shared_resources
+    assert (found.load_balancers, found.volumes, found.may_conflict) == (ObjectSample(count=0), None, True)
+
+
+def test_a_backup_is_taken_without_an_api_server(keeper, monkeypatch):
+    monkeypatch.setattr(keeper.cloud.api, "reach", fail)
+    taken = keeper.take("a")
+    assert (taken.good, taken.shared_resources) == (True, None)

@@ -1,0 +1,54 @@
+"""The offer of another cluster's backup says whether that cluster still runs."""
+
+import pytest
+
+from tests.activities.recovery.recoveries import OLD
+from tests.activities.recovery.test_offers import offered
+from wdrip import names
+from wdrip.clients.errors import ForbiddenError, ThrottledError
+from wdrip.errors import TemporaryError, UnreachableError
+from wdrip.models.cluster import Endpoints
+
+ADDRESS = "203.0.113.9"
+
+
+def back_up_old(recovery):
+    recovery.back_up(of=recovery.old.model_copy(update={"endpoints": Endpoints(public=ADDRESS)}))
+
+
+@pytest.mark.parametrize(
+    ("errors", "answers"),
+    [
+        ([], True),
+        ([ForbiddenError("403")] * 9, True),
+        ([ThrottledError("429")] * 9, True),
+        ([UnreachableError("one master is down")] * 2, True),
+        ([UnreachableError("nothing listens there")] * 9, False),
+        ([TemporaryError("no answer in time")] * 9, False),
+    ],
+)
+def test_any_answer_at_the_address_of_the_source_counts(recovery, monkeypatch, errors, answers):
+    left = iter(errors)
+
+    def reach():
+        if error := next(left, None):
+            raise error
+
+    back_up_old(recovery)
+    monkeypatch.setattr(recovery.cloud.api, "reach", reach)
+    plan = offered(recovery, OLD)
+    assert (plan.source_answers, recovery.cloud.api.server) == (answers, names.api_server(ADDRESS))
+    assert (plan.sharing_refusal(allowed=False) is not None) == answers, "its backup records nothing"
+
+
+def test_a_recovery_in_place_shares_nothing(recovery):
+    recovery.record = recovery.record.model_copy(update={"endpoints": Endpoints(public=ADDRESS)})
+    recovery.back_up()
+    assert offered(recovery).sharing_refusal(allowed=False) is None
+
+
+def test_an_old_offer_is_another_plan_once_the_source_answers(recovery):
+    back_up_old(recovery)
+    plan = offered(recovery, OLD)
+    assert plan.does_the_same(offered(recovery, OLD))
+    assert not plan.does_the_same(plan.model_copy(update={"source_answers": False}))

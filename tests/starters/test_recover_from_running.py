@@ -1,0 +1,136 @@
+"""`wdrip recover -f` while the source still runs: what is shown, and which consent it takes."""
+
+import asyncio
+
+import pytest
+
+from starters import approve, recover
+from starters.client.cluster import query_offer, request_approve
+from starters.client.session import load_config
+from tests.starters.test_recover import NEWEST, OLDER, _error, answer, cluster
+from tests.wdrip.backup_entries import entry
+from tests.world import recovering
+from wdrip.clients.temporal import connect
+from wdrip.errors import InvalidInput
+from wdrip.models.backup import Quality
+from wdrip.models.cluster_config import Kubernetes
+from wdrip.models.cluster_ref import ClusterRef
+from wdrip.models.manifests import Addons
+from wdrip.models.recovery import ApproveRequest, RecoveredSettings
+from wdrip.models.shared_resources import ObjectSample, SharedResources
+
+__all__ = ["cluster"]
+
+FLAG = "--allow-shared-resources"
+NONE = ObjectSample(count=0)
+HARMLESS = SharedResources(load_balancers=NONE, volumes=NONE, cron_jobs=ObjectSample.of(["shop/bill"]))
+BALANCER = HARMLESS.model_copy(update={"load_balancers": ObjectSample.of(["shop/web"])})
+VOLUMES = HARMLESS.model_copy(update={"volumes": ObjectSample.of(["d", "c", "b", "a"])})
+
+
+@pytest.fixture
+def prod(person, cluster, monkeypatch):
+    """Gives the cluster `prod` its backups, the newest first, and sets fields of the plans."""
+
+    def back_up(*resources, source_answers=True, **fields):
+        person.world.store = [
+            entry(date, Quality.SOUND, name="prod").model_copy(update={"shared_resources": each})
+            for date, each in zip((NEWEST, OLDER), resources, strict=False)
+        ]
+        plan, update = recovering.plan_recovery, {"source_answers": source_answers, **fields}
+        monkeypatch.setattr(
+            recovering, "plan_recovery", lambda *a, **k: plan(*a, **k).model_copy(update=update)
+        )
+
+    return back_up
+
+
+def restored(person, cluster):
+    return [each for each in person.world.index[cluster].notes if each.startswith("recovered from")]
+
+
+@pytest.mark.parametrize(
+    ("resources", "named"),
+    [
+        (BALANCER, "1 LoadBalancer Service (shop/web), 1 CronJob (shop/bill)"),
+        (VOLUMES, "4 cloud volumes (a, b, c and 1 more)"),
+        (None, "any LoadBalancer Services (not recorded), any cloud volumes (not recorded)"),
+    ],
+)
+def test_yes_is_not_enough_when_both_clusters_would_share_cloud_resources(
+    prod, cluster, person, capsys, resources, named
+):
+    prod(resources)
+    assert recover.main(["-n", cluster, "-f", "prod", "--yes"]) == 2
+    error = _error(capsys.readouterr().err)
+    assert f"the API server of prod still answers, and both clusters would act on {named}" in error
+    assert FLAG in error
+    assert "pause_backups" not in person.world.calls
+    assert recover.main(["-n", cluster, "-f", "prod", "--yes", FLAG]) == 0
+    assert f"still answers: both clusters will act on {named}" in capsys.readouterr().out
+    assert restored(person, cluster) == [f"recovered from backup {NEWEST} of prod"]
+
+
+@pytest.mark.parametrize(
+    ("resources", "source_answers", "shown"),
+    [
+        (HARMLESS, True, "prod still answers: both clusters will act on 1 CronJob (shop/bill)"),
+        (BALANCER, False, "if prod runs again, both clusters will act on 1 LoadBalancer Service"),
+    ],
+)
+def test_no_flag_is_needed_for_cron_jobs_or_a_silent_source(
+    prod, cluster, capsys, resources, source_answers, shown
+):
+    prod(resources, source_answers=source_answers)
+    assert recover.main(["-n", cluster, "-f", "prod", "--yes"]) == 0
+    assert shown in capsys.readouterr().out
+
+
+def test_an_answer_at_the_terminal_is_not_enough(prod, cluster, person, capsys, monkeypatch):
+    prod(BALANCER)
+    answer(monkeypatch, "y\n")
+    assert recover.main(["-n", cluster, "-f", "prod"]) == 2
+    assert f"this needs {FLAG}" in capsys.readouterr().out
+    assert approve.main(["-n", cluster, "--yes", FLAG]) == 2, "the offer is withdrawn"
+    assert recover.main(["-n", cluster, "-f", "prod", FLAG]) == 0
+    assert restored(person, cluster)
+
+
+def test_the_next_backup_needs_the_flag_if_only_it_has_a_load_balancer(prod, cluster, person, capsys):
+    prod(HARMLESS, BALANCER)
+    person.world.bad_backups = {NEWEST}
+    assert recover.main(["-n", cluster, "-f", "prod", "--yes"]) == 1
+    assert f"backup {OLDER} is offered instead" in _error(capsys.readouterr().err)
+
+    async def approve_as_another_system():
+        client = await connect(load_config())
+        offered = await query_offer(client, cluster)
+        ref = offered.model_dump(include=set(ClusterRef.model_fields))
+        await request_approve(
+            client, cluster, ApproveRequest(offered=offered.offer.at, restores=OLDER, **ref)
+        )
+
+    with pytest.raises(InvalidInput, match="shop/web"):
+        asyncio.run(approve_as_another_system())
+    assert approve.main(["-n", cluster, "--yes"]) == 2
+    assert FLAG in _error(capsys.readouterr().err)
+    assert not restored(person, cluster)
+    assert approve.main(["-n", cluster, "--yes", FLAG]) == 0
+    assert restored(person, cluster) == [f"recovered from backup {OLDER} of prod"]
+
+
+def test_the_flag_is_rejected_without_a_source(cluster, capsys):
+    assert recover.main(["-n", cluster, "--yes", FLAG]) == 2
+    assert "applies only with --from" in _error(capsys.readouterr().err)
+
+
+def test_the_record_gets_the_settings_of_the_plan_only_when_the_recovery_succeeds(prod, cluster, person):
+    kubernetes = Kubernetes(version="1.20.4", encrypt_secrets=True)
+    settings = RecoveredSettings(kubernetes=kubernetes, addons=Addons(), addon_packages=("metrics",))
+    prod(HARMLESS, HARMLESS, settings=settings)
+    person.world.bad_backups = {NEWEST}
+    assert recover.main(["-n", cluster, "-f", "prod", "--backup", NEWEST, "--yes"]) == 1
+    assert not person.world.index[cluster].config.kubernetes.encrypt_secrets
+    assert approve.main(["-n", cluster, "--yes"]) == 0
+    record = person.world.index[cluster]
+    assert (record.config.kubernetes, record.addon_packages) == (kubernetes, ["metrics"])

@@ -43,7 +43,10 @@ _OUTPUTS = {
 
 
 class Scripts:
-    """What the product's scripts do on a machine, and what they print when the cluster is in their way."""
+    """What the product's scripts do on a machine, and how they end when the cluster is in their way.
+
+    The scripts themselves run only in the tests on real machines: change this when their messages change.
+    """
 
     def __init__(self, cluster: SharedCluster, sleep: Callable[[float], None]) -> None:
         self._cluster, self._sleep = cluster, sleep
@@ -76,14 +79,14 @@ class Scripts:
         resumed = not host.blank and name in cluster.nodes
         host.blank, cluster.registrations[host.id] = False, registration
         cluster.add_node(host.id)
-        if not self._wait(120, lambda: name in cluster.nodes):
-            refusal = cluster.refusal(Write.CREATE_NODE, name)
-            journal = [f'kubelet.go:2243] node "{name}" not found'] * 3
-            journal[1:1] = [
-                f'kubelet_node_status.go:93] Unable to register node "{name}" with API server: {refusal}'
-            ]
-            words = "kubelet-start: error uploading crisocket: timed out waiting for the condition"
-            return _failed_join(words, journal if refusal else ())
+        if not self._wait(45, lambda: name in cluster.nodes):
+            if refusal := cluster.refusal(Write.CREATE_NODE, name):
+                journal = f'Unable to register node "{name}" with API server: {refusal}'
+                return 1, f"ERROR: the kubelet cannot register: {journal}"
+            if not self._wait(75, lambda: name in cluster.nodes):
+                return _failed_join(
+                    "kubelet-start: error uploading crisocket: timed out waiting for the condition"
+                )
         if (refusal := cluster.refusal(Write.UPDATE_NODE, name)) and not (resumed and host.node_pool):
             words = f'error uploading crisocket: error patching node "{name}" through apiserver: {refusal}'
             return _failed_join(f"kubelet-start: {words}")
@@ -98,21 +101,21 @@ class Scripts:
             return 0, ""
         return (
             ExitCode.NOT_IN_TIME,
-            f"the node {host.node_name} has no podCIDR; is the controller manager running?",
+            f"ERROR: the node {host.node_name} has no podCIDR; is the controller manager running?",
         )
 
     def _restart_controllers(self, host: Host) -> Ended:
         host.controllers = True
         self._sleep(30)
         if self._cluster.leading_master() is None:
-            return ExitCode.NOT_IN_TIME, "kube-controller-manager runs but gets no lease"
+            return ExitCode.NOT_IN_TIME, "ERROR: kube-controller-manager runs but gets no lease"
         return 0, ""
 
     def _upload_configs(self, config_maps: Sequence[str]) -> Ended:
         for name in config_maps:
             self._cluster.config_maps.pop(name, None)
             if refusal := self._cluster.refusal(Write.CREATE_CONFIG_MAP, name):
-                return 1, f"cannot write ConfigMap {name}: unable to create ConfigMap: {refusal}"
+                return 1, f"ERROR: cannot write ConfigMap {name}: unable to create ConfigMap: {refusal}"
             self._cluster.upload_config(name)
         return 0, ""
 
@@ -136,14 +139,8 @@ def _registration(kubeadm_yaml: str) -> Registration:
     return Registration(labels, (*node.get("taints", ()), *external))
 
 
-def _failed_join(error: str, journal: Sequence[str] = ()) -> Ended:
-    lines = (
-        f"error execution phase {error}",
-        "To see the stack trace of this error execute with --v=5 or higher",
-        *journal,
-        "kubeadm join failed; see the reason above",
-    )
-    return 1, "\n".join(lines)
+def _failed_join(error: str) -> Ended:
+    return 1, f"ERROR: kubeadm join failed: {f'error execution phase {error}'[:400]}"
 
 
 class Ecs:

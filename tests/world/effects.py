@@ -72,9 +72,9 @@ class Effects:
                 return self._on_each(act, lambda instance: self._shrink(act, instance))
             case StepKind.JOIN_CONTROL_PLANE:
                 return self._on_each(act, lambda instance: self._register(self._answering(instance)))
-            case "RestartControllers":
+            case StepKind.RESTART_CONTROLLERS:
                 return self._on_each(act, self._restart_controllers)
-            case "RepairJoins":
+            case StepKind.REPAIR_JOINS:
                 return self._on_each(act, self._repair_joins)
             case StepKind.TAG_MACHINES:
                 return self._on_each(act, lambda instance: self._cluster.tag([instance]))

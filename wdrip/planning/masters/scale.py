@@ -1,7 +1,7 @@
 """The next step towards as many masters as the MasterSet asks for."""
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from datetime import timedelta
 
 from wdrip.models.decision import (
@@ -9,6 +9,7 @@ from wdrip.models.decision import (
     NO_MASTER_SET,
     QUOTA_EXCEEDED,
     Act,
+    Decision,
     Launch,
     Settled,
     Target,
@@ -23,7 +24,7 @@ from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.evidence import spared, unsure
 from wdrip.planning.masters.join import plan_join
 from wdrip.planning.masters.leave import plan_leave
-from wdrip.planning.masters.orphans import plan_orphaned_member, plan_orphaned_node
+from wdrip.planning.masters.orphans import plan_orphaned_member
 from wdrip.planning.quorum import has_quorum, quorum_in_words
 from wdrip.planning.topology import Master, in_words
 
@@ -40,25 +41,26 @@ FAILED_JOINS = 3
 LONGEST_WAIT_FOR_JOINS = timedelta(hours=6)
 
 
-def plan_masters(plane: ControlPlane) -> Act | Wait | Settled:
+def plan_masters(
+    plane: ControlPlane, gate: Callable[[Decision], Decision] = lambda decision: decision
+) -> Act | Wait | Settled:
     """At most one step, and why.
 
     Unfinished work is completed before anything new begins, so the target may change at any time: it applies
-    from the next step.
+    from the next step. gate: may replace one step by a wait, so that the next one has its turn.
     """
     if (wait := _cannot_judge(plane)) is not None:
         return wait
-    decision = first_of(spared(plane, step) for step in _plan(plane) if step is not None)
+    decision = first_of(gate(spared(plane, step)) for step in _plan(plane) if step is not None)
     return decision if isinstance(decision, Act | Wait) else Settled()
 
 
 def _plan(plane: ControlPlane) -> Iterator[Act | Wait | None]:
     """Possible steps, the most urgent first. Changes to the membership wait for each other; a Node that
-    cannot be deleted or uncordoned delays none of them, and a join that waits does not delay the return of a
+    cannot be uncordoned delays none of them, and a join that waits does not delay the return of a
     healthy master to the load balancer."""
     cleanup = _repair_load_balancer(plane) or plan_orphaned_member(plane) or _delete_former_master(plane)
     yield cleanup
-    yield plan_orphaned_node(plane)
     if cleanup is not None:
         return
     change = _take_out(plane) or _bring_in(plane)

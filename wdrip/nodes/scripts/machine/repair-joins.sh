@@ -12,8 +12,8 @@ sign_in() {
     openssl req -new -newkey rsa:2048 -nodes -keyout "$PRIVATE/key" -subj /O=system:masters/CN=wdrip-repair 2>/dev/null |
         openssl x509 -req -CA "$pki/ca.crt" -CAkey "$pki/ca.key" -set_serial "$(date +%s)" -days 1 \
             -out "$PRIVATE/certificate" 2>/dev/null
-    kubectl config set-cluster cluster --server "https://$WDRIP_IP:6443" --certificate-authority "$pki/ca.crt"
-    kubectl config set-credentials repair --client-certificate "$PRIVATE/certificate" --client-key "$PRIVATE/key"
+    kubectl config set-cluster cluster --embed-certs --server "https://$WDRIP_IP:6443" --certificate-authority "$pki/ca.crt"
+    kubectl config set-credentials repair --embed-certs --client-certificate "$PRIVATE/certificate" --client-key "$PRIVATE/key"
     kubectl config set-context repair --cluster cluster --user repair
     kubectl config use-context repair
 }
@@ -27,7 +27,7 @@ checked() {
         return
     fi
     echo "$output"
-    fail 1 "cannot $what: $({ grep -Ei 'error|denied|forbidden|webhook' <<<"$output" || echo "$output"; } | tail -1)"
+    fail 1 "cannot $what: $(grep -Ev '^(To see the stack trace|W[0-9]{4} |$)' <<<"$output" | tail -1)"
 }
 
 # upload CONFIGMAP PHASE: kubeadm cannot update every damaged ConfigMap, so it is deleted first.

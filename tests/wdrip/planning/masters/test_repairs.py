@@ -1,0 +1,197 @@
+"""Controller manager, scheduler and joins: what is observed, what is repaired, and what is left alone."""
+
+from datetime import datetime, timedelta
+
+import pytest
+
+from tests.wdrip.planning.masters.leased import LeasedCluster, leased
+from wdrip.models.decision import Act, Settled, StepKind
+from wdrip.models.memory import Attempt, Outcome
+from wdrip.planning.leases import NOT_ELECTED
+from wdrip.planning.problems import CONTROLLERS_RUNNING, JOINABLE, find_problems
+from workflows.cluster.steps import failed_attempts
+
+DENIED = 'admission webhook "guard.example.com" denied the request: not today'
+DAMAGE = "ConfigMap kube-system/kubeadm-config is missing"
+HOURS = timedelta(hours=3)
+
+
+def refuse(cluster: LeasedCluster, step: StepKind, monkeypatch: pytest.MonkeyPatch) -> None:
+    effect = cluster._effect
+
+    def refusing(act: Act, started: datetime) -> tuple[Attempt, ...]:
+        if act.step is step:
+            return failed_attempts(act, started, cluster.now(), f"it failed: {DENIED}")
+        return effect(act, started)
+
+    monkeypatch.setattr(cluster, "_effect", refusing)
+
+
+def serious(cluster: LeasedCluster) -> list[str]:
+    return [problem.reason for problem in find_problems(cluster.looked, cluster.memory) if problem.serious]
+
+
+def assert_names_the_webhook(condition: tuple[str, str, str] | None, reason: str) -> None:
+    assert condition is not None
+    assert condition[:2] == ("False", reason)
+    assert "guard.example.com" in condition[2]
+    assert "kubectl get validatingwebhookconfigurations" in condition[2]
+
+
+@pytest.mark.parametrize("masters", [1, 3])
+def test_controllers_that_are_gone_are_reported_and_restored_on_every_master(masters: int) -> None:
+    cluster = leased(masters)
+    for master in cluster.masters():
+        master.controllers = False
+    cluster.advance(timedelta(minutes=1))
+    cluster.turn()
+    status, reason, message = cluster.condition(CONTROLLERS_RUNNING)
+    assert (status, reason, serious(cluster)) == ("False", "ControllersStalled", ["ControllersStalled"])
+    assert "no kube-controller-manager and no kube-scheduler" in message
+    assert cluster.run() == Settled()
+    assert cluster.steps() == [StepKind.RESTART_CONTROLLERS]
+    assert all(master.controllers for master in cluster.masters())
+    assert cluster.condition(CONTROLLERS_RUNNING)[0] == "True"
+
+
+def test_refused_leases_are_named_and_cost_no_reboot_and_no_machine(monkeypatch: pytest.MonkeyPatch) -> None:
+    cluster = leased(3, workers=2)
+    cluster.leases_frozen = cluster.now()
+    refuse(cluster, StepKind.RESTART_CONTROLLERS, monkeypatch)
+    cluster.live(timedelta(minutes=3))
+    cluster.scale(5)
+    cluster.apply_pool("a", 4)
+    cluster.live(HOURS)
+    assert set(cluster.steps()) == {StepKind.RESTART_CONTROLLERS}
+    assert len(cluster.log) <= 6
+    assert_names_the_webhook(cluster.condition(CONTROLLERS_RUNNING), "ControllersStalled")
+
+
+def test_programs_that_run_without_leader_election_are_asked_once() -> None:
+    cluster = leased()
+    cluster.leases_frozen = cluster.now()
+    while not cluster.log:
+        cluster.live(timedelta(seconds=1))
+    *earlier, last = cluster.memory.attempts
+    detail = f"kube-controller-manager {NOT_ELECTED}; kube-scheduler {NOT_ELECTED}"
+    attempts = (*earlier, last.model_copy(update={"detail": detail}))
+    cluster.memory = cluster.memory.model_copy(update={"attempts": attempts})
+    cluster.live(timedelta(minutes=5))
+    cluster.advance(timedelta(days=2))
+    cluster.live(timedelta(minutes=5))
+    assert (len(cluster.log), cluster.decide(), serious(cluster)) == (1, Settled(), [])
+    assert cluster.condition(CONTROLLERS_RUNNING)[:2] == ("Unknown", "NotElected")
+    cluster.leases_frozen = None
+    assert cluster.condition(CONTROLLERS_RUNNING)[0] == "True"
+
+
+@pytest.mark.parametrize("minutes", [-5, 5])
+def test_leases_of_a_clock_that_is_off_are_no_symptom(minutes: int) -> None:
+    cluster = leased(3, workers=2)
+    cluster.masters()[0].ahead = cluster.workers("a")[0].ahead = timedelta(minutes=minutes)
+    cluster.live(timedelta(minutes=20))
+    assert (cluster.log, cluster.decide()) == ([], Settled())
+
+
+def test_a_kubelet_that_nobody_marks_is_healed_by_its_lease() -> None:
+    cluster = leased(3, workers=3)
+    for master in cluster.masters():
+        master.controllers = False
+    cluster.failing[StepKind.RESTART_CONTROLLERS] = 100
+    worker = cluster.workers("a")[0]
+    worker.fault = StepKind.RESTART_SERVICES
+    cluster.live(timedelta(minutes=6))
+    assert worker.fault is None
+    assert [act.target.instance_id for act in cluster.log if act.step is StepKind.RESTART_SERVICES] == [
+        worker.id
+    ]
+
+
+def test_a_ready_node_that_nobody_marks_does_not_outlive_its_machine() -> None:
+    cluster = leased(3, workers=3)
+    for master in cluster.masters():
+        master.controllers = False
+    cluster.failing[StepKind.RESTART_CONTROLLERS] = 100
+    cluster.lose(cluster.workers("a")[0].id)
+    cluster.live(timedelta(minutes=6))
+    assert not cluster.stale_nodes()
+
+
+@pytest.mark.parametrize("role", ["master", "worker"])
+def test_what_joins_need_is_repaired_before_a_machine_is_given_up(role: str) -> None:
+    cluster = leased(3, workers=3)
+    machine = (cluster.masters() if role == "master" else cluster.workers("a"))[0]
+    cluster.join_problem = DAMAGE
+    cluster.delete_node(machine.node_name)
+    assert cluster.condition(JOINABLE) == ("False", "JoinsBroken", DAMAGE)
+    assert cluster.run() == Settled()
+    assert cluster.steps()[0] is StepKind.REPAIR_JOINS
+    assert machine.id not in cluster.hosts
+    assert all(attempt.outcome is Outcome.DONE for attempt in cluster.memory.attempts)
+    assert cluster.condition(JOINABLE) is None
+
+
+def test_while_the_repair_is_refused_no_machine_is_bought_wiped_or_given_up(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    cluster = leased(3, workers=6)
+    cluster.join_problem, before = DAMAGE, set(cluster.hosts)
+    refuse(cluster, StepKind.REPAIR_JOINS, monkeypatch)
+    unwanted, broken, *_ = cluster.workers("a")
+    cluster.delete_node(unwanted.node_name)
+    broken.fault = cluster.masters()[0].fault = StepKind.REPLACE_SYSTEM_DISK
+    cluster.apply_pool("a", 8)
+    cluster.live(timedelta(hours=1))
+    assert set(cluster.hosts) == before
+    assert not {StepKind.REPLACE_SYSTEM_DISK, StepKind.REMOVE_MEMBER} & set(cluster.steps())
+    assert cluster.steps().count(StepKind.REBOOT) == 2
+    assert cluster.steps().count(StepKind.REPAIR_JOINS) <= 12
+    assert_names_the_webhook(cluster.condition(JOINABLE), "JoinsBroken")
+
+
+def test_masters_are_scaled_down_although_no_machine_could_join(monkeypatch: pytest.MonkeyPatch) -> None:
+    cluster = leased()
+    cluster.join_problem = DAMAGE
+    refuse(cluster, StepKind.REPAIR_JOINS, monkeypatch)
+    cluster.scale(1)
+    cluster.live(timedelta(minutes=10))
+    assert len(cluster.masters()) == 1
+
+
+def test_a_refused_join_is_named_and_retried_on_the_same_machines(monkeypatch: pytest.MonkeyPatch) -> None:
+    cluster = leased(1)
+    refuse(cluster, StepKind.JOIN_CONTROL_PLANE, monkeypatch)
+    cluster.scale(3)
+    cluster.live(HOURS)
+    assert_names_the_webhook(cluster.condition(JOINABLE), "JoinRefused")
+    assert serious(cluster) == ["JoinRefused"]
+    monkeypatch.undo()
+    assert cluster.run() == Settled()
+    assert len(cluster.backends) == 3
+    assert cluster.steps().count(StepKind.LAUNCH_MASTER) == 1
+    assert StepKind.DELETE_MACHINE not in cluster.steps()
+
+
+def test_a_refused_join_does_not_keep_a_healthy_master_out_of_the_load_balancer(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    cluster = leased()
+    refuse(cluster, StepKind.JOIN_CONTROL_PLANE, monkeypatch)
+    cluster.scale(5)
+    cluster.live(timedelta(minutes=10))
+    serving = set(cluster.backends)
+    cluster.backends = cluster.backends[1:]
+    cluster.live(timedelta(minutes=1))
+    assert set(cluster.backends) == serving
+
+
+def test_a_refused_uncordon_is_named_and_delays_no_growth(monkeypatch: pytest.MonkeyPatch) -> None:
+    cluster = leased()
+    cluster.scale(2)
+    while StepKind.DRAIN not in cluster.steps():
+        cluster.turn()
+    refuse(cluster, StepKind.UNCORDON, monkeypatch)
+    cluster.scale(5)
+    cluster.live(timedelta(minutes=15))
+    assert len(cluster.backends) == 5
+    assert "guard.example.com" in cluster.condition("Ready")[2]

@@ -1,5 +1,7 @@
 """Requests of a pool that a webhook refuses: it is named, nothing is bought, and the pool recovers."""
 
+from datetime import timedelta
+
 import pytest
 
 from tests.activities.pools.reconciling import DENIED
@@ -48,6 +50,31 @@ def test_machines_whose_join_is_refused_are_joined_again_and_no_others_are_bough
     loop.join_failure = ""
     assert loop.run(18) == Settled()
     assert len(loop.joined) == len(loop.workers()) == 12
+
+
+def test_a_join_that_fails_on_a_consequence_of_the_refusal_buys_nothing_either(loop):
+    loop.apply(1)
+    loop.join_failure = DENIED
+    loop.run(1)
+    loop.join_failure = "the node has no podCIDR"
+    assert_named(loop.run(12))
+    assert len(loop.joined) == 1
+
+    loop.now += timedelta(hours=6)
+    loop.join_failure = ""
+    loop.run(2)
+    assert (loop.machines(), len(loop.workers())) == ({"i-2"}, 1)
+
+
+def test_the_join_is_completed_for_a_kubelet_that_has_registered_by_itself(loop):
+    loop.apply(1)
+    loop.join_failure = DENIED
+    loop.run(1)
+    loop.join_failure = ""
+    without_network = {"status": "False", "lastTransitionTime": loop.now.isoformat()}
+    loop.register("i-1")["status"]["conditions"][0] |= without_network
+    assert loop.run(4) == Settled()
+    assert loop.joined == {"i-1"}
 
 
 def test_the_autoscaler_buys_nothing_while_joins_are_refused(loop):

@@ -13,7 +13,7 @@ from wdrip.models.refusal import explain, find_refusal
 from wdrip.models.step_kind import StepKind
 from wdrip.models.workload import PoolOutlook
 from wdrip.planning.control_plane import ControlPlane
-from wdrip.planning.pools.machines import pool_machines
+from wdrip.planning.pools.machines import pool_machines, refused_join
 
 REQUEST_REFUSED = "RequestRefused"
 """The condition of a pool whose join, cordon or write a webhook or policy refuses."""
@@ -77,10 +77,8 @@ def why_unavailable(plane: ControlPlane, pool: NodePoolState, outlook: PoolOutlo
     """Why the pool gets no machines at present, so that pods must look to other pools; empty when it does."""
     if outlook.refusal:
         return outlook.refusal
-    for machine in pool_machines(plane, pool.name).refused:
-        return explain(
-            "a join failed: ", plane.memory.tried(machine.instance_id, (StepKind.GROW_POOLS,))[-1].detail
-        )
+    if refused := pool_machines(plane, pool.name).refused:
+        return _why_refused("a join failed: ", plane, refused[0])
     if (paused := step_pause(plane, pool.name, StepKind.SET_DESIRED)) is not None:
         return paused.reason
     return _why_left_out(launch_failures(pool.name, plane.memory, outlook.changed), plane.at)
@@ -122,6 +120,10 @@ def launch_failures(pool: str, memory: Memory, since: datetime | None, zone: str
         and each.step is StepKind.GROW_POOLS
         and (since is None or each.finished > since)
     ]
+    # Such machines are joined again after `join_pause`, and delay no launch once that has worked.
+    refused = {
+        join.subject for join in attempts if join.subject.startswith("i-") and find_refusal(join.detail)
+    }
     good = [
         each
         for each in attempts
@@ -133,7 +135,7 @@ def launch_failures(pool: str, memory: Memory, since: datetime | None, zone: str
         for each in attempts
         if each.outcome is Outcome.FAILED
         and each.only_in == zone
-        and not _is_refused_join(each)
+        and each.subject not in refused
         and (last_good is None or each.started > last_good)
     ]
     if not bad:
@@ -143,11 +145,6 @@ def launch_failures(pool: str, memory: Memory, since: datetime | None, zone: str
     same = [_kind_of_failure(each) for _, each in sorted(batches.items(), reverse=True)]
     alike = next((number for number, kind in enumerate(same) if not kind or kind != same[0]), len(same))
     return LaunchFailures(len(batches), last.finished, last.detail, alike, last.over_quota)
-
-
-def _is_refused_join(attempt: Attempt) -> bool:
-    """Such a machine is joined again after `join_pause`, and delays no launch once that has worked."""
-    return attempt.subject.startswith("i-") and find_refusal(attempt.detail) is not None
 
 
 def _zone_of(memory: Memory, instance_id: str) -> str:
@@ -226,7 +223,12 @@ def join_pause(plane: ControlPlane, refused: Sequence[MachineState], outlook: Po
     if plane.at >= until:
         return None
     prefix = f"pool {refused[0].node_pool} buys nothing; next join at {until:%H:%M:%S} UTC: "
-    return Wait(reason=explain(prefix, tried[-1].detail), until=until, condition=REQUEST_REFUSED)
+    return Wait(reason=_why_refused(prefix, plane, refused[0]), until=until, condition=REQUEST_REFUSED)
+
+
+def _why_refused(prefix: str, plane: ControlPlane, machine: MachineState) -> str:
+    join = refused_join(plane, machine)
+    return explain(prefix, join.detail if join else "")
 
 
 def _failed_in_a_row(tried: Sequence[Attempt]) -> int:

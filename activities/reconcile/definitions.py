@@ -1,5 +1,7 @@
 """The step that recreates the definitions of wdrip's own objects."""
 
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Any
 
 from activities.create.index import kept_objects
@@ -10,8 +12,9 @@ from activities.support.cluster_api import cluster_api
 from activities.support.step_activity import StepCall, step_activity
 from activities.support.waiting import Look, wait_for
 from activities.tasks import StepResult
+from wdrip.clients.errors import refusal_of
 from wdrip.clients.kubernetes import ClusterApi
-from wdrip.errors import PermanentError
+from wdrip.errors import PermanentError, WdripError
 from wdrip.models import resources
 from wdrip.models.kept_objects import KeptObjects
 from wdrip.models.observation import Definition
@@ -103,27 +106,43 @@ def release(api: ClusterApi, name: str) -> None:
 
 
 def _make_objects(api: ClusterApi, kept: KeptObjects) -> None:
-    api.create_if_missing("mastersets", resources.written_again("MasterSet", kept.master_set))
+    """Raises the first refusal once all other objects exist."""
+    refusals: list[str] = []
+    with _noting_refusal(refusals):
+        api.create_if_missing("mastersets", resources.written_again("MasterSet", kept.master_set))
     definitions = read_definitions(api)
     ended = {each["metadata"]["name"] for each in api.node_pools() if ended_before(definitions, each)}
     without = sorted(name for name in ended if kept.pool(name) is None)
     # One blocked by somebody else's finalizer does not prevent others from being recreated.
     for each in sorted(kept.node_pools, key=lambda pool: _is_held(api, pool.name)):
-        if each.name in ended:
-            release(api, each.name)
-        manifest: dict[str, Any] = resources.written_again("NodePool", each)
-        # With the finalizer as before: it has machines, so its deletion waits for them.
-        manifest["metadata"]["finalizers"] = [resources.POOL_FINALIZER]
-        api.create_if_missing("nodepools", manifest)
-        if each.name in kept.deleted:
-            # Deleted by a person, when its definition was established.
-            api.delete_node_pool(each.name)
+        with _noting_refusal(refusals):
+            if each.name in ended:
+                release(api, each.name)
+            manifest: dict[str, Any] = resources.written_again("NodePool", each)
+            # With the finalizer as before: it has machines, so its deletion waits for them.
+            manifest["metadata"]["finalizers"] = [resources.POOL_FINALIZER]
+            api.create_if_missing("nodepools", manifest)
+            if each.name in kept.deleted:
+                # Deleted by a person, when its definition was established.
+                api.delete_node_pool(each.name)
+    if refusals:
+        raise PermanentError(refusals[0])
     if without:
         raise PermanentError(
             f"there is no copy of {', '.join(without)}, still being deleted with an earlier "
             "definition; save these "
             "NodePools, remove their finalizers with kubectl, and apply them again"
         )
+
+
+@contextmanager
+def _noting_refusal(refusals: list[str]) -> Iterator[None]:
+    try:
+        yield
+    except WdripError as error:
+        if refusal_of(error) is None:
+            raise
+        refusals.append(str(error))
 
 
 def _is_held(api: ClusterApi, name: str) -> bool:

@@ -6,6 +6,8 @@ from activities.support.clients import Clients
 from activities.support.cluster_api import cluster_api
 from activities.support.records import read_record
 from activities.tasks import ScaleTask
+from wdrip.clients.errors import refusal_of
+from wdrip.errors import PermanentError, TemporaryError
 
 
 class MasterSets:
@@ -17,6 +19,11 @@ class MasterSets:
     @activity.defn(no_thread_cancel_exception=True)
     def set_replicas(self, task: ScaleTask) -> None:
         """Write the MasterSet's `spec.replicas`, as `kubectl scale` does. Raises PermanentError when there is
-        no MasterSet."""
+        no MasterSet, or the write is refused: the loop tries again, and does other work meanwhile."""
         with cluster_api(self._clients, read_record(self._clients, task.cluster)) as api:
-            api.set_replicas(task.replicas)
+            try:
+                api.set_replicas(task.replicas)
+            except TemporaryError as error:
+                if refusal_of(error):
+                    raise PermanentError(str(error)) from None
+                raise

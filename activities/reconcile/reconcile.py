@@ -17,9 +17,7 @@ from activities.reconcile.access import Access, CloudAccess
 from activities.reconcile.metrics import measure_etcd
 from activities.reconcile.status import StatusTask, digest
 from activities.reconcile.tasks import (
-    NOT_SEEN_YET,
     Forget,
-    LastStep,
     Looked,
     Pass,
     PassTask,
@@ -27,6 +25,7 @@ from activities.reconcile.tasks import (
     StepPreemption,
     StepWatchTask,
 )
+from activities.reconcile.writes import IncompleteStatusError
 from activities.support.clients import Clients
 from activities.support.memory import Remembered
 from activities.support.waiting import Waiting, pause
@@ -42,6 +41,8 @@ from wdrip.models.observation import ClusterObservation, Observed
 from wdrip.models.step_kind import StepKind
 from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.decide import Verdict, decide
+from wdrip.planning.obstacles import may_hang, observed_obstacles, of_writes, write_obstacles
+from wdrip.planning.pacing import after_step, released_by_waits, without_finished
 from wdrip.planning.pools.turns import gives_way
 from wdrip.planning.preemption import preempts
 from wdrip.planning.recovery.consent import end_of_loss
@@ -159,6 +160,9 @@ def _look(access: Access, record: ClusterRecord, task: PassTask | StepWatchTask)
         silent = observed.observation.model_copy(update={"bucket_answers": False})
         observed = observed.model_copy(update={"observation": silent})
     memory = refreshed(before, observed.observation, observed.outlooks)
+    # Failed writes are known until the next status is written.
+    failed = of_writes(before.obstacles) if observed.observation.api is Health.HEALTHY else ()
+    memory = memory.model_copy(update={"obstacles": (*observed_obstacles(observed.observation), *failed)})
     objects, copied = _objects(access, record, observed, task, notes)
     return _Look(record, remembered, observed, memory, objects, copied, notes)
 
@@ -254,21 +258,26 @@ def _machines(observation: ClusterObservation) -> list[MachineRecord]:
 
 
 def _verdict(look: _Look, task: PassTask) -> Verdict:
-    """The next step, or the wait that delays it."""
-    if not task.unwritten:
-        return _once_seen(_decided(look), task.last_step)
-    unread = {"master_set": None, "node_pools": None, "definitions": None}
-    observation = look.observed.observation.model_copy(update=unread)
-    stripped = look.observed.model_copy(update={"observation": observation, "outlooks": {}})
-    verdict = _decided(replace(look, observed=stripped))
-    if isinstance(verdict.chosen, Act | QuorumLost):
-        return _once_seen(verdict, task.last_step)
-    return _waiting(task.unwritten, "SizesNotWritten")
+    """The next step, or the wait that delays it. The memory notes which steps are being repeated."""
+    last = task.last_step
+    look.memory = after_step(look.memory, last.key, last.repeated, look.observed.observation.at)
+    released = last.key if released_by_waits(look.memory, last.key, last.quiet) else ""
+    observed = look.observed
+    if task.unwritten:
+        unread = {"master_set": None, "node_pools": None, "definitions": None}
+        observation = observed.observation.model_copy(update=unread)
+        observed = observed.model_copy(update={"observation": observation, "outlooks": {}})
+    verdict = _decided(replace(look, observed=observed), released)
+    if verdict.pending is not None:
+        look.memory = without_finished(look.memory, verdict.pending)
+    if task.unwritten and not isinstance(verdict.chosen, Act | QuorumLost):
+        return _waiting(task.unwritten, "SizesNotWritten")
+    return verdict
 
 
-def _decided(look: _Look) -> Verdict:
+def _decided(look: _Look, released: str = "") -> Verdict:
     try:
-        verdict = decide(look.observed, look.memory, look.record.config, look.objects)
+        verdict = decide(look.observed, look.memory, look.record.config, look.objects, released)
     except Exception as error:  # noqa: BLE001
         # The cluster's status reports it, and a delete still works.
         _log.exception("no decision on %s", look.record.name)
@@ -279,16 +288,6 @@ def _decided(look: _Look) -> Verdict:
         words = f"{chosen.reason}; MasterSet and NodePools could not be copied to the bucket first"
         return replace(verdict, chosen=Wait(reason=words, condition="ObjectsNotCopied"))
     return verdict
-
-
-def _once_seen(verdict: Verdict, last: LastStep) -> Verdict:
-    """A step that was just carried out is repeated only after a few observations that do not show its
-    effect."""
-    chosen = verdict.chosen
-    if not isinstance(chosen, Act) or chosen.key != last.key or last.quiet >= last.repeated:
-        return verdict
-    words = f"{chosen.step.value} was carried out, and its effect is not observed yet"
-    return Verdict(Wait(reason=words, condition=NOT_SEEN_YET), verdict.masters)
 
 
 def _waiting(why: str, condition: str) -> Verdict:
@@ -324,15 +323,23 @@ def _report(
         going=going,
     )
     said = digest(status, verdict.chosen)
-    if said == look.memory.reported and not status.done and not going:
+    failed = of_writes(look.memory.obstacles)
+    if said == look.memory.reported and not status.done and not going and not failed:
         return True
+    if isinstance(task, PassTask) and isinstance(verdict.chosen, Act) and any(map(may_hang, failed)):
+        # The step does not wait for writes that are likely to time out again.
+        return False
+    errors: list[str] = []
     try:
         access.write_status(status)
     except WdripError as error:
         look.notes.append(f"the status could not be written: {error}")
-        return False
-    look.memory = look.memory.model_copy(update={"reported": said})
-    return True
+        said, errors = "", error.errors if isinstance(error, IncompleteStatusError) else []
+    others = [obstacle for obstacle in look.memory.obstacles if obstacle not in failed]
+    look.memory = look.memory.model_copy(
+        update={"reported": said, "obstacles": (*others, *write_obstacles(errors))}
+    )
+    return bool(said)
 
 
 def _remember(access: Access, look: _Look, task: PassTask | StepWatchTask) -> int | None:
@@ -373,6 +380,7 @@ def _result(
         record=change,
         memory_version=version,
         reported=reported,
+        write_failed=bool(of_writes(look.memory.obstacles)),
         notes=tuple(look.notes),
     )
 

@@ -2,20 +2,22 @@
 
 import hashlib
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime
-from functools import cached_property
+from functools import cached_property, partial
 from typing import Any
 
 from pydantic import ValidationError
 
+from activities.reconcile.crd_upgrade import upgrade_definitions
+from activities.reconcile.writes import ApiWrites
 from activities.support.clients import Clients
 from activities.support.cluster_api import cluster_api
 from wdrip.clients import cluster_objects as objects
 from wdrip.clients.kubernetes import MASTER_SETS, NODE_POOLS, ClusterApi
-from wdrip.errors import PermanentError
+from wdrip.errors import PermanentError, WdripError
 from wdrip.models.addon import AddonHealth
 from wdrip.models.backup_health import BackupHealth
 from wdrip.models.cluster import ClusterRecord
@@ -23,16 +25,17 @@ from wdrip.models.decision import Decision
 from wdrip.models.memory import MASTERS, Attempt, Memory, Outcome, pool_group
 from wdrip.models.node_pool import Condition, NodePoolStatus
 from wdrip.models.observation import NodePoolState, Observed
-from wdrip.models.resources import API_VERSION, MASTER_SET_NAME, POOL_FINALIZER
+from wdrip.models.resources import API_VERSION, MASTER_SET_NAME, POOL_FINALIZER, REVISION
 from wdrip.models.workload import PoolOutlook
 from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.etcd_space import size_in_words
 from wdrip.planning.evidence import spared
 from wdrip.planning.masters.status import masters_status
 from wdrip.planning.node_labels import missing_labels
+from wdrip.planning.obstacles import observed_obstacles, obstacle_conditions, of_writes, write_obstacles
 from wdrip.planning.pools.drain import BlockedPod, held
 from wdrip.planning.pools.scale import plan_pool
-from wdrip.planning.pools.status import pool_status
+from wdrip.planning.pools.status import dated, pool_status
 
 _MESSAGE = 1000
 """Characters of an Event's message; the API server takes 1024."""
@@ -86,6 +89,8 @@ def digest(task: StatusTask, chosen: Decision) -> str:
         observation.master_set.model_dump_json() if observation.master_set else "",
         [each.model_dump_json() for each in observation.node_pools or ()],
         observation.backends,
+        [obstacle for obstacle in task.memory.obstacles if not of_writes([obstacle])],
+        REVISION,
         missing_labels(observation, task.record.region),
         [
             (name, each.scale.reason, each.scale.unplaced, each.scale.unplaced_count)
@@ -98,46 +103,68 @@ def digest(task: StatusTask, chosen: Decision) -> str:
 
 def write_status(clients: Clients, task: StatusTask) -> None:
     """Write the status of MasterSet and NodePools where it has changed, add wdrip's finalizer to new pools
-    and missing labels to Nodes, and write an Event for each attempt and each pod that no pool helps."""
+    and missing labels to Nodes, upgrade the CRDs, and write an Event for each attempt and each pod that no
+    pool helps.
+
+    A write that fails stops no other. Raises IncompleteStatusError afterwards.
+    """
+    observation, writes = task.observed.observation, ApiWrites()
     with cluster_api(clients, task.record) as api:
-        master_set, pools = api.master_set(), api.node_pools()
-        if master_set is not None:
-            _master_set(api, task, master_set)
-        if task.observed.observation.nodes is not None:
-            for found in pools:
-                _node_pool(api, task, found)
+        # What the observation could not read would most likely fail again, perhaps slowly.
+        master_set = api.master_set() if observation.master_set is not None else None
+        pools = api.node_pools() if observation.node_pools is not None else []
+        if observation.definitions is not None:
+            writes.attempt("definitions", partial(upgrade_definitions, api))
+        for found in pools if observation.nodes is not None else ():
+            _node_pool(api, writes, task, found)
         uids = {("NodePool", each["metadata"]["name"]): each["metadata"]["uid"] for each in pools}
         if master_set is not None:
             uids["MasterSet", MASTER_SET_NAME] = master_set["metadata"]["uid"]
         for attempt in task.done:
-            api.add_event(_event(attempt, uids))
+            writes.attempt("events", partial(api.add_event, _event(attempt, uids)), alike=True)
         for event in _unplaced_events(task):
-            # A pod may be gone, with its namespace.
-            with suppress(PermanentError):
-                api.add_event(event)
-        labels = missing_labels(task.observed.observation, task.record.region)
-        for node, missing in sorted(labels.items())[:_MOST_LABELLED]:
-            api.label_node(node, missing)
+            writes.attempt("events", partial(_add_pod_event, api, event))
+        for node, missing in sorted(missing_labels(observation, task.record.region).items())[:_MOST_LABELLED]:
+            writes.attempt("nodes", partial(api.label_node, node, missing))
+        if master_set is not None:
+            # Last, so that it reports what was refused.
+            writes.attempt(
+                "masterset", partial(_master_set, api, task, master_set, writes.errors), essential=True
+            )
+    writes.finish()
 
 
-def _master_set(api: ClusterApi, task: StatusTask, found: dict[str, Any]) -> None:
-    if task.observed.observation.master_set is None:
-        return
-    status = masters_status(task.plane, task.masters, _conditions(found), task.backups, task.addons)
-    _write(api, MASTER_SETS, found, status)
+def _add_pod_event(api: ClusterApi, event: Mapping[str, Any]) -> None:
+    # The pod may be gone with its namespace, whose own rules are no trouble of the cluster either.
+    with suppress(PermanentError):
+        api.add_event(event)
 
 
-def _node_pool(api: ClusterApi, task: StatusTask, found: dict[str, Any]) -> None:
+def _master_set(api: ClusterApi, task: StatusTask, found: dict[str, Any], errors: Sequence[str]) -> None:
+    previous = _conditions(found)
+    status = masters_status(task.plane, task.masters, previous, task.backups, task.addons)
+    obstacles = (*observed_obstacles(task.observed.observation), *write_obstacles(errors))
+    more = dated(obstacle_conditions(obstacles), previous, status.observed_generation, task.plane.at)
+    _write(api, MASTER_SETS, found, status.model_copy(update={"conditions": [*status.conditions, *more]}))
+
+
+def _node_pool(api: ClusterApi, writes: ApiWrites, task: StatusTask, found: dict[str, Any]) -> None:
     observation = task.observed.observation
     name = found["metadata"]["name"]
     pool = next((each for each in observation.node_pools or () if each.name == name), None)
     if pool is None:
         return
+    before = len(writes.errors)
     finalizers = found["metadata"].get("finalizers") or []
     if "deletionTimestamp" not in found["metadata"] and POOL_FINALIZER not in finalizers:
-        api.set_finalizers(found, [*finalizers, POOL_FINALIZER])
-    status = _status_of(task, pool, _conditions(found), _blocked(api, task, pool.name))
-    _write(api, NODE_POOLS, found, status)
+        writes.attempt("nodepools", partial(api.set_finalizers, found, [*finalizers, POOL_FINALIZER]))
+    previous = _conditions(found)
+    status = _status_of(task, pool, previous, _blocked(api, task, pool.name))
+    more = dated(
+        obstacle_conditions(write_obstacles(writes.errors[before:])), previous, pool.generation, task.plane.at
+    )
+    status = status.model_copy(update={"conditions": [*status.conditions, *more]})
+    writes.attempt("nodepools/status", partial(_write, api, NODE_POOLS, found, status))
 
 
 def _status_of(
@@ -161,8 +188,12 @@ def _blocked(api: ClusterApi, task: StatusTask, pool: str) -> list[BlockedPod]:
     ]
     if not nodes:
         return []
-    budgets = [objects.budget_state(each) for each in api.list_budgets()]
-    pods = [[objects.pod_state(each) for each in api.list_pods(node)] for node in nodes]
+    try:
+        budgets = [objects.budget_state(each) for each in api.list_budgets()]
+        pods = [[objects.pod_state(each) for each in api.list_pods(node)] for node in nodes]
+    except WdripError:
+        # The drain reads the same lists, and reports their error.
+        return []
     return [blocked for on_node in pods for blocked in held(on_node, budgets)]
 
 

@@ -2,8 +2,9 @@
 
 from enum import StrEnum
 
-from pydantic import AwareDatetime, BaseModel, ConfigDict
+from pydantic import AwareDatetime, BaseModel, ConfigDict, Field
 
+from wdrip.models import decision as decisions
 from wdrip.models.addon import AddonHealth
 from wdrip.models.backup_health import BackupHealth
 from wdrip.models.cluster import ClusterKey, ClusterRecord, MachineRecord
@@ -12,8 +13,7 @@ from wdrip.models.members import Health
 from wdrip.models.memory import Attempt, Memory
 from wdrip.models.text import Text
 
-NOT_SEEN_YET = "NotSeenYet"
-"""Condition while a step's effect is not observed yet."""
+NOT_SEEN_YET = decisions.NOT_SEEN_YET
 
 
 class _Task(BaseModel):
@@ -122,6 +122,8 @@ class Pass(_Task):
     """Of the memory in the bucket, which has the attempts that were given; None: it could not be written."""
     reported: bool = False
     """Whether the cluster's own objects are up to date, including Events."""
+    write_failed: bool = Field(False, exclude_if=lambda failed: not failed)
+    """Whether a write of the status failed: the next pass comes soon, also if all else is settled."""
     notes: tuple[Text, ...] = ()
     """What failed and will be retried by the next pass."""
 

@@ -23,7 +23,7 @@ _BUSY = re.compile(
     r"|LastOrderProcessing|LastRequestProcessing|Idempotent(Token)?Processing|DistibuteLock|OperationBusy"
     r"|^Incorrect\w+Status|InstanceNotReady|InvalidSnapshotId\.NotReady|^DiskError$|DiskCreatingSnapshot"
     r"|IsTransfering|InstanceCreating|SignatureNonceUsed|RequestTimeout$|CreatingConflict"
-    r"|DependencyViolation(?!\.(IoOptimize|WindowsInstance))|^Conflict$"
+    r"|DependencyViolation(?!\.(IoOptimize|WindowsInstance))"
 )
 """Codes of temporary conditions: load, another operation, a state in transition."""
 
@@ -100,6 +100,10 @@ class UnreadableError(TemporaryError):
     """There is an answer, but no complete one that makes sense: whether the server is healthy is unknown."""
 
 
+class ConflictError(TemporaryError):
+    """The object was changed since it was read."""
+
+
 class EtcdCheckError(TemporaryError):
     """An API server answers that its check of etcd fails."""
 
@@ -149,6 +153,7 @@ _MEANINGS: tuple[tuple[re.Pattern[str], type[WdripError], str], ...] = (
     (re.compile(r"^(Stack|Already|BucketAlready|FileAlready)Exists$"), AlreadyExistsError, ""),
     (re.compile(r"^FileImmutable$"), ImmutableError, "; it can be deleted when the bucket's retention ends"),
     (re.compile(r"^NotSupported$"), NothingToChangeError, ""),
+    (re.compile(r"^Conflict$"), ConflictError, ""),
     (_BUSY, TemporaryError, ""),
 )
 """What codes mean, and the remedy to add; the first match counts."""

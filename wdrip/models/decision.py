@@ -1,6 +1,6 @@
 """What a decision can be: act, wait, settled, or quorum lost."""
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import Annotated, Literal
 
 from pydantic import AwareDatetime, BaseModel, ConfigDict, Field
@@ -15,6 +15,9 @@ REPLICAS_REFUSED = "ReplicasRefused"
 NO_MASTER_SET = "NoMasterSet"
 STRAY_MACHINES = "StrayMachines"
 """Conditions that end only when a person changes something: a spec, a number, or what was deleted."""
+
+NOT_SEEN_YET = "NotSeenYet"
+"""Condition while a step's effect is not observed yet."""
 
 LAUNCH_FAILED = "LaunchFailed"
 QUOTA_EXCEEDED = "QuotaExceeded"
@@ -109,6 +112,10 @@ class QuorumLost(_Model):
 
 
 Decision = Annotated[Act | Wait | Settled | QuorumLost, Field(discriminator="kind")]
+
+
+Gate = Callable[[Decision], Decision]
+"""May replace one subject's step by a wait, before the steps of several subjects are compared."""
 
 
 def first_of(decisions: Iterable[Act | Wait | Settled | QuorumLost]) -> Act | Wait | Settled | QuorumLost:

@@ -1,16 +1,19 @@
 """The order of all decisions: from one observation to at most one step.
 
 A decision reads here from top to bottom. What may preempt a running step is decided in `preemption`.
+
+Each subject's step passes a gate before it is compared with the others. A step that has to wait therefore
+holds up nothing but itself.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 
 from wdrip.models.cluster_config import ClusterConfig
-from wdrip.models.decision import Act, Decision, QuorumLost, Settled, Wait, first_of
+from wdrip.models.decision import Act, Decision, Gate, QuorumLost, Settled, Wait, first_of
 from wdrip.models.kept_objects import KeptObjects
 from wdrip.models.memory import Memory
-from wdrip.models.observation import Observed
+from wdrip.models.observation import ApiRead, Observed
 from wdrip.planning.certificates import plan_certificates, renew_urgent
 from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.definitions import plan_definitions
@@ -20,8 +23,10 @@ from wdrip.planning.masters.orphans import plan_orphaned_member, plan_orphaned_n
 from wdrip.planning.masters.outage import plan_control_plane, plan_corrupt, plan_split
 from wdrip.planning.masters.scale import plan_masters
 from wdrip.planning.masters.space import plan_defragmentation, plan_full
+from wdrip.planning.pacing import STEP_FAILED, Pacer
 from wdrip.planning.pools.heal import heal_workers
 from wdrip.planning.pools.scale import plan_pools
+from wdrip.planning.unknowns import unless_unknown, wait_for_reads
 
 
 @dataclass(frozen=True)
@@ -30,39 +35,51 @@ class Verdict:
 
     chosen: Decision
     masters: Decision
+    pending: frozenset[str] | None = None
+    """See `Pacer.pending`; None: the planners were not asked."""
 
 
 def decide(
-    observed: Observed, memory: Memory, config: ClusterConfig, kept: KeptObjects | None = None
+    observed: Observed,
+    memory: Memory,
+    config: ClusterConfig,
+    kept: KeptObjects | None = None,
+    released: str = "",
 ) -> Verdict:
     """At most one step for the whole cluster.
 
     memory: as `refreshed` by this observation. kept: the copy of MasterSet and NodePools, updated from this
-    observation.
+    observation. released: see `Pacer.released`.
     """
     plane = ControlPlane(observed.observation, memory, config)
+    pacer = Pacer(plane, released)
+    gate = _gate(pacer)
     if (split := plan_split(plane)) is not None:
         return Verdict(split, split)
+    # Tags are restored first: a lost quorum would prevent it, and it delays other steps only briefly.
+    urgent = [gate(plan_tags(plane)), gate(renew_urgent(plane))]
     if (alarm := plan_corrupt(plane) or plan_full(plane)) is not None:
-        chosen = first_of((plan_tags(plane), renew_urgent(plane), plan_control_plane(plane), alarm))
-        return Verdict(chosen, chosen)
-    growth = plan_masters(plane)
-    chosen = first_of(
-        (
-            # Tags are restored first: a lost quorum would prevent it, and it delays other steps only briefly.
-            plan_tags(plane),
-            renew_urgent(plane),
-            plan_healing(plane),
-            plan_definitions(plane, kept),
-            growth,
-            plan_certificates(plane),
-            plan_defragmentation(plane),
-            plan_pools(plane, observed.outlooks, _zones(observed, config)),
-        )
+        chosen = first_of((*urgent, gate(plan_control_plane(plane)), gate(alarm)))
+        return Verdict(chosen, chosen, frozenset(pacer.pending))
+    control_plane, workers = _heal(plane, gate)
+    growth = gate(plan_masters(plane))
+    decisions = (
+        *urgent,
+        control_plane,
+        *workers,
+        wait_for_reads(plane, ApiRead.NODES, ApiRead.MASTER_SET, ApiRead.NODE_POOLS),
+        gate(plan_definitions(plane, kept)),
+        growth,
+        gate(plan_certificates(plane)),
+        gate(plan_defragmentation(plane)),
+        # Again for the whole, since the growth of several pools is one step.
+        gate(plan_pools(plane, observed.outlooks, _zones(observed, config), gate)),
     )
+    # A Node that cannot be deleted may stay for days, and must not hide what else is waited for.
+    chosen = first_of(sorted(decisions, key=lambda decision: decision in workers and _has_failed(decision)))
     # Worker problems do not belong in the MasterSet status.
-    masters = first_of((heal_control_plane(plane), growth))
-    return Verdict(_after_pause(plane, chosen), masters)
+    masters = first_of((control_plane, wait_for_reads(plane, ApiRead.NODES, ApiRead.MASTER_SET), growth))
+    return Verdict(chosen, masters, frozenset(pacer.pending))
 
 
 def plan_healing(plane: ControlPlane) -> Act | Wait | Settled | QuorumLost:
@@ -70,42 +87,36 @@ def plan_healing(plane: ControlPlane) -> Act | Wait | Settled | QuorumLost:
 
     While the control plane does not answer, nothing else is judged.
     """
-    return _heal(plane, *_OF_MASTERS, plan_orphaned_node, heal_workers)
+    control_plane, workers = _heal(plane, _gate(Pacer(plane)))
+    return first_of((control_plane, *workers))
 
 
 def heal_control_plane(plane: ControlPlane) -> Act | Wait | Settled | QuorumLost:
     """The part of `plan_healing` that concerns the masters."""
-    return _heal(plane, *_OF_MASTERS)
+    return _heal(plane, _gate(Pacer(plane)))[0]
 
 
-_Planner = Callable[[ControlPlane], Act | Wait | Settled | None]
+def _heal(plane: ControlPlane, gate: Gate) -> tuple[Decision, tuple[Decision, ...]]:
+    """The decision on the control plane, and those on orphaned Nodes and on workers."""
 
-_OF_MASTERS: tuple[_Planner, ...] = (plan_orphaned_member, heal_masters)
+    def guarded(decision: Decision) -> Decision:
+        return gate(spared(plane, decision))
+
+    outage = plan_control_plane(plane)
+    if not isinstance(outage, Settled):
+        return guarded(outage), ()
+    masters = first_of([guarded(plan_orphaned_member(plane) or Settled()), guarded(heal_masters(plane))])
+    return masters, (plan_orphaned_node(plane, guarded) or Settled(), heal_workers(plane, gate))
 
 
-def _heal(plane: ControlPlane, *planners: _Planner) -> Act | Wait | Settled | QuorumLost:
-    decision = plan_control_plane(plane)
-    if isinstance(decision, Settled):
-        return first_of(spared(plane, plan(plane) or Settled()) for plan in planners)
-    return spared(plane, decision)
+def _gate(pacer: Pacer) -> Gate:
+    return lambda decision: pacer.pace(unless_unknown(pacer.plane, decision))
+
+
+def _has_failed(decision: Decision) -> bool:
+    return isinstance(decision, Wait) and decision.condition == STEP_FAILED
 
 
 def _zones(observed: Observed, config: ClusterConfig) -> Sequence[str]:
     zones = tuple(config.iaas.all_zones)
     return tuple(zone for zone in zones if zone in observed.vswitch_ids) if observed.vswitch_ids else zones
-
-
-def _after_pause(plane: ControlPlane, decision: Decision) -> Decision:
-    """The decision, or a wait when the same step on the same subject has just failed.
-
-    Most planners have waits of their own; this one covers steps whose failure no planner handles.
-    """
-    # The pool planner counts its own failures and retries the first one at once.
-    if not isinstance(decision, Act) or decision.target.node_pool or decision.target.launches:
-        return decision
-    until = plane.pause_until(decision.target.subject, decision.step)
-    last = plane.memory.last(decision.target.subject, decision.step)
-    if until is None or last is None:
-        return decision
-    reason = f"{decision.step.value} failed and will be retried: {last.detail or 'no reason given'}"
-    return Wait(reason=reason, until=until, condition="StepFailed")

@@ -30,6 +30,7 @@ with workflow.unsafe.imports_passed_through():
     from wdrip.models.memory import Attempt, Outcome, latest
     from wdrip.models.operation import Operation
     from wdrip.models.quorum_loss import APPROVAL_NEEDED
+    from wdrip.models.refusal import find_refusal
     from wdrip.models.step_kind import StepKind
     from wdrip.names import Queue
 from workflows.cluster.preemption import Preempted, RunningStep
@@ -78,6 +79,8 @@ class Reconciler:
         self._missed = _held("the cluster has not been observed yet", "NotSeen")
         self._stalls: dict[str, int] = {}
         """How often in a row each step has stalled, by its key."""
+        self._scale_failure = ""
+        """Why the requested number of masters was not written in this turn."""
 
     async def turn(self, interrupted: Callable[[], bool]) -> None:
         """One pass; then carry out its step, or wait until another pass is useful.
@@ -111,7 +114,7 @@ class Reconciler:
             return
         until = decision.until if isinstance(decision, Wait) else None
         settled = decision.kind == "settled" and self._state.reconcile.scale is None
-        await self.wakeup.wait(until, settled, interrupted)
+        await self.wakeup.wait(until, settled and not (found and found.write_failed), interrupted)
 
     # --- the pass -------------------------------------------------------------------------------
 
@@ -362,7 +365,7 @@ class Reconciler:
 
     async def _write_target(self) -> None:
         """Carry out an accepted `scale`; one that cannot be written now stays for the next turn."""
-        request = self._state.reconcile.scale
+        request, self._scale_failure = self._state.reconcile.scale, ""
         if request is None:
             return
         started = workflow.now()
@@ -375,6 +378,7 @@ class Reconciler:
             )
         except FailureError as error:
             workflow.logger.warning("the MasterSet was not written: %s", reason(error))
+            self._scale_failure = reason(error)
             return
         if self._state.reconcile.scale is request:
             # No other number has been requested meanwhile.
@@ -407,7 +411,9 @@ class Reconciler:
         progress.condition = decision.condition if isinstance(decision, Wait) and scale is None else ""
         settled = decision.kind == "settled" and scale is None
         progress.settled = workflow.now() if settled else None
-        if scale is not None:
+        if scale is not None and (refusal := find_refusal(self._scale_failure)):
+            waits = refusal.describe(f"the MasterSet to accept {scale.target} replicas: ")
+        elif scale is not None:
             waits = f"the API server, to set {scale.target} masters; {waits}".removesuffix("; ")
         # A failed operation is shown under its own name until there is something to do again.
         if (self.word or waits) and not self._state.progress.failure:

@@ -1,13 +1,15 @@
 """Orphans: the etcd member and the Node of a machine that is gone."""
 
-from wdrip.models.decision import Act, Target, Wait
+from wdrip.models.decision import Act, Gate, Target, Wait, first_of
 from wdrip.models.members import EtcdMember, Health
 from wdrip.models.memory import Outcome
 from wdrip.models.observation import NodeState
+from wdrip.models.refusal import explain
 from wdrip.models.step_kind import StepKind
 from wdrip.planning import symptoms
 from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.masters.backup_first import backup_first
+from wdrip.planning.pacing import STEP_FAILED
 from wdrip.planning.quorum import ChangeKind
 from wdrip.planning.remedies import SEEN_TWICE
 from wdrip.planning.topology import instance_of
@@ -53,22 +55,21 @@ def _remove(plane: ControlPlane, member: EtcdMember, name: str) -> Act | Wait | 
     )
 
 
-def plan_orphaned_node(plane: ControlPlane) -> Act | Wait | None:
+def plan_orphaned_node(plane: ControlPlane, gate: Gate = lambda decision: decision) -> Act | Wait | None:
     """Delete the Node of a machine that is gone: its pods are then deleted and recreated elsewhere.
 
-    Not while the machine's member is still in etcd: the Node shows that work is left to do.
+    Not while the machine's member is still in etcd: the Node shows that work is left to do. A Node that is
+    already terminating is not an orphan; `obstacles.py` names its finalizers.
     """
     members = {each.name for each in plane.members}
-    held: Wait | None = None
-    for node in plane.orphaned_nodes:
-        if node.name in members:
-            continue
-        wait = _wait(plane, node)
-        if wait is None:
-            target = Target(instance_id=instance_of(node.name), node_name=node.name)
-            return Act(step=StepKind.DELETE_NODE, target=target, reason=f"the machine of {node.name} is gone")
-        held = held or wait
-    return held
+    nodes = [node for node in plane.orphaned_nodes if node.name not in members]
+    decision = first_of([gate(_wait(plane, node) or _delete(node)) for node in nodes])
+    return decision if isinstance(decision, Act | Wait) else None
+
+
+def _delete(node: NodeState) -> Act:
+    target = Target(instance_id=instance_of(node.name), node_name=node.name)
+    return Act(step=StepKind.DELETE_NODE, target=target, reason=f"the machine of {node.name} is gone")
 
 
 def _wait(plane: ControlPlane, node: NodeState) -> Wait | None:
@@ -83,7 +84,11 @@ def _wait(plane: ControlPlane, node: NodeState) -> Wait | None:
     if brake is not None:
         return brake
     until = plane.pause_until(instance, StepKind.DELETE_NODE)
-    return None if until is None else Wait(reason=f"Node {node.name} could not be deleted", until=until)
+    last = plane.memory.last(instance, StepKind.DELETE_NODE)
+    if until is None or last is None:
+        return None
+    reason = explain(f"Node {node.name} could not be deleted: ", last.detail or "no reason given")
+    return Wait(reason=reason, until=until, condition=STEP_FAILED)
 
 
 def _pool_of(plane: ControlPlane, node: NodeState) -> str:

@@ -6,9 +6,10 @@ from datetime import timedelta
 from functools import cached_property
 
 from wdrip import names
-from wdrip.models.decision import Act, Settled, Target, Wait, first_of
+from wdrip.models.decision import Act, Gate, Settled, Target, Wait, first_of
 from wdrip.models.memory import Outcome, pool_group
-from wdrip.models.observation import MachineState, NodeState
+from wdrip.models.observation import ApiRead, MachineState, NodeState
+from wdrip.models.refusal import explain
 from wdrip.models.step_kind import StepKind
 from wdrip.planning import symptoms
 from wdrip.planning.brakes import BRAKE, BRAKED, is_braked, showing
@@ -24,20 +25,22 @@ from wdrip.planning.retries import JOIN_GRACE, LONGEST_PAUSE, MOST_TRIES, RECENT
 from wdrip.planning.topology import is_well
 
 
-def heal_workers(plane: ControlPlane) -> Act | Wait | Settled:
+def heal_workers(plane: ControlPlane, gate: Gate = lambda decision: decision) -> Act | Wait | Settled:
     """The next step for an unhealthy worker. Machines of pools that are being deleted, or that belong to no
     pool, are handled by pool planning.
 
     Settled, without a step, while the API server does not answer: no worker is judged by facts that could not
     be read.
     """
-    pools = plane.observation.node_pools
-    if not plane.answers or pools is None:
+    if not plane.answers:
         return Settled()
-    kept = sorted({each.name for each in pools if not each.deleting})
+    kept = sorted({pool.name for pool in plane.observation.node_pools or () if not pool.deleting})
+    if ApiRead.NODE_POOLS in plane.observation.unreadable:
+        # Starting a machine or restarting its services needs nothing of the pool's spec.
+        kept = sorted(plane.memory.pools or ())
     brake = _Brake(plane, tuple(kept))
     steps = (step for pool in kept for step in _Pool(plane, pool, brake).steps())
-    decision = first_of(spared(plane, step) for step in steps)
+    decision = first_of([gate(spared(plane, step)) for step in steps])
     return decision if isinstance(decision, Act | Wait) else Settled()
 
 
@@ -247,10 +250,10 @@ class _Pool:
 
     def _try(self, machine: MachineState, step: StepKind, why: str) -> Act | Wait:
         until = self.plane.pause_until(machine.instance_id, step)
-        if until is not None:
-            return Wait(
-                reason=f"{step.value} failed on {machine.instance_id} and will be retried", until=until
-            )
+        last = self.plane.memory.last(machine.instance_id, step)
+        if until is not None and last is not None:
+            prefix = f"{step.value} failed on {machine.instance_id} and will be retried: "
+            return Wait(reason=explain(prefix, last.detail or "no reason given"), until=until)
         return self._act(step, machine, why)
 
     def _braked(self, why: str) -> Wait:

@@ -1,0 +1,83 @@
+"""What hinders wdrip in a cluster whose API server is healthy, for `wdrip status` and the MasterSet."""
+
+from collections.abc import Iterable, Sequence
+from datetime import timedelta
+
+from wdrip.models.memory import Obstacle
+from wdrip.models.node_pool import Condition
+from wdrip.models.observation import ClusterObservation
+from wdrip.models.refusal import find_refusal
+from wdrip.models.text import some
+from wdrip.planning.unknowns import READ_FAILED
+
+NODE_TERMINATING = "NodeTerminating"
+WRITE_REFUSED = "WriteRefused"
+WRITE_FAILED = "WriteFailed"
+"""Values of `Obstacle.reason`, beside READ_FAILED."""
+
+_CONDITION_TYPES = {
+    READ_FAILED: "ApiReadable",
+    NODE_TERMINATING: "NodesRemoved",
+    WRITE_REFUSED: "WritesAccepted",
+    WRITE_FAILED: "WritesAccepted",
+}
+
+FINALIZER_GRACE = timedelta(minutes=1)
+"""How long a deleted Node may be terminating before its finalizers are reported."""
+
+MAX_PER_KIND = 5
+"""Failed writes, or sets of finalizers, that are reported."""
+
+
+def observed_obstacles(observation: ClusterObservation) -> tuple[Obstacle, ...]:
+    """The reads that failed, and the Nodes that finalizers hold."""
+    reads = [
+        Obstacle(reason=READ_FAILED, message=error, serious=True)
+        for _, error in sorted(observation.unreadable.items())
+    ]
+    held: dict[tuple[str, ...], list[str]] = {}
+    for node in observation.nodes or ():
+        if node.finalizers and node.deleted is not None and observation.at - node.deleted >= FINALIZER_GRACE:
+            held.setdefault(node.finalizers, []).append(node.name)
+    return (*reads, *(_terminating(sorted(held[key]), key) for key in sorted(held)[:MAX_PER_KIND]))
+
+
+def write_obstacles(errors: Iterable[str]) -> tuple[Obstacle, ...]:
+    """One obstacle for each refuser, and for each other error. Only a refusal is certain to last."""
+    found: dict[str, Obstacle] = {}
+    for error in errors:
+        refusal = find_refusal(error)
+        reason = WRITE_REFUSED if refusal else WRITE_FAILED
+        obstacle = Obstacle(reason=reason, message=error, serious=refusal is not None)
+        found.setdefault(refusal.refuser if refusal else error, obstacle)
+    return tuple(found.values())[:MAX_PER_KIND]
+
+
+def of_writes(obstacles: Iterable[Obstacle]) -> tuple[Obstacle, ...]:
+    """Those that `write_obstacles` made."""
+    return tuple(obstacle for obstacle in obstacles if obstacle.reason in (WRITE_REFUSED, WRITE_FAILED))
+
+
+def may_hang(obstacle: Obstacle) -> bool:
+    """Whether a failed write may have taken long: it was not simply denied."""
+    refusal = find_refusal(obstacle.message)
+    return refusal is None or refusal.unreachable
+
+
+def obstacle_conditions(obstacles: Iterable[Obstacle]) -> list[Condition]:
+    """Conditions for the MasterSet, each with the first message of its kind. None of them is ever True."""
+    found: dict[str, Condition] = {}
+    for obstacle in obstacles:
+        if kind := _CONDITION_TYPES.get(obstacle.reason):
+            condition = Condition(type=kind, status="False", reason=obstacle.reason, message=obstacle.message)
+            found.setdefault(kind, condition)
+    return list(found.values())
+
+
+def _terminating(nodes: Sequence[str], finalizers: Sequence[str]) -> Obstacle:
+    patch = '{"metadata":{"finalizers":null}}'
+    message = (
+        f"finalizer {some(finalizers)} holds the deleted Node {some(nodes, 1)}; check its controller, or run "
+        f"`kubectl patch node {nodes[0]} --type merge -p '{patch}'`"
+    )
+    return Obstacle(reason=NODE_TERMINATING, message=message)

@@ -1,0 +1,148 @@
+"""Pacing steps that fail or have no effect, each by itself.
+
+A step that the planners call for again right after it was carried out has failed, was undone by somebody
+else, or shows its effect late. It waits longer each time, and only it waits: every other subject's step
+goes first.
+"""
+
+import hashlib
+from collections.abc import Collection
+from dataclasses import dataclass, field
+from datetime import datetime, timedelta
+
+from wdrip.models.decision import NOT_SEEN_YET, Act, Decision, Wait
+from wdrip.models.memory import Attempt, Memory, Outcome, Repeat
+from wdrip.models.refusal import explain
+from wdrip.models.step_kind import StepKind
+from wdrip.planning.control_plane import ControlPlane
+
+STEP_FAILED = "StepFailed"
+"""Condition while a step that failed waits for its retry."""
+
+MAX_PAUSE = timedelta(minutes=5)
+
+MAX_REPEATS = 200
+"""Steps that are paced at a time; the oldest are forgotten first."""
+
+RETRY_GAP = timedelta(seconds=30)
+"""Between a failure on one worker and a retry on another. Otherwise the retries for a hundred Nodes, each
+waiting for a webhook that hangs, would leave no time for anything else."""
+
+_SUSPICIOUS = 5
+"""Repetitions within half a minute that no lagging list explains."""
+
+
+def after_step(memory: Memory, key: str, repeated: int, at: datetime) -> Memory:
+    """The memory with the step that the workflow carried out last. Calling it twice changes nothing more.
+
+    key: see `Act.key`; empty if there is no such step. repeated: how often it ran in a row.
+    """
+    if not key:
+        return memory
+    before = memory.repeats.get(_digest(key))
+    count = max(repeated, 1)
+    if before is not None:
+        ran_again = any(attempt.finished > before.at for attempt in memory.attempts)
+        if not ran_again and repeated <= before.count:
+            return memory
+        count = before.count + 1
+    # A step's worker may have a clock that is ahead of this one.
+    seen = max([at, *(attempt.finished for attempt in memory.attempts)])
+    repeats = {**memory.repeats, _digest(key): Repeat(count=count, at=seen)}
+    newest = sorted(repeats.items(), key=lambda item: item[1].at)[-MAX_REPEATS:]
+    return memory.model_copy(update={"repeats": dict(newest)})
+
+
+def released_by_waits(memory: Memory, key: str, waits: int) -> bool:
+    """Whether the last step may be repeated because the workflow has waited once for each time it ran."""
+    repeat = memory.repeats.get(_digest(key))
+    return repeat is not None and waits >= repeat.count
+
+
+def without_finished(memory: Memory, pending: Collection[str]) -> Memory:
+    """The memory without the steps that are no longer called for. pending: see `Pacer.pending`."""
+    repeats = {digest: repeat for digest, repeat in memory.repeats.items() if digest in pending}
+    return memory.model_copy(update={"repeats": repeats})
+
+
+@dataclass
+class Pacer:
+    """Paces the steps of one decision."""
+
+    plane: ControlPlane
+    released: str = ""
+    """The key of a step that has been observed often enough since it ran, whatever the time."""
+    pending: set[str] = field(default_factory=set)
+    """The keys of `Memory.repeats` whose steps were called for again."""
+    _unseen: Wait | None = None
+    """The wait for a change to etcd's members that is not observed yet."""
+
+    def pace(self, decision: Decision) -> Decision:
+        """The decision, or a wait if it is a step that was carried out a moment ago.
+
+        Call it in the order of priority: a change to etcd whose effect is not observed yet holds every later
+        one, since quorum would be judged on old data.
+        """
+        if not isinstance(decision, Act):
+            return decision
+        repeat = self.plane.memory.repeats.get(digest := _digest(decision.key))
+        if repeat is not None:
+            self.pending.add(digest)
+        changes_etcd = decision.step.traits.needs_backup and not decision.target.node_pool
+        failure = self._failure(decision)
+        until = max(self._repeat_at(decision, repeat), self._retry_at(decision, failure))
+        if until <= self.plane.at:
+            return self._unseen if changes_etcd and self._unseen else decision
+        wait = _wait(decision, until, repeat, failure)
+        if changes_etcd and failure is None:
+            self._unseen = self._unseen or wait
+        return wait
+
+    def _repeat_at(self, act: Act, repeat: Repeat | None) -> datetime:
+        now = self.plane.at
+        # A time far ahead is from a clock that was wrong.
+        if repeat is None or act.key == self.released or repeat.at > now + MAX_PAUSE:
+            return now
+        return repeat.at + min(timedelta(seconds=2 ** min(repeat.count, 10) - 1), MAX_PAUSE)
+
+    def _retry_at(self, act: Act, failure: Attempt | None) -> datetime:
+        target, times = act.target, [self.plane.at]
+        # The pool planner counts its own failures and retries the first one at once.
+        if not target.node_pool and not target.launches:
+            times.append(self.plane.pause_until(target.subject, act.step) or self.plane.at)
+        if failure and target.instance_id and (target.node_pool or act.step is StepKind.DELETE_NODE):
+            last = self.plane.memory.attempts[-1]
+            if last.outcome is Outcome.FAILED and last.subject != failure.subject:
+                times.append(last.finished + RETRY_GAP)
+        return max(times)
+
+    def _failure(self, act: Act) -> Attempt | None:
+        """The step's last attempt, if that failed."""
+        subjects = (act.target.subject, *act.target.instance_ids)
+        attempts = [
+            attempt for subject in subjects for attempt in self.plane.memory.tried(subject, (act.step,))
+        ]
+        if act.target.node_pool:
+            attempts = [attempt for attempt in attempts if attempt.group == act.group]
+        last = max(attempts, key=lambda attempt: attempt.finished, default=None)
+        return last if last is not None and last.outcome is Outcome.FAILED else None
+
+
+def _wait(act: Act, until: datetime, repeat: Repeat | None, failure: Attempt | None) -> Wait:
+    subject = act.target.instance_id or (act.target.node_pool and f"pool {act.target.node_pool}")
+    step = f"{act.step.value} of {subject}" if subject else act.step.value
+    if failure is not None:
+        reason = explain(f"{step} failed and will be retried: ", failure.detail or "no reason given")
+        return Wait(reason=reason, until=until, condition=STEP_FAILED)
+    if repeat is not None and repeat.count >= _SUSPICIOUS:
+        reason = (
+            f"{step} was carried out {repeat.count} times without effect ({act.reason}); check whether a "
+            "controller or a mutating webhook undoes it"
+        )
+    else:
+        reason = f"{step} was carried out, and its effect is not observed yet"
+    return Wait(reason=reason, until=until, condition=NOT_SEEN_YET)
+
+
+def _digest(key: str) -> str:
+    return hashlib.sha256(key.encode()).hexdigest()[:16]

@@ -1,0 +1,54 @@
+"""What has to wait while a healthy API server fails one read. Everything else goes on."""
+
+from collections.abc import Iterator
+
+from wdrip.models.decision import Act, Decision, Settled, Wait
+from wdrip.models.members import Health
+from wdrip.models.observation import ApiRead
+from wdrip.models.refusal import explain
+from wdrip.models.step_kind import StepKind
+from wdrip.planning.control_plane import ControlPlane
+
+READ_FAILED = "ReadFailed"
+"""Condition of work that waits for a read."""
+
+
+def wait_for_reads(plane: ControlPlane, *reads: ApiRead) -> Wait | Settled:
+    """The wait for the first of these reads that failed, with the server's error."""
+    for read in reads:
+        if (error := plane.observation.unreadable.get(read)) is not None:
+            return Wait(reason=explain("the API server answers, but wdrip ", error), condition=READ_FAILED)
+    return Settled()
+
+
+def unless_unknown(plane: ControlPlane, decision: Decision) -> Decision:
+    """The decision, or a wait if it is a step that is only safe with a read that failed."""
+    if not isinstance(decision, Act) or not plane.observation.unreadable:
+        return decision
+    for read in _needed(plane, decision):
+        if (error := plane.observation.unreadable.get(read)) is not None:
+            return Wait(reason=explain(f"{decision.step.value} waits: ", error), condition=READ_FAILED)
+    return decision
+
+
+def _needed(plane: ControlPlane, act: Act) -> Iterator[ApiRead]:
+    """The pool planner itself holds what depends on pods, volumes and budgets."""
+    if act.step is StepKind.RESTORE_DEFINITIONS:
+        # It lets objects be deleted, so their copy must be complete.
+        yield from (ApiRead.MASTER_SET, ApiRead.NODE_POOLS)
+    if not act.step.traits.destructive:
+        return
+    yield ApiRead.NODES
+    if act.target.node_pool:
+        yield ApiRead.NODE_POOLS
+    if _lease_may_clear(plane, act.target.instance_id):
+        yield ApiRead.LEASES
+
+
+def _lease_may_clear(plane: ControlPlane, instance_id: str) -> bool:
+    """Whether a fresh lease would show the machine to be healthy. A controller manager that cannot read the
+    leases either marks healthy Nodes as unknown."""
+    machine = next((found for found in plane.observation.machines if found.instance_id == instance_id), None)
+    node = plane.nodes.get(machine.node_name) if machine and machine.status == "Running" else None
+    broken = any(master.id == instance_id and not master.etcd_healthy for master in plane.masters)
+    return node is not None and node.ready is Health.UNKNOWN and not broken

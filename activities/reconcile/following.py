@@ -7,6 +7,7 @@ from contextlib import AbstractAsyncContextManager, aclosing
 from datetime import UTC, datetime
 from typing import Self
 
+from activities.reconcile.pulse import Pulse
 from activities.reconcile.watched import Watched
 from wdrip.clients.cluster_stream import (
     MASTER_SETS,
@@ -41,6 +42,7 @@ class Following:
 
     def __init__(self, connect: Connect) -> None:
         self.watched = Watched()
+        self._pulse = Pulse(self.wake)
         self.answered = datetime.now(UTC)
         """When the API server last answered; at first when the context was made."""
         self.reported: list[datetime] = []
@@ -69,6 +71,11 @@ class Following:
     def trouble(self) -> str:
         """Why not everything is followed now, e.g. `Throttled: …`; empty when it is."""
         return "; ".join(dict.fromkeys(str(each) for each in self._troubles.values()))
+
+    def digest(self, now: datetime) -> str:
+        """Equal as long as nothing changes that matters; empty while not everything is known."""
+        objects = self.watched.digest(now, self._troubles)
+        return objects and objects + self._pulse.mark
 
     async def change(self, seconds: float) -> None:
         """Return when anything has changed since the last call, trouble included, or when the time is up."""
@@ -106,6 +113,7 @@ class Following:
         kinds = (MASTER_SETS, NODE_POOLS, NODES, UNASSIGNED_PODS)
         tasks = [asyncio.create_task(self._follow_kind(stream, each)) for each in kinds]
         tasks.append(asyncio.create_task(self._probe(stream)))
+        tasks.append(asyncio.create_task(self._pulse.follow(stream)))
         try:
             ended, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
             for each in ended:

@@ -45,6 +45,7 @@ from wdrip.planning.obstacles import may_hang, observed_obstacles, of_writes, wr
 from wdrip.planning.pacing import after_step, released_by_waits, without_finished
 from wdrip.planning.pools.turns import gives_way
 from wdrip.planning.preemption import preempts
+from wdrip.planning.problems import find_problems
 from wdrip.planning.recovery.consent import end_of_loss
 from wdrip.planning.symptoms import of_workers, refreshed
 
@@ -162,7 +163,8 @@ def _look(access: Access, record: ClusterRecord, task: PassTask | StepWatchTask)
     memory = refreshed(before, observed.observation, observed.outlooks)
     # Failed writes are known until the next status is written.
     failed = of_writes(before.obstacles) if observed.observation.api is Health.HEALTHY else ()
-    memory = memory.model_copy(update={"obstacles": (*observed_obstacles(observed.observation), *failed)})
+    found = (*find_problems(observed.observation, memory), *observed_obstacles(observed.observation), *failed)
+    memory = memory.model_copy(update={"obstacles": found})
     objects, copied = _objects(access, record, observed, task, notes)
     return _Look(record, remembered, observed, memory, objects, copied, notes)
 

@@ -90,6 +90,7 @@ def digest(task: StatusTask, chosen: Decision) -> str:
         [each.model_dump_json() for each in observation.node_pools or ()],
         observation.backends,
         [obstacle for obstacle in task.memory.obstacles if not of_writes([obstacle])],
+        task.memory.unelected,
         REVISION,
         missing_labels(observation, task.record.region),
         [

@@ -84,7 +84,7 @@ async def _change(cluster: Following, task: WatchTask) -> Change:
             raise TemporaryError(words, retry_after=0.1)
         now = datetime.now(UTC)
         away = cluster.answered + timedelta(seconds=AWAY_SECONDS)
-        found = AWAY if now >= away else cluster.watched.digest(now)
+        found = AWAY if now >= away else cluster.digest(now)
         seen = seen or found
         rested = _rested(cluster.reported, now)
         if found not in ("", seen) and now >= rested:

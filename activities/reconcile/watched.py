@@ -1,6 +1,6 @@
 """What matters of a cluster's objects: the parts whose change is worth a pass."""
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from datetime import datetime
 from hashlib import sha256
 from typing import Any
@@ -78,10 +78,14 @@ class Watched:
         known[seen.name] = now
         return True
 
-    def digest(self, now: datetime) -> str:
-        """Equal as long as nothing changes that matters; empty while not everything is known."""
+    def digest(self, now: datetime, failing: Collection[Kind | None] = ()) -> str:
+        """Equal as long as nothing changes that matters; empty while not everything is known.
+
+        failing: kinds that are not waited for, so that one list that fails hides no change of the others.
+        """
         needed = {MASTER_SETS, NODE_POOLS, NODES, *([UNASSIGNED_PODS] if self._scaled else [])}
-        if not needed <= self._known.keys():
+        needed -= set(failing) - self._known.keys()
+        if not needed or not needed <= self._known.keys():
             return ""
         seen = [
             (kind.path, name, what)

@@ -28,11 +28,10 @@ if TYPE_CHECKING:
 
 Json = dict[str, Any]
 
-ETCD_CHECK = "/readyz/etcd"
-"""The API server's own check: it reads a key through etcd's quorum, and answers with one word."""
+ETCD_CHECK = kubernetes.ETCD_CHECK
 
 REACH_SECONDS = 5
-"""Time limit of that check, and of a connection."""
+"""Time limit of the check of etcd, and of a connection."""
 
 LIST_SECONDS = 15
 """Time limit of a list, and until a watch begins."""

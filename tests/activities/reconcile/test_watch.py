@@ -19,7 +19,7 @@ import pytest
 from aiohttp import web
 from temporalio.testing import ActivityEnvironment
 
-from activities.reconcile import following, watch
+from activities.reconcile import following, pulse, watch
 from activities.reconcile.watch import AWAY, Watch
 from activities.tasks import Change, WatchTask
 from tests.activities.masters.test_steps import indexed
@@ -94,6 +94,7 @@ def watched(tmp_path: Path, record: ClusterRecord, monkeypatch: pytest.MonkeyPat
     monkeypatch.setattr(cluster_stream, "LIST_SECONDS", ENOUGH_SECONDS)
     monkeypatch.setattr(watch, "AWAY_SECONDS", ENOUGH_SECONDS)
     monkeypatch.setattr(following, "PROBE_SECONDS", 0.1)
+    monkeypatch.setattr(pulse, "ROUND_SECONDS", 10 * ENOUGH_SECONDS)
     monkeypatch.setattr(following, "FIRST_PAUSE_SECONDS", 0.02)
     monkeypatch.setattr(following, "LONGEST_PAUSE_SECONDS", 0.2)
     cloud = MemoryCloud(tmp_path)
@@ -482,3 +483,46 @@ async def test_another_clusters_authority_has_a_name_and_heals(watched: Watched)
         await watched.until_said(Trouble.UNTRUSTED)
     async with watched.server.serving(secrets_of(watched.record.name).cluster_ca, HOST):
         assert (await waits).changed
+
+
+@dataclass
+class ControlPlaneObjects:
+    """What the pulse polls, served beside the other objects."""
+
+    server: StubApiServer
+    addresses: tuple[str, ...] = ("192.168.0.1", "192.168.0.2", "192.168.0.3")
+    renewing: bool = True
+    reads: int = 0
+
+    async def answer(self, request: web.Request) -> web.StreamResponse:
+        if request.path == pulse.API_SERVERS:
+            return web.json_response({"subsets": [{"addresses": [{"ip": ip} for ip in self.addresses]}]})
+        if not request.path.startswith(pulse.LEADERS):
+            return await self.server.serve(request)
+        self.reads += 1
+        return web.json_response({"spec": {"renewTime": str(self.reads if self.renewing else 0)}})
+
+
+@pytest.mark.parametrize(
+    ("field_name", "broken"), [("addresses", ("192.168.0.2", "192.168.0.3")), ("renewing", False)]
+)
+async def test_a_lost_api_server_or_a_stalled_leader_starts_a_pass_and_so_does_its_return(
+    cluster: Watched, monkeypatch: pytest.MonkeyPatch, field_name: str, broken: object
+) -> None:
+    monkeypatch.setattr(pulse, "ROUND_SECONDS", 0.01)
+    objects = ControlPlaneObjects(cluster.server)
+    cluster.server.misbehave, worker = objects.answer, Watch(cluster.clients)
+    before = (await cluster.change(seconds=0, worker=worker)).seen
+    waits = asyncio.create_task(cluster.change(before, worker=worker))
+    async with asyncio.timeout(ENOUGH_SECONDS):
+        while objects.reads < 6:
+            await asyncio.sleep(0.01)
+    assert not waits.done()
+    healthy = getattr(objects, field_name)
+    setattr(objects, field_name, broken)
+    found = await waits
+    assert found.changed
+    setattr(objects, field_name, healthy)
+    while found.seen != before:
+        found = await cluster.change(found.seen, worker=worker)
+        assert found.changed

@@ -62,7 +62,7 @@ def decide(
         chosen = first_of((*urgent, gate(plan_control_plane(plane)), gate(alarm)))
         return Verdict(chosen, chosen, frozenset(pacer.pending))
     control_plane, workers = _heal(plane, gate)
-    growth = gate(plan_masters(plane))
+    growth = plan_masters(plane, gate)
     decisions = (
         *urgent,
         control_plane,

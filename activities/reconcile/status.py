@@ -25,6 +25,7 @@ from wdrip.models.decision import Decision
 from wdrip.models.memory import MASTERS, Attempt, Memory, Outcome, pool_group
 from wdrip.models.node_pool import Condition, NodePoolStatus
 from wdrip.models.observation import NodePoolState, Observed
+from wdrip.models.refusal import find_refusal
 from wdrip.models.resources import API_VERSION, MASTER_SET_NAME, POOL_FINALIZER, REVISION
 from wdrip.models.workload import PoolOutlook
 from wdrip.planning.control_plane import ControlPlane
@@ -159,12 +160,8 @@ def _node_pool(api: ClusterApi, writes: ApiWrites, task: StatusTask, found: dict
     finalizers = found["metadata"].get("finalizers") or []
     if "deletionTimestamp" not in found["metadata"] and POOL_FINALIZER not in finalizers:
         writes.attempt("nodepools", partial(api.set_finalizers, found, [*finalizers, POOL_FINALIZER]))
-    previous = _conditions(found)
-    status = _status_of(task, pool, previous, _blocked(api, task, pool.name))
-    more = dated(
-        obstacle_conditions(write_obstacles(writes.errors[before:])), previous, pool.generation, task.plane.at
-    )
-    status = status.model_copy(update={"conditions": [*status.conditions, *more]})
+    refused = next(filter(find_refusal, writes.errors[before:]), "")
+    status = _status_of(task, pool, _conditions(found), _blocked(api, task, pool.name), refused)
     writes.attempt("nodepools/status", partial(_write, api, NODE_POOLS, found, status))
 
 
@@ -173,11 +170,12 @@ def _status_of(
     pool: NodePoolState,
     previous: list[Condition],
     blocked: list[BlockedPod],
+    refused: str,
 ) -> NodePoolStatus:
     outlook = task.observed.outlooks.get(pool.name, PoolOutlook())
     zones = task.record.config.iaas.all_zones
     decision = spared(task.plane, plan_pool(task.plane, pool, outlook, zones))
-    return pool_status(task.plane, pool, decision, outlook, previous, blocked)
+    return pool_status(task.plane, pool, decision, outlook, previous, blocked, refused)
 
 
 def _blocked(api: ClusterApi, task: StatusTask, pool: str) -> list[BlockedPod]:

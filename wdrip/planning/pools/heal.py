@@ -15,6 +15,7 @@ from wdrip.planning import symptoms
 from wdrip.planning.brakes import BRAKE, BRAKED, is_braked, showing
 from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.evidence import spared
+from wdrip.planning.pools.machines import refused_join
 from wdrip.planning.remedies import (
     ILL_AFTER,
     PATIENCE,
@@ -122,6 +123,9 @@ class _Pool:
             return None
         if machine.status == "Stopped":
             return self._start(machine)
+        if refused_join(self.plane, machine):
+            # No remedy helps; `plan_pool` joins it again.
+            return None
         if node is None:
             return self._bring_back_node(machine)
         if is_well(node, self.plane.at):

@@ -46,6 +46,8 @@ TAG_VALUE_LENGTH = 128
 ARGUMENT_VALUE_LENGTH = 1024
 IDENTIFIER_LENGTH = 253
 
+SIZE_REMEDY = "set the number of machines, or add `autoscaling` with min and max"
+
 Effect = Literal["NoSchedule", "PreferNoSchedule", "NoExecute"]
 EFFECTS: tuple[Effect, ...] = ("NoSchedule", "PreferNoSchedule", "NoExecute")
 
@@ -142,8 +144,7 @@ class NodePoolSpec(Document):
     @model_validator(mode="after")
     def _require_size(self) -> Self:
         if self.infra.desired_capacity is None and self.autoscaling is None:
-            remedy = "set the number of machines, or add `autoscaling` with min and max"
-            raise refuse("is missing", remedy, "infra.desiredCapacity")
+            raise refuse("is missing", SIZE_REMEDY, "infra.desiredCapacity")
         return self
 
     @property

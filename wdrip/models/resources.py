@@ -4,8 +4,9 @@ Both are cluster-scoped: there is one control plane, and a pool's machines belon
 accepts them with and without `-n kube-system`, as in the guide.
 """
 
+import copy
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from wdrip.models import node_pool, patterns
@@ -32,6 +33,9 @@ POOL_FINALIZER = f"{GROUP}/machines"
 REVISION_ANNOTATION = f"{GROUP}/schema-revision"
 REVISION = 1
 """Raise it with every change to a CRD: running clusters get the CRDs again when theirs have a lower one."""
+
+_CEL_FIELD_PATH_SINCE = 28
+"""Minor version of Kubernetes."""
 
 _Schema = dict[str, Any]
 _EMPTY_TEXT: _Schema = {"type": "string", "nullable": True}
@@ -77,7 +81,7 @@ def node_pool_definition() -> dict[str, Any]:
         "type": "object",
         "description": "The desired pool.",
         "required": ["infra"],
-        # Not a CEL rule: Kubernetes 1.20 has none. The API server reports the first alternative's error.
+        # Every API server enforces this; see `for_server`.
         "anyOf": [
             {"properties": {"infra": {"required": ["desiredCapacity"]}}},
             {"required": ["autoscaling"]},
@@ -160,6 +164,27 @@ def node_pool_definition() -> dict[str, Any]:
             ("Autoscaling", "string", ".status.autoscalingReason"),
         ],
     )
+
+
+def for_server(definition: dict[str, Any], minor: Callable[[], int]) -> dict[str, Any]:
+    """The CRD as it is applied. minor: asks for the API server's minor version, if that matters.
+
+    Where CEL rules can name a field, one replaces NodePool's `anyOf`, whose error cannot say what to do.
+    """
+    if definition["metadata"]["name"] != NODE_POOLS_DEFINITION or minor() < _CEL_FIELD_PATH_SINCE:
+        return definition
+    adapted = copy.deepcopy(definition)
+    spec = adapted["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"]
+    spec.pop("anyOf", None)
+    spec["x-kubernetes-validations"] = [
+        {
+            "rule": "has(self.infra.desiredCapacity) || has(self.autoscaling)",
+            "fieldPath": ".infra.desiredCapacity",
+            "reason": "FieldValueRequired",
+            "message": node_pool.SIZE_REMEDY,
+        }
+    ]
+    return adapted
 
 
 def _infrastructure() -> _Schema:

@@ -9,6 +9,7 @@ import yaml
 from tests.world.guide import NODE_POOL
 from wdrip.models.resources import (
     default_node_pool,
+    for_server,
     master_set,
     master_set_definition,
     node_pool_definition,
@@ -198,3 +199,13 @@ def test_a_new_cluster_has_one_master_and_an_empty_pool() -> None:
     assert master_set()["spec"] == {"replicas": 1}
     assert default_node_pool()["metadata"]["name"] == "default-nodepool"
     assert default_node_pool()["spec"]["infra"]["desiredCapacity"] == 0
+
+
+def test_a_missing_size_is_refused_by_a_cel_rule_only_where_the_server_has_them():
+    definition = node_pool_definition()
+    old, new = (
+        schema_of(for_server(definition, minor))["properties"]["spec"] for minor in (lambda: 20, lambda: 37)
+    )
+    assert ("anyOf" in old, "x-kubernetes-validations" in old) == (True, False)
+    assert ("anyOf" in new, "x-kubernetes-validations" in new) == (False, True)
+    assert definition == node_pool_definition()

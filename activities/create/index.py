@@ -44,9 +44,9 @@ class Index:
                 f"cluster {record.name} already exists in bucket {bucket.name}",
                 f"choose another name, or `wdrip delete -n {record.name}` first",
             )
-        first = Owner(
+        first = Owner.of(
+            self._clients.installation(),
             epoch=record.epoch,
-            installation=self._clients.installation(),
             run=activity.info().workflow_run_id or "",
             since=datetime.now(UTC),
         )

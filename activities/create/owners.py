@@ -42,7 +42,7 @@ class Owners:
             take_over=task.take_over,
         )
         if owner is None or owner.epoch != epoch:
-            taken = Owner(epoch=epoch, installation=installation, run=task.run, since=now)
+            taken = Owner.of(installation, epoch=epoch, run=task.run, since=now)
             if not write_owner(bucket, record.uid, taken):
                 raise TemporaryError(f"another workflow is taking over {record.name} right now")
         if record.epoch != epoch:
@@ -57,9 +57,9 @@ class Owners:
         record = read_record(self._clients, task.cluster)
         bucket = self._clients.bucket(record.provider)
         if find_owner(bucket, record.uid) is None:
-            owner = Owner(
+            owner = Owner.of(
+                self._clients.installation(),
                 epoch=record.epoch,
-                installation=self._clients.installation(),
                 run=task.run,
                 since=datetime.now(UTC),
             )

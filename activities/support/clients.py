@@ -1,6 +1,6 @@
 """The clients that activities use, by provider key."""
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from functools import cache
 from typing import Protocol
@@ -13,6 +13,7 @@ from wdrip.clients.ros import RosClient
 from wdrip.clients.second_copies import second_bucket
 from wdrip.clients.temporal import installation
 from wdrip.models.backup import CopyTarget, SecondCopy
+from wdrip.models.owner import Installation
 from wdrip.models.provider_config import Provider, WdripConfig
 from wdrip.security.bundle import SecretsBundle
 
@@ -49,12 +50,14 @@ class ConfiguredClients:
     """Clients of the worker's own configuration, which is read again for every activity: a new provider or a
     changed key needs no restart."""
 
-    def __init__(self, environment: Mapping[str, str]) -> None:
+    def __init__(self, environment: Mapping[str, str], namespace_id: Callable[[], str] = str) -> None:
+        """namespace_id: asks Temporal for the id of the worker's namespace; by default it is unknown."""
         self._environment = environment
+        self._namespace_id = namespace_id
 
     def installation(self) -> str:
         """See `Clients`."""
-        return installation(WdripConfig.load(self._environment))
+        return Installation(installation(WdripConfig.load(self._environment)), self._namespace_id())
 
     def provider(self, key: str) -> Provider:
         """See `Clients`."""

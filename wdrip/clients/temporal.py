@@ -9,15 +9,19 @@ import asyncio
 import re
 import socket
 from collections.abc import Coroutine, Mapping
+from datetime import timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
+from temporalio.api.workflowservice.v1 import DescribeNamespaceRequest
 from temporalio.envconfig import ClientConfig
-from temporalio.service import ConnectConfig, ServiceClient, TLSConfig
+from temporalio.service import ConnectConfig, RPCError, RPCStatusCode, ServiceClient, TLSConfig
 
-from wdrip.clients.workflow_service import Service
-from wdrip.errors import InvalidInput
+from wdrip.clients.workflow_service import HasService, Service
+from wdrip.errors import InvalidInput, TemporaryError
+from wdrip.models.owner import Owner
 from wdrip.models.provider_config import Temporal, WdripConfig
+from wdrip.planning.ownership import has_address
 
 if TYPE_CHECKING:
     from temporalio.client import Client
@@ -94,6 +98,39 @@ def installation(config: WdripConfig) -> str:
     host = target.rpartition(":")[0]
     here = f" on {socket.gethostname()}" if host == "localhost" or host.startswith("127.") else ""
     return f"{settings['namespace']} at {target}{here}"
+
+
+async def namespace_id(service: HasService) -> str:
+    """Temporal's id of the namespace; empty if this client may not read it.
+
+    Raises TemporaryError when the server does not answer.
+    """
+    request = DescribeNamespaceRequest(namespace=service.namespace)
+    try:
+        answer = await service.workflow_service.describe_namespace(
+            request, retry=True, timeout=timedelta(seconds=_CONNECT_SECONDS)
+        )
+    except RPCError as error:
+        if error.status in (RPCStatusCode.PERMISSION_DENIED, RPCStatusCode.UNIMPLEMENTED):
+            return ""
+        raise TemporaryError(
+            f"the id of namespace {service.namespace} is unknown: {error.message}"
+        ) from error
+    return answer.namespace_info.id
+
+
+def is_this_installation(config: WdripConfig, owner: Owner) -> bool:
+    """True if the configuration's Temporal namespace may adopt the owner's cluster without a takeover.
+
+    Blocks: call it in a thread. Raises WdripError when Temporal has to be asked and does not answer.
+    """
+
+    async def ask() -> str:
+        return await namespace_id(await connect_service(config))
+
+    if has_address(owner, installation(config)):
+        return True
+    return bool(owner.namespace_id) and owner.namespace_id == asyncio.run(ask())
 
 
 def _profile(environment: Mapping[str, str], *, disable_file: bool = False) -> dict[str, Any]:

@@ -1,7 +1,11 @@
 """Whether a workflow may keep a cluster, and with which epoch."""
 
+import re
+
 from wdrip.errors import InvalidInput
-from wdrip.models.owner import Owner
+from wdrip.models.owner import Owner, namespace_id_of
+
+_LOOPBACK = re.compile(r" at (localhost|127\.0\.0\.1):")
 
 
 def epoch_to_take(
@@ -18,14 +22,30 @@ def epoch_to_take(
         return epoch + 1
     if owner.run == run:
         return owner.epoch
-    if not take_over:
+    # After the loss of its database, Temporal has a new namespace at the old address.
+    if not take_over and not has_address(owner, installation):
         require_installation(name, owner, installation)
     return max(epoch, owner.epoch) + 1
 
 
+def is_installation(owner: Owner, installation: str) -> bool:
+    """True if the owner's workflow runs in that installation: by the namespace's id if both have one,
+    otherwise by its address."""
+    if owner.namespace_id and namespace_id_of(installation):
+        return owner.namespace_id == namespace_id_of(installation)
+    return has_address(owner, installation)
+
+
+def has_address(owner: Owner, installation: str) -> bool:
+    """True if the owner reached Temporal at the installation's address, however loopback was spelled."""
+    return _LOOPBACK.sub(" at localhost:", owner.installation) == _LOOPBACK.sub(
+        " at localhost:", installation
+    )
+
+
 def require_installation(name: str, owner: Owner, installation: str) -> None:
     """Raise InvalidInput when another installation keeps the cluster `name`."""
-    if owner.installation != installation:
+    if not is_installation(owner, installation):
         raise InvalidInput(
             "name",
             f"{name} has been kept by another installation of wdrip since {owner.since:%Y-%m-%d %H:%M} UTC: "

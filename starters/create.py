@@ -57,6 +57,7 @@ async def _create(
     from starters.client.cluster import request_create
     from starters.client.session import place
     from starters.client.temporal import require_worker
+    from starters.client.waiting import NoAnswerError
     from starters.log import log
     from starters.view.follow import follow
     from starters.view.stack_resources import StackResources
@@ -83,6 +84,9 @@ async def _create(
             await asyncio.to_thread(part.leave)
         await asyncio.to_thread(_announce_key, provider)
         accepted = await request_create(client, request)
+    except NoAnswerError:
+        # The create may go on, and needs them.
+        raise
     except BaseException:
         # The person needs the reason for the rejection, not that the bucket does not answer either.
         with suppress(WdripError):

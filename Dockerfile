@@ -22,9 +22,14 @@ FROM python:3.11-slim
 RUN apt-get update \
  && apt-get install --yes --no-install-recommends ca-certificates \
  && rm -rf /var/lib/apt/lists/* \
- && useradd --system --uid 10001 --create-home --home-dir /home/wdrip wdrip
+ && useradd --system --uid 10001 --create-home --home-dir /home/wdrip wdrip \
+ && chmod 0755 /home/wdrip
 COPY --from=build /opt/wdrip /opt/wdrip
 ENV PATH=/opt/wdrip/bin:$PATH PYTHONUNBUFFERED=1
+# Any uid may run the image, and finds what is mounted at ~/.wdrip.
+ENV HOME=/home/wdrip USER=wdrip
+# A key that was generated in a container would be lost with it: `wdrip key create` does that on the host.
+ENV WDRIP_GENERATE_KEY=0
 USER 10001
 WORKDIR /home/wdrip
 # PID 1 is the worker itself, so that a stop's SIGTERM reaches it and running activities may finish.

@@ -1,9 +1,11 @@
 # Temporal on PostgreSQL with its Web UI, and a wdrip worker.
 #
-#   docker compose up --detach --build --wait
+#   wdrip key create     # once for a bucket; the worker of the image never creates the key
+#   WDRIP_UID=$(id -u) docker compose up --detach --build --wait
 #
 # Web UI: http://127.0.0.1:8080. The worker reads ${WDRIP_HOME:-~/.wdrip} (configuration and encryption key),
 # mounted read-only, as the user ${WDRIP_UID}: that file is its owner's alone, so set WDRIP_UID=$(id -u).
+# Leave encryptionKeyFile at its default, or write it as ~/.wdrip/NAME: no other path is in the container.
 # Set POSTGRES_PASSWORD to something of your own before the first start.
 #
 # The first worker makes its version the current one. Upgrade as docs/operations/upgrading-wdrip.md says, with
@@ -97,6 +99,8 @@ services:
     environment:
       TEMPORAL_ADDRESS: temporal:7233
       TEMPORAL_NAMESPACE: default
+      # Docker would take it from the image's /etc/passwd: /root for uid 0, / for an unknown uid.
+      HOME: /home/wdrip
       WDRIP_CONFIG: /home/wdrip/.wdrip/config
       WDRIP_METRICS_ADDRESS: 0.0.0.0:9090
     healthcheck:

@@ -71,6 +71,7 @@ from wdrip.clients.worker_deployment import (
     open_workflows,
     set_current_version,
 )
+from wdrip.clients.worker_keys import KeyWatch
 from wdrip.errors import PermanentError, WdripError
 from wdrip.leaving import leave
 from wdrip.models.provider_config import WdripConfig
@@ -317,21 +318,34 @@ async def look_at_versions(client: Client, build: str) -> tuple[Arrival, list[st
 
 
 async def serve(config: WdripConfig, environment: Mapping[str, str]) -> None:
-    """Run until SIGTERM or SIGINT, then drain."""
-    stop = asyncio.Event()
+    """Run until SIGTERM or SIGINT, then drain. Raises PermanentError without the encryption key."""
+    stop, loop = asyncio.Event(), asyncio.get_running_loop()
     for number in (signal.SIGTERM, signal.SIGINT):
-        asyncio.get_running_loop().add_signal_handler(number, stop.set)
+        loop.add_signal_handler(number, stop.set)
     client = await connect(config, environment)
     await require_search_attributes(client)
     build = build_id(environment)
-    clients = ConfiguredClients(environment)
+    # Before the first poll, which would register this version with Temporal.
+    keys = KeyWatch(environment, client.identity)
+    await keys.require()
+
+    def namespace_id() -> str:
+        # Not cached: it changes under a running worker when Temporal's database is lost.
+        return asyncio.run_coroutine_threadsafe(temporal.namespace_id(client), loop).result()
+
+    clients = ConfiguredClients(environment, namespace_id)
     async with running_workers(client, activities(clients), build, clients):
         target = client.service_client.config.target_host
         _log.info("ready: task queue %s at %s, namespace %s", names.TASK_QUEUE, target, client.namespace)
         versions = asyncio.create_task(watch_versions(client, build))
+        key_checks = asyncio.create_task(keys.watch())
+        key_checks.add_done_callback(lambda _: stop.set())
         await stop.wait()
         versions.cancel()
+        failure = None if key_checks.cancel() else key_checks.exception()
         _log.info("stopping: running activities have %s s", int(GRACE.total_seconds()))
+    if failure is not None:
+        raise failure
     _log.info("stopped")
 
 
@@ -350,7 +364,7 @@ def allow_many_clusters() -> None:
 
 
 def main() -> int:
-    """Exit code 0 after a requested stop, 1 when the worker cannot start."""
+    """Exit code 0 after a requested stop, 1 when the worker cannot start or lacks its encryption key."""
     logging.basicConfig(level=logging.INFO, format="%(asctime)s %(levelname)s %(name)s %(message)s")
     # The SDK logs every request and every expected 404, with keys of objects that are gone a second later.
     logging.getLogger("oss2").setLevel(logging.WARNING)

@@ -13,6 +13,7 @@ VERBS = {
     "down": "stop the local stack and remove it with its clusters",
     "get": "list clusters and their backups, or write a kubeconfig",
     "help": "show the help of a command",
+    "key": "create, save, verify and rotate the encryption key",
     "logs": "print the log of an operation that failed",
     "migrate": "take over the clusters of wdrip 0.2.0",
     "protect": "protect a cluster from deletion, or remove the protection",

@@ -202,14 +202,21 @@ providers:
 - name: alibaba.test
   provider:
     name: alibaba
-    value: {accessKeyId: LTAI-test, accessKeySecret: secret, bucketName: wdrip-index, region: cn-hangzhou}
+    value:
+      accessKeyId: LTAI-test
+      accessKeySecret: secret
+      bucketName: wdrip-index
+      region: cn-hangzhou
+      endpoints: {oss: "http://127.0.0.1:PORT"}
 """
 
 
 async def worker_process(tmp_path: Path, address: str, build: str = "") -> asyncio.subprocess.Process:
     """`python worker.py` with that configuration and nothing else in its environment but its build id."""
     config = tmp_path / "config"
-    config.write_text(CONFIG, encoding="utf-8")
+    # The worker asks the bucket for its key at the start; this one does not answer.
+    with socket.create_server(("127.0.0.1", 0)) as closed:
+        config.write_text(CONFIG.replace("PORT", str(closed.getsockname()[1])), encoding="utf-8")
     return await asyncio.create_subprocess_exec(
         sys.executable,
         "worker.py",

@@ -10,7 +10,9 @@ import pytest
 import yaml
 
 import worker
+from tests.deploy.image import worker_environment
 from wdrip import __version__, names
+from wdrip.models.provider_config import WdripConfig
 
 _ROOT = Path(__file__).parents[2]
 
@@ -129,3 +131,15 @@ def test_docker_accepts_the_file() -> None:
         timeout=60,
     )
     assert done.returncode == 0, done.stderr
+
+
+def test_the_default_key_file_is_in_the_mount_for_any_uid_and_is_never_generated(tmp_path: Path) -> None:
+    """Without $HOME, Docker takes the home folder from the image's /etc/passwd, by uid."""
+    (tmp_path / ".wdrip").mkdir()
+    readme = (_ROOT / "README.md").read_text(encoding="utf-8")
+    access = re.findall(r"```yaml\n(.*?)```", readme, re.DOTALL)[0].replace("replace-with-", "")
+    (tmp_path / ".wdrip" / "config").write_text(access, encoding="utf-8")
+    provider = WdripConfig.load(worker_environment(tmp_path)).provider()
+    assert provider.encryption_key_file == tmp_path / ".wdrip" / "encryption.key"
+    assert not provider.generates_key
+    assert "chmod 0755 /home/wdrip" in (_ROOT / "Dockerfile").read_text(encoding="utf-8")

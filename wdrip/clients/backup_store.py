@@ -206,6 +206,14 @@ class BackupStore:
         recent = ((each, self._date(each.key)) for each in listed if now - each.modified < IN_FLIGHT)
         return sizes, {date for note, date in recent if is_used(note, date)}
 
+    def finishing(self, now: datetime) -> list[str]:
+        """Dates of the backups that may be copying the cluster's secrets: sent, and not entered yet."""
+        sizes, dates = self.in_use(now)
+        open_dates = (
+            date for date in sorted(dates) if names.backup_entry_key(self._cluster, date) not in sizes
+        )
+        return [date for date in open_dates if (claim := self._claim_at(date)) and claim.sent]
+
     def require_complete(self, keys: Collection[str], index: BackupIndex, in_flight: Collection[str]) -> None:
         """Raise TemporaryError when a list of the bucket lacks an object that exists and without which a
         backup counts as lost, or as none. keys: the list. index: of the backups' own entries."""

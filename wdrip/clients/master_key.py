@@ -20,6 +20,10 @@ PARALLEL_READS = 8
 _log = getLogger(__name__)
 
 
+class WrongKeyError(InvalidInput):
+    """A key file is intact, and lacks the key that the bucket is sealed with."""
+
+
 def bucket_keys(bucket: Bucket) -> KeyIndex | None:
     """The keys that the bucket names, or else those of its sealed objects; None if it has no key yet."""
     try:
@@ -56,12 +60,12 @@ def active_key(
             return keys.select(fingerprint)
     difference = f"is sealed with key {' or '.join(index.active)}, the file has {', '.join(keys.ids)}"
     if set(keys.ids) & set(index.fingerprints(KeyState.RETIRED)):
-        raise InvalidInput(
+        raise WrongKeyError(
             field,
             f"{source} is from before a rotation: bucket {bucket} {difference}",
             "use the key file that `wdrip key rotate` wrote, or a copy that was exported after it",
         )
-    raise InvalidInput(
+    raise WrongKeyError(
         field,
         f"{source} is not the key of bucket {bucket}: the bucket {difference}",
         "use this bucket's key file: the saved copy, or the file of a worker that has it",
@@ -127,7 +131,8 @@ def not_generated(path: Path) -> InvalidInput:
     return InvalidInput(
         FIELD,
         f"{path} is missing, and a key that was generated in a container would be lost with the container",
-        "run `wdrip key create` on the host (or restore the saved copy), and mount the file",
+        "run `wdrip key create` on the host, or restore the saved copy if the bucket has clusters; then "
+        "mount the file",
     )
 
 

@@ -1,0 +1,376 @@
+"""`wdrip key`: the encryption key that opens the clusters and backups of a bucket."""
+
+import asyncio
+import sys
+from collections.abc import Sequence
+from contextlib import suppress
+from datetime import UTC, datetime
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import click
+
+from starters.log import log
+from starters.options import in_context, output
+from starters.run import DONE, FAILED, run, say
+from wdrip.errors import InvalidInput, PermanentError, WdripError
+from wdrip.leaving import leave
+
+if TYPE_CHECKING:
+    from wdrip.clients.key_rotation import Resealed
+    from wdrip.clients.oss import Bucket
+    from wdrip.models.keys import KeyIndex
+    from wdrip.models.provider_config import Provider, WdripConfig
+
+_MAX_LINES = 10
+"""Objects that are named one by one."""
+
+
+@click.group(name="key")
+@in_context
+def command() -> None:
+    """Create, save, verify and rotate the encryption key. Without it no cluster can be recovered."""
+
+
+@command.command(name="create", short_help="create the key of a new bucket")
+@click.option("--replace", is_flag=True, help="Replace a lost key with which nothing is sealed.")
+@in_context
+def create(replace: bool) -> None:
+    """Create the key file (`encryptionKeyFile`) and record its fingerprint in the bucket.
+
+    An existing file is never overwritten: a bucket without a key takes the one in that file.
+    """
+    from wdrip.clients import master_key
+    from wdrip.clients.key_index import update_index
+    from wdrip.models.keys import KeyIndex
+    from wdrip.security.key_file import is_missing
+    from wdrip.security.sealing import load_key, make_key
+
+    _, provider, bucket = _open()
+    path = provider.encryption_key_file
+    if not is_missing(path):
+        load_key(provider)
+    elif not replace:
+        master_key.require_keyless(path, bucket)
+    if replace and (sealed := master_key.sealed_objects(bucket)):
+        problem = f"bucket {bucket.name} has sealed secrets, such as {sealed[0]}, and a new key opens none"
+        raise InvalidInput("--replace", problem, "restore the saved key file, or run `wdrip key rotate`")
+    bucket.ensure()
+    if created := make_key(path):
+        print(master_key.creation_notice(path))
+    if replace:
+        update_index(bucket, lambda _: KeyIndex.of([load_key(provider).id]))
+    fingerprint = master_key.sealing_key(provider, bucket).id
+    print(
+        f"bucket {bucket.name} uses key {fingerprint}" + ("" if created else f" of the existing file {path}")
+    )
+
+
+@command.command(name="show", short_help="compare the key file with the bucket")
+@output()
+@in_context
+def show(output: str) -> None:
+    """Show the fingerprints of the keys in the key file and in the bucket; never a key itself.
+
+    The exit code is 2 if the file is missing or damaged, or lacks the key that the bucket is sealed with.
+    """
+    from starters.view.documents import TABLES, document
+    from starters.view.tables import table
+    from wdrip.clients.key_index import key_reminders
+    from wdrip.clients.master_key import active_key, bucket_keys
+    from wdrip.models.keys import KeyIndex
+    from wdrip.security.sealing import load_key
+
+    _, provider, bucket = _open()
+    path, index = provider.encryption_key_file, bucket_keys(bucket)
+    in_file: list[str] = []
+    problem: InvalidInput | None = None
+    try:
+        keys = load_key(provider)
+        in_file = keys.ids
+        if index is not None:
+            active_key(keys, index, path, bucket.name)
+    except InvalidInput as error:
+        if index is None:
+            raise _or_create(error, path) from None
+        problem = error
+    known = {key.fingerprint: key for key in (index or KeyIndex()).keys}
+    rows = [
+        {
+            "fingerprint": fingerprint,
+            "state": str(key.state) if (key := known.get(fingerprint)) else "unused",
+            "inFile": fingerprint in in_file,
+            "verifiedAt": f"{key.verified_at:%Y-%m-%dT%H:%M:%SZ}" if key and key.verified_at else None,
+        }
+        for fingerprint in dict.fromkeys([*known, *in_file])
+    ]
+    reminders = key_reminders(bucket)
+    if output in TABLES:
+        cells = [
+            (
+                f"{row['fingerprint']}",
+                f"{row['state']}",
+                "yes" if row["inFile"] else "no",
+                f"{row['verifiedAt'] or 'never'}",
+            )
+            for row in rows
+        ]
+        print(f"key file: {path}\nbucket:   {bucket.name}")
+        print(table(("FINGERPRINT", "STATE", "IN-FILE", "COPY-VERIFIED"), cells, output))
+        for reminder in reminders:
+            log(f"warning: {reminder}")
+    else:
+        shown = {"file": str(path), "bucket": bucket.name, "keys": rows, "reminders": reminders}
+        print(document("EncryptionKey", shown, output))
+    if problem is not None:
+        raise problem
+
+
+@command.command(name="export", short_help="write a copy of the key file")
+@click.argument("file", required=False)
+@click.option("-w", "--write", metavar="FILE", help="The same as FILE.")
+@in_context
+def export(file: str | None, write: str | None) -> None:
+    """Write all keys to the new file FILE (mode 0600), or with `-` to standard output.
+
+    The copy is itself a key file. Store it on another machine, and not in the bucket.
+    """
+    from wdrip.clients.master_key import WrongKeyError, require_key
+    from wdrip.security.key_file import create_file
+    from wdrip.security.sealing import load_key
+
+    if file and write:
+        raise click.UsageError("name one file")
+    name = file or write
+    if name is None and sys.stdout.isatty():
+        raise click.UsageError("name a file, or write - to show the key on this terminal")
+    _, provider, bucket = _open()
+    keys = load_key(provider)
+    try:
+        require_key(provider, bucket)
+    except WrongKeyError:
+        raise
+    except WdripError as error:
+        log(f"warning: the key could not be compared with the bucket: {error}")
+    if name in (None, "-"):
+        print(keys.text(), end="")
+        return
+    target = Path(str(name)).expanduser()
+    try:
+        if not create_file(target, keys):
+            raise InvalidInput("FILE", f"{target} exists", "name a new file")
+    except OSError as error:
+        raise InvalidInput(
+            "FILE", f"{target} cannot be written ({error.strerror})", "name another file"
+        ) from None
+    print(
+        f"wrote key {', '.join(keys.ids)} to {target}. Store it on another machine, then check that copy "
+        "with `wdrip key verify FILE`"
+    )
+
+
+@command.command(name="verify", short_help="prove that a saved copy opens everything")
+@click.argument("file")
+@in_context
+def verify(file: str) -> int:
+    """Prove that the saved copy FILE (`-`: standard input) opens every cluster and backup of the bucket.
+
+    Second copies are included. Needs neither Temporal nor the configured key file. Success is recorded in the
+    bucket, and `wdrip status` stops reminding.
+    """
+    from wdrip.clients.key_verification import verify_keys
+    from wdrip.clients.master_key import active_key, bucket_keys
+    from wdrip.clients.second_copies import second_bucket
+    from wdrip.models.provider_config import permission_warnings
+    from wdrip.security.key_file import MAX_FILE_BYTES, parse_keys, read_keys
+
+    _, provider, bucket = _open()
+    path, is_original = Path(file).expanduser(), False
+    if file == "-":
+        source = "standard input"
+        keys = parse_keys(sys.stdin.buffer.read(MAX_FILE_BYTES + 1), source, "FILE")
+    else:
+        source, keys = str(path), read_keys(path, "FILE")
+        with suppress(OSError):
+            is_original = path.samefile(provider.encryption_key_file)
+        if path.is_file() and not is_original:
+            for warning in permission_warnings(path, path.stat().st_mode):
+                log(f"warning: {warning}")
+    index = bucket_keys(bucket)
+    if index is None:
+        raise InvalidInput(
+            "bucketName", f"bucket {bucket.name} has no key yet", "run `wdrip key create` first"
+        )
+    active_key(keys, index, source, bucket.name, "FILE")
+    result = verify_keys(keys, bucket, partial(second_bucket, provider))
+    lacking = [fingerprint for fingerprint in index.required if fingerprint not in keys.ids]
+    unopened = result.unopened or [f"{source} lacks key {name}; export the key again" for name in lacking]
+    opened = (
+        f"{_count(result.clusters, 'cluster')}, {_count(result.backups, 'backup')} and "
+        f"{_count(result.copies, 'second copy', 'second copies')} of bucket {bucket.name}"
+    )
+    for line in _shortened([*unopened, *result.damaged]):
+        say(line)
+    if unopened:
+        raise PermanentError(f"{source} is not proven to open everything; it opens {opened}")
+    print(f"{source} opens {'what is intact' if result.damaged else 'everything'}: {opened}")
+    if is_original:
+        log("warning: this is the key file itself, not a saved copy; `wdrip status` continues to remind you")
+    else:
+        _record_verified(bucket, index, keys.ids)
+    return FAILED if result.damaged else DONE
+
+
+@command.command(name="rotate", short_help="replace the key, and reseal everything")
+@click.option(
+    "--add-only", is_flag=True, help="Stop after adding the new key, to save and distribute it first."
+)
+@click.option("--abort", is_flag=True, help="Withdraw a new key that has sealed nothing yet.")
+@click.option(
+    "--timeout",
+    metavar="SECONDS",
+    type=click.FloatRange(min=0),
+    default=120,
+    show_default=True,
+    help="How long to wait for workers to have the new key, and for running backups.",
+)
+@click.option(
+    "--ignore-other-installations",
+    is_flag=True,
+    help="Continue although another Temporal namespace manages clusters of the bucket: you have checked that "
+    "its workers have the new key.",
+)
+@in_context
+def rotate(add_only: bool, abort: bool, timeout: float, ignore_other_installations: bool) -> None:
+    """Add a new key to the key file and, once every running worker has it, reseal all secrets with it.
+
+    An interrupted rotation continues when it is run again. The old keys stay in the file. The clusters'
+    certificate authorities do not change.
+    """
+    from wdrip.clients.key_rotation import Rotation, abort_rotation
+    from wdrip.clients.second_copies import second_bucket
+
+    if add_only and abort:
+        raise click.UsageError("write either --add-only or --abort")
+    config, provider, bucket = _open()
+    if abort:
+        print(f"key {abort_rotation(bucket)} is withdrawn; it has sealed nothing")
+        return
+    path, workers = provider.encryption_key_file, partial(_workers, config)
+    rotation = Rotation(provider, bucket, partial(second_bucket, provider), workers, log, timeout)
+    with rotation.exclusive():
+        if not add_only:
+            # Before anything changes: without Temporal, the workers are unknown.
+            workers()
+            if not ignore_other_installations:
+                _require_one_installation(config, bucket)
+        fingerprint, generated = rotation.add_key()
+        if generated:
+            print(
+                f"added key {fingerprint} to {path}. No saved copy has it, and once it seals, no cluster "
+                "can be recovered without it: run `wdrip key export FILE` and `wdrip key verify FILE` again",
+                flush=True,
+            )
+        else:
+            print(f"continuing the rotation to key {fingerprint}", flush=True)
+        if add_only:
+            print(f"copy {path} to every worker, then run `wdrip key rotate`")
+            return
+        rotation.activate(fingerprint)
+        _print_resealed(rotation.reseal(fingerprint), fingerprint, bucket)
+
+
+def _open() -> tuple["WdripConfig", "Provider", "Bucket"]:
+    from starters.client.session import load_config, open_bucket
+
+    config = load_config()
+    provider = config.provider()
+    return config, provider, open_bucket(provider)
+
+
+def _or_create(error: InvalidInput, path: Path) -> InvalidInput:
+    """A missing file is no loss while the bucket has no key."""
+    from wdrip.security.key_file import is_missing
+
+    if not is_missing(path):
+        return error
+    return InvalidInput(
+        error.field, f"{error.problem}, and the bucket has no key yet", "run `wdrip key create`"
+    )
+
+
+def _record_verified(bucket: "Bucket", index: "KeyIndex", fingerprints: list[str]) -> None:
+    from wdrip.clients.key_index import update_index
+
+    try:
+        update_index(bucket, lambda latest: (latest or index).with_verified(fingerprints, datetime.now(UTC)))
+    except WdripError as error:
+        log(f"warning: the result was not recorded, so `wdrip status` continues to remind you: {error}")
+
+
+def _workers(config: "WdripConfig") -> dict[str, bool]:
+    """See `wdrip.clients.key_rotation.ListWorkers`."""
+    from starters.client.temporal import rpc_errors_in_words
+    from wdrip.clients.temporal import connect_service
+    from wdrip.clients.worker_deployment import describe_queue
+
+    async def ask() -> dict[str, bool]:
+        queue, now = await describe_queue(await connect_service(config)), datetime.now(UTC)
+        # In order of time: an identity may be listed once for each version that it ran.
+        return {
+            worker.identity: worker.until > now for worker in sorted(queue.workers, key=lambda it: it.until)
+        }
+
+    with rpc_errors_in_words():
+        return asyncio.run(ask())
+
+
+def _require_one_installation(config: "WdripConfig", bucket: "Bucket") -> None:
+    """Raise InvalidInput if a cluster is managed by workers that this Temporal namespace does not list."""
+    from starters.client.session import list_records
+    from wdrip.clients.owners import find_owner
+    from wdrip.clients.temporal import is_this_installation
+
+    for record in list_records(bucket)[0]:
+        owner = find_owner(bucket, record.uid)
+        if owner is not None and not is_this_installation(config, owner):
+            raise InvalidInput(
+                "temporal",
+                f"cluster {record.name} is managed by another installation ({owner.installation}), whose "
+                "workers cannot be listed from here",
+                "run `wdrip key rotate --add-only`, copy the key file to those workers, then run "
+                "`wdrip key rotate --ignore-other-installations`",
+            )
+
+
+def _print_resealed(result: "Resealed", fingerprint: str, bucket: "Bucket") -> None:
+    from wdrip.clients.key_index import key_reminders
+
+    print(f"bucket {bucket.name} is sealed with key {fingerprint}: {_count(result.count, 'object')} resealed")
+    if result.left:
+        print(
+            f"{_count(len(result.left), 'object')} not resealed; the old keys stay in the file to open them:"
+        )
+        for line in _shortened([f"{url}: {reason}" for url, reason in result.left.items()]):
+            print(f"  {line}")
+    for reminder in key_reminders(bucket):
+        log(f"warning: {reminder}")
+
+
+def _shortened(lines: list[str]) -> list[str]:
+    more = len(lines) - _MAX_LINES
+    return [*lines[:_MAX_LINES], f"and {more} more"] if more > 0 else lines
+
+
+def _count(number: int, singular: str, plural: str = "") -> str:
+    return f"{number} {singular if number == 1 else plural or f'{singular}s'}"
+
+
+def main(argv: Sequence[str] | None = None) -> int:
+    """Run the verb with `argv` and give its exit code."""
+    return run(command, argv, name="wdrip key")
+
+
+if __name__ == "__main__":
+    leave(main())

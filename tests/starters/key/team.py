@@ -1,0 +1,200 @@
+"""A team's machine and bucket, filled as wdrip 0.3.0 leaves it: sealed objects and no key index."""
+
+import os
+import queue
+import subprocess
+import sys
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from pathlib import Path
+from uuid import uuid4
+
+import yaml
+
+from starters.local.access import write_access
+from tests.localcloud.running import RunningCloud
+from tests.wdrip.backup_entries import entry
+from tests.world.guide import guide_config
+from wdrip import names
+from wdrip.clients.backup_store import BackupStore
+from wdrip.clients.oss import Bucket
+from wdrip.clients.second_copies import second_bucket
+from wdrip.models.backup import SecondCopy
+from wdrip.models.cluster import ClusterRecord, Phase, Versions
+from wdrip.models.provider_config import Provider, WdripConfig
+from wdrip.security.sealing import MasterKey, key_from, make_key, seal, sealed_with, unseal
+
+ROOT = Path(__file__).parents[3]
+DATE = "20260101-0000"
+REGION = "cn-hangzhou"
+
+
+@dataclass
+class Team:
+    home: Path
+    cloud: RunningCloud
+    address: str
+    bucket_name: str
+
+    @classmethod
+    def new(cls, home: Path, cloud: RunningCloud, address: str, bucket_name: str = "") -> "Team":
+        team = cls(home, cloud, address, bucket_name or f"keys-{uuid4().hex[:12]}")
+        write_access(team.config, "local", cloud.context.state_dir, address, team.key_file)
+        document = yaml.safe_load(team.config.read_text(encoding="utf-8"))
+        document["providers"][0]["provider"]["value"]["bucketName"] = team.bucket_name
+        team.config.write_text(yaml.safe_dump(document), encoding="utf-8")
+        return team
+
+    def another_machine(self, name: str = "other") -> "Team":
+        """The same bucket and Temporal server, and no key file."""
+        return self.new(self.home.with_name(name), self.cloud, self.address, self.bucket_name)
+
+    @property
+    def config(self) -> Path:
+        return self.home / ".wdrip" / "config"
+
+    @property
+    def key_file(self) -> Path:
+        return self.home / ".wdrip" / "encryption.key"
+
+    @property
+    def keys(self) -> MasterKey:
+        return key_from(self.key_file)
+
+    @property
+    def provider(self) -> Provider:
+        return WdripConfig.load({"WDRIP_CONFIG": str(self.config)}).provider()
+
+    @property
+    def bucket(self) -> Bucket:
+        return Bucket(self.provider)
+
+    @property
+    def copies(self) -> Bucket:
+        return second_bucket(self.provider, f"{self.bucket_name}-copies", REGION)
+
+    def fill(self) -> "Team":
+        """Cluster `prod` during a recovery, with a copied backup; a backup of the deleted `gone`."""
+        make_key(self.key_file)
+        self.add_cluster("prod")
+        self.add_backup("prod", copied=True)
+        staged = names.staged_secrets_key("prod", "a1")
+        self.bucket.put(staged, seal(b"staged", self.keys, staged))
+        self.bucket.put(names.former_secrets_key("prod", "a1"), self.sealed("prod", b"former"))
+        self.add_backup("gone")
+        return self
+
+    def sealed(self, cluster: str, content: bytes, key: MasterKey | None = None) -> bytes:
+        return seal(content, key or self.keys, names.secrets_key(cluster))
+
+    def add_cluster(self, name: str, key: MasterKey | None = None) -> None:
+        now = datetime.now(UTC)
+        record = ClusterRecord(
+            name=name,
+            uid=f"uid-{name}",
+            provider=self.provider.key,
+            region=REGION,
+            phase=Phase.RUNNING,
+            config=guide_config(name),
+            asked=Versions(kubernetes="1.20.2", etcd="3.4.23", runtime="containerd 1.6.20"),
+            created=now,
+            updated=now,
+        )
+        bucket = self.bucket
+        bucket.ensure()
+        bucket.put(names.cluster_key(name), record.model_dump_json(by_alias=True).encode())
+        bucket.put(names.secrets_key(name), self.sealed(name, name.encode(), key))
+
+    def add_backup(
+        self, name: str, date: str = DATE, *, copied: bool = False, key: MasterKey | None = None
+    ) -> None:
+        now, copy = datetime.now(UTC), None
+        sealed = self.sealed(name, f"{name} at {date}".encode(), key)
+        self.bucket.ensure()
+        self.bucket.put(names.backup_secrets_key(name, date), sealed)
+        if copied:
+            copy = SecondCopy(bucket=self.copies.name, region=REGION, due_since=now, copied_at=now)
+            self.copies.ensure()
+            self.copies.put(names.backup_secrets_key(name, date), sealed)
+            self.copies.put(names.backup_key(name, date), b"snapshot")
+        made = entry(date, name=name, key_id=sealed_with(sealed), second_copy=copy)
+        BackupStore(self.bucket, name).enter(made)
+
+    def objects(self) -> dict[tuple[str, str], bytes]:
+        """Everything in both buckets, by bucket and key."""
+        return {
+            (bucket.name, found.key): bucket.get(found.key) or b""
+            for bucket in (self.bucket, self.copies)
+            for found in bucket.list("")
+        }
+
+    def state(self) -> object:
+        """What a refused command must leave as it is."""
+        return self.objects(), {path.name: path.read_bytes() for path in self.key_file.parent.iterdir()}
+
+    def sealed_objects(self) -> dict[tuple[str, str], bytes]:
+        return {place: content for place, content in self.objects().items() if place[1].endswith(".sealed")}
+
+    def fingerprints(self) -> set[str]:
+        """Of the keys that objects are sealed with."""
+        return {sealed_with(content) for content in self.sealed_objects().values()}
+
+    def secrets(self, keys: MasterKey | None = None) -> dict[str, bytes]:
+        """What every sealed object contains, opened as the activities open it."""
+        opened = {}
+        for (bucket, key), content in self.sealed_objects().items():
+            cluster = key.split("/")[2].removesuffix(".sealed")
+            purpose = key if "staged" in key else names.secrets_key(cluster)
+            opened[bucket.removeprefix(self.bucket_name) + key] = unseal(content, keys or self.keys, purpose)
+        return opened
+
+    @contextmanager
+    def worker(self, **environment: str) -> Iterator["Worker"]:
+        """`python -m worker` on this machine."""
+        base = {"HOME": str(self.home), "TEMPORAL_ADDRESS": self.address, "PATH": os.environ["PATH"]}
+        with subprocess.Popen(
+            [sys.executable, "-m", "worker"],
+            cwd=ROOT,
+            env=base | environment,
+            stderr=subprocess.PIPE,
+            text=True,
+        ) as process:
+            worker = Worker(process)
+            try:
+                yield worker
+            finally:
+                process.kill()
+                worker.reader.join()
+
+
+class Worker:
+    """A worker's process and its log."""
+
+    def __init__(self, process: "subprocess.Popen[str]") -> None:
+        self.process = process
+        self.log = list[str]()
+        self._lines = queue.Queue[str | None]()
+        self.reader = threading.Thread(target=self._read)
+        self.reader.start()
+
+    def line_with(self, text: str) -> str:
+        """The next line of the log that has this text."""
+        while (line := self._lines.get(timeout=100)) is not None:
+            if text in line:
+                return line
+        raise AssertionError(f"the worker ended without logging `{text}`: {self.log}")
+
+    def _read(self) -> None:
+        for line in self.process.stderr or ():
+            self.log.append(line)
+            self._lines.put(line)
+        self._lines.put(None)
+
+
+def error_line(stderr: str) -> str:
+    """The command's one error."""
+    (line,) = (line for line in stderr.splitlines() if line.startswith("wdrip: "))
+    return line

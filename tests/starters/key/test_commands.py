@@ -1,0 +1,212 @@
+"""`wdrip key create`, `show`, `export` and `verify` against the local cloud's OSS."""
+
+import io
+import json
+import sys
+
+import pytest
+
+from starters import get, key
+from tests.starters.key.team import DATE, Team, error_line
+from wdrip import names
+from wdrip.clients.key_index import key_reminders, read_index
+from wdrip.clients.master_key import first_key, require_key, sealing_key
+from wdrip.errors import InvalidInput
+from wdrip.models.provider_config import WdripConfig
+from wdrip.security.sealing import MasterKey, key_from, make_key
+
+OTHER = MasterKey(bytes(range(32)))
+
+
+def exported(team, name="saved.key"):
+    assert key.main(["export", str(team.home / name)]) == 0
+    return team.home / name
+
+
+def test_create_says_where_the_key_is_and_what_is_lost_without_it(team: Team, capsys):
+    assert key.main(["create"]) == 0
+    said = capsys.readouterr().out
+    assert str(team.key_file) in said
+    assert "no recovery" in said
+    assert "wdrip key export FILE" in said
+    assert team.key_file.stat().st_mode & 0o777 == 0o600
+    assert read_index(team.bucket).active == [team.keys.id]
+    assert all(team.keys.text().strip().encode() not in content for content in team.objects().values())
+
+
+def test_create_again_changes_nothing(team: Team, capsys):
+    assert key.main(["create"]) == 0
+    before = team.state()
+    assert key.main(["create"]) == 0
+    assert "of the existing file" in capsys.readouterr().out
+    assert team.state() == before
+
+
+@pytest.mark.parametrize("arguments", [[], ["--replace"]])
+def test_create_refuses_a_bucket_with_sealed_secrets(team: Team, capsys, arguments):
+    team.fill().key_file.unlink()
+    before = team.state()
+    assert key.main(["create", *arguments]) == 2
+    assert "restore" in error_line(capsys.readouterr().err)
+    assert team.state() == before
+
+
+def test_a_lost_key_that_sealed_nothing_is_replaced_only_on_request(team: Team, capsys):
+    assert key.main(["create"]) == 0
+    lost = team.keys.id
+    team.key_file.unlink()
+    assert key.main(["create"]) == 2
+    assert f"has key {lost}" in error_line(capsys.readouterr().err)
+    assert not team.key_file.exists()
+    assert key.main(["create", "--replace"]) == 0
+    assert read_index(team.bucket).active == [team.keys.id] != [lost]
+
+
+def test_a_first_create_that_generates_the_key_says_so(team: Team):
+    team.bucket.ensure()
+    said = []
+    assert first_key(team.provider, team.bucket, said.append) == team.keys
+    first_key(team.provider, team.bucket, said.append)
+    (notice,) = said
+    assert str(team.key_file) in notice
+    assert "no recovery" in notice
+
+
+def test_the_image_generates_no_key_and_names_the_command_that_does(team: Team):
+    team.bucket.ensure()
+    provider = WdripConfig.load({"WDRIP_CONFIG": str(team.config), "WDRIP_GENERATE_KEY": "0"}).provider()
+    with pytest.raises(InvalidInput, match="`wdrip key create`"):
+        first_key(provider, team.bucket)
+    assert not team.key_file.exists()
+
+
+@pytest.mark.parametrize("bucket_of", ["this version", "0.3.0", "0.3.0 with only backups"])
+def test_a_second_key_cannot_seal_into_the_bucket(team: Team, bucket_of):
+    make_key(team.key_file)
+    if bucket_of == "this version":
+        assert key.main(["create"]) == 0
+    elif bucket_of == "0.3.0":
+        team.add_cluster("prod")
+    else:
+        team.add_backup("gone")
+    other, before = team.another_machine(), team.objects()
+    make_key(other.key_file)
+    with pytest.raises(InvalidInput, match=f"sealed with key {team.keys.id}, the file has {other.keys.id}"):
+        sealing_key(other.provider, other.bucket)
+    assert team.objects() == before
+    assert sealing_key(team.provider, team.bucket).id == team.keys.id
+
+
+@pytest.mark.parametrize("content", [b"{", b'{"keys": "of a newer version"}'])
+def test_a_recovery_does_not_depend_on_a_readable_key_index(team: Team, content):
+    team.fill().bucket.put(names.key_index_key(1), content)
+    assert require_key(team.provider, team.bucket) == team.keys
+    assert sealing_key(team.provider, team.bucket) == team.keys
+    assert team.bucket.get(names.key_index_key(1)) == content
+
+
+@pytest.mark.parametrize(
+    ("text", "problem"),
+    [("", "is empty"), (OTHER.text()[:30], "is truncated"), (OTHER.text(), "is not the key of bucket")],
+    ids=["empty", "truncated", "another bucket's"],
+)
+def test_a_bad_key_file_gets_one_line_and_changes_nothing(team: Team, capsys, text, problem):
+    team.fill().key_file.write_text(text, encoding="ascii")
+    before = team.state()
+    for arguments in (["create"], ["show"], ["export", "-"], ["verify", str(team.key_file)], ["rotate"]):
+        assert key.main(arguments) == 2, arguments
+        said = capsys.readouterr()
+        assert f"{team.key_file} {problem}" in error_line(said.err)
+        assert OTHER.text()[:30] not in said.out + said.err
+        assert team.state() == before
+
+
+def test_a_key_file_that_others_can_read_gets_a_warning(team: Team, capsys):
+    team.fill().key_file.chmod(0o644)
+    assert get.main(["-r", "backup", "-n", "prod"]) == 0
+    assert f"run `chmod 600 {team.key_file}`" in capsys.readouterr().err
+
+
+def test_show_compares_file_and_bucket_and_writes_nothing(team: Team, capsys):
+    team.fill().key_file.write_text(team.keys.adding(OTHER).text(), encoding="ascii")
+    before = team.state()
+    assert key.main(["show", "-o", "json"]) == 0
+    assert json.loads(capsys.readouterr().out)["keys"] == [
+        {"fingerprint": team.keys.id, "state": "active", "inFile": True, "verifiedAt": None},
+        {"fingerprint": OTHER.id, "state": "unused", "inFile": True, "verifiedAt": None},
+    ]
+    assert team.state() == before
+
+
+def test_show_names_the_needed_key_when_the_file_is_missing(team: Team, capsys):
+    needed = team.fill().keys.id
+    team.key_file.unlink()
+    assert key.main(["show"]) == 2
+    assert capsys.readouterr().out.splitlines()[-1].split() == [needed, "active", "no", "never"]
+
+
+def test_export_writes_a_private_key_file_and_overwrites_nothing(team: Team, capsys):
+    saved = exported(team.fill())
+    assert (key_from(saved), saved.stat().st_mode & 0o777) == (team.keys, 0o600)
+    saved.write_text("something else", encoding="ascii")
+    assert key.main(["export", "-w", str(saved)]) == 2
+    assert saved.read_text(encoding="ascii") == "something else"
+    assert sorted(path.name for path in team.home.iterdir()) == [".wdrip", "saved.key"]
+    capsys.readouterr()
+    assert key.main(["export", "-"]) == 0
+    assert capsys.readouterr().out == team.keys.text()
+
+
+def test_the_reminder_ends_when_a_saved_copy_was_verified(team: Team, capsys):
+    assert key_reminders(team.bucket) == []
+    saved = exported(team.fill())
+    assert key.main(["verify", str(team.key_file)]) == 0
+    (reminder,) = key_reminders(team.bucket)
+    assert "`wdrip key verify FILE`" in reminder, "the key file itself is no saved copy"
+    team.key_file.unlink()
+    capsys.readouterr()
+    assert key.main(["verify", str(saved)]) == 0
+    assert "opens everything: 1 cluster, 2 backups and 1 second copy" in capsys.readouterr().out
+    assert key_reminders(team.bucket) == []
+    before = team.objects()
+    assert key.main(["verify", str(saved)]) == 0
+    assert team.objects() == before
+
+
+def test_verify_reads_standard_input(team: Team, monkeypatch):
+    monkeypatch.setattr(sys, "stdin", io.TextIOWrapper(io.BytesIO(team.fill().keys.text().encode())))
+    assert key.main(["verify", "-"]) == 0
+    assert key_reminders(team.bucket) == []
+
+
+@pytest.mark.parametrize("where", ["cluster", "backup", "second copy"])
+def test_verify_fails_if_one_object_needs_another_key(team: Team, capsys, where):
+    saved = exported(team.fill())
+    bucket = team.copies if where == "second copy" else team.bucket
+    place = names.secrets_key("prod") if where == "cluster" else names.backup_secrets_key("prod", DATE)
+    bucket.put(place, team.sealed("prod", b"secrets", OTHER))
+    assert key.main(["verify", str(saved)]) == 1
+    assert f"oss://{bucket.name}/{place} is sealed with key {OTHER.id}" in capsys.readouterr().err
+    assert key_reminders(team.bucket)
+
+
+def test_verify_does_not_take_a_missing_second_bucket_for_an_empty_one(team: Team, capsys):
+    saved = exported(team.fill())
+    for found in list(team.copies.list("")):
+        team.copies.delete(found.key)
+    team.copies._oss.delete_bucket()
+    assert key.main(["verify", str(saved)]) == 1
+    assert f"in bucket {team.copies.name} cannot be read" in capsys.readouterr().err
+
+
+def test_verify_decrypts_and_names_what_is_damaged_or_missing(team: Team, capsys):
+    saved = exported(team.fill())
+    swapped = names.backup_secrets_key("gone", DATE)
+    team.bucket.put(swapped, team.sealed("prod", b"sealed with the right key for another cluster"))
+    team.bucket.delete(names.backup_secrets_key("prod", DATE))
+    team.bucket.delete(names.secrets_key("prod"))
+    assert key.main(["verify", str(saved)]) == 1
+    said = capsys.readouterr().err
+    assert f"{swapped} is damaged" in said
+    assert f"{names.backup_secrets_key('prod', DATE)} is missing" in said
+    assert f"{names.secrets_key('prod')} is missing" in said

@@ -1,0 +1,253 @@
+"""`wdrip key rotate` against the local cloud's OSS and a Temporal server."""
+
+import base64
+import itertools
+import multiprocessing
+import shutil
+import signal
+from datetime import UTC, datetime, timedelta
+from functools import partial
+from uuid import uuid4
+
+import pytest
+
+from starters import key
+from tests.starters.key import killed
+from tests.starters.key.team import DATE, Team, error_line
+from tests.wdrip.backup_entries import entry
+from tests.world.world import World
+from wdrip import names
+from wdrip.clients import secrets_lock
+from wdrip.clients.backup_store import BackupStore
+from wdrip.clients.key_index import key_reminders, read_index
+from wdrip.clients.key_rotation import Rotation
+from wdrip.clients.master_key import sealing_key, usable_fingerprints
+from wdrip.clients.oss import Bucket
+from wdrip.clients.owners import write_owner
+from wdrip.clients.second_copies import second_bucket
+from wdrip.clients.secrets_lock import rotation_lock, writing_secrets
+from wdrip.errors import TemporaryError
+from wdrip.models.backup_request import Sent
+from wdrip.models.owner import Owner
+from wdrip.security.sealing import MasterKey, key_from, sealed_with
+
+
+def as_released_code_reads(path):
+    return MasterKey(base64.b64decode(path.read_text(encoding="ascii"), validate=False))
+
+
+def rotation_on(team):
+    return Rotation(team.provider, team.bucket, partial(second_bucket, team.provider), dict, print, 0)
+
+
+def test_everything_is_resealed_with_the_new_key_and_has_the_same_content(team: Team, capsys):
+    old, secrets, saved = team.fill().keys, team.secrets(), team.home / "saved.key"
+    assert key.main(["export", str(saved)]) == key.main(["verify", str(saved)]) == 0
+
+    assert key.main(["rotate"]) == 0
+
+    new = MasterKey(team.keys.key)
+    assert team.keys.ids == [new.id, old.id]
+    assert team.secrets(new) == secrets
+    assert sealing_key(team.provider, team.bucket).id == new.id
+    assert "6 objects resealed" in capsys.readouterr().out
+    assert not [place for _, place in team.objects() if "/locks/" in place]
+    (reminder,) = key_reminders(team.bucket)
+    assert "new encryption key" in reminder
+    assert key.main(["verify", str(saved)]) == 2
+    assert "is from before a rotation" in error_line(capsys.readouterr().err)
+    assert key.main(["export", f"{saved}.2"]) == key.main(["verify", f"{saved}.2"]) == 0
+    assert key_reminders(team.bucket) == []
+
+
+def test_backups_from_before_a_rotation_stay_usable_with_the_new_key_alone(team: Team):
+    team.fill()
+    assert key.main(["rotate"]) == 0
+    team.key_file.write_text(MasterKey(team.keys.key).text(), encoding="ascii")
+    assert BackupStore(team.bucket, "prod").entry(DATE).key_id in usable_fingerprints(
+        team.provider, team.bucket
+    )
+
+
+@pytest.mark.timeout(600)
+def test_a_rotation_that_is_killed_after_any_write_loses_nothing_and_is_finished_by_the_next(
+    team: Team, monkeypatch
+):
+    processes = multiprocessing.get_context("forkserver")
+    processes.set_forkserver_preload([killed.__name__])
+    for writes in itertools.count(1):
+        victim = Team.new(team.home.with_name(f"killed-{writes}"), team.cloud, team.address).fill()
+        old, secrets = victim.keys.id, victim.secrets()
+        process = processes.Process(target=killed.rotate_until_killed, args=(str(victim.config), writes))
+        process.start()
+        process.join()
+        if process.exitcode == 0:
+            break
+        assert process.exitcode == -signal.SIGKILL
+        assert victim.secrets() == secrets, writes
+        assert sealing_key(victim.provider, victim.bucket).id in victim.keys.ids
+        monkeypatch.setenv("WDRIP_CONFIG", str(victim.config))
+        assert key.main(["rotate", "--timeout", "0"]) == 0, writes
+        assert victim.secrets(MasterKey(victim.keys.key)) == secrets, writes
+        assert victim.keys.id != old
+        assert not read_index(victim.bucket).rotating_to
+        assert sorted(path.name for path in victim.key_file.parent.iterdir()) == ["config", "encryption.key"]
+    assert writes > 25
+
+
+def test_nothing_is_resealed_while_a_worker_runs_that_does_not_report_its_keys(
+    team: Team, backend, monkeypatch, capsys
+):
+    """As those of 0.3.0, which must still be able to read a key file that they share with the command."""
+    monkeypatch.setattr(names, "TASK_QUEUE", f"wdrip-{uuid4().hex}")
+    old, sealed = team.fill().keys, team.sealed_objects()
+    with backend.worker(names.TASK_QUEUE, World()):
+        config = key._open()[0]
+        while not key._workers(config):
+            pass
+        assert key.main(["rotate", "--timeout", "0"]) == 1
+    said = error_line(capsys.readouterr().err)
+    assert "@test wdrip/" in said
+    assert "run `wdrip key rotate` again" in said
+    assert team.sealed_objects() == sealed
+    assert len(team.keys.ids) == 2
+    assert as_released_code_reads(team.key_file) == old
+    assert sealing_key(team.provider, team.bucket).id == old.id
+    assert "is not finished" in key_reminders(team.bucket)[0]
+
+
+def test_without_temporal_nothing_changes(team: Team, monkeypatch, capsys):
+    before = team.fill().state()
+    monkeypatch.setenv("TEMPORAL_NAMESPACE", "missing")
+    assert key.main(["rotate"]) != 0
+    assert "Temporal" in error_line(capsys.readouterr().err)
+    assert team.state() == before
+
+
+def test_workers_of_another_installation_take_a_flag(team: Team, capsys):
+    owner = Owner(epoch=1, installation="default at other.test:7233", run="r", since=datetime.now(UTC))
+    write_owner(team.fill().bucket, "uid-prod", owner)
+    before = team.state()
+    assert key.main(["rotate"]) == 2
+    assert "another installation (default at other.test:7233)" in error_line(capsys.readouterr().err)
+    assert team.state() == before
+    assert key.main(["rotate", "--ignore-other-installations"]) == 0
+
+
+@pytest.mark.parametrize("machine", ["the same", "another"])
+def test_a_second_rotation_at_the_same_time_is_refused(team: Team, capsys, machine):
+    first = team.fill()
+    if machine == "another":
+        first = team.another_machine()
+        shutil.copy(team.key_file, first.key_file)
+    with rotation_on(first).exclusive():
+        before = team.state()
+        assert key.main(["rotate"]) == 2
+        assert "another `wdrip key rotate`" in error_line(capsys.readouterr().err)
+        assert team.state() == before
+
+
+def test_a_rotation_is_continued_only_with_its_key_or_withdrawn(team: Team, monkeypatch, capsys):
+    other = team.fill().another_machine()
+    shutil.copy(team.key_file, other.key_file)
+    assert key.main(["rotate", "--add-only"]) == 0
+    assert team.fingerprints() == {other.keys.id}
+    monkeypatch.setenv("WDRIP_CONFIG", str(other.config))
+    before = other.state()
+    assert key.main(["rotate"]) == 2
+    assert "was begun with another key file" in error_line(capsys.readouterr().err)
+    assert other.state() == before
+    assert key.main(["verify", str(other.key_file)]) == 1, "a copy without the new key is not complete"
+    assert key.main(["rotate", "--abort"]) == 0
+    assert key.main(["rotate", "--abort"]) == 2
+    assert key.main(["rotate"]) == 0
+    assert other.fingerprints() == {other.keys.id}
+
+
+def test_an_immutable_copy_is_named_and_opens_with_the_exported_file(team: Team, capsys):
+    old, secrets = team.fill().keys.id, team.secrets()
+    team.copies._oss.complete_bucket_worm(team.copies._oss.init_bucket_worm(1).worm_id)
+    assert key.main(["rotate"]) == 0
+    copy = names.backup_secrets_key("prod", DATE)
+    assert f"oss://{team.copies.name}/{copy}: immutable" in capsys.readouterr().out
+    assert sealed_with(team.copies.get(copy)) == old
+    saved = team.home / "saved.key"
+    assert key.main(["export", str(saved)]) == key.main(["verify", str(saved)]) == 0
+    assert team.secrets(key_from(saved)) == secrets
+    saved.write_text(MasterKey(team.keys.key).text(), encoding="ascii")
+    assert key.main(["verify", str(saved)]) == 1
+
+
+def test_a_bucket_that_two_keys_have_sealed_gets_one(team: Team, capsys):
+    second = MasterKey.generate()
+    team.fill().add_cluster("stray", second)
+    assert key.main(["rotate"]) == 2
+    assert "append the lines" in error_line(capsys.readouterr().err)
+    team.key_file.write_text(team.keys.text() + second.text(), encoding="ascii")
+    assert key.main(["rotate"]) == 0
+    assert team.fingerprints() == {team.keys.id}
+
+
+def test_a_recovery_cannot_write_between_the_read_and_the_write_of_a_rotation(team: Team, monkeypatch):
+    team.fill()
+    put, refused = Bucket.put, []
+
+    def put_after_a_recovery(bucket, place, content):
+        if place == names.secrets_key("prod"):
+            with pytest.raises(TemporaryError) as error, writing_secrets(bucket, "prod", "recovery"):
+                pass
+            refused.append(str(error.value))
+        return put(bucket, place, content)
+
+    monkeypatch.setattr(Bucket, "put", put_after_a_recovery)
+    assert key.main(["rotate"]) == 0
+    assert refused == ["`wdrip key rotate` is resealing the secrets of prod"]
+
+
+def test_a_rotation_waits_for_a_recovery_that_writes_and_reseals_other_clusters(team: Team, capsys):
+    old = team.fill().keys
+    with writing_secrets(team.bucket, "prod", "recovery"):
+        assert key.main(["rotate", "--timeout", "0"]) == 1
+        team.bucket.put(names.secrets_key("prod"), team.sealed("prod", b"adopted", old))
+    assert "prod (a worker is writing" in error_line(capsys.readouterr().err)
+    assert sealed_with(team.bucket.get(names.backup_secrets_key("gone", DATE))) != old.id
+    assert key.main(["rotate", "--abort"]) == 2
+    assert key.main(["rotate"]) == 0
+    assert team.secrets(MasterKey(team.keys.key))[names.secrets_key("prod")] == b"adopted"
+
+
+def test_the_lock_of_a_killed_rotation_expires(team: Team, monkeypatch):
+    team.bucket.ensure()
+    rotation_lock(team.bucket, "prod", "killed").renew()
+    with pytest.raises(TemporaryError), writing_secrets(team.bucket, "prod", "recovery"):
+        pass
+    monkeypatch.setattr(secrets_lock, "LEASE", timedelta(seconds=-1))
+    with writing_secrets(team.bucket, "prod", "recovery"):
+        pass
+
+
+def test_a_backup_that_has_read_the_old_secrets_is_waited_for(team: Team, capsys):
+    old, store = team.fill().keys, BackupStore(team.bucket, "prod")
+    date, claim = store.claim("attempt", datetime.now(UTC))
+    sent = Sent(member="m", taken_at=datetime.now(UTC), facts=entry(date), etags={})
+    store.note(date, claim.model_copy(update={"sent": sent}))
+    assert key.main(["rotate", "--timeout", "0"]) == 1
+    assert f"backup {date} is being finished" in error_line(capsys.readouterr().err)
+    team.add_backup("prod", date, key=old)
+    assert key.main(["rotate"]) == 0
+    assert team.fingerprints() == {team.keys.id}
+
+
+def test_a_backup_that_is_removed_meanwhile_does_not_come_back(team: Team, monkeypatch):
+    team.fill()
+    put = Bucket.put
+
+    def put_after_retention(bucket, place, content):
+        if place == names.backup_secrets_key("gone", DATE):
+            for found in list(bucket.list(names.backup_folder("gone"))):
+                bucket.delete(found.key)
+        return put(bucket, place, content)
+
+    monkeypatch.setattr(Bucket, "put", put_after_retention)
+    assert key.main(["rotate"]) == 0
+    assert list(team.bucket.list(names.backup_folder("gone"))) == []

@@ -1,0 +1,81 @@
+"""Real worker processes and their keys, each test with a Temporal server of its own."""
+
+import asyncio
+import shutil
+from collections.abc import Iterator
+
+import pytest
+from temporalio.client import Client
+
+from starters import key
+from tests.starters.conftest import Backend
+from tests.starters.key.team import Team, error_line
+from wdrip.clients.key_index import read_index
+from wdrip.clients.worker_deployment import describe_deployment
+from wdrip.security.sealing import MasterKey, make_key
+
+pytestmark = pytest.mark.timeout(400)
+
+
+@pytest.fixture
+def backend() -> Iterator[Backend]:
+    with Backend() as running:
+        yield running
+
+
+def versions(team):
+    async def ask():
+        return (await describe_deployment(await Client.connect(team.address))).versions
+
+    return asyncio.run(ask())
+
+
+def test_a_worker_without_the_buckets_key_is_not_ready_and_no_version(team: Team):
+    before, other = team.fill().objects(), team.another_machine()
+    for text, reason in (
+        (None, "is missing; restore it"),
+        ("", "is empty"),
+        (MasterKey.generate().text(), f"is not the key of bucket {team.bucket_name}"),
+    ):
+        if text is not None:
+            other.key_file.write_text(text, encoding="ascii")
+        with other.worker() as worker:
+            assert f"not ready: provider alibaba.local: encryptionKeyFile: {other.key_file} {reason}" in (
+                worker.line_with("ready")
+            )
+            assert worker.process.wait() == 1
+    assert versions(team) == ()
+    assert team.objects() == before
+
+
+def test_the_images_worker_generates_no_key_for_a_new_bucket(team: Team):
+    with team.worker(WDRIP_GENERATE_KEY="0") as worker:
+        assert "run `wdrip key create`" in worker.line_with("not ready")
+        assert worker.process.wait() == 1
+    assert not team.key_file.exists()
+
+
+def test_a_running_worker_stops_when_the_bucket_gets_another_key(team: Team):
+    other = team.another_machine()
+    make_key(other.key_file)
+    with other.worker() as worker:
+        worker.line_with(" ready: task queue")
+        assert key.main(["create"]) == 0
+        assert f"is sealed with key {team.keys.id}" in worker.line_with("not ready")
+        assert worker.process.wait() == 1
+
+
+def test_a_rotation_waits_until_a_running_worker_was_given_the_new_key(team: Team, capsys):
+    old, other = team.fill().keys.id, team.another_machine()
+    shutil.copy(team.key_file, other.key_file)
+    with other.worker() as worker:
+        worker.line_with("is now the current version")
+        assert read_index(team.bucket).active == [old], "recorded for a bucket of 0.3.0"
+        assert key.main(["rotate", "--timeout", "0"]) == 1
+        assert f"{worker.process.pid}@" in error_line(capsys.readouterr().err)
+        assert team.fingerprints() == {old}
+        shutil.copy(team.key_file, other.key_file)
+        assert key.main(["rotate"]) == 0
+        assert team.fingerprints() == {team.keys.id} != {old}
+        assert other.secrets() == team.secrets()
+        assert worker.process.poll() is None

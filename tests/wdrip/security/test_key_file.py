@@ -1,0 +1,76 @@
+"""Key files as they come back from editors, mail and password managers."""
+
+import pytest
+
+from wdrip.errors import InvalidInput
+from wdrip.security.key_file import MasterKey, locked, parse_keys, read_keys, replace_file
+from wdrip.security.sealing import seal, unseal
+
+FIRST, SECOND = MasterKey(bytes(range(32))), MasterKey(bytes(range(224, 256)))
+BOTH = FIRST.adding(SECOND)
+TEXT = BOTH.text()
+
+
+@pytest.mark.parametrize(
+    "content",
+    [
+        TEXT.encode(),
+        TEXT.replace("\n", "\r\n").encode(),
+        TEXT.replace("\n", "\r").encode(),
+        TEXT.encode("utf-8-sig"),
+        TEXT.encode("utf-16"),
+        TEXT.encode("utf-16-be"),
+        TEXT.strip().encode(),
+        TEXT.replace("\n", " ").encode(),
+        ("\n \t" + TEXT.replace("\n", "\u00a0 \n\n")).encode(),
+        f"{TEXT[:20]}\n{TEXT[20:]}".encode(),
+        f'"{TEXT.strip()}"\n'.encode(),
+        f"# Schlüssel a=b\n{TEXT}# saved\n".encode("cp1252"),
+        (TEXT + TEXT).encode(),
+    ],
+)
+def test_a_copy_is_read_however_it_was_saved(content):
+    assert parse_keys(content, "copy") == BOTH
+
+
+def test_a_file_that_is_cut_inside_a_key_is_refused_without_quoting_it():
+    for length in (*range(1, 44), *range(46, 89)):
+        with pytest.raises(InvalidInput, match="copy is truncated") as error:
+            parse_keys(TEXT[:length].encode(), "copy")
+        assert TEXT[:8] not in str(error.value)
+
+
+@pytest.mark.parametrize(
+    ("content", "problem"),
+    [
+        (b" \r\n", "is empty"),
+        (b"# a note\n", "has no key"),
+        (TEXT[5:].encode(), "key 1 is not"),
+        (bytes(10**5), "too large"),
+    ],
+    ids=["blank", "comment", "beginning lost", "large"],
+)
+def test_what_is_no_key_file_is_refused(content, problem):
+    with pytest.raises(InvalidInput, match=problem):
+        parse_keys(content, "copy")
+
+
+def test_a_folder_is_refused(tmp_path):
+    with pytest.raises(InvalidInput, match="cannot be read"):
+        read_keys(tmp_path)
+
+
+def test_every_key_of_a_file_opens_and_the_selected_one_seals():
+    assert unseal(seal(b"x", SECOND, "a"), BOTH, "a") == b"x"
+    assert unseal(seal(b"x", BOTH.select(SECOND.id), "a"), SECOND, "a") == b"x"
+
+
+def test_a_rewritten_file_has_its_link_mode_and_comments(tmp_path):
+    real, link = tmp_path / "real", tmp_path / "link"
+    real.write_text(f"{FIRST.text()}# production\n", encoding="ascii")
+    real.chmod(0o640)
+    link.symlink_to(real)
+    with locked(link):
+        replace_file(link, BOTH)
+    assert link.is_symlink()
+    assert (real.read_text(encoding="ascii"), real.stat().st_mode & 0o777) == (f"{TEXT}# production\n", 0o640)

@@ -1,0 +1,165 @@
+"""A worker's check that it has the encryption key of each of its buckets, and its answer to a rotation."""
+
+import asyncio
+from collections.abc import Mapping
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from functools import cache
+from logging import getLogger
+
+from wdrip import names
+from wdrip.clients.key_index import read_index
+from wdrip.clients.master_key import (
+    WrongKeyError,
+    active_key,
+    bucket_keys,
+    not_generated,
+    record_index,
+    require_keyless,
+)
+from wdrip.clients.oss import Bucket
+from wdrip.errors import InvalidInput, PermanentError, TemporaryError, WdripError
+from wdrip.models.keys import KeyIndex, WorkerKeys
+from wdrip.models.provider_config import ENV_CONTEXT, Provider, WdripConfig
+from wdrip.models.stored import NotUnderstoodError
+from wdrip.security.key_file import FIELD, is_missing
+from wdrip.security.sealing import load_key
+
+CHECK_SECONDS = 10.0
+"""Pause between checks: also how long a rotation waits for a worker's answer."""
+
+_TIMEOUT_SECONDS = 20
+
+_log = getLogger("wdrip.worker")
+_bucket = cache(Bucket)
+
+
+class KeyWatch:
+    """Checks a worker's keys at its start and while it runs.
+
+    The worker needs the key of every provider in its configuration or, with $WDRIP_CONTEXT, of that one.
+    A bucket that does not answer proves nothing, and is asked again.
+    """
+
+    def __init__(self, environment: Mapping[str, str], identity: str) -> None:
+        self._environment = environment
+        self._identity = identity
+        self._confirmed = set[str]()
+        # Not the loop's default executor: a stopping worker must not wait for a silent bucket.
+        self._threads = ThreadPoolExecutor(thread_name_prefix="keys")
+
+    async def require(self) -> None:
+        """Raise PermanentError if the worker lacks a key that it needs."""
+        needed, _ = self._providers(WdripConfig.load(self._environment))
+        if (
+            needed
+            and not needed[0].generates_key
+            and all(is_missing(it.encryption_key_file) for it in needed)
+        ):
+            raise _not_ready(needed[0].key, not_generated(needed[0].encryption_key_file))
+        for key, error in (await self._problems(needed)).items():
+            if _is_refusal(error):
+                raise _not_ready(key, error)
+
+    async def watch(self) -> None:
+        """Log each new problem. Raises PermanentError when the worker has the key of none of its buckets.
+
+        A key file that disappears does not end the worker: taking backups needs no key.
+        """
+        logged = set[str]()
+        while True:
+            await asyncio.sleep(CHECK_SECONDS)
+            try:
+                config = WdripConfig.load(self._environment)
+                needed, others = self._providers(config)
+            except InvalidInput:
+                # Every activity reports a broken configuration.
+                continue
+            problems = await self._problems([*needed, *others])
+            if needed and all(
+                self._is_fatal(provider.key, problems.get(provider.key)) for provider in needed
+            ):
+                raise _not_ready(needed[0].key, problems[needed[0].key])
+            lines = {key: _describe(key, error) for key, error in problems.items()}
+            lines |= {warning: warning for warning in config.warnings()}
+            # By subject: the text of a bucket's error differs with each request.
+            current = {
+                f"{subject}/{_is_refusal(problems.get(subject))}": line for subject, line in lines.items()
+            }
+            for subject in current.keys() - logged:
+                _log.warning("%s", current[subject])
+            logged = set(current)
+
+    def _providers(self, config: WdripConfig) -> tuple[list[Provider], list[Provider]]:
+        """The providers whose key is needed, and the others whose key file is here."""
+        only = config.current_provider_key if config.environment.get(ENV_CONTEXT) else None
+        needed, others = list[Provider](), list[Provider]()
+        for entry in config.file.providers:
+            # Without an access key the worker cannot serve it.
+            with suppress(InvalidInput):
+                provider = config.provider(entry.name)
+                if only in (None, entry.name):
+                    needed.append(provider)
+                elif not is_missing(provider.encryption_key_file):
+                    others.append(provider)
+        return needed, others
+
+    async def _problems(self, providers: list[Provider]) -> dict[str, WdripError]:
+        async def problem(provider: Provider) -> WdripError | None:
+            check = asyncio.get_running_loop().run_in_executor(self._threads, self._check, provider)
+            try:
+                await asyncio.wait_for(check, _TIMEOUT_SECONDS)
+            except TimeoutError:
+                return TemporaryError(f"bucket {provider.bucket} does not answer")
+            except WdripError as error:
+                return error
+            except Exception as error:  # noqa: BLE001 - a fault of this check must not stop the healing of clusters
+                return TemporaryError(f"unexpected {type(error).__name__}: {error}")
+            return None
+
+        found = await asyncio.gather(*(problem(provider) for provider in providers))
+        return {provider.key: error for provider, error in zip(providers, found, strict=True) if error}
+
+    def _check(self, provider: Provider) -> None:
+        bucket, path = _bucket(provider), provider.encryption_key_file
+        if not is_missing(path):
+            # A damaged file is refused even if the bucket does not answer.
+            load_key(provider)
+        stored = None
+        with suppress(NotUnderstoodError):
+            stored = read_index(bucket)
+        index = stored or bucket_keys(bucket)
+        if index is None:
+            return
+        # The file is read after the bucket, since every writer of both changes the file first.
+        if is_missing(path):
+            self._report(bucket, index, [])
+            require_keyless(path, bucket)
+        keys = load_key(provider)
+        self._report(bucket, index, keys.ids)
+        active_key(keys, index, path, bucket.name)
+        self._confirmed.add(provider.key)
+        if stored is None:
+            record_index(bucket, index)
+
+    def _report(self, bucket: Bucket, index: KeyIndex, fingerprints: list[str]) -> None:
+        if index.rotating_to:
+            report = WorkerKeys(identity=self._identity, fingerprints=tuple(fingerprints))
+            bucket.put(names.key_report_key(self._identity), report.model_dump_json().encode())
+
+    def _is_fatal(self, provider: str, error: WdripError | None) -> bool:
+        return isinstance(error, WrongKeyError) or (_is_refusal(error) and provider not in self._confirmed)
+
+
+def _is_refusal(error: WdripError | None) -> bool:
+    return isinstance(error, InvalidInput) and error.field == FIELD
+
+
+def _describe(provider: str, error: WdripError) -> str:
+    if _is_refusal(error):
+        return f"the secrets of provider {provider} cannot be opened: {error}"
+    return f"the encryption key of provider {provider} could not be compared with its bucket: {error}"
+
+
+def _not_ready(provider: str, error: WdripError) -> PermanentError:
+    return PermanentError(f"not ready: provider {provider}: {error}")

@@ -16,7 +16,7 @@ def test_a_crash_of_each_program_only_delays_the_create(stack: Stack, guide_conf
     stack.crash_each(cluster, crashes)
     stack.wdrip("watch", "--name", cluster)
     assert len(machines(stack, cluster)) == 1
-    stack.wdrip("delete", "-n", cluster, "--yes", "--wait")
+    stack.wdrip("delete", "-n", cluster, "--delete-backups", "--yes", "--wait")
     assert_nothing_left(stack, cluster)
 
 
@@ -53,5 +53,5 @@ def test_a_lost_reply_makes_no_second_machine(stack: Stack, guide_config: GuideC
     finally:
         stack.admin.clear_faults()
     assert len(machines(stack, cluster)) == 1
-    stack.wdrip("delete", "-n", cluster, "--yes", "--wait")
+    stack.wdrip("delete", "-n", cluster, "--delete-backups", "--yes", "--wait")
     assert_nothing_left(stack, cluster)

@@ -128,7 +128,9 @@ class Scripts:
 
 
 def _parameter(script: str, name: str) -> str:
-    return shlex.shlex(script.partition(f"\nWDRIP_{name}=")[2], posix=True).get_token() or ""
+    words = shlex.shlex(script.partition(f"\nWDRIP_{name}=")[2], posix=True)
+    words.whitespace_split = True
+    return next(words)
 
 
 def _registration(kubeadm_yaml: str) -> Registration:

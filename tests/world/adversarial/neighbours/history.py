@@ -180,13 +180,12 @@ class SharedStage(Stage):
         self._after_change()
 
     def shown(self) -> str:
-        """What people can read now: what `wdrip status` waits for, and the status of wdrip's objects."""
-        decision = self.loop.decision
-        statuses = [
-            self.cluster.masters_status,
-            *(pool.get("status") for pool in self.cluster.pool_objects.values()),
-        ]
-        return f"{decision.reason if isinstance(decision, Wait) else ''}\n{json.dumps(statuses, indent=1)}"
+        """What people can read now: in `wdrip status`, and in the status of MasterSet and NodePools."""
+        cluster, decision = self.cluster, self.loop.decision
+        statuses = [cluster.masters_status, *(pool.get("status") for pool in cluster.pool_objects.values())]
+        obstacles = [obstacle.message for obstacle in self.loop.memory.obstacles]
+        waits = decision.reason if isinstance(decision, Wait) else ""
+        return "\n".join([waits, *obstacles, json.dumps(statuses, indent=1)])
 
     def sound(self, pool: str = "") -> list[Host]:
         """The machines of a pool, or the masters, that are a working part of the cluster."""

@@ -19,7 +19,7 @@ from tests.world.adversarial.neighbours.timeline import Timeline
 from wdrip.errors import StalledError, TemporaryError, WdripError
 from wdrip.models.cluster import ClusterRecord
 from wdrip.models.decision import Act
-from wdrip.models.memory import Attempt
+from wdrip.models.memory import Attempt, Memory
 from wdrip.models.step_kind import StepKind
 from workflows.cluster import steps
 from workflows.common.run_activity import RETRY
@@ -56,6 +56,11 @@ class SharedLoop(Loop):
         """Connect the product's activities to the simulated time and machines."""
         self._timeline.install(patch)
         self._clients.install(patch)
+
+    @property
+    def memory(self) -> Memory:
+        """As the bucket has it."""
+        return self._access.memory(self._record.key).memory
 
     def _idle(self, seconds: float) -> None:
         """A change that the real watch follows ends the wait."""

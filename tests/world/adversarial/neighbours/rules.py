@@ -24,8 +24,6 @@ before it is replaced, behind a drain that lasts until its deadline."""
 SPARE_MACHINES = 1
 """Machines of a group that may be bought in vain: one to learn that a failure is not the machine's."""
 
-_BASIC_LISTS = frozenset({"nodes", "leases", "nodepools"})
-"""No work is demanded without one of these."""
 _WORKLOAD_LISTS = frozenset({"pods", "poddisruptionbudgets"})
 """Needed to drain a machine, and to know what an autoscaled pool needs."""
 
@@ -116,7 +114,7 @@ class SharedJudge(Judge):
     def possible_work(self) -> list[str]:
         """What is left to do and is in nobody's way."""
         cluster = self.cluster
-        if not cluster.serves() or cluster.lies or _BASIC_LISTS & cluster.failing_lists.keys():
+        if not cluster.serves() or cluster.lies or "nodes" in cluster.failing_lists:
             return []
         return [
             *self._work_on_leftovers(),
@@ -136,9 +134,11 @@ class SharedJudge(Judge):
     def _work_on(self, group: str) -> Iterator[str]:
         cluster, needed, name = self.cluster, self._needed[group], group or "masters"
         hosts = self._group(group)
-        if cluster.is_autoscaled(group) and self._is_autoscaler_blocked():
+        unknown = bool(group) and "nodepools" in cluster.failing_lists
+        if unknown or (cluster.is_autoscaled(group) and self._is_autoscaler_blocked()):
             return
-        sick = [host for host in hosts if not host.works]
+        # Only its lease tells a dead kubelet from one that the controller manager does not hear.
+        sick = [host for host in hosts if not host.works and "leases" not in cluster.failing_lists]
         # Many sick machines at once are left to people, by design.
         braked = (
             sum(

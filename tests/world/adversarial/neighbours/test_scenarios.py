@@ -1,0 +1,239 @@
+"""What people reported of clusters that they share with others, each cut down to its smallest input.
+
+`SharedStage.run` also checks the rules of `SharedJudge` all along.
+"""
+
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack
+from datetime import timedelta
+
+import pytest
+
+from tests.world.adversarial.history import POOL, Breaks, Masters, NodeDeleted, Released, Workers
+from tests.world.adversarial.neighbours.history import (
+    AUTOSCALED,
+    Finalizers,
+    Jobs,
+    ListFails,
+    Refuses,
+    SharedStage,
+    Syncs,
+    TaintStays,
+    autoscaled,
+)
+from tests.world.adversarial.neighbours.objects import Deployment
+from tests.world.adversarial.neighbours.refusals import (
+    CILIUM,
+    FINALIZER,
+    UNINITIALIZED,
+    Failure,
+    Refuser,
+    Write,
+)
+from wdrip.models.step_kind import StepKind
+
+HOUR, MINUTE = timedelta(hours=1), timedelta(minutes=1)
+
+
+@pytest.fixture
+def start() -> Iterator[Callable[..., SharedStage]]:
+    """Takes the arguments of `SharedStage`."""
+    with ExitStack() as stages:
+        yield lambda *sizes, **more: stages.enter_context(SharedStage(*sizes, **more))
+
+
+def steps(stage: SharedStage, kind: StepKind) -> list[str]:
+    return [line for line in stage.loop.judge.log if line.split()[1] == kind.value]
+
+
+def ids(stage: SharedStage, pool: str) -> set[str]:
+    return {host.id for host in stage.cluster.workers(pool)}
+
+
+@pytest.mark.parametrize(
+    ("neighbour", "culprit"),
+    [(Finalizers(0), FINALIZER), *((Refuses(0, Write.DELETE_NODE, who), who.identifier) for who in Refuser)],
+    ids=["finalizer", *(who.name for who in Refuser)],
+)
+def test_a_node_that_cannot_go_is_named_and_delays_nothing_else(start, neighbour, culprit) -> None:
+    stage = start(3, 6)
+    stage.happen([neighbour, Workers(0, 5), Breaks(600, 3, StepKind.REBOOT), Released(0, 1), Workers(0, 8)])
+    stage.run(45 * MINUTE)
+
+    assert (len(stage.sound()), len(stage.sound(POOL))) == (3, 8)
+    assert culprit in stage.shown()
+    if isinstance(neighbour, Finalizers):
+        assert len(steps(stage, StepKind.DELETE_NODE)) <= 2
+
+
+def test_missing_controllers_are_reported_and_a_worker_that_nobody_marks_is_healed(start) -> None:
+    stage = start(3, 3)
+    stage.run(MINUTE)
+    for master in stage.cluster.masters():
+        master.controllers = False
+    worker = stage.cluster.workers(POOL)[0]
+    worker.fault = StepKind.RESTART_SERVICES
+
+    stage.run(6 * MINUTE, until=lambda: "kube-scheduler" in stage.shown())
+    assert "kube-controller-manager" in stage.shown()
+    assert "kube-scheduler" in stage.shown()
+
+    stage.run(20 * MINUTE)
+    assert stage.cluster.leading_master() is not None
+    assert worker in stage.sound(POOL)
+    assert stage.loop.decision.kind == "settled"
+
+
+@pytest.mark.parametrize("failure", Failure, ids=repr)
+@pytest.mark.parametrize("resource", ["events", "pods", "persistentvolumeclaims", "persistentvolumes"])
+def test_a_failing_list_is_shown_and_delays_only_what_needs_it(start, resource, failure) -> None:
+    stage = start(1, 3, manifest=autoscaled(0, 0))
+    stage.cluster.deploy(Deployment("database", POOL, 1, millicores=100, has_volumes=True))
+    stage.happen([ListFails(0, resource, failure), Workers(0, 4), Breaks(0, 1, StepKind.RESTART_SERVICES)])
+    stage.run(20 * MINUTE)
+
+    assert len(stage.sound(POOL)) == 4
+    assert not [line for line in stage.loop.judge.log if "i-master" in line]
+    assert str(failure.error)[:25] in stage.shown()
+    assert "wdrip recover" not in stage.shown()
+
+
+@pytest.mark.parametrize("desired", [1, None], ids=["with-a-number", "without-a-number"])
+def test_a_manifest_that_is_applied_again_takes_no_busy_machine(start, desired) -> None:
+    stage = start(1, 0, manifest=autoscaled(desired, 1))
+    stage.happen([Jobs(0, 5)])
+    stage.run(15 * MINUTE)
+    busy = ids(stage, AUTOSCALED)
+    assert len(busy) == 5
+
+    stage.happen([Syncs(0, 180)])
+    stage.run(HOUR)
+    assert ids(stage, AUTOSCALED) == busy
+
+    stage.happen([Jobs(0, 2)])
+    stage.run(HOUR)
+    assert len(ids(stage, AUTOSCALED)) == 2
+
+
+def test_a_lowered_max_takes_busy_machines(start) -> None:
+    stage = start(1, 0, manifest=autoscaled(1, 1))
+    stage.happen([Jobs(0, 5)])
+    stage.run(15 * MINUTE)
+
+    stage.cluster.apply_manifest(AUTOSCALED, autoscaled(1, 1, most=2))
+    stage.run(15 * MINUTE)
+    assert len(ids(stage, AUTOSCALED)) == 2
+
+
+def test_a_protected_pool_that_is_pruned_stays_until_its_protection_is_lifted(start) -> None:
+    stage = start(1, 5)
+    before = ids(stage, POOL)
+    stage.cluster.apply_manifest(POOL, {"infra": {"desiredCapacity": 5}, "deletionProtection": True})
+    stage.run(MINUTE)
+
+    stage.cluster.delete_pool(POOL)
+    stage.run(HOUR)
+    assert ids(stage, POOL) == before
+    assert "deletionProtection" in stage.shown()
+
+    stage.cluster.apply_manifest(POOL, {"infra": {"desiredCapacity": 5}, "deletionProtection": False})
+    stage.run(15 * MINUTE)
+    assert not ids(stage, POOL)
+    assert POOL not in stage.cluster.pool_objects
+
+
+@pytest.mark.parametrize("taint", [UNINITIALIZED, CILIUM], ids=["cloud-provider", "cilium"])
+def test_a_startup_taint_that_stays_is_named_and_buys_one_machine(start, taint) -> None:
+    stage = start(1, 0, manifest=autoscaled(0, 0))
+    stage.happen([TaintStays(0, taint), Jobs(0, 1)])
+    stage.run(2 * HOUR)
+    assert len(stage.cluster.bought) == 1
+    assert taint.key in stage.shown()
+
+    stage.send_neighbours_away()
+    stage.run(10 * MINUTE)
+    assert not stage.cluster.pending_pods()
+
+
+@pytest.mark.parametrize(("detach", "waits"), [(2 * MINUTE, True), (24 * HOUR, False)], ids=["slow", "never"])
+def test_a_machine_is_deleted_after_a_bounded_wait_for_its_volumes(start, detach, waits) -> None:
+    stage = start(1, 2)
+    stage.cluster.detach_takes = detach
+    stage.cluster.deploy(Deployment("database", POOL, 2, millicores=1000, has_volumes=True))
+    stage.run(MINUTE)
+    assert all(stage.cluster.nodes[host.node_name].volumes for host in stage.cluster.workers(POOL))
+
+    stage.happen([Workers(0, 1)])
+    stage.run(20 * MINUTE)
+    assert len(ids(stage, POOL)) == 1
+    assert bool(stage.cluster.volumes_torn_off) is not waits
+
+
+@pytest.mark.parametrize("which", [1, 3], ids=["master", "worker"])
+@pytest.mark.parametrize("damage", ["deleted", "unreadable"])
+def test_damaged_join_objects_are_written_again_before_a_machine_is_given_up(start, damage, which) -> None:
+    stage = start(3, 2)
+    stage.run(MINUTE)
+    if damage == "deleted":
+        del stage.cluster.config_maps["kubeadm-config"]
+    else:
+        stage.cluster.config_maps["kubeadm-config"]["data"]["ClusterConfiguration"] = "apiServer: ["
+    before = set(stage.cluster.hosts)
+
+    stage.happen([NodeDeleted(0, which)])
+    stage.run(30 * MINUTE, until=lambda: before - stage.cluster.hosts.keys())
+    assert not stage.cluster.join_objects_error()
+
+    stage.run(30 * MINUTE)
+    assert (len(stage.sound()), len(stage.sound(POOL))) == (3, 2)
+    assert len(stage.cluster.bought) <= 1
+
+
+@pytest.mark.parametrize(
+    ("write", "refuser"),
+    [*((Write.CREATE_NODE, who) for who in Refuser), (Write.UPDATE_NODE, Refuser.IS_DOWN)],
+    ids=repr,
+)
+@pytest.mark.parametrize("growth", [Workers(0, 3), Masters(0, 3)], ids=["workers", "masters"])
+def test_a_refused_join_names_the_refuser_and_buys_no_further_machine(start, growth, write, refuser) -> None:
+    stage = start(1, 1)
+    stage.happen([Refuses(0, write, refuser), growth])
+    stage.run(2 * HOUR)
+    assert len(stage.cluster.bought) <= 2
+    assert refuser.identifier in stage.shown()
+
+    stage.send_neighbours_away()
+    stage.run(45 * MINUTE)
+    assert not stage.unfinished()
+
+
+@pytest.mark.parametrize("refuser", Refuser, ids=repr)
+@pytest.mark.parametrize("write", [Write.EVICT, Write.UPDATE_NODE], ids=repr)
+def test_a_refused_drain_names_the_refuser_and_delays_no_healing(start, write, refuser) -> None:
+    stage = start(1, 3, manifest=autoscaled(1, 1))
+    broken = stage.cluster.workers(AUTOSCALED)[0]
+    stage.happen([Refuses(0, write, refuser), Workers(0, 2)])
+    stage.later(120, lambda: setattr(broken, "fault", StepKind.RESTART_SERVICES))
+    broke = stage.cluster.now() + 2 * MINUTE
+    stage.run(HOUR, until=lambda: steps(stage, StepKind.RESTART_SERVICES))
+    assert broken.works
+    assert stage.cluster.now() - broke < 10 * MINUTE
+
+    stage.run(HOUR, until=lambda: refuser.identifier in stage.shown())
+    assert refuser.identifier in stage.shown()
+    assert len(ids(stage, POOL)) == 3
+
+
+@pytest.mark.parametrize("refuser", [Refuser.DENIES, Refuser.IS_DOWN], ids=repr)
+@pytest.mark.parametrize(
+    "write", [Write.POOL_STATUS, Write.MASTERS_STATUS, Write.UPDATE_POOL, Write.CREATE_EVENT], ids=repr
+)
+def test_a_refused_write_of_wdrips_own_objects_is_named_and_delays_no_growth(start, write, refuser) -> None:
+    stage = start(1, 1, manifest=autoscaled(1, 1))
+    stage.happen([Refuses(0, write, refuser), Jobs(0, 2), Workers(0, 3), Masters(0, 3)])
+    stage.run(30 * MINUTE)
+
+    assert (len(stage.sound()), len(stage.sound(POOL))) == (3, 3)
+    assert refuser.identifier in stage.shown()
+    if write is not Write.POOL_STATUS:
+        assert stage.cluster.pool_objects[POOL]["status"]["readyReplicas"] == 3

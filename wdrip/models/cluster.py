@@ -24,7 +24,9 @@ from wdrip.models.reading import as_written
 from wdrip.models.stored import Stored, StoredEnum
 from wdrip.models.text import Text
 
-_A_PERSONS = frozenset({APPROVAL_NEEDED, NO_MASTER_SET, REFUSED, REPLICAS_REFUSED, STRAY_MACHINES})
+_A_PERSONS = frozenset(
+    {APPROVAL_NEEDED, NO_MASTER_SET, REFUSED, REPLICAS_REFUSED, STRAY_MACHINES, "DeletionProtected"}
+)
 """Conditions that do not end by themselves."""
 MOST_NOTES = 20
 """How many notes an index entry keeps: the latest."""

@@ -6,7 +6,7 @@ The last remedy, a new machine, is not planned here: `ControlPlane.to_replace` n
 
 from datetime import timedelta
 
-from wdrip.models.decision import Act, Settled, Wait, first_of
+from wdrip.models.decision import Act, Gate, Settled, Wait, first_of
 from wdrip.models.memory import MASTERS
 from wdrip.models.step_kind import StepKind
 from wdrip.planning import symptoms
@@ -22,11 +22,14 @@ from wdrip.planning.retries import RECENT
 from wdrip.planning.topology import Master
 
 
-def heal_masters(plane: ControlPlane) -> Act | Wait | Settled:
-    """The next step for the master that needs it most. The API server answers, and etcd has its quorum."""
+def heal_masters(plane: ControlPlane, gate: Gate = lambda decision: decision) -> Act | Wait | Settled:
+    """The next step for the master that needs it most. The API server answers, and etcd has its quorum.
+
+    gate: may replace one step by a wait, so that the next one has its turn.
+    """
     machines = _finish_new_disk(plane) or _start(plane) or _register_nodes(plane) or _heal(plane)
     steps = (take_out_of_service(plane), restart_controllers(plane), repair_joins(plane), machines)
-    decision = first_of(spared(plane, step) for step in steps if step is not None)
+    decision = first_of(gate(spared(plane, step)) for step in steps if step is not None)
     return decision if isinstance(decision, Act | Wait) else Settled()
 
 

@@ -1,7 +1,7 @@
 """The next step towards as many masters as the MasterSet asks for."""
 
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from datetime import timedelta
 
 from wdrip.models.decision import (
@@ -9,7 +9,7 @@ from wdrip.models.decision import (
     NO_MASTER_SET,
     QUOTA_EXCEEDED,
     Act,
-    Decision,
+    Gate,
     Launch,
     Settled,
     Target,
@@ -41,9 +41,7 @@ FAILED_JOINS = 3
 LONGEST_WAIT_FOR_JOINS = timedelta(hours=6)
 
 
-def plan_masters(
-    plane: ControlPlane, gate: Callable[[Decision], Decision] = lambda decision: decision
-) -> Act | Wait | Settled:
+def plan_masters(plane: ControlPlane, gate: Gate = lambda decision: decision) -> Act | Wait | Settled:
     """At most one step, and why.
 
     Unfinished work is completed before anything new begins, so the target may change at any time: it applies

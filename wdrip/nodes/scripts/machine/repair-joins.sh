@@ -51,7 +51,7 @@ may() {
 # grant KIND NAME ARGUMENTS OF CREATE...: adds to a role or binding that exists, and removes nothing from it.
 grant() {
     kubectl create "$@" --dry-run=client --output yaml >"$PRIVATE/object.yaml"
-    checked "write $1 $2" kubectl auth reconcile --filename "$PRIVATE/object.yaml"
+    checked "write $1 $2" kubectl auth reconcile --namespace kube-system --filename "$PRIVATE/object.yaml"
 }
 
 # allow_reading CONFIGMAP ROLE

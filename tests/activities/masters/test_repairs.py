@@ -1,0 +1,74 @@
+"""The repair steps on a cloud in memory: which scripts they run where, and what they report."""
+
+import pytest
+
+from activities.reconcile.machine_steps import MachineSteps
+from tests.activities.conftest import Run
+from tests.activities.masters.test_steps import cloud, masters, outcomes, record, task
+from tests.activities.scripted import ScriptedCloud, node_item
+from wdrip.errors import TemporaryError
+from wdrip.models.cluster import ClusterRecord
+from wdrip.models.memory import Outcome
+from wdrip.models.refusal import find_refusal
+from wdrip.models.step_kind import StepKind
+from wdrip.planning.leases import NOT_ELECTED
+
+__all__ = ["cloud", "record"]
+
+BOTH = ("i-m1", "i-m2")
+
+
+def scripts(cloud: ScriptedCloud, name: str) -> dict[str, str]:
+    return {where: script for where, sent, script in cloud.machines.commands if sent == name}
+
+
+def test_controllers_are_restarted_on_every_master(
+    cloud: ScriptedCloud, run: Run, record: ClusterRecord
+) -> None:
+    steps = masters(cloud, record)
+    result = run(steps.restart_controllers, task(record, StepKind.RESTART_CONTROLLERS, instance_ids=BOTH))
+    assert outcomes(result) == [(master, Outcome.DONE) for master in BOTH]
+    for master, script in scripts(cloud, "restart-controllers").items():
+        assert "WDRIP_PROGRAMS='kube-controller-manager kube-scheduler'" in script
+        assert f"cn-hangzhou.{master}" in script
+
+
+@pytest.mark.parametrize("fails", [False, True])
+def test_a_program_without_leader_election_is_left_alone_and_named(
+    cloud: ScriptedCloud, run: Run, record: ClusterRecord, *, fails: bool
+) -> None:
+    steps = masters(cloud, record)
+    cloud.machines.outputs["find-unelected"] = "wdrip-unelected kube-controller-manager"
+    cloud.machines.failing = {"restart-controllers"} if fails else set()
+    result = run(steps.restart_controllers, task(record, StepKind.RESTART_CONTROLLERS, instance_ids=BOTH))
+    sent = scripts(cloud, "restart-controllers")
+    assert ["WDRIP_PROGRAMS=kube-scheduler\n" in script for script in sent.values()] == [True, True]
+    assert all(f"kube-controller-manager {NOT_ELECTED}" in attempt.detail for attempt in result.attempts)
+
+
+@pytest.mark.parametrize(("missing", "damaged"), [("kubeadm-config", "kubeadm-config"), ("permission", "''")])
+def test_only_a_config_map_that_is_damaged_now_is_written_again(
+    cloud: ScriptedCloud, run: Run, record: ClusterRecord, missing: str, damaged: str
+) -> None:
+    steps, step = masters(cloud, record), task(record, StepKind.REPAIR_JOINS, instance_ids=("i-m2",))
+    assert outcomes(run(steps.repair_joins, step)) == [("i-m2", Outcome.DONE)]
+    assert not cloud.machines.commands
+    if not cloud.api.system["configmaps"].pop(missing, None):
+        cloud.api.denied.append({"resource": "nodes"})
+    assert outcomes(run(steps.repair_joins, step)) == [("i-m2", Outcome.DONE)]
+    assert f"WDRIP_DAMAGED={damaged}\n" in scripts(cloud, "repair-joins")["i-m2"]
+
+
+def test_a_drain_whose_cordon_is_refused_fails_at_once_and_names_the_webhook(
+    cloud: ScriptedCloud, run: Run, record: ClusterRecord, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def refuse(*_arguments: object) -> bool:
+        raise TemporaryError('cannot cordon: failed calling webhook "guard.example.com": connection refused')
+
+    masters(cloud, record)
+    name = "192.168.0.1.i-m1"
+    cloud.api.node_items[name] = node_item(name)
+    monkeypatch.setattr(cloud.api, "set_unschedulable", refuse)
+    step = task(record, StepKind.DRAIN, instance_id="i-m1", node_name=name)
+    (attempt,) = run(MachineSteps(cloud.clients()).drain, step).attempts
+    assert (attempt.outcome, find_refusal(attempt.detail).name) == (Outcome.FAILED, "guard.example.com")

@@ -526,3 +526,16 @@ async def test_a_lost_api_server_or_a_stalled_leader_starts_a_pass_and_so_does_i
     while found.seen != before:
         found = await cluster.change(found.seen, worker=worker)
         assert found.changed
+
+
+@pytest.mark.parametrize("status", [403, 429, 500])
+async def test_one_list_that_fails_hides_no_change_of_the_others(cluster: Watched, status: int) -> None:
+    async def fail_pools(request: web.Request) -> web.StreamResponse:
+        return await (answering(status) if request.path == NODE_POOLS else cluster.server.serve)(request)
+
+    cluster.server.misbehave = fail_pools
+    before = (await cluster.change("as before")).seen
+    cluster.server.put(NODES, node(MASTER, ready="Unknown"))
+    found = await cluster.change(before)
+    assert found.changed
+    assert AWAY not in (before, found.seen)

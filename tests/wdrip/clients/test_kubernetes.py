@@ -17,7 +17,7 @@ import pytest
 
 from wdrip.clients import kubernetes
 from wdrip.clients.cluster_objects import node_state
-from wdrip.clients.errors import ForbiddenError, NotFoundError, UnreadableError
+from wdrip.clients.errors import EtcdCheckError, ForbiddenError, NotFoundError, UnreadableError, refusal_of
 from wdrip.clients.kubernetes import ClusterApi
 from wdrip.errors import PermanentError, TemporaryError
 from wdrip.models.resources import default_node_pool, master_set_definition
@@ -547,3 +547,30 @@ def test_an_answer_without_an_end_takes_neither_a_thread_for_ever_nor_all_memory
     server.answers["GET /api/v1/nodes"] = (200, send)
     with pytest.raises(UnreadableError, match="the answer has no end"):
         api.list_nodes()
+
+
+@pytest.mark.parametrize(
+    ("status", "text", "error"),
+    [(500, "etcd failed: reason withheld", EtcdCheckError), (200, "<html>", UnreadableError)],
+)
+def test_a_server_is_reached_only_if_it_reads_from_etcd(server, api, status, text, error):
+    server.answers["GET /readyz/etcd"] = (200, "ok")
+    api.reach()
+    server.answers["GET /readyz/etcd"] = (status, text)
+    with pytest.raises(error):
+        api.reach()
+
+
+def test_an_answer_without_items_is_not_an_empty_list(server, api):
+    server.answers["GET /api/v1/nodes"] = (200, {"kind": "Status"})
+    with pytest.raises(UnreadableError):
+        api.list_nodes()
+
+
+@pytest.mark.parametrize("status", [400, 403, 404, 409, 500])
+def test_a_denied_deletion_names_the_webhook_whatever_status_it_chose(server, api, status):
+    message = 'admission webhook "guard.example.com" denied the request: \n\nnodes are protected'
+    server.answers["DELETE /api/v1/nodes/a"] = (status, {"message": message})
+    with pytest.raises((PermanentError, TemporaryError), match="nodes are protected; find it with") as raised:
+        api.delete_node("a")
+    assert refusal_of(raised.value).name == "guard.example.com"

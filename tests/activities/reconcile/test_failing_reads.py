@@ -1,0 +1,197 @@
+"""An API server that reaches etcd is healthy, whichever single read fails."""
+
+import itertools
+from types import SimpleNamespace
+
+import pytest
+
+from activities.reconcile import reads
+from activities.reconcile.join_check import join_problems
+from tests.activities.reconcile.test_idle import MASTERS, cloud, look, record  # noqa: F401 - fixtures
+from tests.activities.scripted import ScriptedApi, node_item, pod_item, pool_item
+from wdrip.clients.errors import EtcdCheckError, ForbiddenError, ThrottledError, UnreadableError
+from wdrip.clients.kubernetes import REACH_SECONDS, REQUEST_SECONDS
+from wdrip.errors import TemporaryError
+from wdrip.models.members import Health
+from wdrip.models.memory import Memory
+from wdrip.models.observation import LEADER_LEASES, ApiRead
+from wdrip.planning.symptoms import refreshed
+
+# ruff: noqa: F811 - the imported fixtures are arguments
+
+READS = {
+    ApiRead.NODES: "list_nodes",
+    ApiRead.LEASES: "list_node_leases",
+    ApiRead.EVENTS: "list_kubelet_events",
+    ApiRead.PODS: "list_pods",
+    ApiRead.VOLUMES: "list_claims",
+    ApiRead.BUDGETS: "list_budgets",
+    ApiRead.MASTER_SET: "master_set",
+    ApiRead.NODE_POOLS: "served_node_pools",
+    ApiRead.DEFINITIONS: "definition",
+    ApiRead.API_SERVERS: "list_api_server_pods",
+    ApiRead.ENDPOINTS: "api_server_addresses",
+    ApiRead.ADDONS: "list_system_names",
+    ApiRead.LEADERS: "system_lease",
+    ApiRead.JOIN: "system_object",
+}
+FIELDS = {
+    ApiRead.NODES: "nodes",
+    ApiRead.MASTER_SET: "master_set",
+    ApiRead.NODE_POOLS: "node_pools",
+    ApiRead.DEFINITIONS: "definitions",
+    ApiRead.ENDPOINTS: "api_servers",
+    ApiRead.ADDONS: "addons",
+    ApiRead.LEADERS: "leaders",
+}
+ERRORS = [TemporaryError("500"), ThrottledError("429"), ForbiddenError("403"), UnreadableError("junk")]
+
+
+def fail(api, method, error, times=None):
+    """Makes a method raise, always or so many times; returns the list of its calls."""
+    original, calls = getattr(api, method), []
+
+    def call(*args, **more):
+        calls.append(args)
+        if times is None or len(calls) <= times:
+            raise error
+        return original(*args, **more)
+
+    setattr(api, method, call)
+    return calls
+
+
+@pytest.mark.parametrize(("read", "error"), zip(ApiRead, itertools.cycle(ERRORS)))
+def test_only_the_read_that_fails_is_unknown(cloud, look, read, error):
+    cloud.api.pools["p"] = pool_item(desired=0, autoscaling={"min": 0, "max": 2})
+    pod = pod_item("database", MASTERS["i-m1"])
+    pod["spec"]["volumes"] = [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]
+    cloud.api.pods.append(pod)
+    fail(cloud.api, READS[read], error)
+
+    seen = look(Memory())
+
+    assert (seen.api, seen.unreadable, seen.join_problem) == (Health.HEALTHY, {read.value: str(error)}, "")
+    assert {name for name, field in FIELDS.items() if getattr(seen, field) is None} == {read} & FIELDS.keys()
+
+
+def test_read_that_fails_on_one_connection_is_tried_again(cloud, look):
+    fail(cloud.api, "list_nodes", TemporaryError("no answer in time"), times=1)
+
+    assert look(Memory()).unreadable == {}
+
+
+def test_throttled_read_is_not_repeated(cloud, look):
+    calls = fail(cloud.api, "list_kubelet_events", ThrottledError("429"))
+
+    look(Memory())
+
+    assert len(calls) == 1
+
+
+def test_server_that_loses_etcd_during_the_observation_is_unhealthy(cloud, look):
+    def lose_etcd():
+        cloud.api.down = 99
+        raise TemporaryError("etcdserver: request timed out")
+
+    cloud.api.list_node_leases = lose_etcd
+
+    seen = look(Memory())
+
+    assert (seen.api, seen.nodes, seen.unreadable) == (Health.UNHEALTHY, None, {})
+
+
+@pytest.mark.parametrize(("reads_work", "health"), [(True, Health.HEALTHY), (False, Health.UNHEALTHY)])
+def test_etcd_that_is_too_slow_for_the_servers_check_counts_if_it_serves_reads(
+    cloud, look, reads_work, health
+):
+    fail(cloud.api, "reach", EtcdCheckError("etcd failed: reason withheld"))
+    if not reads_work:
+        fail(cloud.api, "definition", TemporaryError("no answer in time"))
+
+    assert look(Memory()).api is health
+
+
+def test_server_that_throttles_everything_is_not_down(cloud, look):
+    fail(cloud.api, "reach", ThrottledError("too many requests"))
+
+    seen = look(Memory())
+
+    assert (seen.api, seen.api_failure) == (Health.UNKNOWN, "too many requests")
+
+
+def test_reads_that_all_hang_fit_into_a_pass(monkeypatch):
+    api, now = ScriptedApi(), [0.0]
+    api.request_seconds = REQUEST_SECONDS
+    monkeypatch.setattr(reads, "time", SimpleNamespace(monotonic=lambda: now[0]))
+
+    def hang():
+        now[0] += api.request_seconds
+        raise TemporaryError("no answer in time")
+
+    with reads.ApiReads(api) as reading:
+        reading.get(ApiRead.EVENTS, hang)
+        reading.get(ApiRead.PODS, hang)
+        assert (now[0], reading.get(ApiRead.NODES, lambda: "nodes")) == (
+            REQUEST_SECONDS + 2 * REACH_SECONDS,
+            "nodes",
+        )
+        for read in ApiRead:
+            reading.get(read, hang)
+
+    assert now[0] <= reads.MAX_SECONDS + REACH_SECONDS
+    assert (len(reading.failures), api.request_seconds) == (len(ApiRead), REQUEST_SECONDS)
+
+
+def test_leader_lease_without_a_holder_counts_as_missing(cloud, look):
+    manager, scheduler = LEADER_LEASES
+    assert all(look(Memory()).leaders.values())
+    cloud.api.system_leases = {manager: None, scheduler: {"spec": {"renewTime": "2026-01-01T00:00:00Z"}}}
+
+    assert look(Memory()).leaders == {manager: None, scheduler: None}
+
+
+@pytest.mark.parametrize(
+    ("data", "problem"),
+    [
+        (None, "is missing"),
+        ({}, "has no key ClusterConfiguration"),
+        ({"ClusterConfiguration": "a: [b"}, "has invalid YAML in ClusterConfiguration"),
+        ({"ClusterConfiguration": "junk"}, "has no ClusterConfiguration in ClusterConfiguration"),
+    ],
+)
+def test_damaged_config_map_is_named(data, problem):
+    api = ScriptedApi()
+    api.system["configmaps"]["kubeadm-config"] = None if data is None else {"data": data}
+
+    assert join_problems(api) == {"ConfigMap kube-system/kubeadm-config": problem}
+
+
+def test_kubelet_config_of_an_old_cluster_has_the_version_in_its_name():
+    api = ScriptedApi(minor_version=20)
+    assert list(join_problems(api)) == ["ConfigMap kube-system/kubelet-config-1.20"]
+    api.system["configmaps"]["kubelet-config-1.20"] = api.system["configmaps"].pop("kubelet-config")
+
+    assert join_problems(api) == {}
+
+
+def test_missing_permission_is_named_and_a_refused_review_is_not():
+    api = ScriptedApi(denied=[{"subresource": "nodeclient"}])
+    assert list(join_problems(api)) == ["ClusterRoleBinding kubeadm:node-autoapprove-bootstrap"]
+    fail(api, "is_allowed", TemporaryError('failed calling webhook "guard": connection refused'))
+
+    assert join_problems(api) == {}
+
+
+@pytest.mark.parametrize("change", ["none", "node deleted", "node not ready", "pool raised"])
+def test_joins_are_checked_when_a_machine_may_be_needed_and_not_in_each_idle_pass(cloud, look, change):
+    memory = refreshed(Memory(), look(Memory()))
+    del cloud.api.system["configmaps"]["kubeadm-config"]
+    if change == "node deleted":
+        del cloud.api.node_items[MASTERS["i-m1"]]
+    if change == "node not ready":
+        cloud.api.node_items[MASTERS["i-m1"]] = node_item(MASTERS["i-m1"], "False")
+    if change == "pool raised":
+        cloud.api.pools["p"] = pool_item(desired=1)
+
+    assert ("kubeadm-config is missing" in look(memory).join_problem) is (change != "none")

@@ -23,7 +23,7 @@ from wdrip.clients.errors import (
 )
 from wdrip.errors import UnreachableError, WdripError
 from wdrip.models.observation import NodeState
-from wdrip.models.resources import API_VERSION, MASTER_SET_NAME
+from wdrip.models.resources import API_VERSION, MASTER_SET_NAME, for_server
 from wdrip.security import pki
 from wdrip.security.bundle import SecretsBundle
 
@@ -158,6 +158,7 @@ class ClusterApi:
 
         # The client's methods also accept a plain mapping; their annotations have only their own classes.
         api: Any = ApiextensionsV1Api(self._api)
+        definition = for_server(definition, lambda: self.minor_version)
         name = definition["metadata"]["name"]
         try:
             with translated(f"create definition {name}"):

@@ -61,7 +61,7 @@ def fail(api, method, error, times=None):
     return calls
 
 
-@pytest.mark.parametrize(("read", "error"), zip(ApiRead, itertools.cycle(ERRORS)))
+@pytest.mark.parametrize(("read", "error"), list(zip(ApiRead, itertools.cycle(ERRORS))))
 def test_only_the_read_that_fails_is_unknown(cloud, look, read, error):
     cloud.api.pools["p"] = pool_item(desired=0, autoscaling={"min": 0, "max": 2})
     pod = pod_item("database", MASTERS["i-m1"])

@@ -10,7 +10,7 @@ from activities.reconcile.definitions import _make_objects
 from activities.reconcile.reconcile import reconcile
 from activities.reconcile.tasks import PassTask
 from tests.activities.reconcile.test_failing_reads import fail
-from tests.activities.reconcile.test_idle import MASTERS, cloud, record  # noqa: F401 - fixtures
+from tests.activities.reconcile.test_idle import cloud, record  # noqa: F401 - fixtures
 from tests.activities.scripted import ScriptedApi, node_item, pool_item
 from wdrip.clients.errors import ConflictError, ForbiddenError
 from wdrip.errors import PermanentError, TemporaryError
@@ -63,7 +63,6 @@ def test_refused_write_is_reported_until_it_succeeds_and_stops_no_other(cloud, o
         assert conditions(cloud.api.masters)["WritesAccepted"] == str(error)
 
     delattr(cloud.api, write)
-    cloud.api.masters["spec"]["replicas"] = 2
     found, obstacles = one_pass()
 
     assert (found.reported, found.write_failed, obstacles) == (True, False, ())
@@ -91,7 +90,7 @@ def test_writes_that_would_fail_alike_are_tried_once_in_a_pass(cloud, one_pass, 
 def test_step_does_not_wait_for_a_webhook_that_timed_out_before(cloud, one_pass):
     calls = fail(cloud.api, "add_event", DOWN)
     one_pass()
-    cloud.api.masters["spec"]["replicas"] = 3
+    cloud.api.pools["p"]["spec"]["infra"]["desiredCapacity"] = 1
 
     found, obstacles = one_pass()
 

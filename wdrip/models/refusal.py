@@ -8,6 +8,7 @@ import re
 from dataclasses import dataclass
 from enum import StrEnum
 
+from wdrip.models.log_reference import REFERENCE
 from wdrip.models.text import LONGEST
 
 _MIN_MESSAGE = 40
@@ -104,7 +105,7 @@ class Refusal:
 def find_refusal(text: str) -> Refusal | None:
     """The refusal that `text` reports, or None. Pass a log line by line: a message runs to the text's end."""
     # Structured logs escape the quotes of the error that they contain.
-    line = " ".join(re.sub(r'\\+"', '"', text).split())
+    line = " ".join(re.sub(r'\\+"', '"', REFERENCE.sub("", text)).split())
     matches = [(found, kind) for kind, pattern in _PATTERNS if (found := pattern.search(line))]
     if not matches:
         return None
@@ -119,5 +120,7 @@ def find_refusal(text: str) -> Refusal | None:
 
 def explain(prefix: str, text: str) -> str:
     """`prefix` and `text`; if that reports a refusal, in a form that fits a `Text` with name and remedy."""
-    refusal = find_refusal(text)
-    return refusal.describe(prefix) if refusal else f"{prefix}{text}"
+    refusal, log = find_refusal(text), REFERENCE.search(text)
+    if refusal is None:
+        return f"{prefix}{text}"
+    return refusal.describe(prefix) + (log[0] if log else "")

@@ -84,3 +84,12 @@ def test_long_message_gives_way_to_name_and_remedy():
     assert len(text) == LONGEST
     assert text.startswith('cannot delete node a: admission webhook "guard" denied the request: no no')
     assert text.endswith("-o yaml`")
+
+
+def test_reference_to_a_log_stays_at_the_end():
+    log = "; log: `wdrip logs c1 20260102-101500-join-cluster-ab12`"
+
+    text = explain("cannot join: ", DOWN + log)
+
+    assert text.endswith(f"-o yaml`{log}")
+    assert text.count("wdrip logs") == 1

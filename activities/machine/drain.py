@@ -14,7 +14,7 @@ from wdrip.errors import UnreachableError, WdripError
 from wdrip.models.node_pool import DrainPolicy
 from wdrip.models.refusal import find_refusal
 from wdrip.models.text import some
-from wdrip.models.workload import BudgetState
+from wdrip.models.workload import BudgetState, PodState
 from wdrip.planning.pools.drain import (
     DETACH_DEADLINE,
     DrainOutcome,
@@ -26,6 +26,8 @@ from wdrip.planning.pools.drain import (
 
 ROUND_SECONDS = 3.0
 """Pause between two rounds: pods mostly take longer to end, and budgets are updated within a second."""
+
+_LIST_TRIES = 3
 
 _NAMED = 3
 """Volumes that a message names."""
@@ -106,7 +108,8 @@ def _await_detach(api: ClusterApi, node: str) -> str:
     since = datetime.now(UTC)
     until = since + DETACH_DEADLINE
     while (state := api.node(node)) is not None and state.volumes_attached:
-        if not awaited_volumes(state, map(objects.pod_state, api.list_pods(node, cached=True))):
+        pods = read_pods(api, node, cached=True)
+        if not awaited_volumes(state, () if isinstance(pods, str) else pods):
             break
         seen = f"still attached: {some(state.volumes_attached, _NAMED)}"
         if datetime.now(UTC) >= until:
@@ -121,9 +124,11 @@ def _await_detach(api: ClusterApi, node: str) -> str:
 def _round(
     api: ClusterApi, node: str, policy: DrainPolicy, since: datetime, rejected: Mapping[str, str]
 ) -> DrainRound:
-    state = api.node(node)
+    state, pods = api.node(node), read_pods(api, node)
+    if isinstance(pods, str):
+        return DrainRound(DrainOutcome.GAVE_UP, message=pods)
     return plan_drain(
-        [objects.pod_state(each) for each in api.list_pods(node)],
+        pods,
         _budgets(api),
         policy,
         since,
@@ -131,6 +136,23 @@ def _round(
         kubelet_answers=state is not None and state.is_ready,
         rejected=rejected,
     )
+
+
+def read_pods(api: ClusterApi, node: str, *, cached: bool = False) -> list[PodState] | str:
+    """The Node's pods, or the error if a healthy API server keeps failing to list them.
+
+    That is not raised: all other steps would wait while Temporal retries this one.
+    """
+    for tries in range(1, _LIST_TRIES + 1):
+        try:
+            return [objects.pod_state(pod) for pod in api.list_pods(node, cached=cached)]
+        except WdripError as error:
+            # Raises if the server is down.
+            api.reach()
+            failure = str(error)
+        if tries < _LIST_TRIES:
+            pause(ROUND_SECONDS)
+    return f"its pods are unknown: {failure}"
 
 
 def _budgets(api: ClusterApi) -> list[BudgetState]:

@@ -7,7 +7,7 @@ from functools import partial
 
 from temporalio import activity
 
-from activities.machine.drain import drain
+from activities.machine.drain import drain, read_pods
 from activities.machine.lookup import (
     await_running,
     cluster_tags,
@@ -28,7 +28,7 @@ from activities.support.records import read_record
 from activities.support.step_activity import StepCall, step_activity
 from activities.tasks import StepResult
 from wdrip import names
-from wdrip.clients.cluster_objects import node_pool_state, pod_state
+from wdrip.clients.cluster_objects import node_pool_state
 from wdrip.clients.ecs import EcsClient
 from wdrip.clients.errors import OutOfStockError, QuotaExceededError, refusal_of
 from wdrip.clients.kubernetes import ClusterApi
@@ -361,7 +361,8 @@ def _bound(api: ClusterApi, node: str) -> str:
     """Why the autoscaler must not drain the Node after all; empty when it may. It decided by the API server's
     cache, and pods may have come since. The Node is cordoned first, so that no more do."""
     api.set_unschedulable(node, True)
-    return why_bound(map(pod_state, api.list_pods(node)))
+    pods = read_pods(api, node)
+    return pods if isinstance(pods, str) else why_bound(pods)
 
 
 def _uncordon(api: ClusterApi, machine: MachineState) -> None:

@@ -233,3 +233,19 @@ def test_a_blocked_drain_does_not_hold_back_the_machines_that_are_finished(
     attempts = run(pools.shrink_pool, step).attempts
     assert [(attempt.subject, attempt.outcome) for attempt in attempts] == [("i-empty", Outcome.DONE)]
     assert cloud.api.node_items[node]["spec"]["unschedulable"] is True
+
+
+@pytest.mark.parametrize("desired", [None, 0], ids=["a user's", "the autoscaler's"])
+def test_a_machine_whose_pods_cannot_be_listed_stays_and_the_step_ends(
+    cloud, node, shrink, monkeypatch, desired
+):
+    def fails(*_arguments, **_options):
+        raise TemporaryError("cannot list the pods: InternalError")
+
+    monkeypatch.setattr(cloud.api, "list_pods", fails)
+    monkeypatch.setattr("activities.machine.drain.ROUND_SECONDS", 0)
+    attempt = shrink(desired)
+    assert attempt.outcome is Outcome.FAILED
+    assert "its pods are unknown: cannot list the pods: InternalError" in attempt.detail
+    assert "i-w" in cloud.machines.machines
+    assert cloud.api.node_items[node]["spec"]["unschedulable"] is False

@@ -29,8 +29,8 @@ from wdrip.planning.pools.scheduling import PODS
 from wdrip.planning.pools.size import bounds_in_force, sized
 from wdrip.planning.pools.startup import is_starting, last_opened, stuck_node
 
-_WORKLOAD = frozenset(read.value for read in (ApiRead.PODS, ApiRead.VOLUMES, ApiRead.BUDGETS))
-"""Without one of these the autoscaler would guess."""
+_FOR_REMOVALS = frozenset((ApiRead.VOLUMES.value, ApiRead.BUDGETS.value))
+"""Without one of these reads the autoscaler would guess whether pods can move."""
 
 
 def outlooks(
@@ -53,9 +53,11 @@ def outlooks(
             changed=_changed(memory, pool, observation.at),
             opened=_opened(memory, pool, rooms, observation.at),
         )
-    if not _WORKLOAD.isdisjoint(observation.unreadable):
+    if ApiRead.PODS.value in observation.unreadable:
         return found
     verdicts = _verdicts(ecs, record, memory, observation, view, rooms, found)
+    if not _FOR_REMOVALS.isdisjoint(observation.unreadable):
+        verdicts = {name: verdict for name, verdict in verdicts.items() if not verdict.remove}
     return {name: each.model_copy(update={"scale": verdicts.get(name)}) for name, each in found.items()}
 
 

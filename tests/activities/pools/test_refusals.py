@@ -188,3 +188,14 @@ def test_without_the_workload_no_pool_shrinks_but_fixed_pools_grow(loop, unreada
     delattr(loop.cloud.api, unreadable)
     loop.run(13)
     assert [len(loop.machines(name)) for name in "pqr"] == [0, 1, 1]
+
+
+def test_the_autoscaler_needs_no_budgets_to_grow(loop):
+    def fails():
+        raise TemporaryError("InternalError: cannot decode the object")
+
+    loop.cloud.api.list_budgets = fails
+    loop.apply(0, autoscaling={"min": 0, "max": 10})
+    loop.add_pods("web")
+    loop.run(3)
+    assert (len(loop.machines()), loop.pending()) == (1, [])

@@ -56,6 +56,9 @@ __all__ = [
 _NOT_SEEN = "NotSeen"
 """`Progress.condition` after a pass that failed."""
 
+_REQUEST_REFUSED = "RequestRefused"
+"""`Progress.condition` while a webhook or a policy refuses a pool's step. wdrip retries, in vain."""
+
 _PATIENCE = timedelta(seconds=5)
 """A status must not hang because Temporal is away."""
 
@@ -164,7 +167,7 @@ def _wrong(facts: Facts, keeping: Keeping | None, phase: Phase, now: datetime) -
         found.append((progress.failure if progress else "") or "it failed; see the notes")
     if progress and progress.condition == APPROVAL_NEEDED:
         found.append(f"a recovery waits for consent: wdrip approve -n {record.name}")
-    elif progress and progress.needs_person:
+    elif progress and (progress.needs_person or progress.condition == _REQUEST_REFUSED):
         found.append(progress.waits)
     if alarm := alarm_in_words(facts.members):
         found.append(alarm)

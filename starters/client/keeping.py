@@ -14,7 +14,7 @@ from temporalio.service import RPCError
 from starters.client.waiting import preflight
 from wdrip import names
 from wdrip.clients.owners import find_owner
-from wdrip.clients.temporal import connect_service, installation
+from wdrip.clients.temporal import connect_service, is_this_installation
 from wdrip.clients.worker_deployment import live_workers, pinned_build
 from wdrip.clients.workflow_service import HasService, Service, describe_workflow
 from wdrip.errors import PermanentError, WdripError
@@ -117,7 +117,7 @@ def owner_elsewhere(config: WdripConfig, bucket: "Bucket", record: ClusterRecord
     """The other installation of wdrip that keeps the cluster, and since when; empty when none is known."""
     try:
         owner = find_owner(bucket, record.uid)
-        if owner is None or owner.installation == installation(config):
+        if owner is None or is_this_installation(config, owner):
             return ""
     except WdripError:
         return ""

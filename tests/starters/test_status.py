@@ -28,6 +28,8 @@ from wdrip.models.kept_memory import KeptMemory
 from wdrip.models.kept_objects import KeptObject, KeptObjects
 from wdrip.models.members import EtcdMember, Health
 from wdrip.models.memory import KnownMachine, Memory, Obstacle
+from wdrip.planning.pools.pauses import REQUEST_REFUSED
+from wdrip.planning.pools.scale import DELETION_PROTECTED
 
 Output = pytest.CaptureFixture[str]
 
@@ -214,6 +216,12 @@ def test_what_blocks_wdrip_is_unhealthy_and_what_only_lingers_is_a_warning() -> 
     shown = rendered(tree(blocked), 200)
     assert f"warning: {held.message}" in shown
     assert "webhook \\x1b[2Jgate denies it" in shown
+
+
+@pytest.mark.parametrize(("condition", "until"), [(REQUEST_REFUSED, NOW), (DELETION_PROTECTED, None)])
+def test_a_pool_that_only_a_user_can_free_is_unhealthy(condition: str, until: datetime | None) -> None:
+    found = concluded(facts(progress=_running(condition=condition, waiting_for="why", waiting_until=until)))
+    assert (found.health, found.reasons) == (ClusterHealth.UNHEALTHY, ["waits: why"])
 
 
 def test_an_autoscaled_pool_may_have_more_machines_than_its_manifest_says() -> None:

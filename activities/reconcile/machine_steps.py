@@ -30,6 +30,7 @@ from wdrip.errors import PermanentError, WdripError
 from wdrip.models.memory import Outcome
 from wdrip.models.node_pool import DrainPolicy, NodePoolSpec
 from wdrip.models.observation import MachineState
+from wdrip.models.refusal import find_refusal
 from wdrip.nodes.operations import lacks_kubelet_certificate, renew_certificates, restart_services
 from wdrip.planning.pools.drain import DrainOutcome
 
@@ -73,7 +74,10 @@ class MachineSteps:
                 return StepResult(attempts=(attempt(task, Outcome.FAILED, str(error)),))
         outcome = Outcome.DONE if last.outcome is DrainOutcome.EMPTY else Outcome.FAILED
         blocked_by = last.blocked[0].budget if last.blocked else ""
-        return StepResult(attempts=(attempt(task, outcome, last.message, blocked_by=blocked_by),))
+        # The pool's advice for a refused eviction does not apply: after this drain the machine goes anyway.
+        refusal = find_refusal(last.message)
+        detail = refusal.describe("pods were left on the Node: ") if refusal else last.message
+        return StepResult(attempts=(attempt(task, outcome, detail, blocked_by=blocked_by),))
 
     @step_activity("uncordon")
     def uncordon(self, task: StepCall) -> StepResult:

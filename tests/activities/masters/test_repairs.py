@@ -1,11 +1,15 @@
 """The repair steps on a cloud in memory: which scripts they run where, and what they report."""
 
+from datetime import UTC, timedelta
+from types import SimpleNamespace
+
 import pytest
 
+from activities.machine import drain
 from activities.reconcile.machine_steps import MachineSteps
 from tests.activities.conftest import Run
 from tests.activities.masters.test_steps import cloud, masters, outcomes, record, task
-from tests.activities.scripted import ScriptedCloud, node_item
+from tests.activities.scripted import ScriptedCloud, node_item, pod_item
 from wdrip.errors import TemporaryError
 from wdrip.models.cluster import ClusterRecord
 from wdrip.models.memory import Outcome
@@ -72,3 +76,24 @@ def test_a_drain_whose_cordon_is_refused_fails_at_once_and_names_the_webhook(
     step = task(record, StepKind.DRAIN, instance_id="i-m1", node_name=name)
     (attempt,) = run(MachineSteps(cloud.clients()).drain, step).attempts
     assert (attempt.outcome, find_refusal(attempt.detail).name) == (Outcome.FAILED, "guard.example.com")
+
+
+def test_refused_evictions_of_a_master_name_the_webhook_and_the_remedy(
+    cloud: ScriptedCloud, run: Run, record: ClusterRecord, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def refuse(*_arguments: object) -> str:
+        # The drain's time ends during this round.
+        later = drain.datetime.now(UTC) + timedelta(hours=1)
+        monkeypatch.setattr(drain, "datetime", SimpleNamespace(now=lambda _zone: later))
+        return 'admission webhook "guard.example.com" denied the request: no'
+
+    masters(cloud, record)
+    name = "192.168.0.1.i-m1"
+    cloud.api.node_items[name] = node_item(name)
+    cloud.api.pods.append(pod_item("web", name))
+    monkeypatch.setattr(cloud.api, "evict", refuse)
+    monkeypatch.setattr(drain, "ROUND_SECONDS", 0)
+    step = task(record, StepKind.DRAIN, instance_id="i-m1", node_name=name)
+    (attempt,) = run(MachineSteps(cloud.clients()).drain, step).attempts
+    assert attempt.detail.startswith('pods were left on the Node: admission webhook "guard.example.com"')
+    assert "kubectl get validatingwebhookconfigurations" in attempt.detail

@@ -11,6 +11,7 @@ from contextlib import contextmanager, suppress
 from datetime import timedelta
 
 from wdrip import names
+from wdrip.clients.errors import NotFoundError
 from wdrip.clients.oss import Bucket
 from wdrip.errors import TemporaryError, WdripError
 
@@ -64,7 +65,9 @@ class Lock:
 
     def _acquire(self) -> None:
         own, began = self._prefix + self._holder, time.time()
-        self._bucket.put(own, b"")
+        # A cluster whose bucket is gone can still be deleted.
+        with suppress(NotFoundError):
+            self._bucket.put(own, b"")
         markers = {found.key: found.modified for found in self._bucket.list(self._prefix)}
         now = markers.pop(own, None)
         for key, modified in markers.items():

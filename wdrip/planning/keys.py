@@ -15,9 +15,7 @@ def reminders(index: KeyIndex | None, bucket: str) -> list[str]:
             "run `wdrip key rotate` to continue it"
         )
     if index is None or any(key.fingerprint in index.required and not key.verified_at for key in index.keys):
-        new = (
-            "new " if index is not None and index.required != [key.fingerprint for key in index.keys] else ""
-        )
+        new = "new " if index is not None and len(index.active) < len(index.keys) else ""
         found.append(
             f"no saved copy of the {new}encryption key of bucket {bucket} has been verified, and without the "
             "key no cluster can be recovered; run `wdrip key export FILE`, store FILE on another machine, "
@@ -35,7 +33,7 @@ def workers_without(fingerprint: str, running: Collection[str], reports: Iterabl
     return [
         f"{identity} (its key file lacks the key)"
         if identity in reported
-        else f"{identity} (no answer: it is of a version without `wdrip key`, or does not read this bucket)"
+        else f"{identity} (no answer yet; a version without `wdrip key`, or without this bucket, gives none)"
         for identity in sorted({*running, *reported})
         if not reported.get(identity)
     ]

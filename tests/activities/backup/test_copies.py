@@ -23,6 +23,7 @@ from tests.activities.conftest import Run
 from wdrip import names
 from wdrip.clients.backup_store import BackupStore
 from wdrip.clients.errors import ImmutableError
+from wdrip.clients.secrets_lock import rotation_lock
 from wdrip.errors import PermanentError, TemporaryError
 from wdrip.models.backup import BackupEntry, BackupPolicy, CopyTarget, Quality
 from wdrip.models.backup_request import Retained
@@ -208,3 +209,14 @@ def test_an_immutable_copy_is_written_once_and_removed_when_its_protection_ends(
     assert retain() == (dates[0],)
     assert copied_keys(copying, dates[0]) == []
     assert copied_keys(copying, dates[1]) == copied_keys(copying, dates[2]) == EVERYTHING
+
+
+def test_secrets_are_not_copied_while_a_rotation_reseals_them(copying: Keeper) -> None:
+    date = copying.take("first").date
+    with (
+        rotation_lock(copying.cloud.bucket(""), copying.record.name, "user").held(),
+        pytest.raises(TemporaryError, match="wdrip key rotate"),
+    ):
+        copy(copying, date)
+    assert "secrets.sealed" not in copied_keys(copying, date)
+    assert copy(copying, date).is_copied

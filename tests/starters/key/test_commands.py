@@ -6,7 +6,8 @@ import sys
 
 import pytest
 
-from starters import get, key
+from starters import create, get, key, status
+from tests.starters.conftest import Person
 from tests.starters.key.team import DATE, Team, error_line
 from wdrip import names
 from wdrip.clients.key_index import key_reminders, read_index
@@ -210,3 +211,22 @@ def test_verify_decrypts_and_names_what_is_damaged_or_missing(team: Team, capsys
     assert f"{swapped} is damaged" in said
     assert f"{names.backup_secrets_key('prod', DATE)} is missing" in said
     assert f"{names.secrets_key('prod')} is missing" in said
+
+
+def test_status_reminds_and_has_the_same_exit_code(team: Team, capsys):
+    saved = exported(team.fill())
+    code = status.main(["prod"])
+    assert "wdrip key verify FILE" in " ".join("".join(capsys.readouterr()).split())
+    assert key.main(["verify", str(saved)]) == 0
+    capsys.readouterr()
+    assert status.main(["prod"]) == code
+    assert "wdrip key" not in "".join(capsys.readouterr())
+
+
+def test_a_cluster_is_not_created_with_another_buckets_key_file(person: Person, name, capsys):
+    sealing_key(person.provider, person.bucket)
+    person.provider.encryption_key_file.write_text(OTHER.text(), encoding="ascii")
+    before = list(person.bucket.list(""))
+    assert create.main(["--config", person.cluster_file(name)]) == 2
+    assert "is not the key of bucket" in error_line(capsys.readouterr().err)
+    assert (list(person.bucket.list("")), person.world.index) == (before, {})

@@ -251,3 +251,8 @@ def test_a_backup_that_is_removed_meanwhile_does_not_come_back(team: Team, monke
     monkeypatch.setattr(Bucket, "put", put_after_retention)
     assert key.main(["rotate"]) == 0
     assert list(team.bucket.list(names.backup_folder("gone"))) == []
+
+
+def test_secrets_of_a_bucket_that_is_gone_need_no_lock(team: Team):
+    with writing_secrets(team.bucket, "prod", "delete"):
+        assert team.objects() == {}

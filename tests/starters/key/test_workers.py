@@ -3,15 +3,23 @@
 import asyncio
 import shutil
 from collections.abc import Iterator
+from datetime import UTC, datetime
 
 import pytest
 from temporalio.client import Client
+from temporalio.contrib.pydantic import pydantic_data_converter
 
 from starters import key
 from tests.starters.conftest import Backend
 from tests.starters.key.team import Team, error_line
+from wdrip import names
 from wdrip.clients.key_index import read_index
+from wdrip.clients.owners import write_owner
+from wdrip.clients.sealed_objects import find_record
+from wdrip.clients.temporal import namespace_id
 from wdrip.clients.worker_deployment import describe_deployment
+from wdrip.models.backup_request import BackupRequest
+from wdrip.models.owner import Installation, Owner
 from wdrip.security.sealing import MasterKey, make_key
 
 pytestmark = pytest.mark.timeout(400)
@@ -79,3 +87,32 @@ def test_a_rotation_waits_until_a_running_worker_was_given_the_new_key(team: Tea
         assert team.fingerprints() == {team.keys.id} != {old}
         assert other.secrets() == team.secrets()
         assert worker.process.poll() is None
+
+
+def test_a_worker_knows_its_installation_by_the_namespaces_id(team: Team):
+    """The documented Backup request has no epoch, so the cluster's owner decides."""
+    team.fill()
+
+    async def is_accepted(epoch, own):
+        client = await Client.connect(team.address, data_converter=pydantic_data_converter)
+        where = Installation(
+            "default at spelled.otherwise:7233", await namespace_id(client) if own else "other"
+        )
+        write_owner(team.bucket, "uid-prod", Owner.of(where, epoch=epoch, run="r", since=datetime.now(UTC)))
+        record = find_record(team.bucket, "prod").model_copy(update={"epoch": epoch})
+        team.bucket.put(names.cluster_key("prod"), record.model_dump_json(by_alias=True).encode())
+        request = BackupRequest(cluster="prod", reason="on request", **dict(record.ref(team.bucket_name)))
+        backup = await client.start_workflow(
+            "Backup", request, id=f"backup-{epoch}", task_queue=names.TASK_QUEUE
+        )
+        async for event in backup.fetch_history_events(wait_new_event=True):
+            if event.HasField("activity_task_completed_event_attributes"):
+                return True
+            if "another installation" in event.activity_task_failed_event_attributes.failure.message:
+                return False
+        raise AssertionError(f"the backup ended for another reason: {event}")
+
+    with team.worker() as worker:
+        worker.line_with("is now the current version")
+        assert not asyncio.run(is_accepted(1, own=False))
+        assert asyncio.run(is_accepted(2, own=True))

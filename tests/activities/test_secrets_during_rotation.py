@@ -1,0 +1,53 @@
+"""Activities that write sealed secrets take turns with a key rotation, and seal with the active key."""
+
+import pytest
+
+from activities.create.secrets import Secrets
+from activities.delete.bucket import BucketObjects
+from activities.recovery.identity import RecoveryIdentity
+from activities.tasks import SecretsTask
+from tests.activities.recovery.recoveries import Recovery
+from wdrip import names
+from wdrip.clients.key_index import update_index
+from wdrip.clients.secrets_lock import rotation_lock
+from wdrip.errors import TemporaryError
+from wdrip.models.keys import KeyIndex
+from wdrip.security.sealing import MasterKey, load_key, sealed_with
+
+
+def calls(recovery):
+    clients, task = recovery.cloud.clients(), recovery.task(recovery.back_up(of=recovery.old))
+    identity = RecoveryIdentity(clients)
+    return [
+        (Secrets(clients).issue_secrets, SecretsTask(record=recovery.record, token_reference=None)),
+        (identity.stage_identity, task),
+        (identity.adopt_identity, task),
+        (identity.put_identity_back, task),
+        (BucketObjects(clients).remove_secrets, recovery.record),
+    ]
+
+
+def test_each_writes_only_after_the_rotation_has_left_the_cluster(recovery: Recovery):
+    for activity, argument in calls(recovery):
+        before = dict(recovery.objects)
+        with (
+            rotation_lock(recovery.cloud.bucket(""), recovery.record.name, "user").held(),
+            pytest.raises(TemporaryError, match="wdrip key rotate"),
+        ):
+            recovery.run(activity, argument)
+        assert recovery.objects == before
+        recovery.run(activity, argument)
+        assert recovery.objects != before
+
+
+def test_they_seal_with_the_active_key_wherever_it_is_in_the_file(recovery: Recovery):
+    sealing, provider, new = calls(recovery)[:3], recovery.cloud.provider(""), MasterKey.generate()
+    old = load_key(provider)
+    provider.encryption_key_file.write_text(old.adding(new).text(), encoding="ascii")
+    update_index(
+        recovery.cloud.bucket(""), lambda _: KeyIndex.of([old.id]).with_pending(new.id).with_active(new.id)
+    )
+    for activity, argument in sealing:
+        recovery.run(activity, argument)
+        own = (content for key, content in recovery.objects.items() if key.startswith(names.SECRETS_PREFIX))
+        assert {sealed_with(content) for content in own} == {new.id}

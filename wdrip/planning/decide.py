@@ -105,7 +105,7 @@ def _heal(plane: ControlPlane, gate: Gate) -> tuple[Decision, tuple[Decision, ..
     outage = plan_control_plane(plane)
     if not isinstance(outage, Settled):
         return guarded(outage), ()
-    masters = first_of([guarded(plan_orphaned_member(plane) or Settled()), guarded(heal_masters(plane))])
+    masters = first_of([guarded(plan_orphaned_member(plane) or Settled()), heal_masters(plane, gate)])
     return masters, (plan_orphaned_node(plane, guarded) or Settled(), heal_workers(plane, gate))
 
 

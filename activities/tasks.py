@@ -14,7 +14,7 @@ from wdrip.models.cluster_config import Network
 from wdrip.models.decision import Act, QuorumLost, Wait
 from wdrip.models.memory import Attempt
 from wdrip.models.package import PackageEntry
-from wdrip.models.recovery import RecoverRequest, RecoveryPlan
+from wdrip.models.recovery import RecoverRequest, RecoveryPlan, Stage
 from wdrip.models.text import Text
 
 
@@ -103,7 +103,7 @@ class InitTask(NodeTask):
 
     outputs: InfrastructureOutputs
     restored: bool = False
-    """Whether etcd already holds a cluster, whose add-ons stay unchanged."""
+    """Not read; recorded histories have it."""
 
 
 class ManifestsTask(_Task):
@@ -209,6 +209,13 @@ class RecoverTask(_Task):
         return SizesTask(cluster=self.cluster, in_place=self.plan.in_place, masters=self.plan.wanted_masters)
 
 
+class UnfinishedStages(_Task):
+    """Stages after a recovery's switch that the cluster refused; they are retried."""
+
+    task: RecoverTask
+    stages: tuple[Stage, ...]
+
+
 class Recovered(_Task):
     """The result of a recovery that has switched."""
 
@@ -223,6 +230,7 @@ class Recovered(_Task):
     """The add-ons' health; None: it could not be checked."""
     unwritten: SizesTask | None = None
     """Sizes that could not be written yet: nothing may act on the restored objects before they are."""
+    unfinished: UnfinishedStages | None = None
 
 
 class RetireTask(_Task):

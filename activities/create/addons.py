@@ -9,6 +9,7 @@ from temporalio import activity
 
 from activities.machine.lookup import machines_in_service
 from activities.machine.run_command import looked_at
+from activities.support.admission import find_blockage
 from activities.support.clients import Clients
 from activities.support.cluster_api import cluster_api
 from activities.support.records import read_record
@@ -103,7 +104,8 @@ class Addons:
 
     @activity.defn(no_thread_cancel_exception=True)
     def look_at_addons(self, task: AddonsTask) -> AddonHealth:
-        """Whether all in kube-system are healthy and Services work, after at most `task.patience` seconds."""
+        """Whether all in kube-system are healthy and Services work, after at most `task.patience` seconds.
+        An admission rule from which the cluster cannot free itself is reported first."""
         end = time.monotonic() + task.patience
         record = read_record(self._clients, task.cluster).with_network(task.network)
         with cluster_api(self._clients, record) as api:
@@ -113,6 +115,8 @@ class Addons:
                 activity.heartbeat(seen)
                 pause(_BETWEEN)
                 seen = watch.look()
+            if blocked := find_blockage(api):
+                return blocked
             if not isinstance(seen, Look):
                 return planning.well()
             if watch.troubles:

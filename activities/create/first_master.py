@@ -51,10 +51,7 @@ class Bootstrap:
         endpoint = names.endpoint_name(task.record.name)
         # A master uses its own API server: a layer-4 backend may not reach its own balancer.
         self._run(task, operations.set_endpoint_address(endpoint, task.machine.private_ip))
-        record, outputs = task.record, task.outputs
-        endpoints = (outputs.private_endpoint, outputs.public_endpoint)
-        config = init_config(kubeadm_input(record.config, record.kubernetes_version, task.machine, endpoints))
-        self._run(task, operations.init_control_plane(config, task.machine.node_name, restored=task.restored))
+        self._run(task, operations.init_control_plane(kubeadm_yaml(task), task.machine.node_name))
         return None
 
     @activity.defn(no_thread_cancel_exception=True)
@@ -78,6 +75,12 @@ class Bootstrap:
 
     def _run(self, task: NodeTask, operation: NodeOperation) -> str:
         return bootstrap.run(self._clients, task, operation)
+
+
+def kubeadm_yaml(task: InitTask) -> str:
+    """The configuration of `kubeadm init` on that machine."""
+    record, endpoints = task.record, (task.outputs.private_endpoint, task.outputs.public_endpoint)
+    return init_config(kubeadm_input(record.config, record.kubernetes_version, task.machine, endpoints))
 
 
 def kubeadm_input(

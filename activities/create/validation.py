@@ -17,7 +17,8 @@ from wdrip.models.cluster import CreateRequest, MachineRecord
 from wdrip.models.cluster_config import ClusterConfig
 from wdrip.models.provider_config import Provider
 from wdrip.nodes.kubeadm import init_config
-from wdrip.nodes.operations import init_control_plane, launch
+from wdrip.nodes.operations import launch
+from wdrip.nodes.recovery_operations import prepare_restored
 
 PATIENCE = timedelta(seconds=5)
 """How long an unreachable cloud is retried: a person waits, and nothing has been created yet."""
@@ -101,7 +102,8 @@ def _require_room(config: ClusterConfig, kubernetes: str) -> None:
         role=names.ROLE_MASTER,
     )
     given = kubeadm_input(config, f"v{kubernetes}", longest, ("255.255.255.253", "255.255.255.254"))
-    operation = init_control_plane(init_config(given), longest.node_name, restored=True)
+    # The longer of the two commands that take it: a cluster that can be created must also be recoverable.
+    operation = prepare_restored(init_config(given), longest.node_name, given.endpoint_name)
     try:
         launch(operation, LAUNCHER_SECONDS)
     except ValueError:

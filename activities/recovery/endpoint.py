@@ -2,6 +2,7 @@
 
 from activities.recovery.offers import record_at
 from activities.recovery.old_machines import former_masters
+from activities.support.admission import refusal_is_final
 from activities.support.clients import Clients
 from activities.support.cluster_api import cluster_api
 from activities.support.load_balancer import put_behind
@@ -20,7 +21,7 @@ class RecoveryEndpoint:
 
     @stage_activity
     def switch_endpoint(self, task: StageCall) -> None:
-        """Put only the new master behind the load balancer; wait until its Node is Ready through it, and tag
+        """Put only the new master behind the load balancer; wait until its Node is seen through it, and tag
         it as a master."""
         record, machine = task.record, task.node.machine
         ecs = self._clients.ecs(record.provider)
@@ -29,16 +30,17 @@ class RecoveryEndpoint:
         )
         name = task.node.machine.node_name
 
-        def ready() -> bool | Look:
+        def served() -> bool | Look:
             try:
                 node = api.node(name)
             except TemporaryError as error:
                 # The load balancer may not know yet which backends are healthy.
                 return Look(seen=str(error))
-            return bool(node and node.is_ready) or Look(seen="not Ready" if node else "no such Node")
+            # It was Ready before admission came into force, which may refuse its kubelet since.
+            return node is not None or Look(seen="no such Node")
 
         with cluster_api(self._clients, record) as api:
-            wait_for(f"node {name} through the load balancer", ready, "check the stack's load balancer")
+            wait_for(f"node {name} through the load balancer", served, "check the stack's load balancer")
         ecs.tag_instances([machine.instance_id], {names.TAG_ROLE: names.ROLE_MASTER})
 
     @stage_activity
@@ -56,7 +58,7 @@ class RecoveryEndpoint:
         """Remove the other cluster's cloud settings from the restored NodePools; returns their names."""
         source = record_at(self._clients, task.record.provider, task.backup)
         changed = []
-        with cluster_api(self._clients, task.record) as api:
+        with refusal_is_final(), cluster_api(self._clients, task.record) as api:
             for pool in api.node_pools():
                 name, changes = pool["metadata"]["name"], rebound(pool["spec"], source, task.record)
                 if changes:

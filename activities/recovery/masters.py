@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from functools import partial
 
 from activities.backup.snapshots import URL_SECONDS
-from activities.create.first_master import Bootstrap
+from activities.create.first_master import Bootstrap, kubeadm_yaml
 from activities.machine.join import Joining
 from activities.machine.launch import read_outputs, run_master
 from activities.machine.lookup import await_running, cluster_tags, look_up, recorded
@@ -27,11 +27,10 @@ from wdrip.models.cluster import MachineRecord
 from wdrip.models.recovery import Restored
 from wdrip.nodes import backup_operations as backups
 from wdrip.nodes import operations
+from wdrip.nodes import recovery_operations as recovery
 from wdrip.nodes.operations import NodeOperation
 from wdrip.planning.topology import instance_of, is_orphaned
 
-_READY_SECONDS = 180
-"""Time for the restored kubelet's Node; with its images present it takes seconds."""
 _NODES_AT_ONCE = 100
 """Nodes that one command removes: its content is limited."""
 
@@ -92,22 +91,23 @@ class RecoveryMasters:
 
     @stage_activity
     def start_restored_control_plane(self, task: StageCall) -> None:
-        """`kubeadm init` on the restored etcd, with certificates for this cluster's addresses, and the pod
-        network. The load balancer does not lead to it yet."""
-        outputs = read_outputs(self._clients, task.record)
-        machine = task.node.machine
-        self._bootstrap.init_control_plane(
-            InitTask(record=task.record, machine=machine, outputs=outputs, restored=True)
+        """Start the private API server on the restored etcd, with certificates for this cluster's addresses,
+        and register the new master's Node."""
+        record, machine = task.record, task.node.machine
+        config = kubeadm_yaml(
+            InitTask(record=record, machine=machine, outputs=read_outputs(self._clients, record))
         )
-        if task.record.config.network.is_ours:
-            self._bootstrap.configure_pod_network(task.node)
+        self._run(
+            task, recovery.prepare_restored(config, machine.node_name, names.endpoint_name(record.name))
+        )
 
     @stage_activity
     def clean_stale(self, task: StageCall) -> tuple[str, ...]:
         """Remove the restored objects of machines that no longer exist; returns their Nodes. Onto another
         cluster, all but the new master's are removed, and none is named: there may be a thousand."""
         machine = task.node.machine
-        clean = partial(backups.clean_after_restore, machine.node_name, machine.private_ip)
+        endpoint, network = names.endpoint_name(task.record.name), task.record.config.network
+        clean = partial(recovery.clean_after_restore, machine.node_name, endpoint, network)
         if not task.plan.in_place:
             self._run(task, clean(all_others=True))
             return ()
@@ -120,9 +120,15 @@ class RecoveryMasters:
 
     @stage_activity
     def check_restored_node(self, task: StageCall) -> None:
-        """Wait until the new master's Node is Ready, by its own API server; not for a network of others."""
-        if task.record.config.network.is_ours:
-            self._run(task, operations.wait_node_ready(task.node.machine.node_name, _READY_SECONDS))
+        """Wait until the new master's Node is Ready, then replace the private API server by the control
+        plane. The load balancer does not lead to it yet."""
+        machine, ours = task.node.machine, task.record.config.network.is_ours
+        if ours:
+            self._bootstrap.configure_pod_network(task.node)
+        endpoint = names.endpoint_name(task.record.name)
+        self._run(
+            task, recovery.start_restored(machine.node_name, endpoint, machine.private_ip, own_network=ours)
+        )
 
     @stage_activity
     def release_recovery_master(self, task: StageCall) -> None:

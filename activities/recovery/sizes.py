@@ -9,12 +9,16 @@ from activities.create.index import kept_objects
 from activities.create.objects import define_kinds
 from activities.machine.lookup import cluster_tags
 from activities.reconcile.definitions import await_definitions, release
+from activities.reconcile.workload import read_definitions
+from activities.support.admission import refusal_is_final
 from activities.support.clients import Clients
 from activities.support.cluster_api import cluster_api
 from activities.support.records import read_record
 from activities.tasks import SizesTask
 from wdrip import names
+from wdrip.clients.errors import refusal_of
 from wdrip.clients.kubernetes import ClusterApi
+from wdrip.errors import WdripError
 from wdrip.models.cluster import ClusterRecord
 from wdrip.models.kept_objects import KeptObject, KeptObjects
 from wdrip.models.resources import written_again
@@ -34,10 +38,10 @@ class RecoverySizes:
         record = read_record(self._clients, task.cluster)
         kept = kept_objects(self._clients, record)
         machines = self._workers(record)
-        with cluster_api(self._clients, record) as api:
+        with refusal_is_final(), cluster_api(self._clients, record) as api:
             # One that was being deleted at the backup would lose everything that is written.
             await_definitions(api, kept and kept.completed(_only_restored(api, kept)))
-            define_kinds(api)
+            _define_unless_refused(api)
             changes = plan_sizes(
                 api.master_set(), api.node_pools(), kept, machines, task.masters, in_place=task.in_place
             )
@@ -53,6 +57,16 @@ class RecoverySizes:
         ]
         pools = (each.tags.get(names.TAG_NODE_POOL, "") for role, each in roles if role == names.ROLE_WORKER)
         return dict(Counter(pool for pool in pools if pool))
+
+
+def _define_unless_refused(api: ClusterApi) -> None:
+    """The restored definitions serve as well. Without sizes no machine is added, and the webhook that refuses
+    may be waiting for one."""
+    try:
+        define_kinds(api)
+    except WdripError as error:
+        if not refusal_of(error) or not all(definition.is_well for definition in read_definitions(api)):
+            raise
 
 
 def _only_restored(api: ClusterApi, kept: KeptObjects) -> list[KeptObject]:

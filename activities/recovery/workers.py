@@ -1,6 +1,6 @@
 """The workers of a recovered cluster: restarted, and awaited."""
 
-from collections.abc import Callable
+from collections.abc import Sequence
 from datetime import UTC, datetime
 from functools import partial
 
@@ -8,7 +8,7 @@ from temporalio import activity
 
 from activities.machine.lookup import machines_in_service
 from activities.machine.run_command import DELIVERY, run_operation
-from activities.recovery.addons import PROXY_LABEL
+from activities.support.admission import refuses_system_pods
 from activities.support.clients import Clients
 from activities.support.cluster_api import cluster_api
 from activities.support.parallel import side_by_side
@@ -16,20 +16,23 @@ from activities.support.stage_activity import StageCall, stage_activity
 from activities.support.waiting import Look, wait_for
 from wdrip import names
 from wdrip.clients.cluster_objects import lease_renewal
-from wdrip.clients.kubernetes import SYSTEM
+from wdrip.clients.errors import refusal_of
+from wdrip.clients.kubernetes import SYSTEM, ClusterApi
 from wdrip.errors import PermanentError, TemporaryError, WdripError
 from wdrip.models.cluster import ClusterRecord
 from wdrip.models.observation import MachineState
 from wdrip.models.text import some
 from wdrip.models.version import minor
-from wdrip.nodes.operations import restart_services
-from wdrip.planning.create.addons import DNS
+from wdrip.nodes.operations import NodeOperation, restart_services
+from wdrip.nodes.recovery_operations import restart_watchers
+from wdrip.planning.create.addons import DNS, PROXY
 
 _AT_ONCE = 20
 
 _SHOWN = 10
 """Workers that are named: what is returned stays in the workflow's history."""
 
+_PROXY_LABEL = f"k8s-app={PROXY}"
 _RESTARTED = "kubectl.kubernetes.io/restartedAt"
 
 
@@ -47,25 +50,30 @@ class RecoveryWorkers:
 
         Returns the reasons for the first few workers where that failed; healing continues there.
         """
-        self._renew_dns(task)
-        calls: list[Callable[[], str]] = [
-            partial(self._renewed, task, each) for each in self._workers(task) if each.status == "Running"
-        ]
-        problems = tuple(each for each in side_by_side(calls, _AT_ONCE) if each)
-        with cluster_api(self._clients, task.record) as api:
-            api.delete_pods(SYSTEM, PROXY_LABEL)
+        running = [worker for worker in self._workers(task) if worker.status == "Running"]
+        # First, since it also connects the workers' pods to the new master, and webhooks with them.
+        failures = self._run_on(task, running, restart_services())
+        if not self._replace_pods(task):
+            reached = [worker for worker in running if worker.instance_id not in failures]
+            failures |= self._run_on(task, reached, restart_watchers())
+        problems = tuple(f"{instance_id}: {why}" for instance_id, why in failures.items())
         more = len(problems) - _SHOWN
         return (*problems[:_SHOWN], f"{more} more workers") if more > 0 else problems
 
-    def _renew_dns(self, task: StageCall) -> None:
-        """One pod after the other, as `kubectl rollout restart` does."""
-        if _raises_revisions(task.record):
-            return
+    def _replace_pods(self, task: StageCall) -> bool:
+        """Replace the pods of kube-proxy and CoreDNS; False if admission refuses that or the new pods."""
         with cluster_api(self._clients, task.record) as api:
-            found = api.system_object("deployments", DNS)
-            if found is not None:
-                metadata = {"annotations": {_RESTARTED: activity.info().scheduled_time.isoformat()}}
-                api.change_system_object("deployments", found, {"spec": {"template": {"metadata": metadata}}})
+            if refuses_system_pods(api):
+                return False
+            try:
+                if not _raises_revisions(task.record):
+                    _restart_dns(api)
+                api.delete_pods(SYSTEM, _PROXY_LABEL)
+            except WdripError as error:
+                if not refusal_of(error):
+                    raise
+                return False
+        return True
 
     @stage_activity
     def await_workers(self, task: StageCall) -> str:
@@ -100,15 +108,31 @@ class RecoveryWorkers:
         machines = machines_in_service(self._clients.ecs(task.record.provider), task.record)
         return [each for each in machines if each.role == names.ROLE_WORKER]
 
-    def _renewed(self, task: StageCall, worker: MachineState) -> str:
+    def _run_on(
+        self, task: StageCall, workers: Sequence[MachineState], operation: NodeOperation
+    ) -> dict[str, str]:
+        """Why the operation failed, by instance id."""
         ecs = self._clients.ecs(task.record.provider)
-        # One that starts no command must not hold up kube-proxy on the others, nor the new masters.
-        within = datetime.now(UTC) - activity.info().scheduled_time + DELIVERY
-        try:
-            run_operation(ecs, worker.instance_id, restart_services(), taken_up_within=within)
-        except WdripError as error:
-            return f"{worker.instance_id}: {error}"
-        return ""
+
+        def run(instance_id: str) -> tuple[str, str]:
+            # One that starts no command must not hold up kube-proxy on the others, nor the new masters.
+            within = datetime.now(UTC) - activity.info().scheduled_time + DELIVERY
+            try:
+                run_operation(ecs, instance_id, operation, taken_up_within=within)
+            except WdripError as error:
+                return instance_id, str(error)
+            return instance_id, ""
+
+        results = side_by_side([partial(run, worker.instance_id) for worker in workers], _AT_ONCE)
+        return {instance_id: why for instance_id, why in results if why}
+
+
+def _restart_dns(api: ClusterApi) -> None:
+    """One pod after the other, as `kubectl rollout restart` does."""
+    found = api.system_object("deployments", DNS)
+    if found is not None:
+        metadata = {"annotations": {_RESTARTED: activity.info().scheduled_time.isoformat()}}
+        api.change_system_object("deployments", found, {"spec": {"template": {"metadata": metadata}}})
 
 
 def _raises_revisions(record: ClusterRecord) -> bool:

@@ -1,7 +1,7 @@
 """A cluster's API and machines for the steps: what they hold is plain, and every change is remembered."""
 
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any
 
@@ -65,6 +65,10 @@ class ScriptedApi(MemoryApi):
     changes: list[tuple[Any, ...]] = field(default_factory=list)
     involved: list[Json] = field(default_factory=list)
     """What each Event is about."""
+    admission_rules: dict[str, list[Json]] = field(default_factory=dict)
+    """By plural."""
+    admit: Callable[[str, Json], None] = lambda path, manifest: None
+    """Raises the refusal of a dry run."""
     down: int = 0
     minor_version: int = 37
     system_leases: dict[str, Json | None] = field(default_factory=dict)
@@ -146,6 +150,15 @@ class ScriptedApi(MemoryApi):
     def change_system_object(self, plural: str, found: Json, changes: Json) -> None:
         self.changes.append(("change", plural, found["metadata"]["name"], changes))
         merge(found, changes)
+
+    def list_admission_rules(self, plural: str) -> list[Json]:
+        return self.admission_rules.get(plural, [])
+
+    def service(self, namespace: str, name: str) -> Json | None:
+        return {"spec": {"selector": {"app": name}}}
+
+    def try_to_create(self, path: str, manifest: Json) -> None:
+        self.admit(path, manifest)
 
     def system_log(self, pod: str, container: str, *, previous: bool) -> str:
         if (pod, container, previous) not in self.logs:

@@ -45,7 +45,7 @@ class Kept:
         self.stack = stack
         self.kubeconfig = kubeconfig
         self.name = name
-        self._program = kubectl_program or stack.kubectl_program
+        self.program = kubectl_program or stack.kubectl_program
         self.growth = Writer(kubeconfig)
         self.ecs = EcsClient(stack.provider)
 
@@ -53,18 +53,18 @@ class Kept:
 
     def kubectl(self, *arguments: str, stdin: str | None = None) -> str:
         """Standard output of a successful `kubectl`."""
-        return self.stack.kubectl(self.kubeconfig, *arguments, stdin=stdin, program=self._program)
+        return self.stack.kubectl(self.kubeconfig, *arguments, stdin=stdin, program=self.program)
 
     def refusal(self, *arguments: str, stdin: str | None = None) -> str:
         """Standard error of a `kubectl` that is refused."""
-        command = [str(self._program), "--kubeconfig", str(self.kubeconfig), *arguments]
+        command = [str(self.program), "--kubeconfig", str(self.kubeconfig), *arguments]
         done = subprocess.run(command, input=stdin, capture_output=True, text=True, check=False, timeout=60)
         assert done.returncode != 0, done.stdout
         return done.stderr
 
     def edit(self, change: str, *what: str) -> str:
         """`kubectl edit` by a person whose editor is the sed script `change`."""
-        return self.stack.kubectl_edit(self.kubeconfig, change, *what, program=self._program)
+        return self.stack.kubectl_edit(self.kubeconfig, change, *what, program=self.program)
 
     def scale_masters(self, count: int) -> None:
         """Ask for so many masters."""

@@ -482,6 +482,21 @@ class ClusterApi:
         except NotFoundError:
             return
 
+    def list_admission_rules(self, plural: str) -> list[Json]:
+        """The objects of that kind of admissionregistration.k8s.io, as JSON; none when it is not served."""
+        try:
+            return self._list(f"/apis/admissionregistration.k8s.io/v1/{plural}", f"list the {plural}")
+        except NotFoundError:
+            return []
+
+    def service(self, namespace: str, name: str) -> Json | None:
+        """That Service, as JSON; None when there is none."""
+        return self._read(f"/api/v1/namespaces/{namespace}/services/{name}", f"read Service {name}")
+
+    def try_to_create(self, path: str, manifest: Json) -> None:
+        """A dry run: admission judges the object, and nothing is stored."""
+        self._call("POST", f"{path}?dryRun=All", f"create a {manifest['kind']}", manifest)
+
     def add_event(self, event: Mapping[str, Any]) -> None:
         """Create an Event; an existing one of that name means that this is a repetition."""
         try:

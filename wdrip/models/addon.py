@@ -73,3 +73,8 @@ def unknown(why: str) -> AddonHealth:
         reason="AddOnsUnknown",
         message=f"the add-ons could not be checked: {why}"[:LONGEST],
     )
+
+
+def unfinished(why: str) -> AddonHealth:
+    """They are healthy, but a stage of the recovery is still being retried."""
+    return AddonHealth(ok=False, reason="RecoveryUnfinished", message=why[:LONGEST])

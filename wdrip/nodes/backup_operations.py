@@ -6,7 +6,7 @@ it again. Operations with a result print it as a line of JSON; `taken`, `arrived
 """
 
 import re
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Mapping
 from datetime import datetime
 from math import ceil
 from types import MappingProxyType
@@ -196,29 +196,6 @@ def restore_etcd(
         },
         parts=("etcd", "etcd-space", "fetch", "snapshot"),
         url=url,
-    )
-
-
-def clean_after_restore(
-    node_name: str, ip: str, gone: Sequence[str] = (), *, all_others: bool = False
-) -> NodeOperation:
-    """Remove a restored cluster's objects of machines that are gone.
-
-    On the new master, whose API server runs. Fails with NOT_IN_TIME. gone: Nodes whose machines no longer
-    exist (the old masters). all_others: every Node but `node_name`, after a recovery onto another cluster.
-    With them go their leases and volume attachments; further the API servers' entries but this one's, and
-    every bootstrap token but this machine's: one that was revoked after the backup would be valid again.
-    """
-    return render(
-        "clean-after-restore",
-        {
-            "NODE_NAME": node_name,
-            "IP": ip,
-            "NODES": " ".join(gone),
-            "ALL_OTHERS": "yes" if all_others else "no",
-        },
-        parts=("etcd",),
-        keeps_success=False,
     )
 
 

@@ -7,6 +7,7 @@ command again.
 """
 
 import base64
+import gzip
 import hashlib
 import ipaddress
 import re
@@ -142,23 +143,28 @@ def launch(operation: NodeOperation, wait_seconds: int) -> str:
     )
     # Unlike the operations, it contains no text whose indentation matters.
     launcher = re.sub(r"(?m)^ +", "", _without_comments(_body("launcher")))
-    content = "".join(
-        (
-            "#!/bin/bash\n",
-            settings,
-            assignments(launcher),
-            launcher,
-            f"\nwrite_private() {{\n    :\n{private}}}\n",
-            f"\nwrite_script() {{\n    cat <<'{_END_OF_SCRIPT}'\n{operation.script}{_END_OF_SCRIPT}\n}}\n",
-            "\nmain\n",
-        )
+    head = (
+        f"#!/bin/bash\n{settings}{assignments(launcher)}{launcher}\nwrite_private() {{\n    :\n{private}}}\n"
     )
-    size = len(base64.b64encode(content.encode()))
-    if size > MAX_COMMAND_BYTES:
+
+    def carrying(text: str, reader: str = "") -> str:
+        body = f"cat <<'{_END_OF_SCRIPT}'{reader}\n{text}{_END_OF_SCRIPT}"
+        return f"{head}\nwrite_script() {{\n    {body}\n}}\n\nmain\n"
+
+    # Readable in Cloud Assistant's console, unless it is too long for that.
+    content = carrying(operation.script)
+    if _command_bytes(content) > MAX_COMMAND_BYTES:
+        packed = base64.b64encode(gzip.compress(operation.script.encode(), mtime=0)).decode()
+        content = carrying(f"{packed}\n", " | base64 --decode | gzip --decompress")
+    if (size := _command_bytes(content)) > MAX_COMMAND_BYTES:
         raise ValueError(
             f"{operation.name}: {size} bytes are more than RunCommand takes ({MAX_COMMAND_BYTES})"
         )
     return content
+
+
+def _command_bytes(content: str) -> int:
+    return len(base64.b64encode(content.encode()))
 
 
 def certificate_in(output: str) -> str:
@@ -241,17 +247,16 @@ def start_first_etcd(member_name: str, ip: str, cluster_token: str) -> NodeOpera
     )
 
 
-def init_control_plane(kubeadm_yaml: str, node_name: str, *, restored: bool = False) -> NodeOperation:
+def init_control_plane(kubeadm_yaml: str, node_name: str) -> NodeOperation:
     """Make this machine the first control plane node: `kubeadm init` until the API server is healthy.
 
     kubeadm_yaml: `wdrip.nodes.kubeadm.init_config`, without token (merged on the machine). CoreDNS is left
     out, with a note, when the package has no image of it. Prints a line `kube-proxy: asked …, actual …`.
-    restored: etcd already holds a cluster; its add-ons stay unchanged.
     """
     return render(
         "init-control-plane",
-        {"KUBEADM_YAML": kubeadm_yaml, "NODE_NAME": node_name, "RESTORED": "yes" if restored else "no"},
-        parts=("kubeadm", "snapshotter"),
+        {"KUBEADM_YAML": kubeadm_yaml, "NODE_NAME": node_name},
+        parts=("kubeadm", "init-config", "proxy-mode", "reasons", "snapshotter"),
     )
 
 
@@ -402,7 +407,7 @@ def _join(
             "DISCOVERY_FILE": DISCOVERY_FILE,
         },
         script="join-cluster",
-        parts=("endpoint", "kubeadm"),
+        parts=("endpoint", "kubeadm", "proxy-mode", "reasons"),
     )
 
 

@@ -22,7 +22,7 @@ with workflow.unsafe.imports_passed_through():
     from activities.reconcile.tasks import LastStep, Pass, PassTask, StepWatchTask
     from activities.tasks import AddonsTask, ScaleTask, TakeTask
     from wdrip.failures import PERMANENT, RECORD_GONE, STALLED, TAKEN_OVER
-    from wdrip.models.addon import unknown
+    from wdrip.models.addon import unfinished, unknown
     from wdrip.models.backup_health import BackupDue, BackupHealth
     from wdrip.models.cluster import ClusterRecord, StepStatus
     from wdrip.models.decision import Act, Decision, Wait
@@ -211,17 +211,20 @@ class Reconciler:
             return
         if state.looked is None or state.looked.api is not Health.HEALTHY:
             return
+        left = await self._recoveries.finish_stages()
         try:
             state.addons = await run_activity(
                 Addons.look_at_addons,
                 AddonsTask(cluster=self._record.key, patience=_ADDONS_SECONDS),
                 summary=f"Check the add-ons of {self._record.name}",
-                deadline=_LOOK,
+                deadline=2 * _LOOK,
                 queue=Queue.PASSES,
                 cancellation=ActivityCancellationType.TRY_CANCEL,
             )
         except FailureError as error:
             state.addons = unknown(reason(error))
+        if left and state.addons.ok:
+            state.addons = unfinished(left)
         state.addons_seen = workflow.now()
         self._tracker.show()
 

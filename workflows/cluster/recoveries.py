@@ -22,6 +22,7 @@ with workflow.unsafe.imports_passed_through():
         RecoverTask,
         RetireTask,
         SizesTask,
+        UnfinishedStages,
     )
     from wdrip import names
     from wdrip.failures import (
@@ -33,7 +34,7 @@ with workflow.unsafe.imports_passed_through():
         RECOVER_FAILED,
         TAKEN_OVER,
     )
-    from wdrip.models.addon import unknown
+    from wdrip.models.addon import unfinished, unknown
     from wdrip.models.cluster import ClusterRecord, Phase
     from wdrip.models.decision import Decision, QuorumLost, Wait
     from wdrip.models.memory import Outcome
@@ -48,12 +49,13 @@ with workflow.unsafe.imports_passed_through():
         Stage,
         WithdrawRequest,
     )
+    from wdrip.models.refusal import explain
 from workflows.cluster.state import ClusterState, Retiring
 from workflows.common.failures import failure_type, plain, reason
 from workflows.common.progress import ProgressTracker
 from workflows.common.rejections import invalid_request
 from workflows.common.run_activity import Given, Result, run_activity, to_its_end
-from workflows.recovery.stages import BACK_UP_RESULT, RETIRE_OLD_MACHINES, WORK, plans_of
+from workflows.recovery.stages import BACK_UP_RESULT, RETIRE_OLD_MACHINES, WORK, may_succeed_later, plans_of
 from workflows.recovery.workflow import Recover
 
 OPERATION = "recover"
@@ -348,6 +350,10 @@ class Recoveries:
             # Nobody has requested it for the restored cluster.
             notes = (*notes, f"{scale.target} masters were requested before the recovery: request them again")
         state.addons = recovered.addons or unknown(_NOT_IN_TIME)
+        if recovered.unfinished is not None:
+            state.unfinished = recovered.unfinished
+            titles = ", ".join(WORK[stage].title for stage in recovered.unfinished.stages)
+            state.addons = unfinished(titles) if state.addons.ok else state.addons
         self._state.unwritten = recovered.unwritten
         if recovered.old:
             self._state.retiring = Retiring(attempt_id=attempt_id, instance_ids=recovered.old)
@@ -424,7 +430,7 @@ class Recoveries:
                 deadline=_OFFER,
             )
         except FailureError as error:
-            return f"the sizes from before the recovery are not written yet: {reason(error)}"
+            return explain("the sizes from before the recovery are not written yet: ", reason(error))
         self._state.unwritten = None
         self._state.reconcile.remember(
             Operation(
@@ -438,6 +444,35 @@ class Recoveries:
             )
         )
         return ""
+
+    async def finish_stages(self) -> str:
+        """Retry the stages that the recovered cluster refused; returns why one is left, or an empty text."""
+        state = self._state.reconcile
+        if state.unfinished is None:
+            return ""
+        task, left = state.unfinished.task, dict[Stage, str]()
+        for stage in state.unfinished.stages:
+            work, started, failure = WORK[stage], workflow.now(), ""
+            try:
+                await run_activity(work.activity, task, summary=work.title, deadline=_OFFER)
+            except FailureError as error:
+                failure = reason(error)
+                if may_succeed_later(error):
+                    left[stage] = explain(f"{work.title}: ", failure)
+                    continue
+            state.remember(
+                Operation(
+                    what=stage.value,
+                    subject=task.plan.target,
+                    why="the recovery could not finish it",
+                    started=started,
+                    finished=workflow.now(),
+                    outcome=Outcome.FAILED if failure else Outcome.DONE,
+                    detail=failure,
+                )
+            )
+        state.unfinished = UnfinishedStages(task=task, stages=tuple(left)) if left else None
+        return next(iter(left.values()), "")
 
     async def retire(self) -> bool:
         """Delete the machines that a recovery set aside, after one more backup; returns whether it did

@@ -22,7 +22,7 @@ from pydantic import (
 )
 
 from activities.reconcile.tasks import NOT_SEEN_YET, Forget, Looked, Pass, PassTask
-from activities.tasks import SizesTask
+from activities.tasks import SizesTask, UnfinishedStages
 from wdrip.models.addon import AddonHealth
 from wdrip.models.backup_health import BackupHealth
 from wdrip.models.carried import read_carried
@@ -113,6 +113,8 @@ class ReconcileState(BaseModel):
     none."""
     addons_seen: AwareDatetime | None = None
     """When they were last checked."""
+    unfinished: UnfinishedStages | None = None
+    """Of the latest recovery; retried whenever the add-ons are checked."""
     last_step: str = ""
     """`Act.key` of the last step; empty when another decision followed it."""
     repeated: int = 0

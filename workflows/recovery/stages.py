@@ -10,6 +10,7 @@ from datetime import timedelta
 from typing import Any
 
 from temporalio import workflow
+from temporalio.exceptions import FailureError
 
 with workflow.unsafe.imports_passed_through():
     from activities.backup.backups import Backups
@@ -24,8 +25,11 @@ with workflow.unsafe.imports_passed_through():
     from activities.recovery.sizes import RecoverySizes
     from activities.recovery.workers import RecoveryWorkers
     from activities.tasks import AddonsTask, BackupTask, RecoverTask, SizesTask
+    from wdrip.failures import PERMANENT
     from wdrip.models.recovery import RecoveryPlan, Stage
     from wdrip.models.recovery_stages import TRAITS
+    from wdrip.models.refusal import find_refusal
+from workflows.common.failures import failure_type, reason
 from workflows.common.progress import StepInfo
 
 _UNDONE = "the recovery ends, what it built is removed, and the old machines are unchanged"
@@ -33,7 +37,7 @@ _GOES_ON = "the recovery continues, and what is left to do is reported"
 
 _ADDONS_SECONDS = 18.0
 """Time for the add-ons to be Ready and to stay so; the rest of the stage's time is for reading logs of the
-others."""
+others, and for webhooks that do not answer."""
 
 
 @dataclass(frozen=True)
@@ -89,6 +93,8 @@ class StageWork:
     left_out: bool = False
     """A recovery that is cancelled after its switch skips it. Nothing else carries out the other stages
     later."""
+    retried: bool = False
+    """After the recovery it is retried for as long as `may_succeed_later` holds for its failure."""
 
 
 WORK: Mapping[Stage, StageWork] = {
@@ -181,9 +187,9 @@ WORK: Mapping[Stage, StageWork] = {
     ),
     Stage.START_CONTROL_PLANE: StageWork(
         RecoveryMasters.start_restored_control_plane,
-        "Start the control plane",
-        "kubeadm init on the restored etcd, and the API server's health",
-        "kubeadm init on the restored etcd",
+        "Start a private API server",
+        "an API server without admission on the restored etcd, and the new master's Node",
+        "Start an API server that no client reaches, and register the new master",
         minutes=20,
     ),
     Stage.CLEAN_STALE: StageWork(
@@ -195,10 +201,10 @@ WORK: Mapping[Stage, StageWork] = {
     ),
     Stage.CHECK_API: StageWork(
         RecoveryMasters.check_restored_node,
-        "Wait until the new master is Ready",
-        "its Node to be Ready",
-        "Wait until the new master's Node is Ready",
-        minutes=10,
+        "Start the control plane",
+        "the new master's Node to be Ready, and then its API server with admission in force",
+        "Replace the private API server by the control plane",
+        minutes=20,
     ),
     Stage.ADOPT_IDENTITY: StageWork(
         RecoveryIdentity.adopt_identity,
@@ -224,10 +230,11 @@ WORK: Mapping[Stage, StageWork] = {
     Stage.BIND_ADDONS: StageWork(
         RecoveryAddons.bind_addons,
         "Adapt the add-ons to this cluster",
-        "the API server to accept kube-proxy's server name and the images of this cluster's package",
-        "Give kube-proxy this cluster's server name, and the add-ons the images that its machines have",
+        "the API server to accept the images of this cluster's package",
+        "Give the add-ons the images that this cluster's machines have",
         minutes=5,
         then=_GOES_ON,
+        retried=True,
     ),
     Stage.BIND_TO_TARGET: StageWork(
         RecoveryEndpoint.bind_pools,
@@ -236,6 +243,7 @@ WORK: Mapping[Stage, StageWork] = {
         "Remove the other cloud's settings from the NodePools",
         minutes=10,
         then=_GOES_ON,
+        retried=True,
     ),
     Stage.WRITE_SIZES: StageWork(
         RecoverySizes.write_sizes,
@@ -268,7 +276,7 @@ WORK: Mapping[Stage, StageWork] = {
         "Check the add-ons",
         "the add-ons in kube-system to be Ready",
         "Check whether the restored add-ons are Ready",
-        minutes=0.5,
+        minutes=1,
         then=_GOES_ON,
         task=_addons,
         left_out=True,
@@ -299,6 +307,11 @@ RETIRE_OLD_MACHINES = StepInfo(
     "wdrip retries",
 )
 """Those that follow once the cluster has all its masters; the `Cluster` workflow carries them out."""
+
+
+def may_succeed_later(error: FailureError) -> bool:
+    """True if the cluster refused the stage, or did not answer in time."""
+    return failure_type(error) != PERMANENT or find_refusal(reason(error)) is not None
 
 
 def plan_of(stage: Stage) -> StepInfo:

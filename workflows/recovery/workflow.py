@@ -11,7 +11,7 @@ from temporalio import workflow
 from temporalio.exceptions import ApplicationError, FailureError
 
 with workflow.unsafe.imports_passed_through():
-    from activities.tasks import Recovered, RecoverTask, SizesTask
+    from activities.tasks import Recovered, RecoverTask, SizesTask, UnfinishedStages
     from wdrip.failures import (
         BACKUP_REFUSED,
         PERMANENT,
@@ -23,10 +23,11 @@ with workflow.unsafe.imports_passed_through():
     from wdrip.models.cluster import StepStatus
     from wdrip.models.recovery import Stage
     from wdrip.models.recovery_stages import TRAITS, missing_before
+    from wdrip.models.refusal import explain
 from workflows.common.child_progress import ReportingTracker
 from workflows.common.failures import failure_type, reason
 from workflows.common.run_activity import run_activity, through_cancellations
-from workflows.recovery.stages import WORK, Undo, plan_of, plans_of
+from workflows.recovery.stages import WORK, Undo, may_succeed_later, plan_of, plans_of
 
 
 @workflow.defn(name="Recover")
@@ -41,6 +42,7 @@ class Recover:
         self._undos: list[Undo] = []
         self._old: tuple[str, ...] = ()
         self._notes: list[str] = []
+        self._unfinished: list[Stage] = []
         self._addons: AddonHealth | None = None
         self._tracker = ReportingTracker(plans_of(task.plan))
 
@@ -72,6 +74,9 @@ class Recover:
             notes=tuple(self._notes),
             addons=self._addons,
             unwritten=self._unwritten(),
+            unfinished=UnfinishedStages(task=self._task, stages=tuple(self._unfinished))
+            if self._unfinished
+            else None,
         )
 
     async def _until_the_switch(self) -> None:
@@ -97,7 +102,11 @@ class Recover:
             try:
                 await self._run_stage(stage)
             except FailureError as error:
-                self._notes.append(f"{WORK[stage].title}: {reason(error)}")
+                later = WORK[stage].retried and may_succeed_later(error)
+                self._unfinished += [stage] if later else []
+                self._notes.append(
+                    explain(f"{WORK[stage].title}{' (is retried)' if later else ''}: ", reason(error))
+                )
             except asyncio.CancelledError:
                 cancelled = True
                 self._notes.append(f"{WORK[stage].title}: cancelled")

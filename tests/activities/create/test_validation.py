@@ -1,6 +1,7 @@
 """The cloud-side checks of a create, and how long they have patience."""
 
 import dataclasses
+import secrets
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -66,7 +67,7 @@ def test_a_configuration_that_no_command_can_bring_onto_the_first_master_is_refu
     cloud: MemoryCloud, run: Run
 ) -> None:
     def validated(count: int) -> None:
-        sans = [f"api-{number:03}.clusters.of.a.large.company.example" for number in range(count)]
+        sans = [f"{secrets.token_hex(30)}.example" for _ in range(count)]
         config = REQUEST.config.model_copy(update={"sans": sans})
         run(Validation(cloud.clients()).validate_cluster, REQUEST.model_copy(update={"config": config}))
 

@@ -5,7 +5,6 @@ import copy
 import pytest
 
 from activities.recovery.addons import RecoveryAddons
-from activities.recovery.masters import RecoveryMasters
 from activities.tasks import RecoverTask
 from tests.activities.recovery.recoveries import Recovery
 from tests.activities.scripted import ScriptedApi, node_item
@@ -16,7 +15,6 @@ from wdrip.models.cluster import ClusterRecord, Versions
 from wdrip.models.package import PackageIndex
 
 SOURCE, TARGET = "registry-vpc.cn-beijing.aliyuncs.com", "registry-vpc.cn-hangzhou.aliyuncs.com"
-RESTART = ("delete pods", "kube-system", "k8s-app=kube-proxy")
 
 
 def elsewhere(recovery: Recovery) -> ClusterRecord:
@@ -55,25 +53,16 @@ def bind(recovery: Recovery, given: RecoverTask) -> tuple[str, ...]:
     return reported
 
 
-def test_n2_onto_another_cluster_only_server_name_and_image_become_its_own(
-    recovery: Recovery, api: ScriptedApi
-) -> None:
+def test_onto_another_cluster_only_the_image_becomes_its_own(recovery: Recovery, api: ScriptedApi) -> None:
     wanted = copy.deepcopy(api.system)
-    server = "https://apiserver.c1.wdrip:6443"
-    data = wanted["configmaps"]["kube-proxy"]["data"]
-    data["kubeconfig.conf"] = KUBECONFIG.replace("https://apiserver.old.wdrip:6443  # ours", server)
     template = wanted["daemonsets"]["kube-proxy"]["spec"]["template"]["spec"]
     template["containers"][0]["image"] = f"{TARGET}/acs/kube-proxy:v1.20.2"
     given = task(recovery, elsewhere(recovery))
     reported = bind(recovery, given)
 
     assert api.system == wanted
-    assert reported == (f"kube-proxy: {server}", f"kube-proxy: {TARGET}/acs/kube-proxy:v1.20.2")
-    assert api.changes[-1] == RESTART
-    # Cut off before the pods were deleted, the next attempt deletes them although nothing is left to change.
-    api.changes.clear()
+    assert reported == (f"kube-proxy: {TARGET}/acs/kube-proxy:v1.20.2",)
     assert bind(recovery, given) == ()
-    assert api.changes == [RESTART]
 
 
 def test_n2_in_place_nothing_of_the_add_ons_is_touched(recovery: Recovery, api: ScriptedApi) -> None:
@@ -131,9 +120,3 @@ def test_n2_add_ons_that_people_removed_stay_away(recovery: Recovery, api: Scrip
     api.system = {}
     assert bind(recovery, task(recovery, elsewhere(recovery))) == ()
     assert [each for each in api.changes if each[0] == "change"] == []
-
-
-def test_n2_kubeadm_makes_no_add_ons_on_restored_data(recovery: Recovery) -> None:
-    given = task(recovery, recovery.record)
-    recovery.run(RecoveryMasters(recovery.cloud.clients()).start_restored_control_plane, given)
-    assert "WDRIP_RESTORED=yes" in recovery.script("init-control-plane")

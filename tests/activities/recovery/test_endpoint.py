@@ -52,10 +52,15 @@ def test_the_switch_leads_to_the_new_master_alone(
 def test_one_that_does_not_serve_through_it_is_no_master(
     recovery: Recovery, run_late: Run, endpoint: RecoveryEndpoint, here: RecoverTask
 ) -> None:
-    becomes_ready(recovery, "False")
-    with pytest.raises(PermanentError, match="last seen: not Ready; check the stack's load balancer"):
+    with pytest.raises(PermanentError, match="last seen: no such Node; check the stack's load balancer"):
         run_late(endpoint.switch_endpoint, here)
     assert recovery.machine("i-new") == (names.ROLE_COMING, "Running")
+
+
+def test_a_kubelet_that_admission_refuses_does_not_undo_the_switch(recovery, endpoint, here):
+    becomes_ready(recovery, "Unknown")
+    recovery.run(endpoint.switch_endpoint, here)
+    assert recovery.machine("i-new") == (names.ROLE_MASTER, "Running")
 
 
 def test_switched_back_it_leads_to_those_that_served_before(

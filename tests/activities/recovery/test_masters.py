@@ -170,7 +170,7 @@ def test_the_control_plane_starts_with_certificates_for_this_clusters_addresses(
     recovery: Recovery, masters: RecoveryMasters, built: RecoverTask
 ) -> None:
     recovery.run(masters.start_restored_control_plane, built)
-    script = recovery.script("init-control-plane")
+    script = recovery.script("prepare-restored")
     assert recovery.cloud.outputs["PublicEndpoint"] in script
     assert recovery.cloud.outputs["PrivateEndpoint"] in script
 

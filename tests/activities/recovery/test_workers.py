@@ -12,6 +12,7 @@ from tests.activities.recovery.recoveries import Recovery
 from tests.activities.scripted import node_item
 from tests.world.addons import addon_item
 from wdrip import names
+from wdrip.errors import TemporaryError
 from wdrip.models.cluster import Versions
 
 BEFORE = "2026-01-01T00:00:00.000000Z"
@@ -97,3 +98,13 @@ def test_what_the_backup_says_of_a_worker_does_not_count(
     says(recovery, "i-b", renewed, ready)
     late = run_late(workers.await_workers, here)
     assert f"not back: {node(recovery, 'i-b')}; healing continues with them" in late
+
+
+def test_kube_proxy_is_restarted_within_its_pods_when_new_pods_would_be_refused(recovery, workers, here):
+    def down(path, manifest):
+        raise TemporaryError('failed calling webhook "guard.example.com": no endpoints available')
+
+    recovery.cloud.api.admit = down
+    assert recovery.run(workers.renew_workers, here) == ()
+    assert recovery.cloud.api.changes == []
+    assert {where for where, name in recovery.operations() if name == "restart-watchers"} == {"i-a", "i-b"}

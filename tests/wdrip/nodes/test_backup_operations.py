@@ -2,7 +2,6 @@
 
 import base64
 import hashlib
-import itertools
 import subprocess
 from collections.abc import Iterator
 
@@ -29,7 +28,6 @@ UID = "3f2c7a52-0f6f-4c0e-9f5e-0123456789ab"
 
 def every_operation() -> list[NodeOperation]:
     one = entry(DATE, ciphertext={"sha256": "1" * 64, "size": 20_528})
-    masters = [f"192.168.0.{number}.i-bp12a2wcmbrd4383cai3" for number in range(7)]
     ahead = dict.fromkeys(range(1, PARTS_AHEAD + 1), LONG_URL)
     parts = {9_000 + number: LONG_URL for number in range(PARTS_PER_COMMAND)}
     return [
@@ -39,7 +37,6 @@ def every_operation() -> list[NodeOperation]:
         backups.copy_snapshot(one, LONG_URL, UPLOAD, ahead),
         backups.verify_snapshot(one, LONG_URL),
         backups.restore_etcd(one, LONG_URL, NODE, IP, UID),
-        backups.clean_after_restore(NODE, IP, masters),
     ]
 
 
@@ -185,68 +182,3 @@ def test_a_snapshot_of_another_size_is_not_sent(machine: Sandbox, server: PutSer
     result = machine.launch(backups.upload_parts(DATE, "upload-1", urls, len(CONTENT) + 1))
     assert result.code == ExitCode.SNAPSHOT_CORRUPTED
     assert server.objects == {}
-
-
-_KUBECTL = """#!/bin/bash
-echo "$*" >>/run/kubectl.calls
-case "$*" in
-    *"get nodes"*) printf 'node/%s\\n' old-1 old-2 new ;;
-    *"get volumeattachments"*) printf '%s\\n' 'old-1 csi-1' 'new csi-2' ;;
-    *"get secrets"*) printf '%s\\n' bootstrap-token-abcdef bootstrap-token-revoked ;;
-esac
-"""
-_ETCDCTL = """#!/bin/bash
-echo "$*" >>/run/etcdctl.calls
-[[ $* == *"--keys-only"* ]] && printf '/registry/masterleases/%s\\n\\n' 192.168.0.7 192.168.0.77
-exit 0
-"""
-
-
-def cleaned(sandbox: Sandbox, operation: NodeOperation) -> tuple[set[str], set[str]]:
-    """What kubectl and etcdctl are told to delete."""
-    sandbox.program("kubectl", _KUBECTL)
-    sandbox.program("etcdctl", _ETCDCTL)
-    token = sandbox.path("/etc/wdrip/bootstrap-token")
-    token.parent.mkdir(exist_ok=True)
-    token.write_text("abcdef.0123456789abcdef\n")
-    result = sandbox.launch(operation)
-    assert result.code == 0, result.output
-    by_kubectl = set()
-    for line in sandbox.path("/run/kubectl.calls").read_text().splitlines():
-        if " delete " in line:
-            words = line.split(" delete ")[1].replace("--all-namespaces --field-selector ", "").split()
-            kind, *which = itertools.takewhile(lambda word: not word.startswith("--"), words)
-            by_kubectl |= {f"{kind} {each}" for each in which}
-    by_etcdctl = {
-        line.split(" del ")[1]
-        for line in sandbox.path("/run/etcdctl.calls").read_text().splitlines()
-        if " del " in line
-    }
-    return by_kubectl, by_etcdctl
-
-
-ALWAYS = {"secret bootstrap-token-revoked"}
-
-
-def test_named_nodes_go_with_what_hangs_on_them(sandbox: Sandbox) -> None:
-    found = cleaned(sandbox, backups.clean_after_restore("new", IP, ["old-1"]))
-    assert found == (
-        ALWAYS | {"node old-1", "lease old-1", "pods spec.nodeName=old-1", "volumeattachment csi-1"},
-        {"/registry/masterleases/192.168.0.7"},
-    )
-
-
-def test_onto_another_cluster_every_other_node_goes(sandbox: Sandbox) -> None:
-    by_kubectl, _ = cleaned(sandbox, backups.clean_after_restore("new", IP, all_others=True))
-    assert by_kubectl == ALWAYS | {
-        *("node old-1", "node old-2", "lease old-1", "lease old-2", "volumeattachment csi-1"),
-        "pods spec.nodeName!=,spec.nodeName!=new",
-    }
-
-
-def test_many_nodes_go_by_a_few_commands(sandbox: Sandbox) -> None:
-    many = [f"old-{number}" for number in range(250)]
-    by_kubectl, _ = cleaned(sandbox, backups.clean_after_restore("new", IP, many))
-    assert {f"node {each}" for each in many} <= by_kubectl
-    calls = sandbox.path("/run/kubectl.calls").read_text().splitlines()
-    assert sum(" delete node " in line for line in calls) == 3

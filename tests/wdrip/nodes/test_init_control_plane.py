@@ -38,19 +38,6 @@ def skipped(machine: Sandbox) -> str:
     return machine.path("/run/kubeadm").read_text(encoding="utf-8").split("--skip-phases")[1].strip()
 
 
-def test_n2_on_restored_data_kubeadm_leaves_add_ons_and_kubelet_settings_alone(machine: Sandbox) -> None:
-    machine.program("kubectl", '#!/bin/bash\necho "$*" >>/run/kubectl\n')
-    result = machine.launch(operations.init_control_plane(_CONFIG, "n1", restored=True))
-    assert result.code == 0, result.output
-    assert skipped(machine) == "addon,upload-config/kubelet"
-    # The rest of that phase is done all the same.
-    said = machine.path("/run/kubectl").read_text(encoding="utf-8")
-    assert "annotate node n1 --overwrite kubeadm.alpha.kubernetes.io/cri-socket=unix:///run/c.sock\n" in said
-    assert "patch" not in said
-    # What runs is the backup's, so nothing is said of what was asked for.
-    assert "asked" not in result.output
-
-
 def test_a_new_cluster_gets_the_add_ons_that_the_package_holds(machine: Sandbox) -> None:
     operation = operations.init_control_plane(_CONFIG, "n1")
     result = machine.launch(operation)
@@ -98,10 +85,50 @@ def test_kube_proxy_gets_a_mode_in_which_it_can_work_here(
     assert f"mode: {actual}\n" in machine.path("/run/kubeadm.yaml").read_text(encoding="utf-8")
 
 
-def test_a_restored_cluster_keeps_the_mode_of_its_kube_proxy(machine: Sandbox) -> None:
+@pytest.mark.parametrize(
+    ("asked", "kernel", "actual"),
+    [
+        ("nftables", "5.10.134-19.al8.x86_64", "iptables"),
+        ("ipvs", "5.10.134-19.al8.x86_64", "iptables"),
+        ("nftables", "3.10.0-1160.el7.x86_64", "iptables"),
+        ("nftables", "5.13.0", "nftables"),
+        ("nftables", "6.1-custom", "nftables"),
+    ],
+)
+def test_nftables_needs_the_kernel_version_that_kube_proxy_asks_for(machine, asked, kernel, actual):
     machine.program("ctr", _CTR.format(probe=_NFT_ACCEPTS))
-    result = machine.launch(
-        operations.init_control_plane(_CONFIG.replace("iptables", "ipvs"), "n1", restored=True)
-    )
+    machine.program("uname", f"#!/bin/bash\necho {kernel}\n")
+    result = machine.launch(operations.init_control_plane(_CONFIG.replace("iptables", asked), "n1"))
     assert result.code == 0, result.output
-    assert not machine.path("/run/probe").exists()
+    assert f"mode: {actual}\n" in machine.path("/run/kubeadm.yaml").read_text(encoding="utf-8")
+    assert ("nftables needs kernel 5.13" in result.output) == (actual == "iptables")
+
+
+@pytest.mark.parametrize(
+    ("kubeadm", "kubelet", "reason"),
+    [
+        (
+            "error execution phase bootstrap-token: quota exceeded\nTo see the stack trace of this error",
+            "I1225 10:00:00.000000 1 kubelet.go:1] all is well",
+            "error execution phase bootstrap-token: quota exceeded",
+        ),
+        (
+            "\t[ERROR NumCPU]: 1 is less than 2\nerror: preflight failed",
+            "",
+            "[ERROR NumCPU]: 1 is less than 2",
+        ),
+        (
+            "error execution phase wait-control-plane: timed out",
+            'E1225 10:00:00.000000 1 run.go:72] "command failed" err="unknown feature gate X"',
+            'kubelet: "command failed" err="unknown feature gate X"',
+        ),
+    ],
+)
+def test_a_failure_ends_with_the_failing_programs_own_reason(machine, kubeadm, kubelet, reason):
+    machine.program(
+        "kubeadm", f"#!/bin/bash\n[[ $1 == init ]] || exit 0\ncat <<'END'\n{kubeadm}\nEND\nexit 1\n"
+    )
+    machine.program("journalctl", f"#!/bin/bash\necho '{kubelet}'\n")
+    result = machine.launch(operations.init_control_plane(_CONFIG, "n1"))
+    assert result.code == 1
+    assert result.output.splitlines()[-1].split() == f"ERROR: kubeadm init failed: {reason}".split()

@@ -1,9 +1,10 @@
-"""A master whose join fails late: behind the load balancer, it cannot reach an API server through it."""
+"""Joins: through which address, and what they say when they cannot succeed."""
 
 import pytest
 
 from tests.wdrip.nodes.sandbox import Sandbox
-from wdrip.nodes.operations import join_control_plane
+from wdrip.models.refusal import find_refusal
+from wdrip.nodes.operations import NodeOperation, join_control_plane, join_worker
 
 BALANCER, OWN = "192.168.0.1", "192.168.0.77"
 JOIN = join_control_plane("kind: JoinConfiguration\n", "n1", "api.wdrip", BALANCER, OWN)
@@ -30,9 +31,49 @@ def calls(machine: Sandbox) -> list[str]:
 
 
 def test_it_uses_its_own_api_server_however_long_that_takes_to_start(machine: Sandbox) -> None:
-    assert calls(machine) == [f"kubeadm {BALANCER}", f"kubectl {OWN}"]
+    made = calls(machine)
+    assert made[made.index(f"kubeadm {BALANCER}") + 1 :] == [f"kubectl {OWN}"] * 2
 
 
 def test_another_attempt_goes_through_its_own_api_server_when_that_is_ready(machine: Sandbox) -> None:
     machine.run("touch /etc/kubernetes/kubelet.conf")
     assert f"kubeadm {OWN}" in calls(machine)
+
+
+WORKER = join_worker("kind: JoinConfiguration\n", "n1", "api.wdrip", BALANCER)
+
+
+@pytest.mark.parametrize(
+    ("mode", "kernel", "version", "lacks"),
+    [
+        ("nftables", "5.10.134", "v1.37.3", "nftables needs kernel 5.13, this is 5.10"),
+        ("ipvs", "6.1.0", "v1.37.3", "this kernel has no IP_VS"),
+        ("ipvs", "6.1.0", "v1.20.2", ""),
+        ("iptables", "5.10.134", "v1.37.3", ""),
+        ("nftables", "6.1.0", "v1.37.3", ""),
+    ],
+)
+def test_a_machine_that_cannot_run_the_mode_of_kube_proxy_does_not_join(
+    machine, mode, kernel, version, lacks
+):
+    config = rf'{{"data":{{"config.conf":"kind: KubeProxyConfiguration\nmode: {mode}\nnftables:\n"}}}}'
+    machine.program("kubectl", f"#!/bin/bash\necho '{config}'\n")
+    machine.program("uname", f"#!/bin/bash\necho {kernel}\n")
+    machine.program("kubeadm", f"#!/bin/bash\necho {version}\n[[ $1 != join ]] || touch /run/joined\n")
+    result = machine.launch(WORKER)
+    assert (result.code == 0, machine.path("/run/joined").exists()) == (not lacks, not lacks), result.output
+    assert lacks in result.output
+
+
+def test_a_join_whose_kubelet_is_refused_ends_with_the_refusal_and_does_not_wait_for_kubeadm(machine):
+    line = (
+        r'E1225 10:00:00.000000 7 kubelet_node_status.go:107] "Unable to register node with API server" '
+        r'err="admission webhook \"guard.example.com\" denied the request: no new Nodes" node="n1"'
+    )
+    machine.program("journalctl", f"#!/bin/bash\necho '{line}'\n")
+    machine.program("kubectl", "#!/bin/bash\nexit 1\n")
+    machine.program("kubeadm", "#!/bin/bash\nexec sleep 300\n")
+    impatient = NodeOperation(WORKER.name, WORKER.script.replace("REFUSED_SECONDS=45", "REFUSED_SECONDS=1"))
+    result = machine.launch(impatient)
+    assert result.code == 1, result.output
+    assert find_refusal(result.output.splitlines()[-1]).name == "guard.example.com"

@@ -3,6 +3,7 @@
 import base64
 import hashlib
 import io
+import secrets
 import subprocess
 import tarfile
 from collections.abc import Mapping
@@ -97,7 +98,7 @@ def test_other_parameters_make_another_digest() -> None:
 
 def test_a_command_too_large_is_refused_before_it_is_sent() -> None:
     with pytest.raises(ValueError, match=r"init-control-plane: \d+ bytes .* RunCommand takes"):
-        launch(operations.init_control_plane("x" * 20_000, NODE), 30)
+        launch(operations.init_control_plane(secrets.token_hex(20_000), NODE), 30)
 
 
 @pytest.mark.parametrize("url", ['http://a/"b', "http://a/ b", "http://a/\nb", "http://a/\\b"])

@@ -35,7 +35,6 @@ _KLOG = re.compile(r"[FEWI]\d{4} [\d:.]+ +\d+ ")
 """Severity, time and thread with which klog begins a line."""
 _CRASHES = "CrashLoopBackOff"
 _MODE = re.compile(r"(?m)^mode: *[\"']?(\w+)")
-_SERVER = re.compile(r"(?m)^(\s*(?:-\s+)?server:[ \t]*).*$")
 
 
 @dataclass(frozen=True)
@@ -151,11 +150,6 @@ def proxy_note(asked: str, config: str) -> list[str]:
     if actual == asked:
         return []
     return [f"network mode: {asked} was requested, {actual} runs: version or kernel lack {asked}"]
-
-
-def with_server(kubeconfig: str, server: str) -> str:
-    """The kubeconfig with its clusters' server set to the URL `server`; nothing else changes."""
-    return _SERVER.sub(lambda found: found[1] + server, kubeconfig)
 
 
 def with_images(

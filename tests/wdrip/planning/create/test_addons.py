@@ -2,7 +2,6 @@
 
 import pytest
 
-from tests.world.addons import KUBECONFIG
 from wdrip.models.addon import Addon, AddonContainer, AddonPod
 from wdrip.models.text import LONGEST
 from wdrip.models.workload import Requirement, Selector
@@ -17,7 +16,6 @@ from wdrip.planning.create.addons import (
     runs,
     troubles,
     with_images,
-    with_server,
 )
 
 SOURCE, TARGET = "registry-vpc.cn-beijing.aliyuncs.com/acs", "registry-vpc.cn-hangzhou.aliyuncs.com/acs"
@@ -167,14 +165,6 @@ def test_n1_every_name_keeps_its_place_in_a_short_message() -> None:
     assert len(health.message) <= LONGEST
     assert all(f"Deployment d{number}: pod pod" in health.message for number in range(3))
     assert health.message.endswith("; 2 more")
-
-
-def test_n2_only_the_server_of_a_kubeconfig_changes() -> None:
-    changed = with_server(KUBECONFIG, "https://apiserver.new.wdrip:6443")
-    before, after = KUBECONFIG.splitlines(), changed.splitlines()
-    assert [line for line in after if line not in before] == ["    server: https://apiserver.new.wdrip:6443"]
-    assert len(before) == len(after)
-    assert with_server(changed, "https://apiserver.new.wdrip:6443") == changed
 
 
 @pytest.mark.parametrize(

@@ -68,4 +68,6 @@ marker=$(etcd_at "$endpoint" get "$WDRIP_MARKER_KEY" --print-value-only)
 for lease in kube-controller-manager kube-scheduler; do
     etcd_at "$endpoint" del "/registry/leases/kube-system/$lease" >/dev/null
 done
+# An API server's entry makes the `kubernetes` Service route to it; the next one to start rewrites the Service.
+etcd_at "$endpoint" del /registry/masterleases/ --prefix >/dev/null
 printf 'wdrip-result {"revision":%s,"live_keys":%s}\n' "$revision" "$(field count <<<"$answer")"

@@ -36,15 +36,14 @@ for_the_log() {
     sed -E -e '/^(To start using your cluster|This node has joined)/,$d' -e 's/[a-z0-9]{6}\.[a-z0-9]{16}/[token]/g'
 }
 
-require_token() {
-    [[ -s /etc/wdrip/bootstrap-token ]] || fail 1 "no bootstrap token on this machine; receive-secrets comes first"
+# run_kubeadm ARGUMENT...: its output goes to the log, and `kubeadm_reason` reads it.
+run_kubeadm() {
+    kubeadm "$@" 2>&1 | for_the_log | tee "$PRIVATE/kubeadm.log"
 }
 
-# with_token FIELD_LINE LINES: the configuration on standard input, with the bootstrap token from this
-# machine's secrets after the first line that equals FIELD_LINE. The token never appears in arguments.
-with_token() {
-    awk -v after="$1" -v text="$2" '
-        BEGIN { getline token < "/etc/wdrip/bootstrap-token"; sub("%", token, text) }
-        { print }
-        $0 == after && !done { print text; done = 1 }'
+# Why the last `run_kubeadm` failed: the checks of its preflight, or else its error.
+kubeadm_reason() {
+    local log=$PRIVATE/kubeadm.log
+    { grep -F '[ERROR ' "$log" || grep -A2 -E '^error' "$log" || tail -2 "$log"; } |
+        grep -v '^To see the stack trace' | paste -sd' ' | tr -s ' \t' ' ' | cut -c1-400 || true
 }

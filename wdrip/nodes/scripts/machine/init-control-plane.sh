@@ -11,18 +11,6 @@ may_set_conntrack() {
     [[ -e $file ]] && (value=$(<"$file") && echo "$value" >"$file") 2>/dev/null
 }
 
-# CoreDNS under the tag that the package has, where this kubeadm would name another.
-with_dns() {
-    local tag
-    tag=$(ctr --namespace k8s.io images list --quiet | sed -n 's|^wdrip\.local/coredns:||p')
-    if [[ -z $tag ]] || kubeadm config images list --kubernetes-version "$(kubeadm version --output short)" \
-        --image-repository wdrip.local | grep -x "wdrip\.local/coredns:$tag" >/dev/null; then
-        cat
-    else
-        sed "/^kind: ClusterConfiguration\$/a dns:\\n  imageTag: \"$tag\""
-    fi
-}
-
 # What kube-proxy does with nftables, tried with the program that it calls itself: none of it comes into effect.
 nftables_works() {
     local image rules
@@ -40,18 +28,20 @@ nftables_works() {
 # Sets $mode, in which kube-proxy can work here, and $why when it is not the asked one. An ipvs that cannot be is
 # fatal to kube-proxy of today; that of 1.20 would have fallen back to iptables.
 choose_proxy_mode() {
-    local minor
+    local lacks
     mode=$asked why=''
-    if [[ $asked == ipvs && ! -e /proc/net/ip_vs ]]; then
-        mode=nftables why="this kernel has no IP_VS"
+    if [[ $asked == ipvs ]]; then
+        why=$(kernel_lacks ipvs)
+        [[ -z $why ]] || mode=nftables
     fi
     [[ $mode == nftables ]] || return 0
-    minor=$(kubeadm version --output short | cut -d. -f2)
-    if ((minor < 33)); then
-        mode=iptables why="${why:+$why, }kube-proxy has nftables since 1.33"
-    elif ! nftables_works; then
-        mode=iptables why="${why:+$why, }nftables lacks what kube-proxy needs"
+    lacks=$(kernel_lacks nftables)
+    if (($(kubernetes_minor) < 33)); then
+        lacks="kube-proxy has nftables since 1.33"
+    elif [[ -z $lacks ]] && ! nftables_works; then
+        lacks="nftables lacks what kube-proxy needs"
     fi
+    [[ -z $lacks ]] || mode=iptables why="${why:+$why, }$lacks"
 }
 
 for_this_machine() {
@@ -62,20 +52,12 @@ for_this_machine() {
 
 require_token
 asked=$(sed -n 's/^mode: //p' <<<"$WDRIP_KUBEADM_YAML")
-# A cluster that lives keeps its mode.
-mode=$asked why=''
-[[ $WDRIP_RESTORED == yes ]] || choose_proxy_mode
-(umask 077 && with_token 'kind: InitConfiguration' $'bootstrapTokens:\n- token: %' <<<"$WDRIP_KUBEADM_YAML" |
-    with_dns | for_this_machine >"$KUBEADM_CONFIG")
-[[ $WDRIP_RESTORED == yes ]] || may_set_conntrack ||
-    say "note: the connection table's size cannot be set here; kube-proxy leaves it unchanged"
+choose_proxy_mode
+for_this_machine <<<"$WDRIP_KUBEADM_YAML" | write_init_config
+may_set_conntrack || say "note: the connection table's size cannot be set here; kube-proxy leaves it unchanged"
 
 skipped=()
-if [[ $WDRIP_RESTORED == yes ]]; then
-    # kubeadm would write its own ConfigMaps, DaemonSet and Deployment over what people have made of them.
-    skipped+=(addon upload-config/kubelet)
-    say "the add-ons and the kubelets' settings stay as they were restored"
-elif ! has_image coredns; then
+if ! has_image coredns; then
     skipped+=(addon/coredns)
     say "note: the package has no CoreDNS image; cluster DNS is left out"
 fi
@@ -86,21 +68,13 @@ command -v crictl >/dev/null || {
 }
 
 say "initialising the control plane with kubeadm"
-kubeadm init --config "$KUBEADM_CONFIG" --ignore-preflight-errors "$(tolerated)" --skip-phases "$(joined ${skipped[@]+"${skipped[@]}"})" 2>&1 | for_the_log || {
-    tail_unit kubelet 40
-    fail 1 "kubeadm init failed; see the reason above"
-}
+run_kubeadm init --config "$KUBEADM_CONFIG" --ignore-preflight-errors "$(tolerated)" \
+    --skip-phases "$(joined ${skipped[@]+"${skipped[@]}"})" ||
+    fail_with_reason 1 "kubeadm init failed" "$(kubeadm_reason)"
 rm -f "$KUBEADM_CONFIG"
 wait_until 60 "the API server to be ready" kubectl --kubeconfig /etc/kubernetes/admin.conf get --raw /readyz ||
-    fail "$NOT_IN_TIME" "the API server is not ready"
+    fail_with_reason "$NOT_IN_TIME" "the API server is not ready"
 
-if [[ $WDRIP_RESTORED == yes ]]; then
-    # The skipped phase also notes the runtime's socket on the Node, where kubeadm looks for it later.
-    socket=$(sed -n 's/^ *criSocket: //p' <<<"$WDRIP_KUBEADM_YAML")
-    wait_until 30 "the Node to name its container runtime" kubectl --kubeconfig /etc/kubernetes/admin.conf \
-        annotate node "$WDRIP_NODE_NAME" --overwrite "kubeadm.alpha.kubernetes.io/cri-socket=$socket" || true
-    exit 0
-fi
 # With kubeadm's probe each ten seconds, a new pod of CoreDNS waits five for its first request, e.g. after a recovery.
 # One that fails still has thirty seconds.
 ! has_image coredns || kubectl --kubeconfig /etc/kubernetes/admin.conf --namespace kube-system patch deployment coredns \

@@ -6,6 +6,9 @@ authority=/etc/kubernetes/pki/ca.crt
 certificate=/etc/wdrip/bootstrap.crt
 key=/etc/wdrip/bootstrap.key
 skipped=()
+began=$(date '+%F %T')
+# Long enough for a webhook that is only restarting.
+REFUSED_SECONDS=45
 
 write_discovery() {
     [[ -s $authority && -s $certificate && -s $key ]] ||
@@ -53,6 +56,66 @@ resume() {
     fi
 }
 
+# Before the machine becomes a Node on which no Service would work. kube-proxy falls back from ipvs until 1.25.
+require_proxy_mode() {
+    local mode lacks
+    [[ -n $(kernel_lacks ipvs)$(kernel_lacks nftables) ]] || return 0
+    mode=$(kubectl --kubeconfig "$WDRIP_DISCOVERY_FILE" --request-timeout=10s get --raw \
+        /api/v1/namespaces/kube-system/configmaps/kube-proxy | grep -oE '\\nmode: *[\\"]*[a-z]+' | grep -oE '[a-z]+$') || return 0
+    lacks=$(kernel_lacks "$mode")
+    [[ -z $lacks ]] || { [[ $mode == ipvs ]] && (($(kubernetes_minor) < 26)); } ||
+        fail 1 "kube-proxy's mode $mode cannot run here: $lacks; use another image, or set mode in ConfigMap kube-proxy"
+}
+
+# The kubelet has written all that it needs to become Ready.
+is_registered() {
+    local ready
+    ready=$(kubectl --kubeconfig /etc/kubernetes/kubelet.conf --request-timeout=5s get node "$WDRIP_NODE_NAME" \
+        --output 'jsonpath={.status.conditions[?(@.type=="Ready")].message}') && [[ $ready != *CSINode* ]]
+}
+
+# The kubelet's last failure to write one of these objects.
+registration_error() {
+    journalctl --unit=kubelet --since "$began" --no-pager --output=cat 2>/dev/null |
+        grep -E 'Unable to register node|Failed to initialize CSINode|Failed while requesting a signed certificate' |
+        grep -E "${1-.}" | tail -1 | sed -E 's/^[EF][0-9]{4} [^]]*\] //' | cut -c1-500 || true
+}
+
+join_and_register() {
+    if [[ -z $WDRIP_IP && " ${skipped[*]-} " == *" kubelet-start "* ]]; then
+        say "this machine is already the node $WDRIP_NODE_NAME"
+    else
+        say "joining the cluster with kubeadm"
+        run_kubeadm join --config "$KUBEADM_CONFIG" --ignore-preflight-errors "$(tolerated)" \
+            --skip-phases "$(joined ${skipped[@]+"${skipped[@]}"})" ||
+            fail_with_reason 1 "kubeadm join failed" "$(kubeadm_reason)"
+    fi
+    if [[ -n $WDRIP_IP ]]; then
+        # Before the wait, which may fail: a master that is behind the load balancer already cannot use it.
+        resolve_endpoint "$WDRIP_ENDPOINT_NAME" "$WDRIP_IP"
+        wait_until 120 "this machine's API server to be ready" own_api_server_is_ready ||
+            fail_with_reason "$NOT_IN_TIME" "the API server of this machine is not ready"
+    fi
+    wait_until 120 "the kubelet to register" is_registered ||
+        fail_with_reason "$NOT_IN_TIME" "the kubelet has not registered" "$(registration_error)"
+}
+
+# kubeadm waits for minutes for a kubelet that is refused, and does not say by whom.
+await_unless_refused() {
+    local next=$((SECONDS + REFUSED_SECONDS)) refusal
+    while kill -0 "$1" 2>/dev/null; do
+        if ((SECONDS >= next)); then
+            refusal=$(registration_error 'webhook|denied request')
+            if [[ -n $refusal ]] && ! is_registered 2>/dev/null; then
+                fail 1 "the kubelet cannot register: $refusal"
+            fi
+            next=$((SECONDS + 5))
+        fi
+        sleep 0.1
+    done
+    wait "$1" || exit
+}
+
 # Until it serves the API itself, a master is a client like any other. One that does since an earlier attempt may be
 # behind the load balancer by now, which carries no traffic of its own backends.
 address=$WDRIP_ENDPOINT_ADDRESS
@@ -61,27 +124,14 @@ if [[ -n $WDRIP_IP && -e /etc/kubernetes/kubelet.conf ]] && own_api_server_is_re
 fi
 resolve_endpoint "$WDRIP_ENDPOINT_NAME" "$address"
 write_discovery
+require_proxy_mode
 cat >"$KUBEADM_CONFIG" <<<"$WDRIP_KUBEADM_YAML"
 resume
 command -v crictl >/dev/null || {
     skipped+=(preflight)
     say "note: no crictl on this machine; kubeadm's preflight checks are left out"
 }
-if [[ -z $WDRIP_IP && " ${skipped[*]-} " == *" kubelet-start "* ]]; then
-    say "this machine is already the node $WDRIP_NODE_NAME"
-else
-    say "joining the cluster with kubeadm"
-    kubeadm join --config "$KUBEADM_CONFIG" --ignore-preflight-errors "$(tolerated)" \
-        --skip-phases "$(joined ${skipped[@]+"${skipped[@]}"})" 2>&1 | for_the_log || {
-        tail_unit kubelet 40
-        fail 1 "kubeadm join failed; see the reason above"
-    }
-fi
-if [[ -n $WDRIP_IP ]]; then
-    # Before the wait, which may fail: a master that is behind the load balancer already cannot use it.
-    resolve_endpoint "$WDRIP_ENDPOINT_NAME" "$WDRIP_IP"
-    wait_until 120 "this machine's API server to be ready" own_api_server_is_ready ||
-        fail "$NOT_IN_TIME" "the API server of this machine is not ready"
-fi
+join_and_register &
+await_unless_refused $!
 # It has done its part.
 rm -f "$certificate" "$key" "$WDRIP_DISCOVERY_FILE"

@@ -38,7 +38,7 @@ take_first_range() {
 
 # Nodes may read each other by this, whatever their authorizer lets a kubelet see in a later version.
 allow_nodes_to_see_nodes() {
-    kubectl --kubeconfig "$admin" apply --filename - <<'YAML'
+    kubectl --kubeconfig "$admin" auth reconcile --filename - <<'YAML'
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:

@@ -1,0 +1,88 @@
+"""Admission rules from which a recovered cluster cannot free itself are named, with a remedy."""
+
+import pytest
+
+from activities.support.admission import find_blockage, refusal_is_final
+from tests.activities.scripted import ScriptedApi
+from wdrip.errors import PermanentError, TemporaryError
+from wdrip.models.text import LONGEST
+
+DOWN = TemporaryError(
+    'Internal error occurred: failed calling webhook "guard.example.com": failed to call webhook: '
+    'Post "https://guard.guard.svc:443/?timeout=10s": no endpoints available for service "guard"'
+)
+DENIED = PermanentError('admission webhook "guard.example.com" denied the request: no')
+POLICY = PermanentError("ValidatingAdmissionPolicy 'frozen' with binding 'frozen' denied request: no")
+IGNORE = (
+    "kubectl patch validatingwebhookconfiguration guard "
+    """-p '{"webhooks":[{"name":"guard.example.com","failurePolicy":"Ignore"}]}'"""
+)
+
+
+def guarded(error: Exception, *refused: str) -> ScriptedApi:
+    """A cluster whose webhook raises the error for paths that contain one of these."""
+
+    def admit(path, manifest):
+        if any(part in path for part in refused):
+            raise error
+
+    webhook = {
+        "name": "guard.example.com",
+        "clientConfig": {"service": {"namespace": "guard", "name": "guard"}},
+    }
+    rules = {"validatingwebhookconfigurations": [{"metadata": {"name": "guard"}, "webhooks": [webhook]}]}
+    return ScriptedApi(admission_rules=rules, admit=admit)
+
+
+@pytest.mark.parametrize(
+    ("error", "refused", "what", "command"),
+    [
+        (DOWN, ("/",), "blocks its own pods", IGNORE),
+        (DOWN, ("/v1/nodes", "/kube-system/"), "blocks every new Node", IGNORE),
+        (DOWN, ("/csinodes",), "blocks every new Node", IGNORE),
+        (DOWN, ("/kube-system/",), "blocks the pods of kube-system", IGNORE),
+        (
+            DENIED,
+            ("/v1/nodes",),
+            "denies every new Node",
+            "kubectl delete validatingwebhookconfiguration guard",
+        ),
+        (
+            POLICY,
+            ("/v1/nodes",),
+            "blocks every new Node",
+            "kubectl describe validatingadmissionpolicy frozen",
+        ),
+    ],
+)
+def test_a_blockage_is_named_with_its_command(error, refused, what, command):
+    found = find_blockage(guarded(error, *refused))
+    assert (found.ok, found.reason) == (False, "AdmissionBlocks")
+    assert what in found.message
+    assert command in found.message
+    assert len(found.message) <= LONGEST
+
+
+@pytest.mark.parametrize(
+    "api", [guarded(DOWN), guarded(DENIED, "/pods"), guarded(TemporaryError("slow"), "/")]
+)
+def test_a_webhook_that_answers_or_only_dislikes_the_made_up_pod_is_no_blockage(api):
+    assert find_blockage(api) is None
+
+
+def test_a_webhook_that_exempts_its_pods_by_their_labels_does_not_block_them():
+    api = guarded(DOWN)
+
+    def admit(path, manifest):
+        if "/guard/" in path and manifest["metadata"]["labels"] != {"app": "guard"}:
+            raise DOWN
+
+    api.admit = admit
+    assert find_blockage(api) is None
+
+
+def test_a_webhook_that_is_down_fails_the_activity_and_an_outage_does_not():
+    with pytest.raises(PermanentError, match=r"guard\.example\.com"), refusal_is_final():
+        raise DOWN
+    with pytest.raises(TemporaryError), refusal_is_final():
+        raise TemporaryError("connection refused")

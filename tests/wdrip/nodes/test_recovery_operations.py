@@ -1,0 +1,164 @@
+"""The scripts that start a control plane on restored data, with stand-in programs."""
+
+import itertools
+import secrets
+
+import pytest
+
+from tests.wdrip.nodes.sandbox import Sandbox
+from tests.world.guide import guide_config
+from wdrip.nodes import recovery_operations as recovery
+from wdrip.nodes.operations import NodeOperation, launch
+
+NETWORK = guide_config("c1").network
+ENDPOINT = "apiserver.new.wdrip"
+
+_KUBECTL = r"""#!/bin/bash
+echo "kubectl $*" >>/run/calls
+case "$*" in
+    *"{.spec.podCIDR}{"*) printf '%s\n' 172.16.0.0/25 '' 172.16.0.128/25 172.16.1.128/25 ;;
+    *deletionTimestamp*) printf '%s\n' old-1 worker ;;
+    *"get nodes"*) printf 'node/%s\n' old-1 old-2 new ;;
+    *"get volumeattachments"*) printf '%s\n' 'old-1 csi-1' 'new csi-2' ;;
+    *"get secrets"*) printf '%s\n' bootstrap-token-abcdef bootstrap-token-revoked ;;
+    *"get configmap"*) printf '%s\n' ' "config.conf": "server: other",' \
+        ' "kubeconfig.conf": "clusters:\n    server: https://old:6443\n  name: default"' ;;
+    *replace*) cp "${!#}" /run/proxy.json ;;
+    *"{{range .command}}"*) printf '%s\0' kube-apiserver '--oidc-username-prefix=$a b' \
+        --bind-address=0.0.0.0 --enable-admission-plugins=NodeRestriction --admission-control-config-file=/ ;;
+    *Ready*) echo True ;;
+    *endpoints*) echo '"addresses":[{"ip":"192.168.0.77"}]' ;;
+esac
+"""
+_SYSTEMCTL = """#!/bin/bash
+case $1 in
+    is-active) [[ -e /run/private-api ]] ;;
+    kill) echo "kill beside $(ls /etc/kubernetes/manifests | wc -l) static pods" >>/run/calls
+          [[ -e /run/immortal ]] || rm /run/private-api ;;
+    *) exec /usr/local/sbin/units "$@" ;;
+esac
+"""
+_SERVER = '#!/bin/bash\nprintf "%s\\n" "$@" >/run/arguments\n'
+
+
+@pytest.fixture
+def machine(sandbox: Sandbox) -> Sandbox:
+    """As `prepare_restored` leaves it."""
+    sandbox.run(
+        "mkdir -p /etc/wdrip /etc/kubernetes/manifests{,.held} /var/lib/wdrip/private-api/usr/local/bin"
+        " && touch /etc/kubernetes/manifests.held/kube-{apiserver,scheduler}.yaml /run/private-api"
+        " && echo abcdef.0123456789abcdef >/etc/wdrip/bootstrap-token"
+        " && cp /usr/local/sbin/systemctl /usr/local/sbin/units"
+    )
+    for name, text in {"kubectl": _KUBECTL, "systemctl": _SYSTEMCTL, "ctr": "#!/bin/bash\n"}.items():
+        sandbox.program(name, text)
+    return sandbox
+
+
+def calls(machine: Sandbox, operation: NodeOperation) -> list[str]:
+    result = machine.launch(operation)
+    assert result.code == 0, result.output
+    return machine.path("/run/calls").read_text().splitlines()
+
+
+def clean(*gone: str, all_others: bool = False) -> NodeOperation:
+    return recovery.clean_after_restore("new", ENDPOINT, NETWORK, gone, all_others=all_others)
+
+
+def deleted(machine: Sandbox, operation: NodeOperation) -> set[str]:
+    found = set()
+    for line in calls(machine, operation):
+        if " delete " in line:
+            words = line.split(" delete ")[1].replace("--all-namespaces --field-selector ", "").split()
+            kind, *names = itertools.takewhile(lambda word: not word.startswith("--"), words)
+            found |= {f"{kind} {name}" for name in names}
+    return found
+
+
+ALWAYS = {"secret bootstrap-token-revoked"}
+
+
+def test_named_nodes_go_with_what_depends_on_them(machine):
+    expected = {"node old-1", "lease old-1", "pods spec.nodeName=old-1", "volumeattachment csi-1"}
+    assert deleted(machine, clean("old-1")) == ALWAYS | expected
+    assert not machine.path("/run/proxy.json").exists()
+
+
+def test_onto_another_cluster_every_other_node_goes(machine):
+    assert deleted(machine, clean(all_others=True)) == ALWAYS | {
+        *("node old-1", "node old-2", "lease old-1", "lease old-2", "volumeattachment csi-1"),
+        "pods spec.nodeName!=,spec.nodeName!=new",
+    }
+
+
+def test_onto_another_cluster_only_the_server_of_kube_proxy_changes(machine):
+    calls(machine, clean(all_others=True))
+    assert machine.path("/run/proxy.json").read_text().splitlines() == [
+        ' "config.conf": "server: other",',
+        rf' "kubeconfig.conf": "clusters:\n    server: https://{ENDPOINT}:6443\n  name: default"',
+    ]
+
+
+def test_many_nodes_go_by_a_few_commands(machine):
+    many = [f"old-{number}" for number in range(250)]
+    assert {f"node {name}" for name in many} <= deleted(machine, clean(*many))
+    assert machine.path("/run/calls").read_text().count(" delete node ") == 3
+
+
+def test_only_a_stale_node_that_a_finalizer_holds_is_cordoned(machine):
+    assert [line.split()[-1] for line in calls(machine, clean("old-1")) if " cordon " in line] == ["old-1"]
+
+
+def test_the_new_master_gets_the_first_free_pod_range(machine):
+    (patch,) = [line for line in calls(machine, clean()) if " patch node new " in line]
+    assert '"podCIDR": "172.16.1.0/25"' in patch
+
+
+def test_the_private_api_server_has_no_admission_and_listens_on_loopback_only(machine):
+    server = machine.path("/var/lib/wdrip/private-api/usr/local/bin/kube-apiserver")
+    server.write_text(_SERVER)
+    server.chmod(0o755)
+    machine.path("/run/private-api").unlink()
+    calls(machine, clean())
+    machine.run("timeout 20 bash -c 'until [[ -s /run/arguments ]]; do sleep 0.1; done'")
+    assert machine.path("/run/arguments").read_text().splitlines() == [
+        "--oidc-username-prefix=$a b",
+        "--bind-address=127.0.0.1",
+        "--admission-control=AlwaysAdmit",
+    ]
+
+
+START = recovery.start_restored("new", ENDPOINT, "192.168.0.77", own_network=True)
+
+
+def test_no_static_pod_starts_before_the_private_api_server_has_ended(machine):
+    assert "kill beside 0 static pods" in calls(machine, START)
+    assert machine.run("ls /etc/kubernetes/manifests").output.split() == [
+        "kube-apiserver.yaml",
+        "kube-scheduler.yaml",
+    ]
+
+
+def test_no_static_pod_starts_beside_a_private_api_server_that_does_not_end(machine):
+    machine.run("touch /run/immortal")
+    assert machine.launch(START).code == 1
+    assert machine.run("ls /etc/kubernetes/manifests").output == ""
+
+
+def test_admission_is_never_turned_off_again_once_the_control_plane_runs(machine):
+    calls(machine, START)
+    result = machine.launch(clean())
+    assert (result.code, machine.path("/run/units/wdrip-private-api.starts").exists()) == (1, False)
+
+
+def test_the_longest_configuration_that_an_earlier_release_accepted_can_be_recovered():
+    """Its command had room for 8,900 characters."""
+    names = "".join(f"- {secrets.token_hex(20)}.example.com\n" for _ in range(162))
+    assert len(names) > 8900
+    launch(recovery.prepare_restored(names, "n" * 40, ENDPOINT), 20)
+
+
+def test_a_script_that_is_too_long_as_text_arrives_whole(sandbox):
+    operation = NodeOperation("long", "#!/bin/bash\n" + ": the same line\n" * 5000 + "echo the end\n")
+    assert sandbox.launch(operation).output.splitlines()[-1] == "the end"
+    assert sandbox.path("/var/lib/wdrip/operations/long/script").read_text() == operation.script

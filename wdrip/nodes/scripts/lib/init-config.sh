@@ -1,0 +1,32 @@
+#!/bin/bash
+# The configuration of `kubeadm init`, with this machine's own parts.
+
+require_token() {
+    [[ -s /etc/wdrip/bootstrap-token ]] || fail 1 "no bootstrap token on this machine; receive-secrets comes first"
+}
+
+# with_token FIELD_LINE LINES: the configuration on standard input, with the bootstrap token from this
+# machine's secrets after the first line that equals FIELD_LINE. The token never appears in arguments.
+with_token() {
+    awk -v after="$1" -v text="$2" '
+        BEGIN { getline token < "/etc/wdrip/bootstrap-token"; sub("%", token, text) }
+        { print }
+        $0 == after && !done { print text; done = 1 }'
+}
+
+# CoreDNS under the tag that the package has, where this kubeadm would name another.
+with_dns() {
+    local tag
+    tag=$(ctr --namespace k8s.io images list --quiet | sed -n 's|^wdrip\.local/coredns:||p')
+    if [[ -z $tag ]] || kubeadm config images list --kubernetes-version "$(kubeadm version --output short)" \
+        --image-repository wdrip.local | grep -x "wdrip\.local/coredns:$tag" >/dev/null; then
+        cat
+    else
+        sed "/^kind: ClusterConfiguration\$/a dns:\\n  imageTag: \"$tag\""
+    fi
+}
+
+# write_init_config: from standard input.
+write_init_config() {
+    (umask 077 && with_token 'kind: InitConfiguration' $'bootstrapTokens:\n- token: %' | with_dns >"$KUBEADM_CONFIG")
+}

@@ -1,0 +1,89 @@
+#!/bin/bash
+# Through the private API server: removes a restored cluster's objects of machines that are gone.
+kubectl() { command kubectl --request-timeout=30s "$@"; }
+
+# delete KIND NAMESPACE NAME...: many by one command, since a cluster may have a thousand Nodes.
+delete() {
+    local kind=$1 namespace=$2
+    shift 2
+    while (($#)); do
+        kubectl delete "$kind" "${@:1:100}" ${namespace:+--namespace "$namespace"} --ignore-not-found --wait=false
+        shift $(($# < 100 ? $# : 100))
+    done
+}
+
+# The garbage collector would come to them after a minute or two, and until then a Deployment, such as the cluster's
+# DNS, believes that they run. Their machines are set aside or gone.
+delete_pods_where() {
+    kubectl delete pods --all-namespaces --field-selector "$1" --force --grace-period=0 --wait=false
+}
+
+# A finalizer is its owner's to remove. Until then the scheduler must not take the Node for a Ready one.
+cordon_terminating() {
+    kubectl get nodes --output 'jsonpath={range .items[?(@.metadata.deletionTimestamp)]}{.metadata.name}{"\n"}{end}' |
+        while read -r node; do
+            [[ " ${nodes//$'\n'/ } " != *" $node "* ]] || kubectl cordon "$node"
+        done
+}
+
+# The restored ConfigMap names the other cluster's API server. It may be immutable.
+point_proxy_here() {
+    kubectl get configmap kube-proxy --namespace kube-system --ignore-not-found --output json |
+        sed -E "/^ *\"kubeconfig.conf\":/s|(server: *)[^\\\"]*|\1https://$WDRIP_ENDPOINT_NAME:6443|g" >"$PRIVATE/proxy.json"
+    [[ ! -s $PRIVATE/proxy.json ]] || kubectl replace --filename "$PRIVATE/proxy.json" ||
+        kubectl replace --force --wait=false --filename "$PRIVATE/proxy.json" || say "note: kube-proxy keeps its server"
+}
+
+# As the controller manager would, which does not run yet: the first range that no Node has.
+assign_pod_range() {
+    local range
+    [[ -n $WDRIP_POD_CIDR && -z $(kubectl get node "$WDRIP_NODE_NAME" --output 'jsonpath={.spec.podCIDR}') ]] || return 0
+    range=$(kubectl get nodes --output 'jsonpath={range .items[*]}{.spec.podCIDR}{"\n"}{end}' |
+        awk -F'[./]' -v cluster="$WDRIP_POD_CIDR" -v mask="$WDRIP_NODE_MASK" '
+            NF == 5 { used[sprintf("%.0f", (($1 * 256 + $2) * 256 + $3) * 256 + $4)] }
+            END {
+                split(cluster, c, /[.\/]/)
+                first = ((c[1] * 256 + c[2]) * 256 + c[3]) * 256 + c[4]
+                for (a = first; a < first + 2 ^ (32 - c[5]); a += 2 ^ (32 - mask))
+                    if (!(sprintf("%.0f", a) in used)) {
+                        printf "%d.%d.%d.%d/%d", a / 2 ^ 24, a / 2 ^ 16 % 256, a / 256 % 256, a % 256, mask
+                        exit
+                    }
+            }')
+    [[ -z $range ]] || kubectl patch node "$WDRIP_NODE_NAME" --type merge \
+        --patch "{\"spec\": {\"podCIDR\": \"$range\", \"podCIDRs\": [\"$range\"]}}"
+}
+
+start_private_api
+await_private_api
+nodes=$WDRIP_NODES
+if [[ $WDRIP_ALL_OTHERS == yes ]]; then
+    nodes=$(kubectl get nodes --output=name | sed 's,^node/,,' | grep --fixed-strings --line-regexp --invert-match "$WDRIP_NODE_NAME" || true)
+fi
+attachments=$(kubectl get volumeattachments --output=jsonpath='{range .items[*]}{.spec.nodeName} {.metadata.name}{"\n"}{end}' |
+    awk 'NR == FNR { gone[$1]; next } $1 in gone { print $2 }' <(tr ' ' '\n' <<<"$nodes") -)
+# Names have no spaces.
+# shellcheck disable=SC2086
+delete node "" $nodes
+assign_pod_range
+cordon_terminating
+# shellcheck disable=SC2086
+delete lease kube-node-lease $nodes
+if [[ $WDRIP_ALL_OTHERS == yes ]]; then
+    delete_pods_where "spec.nodeName!=,spec.nodeName!=$WDRIP_NODE_NAME"
+    point_proxy_here
+else
+    for node in $nodes; do
+        delete_pods_where "spec.nodeName=$node"
+    done
+fi
+# shellcheck disable=SC2086
+delete volumeattachment "" $attachments
+
+# A token that was revoked after the backup would be valid again.
+own=$(cut -d. -f1 /etc/wdrip/bootstrap-token)
+kubectl get secrets --namespace kube-system --field-selector type=bootstrap.kubernetes.io/token \
+    --output=jsonpath='{range .items[*]}{.metadata.name}{"\n"}{end}' | while IFS= read -r secret; do
+    [[ -z $secret || $secret == "bootstrap-token-$own" ]] || delete secret kube-system "$secret"
+done
+say "clean"

@@ -1,0 +1,94 @@
+#!/bin/bash
+# What `kubeadm init` does, on restored data and through the private API server. The add-ons and the kubelets' settings
+# are left out: kubeadm would write its own over what users have made of them.
+super_admin=/etc/kubernetes/super-admin.conf
+
+phase() {
+    run_kubeadm init phase "$@" --config "$KUBEADM_CONFIG" ||
+        fail 1 "kubeadm init phase $1 failed: $(kubeadm_reason)"
+}
+
+write_files() {
+    rm -rf /etc/kubernetes/*.conf
+    ! command -v crictl >/dev/null || phase preflight --ignore-preflight-errors "$(tolerated)"
+    phase certs all
+    phase kubeconfig all
+    phase control-plane all
+    # RBAC is part of the backup; the group system:masters does not need it.
+    if [[ -e $super_admin ]]; then
+        cp --preserve=mode "$KUBECONFIG" "$KUBECONFIG.held"
+        cp "$super_admin" "$KUBECONFIG"
+    fi
+    # By name, not by this machine's address: the name leads to loopback for now.
+    sed --in-place "s|server: .*|server: https://$WDRIP_ENDPOINT_NAME:6443|" /etc/kubernetes/kubelet.conf
+    mv "$MANIFESTS" "$HELD"
+    mkdir "$MANIFESTS"
+}
+
+# With a certificate that it can renew from the start: kubeadm would restart a running kubelet for that.
+start_kubelet() {
+    local first=kubelet-client-first.pem
+    [[ ! -e /var/lib/kubelet/config.yaml ]] || { systemctl start kubelet && return 0; }
+    if [[ ! -e $KUBELET_CERTIFICATE ]]; then
+        sed -n 's/^ *client-\(certificate\|key\)-data: //p' /etc/kubernetes/kubelet.conf |
+            while read -r part; do base64 --decode <<<"$part"; done |
+            write_file "${KUBELET_CERTIFICATE%/*}/$first" 600 >/dev/null
+        ln -s "$first" "$KUBELET_CERTIFICATE"
+    fi
+    phase kubelet-finalize all
+    phase kubelet-start
+}
+
+# kubeadm fails on an object of its own that was made immutable, or that is bound to another role. Without these objects
+# no machine joins, but the cluster serves: so a failure is no reason to give up.
+write_join_objects() {
+    local as=(--config "$KUBEADM_CONFIG" --kubeconfig "$PRIVATE/admin.conf")
+    cp "$KUBECONFIG" "$PRIVATE/admin.conf"
+    remove_unwritable
+    run_kubeadm init phase upload-config kubeadm "${as[@]}" || say "note: kubeadm-config: $(kubeadm_reason)"
+    run_kubeadm init phase bootstrap-token "${as[@]}" || say "note: the rules for joins: $(kubeadm_reason)"
+    [[ ! -e $super_admin ]] || kubectl auth reconcile --filename - <<'YAML' || true
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata: {name: "kubeadm:cluster-admins"}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: cluster-admin}
+subjects: [{apiGroup: rbac.authorization.k8s.io, kind: Group, name: "kubeadm:cluster-admins"}]
+YAML
+}
+
+remove_unwritable() {
+    local path
+    for path in kube-system/configmaps/kubeadm-config kube-public/configmaps/cluster-info \
+        "kube-system/secrets/bootstrap-token-$(cut -d. -f1 /etc/wdrip/bootstrap-token)"; do
+        ! kubectl get --raw "/api/v1/namespaces/$path" 2>/dev/null | grep '"immutable":true' >/dev/null ||
+            kubectl delete --raw "/api/v1/namespaces/$path" >/dev/null
+    done
+}
+
+# kubeadm's own phase would use this machine's address.
+mark_control_plane() {
+    local minor roles=(control-plane) role labels='' taints='' socket
+    minor=$(kubeadm version --output short | cut -d. -f2)
+    ((minor >= 24)) || roles+=(master)
+    for role in "${roles[@]}"; do labels+=",\"node-role.kubernetes.io/$role\":\"\""; done
+    ((minor < 21)) || labels+=',"node.kubernetes.io/exclude-from-external-load-balancers":""'
+    ((minor >= 25)) || taints+=',{"key":"node-role.kubernetes.io/master","effect":"NoSchedule"}'
+    ((minor < 24)) || taints+=',{"key":"node-role.kubernetes.io/control-plane","effect":"NoSchedule"}'
+    taints+=$(kubectl get node "$WDRIP_NODE_NAME" --output 'jsonpath={range .spec.taints[*]},{@}{"\n"}{end}' |
+        grep -v node-role.kubernetes.io | tr -d '\n' || true)
+    socket=$(sed -n 's/^ *criSocket: //p' <<<"$WDRIP_KUBEADM_YAML")
+    kubectl patch node "$WDRIP_NODE_NAME" --type merge --patch "{\"spec\": {\"taints\": [${taints#,}]}, \"metadata\":
+        {\"labels\": {${labels#,}}, \"annotations\": {\"kubeadm.alpha.kubernetes.io/cri-socket\": \"$socket\"}}}"
+}
+
+require_token
+write_init_config <<<"$WDRIP_KUBEADM_YAML"
+[[ -e $HELD ]] || write_files
+resolve_endpoint "$WDRIP_ENDPOINT_NAME" 127.0.0.1
+start_private_api
+await_private_api
+start_kubelet
+write_join_objects
+wait_until 120 "the kubelet to register" kubectl get --raw "/api/v1/nodes/$WDRIP_NODE_NAME" ||
+    fail_with_reason "$NOT_IN_TIME" "the kubelet has not registered the Node $WDRIP_NODE_NAME"
+mark_control_plane

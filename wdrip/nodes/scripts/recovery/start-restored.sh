@@ -1,0 +1,34 @@
+#!/bin/bash
+# Ends the private API server and starts the static pods: from here on the restored admission rules are in force.
+
+is_registered() {
+    local ready
+    ready=$(kubectl get node "$WDRIP_NODE_NAME" --output \
+        'jsonpath={range .status.conditions[?(@.type=="Ready")]}{.status} {.message}{end}')
+    # A kubelet is not Ready before it has written its CSINode. Another pod network comes only with its pods.
+    [[ $ready == True* || ($WDRIP_OWN_NETWORK == no && -n $ready && $ready != *CSINode*) ]] || {
+        echo "$ready"
+        return 1
+    }
+}
+
+leads_here() {
+    kubectl get --raw /api/v1/namespaces/default/endpoints/kubernetes | grep -F "\"addresses\":[{\"ip\":\"$WDRIP_IP\"}]"
+}
+
+if [[ -e $HELD/kube-apiserver.yaml ]]; then
+    start_private_api
+    await_private_api
+    wait_until 180 "the Node $WDRIP_NODE_NAME to be Ready" is_registered ||
+        fail_with_reason "$NOT_IN_TIME" "the Node $WDRIP_NODE_NAME is not Ready" "$(is_registered 2>&1 || true)"
+    # Webhooks that are not running yet may need this Service to start. Its Endpoints can be turned off.
+    wait_until 15 "the Service kubernetes to lead here" leads_here || true
+    stop_private_api
+    resolve_endpoint "$WDRIP_ENDPOINT_NAME" "$WDRIP_IP"
+fi
+for manifest in "$HELD"/*.yaml; do
+    [[ ! -e $manifest ]] || mv "$manifest" "$MANIFESTS/"
+done
+wait_until 300 "the API server to be ready" api_is_ready ||
+    fail_with_reason "$NOT_IN_TIME" "the API server is not ready" "$(failing_checks)"
+[[ ! -e $KUBECONFIG.held ]] || mv "$KUBECONFIG.held" "$KUBECONFIG"

@@ -1,0 +1,96 @@
+"""Admission rules from which a recovered cluster cannot free itself, and the commands that free it."""
+
+import json
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from enum import Enum
+from typing import Any
+
+from wdrip.models.addon import AddonHealth
+from wdrip.models.refusal import Refusal, RefuserKind
+
+ADMISSION_BLOCKS = "AdmissionBlocks"
+"""Reason of the condition `AddOnsRecovered`."""
+
+_SYSTEM = "kube-system"
+
+
+class Blocked(Enum):
+    """What was refused in a dry run."""
+
+    POD = "pod"
+    NODE = "Node"
+    CSI_NODE = "CSINode"
+    """A kubelet is not Ready before it has written one."""
+
+
+@dataclass(frozen=True)
+class Webhook:
+    """One webhook of a configuration."""
+
+    name: str
+    kind: str
+    """Of the configuration, as kubectl takes it."""
+    configuration: str
+    fails_closed: bool
+    namespace: str = ""
+    """Of its Service; empty when it is called by a URL."""
+    service: str = ""
+
+
+@dataclass(frozen=True)
+class Finding:
+    """A dry run that was refused."""
+
+    blocked: Blocked
+    refusal: Refusal
+    namespace: str = ""
+    """Of a pod."""
+
+
+def webhooks_of(kind: str, configurations: Iterable[Mapping[str, Any]]) -> list[Webhook]:
+    """The webhooks in configurations (JSON) of that kind."""
+    found = []
+    for configuration in configurations:
+        for webhook in configuration.get("webhooks") or ():
+            service = webhook.get("clientConfig", {}).get("service") or {}
+            closed = webhook.get("failurePolicy") != "Ignore"
+            where = service.get("namespace", ""), service.get("name", "")
+            found.append(Webhook(webhook["name"], kind, configuration["metadata"]["name"], closed, *where))
+    return found
+
+
+def blockage(webhooks: Sequence[Webhook], findings: Iterable[Finding]) -> AddonHealth | None:
+    """The worst finding with its remedy; None when the cluster can help itself."""
+    by_name = {webhook.name: webhook for webhook in webhooks if webhook.fails_closed}
+    by_name = {webhook.name: webhook for webhook in webhooks} | by_name
+    described = [_describe(finding, by_name.get(finding.refusal.name)) for finding in findings]
+    worst = min(filter(None, described), default=None)
+    return worst and AddonHealth(ok=False, reason=ADMISSION_BLOCKS, message=worst[1])
+
+
+def _describe(finding: Finding, webhook: Webhook | None) -> tuple[int, str] | None:
+    """Its rank and its message. A rule may deny the made-up pod or CSINode and admit real ones."""
+    refusal = finding.refusal
+    if webhook is None or refusal.kind is not RefuserKind.WEBHOOK:
+        policy = refusal.kind in (RefuserKind.VALIDATING_POLICY, RefuserKind.MUTATING_POLICY)
+        if finding.blocked is Blocked.NODE and policy:
+            return 1, f"{refusal.refuser} blocks every new Node; {refusal.remedy}"
+        return None
+    if not refusal.unreachable:
+        command = f"kubectl delete {webhook.kind} {webhook.configuration}"
+        message = f'webhook "{webhook.name}" denies every new Node; to free it: {command}'
+        return (1, message) if finding.blocked is Blocked.NODE else None
+    if finding.blocked is not Blocked.POD:
+        rank, what = 1, "every new Node"
+    elif finding.namespace == webhook.namespace:
+        rank, what = 0, "its own pods"
+    elif finding.namespace == _SYSTEM:
+        rank, what = 2, f"the pods of {_SYSTEM}"
+    else:
+        return None
+    patch = json.dumps(
+        {"webhooks": [{"name": webhook.name, "failurePolicy": "Ignore"}]}, separators=(",", ":")
+    )
+    command = f"kubectl patch {webhook.kind} {webhook.configuration} -p '{patch}'"
+    return rank, f'webhook "{webhook.name}" is down and blocks {what}; to free it: {command}'

@@ -189,7 +189,9 @@ class _Watch:
         if self._required is not None:
             addons = [each for each in addons if each.name in (*self._required, DNS)]
         pods = [objects.addon_pod(each) for each in api.list_system_pods()]
-        ready = {each.name for each in api.nodes() if each.is_ready}
+        nodes = api.nodes()
+        ready = {node.name for node in nodes if node.is_ready}
+        addons, pods = planning.without_nodes(addons, pods, {node.name for node in nodes if node.deleted})
         return _Seen(
             planning.troubles(addons, pods, ready, self._required),
             planning.runs(addons, pods),

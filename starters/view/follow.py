@@ -25,6 +25,7 @@ from wdrip import names
 from wdrip.errors import PermanentError
 from wdrip.models.cluster import Phase, Progress, StepStatus
 from wdrip.models.cluster_ref import ClusterRef
+from wdrip.models.recovery import RECOVERED_FROM
 
 _PAUSE_SECONDS = 1.0
 
@@ -75,7 +76,11 @@ async def follow(
     watched = watched or progress.operation
     if watched == "create" and progress.phase is Phase.RUNNING:
         await _log_notes(client, cluster, noted)
-    return _outcome(cluster, progress, watched)
+    code = _outcome(cluster, progress, watched)
+    if watched == "recover" and code == DONE:
+        # Last, so that a webhook which blocks the cluster is not overlooked.
+        await _log_notes(client, cluster, noted, since=RECOVERED_FROM)
+    return code
 
 
 def is_over(progress: Progress) -> bool:
@@ -201,14 +206,18 @@ async def _look(client: Client, cluster: str) -> tuple[WorkflowExecutionStatus |
     return description.status, progress
 
 
-async def _log_notes(client: Client, cluster: str, noted: Sequence[str]) -> None:
-    """Say where the new cluster differs from the request, e.g. which manifests were not applied."""
+async def _log_notes(client: Client, cluster: str, noted: Sequence[str], since: str = "") -> None:
+    """Say where the cluster differs from the request, e.g. which manifests were not applied.
+
+    since: only from the last note that begins so.
+    """
     try:
         notes = await query_notes(client, cluster)
     except RPCError as error:
         log(f"warning: the notes could not be read ({error.message}); see `wdrip get {cluster} -o yaml`")
         return
-    for note in notes:
+    starts = [index for index, note in enumerate(notes) if since and note.startswith(since)]
+    for note in notes[max(starts, default=0) :]:
         if note not in noted:
             log(f"note: {note}")
 

@@ -84,6 +84,14 @@ def assert_recovered(cluster: Kept, rules: list[tuple]) -> None:
     assert [node["spec"].get("unschedulable") for node in held] == [True]
 
 
+def await_addons(cluster: Kept) -> None:
+    def recovered() -> bool:
+        conditions = cluster.get("masterset", "masterset")["status"]["conditions"]
+        return ("AddOnsRecovered", "True") in {(found["type"], found["status"]) for found in conditions}
+
+    cluster.stack.until(answered(recovered), 600, "the condition AddOnsRecovered")
+
+
 def test_it_is_recovered_in_place_with_its_rules_in_force(
     lived_in: Kept, rules: list[tuple], date: str
 ) -> None:
@@ -95,6 +103,7 @@ def test_it_is_recovered_in_place_with_its_rules_in_force(
     assert_recovered(lived_in, rules)
     lived_in.await_pool(POOL, 1, JOINED_SECONDS)
     assert lived_in.machines(names.ROLE_WORKER) == workers
+    await_addons(lived_in)
 
 
 @pytest.fixture(scope="module")
@@ -141,9 +150,4 @@ def test_a_webhook_that_blocks_its_own_pod_is_named_with_the_command_that_frees_
     copy.kubectl(*shlex.split(said.rpartition(named)[2].splitlines()[0]))
     await_guard(copy)
     copy.await_pool(POOL, 1, JOINED_SECONDS)
-
-    def recovered() -> bool:
-        conditions = copy.get("masterset", "masterset")["status"]["conditions"]
-        return ("AddOnsRecovered", "True") in {(found["type"], found["status"]) for found in conditions}
-
-    copy.stack.until(answered(recovered), 600, "the condition AddOnsRecovered")
+    await_addons(copy)

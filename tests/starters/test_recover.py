@@ -13,6 +13,7 @@ from starters.view.offers import describe, describe_sizes
 from tests.starters.conftest import Person
 from tests.wdrip.backup_entries import entry
 from tests.world.world import Fault
+from wdrip.models.addon import AddonHealth
 from wdrip.models.backup import Quality
 from wdrip.models.recovery import RecoveryPlan, Size, Sizes, SizesChoice
 from wdrip.models.recovery_stages import stages_of
@@ -316,3 +317,11 @@ def test_c5_an_offer_of_many_pools_stays_readable() -> None:
     lines = sized(pools={f"p{number:03}": Size(at_backup=1, now=1) for number in range(100)})
     assert len(lines) == 23
     assert lines[21] == "and 80 more node pools"
+
+
+def test_a_webhook_that_blocks_the_recovered_cluster_is_the_last_line(cluster, person, capsys):
+    person.world.addon_health = AddonHealth(
+        ok=False, reason="AdmissionBlocks", message="free it: kubectl patch"
+    )
+    assert recover.main(["-n", cluster, "--yes"]) == 0
+    assert capsys.readouterr().err.splitlines()[-1].endswith("note: AdmissionBlocks: free it: kubectl patch")

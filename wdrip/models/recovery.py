@@ -18,6 +18,9 @@ ENCRYPT_SECRETS = "kubernetes.encryptSecrets"
 
 ALLOW_SHARED_RESOURCES = "--allow-shared-resources"
 
+RECOVERED_FROM = "recovered from backup"
+"""How the first of a recovery's notes in the cluster's record begins."""
+
 
 class _Model(BaseModel):
     model_config = ConfigDict(extra="forbid", frozen=True)

@@ -42,6 +42,7 @@ with workflow.unsafe.imports_passed_through():
     from wdrip.models.quorum_loss import APPROVAL_NEEDED
     from wdrip.models.recovery import (
         ALLOW_SHARED_RESOURCES,
+        RECOVERED_FROM,
         ApproveRequest,
         Offer,
         Offered,
@@ -340,7 +341,7 @@ class Recoveries:
     async def _after_success(
         self, offer: Offer, started: datetime, recovered: Recovered, attempt_id: str
     ) -> None:
-        said = f"recovered from backup {offer.plan.backup.date} of {offer.plan.source}"
+        said = f"{RECOVERED_FROM} {offer.plan.backup.date} of {offer.plan.source}"
         state = self._state.reconcile
         scale, notes = state.scale, recovered.notes
         state.forget_former(in_place=offer.plan.in_place)

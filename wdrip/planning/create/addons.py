@@ -79,6 +79,20 @@ def troubles(
     return (*missing, *(each for each in found if each is not None))
 
 
+def without_nodes(
+    addons: Iterable[Addon], pods: Sequence[AddonPod], terminating: Collection[str]
+) -> tuple[list[Addon], list[AddonPod]]:
+    """The add-ons and pods as if these Nodes were gone: a DaemonSet wants a pod on a Node that a finalizer
+    holds, and that pod never runs."""
+
+    def reduced(addon: Addon) -> Addon:
+        nodes = {pod.node for pod in pods if pod.node in terminating and selects(addon.selector, pod.labels)}
+        lost = len(nodes) if addon.kind == "DaemonSet" else 0
+        return addon.model_copy(update={"wanted": max(addon.wanted - lost, 0)})
+
+    return [reduced(addon) for addon in addons], [pod for pod in pods if pod.node not in terminating]
+
+
 def runs(addons: Iterable[Addon], pods: Iterable[AddonPod]) -> frozenset[str]:
     """The present runs of the add-ons' containers: equal sets show that none was restarted in between."""
     return frozenset(

@@ -8,6 +8,7 @@ from typing import Any
 
 from wdrip.models.addon import AddonHealth
 from wdrip.models.refusal import Refusal, RefuserKind
+from wdrip.models.text import LONGEST
 
 ADMISSION_BLOCKS = "AdmissionBlocks"
 """Reason of the condition `AddOnsRecovered`."""
@@ -92,5 +93,9 @@ def _describe(finding: Finding, webhook: Webhook | None) -> tuple[int, str] | No
     patch = json.dumps(
         {"webhooks": [{"name": webhook.name, "failurePolicy": "Ignore"}]}, separators=(",", ":")
     )
-    command = f"kubectl patch {webhook.kind} {webhook.configuration} -p '{patch}'"
-    return rank, f'webhook "{webhook.name}" is down and blocks {what}; to free it: {command}'
+    problem = f'webhook "{webhook.name}" is down and blocks {what}; to free it'
+    message = f"{problem}: kubectl patch {webhook.kind} {webhook.configuration} -p '{patch}'"
+    if len(f"{ADMISSION_BLOCKS}: {message}") > LONGEST:
+        # A command that has lost its middle frees nothing.
+        message = f"{problem}, set failurePolicy: Ignore: kubectl edit {webhook.kind} {webhook.configuration}"
+    return rank, message

@@ -16,6 +16,7 @@ from wdrip.planning.create.addons import (
     runs,
     troubles,
     with_images,
+    without_nodes,
 )
 
 SOURCE, TARGET = "registry-vpc.cn-beijing.aliyuncs.com/acs", "registry-vpc.cn-hangzhou.aliyuncs.com/acs"
@@ -63,6 +64,15 @@ def crashing(name: str, addon: str = "kube-proxy") -> AddonPod:
 def test_n1_add_ons_with_all_their_pods_are_no_trouble() -> None:
     pods = [pod("p"), pod("a", "coredns"), pod("b", "coredns", node="n2")]
     assert troubles([PROXY, DNS], pods, {"n1", "n2"}) == ()
+
+
+@pytest.mark.parametrize("deleting", [False, True])
+def test_a_daemon_set_needs_no_pod_on_a_node_that_a_finalizer_holds(deleting):
+    addons = [PROXY.model_copy(update={"wanted": 2}), DNS]
+    pods = [pod("p"), pod("q", ready=False, node="held", deleting=deleting)]
+    pods += [pod("a", "coredns"), pod("b", "coredns", node="held")]
+    (found,) = troubles(*without_nodes(addons, pods, {"held"}), {"n1"})
+    assert found.addon == "Deployment coredns"
 
 
 def test_n1_one_that_must_be_there_and_is_not_is_named() -> None:

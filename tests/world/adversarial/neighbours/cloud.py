@@ -79,6 +79,8 @@ class Scripts:
         resumed = not host.blank and name in cluster.nodes
         host.blank, cluster.registrations[host.id] = False, registration
         cluster.add_node(host.id)
+        if not self._wait(120, lambda: host.kubelet_works):
+            return _failed_join("kubelet-start: timed out waiting for the condition")
         if not self._wait(45, lambda: name in cluster.nodes):
             if refusal := cluster.refusal(Write.CREATE_NODE, name):
                 journal = f'Unable to register node "{name}" with API server: {refusal}'

@@ -13,14 +13,14 @@ from tests.world.adversarial.neighbours.cluster import SharedCluster
 from tests.world.adversarial.neighbours.loop import SharedLoop
 from tests.world.adversarial.neighbours.objects import Deployment, Json
 from tests.world.adversarial.neighbours.refusals import FINALIZER, Failure, Refuser, StartupTaint, Write
-from tests.world.adversarial.neighbours.rules import WORK_BOUND
+from tests.world.adversarial.neighbours.rules import SLOW_WORK_BOUND
 from tests.world.machines import Host
 from wdrip.models.decision import Wait
 
 AUTOSCALED = "b"
 """The pool whose machines hold one pod of the Deployment `jobs` each. `POOL` has a fixed size."""
 
-ENDURANCE = WORK_BOUND + timedelta(minutes=30)
+ENDURANCE = SLOW_WORK_BOUND + timedelta(minutes=30)
 """How long the neighbours stay after the last event."""
 
 
@@ -84,6 +84,29 @@ class Syncs(Neighbour):
 
     def arrive(self, stage: "SharedStage") -> None:
         stage.sync = (stage.cluster.now(), timedelta(seconds=self.every))
+
+
+@dataclass(frozen=True)
+class ControllersGone(Event):
+    """Somebody moves the manifests of controller manager and scheduler away, on all masters."""
+
+    def happen(self, stage: Stage) -> None:
+        for master in stage.cluster.masters():
+            master.controllers = False
+
+
+@dataclass(frozen=True)
+class KubeadmConfigDamaged(Event):
+    """Somebody deletes the ConfigMap that every join reads, or leaves invalid YAML in it."""
+
+    deleted: bool
+
+    def happen(self, stage: Stage) -> None:
+        config_maps = cast(SharedCluster, stage.cluster).config_maps
+        if self.deleted:
+            config_maps.pop("kubeadm-config", None)
+        elif found := config_maps.get("kubeadm-config"):
+            found["data"]["ClusterConfiguration"] = "apiServer: ["
 
 
 @dataclass(frozen=True)
@@ -178,6 +201,7 @@ class SharedStage(Stage):
         for node in cluster.nodes.values():
             node.finalizers = []
         self._after_change()
+        self.loop.judge.allow_missing()
 
     def shown(self) -> str:
         """What people can read now: in `wdrip status`, and in the status of MasterSet and NodePools."""

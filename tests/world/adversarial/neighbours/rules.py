@@ -17,9 +17,12 @@ from tests.world.machines import Host
 from wdrip.models.decision import Act
 from wdrip.models.memory import Attempt, Outcome
 
-WORK_BOUND = timedelta(minutes=90)
-"""How long work may stay undone while it is possible. The slowest is a machine that every remedy is tried on
-before it is replaced, behind a drain that lasts until its deadline."""
+WORK_BOUND = timedelta(minutes=25)
+"""How long work may stay undone while it is possible: a few of the longest steps on other subjects."""
+
+SLOW_WORK_BOUND = timedelta(minutes=60)
+"""The same for healing, which tries one remedy after another, and for shrinking, which pauses for half an
+hour after a drain that failed."""
 
 SPARE_MACHINES = 1
 """Machines of a group that may be bought in vain: one to learn that a failure is not the machine's."""
@@ -42,6 +45,8 @@ class SharedJudge(Judge):
     """Machines that would have helped each group so far."""
     _failed: set[str] = field(default_factory=set)
     """Machines that failed by themselves, or whose Nodes people deleted."""
+    _first_batch: dict[str, datetime] = field(default_factory=dict)
+    """When each group first bought machines that the damaged join objects kept out."""
 
     def is_sound(self, host: Host) -> bool:
         """A Node that is being deleted, has no pod network or is not open to pods yet is not sound."""
@@ -57,6 +62,7 @@ class SharedJudge(Judge):
         for group, machines in needed.items():
             self._allowance[group] += max(0, machines - self._needed.get(group, len(self._group(group))))
         self._needed = needed
+        self._count_first_failed_joins()
         now = self.cluster.now()
         self._due = {work: self._due.get(work, now) for work in self.possible_work()}
 
@@ -66,10 +72,27 @@ class SharedJudge(Judge):
             self._failed.add(host.id)
             self._allowance[host.node_pool] += 1
 
+    def allow_missing(self) -> None:
+        """Machines help again: those that were given back because they did not may be bought once more."""
+        bought = Counter(host.node_pool for host in self.cluster.bought)
+        for group, needed in self._needed.items():
+            missing = max(0, needed - len(self._group(group)))
+            self._allowance[group] = max(self._allowance[group], bought[group] + missing)
+
+    def _count_first_failed_joins(self) -> None:
+        """Damage to the join objects may come too late to be seen before one batch of machines is bought."""
+        if not self.cluster.join_objects_error():
+            self._first_batch.clear()
+            return
+        for host in self.cluster.hosts.values():
+            if host.blank and self._first_batch.setdefault(host.node_pool, host.created) == host.created:
+                self.count_loss(host)
+
     def check(self) -> None:
         """Raise RuleBroken when work is overdue, or too many machines were bought."""
         for work, since in self._due.items():
-            if self.cluster.now() - since > WORK_BOUND:
+            bound = SLOW_WORK_BOUND if work.startswith(("heal", "shrink")) else WORK_BOUND
+            if self.cluster.now() - since > bound:
                 self._fail(f"possible since {since:%H:%M:%S} and not done: {work}")
         for group, bought in Counter(host.node_pool for host in self.cluster.bought).items():
             if bought > self._allowance[group] + SPARE_MACHINES:
@@ -117,12 +140,14 @@ class SharedJudge(Judge):
         if not cluster.serves() or cluster.lies or "nodes" in cluster.failing_lists:
             return []
         return [
-            *self._work_on_leftovers(),
+            *self._work_on_control_plane(),
             *(work for group in self._needed for work in self._work_on(group)),
         ]
 
-    def _work_on_leftovers(self) -> Iterator[str]:
+    def _work_on_control_plane(self) -> Iterator[str]:
         cluster = self.cluster
+        if cluster.leading_master() is None:
+            yield "start the controllers"
         there = {host.node_name for host in cluster.hosts.values()}
         for member in cluster.members.values():
             if member.name and member.name not in there:
@@ -162,7 +187,9 @@ class SharedJudge(Judge):
     def _can_join(self) -> bool:
         cluster = self.cluster
         refused = cluster.refusers.keys() & {Write.CREATE_NODE, Write.UPDATE_NODE}
-        return not refused and not cluster.join_objects_error() and cluster.leading_master() is not None
+        return not refused and not (
+            cluster.join_objects_error() and Write.CREATE_CONFIG_MAP in cluster.refusers
+        )
 
     def _can_drain(self, hosts: list[Host]) -> bool:
         cluster = self.cluster

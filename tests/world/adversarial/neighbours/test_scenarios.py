@@ -12,8 +12,10 @@ import pytest
 from tests.world.adversarial.history import POOL, Breaks, Masters, NodeDeleted, Released, Workers
 from tests.world.adversarial.neighbours.history import (
     AUTOSCALED,
+    ControllersGone,
     Finalizers,
     Jobs,
+    KubeadmConfigDamaged,
     ListFails,
     Refuses,
     SharedStage,
@@ -69,10 +71,10 @@ def test_a_node_that_cannot_go_is_named_and_delays_nothing_else(start, neighbour
 def test_missing_controllers_are_reported_and_a_worker_that_nobody_marks_is_healed(start) -> None:
     stage = start(3, 3)
     stage.run(MINUTE)
-    for master in stage.cluster.masters():
-        master.controllers = False
     worker = stage.cluster.workers(POOL)[0]
-    worker.fault = StepKind.RESTART_SERVICES
+    ControllersGone(0).happen(stage)
+    Breaks(0, 3, StepKind.RESTART_SERVICES).happen(stage)
+    assert not worker.works
 
     stage.run(6 * MINUTE, until=lambda: "kube-scheduler" in stage.shown())
     assert "kube-controller-manager" in stage.shown()
@@ -173,14 +175,9 @@ def test_a_machine_is_deleted_after_a_bounded_wait_for_its_volumes(start, detach
 @pytest.mark.parametrize("damage", ["deleted", "unreadable"])
 def test_damaged_join_objects_are_written_again_before_a_machine_is_given_up(start, damage, which) -> None:
     stage = start(3, 2)
-    stage.run(MINUTE)
-    if damage == "deleted":
-        del stage.cluster.config_maps["kubeadm-config"]
-    else:
-        stage.cluster.config_maps["kubeadm-config"]["data"]["ClusterConfiguration"] = "apiServer: ["
     before = set(stage.cluster.hosts)
 
-    stage.happen([NodeDeleted(0, which)])
+    stage.happen([KubeadmConfigDamaged(0, deleted=damage == "deleted"), NodeDeleted(0, which)])
     stage.run(30 * MINUTE, until=lambda: before - stage.cluster.hosts.keys())
     assert not stage.cluster.join_objects_error()
 

@@ -1,0 +1,41 @@
+"""What the loop does while the cluster refuses one of its own writes."""
+
+import asyncio
+
+from activities.reconcile.writes import IncompleteStatusError
+from tests.workflows.test_keep import running, waiting
+from tests.world.access import SimulatedAccess
+from tests.world.world import Fault
+
+DENIED = 'admission webhook "guard.example.com" denied the request: managed by Git'
+
+
+async def test_refused_scale_names_the_refuser_and_is_written_once_it_is_allowed(stage):
+    await running(stage)
+    stage.world.last_words = f": {DENIED}"
+    stage.world.fail("set_replicas", Fault.REFUSED)
+
+    await stage.scale(3)
+
+    progress = await waiting(stage, DENIED)
+    assert "kubectl get validatingwebhookconfigurations" in progress.waiting_for
+    stage.world.lift_faults()
+    await stage.until_masters(3)
+
+
+async def test_refused_status_is_retried_although_the_cluster_is_settled(stage, monkeypatch):
+    settled_tries = []
+
+    def refuse(_self, task):
+        if task.masters.kind == "settled" and task.backups is not None:
+            settled_tries.append(task)
+        raise IncompleteStatusError([DENIED])
+
+    monkeypatch.setattr(SimulatedAccess, "write_status", refuse)
+    await running(stage)
+
+    async with asyncio.timeout(120):
+        while len(settled_tries) < 3 or (await stage.progress()).settled is None:
+            await asyncio.sleep(0.05)
+    (stored,) = stage.world.memories.values()
+    assert [obstacle.message for obstacle in stored.memory.obstacles] == [DENIED]

@@ -36,6 +36,9 @@ def _needed(plane: ControlPlane, act: Act) -> Iterator[ApiRead]:
     if act.step is StepKind.RESTORE_DEFINITIONS:
         # It lets objects be deleted, so their copy must be complete.
         yield from (ApiRead.MASTER_SET, ApiRead.NODE_POOLS)
+    if act.step is StepKind.JOIN_WORKER:
+        # It reads the pool's spec.
+        yield ApiRead.NODE_POOLS
     if act.step in (StepKind.BACK_UP, StepKind.MOVE_LEADER):
         # They prepare a destructive step, and would be repeated for as long as that waits.
         yield ApiRead.NODES

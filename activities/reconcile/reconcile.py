@@ -41,7 +41,13 @@ from wdrip.models.observation import ClusterObservation, Observed
 from wdrip.models.step_kind import StepKind
 from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.decide import Verdict, decide
-from wdrip.planning.obstacles import may_hang, observed_obstacles, of_writes, write_obstacles
+from wdrip.planning.obstacles import (
+    may_hang,
+    observed_obstacles,
+    of_writes,
+    recovery_obstacles,
+    write_obstacles,
+)
 from wdrip.planning.pacing import after_step, released_by_waits, without_finished
 from wdrip.planning.pools.turns import gives_way
 from wdrip.planning.preemption import preempts
@@ -164,7 +170,7 @@ def _look(access: Access, record: ClusterRecord, task: PassTask | StepWatchTask)
     # Failed writes are known until the next status is written.
     failed = of_writes(before.obstacles) if observed.observation.api is Health.HEALTHY else ()
     found = (*find_problems(observed.observation, memory), *observed_obstacles(observed.observation), *failed)
-    memory = memory.model_copy(update={"obstacles": found})
+    memory = memory.model_copy(update={"obstacles": (*found, *recovery_obstacles(task.addons))})
     objects, copied = _objects(access, record, observed, task, notes)
     return _Look(record, remembered, observed, memory, objects, copied, notes)
 

@@ -146,7 +146,10 @@ def test_a_webhook_that_blocks_its_own_pod_is_named_with_the_command_that_frees_
     said = recover_onto(copy, back_up(lived_in))
 
     named = f'webhook "{GUARD}" is down and blocks its own pods; to free it: kubectl '
-    assert named in said
+    assert named in said.splitlines()[-1]
+    copy.stack.until(
+        answered(lambda: GUARD in copy.stack.wdrip("status", NEW, fails=1).out), 120, "the status"
+    )
     copy.kubectl(*shlex.split(said.rpartition(named)[2].splitlines()[0]))
     await_guard(copy)
     copy.await_pool(POOL, 1, JOINED_SECONDS)

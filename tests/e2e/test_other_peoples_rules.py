@@ -62,7 +62,8 @@ def node_of(machine) -> str:
 def test_controllers_whose_manifests_are_gone_come_back_and_a_silent_worker_is_healed(cluster: Kept) -> None:
     since, (master,), (worker,) = datetime.now(UTC), cluster.masters(), cluster.machines(names.ROLE_WORKER)
     cluster.succeed(
-        master.instance_id, "mv /etc/kubernetes/manifests/kube-{controller-manager,scheduler}.yaml /root"
+        master.instance_id,
+        "cd /etc/kubernetes/manifests && mv kube-controller-manager.yaml kube-scheduler.yaml /root",
     )
     cluster.succeed(worker.instance_id, "systemctl stop kubelet")
     cluster.stack.until(lambda: "RestartControllers" in cluster.steps(since), 300, "RestartControllers")

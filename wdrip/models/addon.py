@@ -7,6 +7,9 @@ from pydantic import BaseModel, ConfigDict, Field
 from wdrip.models.text import LONGEST
 from wdrip.models.workload import Selector
 
+ADMISSION_BLOCKS = "AdmissionBlocks"
+"""`AddonHealth.reason` of an admission rule from which the cluster cannot free itself."""
+
 
 class _Model(BaseModel):
     model_config = ConfigDict(extra="forbid", frozen=True)

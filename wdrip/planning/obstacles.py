@@ -3,6 +3,7 @@
 from collections.abc import Iterable, Sequence
 from datetime import timedelta
 
+from wdrip.models.addon import ADMISSION_BLOCKS, AddonHealth
 from wdrip.models.memory import Obstacle
 from wdrip.models.node_pool import Condition
 from wdrip.models.observation import ClusterObservation
@@ -40,6 +41,15 @@ def observed_obstacles(observation: ClusterObservation) -> tuple[Obstacle, ...]:
         if node.finalizers and node.deleted is not None and observation.at - node.deleted >= FINALIZER_GRACE:
             held.setdefault(node.finalizers, []).append(node.name)
     return (*reads, *(_terminating(sorted(held[key]), key) for key in sorted(held)[:MAX_PER_KIND]))
+
+
+def recovery_obstacles(addons: AddonHealth | None) -> tuple[Obstacle, ...]:
+    """What the latest recovery has left; serious if the cluster cannot free itself."""
+    if addons is None or addons.ok:
+        return ()
+    return (
+        Obstacle(reason=addons.reason, message=addons.message, serious=addons.reason == ADMISSION_BLOCKS),
+    )
 
 
 def write_obstacles(errors: Iterable[str]) -> tuple[Obstacle, ...]:

@@ -14,6 +14,7 @@ from tests.activities.reconcile.test_idle import cloud, record  # noqa: F401 - f
 from tests.activities.scripted import ScriptedApi, node_item, pool_item
 from wdrip.clients.errors import ConflictError, ForbiddenError
 from wdrip.errors import PermanentError, TemporaryError
+from wdrip.models.addon import AddonHealth
 from wdrip.models.decision import Act
 from wdrip.models.kept_objects import KeptObjects
 from wdrip.models.memory import Attempt, Outcome
@@ -129,3 +130,11 @@ def test_refused_master_set_does_not_stop_the_pools_from_being_recreated():
         _make_objects(api, stored)
 
     assert list(api.pools) == ["p"]
+
+
+@pytest.mark.parametrize(("reason", "serious"), [("AdmissionBlocks", True), ("AddOnsNotReady", False)])
+def test_what_a_recovery_has_left_is_an_obstacle(cloud, run, record, reason, serious):
+    access, left = CloudAccess(cloud.clients()), AddonHealth(ok=False, reason=reason, message="left")
+    run(partial(reconcile, access, PassTask(cluster=record.key, addons=left)))
+    (obstacle,) = access.memory(record.key).memory.obstacles
+    assert (obstacle.message, obstacle.serious) == ("left", serious)

@@ -1,5 +1,7 @@
 """What the mildest remedy does to a master whose API server hangs."""
 
+from dataclasses import replace
+
 import pytest
 
 from tests.wdrip.nodes.sandbox import Sandbox
@@ -32,3 +34,15 @@ def test_an_api_server_is_ended_only_when_it_accepts_connections_and_answers_non
     assert killed.exists() is ended
     if ended:
         assert "--signal SIGKILL its-container" in killed.read_text(encoding="utf-8")
+
+
+def test_a_unit_that_does_not_start_is_quoted(sandbox):
+    sandbox.program(
+        "journalctl", "#!/bin/bash\necho 'containerd: failed to load TOML'; echo 'Failed to start'\n"
+    )
+    sandbox.program("ctr", "#!/bin/bash\nexit 1\n")
+    restart = restart_services()
+    result = sandbox.launch(replace(restart, script=restart.script.replace("wait_until 60", "wait_until 0")))
+    assert (
+        result.output.splitlines()[-1] == "ERROR: containerd does not answer: containerd: failed to load TOML"
+    )

@@ -6,12 +6,9 @@ from dataclasses import dataclass
 from enum import Enum
 from typing import Any
 
-from wdrip.models.addon import AddonHealth
+from wdrip.models.addon import ADMISSION_BLOCKS, AddonHealth
 from wdrip.models.refusal import Refusal, RefuserKind
 from wdrip.models.text import LONGEST
-
-ADMISSION_BLOCKS = "AdmissionBlocks"
-"""Reason of the condition `AddOnsRecovered`."""
 
 _SYSTEM = "kube-system"
 

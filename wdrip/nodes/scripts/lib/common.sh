@@ -57,3 +57,13 @@ tail_unit() {
     echo "--- $1: $(systemctl show --property=ActiveState,SubState,NRestarts "$1" | paste -sd' ' || true)"
     journalctl --unit="$1" --no-pager --lines="$2" --output=cat 2>&1 | cut -c1-240 || true
 }
+
+# fail_with_unit UNIT WHAT: for a unit that is not healthy in time; with the line with which it last exited, if any.
+fail_with_unit() {
+    local reason
+    reason=$(journalctl --unit="$1" --no-pager --lines=200 --output=cat 2>/dev/null |
+        grep -E '"level":"(fatal|panic)"|level=fatal| C \| |^panic: |^containerd: ' | tail -1 |
+        sed -E 's/^.*"msg"://; s/,"stacktrace".*//' | cut -c1-300 || true)
+    tail_unit "$1" 60
+    fail "$NOT_IN_TIME" "$2${reason:+: $reason}"
+}

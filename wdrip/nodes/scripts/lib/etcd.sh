@@ -57,9 +57,5 @@ start_etcd() {
 
 # give_up_on_etcd WHAT
 give_up_on_etcd() {
-    local reason
-    reason=$(journalctl --unit=etcd --no-pager --lines=200 --output=cat 2>/dev/null |
-        grep -E '"level":"(fatal|panic)"| C \| |^panic: ' | tail -1 | sed -E 's/^.*"msg"://; s/,"stacktrace".*//' | cut -c1-300 || true)
-    tail_unit etcd 60
-    fail "$NOT_IN_TIME" "etcd: $1${reason:+: $reason}"
+    fail_with_unit etcd "etcd: $1"
 }

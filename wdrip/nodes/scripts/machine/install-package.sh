@@ -135,10 +135,7 @@ start_containerd() {
     systemctl enable --quiet containerd kubelet
     [[ -z $changed ]] || systemctl stop containerd
     systemctl start --no-block containerd
-    wait_until 60 "containerd" ctr version || {
-        tail_unit containerd 40
-        fail "$NOT_IN_TIME" "containerd does not answer"
-    }
+    wait_until 60 "containerd" ctr version || fail_with_unit containerd "containerd does not answer"
 }
 
 install_programs() {

@@ -5,10 +5,7 @@ systemctl reset-failed containerd kubelet 2>/dev/null || true
 systemctl enable --quiet containerd kubelet
 systemctl stop kubelet
 systemctl restart --no-block containerd
-wait_until 60 "containerd" ctr version || {
-    tail_unit containerd 40
-    fail "$NOT_IN_TIME" "containerd does not answer"
-}
+wait_until 60 "containerd" ctr version || fail_with_unit containerd "containerd does not answer"
 # Sent by wdrip in place of one that had ended. The kubelet takes only a link.
 sent=/var/lib/kubelet/pki/kubelet.client.pem
 if [[ -e $sent ]]; then

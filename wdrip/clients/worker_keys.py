@@ -49,7 +49,10 @@ class KeyWatch:
         self._threads = ThreadPoolExecutor(thread_name_prefix="keys")
 
     async def require(self) -> None:
-        """Raise PermanentError if the worker lacks a key that it needs."""
+        """Raise PermanentError if the worker lacks the key of a bucket, and has that of no other.
+
+        One bucket's key must not stop the healing of another bucket's clusters.
+        """
         needed, _ = self._providers(WdripConfig.load(self._environment))
         if (
             needed
@@ -58,8 +61,11 @@ class KeyWatch:
         ):
             raise _not_ready(needed[0].key, not_generated(needed[0].encryption_key_file))
         for key, error in (await self._problems(needed)).items():
-            if _is_refusal(error):
+            if not _is_refusal(error):
+                continue
+            if not self._confirmed:
                 raise _not_ready(key, error)
+            _log.warning("%s", _describe(key, error))
 
     async def watch(self) -> None:
         """Log each new problem. Raises PermanentError when the worker has the key of none of its buckets.

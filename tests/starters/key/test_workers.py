@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from datetime import UTC, datetime
 
 import pytest
+import yaml
 from temporalio.client import Client
 from temporalio.contrib.pydantic import pydantic_data_converter
 
@@ -54,6 +55,21 @@ def test_a_worker_without_the_buckets_key_is_not_ready_and_no_version(team: Team
             assert worker.process.wait() == 1
     assert versions(team) == ()
     assert team.objects() == before
+
+
+def add_provider(team, **values):
+    document = yaml.safe_load(team.config.read_text(encoding="utf-8"))
+    value = document["providers"][0]["provider"]["value"] | values
+    document["providers"].append({"name": "alibaba.second", "provider": {"name": "alibaba", "value": value}})
+    team.config.write_text(yaml.safe_dump(document), encoding="utf-8")
+
+
+def test_a_worker_starts_for_one_bucket_although_it_lacks_the_key_of_another(team: Team):
+    second = Team.new(team.home.with_name("second"), team.cloud, team.address).fill()
+    add_provider(team.fill(), bucketName=second.bucket_name)
+    with team.worker() as worker:
+        assert "WARNING" in worker.line_with(f"is not the key of bucket {second.bucket_name}")
+        worker.line_with(" ready: task queue")
 
 
 def test_the_images_worker_generates_no_key_for_a_new_bucket(team: Team):

@@ -98,11 +98,14 @@ class KeyWatch:
 
     def _providers(self, config: WdripConfig) -> tuple[list[Provider], list[Provider]]:
         """The providers whose key is needed, and the others whose key file is here."""
-        only = config.current_provider_key if config.environment.get(ENV_CONTEXT) else None
+        only = None
+        # Activities name their provider, so a worker does not depend on the context.
+        with suppress(InvalidInput):
+            only = config.current_provider_key if config.environment.get(ENV_CONTEXT) else None
         needed, others = list[Provider](), list[Provider]()
         for entry in config.file.providers:
-            # Without an access key the worker cannot serve it.
-            with suppress(InvalidInput):
+            # The worker cannot serve it without an access key, or with a key file below an unknown `~user`.
+            with suppress(InvalidInput, RuntimeError):
                 provider = config.provider(entry.name)
                 if only in (None, entry.name):
                     needed.append(provider)

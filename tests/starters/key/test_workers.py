@@ -72,6 +72,12 @@ def test_a_worker_starts_for_one_bucket_although_it_lacks_the_key_of_another(tea
         worker.line_with(" ready: task queue")
 
 
+def test_a_worker_starts_despite_a_context_and_a_provider_that_it_cannot_use(team: Team):
+    add_provider(team.fill(), encryptionKeyFile="~no-such-user/encryption.key")
+    with team.worker(WDRIP_CONTEXT="removed") as worker:
+        worker.line_with(" ready: task queue")
+
+
 def test_the_images_worker_generates_no_key_for_a_new_bucket(team: Team):
     with team.worker(WDRIP_GENERATE_KEY="0") as worker:
         assert "run `wdrip key create`" in worker.line_with("not ready")

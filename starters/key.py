@@ -1,6 +1,7 @@
 """`wdrip key`: the encryption key that opens the clusters and backups of a bucket."""
 
 import asyncio
+import os
 import sys
 from collections.abc import Sequence
 from contextlib import suppress
@@ -190,6 +191,8 @@ def verify(file: str) -> int:
     if file == "-":
         source = "standard input"
         keys = parse_keys(sys.stdin.buffer.read(MAX_FILE_BYTES + 1), source, "FILE")
+        with suppress(OSError):
+            is_original = os.path.samestat(os.fstat(sys.stdin.fileno()), provider.encryption_key_file.stat())
     else:
         source, keys = str(path), read_keys(path, "FILE")
         with suppress(OSError):

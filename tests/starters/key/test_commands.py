@@ -174,6 +174,13 @@ def test_the_reminder_ends_when_a_saved_copy_was_verified(team: Team, capsys):
     assert team.objects() == before
 
 
+def test_the_key_file_on_standard_input_is_not_a_saved_copy(team: Team, monkeypatch):
+    with team.fill().key_file.open(encoding="ascii") as original:
+        monkeypatch.setattr(sys, "stdin", original)
+        assert key.main(["verify", "-"]) == 0
+    assert key_reminders(team.bucket)
+
+
 def test_verify_reads_standard_input(team: Team, monkeypatch):
     monkeypatch.setattr(sys, "stdin", io.TextIOWrapper(io.BytesIO(team.fill().keys.text().encode())))
     assert key.main(["verify", "-"]) == 0

@@ -6,6 +6,7 @@ moves to the top once everything is sealed with it.
 
 import base64
 import codecs
+import errno
 import fcntl
 import hashlib
 import os
@@ -129,8 +130,7 @@ def create_file(path: Path, keys: MasterKey) -> bool:
     temporary = path.with_name(f"{path.name}.{keys.id}.{os.getpid()}.new")
     try:
         _write(temporary, keys.text())
-        # A link fails if the name exists; a rename would replace another writer's key.
-        os.link(temporary, path)
+        _publish(temporary, path)
     except FileExistsError:
         return False
     finally:
@@ -200,6 +200,19 @@ def _write(path: Path, text: str) -> None:
         stream.write(text)
         stream.flush()
         os.fsync(stream.fileno())
+
+
+def _publish(temporary: Path, path: Path) -> None:
+    """Give a file a name that no file has. Raises FileExistsError."""
+    try:
+        # A link fails if the name exists; a rename would replace another writer's key.
+        os.link(temporary, path)
+    except OSError as error:
+        if error.errno not in (errno.EPERM, errno.EOPNOTSUPP):
+            raise
+        # FAT and exFAT, as on a USB stick, have no links. An empty file claims the name.
+        path.touch(mode=0o600, exist_ok=False)
+        temporary.replace(path)
 
 
 def _sync(folder: Path) -> None:

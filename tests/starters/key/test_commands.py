@@ -1,7 +1,9 @@
 """`wdrip key create`, `show`, `export` and `verify` against the local cloud's OSS."""
 
+import errno
 import io
 import json
+import os
 import sys
 
 import pytest
@@ -156,6 +158,19 @@ def test_export_writes_a_private_key_file_and_overwrites_nothing(team: Team, cap
     capsys.readouterr()
     assert key.main(["export", "-"]) == 0
     assert capsys.readouterr().out == team.keys.text()
+
+
+def test_export_works_on_a_file_system_without_links(team: Team, monkeypatch):
+    def refuse(*_):
+        raise OSError(errno.EPERM, "Operation not permitted")
+
+    team.fill()
+    monkeypatch.setattr(os, "link", refuse)
+    saved = exported(team)
+    assert key_from(saved) == team.keys
+    saved.write_text("another key", encoding="ascii")
+    assert key.main(["export", str(saved)]) == 2
+    assert saved.read_text(encoding="ascii") == "another key"
 
 
 def test_the_reminder_ends_when_a_saved_copy_was_verified(team: Team, capsys):

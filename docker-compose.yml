@@ -6,6 +6,8 @@
 # Web UI: http://127.0.0.1:8080. The worker reads ${WDRIP_HOME:-~/.wdrip} (configuration and encryption key),
 # mounted read-only, as the user ${WDRIP_UID}: that file is its owner's alone, so set WDRIP_UID=$(id -u).
 # Leave encryptionKeyFile at its default, or write it as ~/.wdrip/NAME: no other path is in the container.
+# If you ran wdrip 0.3.0 with WDRIP_UID=0, the only key may be in the worker's container, which `up` replaces.
+# Copy it out first, as docs/operations/encryption-key.md says.
 # Set POSTGRES_PASSWORD to something of your own before the first start.
 #
 # The first worker makes its version the current one. Upgrade as docs/operations/upgrading-wdrip.md says, with

@@ -183,6 +183,7 @@ def verify(file: str) -> int:
     from wdrip.clients.key_verification import verify_keys
     from wdrip.clients.master_key import active_key, bucket_keys
     from wdrip.clients.second_copies import second_bucket
+    from wdrip.models.keys import KeyState
     from wdrip.models.provider_config import permission_warnings
     from wdrip.security.key_file import MAX_FILE_BYTES, parse_keys, read_keys
 
@@ -218,6 +219,8 @@ def verify(file: str) -> int:
     if unopened:
         raise PermanentError(f"{source} is not proven to open everything; it opens {opened}")
     print(f"{source} opens {'what is intact' if result.damaged else 'everything'}: {opened}")
+    for name in set(index.fingerprints(KeyState.RETIRED)) - set(keys.ids):
+        log(f"warning: {source} lacks the retired key {name}, which copies of deleted backups may still need")
     if is_original:
         log("warning: this is the key file itself, not a saved copy; `wdrip status` continues to remind you")
     else:
@@ -229,7 +232,9 @@ def verify(file: str) -> int:
 @click.option(
     "--add-only", is_flag=True, help="Stop after adding the new key, to save and distribute it first."
 )
-@click.option("--abort", is_flag=True, help="Withdraw a new key that has sealed nothing yet.")
+@click.option(
+    "--abort", is_flag=True, help="Withdraw a new key that has sealed nothing yet, or that is lost."
+)
 @click.option(
     "--timeout",
     metavar="SECONDS",
@@ -253,12 +258,15 @@ def rotate(add_only: bool, abort: bool, timeout: float, ignore_other_installatio
     """
     from wdrip.clients.key_rotation import Rotation, abort_rotation
     from wdrip.clients.second_copies import second_bucket
+    from wdrip.security.sealing import load_key
 
     if add_only and abort:
         raise click.UsageError("write either --add-only or --abort")
     config, provider, bucket = _open()
     if abort:
-        print(f"key {abort_rotation(bucket)} is withdrawn; it has sealed nothing")
+        fingerprint, has_sealed = abort_rotation(bucket, partial(load_key, provider))
+        rest = "`wdrip key verify FILE` names what only it opens" if has_sealed else "it has sealed nothing"
+        print(f"key {fingerprint} is withdrawn; {rest}")
         return
     path, workers = provider.encryption_key_file, partial(_workers, config)
     rotation = Rotation(provider, bucket, partial(second_bucket, provider), workers, log, timeout)

@@ -32,7 +32,7 @@ from wdrip.clients.sealed_objects import (
 )
 from wdrip.clients.secrets_lock import LEASE, Lock, LockedError, rotation_lock
 from wdrip.errors import InvalidInput, PermanentError, TemporaryError, WdripError
-from wdrip.models.keys import KeyIndex, WorkerKeys
+from wdrip.models.keys import KeyIndex, KeyState, WorkerKeys
 from wdrip.models.provider_config import Provider
 from wdrip.models.stored import NotUnderstoodError, read_stored
 from wdrip.models.text import some
@@ -276,10 +276,12 @@ class Rotation:
         )
 
 
-def abort_rotation(bucket: Bucket) -> str:
-    """Withdraw a pending key, which has sealed nothing; returns its fingerprint.
+def abort_rotation(bucket: Bucket, keys: Callable[[], MasterKey]) -> tuple[str, bool]:
+    """Withdraw the new key of a rotation; returns its fingerprint, and whether it may have sealed objects.
 
-    Raises InvalidInput if there is none. A rotation that is still running fails at its next step.
+    One that seals already is withdrawn only if the key file (`keys`) lacks it and has the one before: a lost
+    key must not lock the clusters that the saved key still opens.
+    Raises InvalidInput if there is nothing to withdraw. A rotation that still runs fails at its next step.
     """
     index = bucket_keys(bucket)
     fingerprint = index.rotating_to if index else ""
@@ -287,10 +289,13 @@ def abort_rotation(bucket: Bucket) -> str:
     def withdrawn(latest: KeyIndex | None) -> KeyIndex:
         if latest is None or not latest.rotating_to or latest.rotating_to != fingerprint:
             raise InvalidInput("--abort", f"bucket {bucket.name} has no unfinished rotation", "leave it out")
-        if latest.resealing:
+        if not latest.resealing:
+            return latest.model_copy(update={"keys": latest.keys[:-1]})
+        here, previous = keys().ids, latest.fingerprints(KeyState.RETIRED)[-1]
+        if fingerprint in here or previous not in here:
             problem = f"key {fingerprint} already seals objects"
             raise InvalidInput("--abort", problem, "finish the rotation with the key file that has it")
-        return latest.model_copy(update={"keys": latest.keys[:-1]})
+        return latest.with_active(previous).model_copy(update={"resealing": False})
 
     update_index(bucket, withdrawn)
-    return fingerprint
+    return fingerprint, index is not None and index.resealing

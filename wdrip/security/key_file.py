@@ -28,6 +28,8 @@ LOSS = (
     "machine and no recovery of the clusters there"
 )
 
+_MIN_FRAGMENT = 16
+"""Shorter text after a key is a user's note, which earlier releases ignored, and not a damaged key."""
 _KEY_CHARACTERS = 43
 """Of 32 bytes in base64, without the final `=`."""
 _BASE64 = "A-Za-z0-9+/"
@@ -96,13 +98,15 @@ def parse_keys(content: bytes, source: str, field: str = FIELD) -> MasterKey:
     if len(content) > MAX_FILE_BYTES:
         raise damaged("is too large for a key file")
     *pieces, rest = _COMMENT.sub("", _decode(content)).split("=")
-    keys = []
+    keys: list[bytes] = []
     for number, piece in enumerate(pieces, start=1):
         encoded = re.sub(f"[^{_BASE64}]", "", piece)
+        if keys and len(encoded) < _MIN_FRAGMENT:
+            continue
         if len(encoded) != _KEY_CHARACTERS:
             raise damaged(f"is damaged: key {number} is not {KEY_BYTES} bytes in base64")
         keys.append(base64.b64decode(f"{encoded}="))
-    if re.fullmatch(f"[{_BASE64}]+", rest.strip()):
+    if re.fullmatch(f"[{_BASE64}]+", rest.strip()) and (not keys or len(rest.strip()) >= _MIN_FRAGMENT):
         raise damaged(f"is truncated: key {len(keys) + 1} is incomplete")
     if not keys:
         raise damaged(f"has no key of {KEY_BYTES} bytes in base64" if content.strip() else "is empty")

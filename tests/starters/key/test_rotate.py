@@ -21,7 +21,7 @@ from wdrip.clients import secrets_lock
 from wdrip.clients.backup_store import BackupStore
 from wdrip.clients.key_index import key_reminders, read_index
 from wdrip.clients.key_rotation import Rotation
-from wdrip.clients.master_key import sealing_key, usable_fingerprints
+from wdrip.clients.master_key import bucket_keys, sealing_key, usable_fingerprints
 from wdrip.clients.oss import Bucket
 from wdrip.clients.owners import write_owner
 from wdrip.clients.second_copies import second_bucket
@@ -162,6 +162,21 @@ def test_a_rotation_is_continued_only_with_its_key_or_withdrawn(team: Team, monk
     assert key.main(["rotate", "--abort"]) == 2
     assert key.main(["rotate"]) == 0
     assert other.fingerprints() == {other.keys.id}
+
+
+def test_a_new_key_that_is_lost_halfway_does_not_lock_what_the_saved_key_opens(team: Team, capsys):
+    saved = team.fill().key_file.read_bytes()
+    with writing_secrets(team.bucket, "prod", "recovery"):
+        assert key.main(["rotate", "--timeout", "0"]) == 1
+    team.key_file.write_bytes(saved)
+    assert key.main(["rotate"]) == 2
+    assert key.main(["rotate", "--abort"]) == 0
+    assert bucket_keys(team.bucket).required == [team.keys.id]
+    capsys.readouterr()
+    assert key.main(["verify", str(team.key_file)]) == 1
+    lost = capsys.readouterr().err
+    assert names.backup_secrets_key("gone", DATE) in lost
+    assert names.secrets_key("prod") not in lost
 
 
 def test_an_immutable_copy_is_named_and_opens_with_the_exported_file(team: Team, capsys):

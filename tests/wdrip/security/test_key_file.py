@@ -34,7 +34,7 @@ def test_a_copy_is_read_however_it_was_saved(content):
 
 
 def test_a_file_that_is_cut_inside_a_key_is_refused_without_quoting_it():
-    for length in (*range(1, 44), *range(46, 89)):
+    for length in (*range(1, 44), *range(61, 89)):
         with pytest.raises(InvalidInput, match="copy is truncated") as error:
             parse_keys(TEXT[:length].encode(), "copy")
         assert TEXT[:8] not in str(error.value)
@@ -74,3 +74,9 @@ def test_a_rewritten_file_has_its_link_mode_and_comments(tmp_path):
         replace_file(link, BOTH)
     assert link.is_symlink()
     assert (real.read_text(encoding="ascii"), real.stat().st_mode & 0o777) == (f"{TEXT}# production\n", 0o640)
+
+
+@pytest.mark.parametrize("note", ["=", "prod", "bucket=prod"])
+def test_a_note_after_the_key_is_ignored_as_it_was_before(note):
+    keys = MasterKey.generate()
+    assert parse_keys(f"{keys.text()}{note}\n".encode(), "copy").ids == keys.ids

@@ -8,7 +8,7 @@ from temporalio import activity
 
 from activities.machine.lookup import machines_in_service
 from activities.machine.run_command import DELIVERY, run_operation
-from activities.support.admission import refuses_system_pods
+from activities.support.admission import refuses_pods_of
 from activities.support.clients import Clients
 from activities.support.cluster_api import cluster_api
 from activities.support.parallel import side_by_side
@@ -63,7 +63,7 @@ class RecoveryWorkers:
     def _replace_pods(self, task: StageCall) -> bool:
         """Replace the pods of kube-proxy and CoreDNS; False if admission refuses that or the new pods."""
         with cluster_api(self._clients, task.record) as api:
-            if refuses_system_pods(api):
+            if refuses_pods_of(api, PROXY):
                 return False
             try:
                 if not _raises_revisions(task.record):

@@ -51,10 +51,15 @@ def find_blockage(api: ClusterApi) -> AddonHealth | None:
     return blockage(webhooks, filter(None, side_by_side(probes, len(probes))))
 
 
-def refuses_system_pods(api: ClusterApi) -> bool:
-    """Whether a pod of kube-system that is deleted now might not come back."""
+def refuses_pods_of(api: ClusterApi, daemon_set: str) -> bool:
+    """Whether a pod of that DaemonSet of kube-system that is deleted now might not come back."""
+    path, pod = _pod(SYSTEM, {})
     try:
-        api.try_to_create(*_pod(SYSTEM, {}))
+        if found := api.system_object("daemonsets", daemon_set):
+            # A rule may admit a harmless pod, and refuse a privileged one.
+            template = found["spec"]["template"]
+            pod |= {"metadata": {**template.get("metadata", {}), "name": _PROBE}, "spec": template["spec"]}
+        api.try_to_create(path, pod)
     except WdripError:
         return True
     return False

@@ -12,7 +12,7 @@ from tests.activities.recovery.recoveries import Recovery
 from tests.activities.scripted import node_item
 from tests.world.addons import addon_item
 from wdrip import names
-from wdrip.errors import TemporaryError
+from wdrip.errors import PermanentError, TemporaryError
 from wdrip.models.cluster import Versions
 
 BEFORE = "2026-01-01T00:00:00.000000Z"
@@ -105,6 +105,20 @@ def test_kube_proxy_is_restarted_within_its_pods_when_new_pods_would_be_refused(
         raise TemporaryError('failed calling webhook "guard.example.com": no endpoints available')
 
     recovery.cloud.api.admit = down
+    assert recovery.run(workers.renew_workers, here) == ()
+    assert recovery.cloud.api.changes == []
+    assert {where for where, name in recovery.operations() if name == "restart-watchers"} == {"i-a", "i-b"}
+
+
+def test_kube_proxy_keeps_its_pods_when_a_rule_admits_other_pods_but_not_them(recovery, workers, here):
+    def no_host_network(path, manifest):
+        if manifest["spec"].get("hostNetwork"):
+            raise PermanentError('violates PodSecurity "baseline:latest": host namespaces')
+
+    proxy = addon_item("kube-proxy")
+    proxy["spec"]["template"]["spec"]["hostNetwork"] = True
+    recovery.cloud.api.system["daemonsets"] = {"kube-proxy": proxy}
+    recovery.cloud.api.admit = no_host_network
     assert recovery.run(workers.renew_workers, here) == ()
     assert recovery.cloud.api.changes == []
     assert {where for where, name in recovery.operations() if name == "restart-watchers"} == {"i-a", "i-b"}

@@ -86,3 +86,32 @@ def test_a_webhook_that_is_down_fails_the_activity_and_an_outage_does_not():
         raise DOWN
     with pytest.raises(TemporaryError), refusal_is_final():
         raise TemporaryError("connection refused")
+
+
+def neighbours(blocked_by: dict[str, str]) -> ScriptedApi:
+    """Webhooks that are down, each in the namespace of its name. blocked_by: by namespace, the webhook that
+    refuses its pods."""
+
+    def admit(path, manifest):
+        for namespace, webhook in blocked_by.items():
+            if f"/namespaces/{namespace}/" in path:
+                raise TemporaryError(f'failed calling webhook "{webhook}": no endpoints available')
+
+    configurations = [
+        {
+            "metadata": {"name": name},
+            "webhooks": [{"name": name, "clientConfig": {"service": {"namespace": name, "name": name}}}],
+        }
+        for name in ("guard", "mesh")
+    ]
+    return ScriptedApi(admission_rules={"validatingwebhookconfigurations": configurations}, admit=admit)
+
+
+def test_webhooks_that_block_each_others_pods_are_named():
+    found = find_blockage(neighbours({"guard": "mesh", "mesh": "guard"}))
+    assert 'webhook "guard" is down and blocks the pods of mesh, which it waits for' in found.message
+    assert "kubectl patch validatingwebhookconfiguration guard" in found.message
+
+
+def test_a_webhook_that_waits_for_one_that_can_start_is_no_blockage():
+    assert find_blockage(neighbours({"guard": "mesh"})) is None

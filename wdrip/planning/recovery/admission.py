@@ -62,12 +62,30 @@ def blockage(webhooks: Sequence[Webhook], findings: Iterable[Finding]) -> AddonH
     """The worst finding with its remedy; None when the cluster can help itself."""
     by_name = {webhook.name: webhook for webhook in webhooks if webhook.fails_closed}
     by_name = {webhook.name: webhook for webhook in webhooks} | by_name
-    described = [_describe(finding, by_name.get(finding.refusal.name)) for finding in findings]
+    refused = [(finding, by_name.get(finding.refusal.name)) for finding in findings]
+    waits_for = {
+        finding.namespace: webhook.namespace
+        for finding, webhook in refused
+        if webhook and finding.blocked is Blocked.POD and finding.refusal.unreachable
+    }
+    described = [_describe(finding, webhook, waits_for) for finding, webhook in refused]
     worst = min(filter(None, described), default=None)
     return worst and AddonHealth(ok=False, reason=ADMISSION_BLOCKS, message=worst[1])
 
 
-def _describe(finding: Finding, webhook: Webhook | None) -> tuple[int, str] | None:
+def _waits_for_itself(namespace: str, waits_for: Mapping[str, str]) -> bool:
+    """waits_for: by namespace, the namespace of the webhook that is down and blocks its pods."""
+    reached = namespace
+    for _ in waits_for:
+        reached = waits_for.get(reached, "")
+        if reached == namespace:
+            return True
+    return False
+
+
+def _describe(
+    finding: Finding, webhook: Webhook | None, waits_for: Mapping[str, str]
+) -> tuple[int, str] | None:
     """Its rank and its message. A rule may deny the made-up pod or CSINode and admit real ones."""
     refusal = finding.refusal
     if webhook is None or refusal.kind is not RefuserKind.WEBHOOK:
@@ -83,6 +101,8 @@ def _describe(finding: Finding, webhook: Webhook | None) -> tuple[int, str] | No
         rank, what = 1, "every new Node"
     elif finding.namespace == webhook.namespace:
         rank, what = 0, "its own pods"
+    elif _waits_for_itself(finding.namespace, waits_for):
+        rank, what = 0, f"the pods of {finding.namespace}, which it waits for"
     elif finding.namespace == _SYSTEM:
         rank, what = 2, f"the pods of {_SYSTEM}"
     else:

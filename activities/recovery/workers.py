@@ -55,7 +55,8 @@ class RecoveryWorkers:
         failures = self._run_on(task, running, restart_services())
         if not self._replace_pods(task):
             reached = [worker for worker in running if worker.instance_id not in failures]
-            failures |= self._run_on(task, reached, restart_watchers())
+            programs = (PROXY,) if _raises_revisions(task.record) else (PROXY, DNS)
+            failures |= self._run_on(task, reached, restart_watchers(programs))
         problems = tuple(f"{instance_id}: {why}" for instance_id, why in failures.items())
         more = len(problems) - _SHOWN
         return (*problems[:_SHOWN], f"{more} more workers") if more > 0 else problems

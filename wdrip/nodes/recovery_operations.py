@@ -75,6 +75,7 @@ def start_restored(node_name: str, endpoint_name: str, ip: str, *, own_network: 
     )
 
 
-def restart_watchers() -> NodeOperation:
-    """On a worker: restart the containers of kube-proxy and CoreDNS, which needs no write to the API."""
-    return render("restart-watchers", {}, parts=("containers",), keeps_success=False)
+def restart_watchers(programs: Sequence[str]) -> NodeOperation:
+    """On a worker: restart the containers of these names, which needs no write to the API."""
+    settings = {"PROGRAMS": " ".join(programs)}
+    return render("restart-watchers", settings, parts=("containers",), keeps_success=False)

@@ -122,3 +122,18 @@ def test_kube_proxy_keeps_its_pods_when_a_rule_admits_other_pods_but_not_them(re
     assert recovery.run(workers.renew_workers, here) == ()
     assert recovery.cloud.api.changes == []
     assert {where for where, name in recovery.operations() if name == "restart-watchers"} == {"i-a", "i-b"}
+
+
+@pytest.mark.parametrize(("etcd", "restarted"), [("3.4.23", True), ("3.7.4", False)])
+def test_dns_is_restarted_within_its_pods_only_where_its_watches_would_stay_silent(
+    recovery, workers, here, etcd, restarted
+):
+    def down(path, manifest):
+        raise TemporaryError('failed calling webhook "guard.example.com": no endpoints available')
+
+    has = Versions(kubernetes="1.20.2", etcd=etcd, runtime="1.6.20")
+    record = recovery.record.model_copy(update={"actual": has})
+    recovery.objects[names.cluster_key(record.name)] = record.model_dump_json(by_alias=True).encode()
+    recovery.cloud.api.admit = down
+    recovery.run(workers.renew_workers, here)
+    assert ("coredns" in recovery.script("restart-watchers")) == restarted

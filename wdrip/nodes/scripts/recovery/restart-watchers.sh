@@ -1,4 +1,5 @@
 #!/bin/bash
-# Restarts kube-proxy and CoreDNS within their pods, for a cluster that would refuse new pods.
-restart_program kube-proxy SIGTERM
-restart_program coredns SIGTERM
+# Restarts programs within their pods, for a cluster that would refuse new pods.
+for program in $WDRIP_PROGRAMS; do
+    restart_program "$program" SIGTERM
+done

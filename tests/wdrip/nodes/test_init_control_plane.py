@@ -122,6 +122,12 @@ def test_nftables_needs_the_kernel_version_that_kube_proxy_asks_for(machine, ask
             'E1225 10:00:00.000000 1 run.go:72] "command failed" err="unknown feature gate X"',
             'kubelet: "command failed" err="unknown feature gate X"',
         ),
+        pytest.param(
+            'error execution phase mark-control-plane: admission webhook "g" denied the request: no',
+            'E1225 10:00:00.000000 1 run.go:72] "command failed" err="containerd is not running yet"',
+            'error execution phase mark-control-plane: admission webhook "g" denied the request: no',
+            id="a refusal outranks an earlier exit",
+        ),
     ],
 )
 def test_a_failure_ends_with_the_failing_programs_own_reason(machine, kubeadm, kubelet, reason):

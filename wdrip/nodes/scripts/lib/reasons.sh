@@ -24,8 +24,9 @@ exited_program() {
 
 # fail_with_reason CODE WHAT [REASON]: a program that has exited explains more than the one that waited for it.
 fail_with_reason() {
-    local reason
-    reason=$(exited_program)
+    local reason=''
+    # That program may be running again, and a refusal says whom to ask.
+    [[ ${3-} == *webhook* || ${3-} == *"denied request"* ]] || reason=$(exited_program)
     reason=${reason:-${3-}}
     tail_unit kubelet 40
     fail "$1" "$2${reason:+: $reason}"

@@ -162,3 +162,15 @@ def test_a_script_that_is_too_long_as_text_arrives_whole(sandbox):
     operation = NodeOperation("long", "#!/bin/bash\n" + ": the same line\n" * 5000 + "echo the end\n")
     assert sandbox.launch(operation).output.splitlines()[-1] == "the end"
     assert sandbox.path("/var/lib/wdrip/operations/long/script").read_text() == operation.script
+
+
+def test_an_object_that_cannot_be_decoded_is_named(machine):
+    line = (
+        "E1225 21:35:24.704999 1 cacher.go:506] cacher (pods): unexpected ListAndWatch error: failed to list "
+        "<unspecified>: failed to read one or more pods from the storage: StorageError: corrupt object, "
+        "Code: 7, Key: /registry/pods/default/x, ResourceVersion: 0, AdditionalErrorMsg: object not decodable"
+    )
+    machine.program("journalctl", f"#!/bin/bash\necho '{line}'\n")
+    # The server ends, so that the test does not wait for the deadline.
+    machine.program("kubectl", "#!/bin/bash\nrm -f /run/private-api\necho '[-]informer-sync'\nexit 1\n")
+    assert "Key: /registry/pods/default/x" in machine.launch(clean()).output.splitlines()[-1]

@@ -45,10 +45,17 @@ start_private_api() {
         "$PRIVATE_ROOT/usr/local/bin/kube-apiserver" >/dev/null 2>&1
 }
 
+# A server that cannot decode or decrypt an object keeps running, and says so only in its log.
+unreadable_objects() {
+    journalctl --unit="$PRIVATE_API" --no-pager --lines=2000 --output=cat |
+        sed -n 's/.*unexpected ListAndWatch error: //p' | tail -1 | cut -c1-300 || true
+}
+
 await_private_api() {
     local reason
     wait_until 300 "the private API server to be ready" ready_or_exited && api_is_ready >/dev/null 2>&1 && return 0
     reason=$(journalctl --unit="$PRIVATE_API" --no-pager --lines=2000 --output=cat | fatal_line)
+    [[ -n $reason ]] || reason=$(unreadable_objects)
     tail_unit "$PRIVATE_API" 40
     fail "$NOT_IN_TIME" "the API server does not start on the restored data: ${reason:-$(failing_checks)}"
 }

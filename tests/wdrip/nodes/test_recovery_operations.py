@@ -174,3 +174,14 @@ def test_an_object_that_cannot_be_decoded_is_named(machine):
     # The server ends, so that the test does not wait for the deadline.
     machine.program("kubectl", "#!/bin/bash\nrm -f /run/private-api\necho '[-]informer-sync'\nexit 1\n")
     assert "Key: /registry/pods/default/x" in machine.launch(clean()).output.splitlines()[-1]
+
+
+def test_a_start_that_was_interrupted_reaches_the_private_api_server_again(machine):
+    machine.run(f"echo '192.168.0.77 {ENDPOINT}' >/etc/hosts")
+    reached = (
+        f"[[ $(ls /etc/kubernetes/manifests) ]] || grep -qx '127.0.0.1 {ENDPOINT}' /etc/hosts"
+        " || { rm -f /run/private-api; exit 1; }"
+    )
+    machine.program("kubectl", _KUBECTL.replace("\n", f"\n{reached}\n", 1))
+    calls(machine, START)
+    assert machine.path("/etc/hosts").read_text() == f"192.168.0.77 {ENDPOINT}\n"

@@ -17,6 +17,8 @@ leads_here() {
 }
 
 if [[ -e $HELD/kube-apiserver.yaml ]]; then
+    # An interrupted run may have changed it already.
+    resolve_endpoint "$WDRIP_ENDPOINT_NAME" 127.0.0.1
     start_private_api
     await_private_api
     wait_until 180 "the Node $WDRIP_NODE_NAME to be Ready" is_registered ||

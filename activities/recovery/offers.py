@@ -14,7 +14,7 @@ from activities.support.records import read_record
 from activities.tasks import ConsentFound, ConsentTask, OfferTask
 from wdrip import names
 from wdrip.clients.backup_store import BackupStore
-from wdrip.clients.errors import ThrottledError
+from wdrip.clients.errors import EtcdCheckError, ThrottledError
 from wdrip.clients.master_key import usable_fingerprints
 from wdrip.errors import InvalidInput, PermanentError, TemporaryError
 from wdrip.models.backup import BackupEntry, BackupIndex
@@ -114,8 +114,8 @@ class RecoveryOffers:
             try:
                 with self._clients.cluster(names.api_server(source.endpoints.public), secrets) as api:
                     api.reach()
-            except (PermanentError, ThrottledError):
-                # A refusal is an answer.
+            except (PermanentError, ThrottledError, EtcdCheckError):
+                # A refusal is an answer, and a server without etcd may get its quorum back.
                 return True
             except TemporaryError:
                 return False

@@ -40,15 +40,24 @@ def find_blockage(api: ClusterApi) -> AddonHealth | None:
     if not webhooks and not api.list_admission_rules("validatingadmissionpolicybindings"):
         return None
     served = {(hook.namespace, hook.service): hook for hook in webhooks if hook.fails_closed and hook.service}
-    node = {"apiVersion": "v1", "kind": "Node", "metadata": {"name": _PROBE}}
+    # With a real Node's labels, and a provider id, which a rule may require.
+    real = next(iter(api.list_nodes_briefly()), {}).get("metadata", {})
+    node = {
+        "apiVersion": "v1",
+        "kind": "Node",
+        "metadata": {"name": _PROBE, "labels": real.get("labels", {})},
+        "spec": {"providerID": _PROBE},
+    }
     csi_node = {**node, "apiVersion": "storage.k8s.io/v1", "kind": "CSINode", "spec": {"drivers": []}}
+    # Until another pod network's pods run, the API server reaches no webhook.
+    essential = {SYSTEM} if api.network_is_ours else {SYSTEM, *_host_network_namespaces(api)}
     probes = [
         partial(_probe, api, Blocked.NODE, NODES, node),
         partial(_probe, api, Blocked.CSI_NODE, "/apis/storage.k8s.io/v1/csinodes", csi_node),
-        partial(_probe_pod, api, SYSTEM, {}),
+        *(partial(_probe_pod, api, namespace, {}) for namespace in sorted(essential)[:_MAX_SERVICES]),
         *(partial(_probe_own_pod, api, hook) for hook in list(served.values())[:_MAX_SERVICES]),
     ]
-    return blockage(webhooks, filter(None, side_by_side(probes, len(probes))))
+    return blockage(webhooks, filter(None, side_by_side(probes, len(probes))), essential)
 
 
 def refuses_pods_of(api: ClusterApi, daemon_set: str) -> bool:
@@ -63,6 +72,15 @@ def refuses_pods_of(api: ClusterApi, daemon_set: str) -> bool:
     except WdripError:
         return True
     return False
+
+
+def _host_network_namespaces(api: ClusterApi) -> set[str]:
+    sets = api.list_daemon_sets()
+    return {
+        found["metadata"]["namespace"]
+        for found in sets
+        if found["spec"]["template"]["spec"].get("hostNetwork")
+    }
 
 
 def _probe_own_pod(api: ClusterApi, webhook: Webhook) -> Finding | None:

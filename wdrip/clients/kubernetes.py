@@ -489,6 +489,10 @@ class ClusterApi:
         except NotFoundError:
             return []
 
+    def list_daemon_sets(self) -> list[Json]:
+        """The DaemonSets of all namespaces, as JSON."""
+        return self._list("/apis/apps/v1/daemonsets", "list the DaemonSets")
+
     def service(self, namespace: str, name: str) -> Json | None:
         """That Service, as JSON; None when there is none."""
         return self._read(f"/api/v1/namespaces/{namespace}/services/{name}", f"read Service {name}")

@@ -42,10 +42,6 @@ _CONTAINERD_SOCKET = "/run/containerd/containerd.sock"
 # kube-proxy's own defaults; the machine writes 0 ("leave the kernel's") where it may not set them.
 _CONNTRACK = {"maxPerCore": 32768, "min": 131072}
 
-# The API server calls webhooks at their pods' addresses. Through a Service it would need kube-proxy on its
-# own machine, whose pod a webhook may have to admit first.
-_API_SERVER = {"enable-aggregator-routing": "true"}
-
 _KUBELETS_OWN_LABEL_DOMAINS = ("kubelet.kubernetes.io", "node.kubernetes.io")
 _KUBELETS_OWN_LABELS = frozenset(
     {
@@ -208,7 +204,7 @@ def _cluster(given: KubeadmInput, version: str) -> _Document:
         },
         "apiServer": {
             "certSANs": _unique((*given.sans, given.endpoint_name, given.node.ip)),
-            **_component({**_API_SERVER, **api_server_arguments(given.kubernetes)}, version),
+            **_component(api_server_arguments(given.kubernetes), version),
             **({"extraVolumes": volumes} if volumes else {}),
         },
         "controllerManager": _component(

@@ -116,7 +116,6 @@ def test_the_new_master_has_the_arguments_that_the_data_depends_on(recovery: Rec
         "oidc-client-id": "kube",
         "oidc-username-claim": "sub",
         "max-requests-inflight": "800",
-        "enable-aggregator-routing": "true",
     }
     arguments = "kubernetes.apiServer.extraArgs"
     assert {

@@ -3,7 +3,7 @@
 import pytest
 
 from activities.support.admission import find_blockage, refusal_is_final
-from tests.activities.scripted import ScriptedApi
+from tests.activities.scripted import ScriptedApi, node_item
 from wdrip.errors import PermanentError, TemporaryError
 from wdrip.models.text import LONGEST
 
@@ -78,6 +78,25 @@ def test_a_webhook_that_exempts_its_pods_by_their_labels_does_not_block_them():
             raise DOWN
 
     api.admit = admit
+    assert find_blockage(api) is None
+
+
+def test_a_webhook_that_blocks_the_pods_of_another_network_is_named():
+    api = guarded(DOWN, "/calico-system/")
+    pods = {"template": {"spec": {"hostNetwork": True}}}
+    api.network_is_ours = False
+    api.list_daemon_sets = lambda: [{"metadata": {"namespace": "calico-system"}, "spec": pods}]
+    assert "blocks the pods of calico-system" in find_blockage(api).message
+
+
+def test_a_rule_that_requires_the_labels_of_real_nodes_is_no_blockage():
+    def admit(path, manifest):
+        if manifest["kind"] == "Node" and "kubernetes.io/hostname" not in manifest["metadata"]["labels"]:
+            raise DENIED
+
+    api = guarded(DENIED)
+    api.admit, api.node_items["n"] = admit, node_item("n")
+    api.node_items["n"]["metadata"]["labels"] = {"kubernetes.io/hostname": "n"}
     assert find_blockage(api) is None
 
 

@@ -113,10 +113,7 @@ def test_every_field_is_one_that_the_version_has(kubernetes: str, number: int) -
 
 def test_the_field_check_refuses_what_a_version_lacks() -> None:
     older = documents(GIVEN)["ClusterConfiguration"]
-    assert refused(older, cluster_configuration(4)) == [
-        ".apiServer.extraArgs: not a list",
-        ".controllerManager.extraArgs: not a list",
-    ]
+    assert refused(older, cluster_configuration(4)) == [".controllerManager.extraArgs: not a list"]
     assert refused({"useHyperKubeImage": True}, cluster_configuration(3)) == [".useHyperKubeImage"]
 
 
@@ -253,7 +250,6 @@ def test_what_a_person_asks_of_the_programs_reaches_kubeadm(kubernetes: str, ver
         "audit-log-maxage": "7",
         "audit-log-maxbackup": "10",
         "audit-log-maxsize": "100",
-        "enable-aggregator-routing": "true",
         "profiling": "false",
         "enable-admission-plugins": "NodeRestriction,LimitRanger",
     }

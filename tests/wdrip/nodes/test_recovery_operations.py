@@ -26,6 +26,8 @@ case "$*" in
     *replace*) cp "${!#}" /run/proxy.json ;;
     *"{{range .command}}"*) printf '%s\0' kube-apiserver '--oidc-username-prefix=$a b' \
         --bind-address=0.0.0.0 --enable-admission-plugins=NodeRestriction --admission-control-config-file=/ ;;
+    *webhookconfigurations*) cat /run/called 2>/dev/null || true ;;
+    *ExternalName*) echo far/away ;;
     *Ready*) echo True ;;
     *endpoints*) echo '"addresses":[{"ip":"192.168.0.77"}]' ;;
 esac
@@ -137,6 +139,25 @@ def test_no_static_pod_starts_before_the_private_api_server_has_ended(machine):
         "kube-apiserver.yaml",
         "kube-scheduler.yaml",
     ]
+
+
+@pytest.mark.parametrize(
+    ("called", "own", "routing"),
+    [
+        ("guard/guard", "", "true"),
+        ("", "", ""),
+        ("guard/guard far/away", "", ""),
+        ("guard/guard", "false", "false"),
+    ],
+)
+def test_webhooks_are_called_at_their_pods_where_that_is_needed_and_works(machine, called, own, routing):
+    def manifest(value):
+        return "    - kube-apiserver\n" + (f"    - --enable-aggregator-routing={value}\n" if value else "")
+
+    machine.path("/etc/kubernetes/manifests.held/kube-apiserver.yaml").write_text(manifest(own))
+    machine.path("/run/called").write_text(called.replace(" ", "\n"))
+    calls(machine, START)
+    assert machine.path("/etc/kubernetes/manifests/kube-apiserver.yaml").read_text() == manifest(routing)
 
 
 def test_no_static_pod_starts_beside_a_private_api_server_that_does_not_end(machine):

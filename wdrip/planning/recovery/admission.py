@@ -1,7 +1,7 @@
 """Admission rules from which a recovered cluster cannot free itself, and the commands that free it."""
 
 import json
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from enum import Enum
 from typing import Any
@@ -9,8 +9,6 @@ from typing import Any
 from wdrip.models.addon import ADMISSION_BLOCKS, AddonHealth
 from wdrip.models.refusal import Refusal, RefuserKind
 from wdrip.models.text import LONGEST
-
-_SYSTEM = "kube-system"
 
 
 class Blocked(Enum):
@@ -58,8 +56,13 @@ def webhooks_of(kind: str, configurations: Iterable[Mapping[str, Any]]) -> list[
     return found
 
 
-def blockage(webhooks: Sequence[Webhook], findings: Iterable[Finding]) -> AddonHealth | None:
-    """The worst finding with its remedy; None when the cluster can help itself."""
+def blockage(
+    webhooks: Sequence[Webhook], findings: Iterable[Finding], essential: Collection[str]
+) -> AddonHealth | None:
+    """The worst finding with its remedy; None when the cluster can help itself.
+
+    essential: namespaces of the pods that every Node needs.
+    """
     by_name = {webhook.name: webhook for webhook in webhooks if webhook.fails_closed}
     by_name = {webhook.name: webhook for webhook in webhooks} | by_name
     refused = [(finding, by_name.get(finding.refusal.name)) for finding in findings]
@@ -68,7 +71,7 @@ def blockage(webhooks: Sequence[Webhook], findings: Iterable[Finding]) -> AddonH
         for finding, webhook in refused
         if webhook and finding.blocked is Blocked.POD and finding.refusal.unreachable
     }
-    described = [_describe(finding, webhook, waits_for) for finding, webhook in refused]
+    described = [_describe(finding, webhook, waits_for, essential) for finding, webhook in refused]
     worst = min(filter(None, described), default=None)
     return worst and AddonHealth(ok=False, reason=ADMISSION_BLOCKS, message=worst[1])
 
@@ -84,7 +87,7 @@ def _waits_for_itself(namespace: str, waits_for: Mapping[str, str]) -> bool:
 
 
 def _describe(
-    finding: Finding, webhook: Webhook | None, waits_for: Mapping[str, str]
+    finding: Finding, webhook: Webhook | None, waits_for: Mapping[str, str], essential: Collection[str]
 ) -> tuple[int, str] | None:
     """Its rank and its message. A rule may deny the made-up pod or CSINode and admit real ones."""
     refusal = finding.refusal
@@ -103,8 +106,8 @@ def _describe(
         rank, what = 0, "its own pods"
     elif _waits_for_itself(finding.namespace, waits_for):
         rank, what = 0, f"the pods of {finding.namespace}, which it waits for"
-    elif finding.namespace == _SYSTEM:
-        rank, what = 2, f"the pods of {_SYSTEM}"
+    elif finding.namespace in essential:
+        rank, what = 2, f"the pods of {finding.namespace}"
     else:
         return None
     patch = json.dumps(

@@ -16,11 +16,31 @@ leads_here() {
     kubectl get --raw /api/v1/namespaces/default/endpoints/kubernetes | grep -F "\"addresses\":[{\"ip\":\"$WDRIP_IP\"}]"
 }
 
+# Through a Service this API server needs kube-proxy on its machine, whose pod a webhook may have to admit first. Calling
+# the pods directly needs nothing, but fails for a Service of type ExternalName. A user's own choice stays.
+call_webhooks_directly() {
+    local manifest=$HELD/kube-apiserver.yaml called external service='{.namespace}/{.name}{"\n"}{end}'
+    ! grep -q -e --enable-aggregator-routing "$manifest" || return 0
+    called=$(kubectl get validatingwebhookconfigurations,mutatingwebhookconfigurations \
+        --output "jsonpath={range .items[*].webhooks[*].clientConfig.service}$service")
+    [[ $called == *[a-z0-9]* ]] || return 0
+    external=$(kubectl get services --all-namespaces \
+        --output "jsonpath={range .items[?(@.spec.type==\"ExternalName\")].metadata}$service")
+    if [[ $external == *[a-z0-9]* ]]; then
+        called+=$'\n'$(kubectl get apiservices --output "jsonpath={range .items[*].spec.service}$service")
+        called+=$'\n'$(kubectl get customresourcedefinitions \
+            --output "jsonpath={range .items[*].spec.conversion.webhook.clientConfig.service}$service")
+        ! grep --fixed-strings --line-regexp "$external" <<<"$called" || return 0
+    fi
+    sed --in-place '/^    - kube-apiserver$/a\    - --enable-aggregator-routing=true' "$manifest"
+}
+
 if [[ -e $HELD/kube-apiserver.yaml ]]; then
     # An interrupted run may have changed it already.
     resolve_endpoint "$WDRIP_ENDPOINT_NAME" 127.0.0.1
     start_private_api
     await_private_api
+    call_webhooks_directly || say "note: webhooks are called through their Services"
     wait_until 180 "the Node $WDRIP_NODE_NAME to be Ready" is_registered ||
         fail_with_reason "$NOT_IN_TIME" "the Node $WDRIP_NODE_NAME is not Ready" "$(is_registered 2>&1 || true)"
     # Webhooks that are not running yet may need this Service to start. Its Endpoints can be turned off.

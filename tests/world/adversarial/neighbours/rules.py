@@ -16,6 +16,7 @@ from tests.world.adversarial.rules import Judge
 from tests.world.machines import Host
 from wdrip.models.decision import Act
 from wdrip.models.memory import Attempt, Outcome
+from wdrip.planning.retries import RECENT
 
 WORK_BOUND = timedelta(minutes=25)
 """How long work may stay undone while it is possible: a few of the longest steps on other subjects."""
@@ -45,6 +46,8 @@ class SharedJudge(Judge):
     """Machines that would have helped each group so far."""
     _failed: set[str] = field(default_factory=set)
     """Machines that failed by themselves, or whose Nodes people deleted."""
+    _sick: dict[str, datetime] = field(default_factory=dict)
+    """When each machine last did not work."""
     _first_batch: dict[str, datetime] = field(default_factory=dict)
     """When each group first bought machines that the damaged join objects kept out."""
 
@@ -64,6 +67,7 @@ class SharedJudge(Judge):
         self._needed = needed
         self._count_first_failed_joins()
         now = self.cluster.now()
+        self._sick |= {host.id: now for host in self.cluster.hosts.values() if not host.works}
         self._due = {work: self._due.get(work, now) for work in self.possible_work()}
 
     def count_loss(self, host: Host) -> None:
@@ -164,15 +168,7 @@ class SharedJudge(Judge):
             return
         # Only its lease tells a dead kubelet from one that the controller manager does not hear.
         sick = [host for host in hosts if not host.works and "leases" not in cluster.failing_lists]
-        # Many sick machines at once are left to people, by design.
-        braked = (
-            sum(
-                not self.is_sound(host)
-                for host in cluster.hosts.values()
-                if bool(host.node_pool) == bool(group)
-            )
-            > 1
-        )
+        braked = self._is_braked(group)
         can_buy = self._can_join() and cluster.in_stock
         if len(hosts) < needed and can_buy and (group or not braked):
             yield f"grow {name} to {needed}"
@@ -183,6 +179,12 @@ class SharedJudge(Judge):
         pool = cluster.pools.get(group)
         if pool and pool.deleting and not hosts and Write.UPDATE_POOL not in cluster.refusers:
             yield f"release {name}"
+
+    def _is_braked(self, group: str) -> bool:
+        """Many sick machines at once are left to people, by design, and so is the last one of many."""
+        alike = [host for host in self.cluster.hosts.values() if bool(host.node_pool) == bool(group)]
+        since = self.cluster.now() - RECENT
+        return sum(not self.is_sound(host) or self._sick.get(host.id, since) > since for host in alike) > 1
 
     def _can_join(self) -> bool:
         cluster = self.cluster

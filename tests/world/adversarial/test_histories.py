@@ -7,7 +7,7 @@ WDRIP_WORLD_SEEDS has the first seed and how many, e.g. `17:1` to play those of 
 import os
 
 import pytest
-from hypothesis import Phase, given, seed, settings
+from hypothesis import HealthCheck, Phase, given, seed, settings
 from hypothesis import strategies as st
 
 from tests.world.adversarial import history as happens
@@ -61,7 +61,12 @@ EVENTS = st.lists(st.one_of(*MACHINES, *PEOPLE, *WORKERS, *SOURCES * 6), min_siz
 @pytest.mark.parametrize("number", SEEDS)
 def test_nothing_is_harmed_and_the_cluster_ends_as_it_was_asked(number: int) -> None:
     @seed(number)
-    @settings(max_examples=HISTORIES, database=None, phases=[Phase.generate, Phase.shrink])
+    @settings(
+        max_examples=HISTORIES,
+        database=None,
+        phases=[Phase.generate, Phase.shrink],
+        suppress_health_check=[HealthCheck.too_slow],
+    )
     @given(masters=st.sampled_from([1, 3]), workers=st.sampled_from([0, 1, 2, 3, 6]), events=EVENTS)
     def play(masters: int, workers: int, events: tuple[Happening, ...]) -> None:
         Stage(masters, workers).play(events)

@@ -47,6 +47,9 @@ def _needed(plane: ControlPlane, act: Act) -> Iterator[ApiRead]:
     yield ApiRead.NODES
     if act.target.node_pool:
         yield ApiRead.NODE_POOLS
+    if act.step.traits.replaces and act.group:
+        # If the API server cannot read these objects, no replacement can join.
+        yield ApiRead.JOIN
     if _lease_may_clear(plane, act.target.instance_id):
         yield ApiRead.LEASES
 

@@ -10,6 +10,7 @@ from datetime import timedelta
 import pytest
 
 from tests.world.adversarial.history import POOL, Breaks, Masters, NodeDeleted, Released, Workers
+from tests.world.adversarial.neighbours.api import ApiServer
 from tests.world.adversarial.neighbours.history import (
     AUTOSCALED,
     ControllersGone,
@@ -234,3 +235,25 @@ def test_a_refused_write_of_wdrips_own_objects_is_named_and_delays_no_growth(sta
     assert refuser.identifier in stage.shown()
     if write is not Write.POOL_STATUS:
         assert stage.cluster.pool_objects[POOL]["status"]["readyReplicas"] == 3
+
+
+@pytest.mark.parametrize("which", [1, 3], ids=["master", "worker"])
+def test_no_machine_is_given_up_while_the_join_objects_cannot_be_read(start, monkeypatch, which) -> None:
+    stage, get = start(3, 2), ApiServer._get
+    stage.run(MINUTE)
+    before = set(stage.cluster.hosts)
+
+    def get_unless_corrupt(server, request):
+        if request.name == "kubeadm-config":
+            raise Failure.CORRUPT.error
+        return get(server, request)
+
+    monkeypatch.setattr(ApiServer, "_get", get_unless_corrupt)
+    stage.happen([NodeDeleted(0, which)])
+    stage.run(15 * MINUTE)
+    assert before <= stage.cluster.hosts.keys()
+    assert "kubeadm-config" in stage.shown()
+
+    monkeypatch.setattr(ApiServer, "_get", get)
+    stage.run(20 * MINUTE)
+    assert not stage.unfinished()

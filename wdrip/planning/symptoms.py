@@ -194,8 +194,8 @@ def _machines(memory: Memory, observation: ClusterObservation) -> dict[str, Know
 def _pools(
     memory: Memory, observation: ClusterObservation, outlooks: Mapping[str, PoolOutlook]
 ) -> dict[str, PoolMemory] | None:
-    """What is remembered of each pool; unchanged while pools cannot be read."""
-    if observation.node_pools is None:
+    """What is remembered of each pool; unchanged while pools or Nodes cannot be read."""
+    if observation.node_pools is None or observation.nodes is None:
         return memory.pools
     return {each.name: _pool(each, outlooks.get(each.name, PoolOutlook())) for each in observation.node_pools}
 

@@ -257,3 +257,15 @@ def test_no_machine_is_given_up_while_the_join_objects_cannot_be_read(start, mon
     monkeypatch.setattr(ApiServer, "_get", get)
     stage.run(20 * MINUTE)
     assert not stage.unfinished()
+
+
+def test_a_startup_taint_is_remembered_while_the_nodes_cannot_be_listed(start) -> None:
+    stage = start(1, 0, manifest=autoscaled(0, 0))
+    stage.happen([TaintStays(0, CILIUM), Jobs(0, 1)])
+    stage.run(30 * MINUTE)
+
+    stage.happen([ListFails(0, "nodes", Failure.THROTTLED)])
+    stage.run(6 * MINUTE)
+    stage.cluster.failing_lists.clear()
+    stage.run(15 * MINUTE)
+    assert len(stage.cluster.bought) == 1

@@ -459,9 +459,13 @@ def _resized(
     A verdict that names machines to remove is left to `_autoscale`. The write does not wait for the pool to
     have its present number: that may never come.
     """
-    verdict = outlook.scale
-    if verdict is None or pool.spec.autoscaling is None:
+    verdict, bounds = outlook.scale, pool.spec.autoscaling
+    if bounds is None:
         return pool, Settled()
+    if verdict is None:
+        # Nothing corrects a number above max then, and machines bought for it would be removed again.
+        most = max(bounds.max, len(pool_machines(plane, pool.name).there))
+        return pool.model_copy(update={"desired": min(pool.desired, most)}), Settled()
     number = pool.desired if verdict.remove else verdict.desired
     if contested_until(plane, pool) is not None:
         return pool.model_copy(update={"desired": number}), Settled()

@@ -269,3 +269,11 @@ def test_a_startup_taint_is_remembered_while_the_nodes_cannot_be_listed(start) -
     stage.cluster.failing_lists.clear()
     stage.run(15 * MINUTE)
     assert len(stage.cluster.bought) == 1
+
+
+def test_a_pool_does_not_grow_beyond_its_max_while_pods_cannot_be_listed(start) -> None:
+    stage = start(1, 0, manifest=autoscaled(1, 1, most=2))
+    stage.happen([ListFails(0, "pods")])
+    stage.cluster.apply_manifest(AUTOSCALED, autoscaled(8, 1, most=2))
+    stage.run(15 * MINUTE)
+    assert len(ids(stage, AUTOSCALED)) == 2

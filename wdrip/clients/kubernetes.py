@@ -403,7 +403,7 @@ class ClusterApi:
     def set_desired_capacity(self, pool: str, desired: int) -> None:
         """Write a pool's `spec.infra.desiredCapacity`. Raises NotFoundError when there is no such pool."""
         body = {"spec": {"infra": {"desiredCapacity": desired}}}
-        self._patch(f"{NODE_POOLS}/{pool}", body, f"scale node pool {pool}")
+        self._patch(f"{NODE_POOLS}/{pool}", body, f"scale node pool {pool}", WEBHOOK_SECONDS)
 
     def set_finalizers(self, pool: Json, finalizers: list[str]) -> None:
         """Write a NodePool's finalizers, unless it was changed since it was read; one that is gone is
@@ -437,7 +437,8 @@ class ClusterApi:
     def set_unschedulable(self, node: str, unschedulable: bool) -> bool:
         """Cordon or uncordon a Node; False when there is none."""
         try:
-            self._patch(f"{NODES}/{node}", {"spec": {"unschedulable": unschedulable}}, f"cordon {node}")
+            body = {"spec": {"unschedulable": unschedulable}}
+            self._patch(f"{NODES}/{node}", body, f"cordon {node}", WEBHOOK_SECONDS)
         except NotFoundError:
             return False
         return True
@@ -457,7 +458,7 @@ class ClusterApi:
         }
         path = f"/api/v1/namespaces/{namespace}/pods/{pod}/eviction"
         try:
-            self._call("POST", path, f"evict {namespace}/{pod}", body)
+            self._call("POST", path, f"evict {namespace}/{pod}", body, seconds=WEBHOOK_SECONDS)
         except NotFoundError:
             return ""
         except UnreachableError:
@@ -557,15 +558,21 @@ class ClusterApi:
             if not token:
                 return
 
-    def _patch(self, path: str, body: Json, doing: str) -> None:
-        self._call("PATCH", f"{path}?fieldManager={FIELD_MANAGER}", doing, body)
+    def _patch(self, path: str, body: Json, doing: str, seconds: float | None = None) -> None:
+        self._call("PATCH", f"{path}?fieldManager={FIELD_MANAGER}", doing, body, seconds=seconds)
 
     def _call(
-        self, method: str, path: str, doing: str, body: Json | None = None, accept: str = _JSON
+        self,
+        method: str,
+        path: str,
+        doing: str,
+        body: Json | None = None,
+        accept: str = _JSON,
+        seconds: float | None = None,
     ) -> Json:
         """Plain JSON: the client's classes have only the API versions of its own time, and reject nulls that
         older servers send."""
-        text = self._send(method, path, doing, body, accept)
+        text = self._send(method, path, doing, body, accept, seconds)
         try:
             answer = json.loads(text)
         except (ValueError, RecursionError):

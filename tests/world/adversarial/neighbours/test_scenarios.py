@@ -277,3 +277,21 @@ def test_a_pool_does_not_grow_beyond_its_max_while_pods_cannot_be_listed(start) 
     stage.cluster.apply_manifest(AUTOSCALED, autoscaled(8, 1, most=2))
     stage.run(15 * MINUTE)
     assert len(ids(stage, AUTOSCALED)) == 2
+
+
+@pytest.mark.parametrize("write", [Write.EVICT, Write.UPDATE_NODE], ids=repr)
+def test_a_webhook_that_hangs_for_half_a_minute_is_named_by_a_drain(start, monkeypatch, write) -> None:
+    stage, call = start(1, 3), ApiServer.call_api
+
+    def call_slowly(server, method, url, **options):
+        answer = call(server, method, url, **options)
+        if method != "GET" and answer.status == 500:
+            stage.loop._timeline.sleep(min(options["_request_timeout"], 30))
+            if options["_request_timeout"] < 30:
+                raise TimeoutError("Read timed out.")
+        return answer
+
+    monkeypatch.setattr(ApiServer, "call_api", call_slowly)
+    stage.happen([Refuses(0, write, Refuser.IS_DOWN), Workers(0, 2)])
+    stage.run(25 * MINUTE, until=lambda: Refuser.IS_DOWN.identifier in stage.shown())
+    assert Refuser.IS_DOWN.identifier in stage.shown()

@@ -33,6 +33,8 @@ from tests.world.adversarial.neighbours.refusals import (
     Refuser,
     Write,
 )
+from tests.world.adversarial.rules import RuleBroken
+from wdrip.models.decision import Settled
 from wdrip.models.step_kind import StepKind
 
 HOUR, MINUTE = timedelta(hours=1), timedelta(minutes=1)
@@ -295,3 +297,19 @@ def test_a_webhook_that_hangs_for_half_a_minute_is_named_by_a_drain(start, monke
     stage.happen([Refuses(0, write, Refuser.IS_DOWN), Workers(0, 2)])
     stage.run(25 * MINUTE, until=lambda: Refuser.IS_DOWN.identifier in stage.shown())
     assert Refuser.IS_DOWN.identifier in stage.shown()
+
+
+def test_the_judge_demands_healing_beside_a_startup_taint(start, monkeypatch) -> None:
+    monkeypatch.setattr("wdrip.planning.decide.heal_workers", lambda *_: Settled())
+    stage = start(1, 3, manifest=autoscaled(0, 0))
+    stage.happen([TaintStays(0, CILIUM), Jobs(0, 1), Breaks(900, 1, StepKind.RESTART_SERVICES)])
+    with pytest.raises(RuleBroken, match="not done: heal"):
+        stage.run(2 * HOUR)
+
+
+def test_the_judge_counts_machines_that_do_not_help(start, monkeypatch) -> None:
+    monkeypatch.setattr("activities.reconcile.outlooks.stuck_node", lambda *_: None)
+    stage = start(1, 0, manifest=autoscaled(0, 0))
+    stage.happen([TaintStays(0, CILIUM), Jobs(0, 1)])
+    with pytest.raises(RuleBroken, match="machines bought"):
+        stage.run(2 * HOUR)

@@ -92,7 +92,7 @@ def _state(plane: ControlPlane, machine: MachineState) -> str:
     if node is not None and node.ready is Health.HEALTHY and node.deleted is None:
         return "ready"
     if not machine.sure or (node is not None and node.deleted is not None):
-        # It counts as existing, but is not judged here. Healing replaces one whose Node is terminating.
+        # It counts as existing, but is not judged here. One whose Node is terminating is replaced after that.
         return "unhealthy"
     return "refused" if refused_join(plane, machine) else _not_ready(plane, machine, node)
 

@@ -41,6 +41,7 @@ from wdrip.models.memory import pool_group
 from wdrip.models.node_pool import NodePoolSpec
 from wdrip.models.observation import ApiRead, MachineState, NodePoolState
 from wdrip.models.refusal import explain, find_refusal
+from wdrip.models.text import some
 from wdrip.models.workload import NodeLoad, PoolOutlook
 from wdrip.planning.brakes import BRAKE, BRAKED, is_braked
 from wdrip.planning.control_plane import ControlPlane
@@ -519,6 +520,9 @@ def _autoscale(
         if why := next(filter(None, disrupted), None):
             return Wait(reason=why, condition=BRAKED)
         reason = f"{some_of(unhealthy)} is not Ready; healing handles it"
+        node = plane.nodes.get(unhealthy[0].node_name)
+        if node is not None and node.deleted is not None and node.is_ready:
+            reason = f"{node.name} is replaced once finalizer {some(node.finalizers)} releases its Node"
         return Wait(reason=reason, condition="NotReady")
     return Settled()
 

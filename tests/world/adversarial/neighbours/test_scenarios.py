@@ -313,3 +313,14 @@ def test_the_judge_counts_machines_that_do_not_help(start, monkeypatch) -> None:
     stage.happen([TaintStays(0, CILIUM), Jobs(0, 1)])
     with pytest.raises(RuleBroken, match="machines bought"):
         stage.run(2 * HOUR)
+
+
+def test_a_pool_says_that_a_finalizer_keeps_its_machine_from_being_replaced(start) -> None:
+    stage = start(1, 3)
+    stage.happen([Finalizers(0), NodeDeleted(0, 1)])
+    stage.run(10 * MINUTE)
+    assert FINALIZER in stage.cluster.pool_objects[POOL]["status"]["message"]
+
+    stage.send_neighbours_away()
+    stage.run(15 * MINUTE)
+    assert not stage.unfinished()

@@ -95,6 +95,9 @@ class PoolSteps:
             if written.outcome is Outcome.FAILED:
                 return StepResult(attempts=(written.model_copy(update={"step": StepKind.SET_DESIRED}),))
             resize = written.resize
+        elif target.desired is not None and number == target.desired and activity.info().attempt > 1:
+            # An earlier try wrote it. Unrecorded, the write would later count as another writer's.
+            resize = Resize(before=number + len(target.instance_ids), after=number)
         finished = list[Attempt]()
 
         def interrupted() -> bool:

@@ -197,10 +197,16 @@ def _pools(
     """What is remembered of each pool; unchanged while pools or Nodes cannot be read."""
     if observation.node_pools is None or observation.nodes is None:
         return memory.pools
-    return {each.name: _pool(each, outlooks.get(each.name, PoolOutlook())) for each in observation.node_pools}
+    before = memory.pools or {}
+    return {
+        pool.name: _pool(pool, outlooks.get(pool.name, PoolOutlook()), before.get(pool.name))
+        for pool in observation.node_pools
+    }
 
 
-def _pool(pool: NodePoolState, outlook: PoolOutlook) -> PoolMemory:
+def _pool(pool: NodePoolState, outlook: PoolOutlook, before: PoolMemory | None) -> PoolMemory:
+    # Without a verdict, e.g. while pods cannot be listed, machines that did not help must not be forgotten.
+    in_vain = before.in_vain if before and before.shape == pool.shape else ()
     return PoolMemory(
         generation=pool.generation,
         shape=pool.shape,
@@ -211,7 +217,7 @@ def _pool(pool: NodePoolState, outlook: PoolOutlook) -> PoolMemory:
         changed=outlook.changed,
         opened=outlook.opened,
         under_used_since=outlook.scale.under_used_since if outlook.scale else {},
-        in_vain=outlook.scale.in_vain if outlook.scale else (),
+        in_vain=outlook.scale.in_vain if outlook.scale else in_vain,
     )
 
 

@@ -318,3 +318,15 @@ def test_a_program_without_the_usual_lease_is_recognized(
     result = sandbox.launch(repairs.find_unelected())
     assert result.code == 0, result.output
     assert repairs.unelected_in(result.output) == ({"kube-scheduler"} if unelected else set())
+
+
+@pytest.mark.parametrize(
+    ("setting", "found"), [("leaderElect: false", {"kube-scheduler"}), ("leaderElect: true", set())]
+)
+def test_a_scheduler_whose_file_turns_election_off_is_found(sandbox, setting, found):
+    sandbox.run("mkdir -p /etc/kubernetes/manifests")
+    sandbox.path("/etc/kubernetes/manifests/kube-scheduler.yaml").write_text(
+        "    - --config=/etc/scheduler.yaml\n"
+    )
+    sandbox.path("/etc/scheduler.yaml").write_text(f"leaderElection:\n  {setting}\n")
+    assert repairs.unelected_in(sandbox.launch(repairs.find_unelected()).output) == found

@@ -7,6 +7,7 @@ from functools import cached_property
 
 from wdrip import names
 from wdrip.models.decision import Act, Gate, Settled, Target, Wait, first_of
+from wdrip.models.members import Health
 from wdrip.models.memory import Outcome, pool_group
 from wdrip.models.observation import ApiRead, MachineState, NodeState
 from wdrip.models.refusal import explain
@@ -33,7 +34,7 @@ def heal_workers(plane: ControlPlane, gate: Gate = lambda decision: decision) ->
     Settled, without a step, while the API server does not answer: no worker is judged by facts that could not
     be read.
     """
-    if not plane.answers:
+    if plane.observation.api is not Health.HEALTHY:
         return Settled()
     kept = sorted({pool.name for pool in plane.observation.node_pools or () if not pool.deleting})
     if ApiRead.NODE_POOLS in plane.observation.unreadable:
@@ -123,8 +124,8 @@ class _Pool:
             return None
         if machine.status == "Stopped":
             return self._start(machine)
-        if refused_join(self.plane, machine):
-            # No remedy helps; `plan_pool` joins it again.
+        if not self.plane.answers or refused_join(self.plane, machine):
+            # Its Node is unknown, or no remedy helps and `plan_pool` joins it again.
             return None
         if node is None:
             return self._bring_back_node(machine)

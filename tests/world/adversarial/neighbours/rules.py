@@ -184,7 +184,11 @@ class SharedJudge(Judge):
         """Many sick machines at once are left to people, by design, and so is the last one of many."""
         alike = [host for host in self.cluster.hosts.values() if bool(host.node_pool) == bool(group)]
         since = self.cluster.now() - RECENT
-        return sum(not self.is_sound(host) or self._sick.get(host.id, since) > since for host in alike) > 1
+        # A taint or a finalizer is no sickness.
+        return (
+            sum(not Judge.is_sound(self, host) or self._sick.get(host.id, since) > since for host in alike)
+            > 1
+        )
 
     def _can_join(self) -> bool:
         cluster = self.cluster

@@ -324,3 +324,12 @@ def test_a_pool_says_that_a_finalizer_keeps_its_machine_from_being_replaced(star
     stage.send_neighbours_away()
     stage.run(15 * MINUTE)
     assert not stage.unfinished()
+
+
+def test_a_stopped_worker_is_started_while_the_nodes_cannot_be_listed(start) -> None:
+    stage = start(1, 2)
+    stage.happen([ListFails(0, "nodes")])
+    worker = stage.cluster.workers(POOL)[0]
+    worker.status = "Stopped"
+    stage.run(15 * MINUTE)
+    assert worker.status == "Running"

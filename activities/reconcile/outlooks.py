@@ -187,6 +187,7 @@ def _scaled(
         memory=_past(plane.memory, pool),
         lost=len(machines.unhealthy) - len(healing),
         coming=tuple(each.zone_id for each in (*machines.joining, *machines.refused, *healing)),
+        refused=tuple(machine.node_name for machine in machines.refused),
         zones={zone: count[zone] for zone in zones},
         closed=closed,
         not_coming=why_not_coming(plane, pool),

@@ -121,6 +121,8 @@ class ScaledPool:
     """Why a machine is not removed at present, by the name of its Node."""
     stuck: StuckNode | None = None
     """Its Node whose start-up taint stays."""
+    refused: tuple[str, ...] = ()
+    """Node names of the machines whose join is refused."""
 
     def new_place(self, zone: str, number: int) -> Place:
         """An empty machine. number: how many others are not Ready yet."""
@@ -211,12 +213,16 @@ def decide_scale(
             moving_in = True
         elif any(place.node is node for node in nodes):
             hopeless.append((pod, f"{place.node.name} seems to have room, but: {pod.unschedulable}"))
+    awaited = len(unplaced) < len(waiting)
     verdicts: dict[str, ScaleVerdict] = {}
     for growth in growths:
         grown, unplaced = growth.decide(unplaced)
+        unneeded = None if awaited else _without_refused(growth.pool, now)
         # Of a full pool, too: a machine that waiting pods cannot use makes room for one that they can.
-        verdict = grown or _shrink(
-            growth.pool, growth.with_probe(nodes, unplaced), on_node, budgets, moving_in, now
+        verdict = (
+            grown
+            or unneeded
+            or _shrink(growth.pool, growth.with_probe(nodes, unplaced), on_node, budgets, moving_in, now)
         )
         more: dict[str, object] = {"in_vain": in_vain[growth.pool.name], "bound": tuple(growth.bound)}
         if growth.held_back and verdict.desired == growth.pool.desired:
@@ -410,6 +416,19 @@ class _Growth:
         """A further machine in each zone, that with the fewest first."""
         zones = sorted(self._zones, key=self._zones.__getitem__)
         return {zone: self.pool.new_place(zone, self._not_ready) for zone in zones}
+
+
+def _without_refused(pool: ScaledPool, now: datetime) -> ScaleVerdict | None:
+    """Remove the machines that cannot join, when no pod waits for them any more."""
+    gone, rest = pool.refused[: max(pool.desired - pool.bounds.min, 0)][:MOST_AT_ONCE], _rest(pool.memory)
+    if not gone or pool.machines != pool.desired or (rest is not None and now < rest):
+        return None
+    return ScaleVerdict(
+        desired=pool.desired - len(gone),
+        remove=gone,
+        reason=f"no pod waits for {', '.join(gone)}, whose join is refused",
+        under_used_since=dict(pool.memory.under_used_since),
+    )
 
 
 def _shrink(

@@ -333,3 +333,10 @@ def test_a_stopped_worker_is_started_while_the_nodes_cannot_be_listed(start) -> 
     worker.status = "Stopped"
     stage.run(15 * MINUTE)
     assert worker.status == "Running"
+
+
+def test_a_machine_whose_join_is_refused_goes_when_no_pod_waits_for_it(start) -> None:
+    stage = start(1, 3, manifest=autoscaled(1, 1, most=4))
+    stage.happen([Refuses(0, Write.CREATE_NODE, Refuser.IS_DOWN), Jobs(0, 2), Jobs(400, 1)])
+    stage.run(HOUR)
+    assert (len(stage.cluster.bought), len(ids(stage, AUTOSCALED))) == (1, 1)

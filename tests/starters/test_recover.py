@@ -238,6 +238,8 @@ def test_onto_another_cluster_it_is_said_what_is_replaced() -> None:
         "what is lost: every change after 10:14",
         f"backup {NEWEST} is not used: it is bad",
         "the present state of new is backed up first, and then replaced",
+        "if old runs again, both clusters will act on any LoadBalancer Services (not recorded), any cloud "
+        "volumes (not recorded), any CronJobs (not recorded)",
         "older good backups: 20211002-1004",
         "a new master is built and verified beside the old machines; they are deleted last, when it serves "
         "and has been backed up",

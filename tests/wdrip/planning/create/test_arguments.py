@@ -50,7 +50,7 @@ def test_known_arguments_are_accepted() -> None:
         ("apiServer", "anonymous-auth", "checks the API server's health without logging in"),
         ("apiServer", "service-cluster-ip-range", "use network.svccidr"),
         ("apiServer", "audit-policy-file", "use kubernetes.auditPolicy"),
-        ("apiServer", "encryption-provider-config", "names a file"),
+        ("apiServer", "encryption-provider-config", "use kubernetes.encryptSecrets"),
         ("scheduler", "leader-elect", "cannot be set here"),
         ("scheduler", "config", "names a file"),
     ],

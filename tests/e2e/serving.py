@@ -90,7 +90,9 @@ def pods(cluster: Kept) -> list[dict[str, Any]]:
             for each in cluster.get("pods", "-l", "app=web")["items"]
             if "deletionTimestamp" not in each["metadata"]
         ]
-        states = [{one["type"]: one["status"] for one in each["status"]["conditions"]} for each in found]
+        states = [
+            {one["type"]: one["status"] for one in each["status"].get("conditions", ())} for each in found
+        ]
         there = [each["spec"].get("nodeName") for each in found]
         return sorted(there) == sorted(nodes) and all(each.get("Ready") == "True" for each in states)
 

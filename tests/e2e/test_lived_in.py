@@ -27,7 +27,7 @@ from wdrip.package import NEWEST_VERSION
 
 pytestmark = [pytest.mark.machines, pytest.mark.timeout(1500)]
 
-OLD, NEW = "lived-in", "lived-in-copy"
+OLD, NEW = "lived-in", "the-copy"
 WORD = "only-for-the-cluster"
 RULES = "validatingwebhookconfigurations,validatingadmissionpolicies,validatingadmissionpolicybindings"
 
@@ -113,6 +113,7 @@ def copy(lived_in: Kept, tmp_path_factory: pytest.TempPathFactory) -> Iterator[K
     config = GuideConfig(stack, folder).write(NEW)
     config.write_text(with_version(config.read_text(), NEWEST_VERSION))
     stack.wdrip("create", "--wait", "--config", str(config))
+    stack.wdrip("get", "-r", "kubeconfig", "-n", NEW, "-w", str(folder / "config.txt"))
     yield Kept(stack, folder / "config.txt", NEW, lived_in.program)
     stack.wdrip("delete", "-n", NEW, "--delete-backups", "--yes", "--wait")
     assert_nothing_left(stack, NEW)

@@ -73,7 +73,7 @@ def test_a_join_whose_kubelet_is_refused_ends_with_the_refusal_and_does_not_wait
     machine.program("journalctl", f"#!/bin/bash\necho '{line}'\n")
     machine.program("kubectl", "#!/bin/bash\nexit 1\n")
     machine.program("kubeadm", "#!/bin/bash\nexec sleep 300\n")
-    impatient = NodeOperation(WORKER.name, WORKER.script.replace("REFUSED_SECONDS=45", "REFUSED_SECONDS=1"))
+    impatient = NodeOperation(WORKER.name, WORKER.script.replace("refused_seconds=45", "refused_seconds=1"))
     result = machine.launch(impatient)
     assert result.code == 1, result.output
     assert find_refusal(result.output.splitlines()[-1]).name == "guard.example.com"

@@ -8,7 +8,7 @@ key=/etc/wdrip/bootstrap.key
 skipped=()
 began=$(date '+%F %T')
 # Long enough for a webhook that is only restarting.
-REFUSED_SECONDS=45
+refused_seconds=45
 
 write_discovery() {
     [[ -s $authority && -s $certificate && -s $key ]] ||
@@ -102,7 +102,7 @@ join_and_register() {
 
 # kubeadm waits for minutes for a kubelet that is refused, and does not say by whom.
 await_unless_refused() {
-    local next=$((SECONDS + REFUSED_SECONDS)) refusal
+    local next=$((SECONDS + refused_seconds)) refusal
     while kill -0 "$1" 2>/dev/null; do
         if ((SECONDS >= next)); then
             refusal=$(registration_error 'webhook|denied request')

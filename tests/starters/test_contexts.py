@@ -184,14 +184,14 @@ def test_b1_what_a_joined_run_that_does_not_say_whose_it_is_made_of_the_others_c
     what = "verify" if "verify" in arguments else "backup"
     begun = asyncio.run(_begin_prods(person, staging.name, what, memo=False))
     assert person.world.await_call(activity, 30)
-    says_ours = backup_workflow._says_ours
+    start = backup_workflow._start
 
-    async def joined(*given: Any) -> bool:
-        said = await says_ours(*given)
+    async def joined(*given: Any) -> Any:
+        started = await start(*given)
         person.world.lift_faults()
-        return said
+        return started
 
-    monkeypatch.setattr(backup_workflow, "_says_ours", joined)
+    monkeypatch.setattr(backup_workflow, "_start", joined)
 
     assert backup.main([*arguments, staging.name]) == 2
 

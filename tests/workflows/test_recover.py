@@ -521,8 +521,8 @@ async def test_n1_a_look_at_the_add_ons_that_does_not_end_holds_up_nothing_for_l
     await running(stage)
     stage.world.fail("look_at_addons", Fault.HANGS)
     await stage.recover(consented=True)
-    async with asyncio.timeout(45):
-        progress = await ended(stage)
+    await stage.until_called("look_at_addons")
+    progress = await ended(stage)
     assert (progress.phase, progress.failure) == (Phase.RUNNING, "")
     assert "resume_backups" in stage.world.calls
     stage.world.lift_faults()

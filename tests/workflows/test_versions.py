@@ -135,7 +135,7 @@ def with_pools_first(code: Path) -> Path:
     planner = code / "wdrip/planning/decide.py"
     lines = planner.read_text(encoding="utf-8").splitlines(keepends=True)
     (masters,) = (number for number, line in enumerate(lines) if line.strip() == "growth,")
-    (pools,) = (number for number, line in enumerate(lines) if line.strip().startswith("plan_pools("))
+    (pools,) = (number for number, line in enumerate(lines) if line.strip().startswith("gate(plan_pools("))
     lines.insert(masters, lines.pop(pools))
     planner.write_text("".join(lines), encoding="utf-8")
     return code

@@ -276,7 +276,7 @@ WORK: Mapping[Stage, StageWork] = {
         "Check the add-ons",
         "the add-ons in kube-system to be Ready",
         "Check whether the restored add-ons are Ready",
-        minutes=1,
+        minutes=0.75,
         then=_GOES_ON,
         task=_addons,
         left_out=True,

@@ -38,7 +38,9 @@ ip link set lo up
 ip address add {IP}/32 dev lo
 echo "{IP} $(sed -n 's/^controlPlaneEndpoint: //p' /etc/kubeadm.yaml | tr -d '"' | cut -d: -f1)" >>/etc/hosts
 mount -t tmpfs logs /var/log
-for part in ca apiserver front-proxy-ca sa; do kubeadm init phase certs $part --config /etc/kubeadm.yaml; done
+for part in ca apiserver front-proxy-ca; do kubeadm init phase certs $part --config /etc/kubeadm.yaml; done
+openssl genrsa -out /etc/kubernetes/pki/sa.key 2048
+openssl rsa -in /etc/kubernetes/pki/sa.key -pubout -out /etc/kubernetes/pki/sa.pub
 kubeadm init phase kubeconfig all --config /etc/kubeadm.yaml
 cp /etc/kubernetes/super-admin.conf /etc/root.conf || cp /etc/kubernetes/admin.conf /etc/root.conf
 cd /etc/kubernetes/pki
@@ -144,7 +146,13 @@ def extract_api_server(archive: Path, target: Path) -> None:
     target.chmod(0o755)
 
 
-@pytest.fixture(scope="module", params=[GUIDE_VERSION, pytest.param(NEWEST_VERSION, marks=pytest.mark.long)])
+@pytest.fixture(
+    scope="module",
+    params=[
+        pytest.param(GUIDE_VERSION, marks=pytest.mark.machines),
+        pytest.param(NEWEST_VERSION, marks=[pytest.mark.machines, pytest.mark.long]),
+    ],
+)
 def master(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Master]:
     """With everything that joins need: the first repair finds all of it missing."""
     folder = tmp_path_factory.mktemp("programs")

@@ -69,7 +69,8 @@ class RecoveryWorkers:
             try:
                 if not _raises_revisions(task.record):
                     _restart_dns(api)
-                api.delete_pods(SYSTEM, _PROXY_LABEL)
+                # The new master's is new. CoreDNS waits for ten seconds if it starts without it.
+                api.delete_pods(SYSTEM, _PROXY_LABEL, task.machine.node_name if task.machine else "")
             except WdripError as error:
                 if not refusal_of(error):
                     raise

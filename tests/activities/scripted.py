@@ -286,8 +286,8 @@ class ScriptedApi(MemoryApi):
         self.changes.append(("change", name, changes))
         merge(self.pools[name], changes)
 
-    def delete_pods(self, namespace: str, labels: str) -> None:
-        self.changes.append(("delete pods", namespace, labels))
+    def delete_pods(self, namespace: str, labels: str, except_on: str = "") -> None:
+        self.changes.append(("delete pods", namespace, labels, *filter(None, [except_on])))
 
     def set_desired_capacity(self, pool: str, desired: int) -> None:
         self.changes.append(("desired", pool, desired))

@@ -471,9 +471,12 @@ class ClusterApi:
         """Merge `changes` into a NodePool; null removes a field. Raises NotFoundError when there is none."""
         self._patch(f"{NODE_POOLS}/{name}", changes, f"change node pool {name}")
 
-    def delete_pods(self, namespace: str, labels: str) -> None:
-        """Delete the pods with these labels (`key=value`); their controllers recreate them."""
+    def delete_pods(self, namespace: str, labels: str, except_on: str = "") -> None:
+        """Delete the pods with these labels (`key=value`), except on that Node; controllers recreate them."""
         path = f"/api/v1/namespaces/{namespace}/pods?labelSelector={quote(labels)}"
+        if except_on:
+            # Those that wait for a Node have seen nothing yet.
+            path += f"&fieldSelector={quote(f'spec.nodeName!=,spec.nodeName!={except_on}')}"
         self._call("DELETE", path, f"delete the pods {labels}")
 
     def delete_node(self, name: str) -> None:

@@ -137,3 +137,10 @@ def test_dns_is_restarted_within_its_pods_only_where_its_watches_would_stay_sile
     recovery.cloud.api.admit = down
     recovery.run(workers.renew_workers, here)
     assert ("coredns" in recovery.script("restart-watchers")) == restarted
+
+
+def test_the_new_masters_kube_proxy_is_not_replaced(recovery, workers):
+    task = recovery.task(recovery.back_up(), recovery.add("i-new", names.ROLE_MASTER))
+    recovery.run(workers.renew_workers, task)
+    spared = node(recovery, "i-new")
+    assert recovery.cloud.api.changes == [("delete pods", "kube-system", "k8s-app=kube-proxy", spared)]

@@ -26,9 +26,9 @@ write_files() {
 }
 
 # With a certificate that it can renew from the start: kubeadm would restart a running kubelet for that.
-start_kubelet() {
+prepare_kubelet() {
     local first=kubelet-client-first.pem
-    [[ ! -e /var/lib/kubelet/config.yaml ]] || { systemctl start kubelet && return 0; }
+    [[ ! -e /var/lib/kubelet/config.yaml ]] || return 0
     if [[ ! -e $KUBELET_CERTIFICATE ]]; then
         sed -n 's/^ *client-\(certificate\|key\)-data: //p' /etc/kubernetes/kubelet.conf |
             while read -r part; do base64 --decode <<<"$part"; done |
@@ -36,7 +36,10 @@ start_kubelet() {
         ln -s "$first" "$KUBELET_CERTIFICATE"
     fi
     phase kubelet-finalize all
-    phase kubelet-start
+}
+
+start_kubelet() {
+    if [[ -e /var/lib/kubelet/config.yaml ]]; then systemctl start kubelet; else phase kubelet-start; fi
 }
 
 # kubeadm fails on an object of its own that was made immutable, or that is bound to another role. Without these objects
@@ -86,6 +89,8 @@ write_init_config <<<"$WDRIP_KUBEADM_YAML"
 [[ -e $HELD ]] || write_files
 resolve_endpoint "$WDRIP_ENDPOINT_NAME" 127.0.0.1
 start_private_api
+# While the API server starts. A kubelet that comes before it would wait longer and longer between its tries.
+prepare_kubelet
 await_private_api
 start_kubelet
 write_join_objects

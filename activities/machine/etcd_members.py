@@ -87,7 +87,12 @@ class Membership:
 
 
 def hear_masters(
-    ecs: EcsClient, machines: Sequence[MachineState], also: Collection[str] = (), joined: Collection[str] = ()
+    ecs: EcsClient,
+    machines: Sequence[MachineState],
+    also: Collection[str] = (),
+    joined: Collection[str] = (),
+    *,
+    at_once: bool = False,
 ) -> Heard:
     """What the masters report of etcd's members.
 
@@ -98,6 +103,7 @@ def hear_masters(
 
     also: instance ids of masters to query in any case, e.g. for certificates. joined: of those that once
     had a Node. If the oldest lists no member of two of them, they may have a quorum of their own.
+    at_once: one is suspected of being cut off, so all are queried together: each report then takes seconds.
     """
     running = [each for each in machines if each.role == names.ROLE_MASTER and each.status == "Running"]
     masters = sorted(running, key=lambda each: (each.created, each.instance_id))
@@ -120,15 +126,16 @@ def hear_masters(
         several_leaders.append(has_several_leaders(found.output))
         return read_report(found.output)
 
-    lists = [asked(each) for each in masters[:1]]
+    first = masters if at_once else masters[:1]
+    lists = side_by_side([partial(asked, machine) for machine in first], MOST_ASKED_AT_ONCE)
     quorate = any(each and has_quorum(each) for each in lists)
     listed = [member for each in lists for member in each or ()]
     former = [each for each in masters if each.instance_id in joined]
     unlisted = [each for each in former if not any(belongs(member, each) for member in listed)]
     doubted = not quorate or len(unlisted) > 1 or any(several_leaders)
-    others = [each for each in masters[1:] if doubted or each.instance_id in also]
+    others = [each for each in masters[len(first) :] if doubted or each.instance_id in also]
     lists += side_by_side([partial(asked, each) for each in others], MOST_ASKED_AT_ONCE)
-    reports = dict(zip((each.instance_id for each in (*masters[:1], *others)), lists, strict=True))
+    reports = dict(zip((each.instance_id for each in (*first, *others)), lists, strict=True))
     heard, refused = tuple(sorted(answering)), next(iter(refusals), "")
     if split := split_in_words(reports):
         return Heard(None, heard, certificates, refused, split=split)

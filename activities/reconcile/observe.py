@@ -74,7 +74,7 @@ def observe(clients: Clients, record: ClusterRecord, memory: Memory) -> Observed
     else:
         (api, view, failure, _), at = _api(clients, record, machines, memory)
         confirmed = _confirmed(memory, at, machines, view) if view else None
-        heard = Heard(confirmed) if confirmed else hear()
+        heard = Heard(confirmed) if confirmed else hear(at_once=_misses_backend(view, stack, machines))
     # Nodes and members may name machines that no other source knows.
     asked = frozenset(sightings.to_look_up())
     nodes = view.nodes if view else None
@@ -119,6 +119,14 @@ def observe(clients: Clients, record: ClusterRecord, memory: Memory) -> Observed
         outlooks=outlooks(ecs, record, memory, observation, view) if view and nodes is not None else {},
         vswitch_ids=outputs_of(stack.stack_id, stack.outputs).vswitch_ids if stack else {},
     )
+
+
+def _misses_backend(view: ApiView | None, stack: Stack | None, machines: Sequence[MachineState]) -> bool:
+    """True if the API server of a master behind the load balancer has left the Service `kubernetes`."""
+    listed, behind = view.api_servers if view else None, backends_of(stack) if stack else None
+    if not listed or not behind:
+        return False
+    return any(machine.instance_id in behind and machine.private_ip not in listed for machine in machines)
 
 
 def _confirmed(

@@ -251,7 +251,7 @@ class SimulatedClients:
         patch.setattr(bootstrap, "install_package", lambda *_: self._sleep(40))
         patch.setattr(bootstrap, "prepare_identity", lambda *_: "simulated")
         patch.setattr(bootstrap, "hand_over_secrets", lambda *_: None)
-        patch.setattr(observe, "hear_masters", lambda *_: Heard(*self._cluster._told()))
+        patch.setattr(observe, "hear_masters", lambda *_, **__: Heard(*self._cluster._told()))
         patch.setattr(observe, "different_members", lambda *_: ())
 
     def ecs(self, _provider: str) -> Ecs:

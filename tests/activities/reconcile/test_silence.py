@@ -130,7 +130,7 @@ def test_a1_a_machine_that_runs_again_was_rebooted_whether_it_answers_or_not(
 # Looking.
 
 
-def heard(cloud: ScriptedCloud, run: Run, count: int) -> Heard:
+def heard(cloud: ScriptedCloud, run: Run, count: int, **options: bool) -> Heard:
     states = []
     for number in range(1, count + 1):
         made = cloud.machines.add(f"i-m{number}", {}, names.ROLE_MASTER)
@@ -144,9 +144,13 @@ def heard(cloud: ScriptedCloud, run: Run, count: int) -> Heard:
                 created=datetime(2026, 1, number, tzinfo=UTC),
             )
         )
-    found: Any = run(lambda ecs: hear_masters(ecs, states), cloud.ecs("alibaba.test"))
+    found: Any = run(lambda ecs: hear_masters(ecs, states, **options), cloud.ecs("alibaba.test"))
     assert isinstance(found, Heard)
     return found
+
+
+def test_all_masters_are_asked_when_one_may_be_cut_off(scripted: ScriptedCloud, run: Run) -> None:
+    assert heard(scripted, run, 3, at_once=True).machines == ("i-m1", "i-m2", "i-m3")
 
 
 def test_a2_while_the_first_knows_of_a_quorum_nobody_else_is_asked(scripted: ScriptedCloud, run: Run) -> None:

@@ -119,6 +119,13 @@ def copy(lived_in: Kept, tmp_path_factory: pytest.TempPathFactory) -> Iterator[K
     assert_nothing_left(stack, NEW)
 
 
+def await_worker(copy: Kept) -> None:
+    """The restored NodePool's status counts the other cluster's worker until wdrip may write it."""
+    joined = answered(lambda: len(copy.ready_nodes(f"{names.TAG_NODE_POOL}={POOL}")) == 1)
+    copy.stack.until(joined, JOINED_SECONDS, "a worker")
+    copy.await_pool(POOL, 1, JOINED_SECONDS)
+
+
 def recover_onto(copy: Kept, date: str) -> str:
     said = copy.stack.wdrip("recover", "-n", NEW, "-f", OLD, "--yes", "--backup", date)
     copy.stack.wdrip("get", "-r", "kubeconfig", "-n", NEW, "-w", str(copy.kubeconfig))
@@ -133,7 +140,7 @@ def test_it_is_recovered_onto_another_cluster_and_gets_its_workers(
     assert_recovered(copy, rules)
     proxy = copy.get("-n", "kube-system", "configmap", "kube-proxy")["data"]["kubeconfig.conf"]
     assert f"server: https://{names.endpoint_name(NEW)}:6443\n" in proxy
-    copy.await_pool(POOL, 1, JOINED_SECONDS)
+    await_worker(copy)
 
 
 @pytest.mark.long
@@ -153,5 +160,5 @@ def test_a_webhook_that_blocks_its_own_pod_is_named_with_the_command_that_frees_
     )
     copy.kubectl(*shlex.split(said.rpartition(named)[2].splitlines()[0]))
     await_guard(copy)
-    copy.await_pool(POOL, 1, JOINED_SECONDS)
+    await_worker(copy)
     await_addons(copy)

@@ -33,34 +33,34 @@ from activities.backup.health import BackupHealths
 from activities.backup.schedules import BackupSchedules
 from activities.create.addons import Addons
 from activities.create.first_master import Bootstrap
-from activities.create.index import Index
 from activities.create.infrastructure import Infrastructure
 from activities.create.machines import Machines
 from activities.create.manifests import Manifests
 from activities.create.objects import Kubernetes
-from activities.create.owners import Owners
 from activities.create.secrets import Secrets
 from activities.create.validation import Validation
 from activities.delete.bucket import BucketObjects
 from activities.delete.resources import CloudResources
+from activities.healing.crds import DefinitionSteps
+from activities.healing.steps import MachineSteps
+from activities.masters.master_set import MasterSets
 from activities.masters.steps import MasterSteps
 from activities.pools.steps import PoolSteps
-from activities.reconcile.definitions import DefinitionSteps
-from activities.reconcile.machine_steps import MachineSteps
-from activities.reconcile.master_set import MasterSets
 from activities.reconcile.reconcile import Reconcile
-from activities.reconcile.watch import Watch
 from activities.recovery.addons import RecoveryAddons
 from activities.recovery.endpoint import RecoveryEndpoint
 from activities.recovery.identity import RecoveryIdentity
-from activities.recovery.last_look import LastLook
 from activities.recovery.masters import RecoveryMasters
 from activities.recovery.offers import RecoveryOffers
 from activities.recovery.old_machines import OldMachines
+from activities.recovery.preflight import LastLook
 from activities.recovery.sizes import RecoverySizes
 from activities.recovery.workers import RecoveryWorkers
+from activities.runtime.interceptor import ActivityInterceptor
+from activities.store.index import Index
+from activities.store.owners import Owners
 from activities.support.clients import Clients, ConfiguredClients
-from activities.support.interceptor import ActivityInterceptor
+from activities.watch.watch import Watch
 from wdrip import __version__, names
 from wdrip.build_id import build_id
 from wdrip.clients import temporal
@@ -73,11 +73,11 @@ from wdrip.clients.worker_deployment import (
 )
 from wdrip.clients.worker_keys import KeyWatch
 from wdrip.errors import PermanentError, WdripError
-from wdrip.leaving import leave
-from wdrip.models.provider_config import WdripConfig
+from wdrip.models.config.provider import WdripConfig
 from wdrip.names import Queue
-from wdrip.planning import features
-from wdrip.planning.rollout import Arrival, arrival, stranded_words, uses
+from wdrip.planning.rollout import features
+from wdrip.planning.rollout.plan import Arrival, arrival, stranded_words, uses
+from wdrip.process_exit import leave
 from workflows.backup.copy import CopyBackup
 from workflows.backup.verify import VerifyBackup
 from workflows.backup.workflow import Backup, ScheduledBackup

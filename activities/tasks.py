@@ -7,15 +7,21 @@ and newer than the index.
 
 from pydantic import AwareDatetime, BaseModel, ConfigDict
 
-from wdrip.models.addon import AddonHealth
-from wdrip.models.backup import BackupEntry
-from wdrip.models.cluster import ClusterKey, ClusterRecord, InfrastructureOutputs, MachineRecord, Versions
-from wdrip.models.cluster_config import Network
-from wdrip.models.decision import Act, QuorumLost, Wait
-from wdrip.models.memory import Attempt
+from wdrip.models.backup.index import BackupEntry
+from wdrip.models.base.text import Text
+from wdrip.models.cluster.record import (
+    ClusterKey,
+    ClusterRecord,
+    InfrastructureOutputs,
+    MachineRecord,
+    Versions,
+)
+from wdrip.models.config.cluster import Network
+from wdrip.models.observation.addon import AddonHealth
 from wdrip.models.package import PackageEntry
-from wdrip.models.recovery import RecoverRequest, RecoveryPlan, Stage
-from wdrip.models.text import Text
+from wdrip.models.reconcile.decision import Act, QuorumLost, Wait
+from wdrip.models.reconcile.memory import Attempt
+from wdrip.models.recovery.plan import RecoverRequest, RecoveryPlan, Stage
 
 
 class _Task(BaseModel):

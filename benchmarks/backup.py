@@ -10,7 +10,7 @@ import oss2
 
 from benchmarks.clusters import Row, running
 from tests.e2e.kept import NAME, Kept
-from wdrip.models.provider_config import Provider
+from wdrip.models.config.provider import Provider
 
 _RUNS = 3
 _GIGABYTE = 1024

@@ -25,10 +25,10 @@ from typing import Any
 
 from temporalio import activity
 
-from activities.reconcile.following import Following
 from activities.reconcile.reconcile import Reconcile
 from activities.reconcile.tasks import Pass, PassTask
 from activities.tasks import StepResult, StepTask
+from activities.watch.streams import Following
 from benchmarks.kubelets import LEASE_SECONDS, Crowd
 from tests.activities.masters.test_steps import report
 from tests.activities.scripted import ScriptedCloud
@@ -40,19 +40,19 @@ from wdrip.clients.cluster_stream import ClusterStream
 from wdrip.clients.kubernetes import ADMINISTRATORS, ClusterApi
 from wdrip.clients.ros import Stack
 from wdrip.errors import WdripError
-from wdrip.leaving import leave
-from wdrip.models.backup_health import BackupHealth
-from wdrip.models.cluster import ClusterKey, ClusterRecord, Phase, Versions
-from wdrip.models.resources import (
+from wdrip.models.api.resources import (
     DEFAULT_NODE_POOL,
     default_node_pool,
     master_set,
     master_set_definition,
     node_pool_definition,
 )
+from wdrip.models.backup.health import BackupHealth
+from wdrip.models.cluster.record import ClusterKey, ClusterRecord, Phase, Versions
 from wdrip.package import NEWEST_VERSION
 from wdrip.package.extract import extract_control_plane
 from wdrip.package.versions import companions
+from wdrip.process_exit import leave
 from wdrip.security import pki
 from wdrip.security.bundle import SecretsBundle
 from wdrip.security.sealing import load_key, seal

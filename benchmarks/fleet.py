@@ -36,11 +36,11 @@ from temporalio.contrib.pydantic import pydantic_data_converter
 from temporalio.runtime import PrometheusConfig, Runtime, TelemetryConfig
 
 from activities.backup.schedules import BackupSchedules
-from activities.reconcile.following import Following
-from activities.reconcile.kept_streams import KeptStreams
-from activities.reconcile.pace import Pace
-from activities.reconcile.watch import next_change
 from activities.tasks import Change, WatchTask
+from activities.watch.rate_limit import Pace
+from activities.watch.stream_cache import KeptStreams
+from activities.watch.streams import Following
+from activities.watch.watch import next_change
 from tests.activities.kept import kept
 from tests.temporal_server import temporal_server
 from tests.world.activities import VERSIONS, SimulatedActivities
@@ -51,9 +51,9 @@ from tests.world.stage import Stage
 from wdrip import names
 from wdrip.clients.cluster_stream import ClusterStream
 from wdrip.clients.kubernetes import MASTER_SETS, NODE_POOLS, NODES
-from wdrip.leaving import leave
-from wdrip.models.cluster import ClusterKey, ClusterRecord, Phase
+from wdrip.models.cluster.record import ClusterKey, ClusterRecord, Phase
 from wdrip.planning.backup.schedule import backup_spec
+from wdrip.process_exit import leave
 from wdrip.security import pki
 from wdrip.security.bundle import SecretsBundle
 from worker import allow_many_clusters, running_workers

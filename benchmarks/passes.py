@@ -26,10 +26,10 @@ from tests.world.sized import (
     pass_bytes,
 )
 from tests.world.stage import Stage
-from wdrip.models.cluster import Phase
-from wdrip.models.memory import Memory
+from wdrip.models.cluster.record import Phase
+from wdrip.models.reconcile.memory import Memory
 from wdrip.planning.decide import decide
-from wdrip.planning.symptoms import refreshed
+from wdrip.planning.healing.symptoms import refreshed
 from worker import WORKFLOWS
 
 Row = tuple[str, float, float, str]

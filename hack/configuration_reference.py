@@ -5,8 +5,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from wdrip.models.cluster_config import ClusterConfig
-from wdrip.models.provider_config import ConfigFile
+from wdrip.models.config.cluster import ClusterConfig
+from wdrip.models.config.provider import ConfigFile
 
 Schema = dict[str, Any]
 

@@ -10,14 +10,14 @@ import click
 from starters.options import cluster_name, in_context
 from starters.run import DONE, FAILED, run
 from wdrip.errors import PermanentError, WdripError
-from wdrip.leaving import leave
+from wdrip.process_exit import leave
 
 if TYPE_CHECKING:
     from temporalio.client import Client
 
-    from starters.client.keeping import Keeping
-    from wdrip.models.cluster import ClusterRecord
-    from wdrip.models.provider_config import Provider
+    from starters.client.management import Keeping
+    from wdrip.models.cluster.record import ClusterRecord
+    from wdrip.models.config.provider import Provider
 
 _AT_ONCE = 20
 """Clusters that are adopted at the same time: their first passes load the worker."""
@@ -43,13 +43,13 @@ def command(name: str | None, every: bool, take_over: bool) -> int:
 
 
 async def _adopt(name: str | None, take_over: bool) -> int:
-    from starters.client.keeping import look, remedy_for
+    from starters.client.management import look, remedy_for
     from starters.client.session import NO_CLUSTERS, list_records, load_config, open_bucket, require_record
     from starters.client.temporal import require_worker
     from starters.log import log
     from wdrip.clients.temporal import connect
     from wdrip.clients.workflow_service import Service
-    from wdrip.models.cluster import Phase
+    from wdrip.models.cluster.record import Phase
 
     config = load_config()
     provider = config.provider()
@@ -91,7 +91,7 @@ async def _keep(client: "Client", provider: "Provider", record: "ClusterRecord",
     """The result, in words. Raises WdripError when the cluster is not kept now."""
     from starters.client.cluster import request_adopt
     from starters.client.session import ref_of
-    from wdrip.models.cluster import AdoptRequest, Phase
+    from wdrip.models.cluster.record import AdoptRequest, Phase
 
     ref = ref_of(provider, record)
     request = AdoptRequest(take_over=take_over, requested_by=getpass.getuser(), **dict(ref))

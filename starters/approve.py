@@ -10,7 +10,7 @@ from starters.options import cluster_name, in_context, output, waits
 from starters.run import DONE, run
 from starters.view.documents import TABLES
 from wdrip.errors import InvalidInput
-from wdrip.leaving import leave
+from wdrip.process_exit import leave
 
 
 @click.command(name="approve")
@@ -42,7 +42,7 @@ async def _approve(name: str, yes: bool, allow_shared: bool, wait: bool, output:
     from starters.view.offers import consents, show
     from starters.view.stack_resources import StackResources
     from wdrip.clients.temporal import connect
-    from wdrip.models.recovery import ApproveRequest
+    from wdrip.models.recovery.plan import ApproveRequest
 
     config = load_config()
     provider = config.provider()

@@ -12,13 +12,13 @@ from starters.options import backup_date, cluster_name, complete_names, in_conte
 from starters.run import DONE, run
 from starters.suggestions import nearest, unknown
 from starters.view.documents import TABLES, document
-from wdrip.leaving import leave
+from wdrip.process_exit import leave
 
 if TYPE_CHECKING:
     from temporalio.client import Client
 
-    from wdrip.models.backup import BackupEntry
-    from wdrip.models.backup_request import OwnedRef
+    from wdrip.models.backup.index import BackupEntry
+    from wdrip.models.backup.requests import OwnedRef
 
 
 _ARGUMENT = "wdrip.backup"
@@ -102,7 +102,7 @@ def policy(name: str, changes: tuple[str, ...], output: str) -> int:
     from starters.client.settings import changed, configure, requested_policy
     from starters.view.backups import policy_table, warn_of_settings
     from wdrip.clients.second_copies import require_second_bucket, second_bucket
-    from wdrip.models.settings import Settings
+    from wdrip.models.cluster.settings import Settings
 
     provider = load_config().provider()
     record = require_record(open_bucket(provider), name)
@@ -161,7 +161,7 @@ def download_command(name: str, date: str, path: str, config_path: str | None) -
 async def _back_up(name: str, wait: bool, output: str) -> int:
     from starters.client.backup import begin_backup, request_backup
     from starters.log import log
-    from wdrip.models.backup_request import BackupRequest
+    from wdrip.models.backup.requests import BackupRequest
 
     client, ref = await _reached(name)
     log(f"take a backup of cluster [{name}]")
@@ -179,7 +179,7 @@ async def _verify(name: str, date: str, output: str) -> int:
     from starters.log import log
     from starters.view.backups import verdict_line
     from wdrip.errors import PermanentError
-    from wdrip.models.backup_request import VerifyRequest
+    from wdrip.models.backup.requests import VerifyRequest
 
     client, ref = await _reached(name, date)
     log(f"restore {f'backup [{date}]' if date else 'the newest backup'} of cluster [{name}] as a drill")
@@ -209,12 +209,12 @@ async def _reached(name: str, date: str = "") -> "tuple[Client, OwnedRef]":
 
     Raises InvalidInput when there is no such cluster, it does not run, or it has no backup of that date.
     """
-    from starters.client.keeping import is_open, workflow_status
+    from starters.client.management import is_open, workflow_status
     from starters.client.session import load_config, open_bucket, ref_of, require_running
     from starters.client.temporal import require_worker, rpc_errors_in_words
     from starters.view.backups import require_backup
     from wdrip.clients.temporal import connect
-    from wdrip.models.backup_request import OwnedRef
+    from wdrip.models.backup.requests import OwnedRef
 
     config = load_config()
     provider = config.provider()

@@ -12,7 +12,7 @@ import click
 from starters.options import in_context
 from starters.run import DONE, run
 from wdrip.errors import InvalidInput
-from wdrip.models.optional_addon import OPTIONAL_ADDONS
+from wdrip.models.config.optional_addon import OPTIONAL_ADDONS
 
 if TYPE_CHECKING:
     from wdrip.clients.oss import Bucket

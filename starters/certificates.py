@@ -8,7 +8,7 @@ import click
 
 from starters.options import cluster_name, in_context
 from starters.run import DONE, run
-from wdrip.leaving import leave
+from wdrip.process_exit import leave
 
 
 @click.group(name="certificates")
@@ -26,7 +26,7 @@ def renew(name: str) -> int:
     """Renew them now, one master at a time: its API server restarts while another one serves."""
     from starters.client.settings import configure
     from starters.log import log
-    from wdrip.models.settings import Settings
+    from wdrip.models.cluster.settings import Settings
 
     asyncio.run(configure(name, Settings(certificates_after=datetime.now(UTC))))
     log(f"watch it with command:  [ wdrip watch --name {name} ]")

@@ -13,7 +13,7 @@ from starters.run import run
 from starters.suggestions import nearest, unknown
 from starters.verbs import USUAL_WORDS, VERBS
 from wdrip import __version__
-from wdrip.leaving import leave
+from wdrip.process_exit import leave
 
 BANNER = r"""
             _         _

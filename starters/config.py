@@ -61,7 +61,7 @@ def use_context(name: str) -> None:
     from starters.client.session import load_config
     from starters.local.access import make_current
     from starters.log import log
-    from wdrip.models.provider_config import ENV_CONTEXT
+    from wdrip.models.config.provider import ENV_CONTEXT
 
     config = load_config()
     known = [each.name for each in config.file.contexts]

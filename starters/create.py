@@ -14,12 +14,12 @@ import click
 from starters.options import in_context, waits
 from starters.run import DONE, run
 from wdrip.errors import WdripError
-from wdrip.leaving import leave
+from wdrip.process_exit import leave
 
 if TYPE_CHECKING:
     from wdrip.clients.oss import Bucket
-    from wdrip.models.cluster_config import ClusterConfig
-    from wdrip.models.provider_config import Provider, WdripConfig
+    from wdrip.models.config.cluster import ClusterConfig
+    from wdrip.models.config.provider import Provider, WdripConfig
 
 
 @click.command(name="create")
@@ -36,7 +36,7 @@ def command(config_file: Path, wait: bool, keep_on_failure: bool) -> int:
     """Create a Kubernetes cluster with one master; returns when the request is accepted."""
     from starters.client.session import load_config
     from starters.log import log
-    from wdrip.models.cluster_config import ClusterConfig
+    from wdrip.models.config.cluster import ClusterConfig
 
     config = load_config()
     provider = config.provider()
@@ -62,8 +62,8 @@ async def _create(
     from starters.view.follow import follow
     from starters.view.stack_resources import StackResources
     from wdrip.clients.temporal import connect
-    from wdrip.models.cluster import CreateRequest
-    from wdrip.models.cluster_ref import ClusterRef
+    from wdrip.models.cluster.record import CreateRequest
+    from wdrip.models.cluster.reference import ClusterRef
 
     client = await connect(config)
     await require_worker(client)
@@ -189,7 +189,7 @@ class _Sealed:
 
 def _manifests(cluster: "ClusterConfig", folder: Path) -> bytes | None:
     """The manifests that the configuration names, packed; None when it names none."""
-    from wdrip.models.manifests import packed, read_manifests
+    from wdrip.models.config.manifests import packed, read_manifests
 
     files = [(f"addons.manifests[{number}]", name) for number, name in enumerate(cluster.addons.manifests)]
     found = [
@@ -200,8 +200,8 @@ def _manifests(cluster: "ClusterConfig", folder: Path) -> bytes | None:
 
 def _with_audit_policy(cluster: "ClusterConfig", folder: Path) -> "ClusterConfig":
     """The configuration with the audit policy itself in place of its file's name."""
-    from wdrip.models.audit_policy import AuditPolicy
-    from wdrip.models.reading import read_yaml
+    from wdrip.models.base.parsing import read_yaml
+    from wdrip.models.config.audit_policy import AuditPolicy
 
     file = cluster.kubernetes.audit_policy_file
     if file is None:

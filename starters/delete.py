@@ -11,10 +11,10 @@ import click
 from starters.options import cluster_name, in_context, waits
 from starters.run import DONE, run
 from wdrip.errors import InvalidInput
-from wdrip.leaving import leave
+from wdrip.process_exit import leave
 
 if TYPE_CHECKING:
-    from wdrip.models.cluster_ref import ClusterRef
+    from wdrip.models.cluster.reference import ClusterRef
 
 
 @click.command(name="delete")
@@ -55,7 +55,7 @@ async def _delete(name: str, force: bool, delete_backups: bool, wait: bool, yes:
     from starters.view.follow import follow
     from starters.view.stack_resources import StackResources
     from wdrip.clients.temporal import connect
-    from wdrip.models.cluster import DeleteRequest
+    from wdrip.models.cluster.record import DeleteRequest
 
     config = load_config()
     provider = config.provider()

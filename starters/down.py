@@ -11,7 +11,7 @@ from starters.run import run
 from starters.terminal import folded
 from starters.up import local_stack
 from wdrip.errors import InvalidInput, WdripError
-from wdrip.leaving import leave
+from wdrip.process_exit import leave
 
 
 @click.command(name="down")
@@ -45,7 +45,7 @@ def _confirmed(stack: LocalStack) -> bool:
 def _clusters(stack: LocalStack) -> str:
     """What a person would lose, in words."""
     from starters.client.session import backed_up_names, cluster_names, open_bucket
-    from wdrip.models.provider_config import WdripConfig
+    from wdrip.models.config.provider import WdripConfig
 
     try:
         config = WdripConfig.load({"WDRIP_CONFIG": str(stack.config), "WDRIP_CONTEXT": stack.name})

@@ -25,14 +25,14 @@ from starters.view.documents import TABLES, document, listing
 from starters.view.tables import table
 from wdrip import names
 from wdrip.errors import InvalidInput, PermanentError, WdripError
-from wdrip.leaving import leave
-from wdrip.models.cluster import ClusterRecord, Phase
-from wdrip.models.provider_config import Provider, WdripConfig
-from wdrip.models.version import numbers
+from wdrip.models.base.version import numbers
+from wdrip.models.cluster.record import ClusterRecord, Phase
+from wdrip.models.config.provider import Provider, WdripConfig
+from wdrip.process_exit import leave
 from wdrip.security.holder import Holder
 
 if TYPE_CHECKING:
-    from starters.client.keeping import Keeping
+    from starters.client.management import Keeping
     from wdrip.clients.oss import Bucket
     from wdrip.models.package import PackageIndex
 
@@ -198,7 +198,7 @@ def _look_whether_kept(
         return {}
     import asyncio
 
-    from starters.client.keeping import look, owner_elsewhere, service_or_why
+    from starters.client.management import look, owner_elsewhere, service_or_why
 
     async def look_at_all() -> "Mapping[str, Keeping]":
         return await look(await service_or_why(config), records, partial(owner_elsewhere, config, bucket))
@@ -268,7 +268,7 @@ def _show_etcd(config: WdripConfig, provider: Provider, name: str | None, output
     from starters.client.last_seen import last_seen, read_memory
     from starters.view.ages import remembered
     from starters.view.etcd import member_items, member_table
-    from wdrip.models.memory import Memory
+    from wdrip.models.reconcile.memory import Memory
 
     bucket = open_bucket(provider)
     record = require_record(bucket, name)
@@ -291,7 +291,7 @@ def _show_etcd(config: WdripConfig, provider: Provider, name: str | None, output
 def _show_packages(provider: Provider, name: str | None, output: str) -> None:
     if name is not None:
         raise InvalidInput("--name", "packages belong to no cluster", "leave it out")
-    from activities.support.packages import read_index
+    from activities.store.packages import read_index
 
     index = read_index(open_bucket(provider))
     if output in TABLES:

@@ -16,13 +16,13 @@ from starters.log import log
 from starters.options import in_context, output
 from starters.run import DONE, FAILED, run, say
 from wdrip.errors import InvalidInput, PermanentError, WdripError
-from wdrip.leaving import leave
+from wdrip.process_exit import leave
 
 if TYPE_CHECKING:
     from wdrip.clients.key_rotation import Resealed
     from wdrip.clients.oss import Bucket
+    from wdrip.models.config.provider import Provider, WdripConfig
     from wdrip.models.keys import KeyIndex
-    from wdrip.models.provider_config import Provider, WdripConfig
 
 _MAX_LINES = 10
 """Objects that are named one by one."""
@@ -183,8 +183,8 @@ def verify(file: str) -> int:
     from wdrip.clients.key_verification import verify_keys
     from wdrip.clients.master_key import active_key, bucket_keys
     from wdrip.clients.second_copies import second_bucket
+    from wdrip.models.config.provider import permission_warnings
     from wdrip.models.keys import KeyState
-    from wdrip.models.provider_config import permission_warnings
     from wdrip.security.key_file import MAX_FILE_BYTES, parse_keys, read_keys
 
     _, provider, bucket = _open()

@@ -8,7 +8,7 @@ from starters.options import complete_names, in_context, one_name, output
 from starters.run import DONE, run
 from starters.view.documents import TABLES, listing
 from wdrip.errors import InvalidInput
-from wdrip.leaving import leave
+from wdrip.process_exit import leave
 
 
 @click.command(name="logs")

@@ -10,13 +10,13 @@ import click
 from starters.options import cluster_name, in_context
 from starters.run import DONE, FAILED, run
 from wdrip.errors import InvalidInput, WdripError
-from wdrip.leaving import leave
+from wdrip.process_exit import leave
 
 if TYPE_CHECKING:
     from temporalio.client import Client
 
-    from wdrip.models.cluster import ClusterRecord
-    from wdrip.models.cluster_ref import ClusterRef
+    from wdrip.models.cluster.record import ClusterRecord
+    from wdrip.models.cluster.reference import ClusterRef
 
 
 @click.command(name="migrate")
@@ -37,7 +37,7 @@ async def _migrate(name: str | None) -> int:
     from starters.client.temporal import require_worker, rpc_errors_in_words
     from starters.log import log
     from wdrip.clients.temporal import connect
-    from wdrip.models.cluster_ref import ClusterRef
+    from wdrip.models.cluster.reference import ClusterRef
 
     config = load_config()
     client = await connect(config)
@@ -98,10 +98,10 @@ async def _bring_over(
     from temporalio.service import RPCError, RPCStatusCode
 
     from starters.client.cluster import WORKFLOW, require_same
-    from starters.client.former import former_state
+    from starters.client.legacy_state import former_state
     from wdrip import names
     from wdrip.errors import PermanentError
-    from wdrip.models.cluster import Phase
+    from wdrip.models.cluster.record import Phase
 
     handle = client.get_workflow_handle(names.cluster_workflow_id(cluster))
     try:
@@ -142,7 +142,7 @@ async def _bring_over(
 def _without_workflow(cluster: str, record: "ClusterRecord | None", status: int | None) -> str:
     """The result when there is nothing to migrate. Raises PermanentError, with the remedy, when the cluster
     needs a workflow."""
-    from starters.client.keeping import needs_workflow, unkept
+    from starters.client.management import needs_workflow, unkept
     from wdrip.errors import PermanentError
 
     if record is not None and needs_workflow(record.phase):

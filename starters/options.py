@@ -132,7 +132,7 @@ def complete_contexts(
     del context, parameter
 
     def found() -> list[str]:
-        from wdrip.models.provider_config import WdripConfig
+        from wdrip.models.config.provider import WdripConfig
 
         return [each.name for each in WdripConfig.load().file.contexts]
 
@@ -147,7 +147,7 @@ def complete_names(
 
     def found() -> list[str]:
         from starters.client.session import cluster_names, open_bucket
-        from wdrip.models.provider_config import WdripConfig
+        from wdrip.models.config.provider import WdripConfig
 
         config = WdripConfig.load(context=context.meta.get(CONTEXT))
         return cluster_names(open_bucket(config.provider()))
@@ -164,7 +164,7 @@ def complete_dates(
     def found() -> list[str]:
         from starters.client.session import open_bucket
         from wdrip.clients.backup_store import BackupStore
-        from wdrip.models.provider_config import WdripConfig
+        from wdrip.models.config.provider import WdripConfig
 
         given = context.params
         name = given.get("source") or given.get("name") or given.get("argument")

@@ -7,7 +7,7 @@ import click
 
 from starters.options import cluster_name, in_context
 from starters.run import DONE, run
-from wdrip.leaving import leave
+from wdrip.process_exit import leave
 
 
 @click.command(name="protect")
@@ -18,7 +18,7 @@ def command(name: str, off: bool) -> int:
     """Reject `wdrip delete` and `wdrip recover -f` for this cluster, until `--off`."""
     from starters.client.settings import configure
     from starters.log import log
-    from wdrip.models.settings import Settings
+    from wdrip.models.cluster.settings import Settings
 
     asyncio.run(configure(name, Settings(deletion_protection=not off)))
     log(f"cluster {name} is {'no longer ' if off else ''}protected from deletion")

@@ -11,10 +11,10 @@ from starters.options import cluster_name, complete_dates, complete_names, in_co
 from starters.run import DONE, run
 from starters.view.documents import TABLES
 from wdrip.errors import InvalidInput
-from wdrip.leaving import leave
+from wdrip.process_exit import leave
 
 if TYPE_CHECKING:
-    from wdrip.models.recovery import RecoverRequest
+    from wdrip.models.recovery.plan import RecoverRequest
 
 
 @click.command(name="recover")
@@ -90,7 +90,7 @@ async def _recover(name: str, request: "RecoverRequest", wait: bool, output: str
     from starters.view.offers import consents, show
     from starters.view.stack_resources import StackResources
     from wdrip.clients.temporal import connect
-    from wdrip.models.recovery import ApproveRequest, WithdrawRequest
+    from wdrip.models.recovery.plan import ApproveRequest, WithdrawRequest
 
     config = load_config()
     provider = config.provider()
@@ -132,7 +132,7 @@ async def _recover(name: str, request: "RecoverRequest", wait: bool, output: str
 def _request(source: str, date: str | None, sizes: str, yes: bool, allow_shared: bool) -> "RecoverRequest":
     from pydantic import ValidationError
 
-    from wdrip.models.recovery import RecoverRequest, SizesChoice
+    from wdrip.models.recovery.plan import RecoverRequest, SizesChoice
 
     try:
         return RecoverRequest(

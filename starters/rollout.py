@@ -10,7 +10,7 @@ import click
 from starters.options import in_context, output
 from starters.run import DONE, FAILED, run
 from starters.view.documents import TABLES, listing
-from wdrip.leaving import leave
+from wdrip.process_exit import leave
 
 if TYPE_CHECKING:
     from temporalio.client import Client
@@ -155,7 +155,7 @@ async def _status(watch: bool, patience: float, output: str) -> int:
     from starters.client.rollout import look
     from starters.view.versions import version_contents, versions_table
     from wdrip.errors import PermanentError
-    from wdrip.planning.rollout import is_settled
+    from wdrip.planning.rollout.plan import is_settled
 
     client = await _connected()
     deadline = asyncio.get_running_loop().time() + patience

@@ -9,7 +9,7 @@ import click
 from starters.options import cluster_name, in_context, waits
 from starters.run import DONE, run
 from wdrip.errors import InvalidInput
-from wdrip.leaving import leave
+from wdrip.process_exit import leave
 
 
 @click.command(name="scale")
@@ -30,7 +30,7 @@ def command(name: str, target: int, wait: bool) -> int:
 
     Returns when the request is accepted. Masters are added and removed one at a time.
     """
-    from wdrip.models.masters_target import judge_target
+    from wdrip.models.reconcile.masters_target import judge_target
 
     verdict = judge_target(target)
     if not verdict.accepted:
@@ -47,7 +47,7 @@ async def _scale(name: str, target: int, wait: bool) -> int:
     from starters.view.follow import follow
     from starters.view.stack_resources import StackResources
     from wdrip.clients.temporal import connect
-    from wdrip.models.cluster import ScaleRequest
+    from wdrip.models.cluster.record import ScaleRequest
 
     config = load_config()
     provider = config.provider()

@@ -15,8 +15,8 @@ def command(file: str) -> None:
     """Print the JSON Schema of a cluster's config.yaml (`cluster`) or of ~/.wdrip/config (`config`)."""
     from pydantic import BaseModel
 
-    from wdrip.models.cluster_config import ClusterConfig
-    from wdrip.models.provider_config import ConfigFile
+    from wdrip.models.config.cluster import ClusterConfig
+    from wdrip.models.config.provider import ConfigFile
 
     model: type[BaseModel] = ClusterConfig if file == "cluster" else ConfigFile
     print(json.dumps(model.model_json_schema(by_alias=True), indent=2))

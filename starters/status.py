@@ -10,11 +10,11 @@ from starters.options import cluster_name, in_context, output
 from starters.run import DONE, FAILED, NOT_YET, run, say
 from starters.view.documents import TABLES, document, listing
 from wdrip.errors import InvalidInput, PermanentError, TemporaryError
-from wdrip.leaving import leave
+from wdrip.process_exit import leave
 
 if TYPE_CHECKING:
     from starters.client.cluster_status import ClusterStatus
-    from wdrip.models.provider_config import WdripConfig
+    from wdrip.models.config.provider import WdripConfig
 
 _PAUSE_SECONDS = 2.0
 
@@ -105,7 +105,7 @@ async def _awaited(config: "WdripConfig", name: str, seconds: float) -> "Cluster
     seconds."""
     from starters.client.cluster_status import ClusterHealth, one_status
     from starters.log import log
-    from wdrip.models.cluster import Phase
+    from wdrip.models.cluster.record import Phase
 
     clock = asyncio.get_running_loop().time
     deadline, warned = clock() + seconds, False

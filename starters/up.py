@@ -8,7 +8,7 @@ import click
 
 from starters.local.stack import DEFAULT_STATE, LocalStack
 from starters.run import run
-from wdrip.leaving import leave
+from wdrip.process_exit import leave
 
 
 @click.command(name="up")

@@ -8,7 +8,7 @@ import click
 from starters.options import cluster_name, in_context, output
 from starters.run import run
 from wdrip.errors import PermanentError
-from wdrip.leaving import leave
+from wdrip.process_exit import leave
 
 
 @click.command(name="watch")
@@ -28,7 +28,7 @@ def command(name: str, forever: bool, output: str) -> int:
 
 async def _watch(name: str, forever: bool, *, documents: bool) -> int:
     from starters.client.cluster import expected
-    from starters.client.keeping import needs_workflow, unkept, workflow_status
+    from starters.client.management import needs_workflow, unkept, workflow_status
     from starters.client.session import find_record, load_config, open_bucket
     from starters.client.temporal import require_worker, rpc_errors_in_words
     from starters.view.follow import follow

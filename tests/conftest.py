@@ -5,7 +5,7 @@ from hypothesis import settings
 
 from tests.abandoned import remove_abandoned
 from tests.streams import pytest_xdist_make_scheduler
-from wdrip.leaving import leave
+from wdrip.process_exit import leave
 
 __all__ = ["pytest_xdist_make_scheduler"]
 

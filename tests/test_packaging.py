@@ -30,7 +30,7 @@ def _pinned(file: str) -> dict[str, Version]:
     [(PROJECT["dependencies"], "runtime.txt"), (PROJECT["optional-dependencies"]["local"], "dev.txt")],
     ids=["wdrip", "local"],
 )
-def test_u8_each_dependency_has_a_range_that_holds_the_tested_version(
+def test_each_dependency_has_a_range_that_holds_the_tested_version(
     requirements: list[str], file: str
 ) -> None:
     pinned = _pinned(file)
@@ -39,7 +39,7 @@ def test_u8_each_dependency_has_a_range_that_holds_the_tested_version(
         assert pinned[each.name] in each.specifier, each
 
 
-def test_u8_the_wheel_has_the_command_the_local_cloud_and_the_licence(tmp_path: Path) -> None:
+def test_the_wheel_has_the_command_the_local_cloud_and_the_licence(tmp_path: Path) -> None:
     source = tmp_path / "source"
     left_out = shutil.ignore_patterns(
         ".git", ".venv", "*.egg-info", "tests", "build", ".*cache*", "__pycache__"
@@ -60,7 +60,7 @@ def test_u8_the_wheel_has_the_command_the_local_cloud_and_the_licence(tmp_path: 
     assert "wdrip/nodes/scripts/lib/snapshot.sh" in files
 
 
-def test_u8_up_says_how_to_install_what_it_lacks(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+def test_up_says_how_to_install_what_it_lacks(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setattr(stack, "_MODULES", ("aiohttp", "no_such_module"))
     made = stack.LocalStack(tmp_path / "state", tmp_path / "config")
     with pytest.raises(PermanentError, match=r"no_such_module.*pip install 'wdrip\[local\]'"):
@@ -69,9 +69,9 @@ def test_u8_up_says_how_to_install_what_it_lacks(monkeypatch: pytest.MonkeyPatch
 
 
 @pytest.mark.parametrize("name", ["LICENSE", "CHANGELOG.md", "SECURITY.md", "CONTRIBUTING.md"])
-def test_u14_the_files_that_people_look_for_are_there(name: str) -> None:
+def test_the_files_that_people_look_for_are_there(name: str) -> None:
     assert (ROOT / name).read_text(encoding="utf-8").strip()
 
 
-def test_u14_the_changelog_has_this_version() -> None:
+def test_the_changelog_has_this_version() -> None:
     assert f"## {PROJECT['version']}\n" in (ROOT / "CHANGELOG.md").read_text(encoding="utf-8")

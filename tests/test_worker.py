@@ -29,8 +29,8 @@ from wdrip.build_id import build_id
 from wdrip.clients.ecs import CommandResult
 from wdrip.clients.worker_deployment import describe_deployment
 from wdrip.errors import PermanentError
-from wdrip.models.cluster import ClusterRecord, Phase
-from wdrip.models.log_reference import log_command
+from wdrip.models.base.log_reference import log_command
+from wdrip.models.cluster.record import ClusterRecord, Phase
 from wdrip.names import (
     METRIC_BACKUP_ALARMS,
     METRIC_LAST_GOOD_BACKUP,
@@ -154,7 +154,7 @@ async def test_no_history_tells_a_secret(stage: Stage, cloud: MemoryCloud) -> No
     assert "PRIVATE KEY" not in commands
 
 
-async def test_d3_the_log_of_a_failed_create_lies_where_its_reason_says(
+async def test_the_log_of_a_failed_create_lies_where_its_reason_says(
     stage: Stage, cloud: MemoryCloud, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     result = cloud.machines.command_result
@@ -304,7 +304,7 @@ async def test_a_namespace_without_search_attributes_is_refused_with_the_command
             await require_search_attributes(environment.client)
 
 
-async def test_u6_a_namespace_with_search_attributes_is_accepted_without_an_operator_service() -> None:
+async def test_a_namespace_with_search_attributes_is_accepted_without_an_operator_service() -> None:
     class Cloud(Client):
         @property
         def operator_service(self) -> Any:

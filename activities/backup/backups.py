@@ -6,24 +6,24 @@ from temporalio import activity
 
 from activities.backup.shared_resources import list_shared_resources
 from activities.backup.snapshots import Snapshots, Taken
-from activities.create.index import require_own_entry
+from activities.store.index import require_own_entry
+from activities.store.memory import read_memory
+from activities.store.records import read_record
 from activities.support import clock
 from activities.support.clients import Clients
-from activities.support.memory import read_memory
-from activities.support.records import read_record
 from activities.tasks import BackupTask
 from wdrip import names
 from wdrip.clients.backup_store import BackupStore
 from wdrip.clients.errors import ImmutableError
 from wdrip.clients.owners import find_owner
 from wdrip.errors import InvalidInput, PermanentError
-from wdrip.models.backup import BackupEntry, SecondCopy, Verdict, VerdictKind
-from wdrip.models.backup_request import BackupClaim, BackupRequest, OwnedRef, Retained, Sent
-from wdrip.models.cluster import ClusterKey, ClusterRecord, Phase
-from wdrip.models.cluster_refs import mismatch
-from wdrip.models.memory import Memory
-from wdrip.models.observation import MachineState
-from wdrip.models.stored import read_stored
+from wdrip.models.backup.index import BackupEntry, SecondCopy, Verdict, VerdictKind
+from wdrip.models.backup.requests import BackupClaim, BackupRequest, OwnedRef, Retained, Sent
+from wdrip.models.base.stored import read_stored
+from wdrip.models.cluster.identity import mismatch
+from wdrip.models.cluster.record import ClusterKey, ClusterRecord, Phase
+from wdrip.models.observation.cluster import MachineState
+from wdrip.models.reconcile.memory import Memory
 from wdrip.planning.backup.health import uncopied_since
 from wdrip.planning.backup.retention import retention
 from wdrip.planning.ownership import require_installation

@@ -11,10 +11,10 @@ from temporalio import activity
 from activities.backup.backups import retain
 from activities.backup.snapshots import URL_SECONDS, Snapshots
 from activities.machine.run_command import run_operation
+from activities.store.memory import read_memory
+from activities.store.records import read_record
 from activities.support import clock
 from activities.support.clients import Clients
-from activities.support.memory import read_memory
-from activities.support.records import read_record
 from activities.tasks import CopyTask
 from wdrip import names
 from wdrip.clients.backup_store import BackupStore
@@ -22,10 +22,10 @@ from wdrip.clients.errors import ImmutableError
 from wdrip.clients.oss import Bucket
 from wdrip.clients.secrets_lock import writing_secrets
 from wdrip.errors import PermanentError
-from wdrip.models.backup import BackupEntry
-from wdrip.models.backup_request import Retained
-from wdrip.models.cluster import ClusterKey, ClusterRecord
-from wdrip.models.observation import MachineState
+from wdrip.models.backup.index import BackupEntry
+from wdrip.models.backup.requests import Retained
+from wdrip.models.cluster.record import ClusterKey, ClusterRecord
+from wdrip.models.observation.cluster import MachineState
 from wdrip.nodes.backup_operations import PARTS_AHEAD, arrived_parts, copy_snapshot, parts_left
 
 

@@ -4,16 +4,16 @@ from temporalio import activity
 
 from activities.backup.backups import running_cluster
 from activities.backup.snapshots import Snapshots
+from activities.store.backup_source import bucket_of
+from activities.store.records import read_record
 from activities.support import clock
 from activities.support.clients import Clients
-from activities.support.readable import bucket_of
-from activities.support.records import read_record
 from activities.tasks import VerifyTask
 from wdrip.clients.backup_store import BackupStore
 from wdrip.errors import InvalidInput, PermanentError
-from wdrip.models.backup import BackupEntry, BackupIndex, Quality, Verdict, VerdictKind
-from wdrip.models.backup_request import BackupRequest, Verified
-from wdrip.models.cluster import ClusterRecord
+from wdrip.models.backup.index import BackupEntry, BackupIndex, Quality, Verdict, VerdictKind
+from wdrip.models.backup.requests import BackupRequest, Verified
+from wdrip.models.cluster.record import ClusterRecord
 from wdrip.planning.backup.schedule import drill_is_due
 from wdrip.security.redaction import redacted
 

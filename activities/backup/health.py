@@ -15,16 +15,16 @@ from temporalio.client import (
 from temporalio.exceptions import FailureError
 
 from activities.backup.schedules import find_attempt, find_schedule, is_current, is_left_paused
+from activities.store.records import read_record
 from activities.support import clock
 from activities.support.clients import Clients
-from activities.support.records import read_record
 from wdrip import names
 from wdrip.clients.backup_store import BackupStore
 from wdrip.clients.oss import Bucket
 from wdrip.errors import WdripError
-from wdrip.models.backup import BackupIndex
-from wdrip.models.backup_health import BackupDue, BackupHealth
-from wdrip.models.cluster import ClusterKey, ClusterRecord
+from wdrip.models.backup.health import BackupDue, BackupHealth
+from wdrip.models.backup.index import BackupIndex
+from wdrip.models.cluster.record import ClusterKey, ClusterRecord
 from wdrip.planning.backup.buckets import exposure
 from wdrip.planning.backup.health import backup_due, backup_health
 

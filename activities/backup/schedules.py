@@ -28,14 +28,14 @@ from temporalio.common import WorkflowIDReusePolicy
 from temporalio.exceptions import WorkflowAlreadyStartedError
 from temporalio.service import RPCError, RPCStatusCode
 
+from activities.store.records import read_record
 from activities.support.clients import Clients
-from activities.support.records import read_record
 from activities.tasks import RecoverTask
 from wdrip import names
 from wdrip.errors import PermanentError
-from wdrip.models.backup_request import MEMO_FIRST_BACKUP, BackupRequest
-from wdrip.models.cluster import ClusterKey, ClusterRecord
-from wdrip.models.cluster_refs import NAMESPACE_EACH
+from wdrip.models.backup.requests import MEMO_FIRST_BACKUP, BackupRequest
+from wdrip.models.cluster.identity import NAMESPACE_EACH
+from wdrip.models.cluster.record import ClusterKey, ClusterRecord
 from wdrip.planning.backup.schedule import backup_spec
 
 WORKFLOW = "ScheduledBackup"

@@ -4,13 +4,13 @@ import logging
 from collections.abc import Callable
 from functools import partial
 
+from activities.api.session import cluster_api
 from activities.support.clients import Clients
-from activities.support.cluster_api import cluster_api
 from activities.support.parallel import side_by_side
 from wdrip.clients.kubernetes import Json
 from wdrip.errors import WdripError
-from wdrip.models.cluster import ClusterRecord
-from wdrip.models.shared_resources import ObjectSample, SharedResources
+from wdrip.models.backup.shared_resources import ObjectSample, SharedResources
+from wdrip.models.cluster.record import ClusterRecord
 
 _log = logging.getLogger(__name__)
 

@@ -13,11 +13,11 @@ from wdrip.clients.ecs import EcsClient
 from wdrip.clients.errors import NotFoundError
 from wdrip.clients.oss import Bucket
 from wdrip.errors import PermanentError, TemporaryError
-from wdrip.models.backup import BackupEntry, ObjectFacts, SnapshotFacts, Verdict
-from wdrip.models.cluster import ClusterRecord
-from wdrip.models.members import Health
-from wdrip.models.memory import Memory
-from wdrip.models.observation import MachineState
+from wdrip.models.backup.index import BackupEntry, ObjectFacts, SnapshotFacts, Verdict
+from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.observation.cluster import MachineState
+from wdrip.models.reconcile.members import Health
+from wdrip.models.reconcile.memory import Memory
 from wdrip.nodes.backup_operations import (
     PARTS_AHEAD,
     PARTS_PER_COMMAND,
@@ -32,7 +32,7 @@ from wdrip.nodes.backup_operations import (
     verify_snapshot,
 )
 from wdrip.planning.backup.source import backup_source, surviving_source
-from wdrip.planning.quorum import has_quorum
+from wdrip.planning.etcd.quorum import has_quorum
 
 URL_SECONDS = 3600
 """How long a machine may use a URL: a part of 512 MiB at 1 MB/s needs nine minutes, and may be retried."""

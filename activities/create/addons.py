@@ -7,22 +7,22 @@ from typing import Any
 
 from temporalio import activity
 
+from activities.api.admission import find_blockage
+from activities.api.session import cluster_api
 from activities.machine.lookup import machines_in_service
 from activities.machine.run_command import looked_at
-from activities.support.admission import find_blockage
+from activities.store.records import read_record
+from activities.store.secrets import read_bundle
 from activities.support.clients import Clients
-from activities.support.cluster_api import cluster_api
-from activities.support.records import read_record
-from activities.support.secrets import read_bundle
 from activities.support.waiting import Look, pause, wait_for
 from activities.tasks import AddonsTask
 from wdrip import names
 from wdrip.clients import cluster_objects as objects
 from wdrip.clients.kubernetes import ClusterApi
 from wdrip.errors import PermanentError, TemporaryError, WdripError
-from wdrip.models.addon import AddonHealth, unknown
-from wdrip.models.cluster import ClusterRecord
-from wdrip.models.optional_addon import NETWORK_POLICY, OptionalAddon, with_packages
+from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.config.optional_addon import NETWORK_POLICY, OptionalAddon, with_packages
+from wdrip.models.observation.addon import AddonHealth, unknown
 from wdrip.nodes import operations
 from wdrip.planning.create import addons as planning
 from wdrip.planning.create.addons import DNS, PROXY, Trouble

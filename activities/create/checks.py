@@ -4,15 +4,15 @@ A person's own command asks first, so that a typo starts no workflow; the worker
 its own access.
 """
 
-from activities.support.packages import read_index, read_manifest
+from activities.store.packages import read_index, read_manifest
 from wdrip import names
 from wdrip.clients.ecs import EcsClient
 from wdrip.clients.errors import NotFoundError
 from wdrip.clients.oss import Bucket
 from wdrip.errors import InvalidInput
-from wdrip.models.cluster_config import ClusterConfig
+from wdrip.models.config.cluster import ClusterConfig
+from wdrip.models.config.provider import Provider
 from wdrip.models.package import PackageEntry
-from wdrip.models.provider_config import Provider
 from wdrip.planning.create import arguments, offers
 from wdrip.planning.create.optional_addons import require_addons
 from wdrip.planning.create.versions import Choice, choose_package

@@ -8,8 +8,8 @@ from activities.support.clients import Clients
 from activities.tasks import HandoverTask, InitTask, NodeTask
 from wdrip import names
 from wdrip.errors import TemporaryError, WdripError
-from wdrip.models.cluster import MachineRecord
-from wdrip.models.cluster_config import ClusterConfig
+from wdrip.models.cluster.record import MachineRecord
+from wdrip.models.config.cluster import ClusterConfig
 from wdrip.nodes import operations
 from wdrip.nodes.kubeadm import KubeadmInput, NodeIdentity, init_config
 from wdrip.nodes.operations import NodeOperation

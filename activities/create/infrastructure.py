@@ -12,7 +12,7 @@ from wdrip.clients.errors import AlreadyExistsError, NothingToChangeError
 from wdrip.clients.ros import RosClient, Stack
 from wdrip.errors import PermanentError
 from wdrip.infrastructure.template import outputs_of, stack_parameters, stack_template
-from wdrip.models.cluster import ClusterRecord, InfrastructureOutputs
+from wdrip.models.cluster.record import ClusterRecord, InfrastructureOutputs
 
 _LOOK_AT_STACK = "check the stack's events in the ROS console, then create the cluster again"
 

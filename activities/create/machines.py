@@ -6,7 +6,7 @@ from activities.machine.lookup import await_running, cluster_tags, recorded
 from activities.support.clients import Clients
 from activities.tasks import MachineTask, StartedMachine
 from wdrip import names
-from wdrip.models.cluster import MachineRecord
+from wdrip.models.cluster.record import MachineRecord
 
 
 class Machines:

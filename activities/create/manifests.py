@@ -5,14 +5,14 @@ from datetime import UTC, datetime
 
 from temporalio import activity
 
+from activities.api.session import cluster_api
 from activities.support.clients import Clients
-from activities.support.cluster_api import cluster_api
 from activities.support.waiting import Look, deadline, pause
 from activities.tasks import ManifestsTask
 from wdrip.clients.errors import NotFoundError
 from wdrip.clients.kubernetes import ClusterApi
 from wdrip.errors import PermanentError, TemporaryError
-from wdrip.models.manifests import Manifest, unpacked
+from wdrip.models.config.manifests import Manifest, unpacked
 from wdrip.security.sealing import load_key, unseal
 
 PATIENCE_SECONDS = 60.0

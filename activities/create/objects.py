@@ -2,13 +2,13 @@
 
 from temporalio import activity
 
+from activities.api.session import await_node, cluster_api
 from activities.support.clients import Clients
-from activities.support.cluster_api import await_node, cluster_api
 from activities.support.waiting import Look, wait_for
 from activities.tasks import NodeTask
 from wdrip.clients.kubernetes import ClusterApi
-from wdrip.models import resources
-from wdrip.models.cluster import ClusterRecord
+from wdrip.models.api import resources
+from wdrip.models.cluster.record import ClusterRecord
 
 
 class Kubernetes:

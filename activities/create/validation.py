@@ -13,9 +13,9 @@ from wdrip import names
 from wdrip.clients.ros import RosClient
 from wdrip.clients.second_copies import require_second_bucket
 from wdrip.errors import InvalidInput, UnreachableError
-from wdrip.models.cluster import CreateRequest, MachineRecord
-from wdrip.models.cluster_config import ClusterConfig
-from wdrip.models.provider_config import Provider
+from wdrip.models.cluster.record import CreateRequest, MachineRecord
+from wdrip.models.config.cluster import ClusterConfig
+from wdrip.models.config.provider import Provider
 from wdrip.nodes.kubeadm import init_config
 from wdrip.nodes.operations import launch
 from wdrip.nodes.recovery_operations import prepare_restored

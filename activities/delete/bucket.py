@@ -2,13 +2,13 @@
 
 from temporalio import activity
 
-from activities.create.index import is_own_entry, require_own_entry
+from activities.store.index import is_own_entry, require_own_entry
+from activities.store.logs import remove_logs
 from activities.support.clients import Clients
-from activities.support.logs import remove_logs
 from wdrip import names
 from wdrip.clients.owners import remove_owners
 from wdrip.clients.secrets_lock import writing_secrets
-from wdrip.models.cluster import ClusterRecord, Phase
+from wdrip.models.cluster.record import ClusterRecord, Phase
 
 
 class BucketObjects:

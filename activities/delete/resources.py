@@ -4,16 +4,16 @@ from contextlib import suppress
 
 from temporalio import activity
 
-from activities.create.index import reject_former_owner
 from activities.create.infrastructure import own_stack, why_failed
 from activities.machine.lookup import instances_of
+from activities.store.index import reject_former_owner
+from activities.store.records import read_record
 from activities.support.clients import Clients
-from activities.support.records import read_record
 from activities.support.waiting import Look, wait_for
 from wdrip import names
 from wdrip.clients.ecs import Instance
 from wdrip.errors import PermanentError, TemporaryError
-from wdrip.models.cluster import ClusterRecord
+from wdrip.models.cluster.record import ClusterRecord
 
 
 class CloudResources:

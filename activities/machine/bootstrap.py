@@ -8,13 +8,13 @@ import hashlib
 from uuid import uuid4
 
 from activities.machine.run_command import last_words, run_operation
+from activities.store.packages import package_of, read_index
+from activities.store.secrets import read_bundle
 from activities.support.clients import Clients
-from activities.support.packages import package_of, read_index
-from activities.support.secrets import read_bundle
 from activities.tasks import HandoverTask, NodeTask
 from wdrip import names
 from wdrip.errors import PermanentError
-from wdrip.models.cluster_config import ClusterConfig
+from wdrip.models.config.cluster import ClusterConfig
 from wdrip.nodes import operations
 from wdrip.nodes.api_server import api_server_files
 from wdrip.nodes.operations import NodeOperation

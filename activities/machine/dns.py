@@ -2,12 +2,12 @@
 
 from contextlib import suppress
 
+from activities.api.session import cluster_api
 from activities.support.clients import Clients
-from activities.support.cluster_api import cluster_api
 from wdrip.clients import cluster_objects as objects
 from wdrip.clients.kubernetes import SYSTEM
 from wdrip.errors import WdripError
-from wdrip.models.cluster import ClusterRecord
+from wdrip.models.cluster.record import ClusterRecord
 from wdrip.planning.create.addons import DNS, pod_to_move
 
 

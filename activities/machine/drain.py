@@ -11,10 +11,10 @@ from activities.support.waiting import Waiting, pause
 from wdrip.clients import cluster_objects as objects
 from wdrip.clients.kubernetes import ClusterApi
 from wdrip.errors import UnreachableError, WdripError
-from wdrip.models.node_pool import DrainPolicy
-from wdrip.models.refusal import find_refusal
-from wdrip.models.text import some
-from wdrip.models.workload import BudgetState, PodState
+from wdrip.models.api.node_pool import DrainPolicy
+from wdrip.models.base.text import some
+from wdrip.models.observation.refusal import find_refusal
+from wdrip.models.observation.workload import BudgetState, PodState
 from wdrip.planning.pools.drain import (
     DETACH_DEADLINE,
     DrainOutcome,

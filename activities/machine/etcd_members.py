@@ -10,9 +10,9 @@ from activities.support.parallel import side_by_side
 from wdrip import names
 from wdrip.clients.ecs import EcsClient
 from wdrip.errors import PermanentError, TemporaryError
-from wdrip.models.members import EtcdMember, Health
-from wdrip.models.memory import CertificateEnd
-from wdrip.models.observation import MachineState
+from wdrip.models.observation.cluster import MachineState
+from wdrip.models.reconcile.members import EtcdMember, Health
+from wdrip.models.reconcile.memory import CertificateEnd
 from wdrip.nodes.certificate_report import first_to_end
 from wdrip.nodes.etcd_operations import (
     compare_etcd_data,
@@ -22,8 +22,8 @@ from wdrip.nodes.etcd_operations import (
 )
 from wdrip.nodes.etcd_report import has_several_leaders, read_hashes, read_report
 from wdrip.nodes.operations import NodeOperation
-from wdrip.planning.etcd_data import differing
-from wdrip.planning.quorum import believed, disagreement_in_words, has_quorum, split_in_words
+from wdrip.planning.etcd.consistency import differing
+from wdrip.planning.etcd.quorum import believed, disagreement_in_words, has_quorum, split_in_words
 from wdrip.planning.topology import belongs
 
 LOOK_SECONDS = 20

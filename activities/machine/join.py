@@ -7,8 +7,8 @@ from activities.support.clients import Clients
 from activities.support.parallel import both, side_by_side
 from activities.tasks import HandoverTask, NodeTask
 from wdrip import names
-from wdrip.models.node_pool import NodePoolSpec
-from wdrip.models.workload import REGION, ZONE
+from wdrip.models.api.node_pool import NodePoolSpec
+from wdrip.models.observation.workload import REGION, ZONE
 from wdrip.nodes import operations
 from wdrip.nodes.kubeadm import JoinInput, NodeIdentity, join_config
 from wdrip.nodes.operations import NodeOperation

@@ -7,7 +7,7 @@ from activities.support.clients import Clients
 from wdrip import names
 from wdrip.errors import PermanentError
 from wdrip.infrastructure.template import outputs_of
-from wdrip.models.cluster import ClusterRecord, InfrastructureOutputs
+from wdrip.models.cluster.record import ClusterRecord, InfrastructureOutputs
 
 
 def read_outputs(clients: Clients, record: ClusterRecord) -> InfrastructureOutputs:

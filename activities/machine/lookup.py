@@ -8,8 +8,8 @@ from activities.support.waiting import Look, wait_for
 from wdrip import names
 from wdrip.clients.ecs import EcsClient, Instance
 from wdrip.errors import PermanentError, WdripError
-from wdrip.models.cluster import ClusterRecord, MachineRecord
-from wdrip.models.observation import MachineState, Sight
+from wdrip.models.cluster.record import ClusterRecord, MachineRecord
+from wdrip.models.observation.cluster import MachineState, Sight
 from wdrip.planning.evidence import LookUp
 
 STOPPED_SECONDS = 60

@@ -10,13 +10,13 @@ from uuid import uuid4
 
 from temporalio import activity
 
-from activities.support.logs import keep_log
+from activities.store.logs import keep_log
 from activities.support.waiting import FIRST_INTERVAL, Look, check_deadline, pause, wait_for
 from wdrip.clients.ecs import CommandResult, EcsClient
 from wdrip.clients.errors import ForbiddenError, QuotaExceededError, ThrottledError
 from wdrip.errors import PermanentError, TemporaryError, WdripError
-from wdrip.models.log_reference import QUOTE_BYTES, with_log
-from wdrip.models.text import within_bytes
+from wdrip.models.base.log_reference import QUOTE_BYTES, with_log
+from wdrip.models.base.text import within_bytes
 from wdrip.nodes.exit_codes import ExitCode
 from wdrip.nodes.operations import NodeOperation, launch
 from wdrip.security.redaction import redacted

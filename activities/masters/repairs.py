@@ -2,24 +2,24 @@
 
 from functools import partial
 
+from activities.api.session import cluster_api
 from activities.create.first_master import kubeadm_input
 from activities.machine.etcd_members import LOOK_SECONDS, MOST_ASKED_AT_ONCE
 from activities.machine.lookup import require_machine
 from activities.machine.run_command import DELIVERY, looked_at, run_operation
-from activities.reconcile.join_check import join_problems
-from activities.support.attempts import attempted_on
+from activities.observation.join_check import join_problems
+from activities.runtime.attempts import attempted_on
+from activities.runtime.step_activity import StepCall
 from activities.support.clients import Clients
-from activities.support.cluster_api import cluster_api
 from activities.support.parallel import side_by_side
-from activities.support.step_activity import StepCall
 from activities.tasks import StepResult
 from wdrip.clients.kubernetes import SYSTEM
 from wdrip.errors import PermanentError
-from wdrip.models.cluster import ClusterRecord, MachineRecord
-from wdrip.models.observation import LEADER_LEASES
+from wdrip.models.cluster.record import ClusterRecord, MachineRecord
+from wdrip.models.observation.cluster import LEADER_LEASES
 from wdrip.nodes import repair_operations as operations
 from wdrip.nodes.kubeadm import init_config
-from wdrip.planning.leases import NOT_ELECTED
+from wdrip.planning.healing.leases import NOT_ELECTED
 
 _CONFIG_MAP = f"ConfigMap {SYSTEM}/"
 

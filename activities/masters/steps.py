@@ -11,20 +11,20 @@ from activities.machine.launch import read_outputs, run_master
 from activities.machine.lookup import await_running, machines_in_service, require_machine
 from activities.machine.run_command import looked_at, run_operation
 from activities.masters import repairs
-from activities.support.attempts import attempted, attempted_on
+from activities.runtime.attempts import attempted, attempted_on
+from activities.runtime.step_activity import StepCall, step_activity
 from activities.support.clients import Clients
 from activities.support.load_balancer import put_behind
 from activities.support.parallel import side_by_side
-from activities.support.step_activity import StepCall, step_activity
 from activities.tasks import NodeTask, StepResult
 from wdrip import names
 from wdrip.clients.ecs import EcsClient
 from wdrip.errors import PermanentError
-from wdrip.models.memory import Attempt, Outcome
+from wdrip.models.reconcile.memory import Attempt, Outcome
 from wdrip.nodes import etcd_operations as etcd
 from wdrip.nodes.operations import leave_cluster
+from wdrip.planning.etcd.quorum import Change, ChangeKind, projection, voters
 from wdrip.planning.masters.scale import MOST_AT_ONCE
-from wdrip.planning.quorum import Change, ChangeKind, projection, voters
 
 _PROMOTION_SECONDS = 120
 """A learner is promoted once its revision has caught up; etcd's own check may lag a little."""

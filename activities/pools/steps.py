@@ -7,6 +7,8 @@ from functools import partial
 
 from temporalio import activity
 
+from activities.api.session import cluster_api
+from activities.healing.steps import MachineSteps
 from activities.machine.drain import drain, read_pods
 from activities.machine.lookup import (
     await_running,
@@ -15,17 +17,15 @@ from activities.machine.lookup import (
     find_machine,
     machines_in_service,
 )
-from activities.reconcile.machine_steps import MachineSteps
-from activities.reconcile.outlooks import choices_for
-from activities.reconcile.workload import read_api
+from activities.observation.pools import choices_for
+from activities.observation.workload import read_api
+from activities.runtime.attempts import attempt, attempted, attempted_on
+from activities.runtime.step_activity import StepCall, step_activity
+from activities.store.memory import read_memory
+from activities.store.records import read_record
 from activities.support import clock
-from activities.support.attempts import attempt, attempted, attempted_on
 from activities.support.clients import Clients
-from activities.support.cluster_api import cluster_api
-from activities.support.memory import read_memory
 from activities.support.parallel import side_by_side
-from activities.support.records import read_record
-from activities.support.step_activity import StepCall, step_activity
 from activities.tasks import StepResult
 from wdrip import names
 from wdrip.clients.cluster_objects import node_pool_state
@@ -34,13 +34,13 @@ from wdrip.clients.errors import OutOfStockError, QuotaExceededError, refusal_of
 from wdrip.clients.kubernetes import ClusterApi
 from wdrip.errors import PermanentError, TakenOverError, WdripError
 from wdrip.infrastructure.template import outputs_of
-from wdrip.models.cluster import InfrastructureOutputs
-from wdrip.models.decision import Launch
-from wdrip.models.members import Health
-from wdrip.models.memory import Attempt, Outcome, Resize, pool_group
-from wdrip.models.observation import ClusterObservation, MachineState, NodePoolState
-from wdrip.models.resources import POOL_FINALIZER
-from wdrip.models.step_kind import StepKind
+from wdrip.models.api.resources import POOL_FINALIZER
+from wdrip.models.cluster.record import InfrastructureOutputs
+from wdrip.models.observation.cluster import ClusterObservation, MachineState, NodePoolState
+from wdrip.models.reconcile.decision import Launch
+from wdrip.models.reconcile.members import Health
+from wdrip.models.reconcile.memory import Attempt, Outcome, Resize, pool_group
+from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.pools.autoscale import why_bound
 from wdrip.planning.pools.drain import DrainOutcome, DrainRound

@@ -5,19 +5,19 @@ from typing import Protocol
 from temporalio import activity
 from temporalio.exceptions import CancelledError
 
-from activities.create.index import kept_objects
-from activities.reconcile.observe import observe
+from activities.observation.cluster import observe
 from activities.reconcile.status import StatusTask, write_status
+from activities.store.index import kept_objects
+from activities.store.memory import Remembered, read_memory, write_memory
+from activities.store.records import DOCUMENTS, read_record
 from activities.support.clients import Clients
-from activities.support.memory import Remembered, read_memory, write_memory
-from activities.support.records import DOCUMENTS, read_record
 from wdrip import names
 from wdrip.errors import TemporaryError
-from wdrip.models.cluster import ClusterKey, ClusterRecord
-from wdrip.models.kept_memory import KeptMemory
-from wdrip.models.kept_objects import KeptObjects
-from wdrip.models.memory import Memory
-from wdrip.models.observation import Observed
+from wdrip.models.api.stored_objects import KeptObjects
+from wdrip.models.cluster.record import ClusterKey, ClusterRecord
+from wdrip.models.observation.cluster import Observed
+from wdrip.models.reconcile.memory import Memory
+from wdrip.models.reconcile.stored_memory import KeptMemory
 
 
 class Access(Protocol):

@@ -1,7 +1,7 @@
 """Giving a running cluster the CRDs of this version."""
 
 from wdrip.clients.kubernetes import ClusterApi
-from wdrip.models import resources
+from wdrip.models.api import resources
 
 
 def upgrade_definitions(api: ClusterApi) -> None:

@@ -3,9 +3,9 @@
 from temporalio import activity
 
 from wdrip import names
-from wdrip.models.memory import Memory
-from wdrip.models.observation import ClusterObservation
-from wdrip.planning.etcd_space import LIMIT
+from wdrip.models.observation.cluster import ClusterObservation
+from wdrip.models.reconcile.memory import Memory
+from wdrip.planning.etcd.space import LIMIT
 
 
 def measure_etcd(cluster: str, observation: ClusterObservation, memory: Memory) -> None:

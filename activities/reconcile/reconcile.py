@@ -26,21 +26,23 @@ from activities.reconcile.tasks import (
     StepWatchTask,
 )
 from activities.reconcile.writes import IncompleteStatusError
+from activities.store.memory import Remembered
 from activities.support.clients import Clients
-from activities.support.memory import Remembered
 from activities.support.waiting import Waiting, pause
 from wdrip import names
 from wdrip.errors import TakenOverError, TemporaryError, WdripError
-from wdrip.models.cluster import ClusterKey, ClusterRecord, MachineRecord
-from wdrip.models.decision import Act, Decision, QuorumLost, Settled, Wait
-from wdrip.models.kept_memory import KeptMemory
-from wdrip.models.kept_objects import KeptObjects
-from wdrip.models.members import Health
-from wdrip.models.memory import Memory
-from wdrip.models.observation import ClusterObservation, Observed
-from wdrip.models.step_kind import StepKind
+from wdrip.models.api.stored_objects import KeptObjects
+from wdrip.models.cluster.record import ClusterKey, ClusterRecord, MachineRecord
+from wdrip.models.observation.cluster import ClusterObservation, Observed
+from wdrip.models.reconcile.decision import Act, Decision, QuorumLost, Settled, Wait
+from wdrip.models.reconcile.members import Health
+from wdrip.models.reconcile.memory import Memory
+from wdrip.models.reconcile.step_kind import StepKind
+from wdrip.models.reconcile.stored_memory import KeptMemory
 from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.decide import Verdict, decide
+from wdrip.planning.healing.problems import find_problems
+from wdrip.planning.healing.symptoms import of_workers, refreshed
 from wdrip.planning.obstacles import (
     may_hang,
     observed_obstacles,
@@ -51,9 +53,7 @@ from wdrip.planning.obstacles import (
 from wdrip.planning.pacing import after_step, released_by_waits, without_finished
 from wdrip.planning.pools.turns import gives_way
 from wdrip.planning.preemption import preempts
-from wdrip.planning.problems import find_problems
 from wdrip.planning.recovery.consent import end_of_loss
-from wdrip.planning.symptoms import of_workers, refreshed
 
 WATCH_SECONDS = (20, 20)
 """Pause between the first observations during a step; afterwards it is `LATER_SECONDS`."""

@@ -11,25 +11,25 @@ from typing import Any
 
 from pydantic import ValidationError
 
+from activities.api.session import cluster_api
 from activities.reconcile.crd_upgrade import upgrade_definitions
 from activities.reconcile.writes import ApiWrites
 from activities.support.clients import Clients
-from activities.support.cluster_api import cluster_api
 from wdrip.clients import cluster_objects as objects
 from wdrip.clients.kubernetes import MASTER_SETS, NODE_POOLS, ClusterApi
 from wdrip.errors import PermanentError, WdripError
-from wdrip.models.addon import AddonHealth
-from wdrip.models.backup_health import BackupHealth
-from wdrip.models.cluster import ClusterRecord
-from wdrip.models.decision import Decision
-from wdrip.models.memory import MASTERS, Attempt, Memory, Outcome, pool_group
-from wdrip.models.node_pool import Condition, NodePoolStatus
-from wdrip.models.observation import NodePoolState, Observed
-from wdrip.models.refusal import find_refusal
-from wdrip.models.resources import API_VERSION, MASTER_SET_NAME, POOL_FINALIZER, REVISION
-from wdrip.models.workload import PoolOutlook
+from wdrip.models.api.node_pool import Condition, NodePoolStatus
+from wdrip.models.api.resources import API_VERSION, MASTER_SET_NAME, POOL_FINALIZER, REVISION
+from wdrip.models.backup.health import BackupHealth
+from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.observation.addon import AddonHealth
+from wdrip.models.observation.cluster import NodePoolState, Observed
+from wdrip.models.observation.refusal import find_refusal
+from wdrip.models.observation.workload import PoolOutlook
+from wdrip.models.reconcile.decision import Decision
+from wdrip.models.reconcile.memory import MASTERS, Attempt, Memory, Outcome, pool_group
 from wdrip.planning.control_plane import ControlPlane
-from wdrip.planning.etcd_space import size_in_words
+from wdrip.planning.etcd.space import size_in_words
 from wdrip.planning.evidence import spared
 from wdrip.planning.masters.status import masters_status
 from wdrip.planning.node_labels import missing_labels

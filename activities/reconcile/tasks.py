@@ -4,14 +4,14 @@ from enum import StrEnum
 
 from pydantic import AwareDatetime, BaseModel, ConfigDict, Field
 
-from wdrip.models import decision as decisions
-from wdrip.models.addon import AddonHealth
-from wdrip.models.backup_health import BackupHealth
-from wdrip.models.cluster import ClusterKey, ClusterRecord, MachineRecord
-from wdrip.models.decision import Act, Decision
-from wdrip.models.members import Health
-from wdrip.models.memory import Attempt, Memory
-from wdrip.models.text import Text
+from wdrip.models.backup.health import BackupHealth
+from wdrip.models.base.text import Text
+from wdrip.models.cluster.record import ClusterKey, ClusterRecord, MachineRecord
+from wdrip.models.observation.addon import AddonHealth
+from wdrip.models.reconcile import decision as decisions
+from wdrip.models.reconcile.decision import Act, Decision
+from wdrip.models.reconcile.members import Health
+from wdrip.models.reconcile.memory import Attempt, Memory
 
 NOT_SEEN_YET = decisions.NOT_SEEN_YET
 

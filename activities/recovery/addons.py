@@ -1,13 +1,13 @@
 """The restored add-ons: their settings are those of the backup, except what depends on this cluster."""
 
+from activities.api.admission import refusal_is_final
+from activities.api.session import cluster_api
 from activities.machine.bootstrap import image_repository
 from activities.recovery.offers import record_at
-from activities.support.admission import refusal_is_final
+from activities.runtime.stage_activity import StageCall, stage_activity
+from activities.store.packages import read_index
 from activities.support.clients import Clients
-from activities.support.cluster_api import cluster_api
-from activities.support.packages import read_index
-from activities.support.stage_activity import StageCall, stage_activity
-from wdrip.models.cluster import ClusterRecord
+from wdrip.models.cluster.record import ClusterRecord
 from wdrip.planning.create.addons import DNS, PROXY, with_images
 
 

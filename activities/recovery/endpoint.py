@@ -1,12 +1,12 @@
 """The switch: from here on the load balancer leads to the recovered control plane."""
 
+from activities.api.admission import refusal_is_final
+from activities.api.session import cluster_api
 from activities.recovery.offers import record_at
 from activities.recovery.old_machines import former_masters
-from activities.support.admission import refusal_is_final
+from activities.runtime.stage_activity import StageCall, stage_activity
 from activities.support.clients import Clients
-from activities.support.cluster_api import cluster_api
 from activities.support.load_balancer import put_behind
-from activities.support.stage_activity import StageCall, stage_activity
 from activities.support.waiting import Look, wait_for
 from wdrip import names
 from wdrip.errors import TemporaryError

@@ -5,14 +5,14 @@ from dataclasses import replace
 from temporalio import activity
 
 from activities.recovery.offers import record_at
+from activities.runtime.stage_activity import StageCall, stage_activity
 from activities.support.clients import Clients
-from activities.support.stage_activity import StageCall, stage_activity
 from activities.tasks import RetireTask
 from wdrip import names
 from wdrip.clients.master_key import require_key
 from wdrip.clients.secrets_lock import writing_secrets
 from wdrip.errors import PermanentError
-from wdrip.models.cluster_config import Network
+from wdrip.models.config.cluster import Network
 from wdrip.planning.recovery.plan import with_network_of
 from wdrip.security.bundle import SecretsBundle
 from wdrip.security.sealing import load_key, seal, unseal

@@ -11,10 +11,10 @@ from activities.machine.join import Joining
 from activities.machine.launch import read_outputs, run_master
 from activities.machine.lookup import await_running, cluster_tags, look_up, recorded
 from activities.machine.run_command import run_operation
+from activities.runtime.stage_activity import StageCall, stage_activity
+from activities.store.backup_source import bucket_of
 from activities.support import clock
 from activities.support.clients import Clients
-from activities.support.readable import bucket_of
-from activities.support.stage_activity import StageCall, stage_activity
 from activities.support.waiting import Look, wait_for
 from activities.tasks import InitTask, NodeTask
 from wdrip import names
@@ -22,9 +22,9 @@ from wdrip.clients.backup_store import BackupStore
 from wdrip.clients.ecs import EcsClient, Instance
 from wdrip.clients.errors import OutOfStockError
 from wdrip.errors import PermanentError
-from wdrip.models.backup import Verdict, VerdictKind
-from wdrip.models.cluster import MachineRecord
-from wdrip.models.recovery import Restored
+from wdrip.models.backup.index import Verdict, VerdictKind
+from wdrip.models.cluster.record import MachineRecord
+from wdrip.models.recovery.plan import Restored
 from wdrip.nodes import backup_operations as backups
 from wdrip.nodes import operations
 from wdrip.nodes import recovery_operations as recovery

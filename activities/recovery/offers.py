@@ -4,25 +4,25 @@ from dataclasses import replace
 
 from temporalio import activity
 
-from activities.create.index import kept_objects, uid_of
+from activities.store.backup_source import bucket_of
+from activities.store.index import kept_objects, uid_of
+from activities.store.packages import read_index
+from activities.store.records import read_record
 from activities.support import clock
 from activities.support.clients import Clients
-from activities.support.packages import read_index
 from activities.support.parallel import side_by_side
-from activities.support.readable import bucket_of
-from activities.support.records import read_record
 from activities.tasks import ConsentFound, ConsentTask, OfferTask
 from wdrip import names
 from wdrip.clients.backup_store import BackupStore
 from wdrip.clients.errors import EtcdCheckError, ThrottledError
 from wdrip.clients.master_key import usable_fingerprints
 from wdrip.errors import InvalidInput, PermanentError, TemporaryError
-from wdrip.models.backup import BackupEntry, BackupIndex
-from wdrip.models.cluster import ClusterRecord
-from wdrip.models.decision import Wait
-from wdrip.models.kept_objects import KeptObjects
-from wdrip.models.recovery import RecoveryPlan
-from wdrip.models.stored import NotUnderstoodError, read_stored
+from wdrip.models.api.stored_objects import KeptObjects
+from wdrip.models.backup.index import BackupEntry, BackupIndex
+from wdrip.models.base.stored import NotUnderstoodError, read_stored
+from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.reconcile.decision import Wait
+from wdrip.models.recovery.plan import RecoveryPlan
 from wdrip.planning.recovery.consent import consent
 from wdrip.planning.recovery.plan import (
     RecoveryTarget,

@@ -3,16 +3,16 @@
 from temporalio import activity
 
 from activities.machine.lookup import cluster_tags, instances_of
-from activities.recovery.last_look import require_loss
+from activities.recovery.preflight import require_loss
+from activities.runtime.stage_activity import StageCall, stage_activity
+from activities.store.records import read_record
 from activities.support.clients import Clients
-from activities.support.records import read_record
-from activities.support.stage_activity import StageCall, stage_activity
 from activities.support.waiting import Look, wait_for
 from activities.tasks import RetireTask
 from wdrip import names
 from wdrip.clients.ecs import EcsClient, Instance
 from wdrip.errors import PermanentError
-from wdrip.models.cluster import ClusterRecord
+from wdrip.models.cluster.record import ClusterRecord
 
 _LOOK_AT_MACHINE = "check the machines in the ECS console"
 

@@ -5,23 +5,23 @@ from collections import Counter
 
 from temporalio import activity
 
-from activities.create.index import kept_objects
+from activities.api.admission import refusal_is_final
+from activities.api.session import cluster_api
 from activities.create.objects import define_kinds
+from activities.healing.crds import await_definitions, release
 from activities.machine.lookup import cluster_tags
-from activities.reconcile.definitions import await_definitions, release
-from activities.reconcile.workload import read_definitions
-from activities.support.admission import refusal_is_final
+from activities.observation.workload import read_definitions
+from activities.store.index import kept_objects
+from activities.store.records import read_record
 from activities.support.clients import Clients
-from activities.support.cluster_api import cluster_api
-from activities.support.records import read_record
 from activities.tasks import SizesTask
 from wdrip import names
 from wdrip.clients.errors import refusal_of
 from wdrip.clients.kubernetes import ClusterApi
 from wdrip.errors import WdripError
-from wdrip.models.cluster import ClusterRecord
-from wdrip.models.kept_objects import KeptObject, KeptObjects
-from wdrip.models.resources import written_again
+from wdrip.models.api.resources import written_again
+from wdrip.models.api.stored_objects import KeptObject, KeptObjects
+from wdrip.models.cluster.record import ClusterRecord
 from wdrip.planning.recovery.sizes import SizeChanges, plan_sizes
 
 

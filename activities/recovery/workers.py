@@ -6,23 +6,23 @@ from functools import partial
 
 from temporalio import activity
 
+from activities.api.admission import refuses_pods_of
+from activities.api.session import cluster_api
 from activities.machine.lookup import machines_in_service
 from activities.machine.run_command import DELIVERY, run_operation
-from activities.support.admission import refuses_pods_of
+from activities.runtime.stage_activity import StageCall, stage_activity
 from activities.support.clients import Clients
-from activities.support.cluster_api import cluster_api
 from activities.support.parallel import side_by_side
-from activities.support.stage_activity import StageCall, stage_activity
 from activities.support.waiting import Look, wait_for
 from wdrip import names
 from wdrip.clients.cluster_objects import lease_renewal
 from wdrip.clients.errors import refusal_of
 from wdrip.clients.kubernetes import SYSTEM, ClusterApi
 from wdrip.errors import PermanentError, TemporaryError, WdripError
-from wdrip.models.cluster import ClusterRecord
-from wdrip.models.observation import MachineState
-from wdrip.models.text import some
-from wdrip.models.version import minor
+from wdrip.models.base.text import some
+from wdrip.models.base.version import minor
+from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.observation.cluster import MachineState
 from wdrip.nodes.operations import NodeOperation, restart_services
 from wdrip.nodes.recovery_operations import restart_watchers
 from wdrip.planning.create.addons import DNS, PROXY

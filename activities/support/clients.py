@@ -12,9 +12,10 @@ from wdrip.clients.oss import Bucket
 from wdrip.clients.ros import RosClient
 from wdrip.clients.second_copies import second_bucket
 from wdrip.clients.temporal import installation
-from wdrip.models.backup import CopyTarget, SecondCopy
-from wdrip.models.owner import Installation
-from wdrip.models.provider_config import Provider, WdripConfig
+from wdrip.models.backup.index import SecondCopy
+from wdrip.models.cluster.owner import Installation
+from wdrip.models.config.backup_policy import CopyTarget
+from wdrip.models.config.provider import Provider, WdripConfig
 from wdrip.security.bundle import SecretsBundle
 
 

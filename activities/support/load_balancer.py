@@ -8,7 +8,7 @@ from wdrip.clients.errors import NothingToChangeError
 from wdrip.clients.ros import RosClient, Stack
 from wdrip.errors import PermanentError
 from wdrip.infrastructure.template import stack_parameters, stack_template
-from wdrip.models.cluster import ClusterRecord
+from wdrip.models.cluster.record import ClusterRecord
 
 PARAMETER = "MasterInstanceIds"
 

@@ -18,9 +18,9 @@ from starters.client.temporal import rpc_errors_in_words
 from starters.client.waiting import PAUSE_SECONDS, patiently
 from wdrip import failures, names
 from wdrip.errors import InvalidInput, PermanentError, WdripError
-from wdrip.models.backup import BackupEntry
-from wdrip.models.backup_request import MEMO_FIRST_BACKUP, BackupRequest, Verified, VerifyRequest
-from wdrip.models.cluster_refs import NAMESPACE_EACH
+from wdrip.models.backup.index import BackupEntry
+from wdrip.models.backup.requests import MEMO_FIRST_BACKUP, BackupRequest, Verified, VerifyRequest
+from wdrip.models.cluster.identity import NAMESPACE_EACH
 from wdrip.planning.backup.schedule import in_words
 
 WORKFLOW = "Backup"

@@ -28,7 +28,9 @@ from starters.client.waiting import preflight
 from starters.log import log
 from wdrip import failures, names
 from wdrip.errors import InvalidInput, PermanentError, WdripError
-from wdrip.models.cluster import (
+from wdrip.models.base.stored import NotUnderstoodError
+from wdrip.models.cluster.identity import NAMESPACE_EACH, is_another
+from wdrip.models.cluster.record import (
     Accepted,
     AdoptRequest,
     ClusterRecord,
@@ -38,12 +40,10 @@ from wdrip.models.cluster import (
     Progress,
     ScaleRequest,
 )
-from wdrip.models.cluster_ref import ClusterRef, Place
-from wdrip.models.cluster_refs import NAMESPACE_EACH, is_another
-from wdrip.models.provider_config import Provider
-from wdrip.models.recovery import ApproveRequest, Offered, RecoverRequest, WithdrawRequest
-from wdrip.models.settings import ConfigureRequest
-from wdrip.models.stored import NotUnderstoodError
+from wdrip.models.cluster.reference import ClusterRef, Place
+from wdrip.models.cluster.settings import ConfigureRequest
+from wdrip.models.config.provider import Provider
+from wdrip.models.recovery.plan import ApproveRequest, Offered, RecoverRequest, WithdrawRequest
 from workflows.cluster.state import ClusterState
 
 Answer = TypeVar("Answer", bound=BaseModel)

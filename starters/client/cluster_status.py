@@ -12,28 +12,28 @@ from typing import TYPE_CHECKING, TypeVar
 
 from temporalio.service import RPCError
 
-from starters.client.keeping import Keeping, look, owner_elsewhere, service_or_why
 from starters.client.last_seen import STALE_AFTER, LastSeen, last_seen, read_memory
+from starters.client.management import Keeping, look, owner_elsewhere, service_or_why
 from starters.client.session import list_records, open_bucket, require_record
 from starters.client.status_models import BackupStatus, ClusterHealth, ClusterStatus, MasterStatus, PoolStatus
 from starters.log import log
 from wdrip import names
 from wdrip.clients.workflow_service import Service, query_workflow
 from wdrip.errors import PermanentError, WdripError
-from wdrip.models.backup import BackupEntry, BackupIndex, Quality
-from wdrip.models.cluster import ClusterRecord, Phase, Progress, StepStatus
-from wdrip.models.kept_objects import KeptObjects
-from wdrip.models.members import EtcdMember, Health
-from wdrip.models.memory import CertificateEnd, KnownMachine, Memory
-from wdrip.models.provider_config import Provider, WdripConfig
-from wdrip.models.quorum_loss import APPROVAL_NEEDED
-from wdrip.models.recovery import Offer, Offered
-from wdrip.models.stored import read_stored
+from wdrip.models.api.stored_objects import KeptObjects
+from wdrip.models.backup.index import BackupEntry, BackupIndex, Quality
+from wdrip.models.base.stored import read_stored
+from wdrip.models.cluster.record import ClusterRecord, Phase, Progress, StepStatus
+from wdrip.models.config.provider import Provider, WdripConfig
+from wdrip.models.config.quorum_loss import APPROVAL_NEEDED
+from wdrip.models.reconcile.members import EtcdMember, Health
+from wdrip.models.reconcile.memory import CertificateEnd, KnownMachine, Memory
+from wdrip.models.recovery.plan import Offer, Offered
 from wdrip.planning.backup.health import backup_health
 from wdrip.planning.backup.schedule import in_words
 from wdrip.planning.certificates import end_in_words
-from wdrip.planning.etcd_data import alarm_in_words, difference_in_words
-from wdrip.planning.etcd_space import is_nearly_full, size_in_words
+from wdrip.planning.etcd.consistency import alarm_in_words, difference_in_words
+from wdrip.planning.etcd.space import is_nearly_full, size_in_words
 
 if TYPE_CHECKING:
     from wdrip.clients.oss import Bucket

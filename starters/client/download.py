@@ -11,8 +11,8 @@ from wdrip import names
 from wdrip.clients.oss import Bucket
 from wdrip.clients.second_copies import readable_bucket, second_bucket
 from wdrip.errors import InvalidInput, PermanentError, WdripError
-from wdrip.models.backup import BackupEntry, ObjectFacts, SecondCopy
-from wdrip.models.provider_config import Provider
+from wdrip.models.backup.index import BackupEntry, ObjectFacts, SecondCopy
+from wdrip.models.config.provider import Provider
 from wdrip.security.bundle import SecretsBundle
 from wdrip.security.sealing import load_key, unseal
 from wdrip.security.snapshot_cipher import decrypt

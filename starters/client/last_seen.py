@@ -5,10 +5,10 @@ from datetime import datetime, timedelta
 from typing import TYPE_CHECKING
 
 from wdrip import names
-from wdrip.models.cluster import ClusterRecord, Phase
-from wdrip.models.kept_memory import REWRITE_AFTER, KeptMemory
-from wdrip.models.memory import Memory
-from wdrip.models.stored import read_stored
+from wdrip.models.base.stored import read_stored
+from wdrip.models.cluster.record import ClusterRecord, Phase
+from wdrip.models.reconcile.memory import Memory
+from wdrip.models.reconcile.stored_memory import REWRITE_AFTER, KeptMemory
 
 if TYPE_CHECKING:
     from wdrip.clients.oss import Bucket
@@ -63,7 +63,7 @@ def _symptoms(memory: Memory) -> tuple[datetime | None, dict[str, str]]:
     if not memory.first_seen:
         return None, {}
     # The planners take long to import, and a healthy cluster needs none.
-    from wdrip.planning import symptoms
+    from wdrip.planning.healing import symptoms
 
     machines = {
         instance: state
@@ -80,6 +80,6 @@ def _members_unread(memory: Memory, at: datetime, *, api_down: bool) -> bool:
         return api_down or memory.split
     if memory.members_read == at or (not memory.first_seen and at - memory.members_read < timedelta(hours=1)):
         return False
-    from wdrip.planning.etcd_health import needs_masters
+    from wdrip.planning.healing.etcd_health import needs_masters
 
     return needs_masters(memory, at)

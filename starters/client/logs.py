@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING
 from starters.client.session import find_record
 from wdrip import names
 from wdrip.errors import InvalidInput, WdripError
-from wdrip.models.cluster import Phase
-from wdrip.models.log_reference import log_id, log_script
-from wdrip.models.operation import Operation
-from wdrip.models.provider_config import WdripConfig
+from wdrip.models.base.log_reference import log_id, log_script
+from wdrip.models.cluster.operation import Operation
+from wdrip.models.cluster.record import Phase
+from wdrip.models.config.provider import WdripConfig
 
 if TYPE_CHECKING:
     from wdrip.clients.oss import Bucket, ObjectInfo

@@ -4,8 +4,8 @@ from starters.client.cluster import expected, require_same
 from starters.client.temporal import require_worker, rpc_errors_in_words
 from wdrip import names
 from wdrip.clients.temporal import connect
-from wdrip.models.operation import Operations
-from wdrip.models.provider_config import WdripConfig
+from wdrip.models.cluster.operation import Operations
+from wdrip.models.config.provider import WdripConfig
 
 QUERY = "operations"
 

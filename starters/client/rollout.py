@@ -22,8 +22,8 @@ from wdrip.clients.worker_deployment import (
 )
 from wdrip.errors import InvalidInput
 from wdrip.models.deployment import Deployment, LiveWorker, OpenWorkflow
-from wdrip.planning.features import SUPPORTED, obstacle
-from wdrip.planning.rollout import (
+from wdrip.planning.rollout.features import SUPPORTED, obstacle
+from wdrip.planning.rollout.plan import (
     CLUSTER,
     VersionUse,
     lacking_features,

@@ -9,10 +9,10 @@ from starters.context import chosen_context
 from starters.log import log
 from wdrip import names
 from wdrip.errors import InvalidInput
-from wdrip.models.cluster import ClusterRecord, Phase
-from wdrip.models.cluster_ref import ClusterRef, Place
-from wdrip.models.provider_config import Provider, WdripConfig
-from wdrip.models.stored import NotUnderstoodError, read_stored
+from wdrip.models.base.stored import NotUnderstoodError, read_stored
+from wdrip.models.cluster.record import ClusterRecord, Phase
+from wdrip.models.cluster.reference import ClusterRef, Place
+from wdrip.models.config.provider import Provider, WdripConfig
 
 if TYPE_CHECKING:
     from wdrip.clients.oss import Bucket

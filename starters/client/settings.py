@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING, Any
 from wdrip.errors import InvalidInput
 
 if TYPE_CHECKING:
-    from wdrip.models.backup import BackupPolicy
-    from wdrip.models.cluster import ClusterRecord
-    from wdrip.models.settings import Settings
+    from wdrip.models.cluster.record import ClusterRecord
+    from wdrip.models.cluster.settings import Settings
+    from wdrip.models.config.backup_policy import BackupPolicy
 
 
 def changed(policy: "BackupPolicy", changes: Iterable[str]) -> "BackupPolicy":
@@ -20,8 +20,8 @@ def changed(policy: "BackupPolicy", changes: Iterable[str]) -> "BackupPolicy":
     """
     import yaml
 
-    from wdrip.models.backup import BackupPolicy
-    from wdrip.models.reading import read_document
+    from wdrip.models.base.parsing import read_document
+    from wdrip.models.config.backup_policy import BackupPolicy
 
     document = policy.model_dump(mode="json", by_alias=True, exclude_none=True)
     for change in changes:
@@ -46,7 +46,7 @@ async def requested_policy(record: "ClusterRecord") -> "BackupPolicy":
     """The policy that was last requested for the cluster: its index entry follows only after the running
     step."""
     from starters.client.cluster import query_record
-    from starters.client.keeping import is_open, workflow_status
+    from starters.client.management import is_open, workflow_status
     from starters.client.session import load_config
     from starters.client.temporal import require_worker, rpc_errors_in_words
     from wdrip.clients.temporal import connect
@@ -68,7 +68,7 @@ async def configure(name: str, settings: "Settings") -> None:
     from starters.client.session import load_config, open_bucket, ref_of, require_running
     from starters.client.temporal import require_worker
     from wdrip.clients.temporal import connect
-    from wdrip.models.settings import ConfigureRequest
+    from wdrip.models.cluster.settings import ConfigureRequest
 
     config = load_config()
     provider = config.provider()

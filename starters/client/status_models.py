@@ -5,9 +5,9 @@ from enum import StrEnum
 
 from pydantic import AwareDatetime, BaseModel, Field
 
-from wdrip.models.backup import Quality
-from wdrip.models.cluster import Phase, Versions
-from wdrip.models.members import Health
+from wdrip.models.backup.index import Quality
+from wdrip.models.cluster.record import Phase, Versions
+from wdrip.models.reconcile.members import Health
 
 
 class ClusterHealth(StrEnum):

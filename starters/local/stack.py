@@ -21,7 +21,7 @@ from starters.local.processes import Background
 from wdrip import names
 from wdrip.clients.worker_deployment import describe_queue
 from wdrip.errors import InvalidInput, PermanentError
-from wdrip.planning.rollout import VersionUse, stranded_words
+from wdrip.planning.rollout.plan import VersionUse, stranded_words
 
 DEFAULT_STATE = Path("~/.wdrip/local")
 

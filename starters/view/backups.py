@@ -11,9 +11,10 @@ from starters.log import log
 from starters.view.tables import table
 from wdrip import names
 from wdrip.errors import InvalidInput, WdripError
-from wdrip.models.backup import BackupEntry, BackupIndex, BackupPolicy, Quality, Verdict, VerdictKind
-from wdrip.models.cluster import ClusterRecord, Phase
-from wdrip.models.stored import NotUnderstoodError
+from wdrip.models.backup.index import BackupEntry, BackupIndex, Quality, Verdict, VerdictKind
+from wdrip.models.base.stored import NotUnderstoodError
+from wdrip.models.cluster.record import ClusterRecord, Phase
+from wdrip.models.config.backup_policy import BackupPolicy
 from wdrip.planning.backup.buckets import exposure, hidden_costs
 from wdrip.planning.backup.health import backup_health
 from wdrip.planning.backup.schedule import in_words

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from datetime import datetime
 
 from starters.view.tables import table
-from wdrip.models.memory import CertificateEnd
+from wdrip.models.reconcile.memory import CertificateEnd
 
 
 def certificate_rows(certificates: Mapping[str, CertificateEnd]) -> list[dict[str, object]]:

@@ -12,14 +12,14 @@ _SNAKE = re.compile(r"_([a-z0-9])")
 
 def document(kind: str, content: Mapping[str, Any], output: str) -> str:
     """One object of that kind as text. output: `json` or `yaml`."""
-    from wdrip.models.resources import API_VERSION
+    from wdrip.models.api.resources import API_VERSION
 
     return _text({"apiVersion": API_VERSION, "kind": kind, **camel(content)}, output)
 
 
 def listing(kind: str, contents: Sequence[Mapping[str, Any]], output: str) -> str:
     """A list of objects of that kind as text; a list even of one: there may be more the next time."""
-    from wdrip.models.resources import API_VERSION
+    from wdrip.models.api.resources import API_VERSION
 
     items = [{"apiVersion": API_VERSION, "kind": kind, **camel(each)} for each in contents]
     return _text({"apiVersion": API_VERSION, "kind": f"{kind}List", "items": items}, output)
@@ -29,7 +29,7 @@ def one_line(kind: str, content: Mapping[str, Any]) -> str:
     """One object of that kind as JSON on one line, for a stream of them."""
     import json
 
-    from wdrip.models.resources import API_VERSION
+    from wdrip.models.api.resources import API_VERSION
 
     return json.dumps({"apiVersion": API_VERSION, "kind": kind, **camel(content)}, ensure_ascii=False)
 

@@ -3,8 +3,8 @@
 from starters.client.last_seen import LastSeen
 from starters.view.backups import in_bytes
 from starters.view.tables import table
-from wdrip.models.members import EtcdMember, Health
-from wdrip.models.memory import Memory
+from wdrip.models.reconcile.members import EtcdMember, Health
+from wdrip.models.reconcile.memory import Memory
 
 _CURRENT = LastSeen()
 

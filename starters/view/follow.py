@@ -14,7 +14,7 @@ from temporalio.client import Client, WorkflowExecutionStatus
 from temporalio.service import RPCError
 
 from starters.client.cluster import query_notes, query_progress, require_same
-from starters.client.keeping import is_open, needs_workflow, unkept
+from starters.client.management import is_open, needs_workflow, unkept
 from starters.client.temporal import rpc_errors_in_words
 from starters.client.waiting import patiently
 from starters.log import log
@@ -23,9 +23,9 @@ from starters.view.documents import one_line
 from starters.view.progress import KEEP, STEP, Row, changed_lines, step_rows, summary, table
 from wdrip import names
 from wdrip.errors import PermanentError
-from wdrip.models.cluster import Phase, Progress, StepStatus
-from wdrip.models.cluster_ref import ClusterRef
-from wdrip.models.recovery import RECOVERED_FROM
+from wdrip.models.cluster.record import Phase, Progress, StepStatus
+from wdrip.models.cluster.reference import ClusterRef
+from wdrip.models.recovery.plan import RECOVERED_FROM
 
 _PAUSE_SECONDS = 1.0
 

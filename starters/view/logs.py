@@ -9,7 +9,7 @@ from starters.view.backups import in_bytes
 from starters.view.tables import table
 from wdrip import names
 from wdrip.errors import PermanentError
-from wdrip.models.log_reference import log_id, log_script
+from wdrip.models.base.log_reference import log_id, log_script
 
 if TYPE_CHECKING:
     from wdrip.clients.oss import Bucket, ObjectInfo

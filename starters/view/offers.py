@@ -7,8 +7,8 @@ import click
 from starters.terminal import folded
 from starters.view.documents import TABLES, document
 from wdrip.errors import InvalidInput
-from wdrip.models.cluster_ref import ClusterRef
-from wdrip.models.recovery import (
+from wdrip.models.cluster.reference import ClusterRef
+from wdrip.models.recovery.plan import (
     ALLOW_SHARED_RESOURCES,
     ENCRYPT_SECRETS,
     Offer,

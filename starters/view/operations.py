@@ -10,11 +10,11 @@ from starters.log import log
 from starters.view.tables import table
 from wdrip import names
 from wdrip.errors import WdripError
-from wdrip.models.kept_memory import KeptMemory
-from wdrip.models.log_reference import log_command, log_id
-from wdrip.models.memory import Comparison, Outcome
-from wdrip.models.operation import Operation
-from wdrip.models.stored import read_stored
+from wdrip.models.base.log_reference import log_command, log_id
+from wdrip.models.base.stored import read_stored
+from wdrip.models.cluster.operation import Operation
+from wdrip.models.reconcile.memory import Comparison, Outcome
+from wdrip.models.reconcile.stored_memory import KeptMemory
 
 if TYPE_CHECKING:
     from wdrip.clients.oss import Bucket

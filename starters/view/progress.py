@@ -9,7 +9,7 @@ from rich.table import Table
 from rich.text import Text
 
 from starters.terminal import printable
-from wdrip.models.cluster import Phase, Progress, StepStatus
+from wdrip.models.cluster.record import Phase, Progress, StepStatus
 
 _MARKS = {"done": ("✓", "green"), "running": ("…", "cyan"), "failed": ("✗", "red"), "pending": ("·", "dim")}
 _STEP_STATES = {

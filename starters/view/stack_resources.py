@@ -10,7 +10,7 @@ from wdrip.errors import WdripError
 
 if TYPE_CHECKING:
     from wdrip.clients.ros import RosClient, Stack, StackResource
-    from wdrip.models.provider_config import Provider
+    from wdrip.models.config.provider import Provider
 
 # ROS counts calls per minute and account; a person does not read faster than this.
 _FRESH_SECONDS = 3.0

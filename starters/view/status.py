@@ -17,8 +17,8 @@ from starters.client.status_models import (
 )
 from starters.terminal import printable
 from starters.view.ages import remembered
-from wdrip.models.cluster import wait_in_words
-from wdrip.models.members import Health
+from wdrip.models.cluster.record import wait_in_words
+from wdrip.models.reconcile.members import Health
 from wdrip.planning.backup.schedule import in_words
 
 _MARKS = {

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from starters.client.rollout import Rollout, names_of
 from starters.view.tables import table
 from wdrip.models.deployment import VersionState
-from wdrip.planning.rollout import CLUSTER, VersionUse, advice
+from wdrip.planning.rollout.plan import CLUSTER, VersionUse, advice
 
 _HEAD = ("VERSION", "STATE", "WORKERS", "CLUSTERS", "OTHERS", "WHAT TO DO")
 

@@ -16,7 +16,7 @@ from tests.world.guide import guide_config
 from tests.world.stocked import stock
 from wdrip import names
 from wdrip.clients.ros import Stack
-from wdrip.models.cluster import ClusterRecord, InfrastructureOutputs, MachineRecord, Phase, Versions
+from wdrip.models.cluster.record import ClusterRecord, InfrastructureOutputs, MachineRecord, Phase, Versions
 
 Run = Callable[..., Any]
 

@@ -2,7 +2,7 @@
 
 from tests.world.cloud import MemoryCloud
 from wdrip import names
-from wdrip.models.cluster import ClusterKey, ClusterRecord
+from wdrip.models.cluster.record import ClusterKey, ClusterRecord
 
 
 def kept(cloud: MemoryCloud, record: ClusterRecord) -> ClusterKey:

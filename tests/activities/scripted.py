@@ -13,13 +13,13 @@ from wdrip.clients.cluster_objects import FIELD_MANAGER, node_state
 from wdrip.clients.ecs import CommandResult, Instance, InstanceType, Zone
 from wdrip.clients.errors import OutOfStockError
 from wdrip.errors import PermanentError, TemporaryError
-from wdrip.models.observation import NodeState
-from wdrip.models.resources import (
+from wdrip.models.api.resources import (
     MASTER_SETS_DEFINITION,
     NODE_POOLS_DEFINITION,
     REVISION,
     REVISION_ANNOTATION,
 )
+from wdrip.models.observation.cluster import NodeState
 from wdrip.planning.topology import address_of
 
 Json = dict[str, Any]

@@ -15,7 +15,7 @@ from tests.world.cloud import MemoryCloud
 from wdrip.clients.alibaba import CloudCalls
 from wdrip.clients.errors import ThrottledError
 from wdrip.errors import RecordGoneError
-from wdrip.models.cluster import ClusterRecord
+from wdrip.models.cluster.record import ClusterRecord
 
 LABELS = ("provider", "region", "outcome")
 

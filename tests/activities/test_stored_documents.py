@@ -10,9 +10,9 @@ from typing import Any
 import pytest
 
 from activities.backup.backups import Backups
-from activities.create.index import Index
+from activities.store.index import Index
+from activities.store.records import read_record
 from activities.support.clients import ConfiguredClients
-from activities.support.records import read_record
 from starters.local.access import write_access
 from tests.activities.conftest import Run
 from tests.localcloud.running import RunningCloud, running_cloud
@@ -20,9 +20,10 @@ from tests.wdrip.backup_entries import entry
 from wdrip import names
 from wdrip.clients.backup_store import BackupStore
 from wdrip.clients.oss import Bucket
-from wdrip.models.backup import DATE_FORMAT, BackupPolicy
-from wdrip.models.backup_request import Retained
-from wdrip.models.cluster import ClusterRecord, Phase
+from wdrip.models.backup.index import DATE_FORMAT
+from wdrip.models.backup.requests import Retained
+from wdrip.models.cluster.record import ClusterRecord, Phase
+from wdrip.models.config.backup_policy import BackupPolicy
 
 PROVIDER = "alibaba.local"
 DATES = tuple(
@@ -103,7 +104,7 @@ def stored(cloud_over_http: RunningCloud, tmp_path: Path, run: Run, record: Clus
     return made
 
 
-def test_c1_a_field_that_a_newer_version_wrote_costs_no_backup(stored: Stored) -> None:
+def test_a_field_that_a_newer_version_wrote_costs_no_backup(stored: Stored) -> None:
     for date in DATES:
         stored.write(stored.entry_key(date), {**stored.read(stored.entry_key(date)), "future": 1})
     index = stored.read(stored.index_key)
@@ -126,7 +127,7 @@ def test_c1_a_field_that_a_newer_version_wrote_costs_no_backup(stored: Stored) -
 
 
 @pytest.mark.parametrize("index", [b"{", b'{"shape": "newer"}', None], ids=["damaged", "newer", "missing"])
-def test_c1_entries_that_are_not_understood_are_never_removed_and_named(
+def test_entries_that_are_not_understood_are_never_removed_and_named(
     stored: Stored, index: bytes | None
 ) -> None:
     for date in DATES:
@@ -146,7 +147,7 @@ def test_c1_entries_that_are_not_understood_are_never_removed_and_named(
     assert stored.read(stored.index_key)["not_understood"] == list(DATES[::-1])
 
 
-def test_c1_a_snapshot_that_a_newer_version_keeps_elsewhere_is_not_lost(stored: Stored) -> None:
+def test_a_snapshot_that_a_newer_version_keeps_elsewhere_is_not_lost(stored: Stored) -> None:
     for date in DATES:
         entry_of = stored.read(stored.entry_key(date))
         stored.write(stored.entry_key(date), {**entry_of, "parts": 1})
@@ -159,7 +160,7 @@ def test_c1_a_snapshot_that_a_newer_version_keeps_elsewhere_is_not_lost(stored: 
     assert {date: stored.objects(date) for date in DATES} == before
 
 
-def test_c1_a_record_keeps_what_a_newer_version_wrote_when_this_one_writes_it_back(stored: Stored) -> None:
+def test_a_record_keeps_what_a_newer_version_wrote_when_this_one_writes_it_back(stored: Stored) -> None:
     key = names.cluster_key(stored.record.name)
     written = stored.read(key)
     written["future"] = written["config"]["network"]["future"] = written["asked"]["future"] = {"a": [1]}
@@ -172,7 +173,7 @@ def test_c1_a_record_keeps_what_a_newer_version_wrote_when_this_one_writes_it_ba
     assert stored.read(key) == {**written, "phase": "Recovering"}
 
 
-def test_c1_claims_without_a_backup_remain_garbage(stored: Stored, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_claims_without_a_backup_remain_garbage(stored: Stored, monkeypatch: pytest.MonkeyPatch) -> None:
     date, _ = stored.store.claim("given up", datetime.now(UTC))
     stored.bucket.put(names.backup_key(stored.record.name, date), b"half of it")
     assert stored.retain() == Retained()
@@ -182,7 +183,7 @@ def test_c1_claims_without_a_backup_remain_garbage(stored: Stored, monkeypatch: 
     assert stored.objects(date) == {}
 
 
-def test_c1_the_policy_of_a_newer_version_is_followed_as_far_as_it_is_known(stored: Stored) -> None:
+def test_the_policy_of_a_newer_version_is_followed_as_far_as_it_is_known(stored: Stored) -> None:
     policy = BackupPolicy.model_validate({"keep": 2, "future": 1})
     config = stored.record.config.model_copy(update={"backup": policy})
     stored.run(Index(stored.clients).save_record, stored.record.model_copy(update={"config": config}))

@@ -12,7 +12,7 @@ import yaml
 import worker
 from tests.deploy.image import worker_environment
 from wdrip import __version__, names
-from wdrip.models.provider_config import WdripConfig
+from wdrip.models.config.provider import WdripConfig
 
 _ROOT = Path(__file__).parents[2]
 

@@ -10,9 +10,9 @@ import yaml
 
 from hack.configuration_reference import reference
 from starters.verbs import VERBS
-from wdrip.models.cluster_config import ClusterConfig
-from wdrip.models.kubelet_arguments import POOL_ARGUMENTS
-from wdrip.models.provider_config import ConfigFile
+from wdrip.models.config.cluster import ClusterConfig
+from wdrip.models.config.kubelet_arguments import POOL_ARGUMENTS
+from wdrip.models.config.provider import ConfigFile
 from wdrip.package import NEWEST_VERSION
 from workflows.create.plans import CREATE_STEPS
 
@@ -64,7 +64,7 @@ def test_configuration_reference_is_up_to_date() -> None:
     assert committed == reference(), "run `make docs`"
 
 
-def test_e16_every_kubelet_flag_that_a_pool_may_set_is_listed() -> None:
+def test_every_kubelet_flag_that_a_pool_may_set_is_listed() -> None:
     text = (_ROOT / "docs" / "operations" / "node-pools.md").read_text(encoding="utf-8")
     section = text.partition("### Kubelet flags")[2].partition("\n\n")[0]
     assert set(re.findall(r"`([a-z-]+)`", section)) == POOL_ARGUMENTS
@@ -88,7 +88,7 @@ def test_both_languages_show_the_same_commands() -> None:
 
 
 @pytest.mark.parametrize("readme", _READMES, ids=lambda path: path.name)
-def test_u7_the_readmes_own_files_are_accepted(readme: Path) -> None:
+def test_the_readmes_own_files_are_accepted(readme: Path) -> None:
     access, cluster = re.findall(r"```yaml\n(.*?)```", readme.read_text(encoding="utf-8"), re.DOTALL)
     assert ConfigFile.model_validate(yaml.safe_load(access.replace("replace-with-", ""))).contexts
     assert ClusterConfig.from_yaml(cluster).kubernetes.version == NEWEST_VERSION
@@ -112,7 +112,7 @@ def _commands(readme: Path) -> list[str]:
     return [*lines, *cells]
 
 
-def test_u11_pages_say_what_commands_and_images_do() -> None:
+def test_pages_say_what_commands_and_images_do() -> None:
     create = (_ROOT / "docs/operations/create.md").read_text(encoding="utf-8")
     # As tests/starters/test_create_and_watch.py sees it.
     assert "Exit code 2, too, when no Temporal server answers" in create
@@ -125,7 +125,7 @@ def test_u11_pages_say_what_commands_and_images_do() -> None:
 
 
 @pytest.mark.parametrize("document", _DOCUMENTS, ids=lambda path: path.relative_to(_ROOT).as_posix())
-def test_u11_commands_in_documents_have_the_options_that_are_shown(document: Path) -> None:
+def test_commands_in_documents_have_the_options_that_are_shown(document: Path) -> None:
     text = document.read_text(encoding="utf-8")
     blocks = "".join(re.findall(r"```bash\n(.*?)```", text, re.DOTALL))
     shown = re.findall(r"`wdrip ([a-z][^`\n]*)`", text) + re.findall(

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from tests.abandoned import if_killed
 from tests.world.guide import guide_config
-from wdrip.models.members import EtcdMember, Health
+from wdrip.models.reconcile.members import EtcdMember, Health
 from wdrip.nodes import etcd_operations, operations
 from wdrip.nodes.etcd_report import read_report
 from wdrip.nodes.kubeadm import JoinInput, KubeadmInput, NodeIdentity, init_config, join_config

@@ -17,7 +17,7 @@ from tests.e2e.writer import Writer, tls_context
 from wdrip import names
 from wdrip.clients.alibaba import sdk_config
 from wdrip.clients.ecs import CommandResult, EcsClient, Instance
-from wdrip.models.members import EtcdMember
+from wdrip.models.reconcile.members import EtcdMember
 from wdrip.nodes.etcd_operations import list_etcd_members
 from wdrip.nodes.etcd_report import read_report
 from wdrip.nodes.operations import launch

@@ -42,8 +42,8 @@ from wdrip.clients.ecs import EcsClient
 from wdrip.clients.oss import Bucket
 from wdrip.clients.ros import RosClient
 from wdrip.clients.throttling import throttling
+from wdrip.models.config.provider import Provider, WdripConfig
 from wdrip.models.package import PackageIndex
-from wdrip.models.provider_config import Provider, WdripConfig
 from wdrip.security import pki
 from worker import activities, look_at_versions, running_workers
 

@@ -13,7 +13,7 @@ from types import MappingProxyType
 from typing import Any, NamedTuple
 
 from localcloud.client import AdminClient
-from wdrip.models.provider_config import Provider, WdripConfig
+from wdrip.models.config.provider import Provider, WdripConfig
 from wdrip.package import GUIDE_VERSION
 
 BIN = Path(sys.executable).parent

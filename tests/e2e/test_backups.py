@@ -258,7 +258,7 @@ def test_four_stay_and_the_newest_that_was_restored(cluster: Cluster, taken: str
     assert cluster.objects() == dict.fromkeys(listed, WHOLE)
 
 
-def test_c1_what_a_newer_version_wrote_costs_no_backup(cluster: Cluster, taken: str) -> None:
+def test_what_a_newer_version_wrote_costs_no_backup(cluster: Cluster, taken: str) -> None:
     """A field that this version does not know, in every backup's entry and in the index."""
     while len(cluster.listed()) < 4:
         cluster.back_up()

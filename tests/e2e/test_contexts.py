@@ -13,8 +13,8 @@ from tests.e2e.stack import Stack
 from wdrip import names
 from wdrip.clients.ecs import EcsClient
 from wdrip.clients.oss import Bucket
-from wdrip.models.cluster import ClusterRecord
-from wdrip.models.provider_config import Provider, WdripConfig
+from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.config.provider import Provider, WdripConfig
 
 pytestmark = [pytest.mark.machines, pytest.mark.long, pytest.mark.timeout(900)]
 
@@ -51,7 +51,7 @@ def machines(stack: Stack) -> list[tuple[str, str]]:
     return sorted((each.instance_id, each.status) for each in found)
 
 
-def test_b1_a_delete_in_staging_does_not_reach_prods_cluster_of_the_same_name(
+def test_a_delete_in_staging_does_not_reach_prods_cluster_of_the_same_name(
     stack: Stack,
     guide_config: GuideConfig,
     staging: Provider,

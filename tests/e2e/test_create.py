@@ -22,8 +22,8 @@ from tests.e2e.writer import Writer
 from tests.world.guide import NODE_POOL
 from wdrip import names
 from wdrip.clients.oss import Bucket
-from wdrip.models.addon import AddonHealth
-from wdrip.models.cluster import ClusterRecord
+from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.observation.addon import AddonHealth
 from wdrip.package import GUIDE_VERSION
 
 pytestmark = [pytest.mark.machines, pytest.mark.timeout(900)]
@@ -108,9 +108,7 @@ def look_at_addons(stack: Stack) -> AddonHealth:
     return health
 
 
-def test_n1_create_ended_when_a_name_resolved_through_a_service(
-    stack: Stack, created: tuple[Path, str]
-) -> None:
+def test_create_ended_when_a_name_resolved_through_a_service(stack: Stack, created: tuple[Path, str]) -> None:
     cluster = Kept(stack, created[0], NAME)
     (master,) = cluster.masters()
     tried = cluster.succeed(master.instance_id, "cat /var/lib/wdrip/operations/try-services/log")
@@ -118,7 +116,7 @@ def test_n1_create_ended_when_a_name_resolved_through_a_service(
     assert look_at_addons(stack).ok
 
 
-def test_n1_a_kube_proxy_that_crashes_is_named_with_its_last_line(
+def test_a_kube_proxy_that_crashes_is_named_with_its_last_line(
     stack: Stack, created: tuple[Path, str]
 ) -> None:
     proxy = ("-n", "kube-system", "configmap", "kube-proxy")

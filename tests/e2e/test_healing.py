@@ -19,7 +19,7 @@ from tests.world.guide import with_version
 from wdrip import names
 from wdrip.clients.ecs import EcsClient
 from wdrip.package import NEWEST_VERSION
-from wdrip.planning.remedies import REMEDIES
+from wdrip.planning.healing.remediation import REMEDIES
 
 pytestmark = [pytest.mark.machines, pytest.mark.timeout(1500)]
 
@@ -126,7 +126,7 @@ def test_a_whole_control_plane_that_was_switched_off_comes_back(manned: Kept) ->
     assert "before-the-night" in manned.kubectl("get", "configmap", "before-the-night")
 
 
-def test_a1_an_only_master_that_hangs_is_ready_again_and_no_recovery_is_offered(
+def test_an_only_master_that_hangs_is_ready_again_and_no_recovery_is_offered(
     stack: Stack, guide_config: GuideConfig, tmp_path: Path
 ) -> None:
     """The cloud says Running, and nothing answers: neither API server nor etcd nor Cloud Assistant."""
@@ -164,7 +164,7 @@ def test_a1_an_only_master_that_hangs_is_ready_again_and_no_recovery_is_offered(
 
 
 @pytest.mark.long
-def test_a3_workers_whose_tags_are_all_gone_for_four_minutes_stay(manned: Kept) -> None:
+def test_workers_whose_tags_are_all_gone_for_four_minutes_stay(manned: Kept) -> None:
     """Nobody else comes, and their Nodes and machines are as they were."""
     since = datetime.now(UTC)
     before = manned.machines(names.ROLE_WORKER, POOL)

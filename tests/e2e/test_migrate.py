@@ -100,7 +100,7 @@ def _index_of_0_2_0(stack: Stack) -> Iterator[None]:
     bucket.put(names.PACKAGE_INDEX_KEY, ours)
 
 
-def test_d4_a_cluster_of_0_2_0_is_kept_on(own_stack: Stack, released: Path) -> None:
+def test_a_cluster_of_0_2_0_is_kept_on(own_stack: Stack, released: Path) -> None:
     stack = own_stack
     config = GuideConfig(stack, stack.home).write(CLUSTER)
     stack.kill("worker")

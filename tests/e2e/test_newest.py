@@ -13,8 +13,8 @@ from tests.e2e.kept import JOINED_SECONDS, Kept, answered
 from tests.e2e.serving import POOL, REQUEST, back_up, in_pod, pods, serving_cluster
 from tests.e2e.stack import Stack
 from wdrip import names
-from wdrip.models.optional_addon import OPTIONAL_ADDONS
-from wdrip.planning.remedies import REMEDIES
+from wdrip.models.config.optional_addon import OPTIONAL_ADDONS
+from wdrip.planning.healing.remediation import REMEDIES
 
 pytestmark = [pytest.mark.machines, pytest.mark.long, pytest.mark.timeout(1500)]
 
@@ -75,7 +75,7 @@ def test_a_network_policy_denies_what_it_does_not_allow(newest: Kept) -> None:
     newest.stack.until(answered(lambda: from_to() == names_of), 60, "the policy's end")
 
 
-def test_a9_a_kubelet_that_crashes_after_each_start_is_healed_though_its_node_is_ready(newest: Kept) -> None:
+def test_a_kubelet_that_crashes_after_each_start_is_healed_though_its_node_is_ready(newest: Kept) -> None:
     since = datetime.now(UTC)
     (worker,) = newest.machines(names.ROLE_WORKER)
     assert newest.on(worker.instance_id, _CRASHES_UNTIL_REBOOT).exit_code == 0

@@ -141,7 +141,7 @@ def test_every_master_runs_with_the_arguments_that_were_asked_for(basics: Kept) 
         assert basics.on(master.instance_id, _ARGUMENTS).output.splitlines() == expected
 
 
-def test_g8_logs_and_exec_work_through_each_master(basics: Kept) -> None:
+def test_logs_and_exec_work_through_each_master(basics: Kept) -> None:
     (pod, *_) = pods(basics)
     kubectl = "kubectl --kubeconfig /etc/kubernetes/admin.conf --server https://{ip}:6443"
     for master in basics.masters():

@@ -34,8 +34,8 @@ from tests.e2e.bare import (
     join,
     join_master,
 )
-from wdrip.models.members import Health
-from wdrip.models.node_pool import Taint
+from wdrip.models.api.node_pool import Taint
+from wdrip.models.reconcile.members import Health
 from wdrip.nodes import etcd_operations, operations
 from wdrip.nodes.exit_codes import ExitCode
 from wdrip.nodes.kubeadm import JoinInput, join_config

@@ -133,7 +133,7 @@ def test_a_pool_goes_up_and_down_and_the_newest_goes(pools: Kept) -> None:
     assert pools.machines(names.ROLE_WORKER, "nodepool-01") == first
 
 
-def test_e14_deleted_definitions_come_back_and_no_worker_goes(pools: Kept) -> None:
+def test_deleted_definitions_come_back_and_no_worker_goes(pools: Kept) -> None:
     """As a person who cleans up definitions that he does not know."""
     machines, nodes = pools.machines(names.ROLE_WORKER), pools.get("nodes")["items"]
     spec, replicas = pools.get("nodepool", "special")["spec"], _replicas(pools)

@@ -190,9 +190,7 @@ def small(old: Cluster) -> str:
     return old.back_up()
 
 
-def test_c5_all_masters_deleted_at_once_come_back_and_workers_made_since_stay(
-    old: Cluster, small: str
-) -> None:
+def test_all_masters_deleted_at_once_come_back_and_workers_made_since_stay(old: Cluster, small: str) -> None:
     old.kubectl("scale", "masterset", "masterset", "--replicas", "3")
     old.until_ready(names.ROLE_MASTER, 3)
     old.make("configmap", "at-the-backup")
@@ -217,7 +215,7 @@ def test_c5_all_masters_deleted_at_once_come_back_and_workers_made_since_stay(
     assert old.instances(names.ROLE_WORKER) == workers
 
 
-def test_n2_in_place_the_add_ons_are_those_of_the_backup_and_well(old: Cluster) -> None:
+def test_in_place_the_add_ons_are_those_of_the_backup_and_well(old: Cluster) -> None:
     assert old.proxy()["remark"] == "tuned by hand"
     assert f"server: https://apiserver.{OLD}.wdrip:6443" in old.proxy()["kubeconfig.conf"]
     old.stack.until(old.addons_recovered, 400, "the condition AddOnsRecovered")

@@ -23,8 +23,8 @@ from wdrip.clients.ecs import EcsClient, Instance
 from wdrip.clients.oss import Bucket
 from wdrip.clients.ros import RosClient
 from wdrip.errors import InvalidInput
-from wdrip.models.cluster import ClusterRecord
-from wdrip.models.provider_config import Provider, WdripConfig
+from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.config.provider import Provider, WdripConfig
 
 Output = pytest.CaptureFixture[str]
 
@@ -305,7 +305,7 @@ def add_staging(stage: Small) -> Provider:
     return WdripConfig.load({"WDRIP_CONFIG": str(stage.config)}).provider(key)
 
 
-def test_b1_another_contexts_cluster_of_the_same_name(
+def test_another_contexts_cluster_of_the_same_name(
     stage: Small, name: str, capsys: Output, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     bucket = Bucket(add_staging(stage))
@@ -334,7 +334,7 @@ def _instances(stage: Small, cluster: str) -> list[Instance]:
     return EcsClient(stage.provider).instances(tags={names.TAG_CLUSTER: cluster})
 
 
-def test_b1_other_systems_read_the_uid_and_send_it(stage: Small, name: str) -> None:
+def test_other_systems_read_the_uid_and_send_it(stage: Small, name: str) -> None:
     """By Temporal's own command, as docs/operations/other-systems.md shows it."""
     stage.runtime.endless.add("install-package")
     assert create.main(["--config", stage.cluster_file(name)]) == 0

@@ -73,7 +73,7 @@ def three(cluster: Kept) -> Kept:
     return cluster
 
 
-def test_d2_a_cluster_whose_certificate_has_ended_comes_back_without_a_recovery(cluster: Kept) -> None:
+def test_a_cluster_whose_certificate_has_ended_comes_back_without_a_recovery(cluster: Kept) -> None:
     since = datetime.now(UTC)
     (master,) = cluster.masters()
     # Connections that are open outlive the certificate; those of a machine that was off do not.
@@ -83,7 +83,7 @@ def test_d2_a_cluster_whose_certificate_has_ended_comes_back_without_a_recovery(
     assert cluster.steps(since) == ["RenewCertificates"]
 
 
-def test_d1_a_certificate_with_two_minutes_left_is_renewed_before_masters_join(cluster: Kept) -> None:
+def test_a_certificate_with_two_minutes_left_is_renewed_before_masters_join(cluster: Kept) -> None:
     since = datetime.now(UTC)
     (master,) = cluster.masters()
     with Writer(cluster.kubeconfig) as writer:
@@ -96,7 +96,7 @@ def test_d1_a_certificate_with_two_minutes_left_is_renewed_before_masters_join(c
     assert cluster.served_until(master.instance_id) > since + timedelta(days=360)
 
 
-def test_a5_a_full_etcd_takes_writes_again_by_itself(three: Kept) -> None:
+def test_a_full_etcd_takes_writes_again_by_itself(three: Kept) -> None:
     with _quota(three, 48 * 1024**2), tolerated(three, "Defragment") as fault:
         three.with_etcdctl(_FILL)
         fault.tell("etcd is full")
@@ -107,7 +107,7 @@ def test_a5_a_full_etcd_takes_writes_again_by_itself(three: Kept) -> None:
     assert "Defragment" in fault.steps()
 
 
-def test_a4_the_oldest_master_that_is_cut_off_serves_nobody_and_delays_no_backup(three: Kept) -> None:
+def test_the_oldest_master_that_is_cut_off_serves_nobody_and_delays_no_backup(three: Kept) -> None:
     oldest, *others = three.masters()
     addresses = {each.private_ip for each in others}
     with tolerated(three) as fault:
@@ -122,7 +122,7 @@ def test_a4_the_oldest_master_that_is_cut_off_serves_nobody_and_delays_no_backup
     assert f"backup {date} restores" in three.stack.wdrip("backup", "verify", NAME, "--backup", date).err
 
 
-def test_a1_the_first_of_three_masters_that_hangs_is_rebooted(three: Kept) -> None:
+def test_the_first_of_three_masters_that_hangs_is_rebooted(three: Kept) -> None:
     since, first = datetime.now(UTC), three.masters()[0].instance_id
     with tolerated(three, "Drain", "Reboot") as fault:
         hang(three.stack.state / "cloud", first)
@@ -131,7 +131,7 @@ def test_a1_the_first_of_three_masters_that_hangs_is_rebooted(three: Kept) -> No
         fault.tell("rebooted")
 
 
-def test_c4_a_released_master_leaves_etcd_while_the_bucket_is_away_for_ten_minutes(three: Kept) -> None:
+def test_a_released_master_leaves_etcd_while_the_bucket_is_away_for_ten_minutes(three: Kept) -> None:
     stack, since = three.stack, datetime.now(UTC)
     *left, released = (each.instance_id for each in three.masters())
     with Writer(three.kubeconfig) as writer:
@@ -149,7 +149,7 @@ def test_c4_a_released_master_leaves_etcd_while_the_bucket_is_away_for_ten_minut
     assert set(left) < {each.instance_id for each in three.masters()}
 
 
-def test_b5_of_two_installations_only_the_one_that_took_over_acts(three: Kept) -> None:
+def test_of_two_installations_only_the_one_that_took_over_acts(three: Kept) -> None:
     first, bought = three.stack, len(three.stack.admin.calls("ecs", "RunInstances"))
     with Writer(three.kubeconfig) as writer, _installation(first, "second") as second:
         refused = answered(lambda: "another installation" in second.wdrip("adopt", NAME, fails=2).err)

@@ -31,9 +31,9 @@ from tests.world.stocked import PACKAGE
 from tests.world.world import World
 from wdrip import __version__, names
 from wdrip.clients.oss import Bucket
+from wdrip.models.config.provider import Provider, WdripConfig
 from wdrip.models.package import PackageIndex
-from wdrip.models.provider_config import Provider, WdripConfig
-from wdrip.planning.rollout import Arrival
+from wdrip.planning.rollout.plan import Arrival
 from wdrip.security.sealing import make_key
 from worker import look_at_versions, running_workers
 

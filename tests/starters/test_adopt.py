@@ -11,7 +11,7 @@ from starters import adopt, create, get
 from tests.localcloud.running import RunningCloud
 from tests.starters.conftest import Backend, Person, cloud_at, person_at
 from wdrip import names
-from wdrip.models.cluster import Phase
+from wdrip.models.cluster.record import Phase
 
 Output = pytest.CaptureFixture[str]
 

@@ -19,8 +19,8 @@ from wdrip import names
 from wdrip.clients.backup_store import BackupStore
 from wdrip.clients.oss import Bucket, BucketSettings
 from wdrip.clients.second_copies import second_bucket
-from wdrip.models.backup import DATE_FORMAT, BackupEntry, Quality, SecondCopy, Verdict, VerdictKind
-from wdrip.models.cluster import ClusterRecord, Phase, Versions
+from wdrip.models.backup.index import DATE_FORMAT, BackupEntry, Quality, SecondCopy, Verdict, VerdictKind
+from wdrip.models.cluster.record import ClusterRecord, Phase, Versions
 
 Output = pytest.CaptureFixture[str]
 
@@ -99,7 +99,7 @@ def test_a_drill_that_could_not_be_done_says_nothing_of_the_backup(
     assert captured.err.splitlines()[-1] == "wdrip: verify_backup was refused by the simulated cloud"
 
 
-def test_u7_a_date_without_a_backup_begins_nothing(person: Person, cluster: str, capsys: Output) -> None:
+def test_a_date_without_a_backup_begins_nothing(person: Person, cluster: str, capsys: Output) -> None:
     stored(person, cluster, entry(OLDER, Quality.SOUND, name=cluster))
     assert backup.main(["verify", cluster, "--backup", "2021100-1014"]) == 2
     line = capsys.readouterr().err.splitlines()[-1]
@@ -110,9 +110,7 @@ def test_u7_a_date_without_a_backup_begins_nothing(person: Person, cluster: str,
     assert asyncio.run(_workflows(person, cluster)) == 0
 
 
-def test_u7_a_cluster_that_does_not_run_is_not_backed_up(
-    person: Person, cluster: str, capsys: Output
-) -> None:
+def test_a_cluster_that_does_not_run_is_not_backed_up(person: Person, cluster: str, capsys: Output) -> None:
     record = person.world.index[cluster].model_copy(update={"phase": Phase.CREATING})
     person.bucket.put(names.cluster_key(cluster), record.model_dump_json(by_alias=True).encode())
     assert backup.main([cluster]) == 2
@@ -174,7 +172,7 @@ def test_the_list_is_the_guides(person: Person, cluster: str, capsys: Output) ->
     )
 
 
-def test_c2_the_list_says_how_to_restore_an_earlier_cluster_of_the_name(
+def test_the_list_says_how_to_restore_an_earlier_cluster_of_the_name(
     person: Person, cluster: str, capsys: Output
 ) -> None:
     earlier = [entry(date, name=cluster, cluster_uid="former") for date in (OLDER, "20211002-1004")]
@@ -252,7 +250,7 @@ def test_no_backups_yet(person: Person, cluster: str, capsys: Output) -> None:
 
 
 @pytest.mark.parametrize("index", ["damaged", "of today"])
-def test_c1_one_that_is_not_understood_is_listed_as_such(
+def test_one_that_is_not_understood_is_listed_as_such(
     person: Person, cluster: str, index: str, capsys: Output
 ) -> None:
     stored(person, cluster, entry(NEWEST, name=cluster), entry(OLDER, name=cluster))
@@ -279,7 +277,7 @@ def test_c1_one_that_is_not_understood_is_listed_as_such(
     assert last == {**kind, "name": cluster, "date": NEWEST, "notUnderstood": True}
 
 
-def test_u9_dates_of_backups_are_completed(cluster: str, person: Person) -> None:
+def test_dates_of_backups_are_completed(cluster: str, person: Person) -> None:
     stored(person, cluster, *(entry(date, Quality.SOUND, name=cluster) for date in (NEWEST, OLDER)))
     assert completed("backup", "verify", cluster, "--backup", "2021") == [NEWEST, OLDER]
     assert completed("recover", "-n", cluster, "--backup", OLDER[:-1]) == [OLDER]

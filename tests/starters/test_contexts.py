@@ -20,9 +20,9 @@ from tests.wdrip.backup_entries import entry
 from tests.world.world import Fault
 from wdrip import names
 from wdrip.clients.oss import Bucket
-from wdrip.models.backup import Quality
-from wdrip.models.cluster import ClusterRecord
-from wdrip.models.provider_config import WdripConfig
+from wdrip.models.backup.index import Quality
+from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.config.provider import WdripConfig
 
 Output = pytest.CaptureFixture[str]
 
@@ -87,7 +87,7 @@ QUESTIONS: dict[str, Callable[[str], int]] = {
 
 
 @pytest.mark.parametrize("verb", VERBS)
-def test_b1_a_verb_in_one_context_never_reaches_the_others_cluster(
+def test_a_verb_in_one_context_never_reaches_the_others_cluster(
     verb: str, staging: ClusterRecord, prod: ClusterRecord, person: Person, capsys: Output
 ) -> None:
     before = list(person.world.calls)
@@ -103,7 +103,7 @@ def test_b1_a_verb_in_one_context_never_reaches_the_others_cluster(
 
 
 @pytest.mark.parametrize("flags", [[], ["--delete-backups"]])
-def test_b1_the_question_says_that_backups_of_earlier_clusters_go_too(
+def test_the_question_says_that_backups_of_earlier_clusters_go_too(
     flags: list[str], prod: ClusterRecord, capsys: Output, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("sys.stdin", Terminal("no\n"))
@@ -113,7 +113,7 @@ def test_b1_the_question_says_that_backups_of_earlier_clusters_go_too(
 
 
 @pytest.mark.parametrize("question", QUESTIONS)
-def test_b1_an_answer_about_the_others_cluster_is_not_shown(
+def test_an_answer_about_the_others_cluster_is_not_shown(
     question: str, staging: ClusterRecord, prod: ClusterRecord, capsys: Output
 ) -> None:
     assert QUESTIONS[question](staging.name) == 2
@@ -125,7 +125,7 @@ def test_b1_an_answer_about_the_others_cluster_is_not_shown(
 
 
 @pytest.mark.parametrize("verb", [*VERBS, *QUESTIONS])
-def test_b1_without_a_cluster_of_its_own_a_context_sees_none(
+def test_without_a_cluster_of_its_own_a_context_sees_none(
     verb: str, staging: ClusterRecord, person: Person, capsys: Output
 ) -> None:
     """The index of staging has no entry; the workflow of the name is prod's."""
@@ -139,7 +139,7 @@ def test_b1_without_a_cluster_of_its_own_a_context_sees_none(
     assert person.world.calls == before
 
 
-def test_b1_a_key_alone_does_not_make_two_contexts_one(
+def test_a_key_alone_does_not_make_two_contexts_one(
     prod: ClusterRecord, person: Person, capsys: Output
 ) -> None:
     """Another person's configuration calls its provider alike, and its bucket has no such cluster."""
@@ -153,7 +153,7 @@ def test_b1_a_key_alone_does_not_make_two_contexts_one(
 @pytest.mark.parametrize(
     ("arguments", "activity"), [(["-n"], "take_backup"), (["verify", "-n"], "verify_backup")]
 )
-def test_b1_a_backup_or_drill_of_the_others_cluster_is_not_joined(
+def test_a_backup_or_drill_of_the_others_cluster_is_not_joined(
     arguments: list[str], activity: str, staging: ClusterRecord, person: Person, capsys: Output
 ) -> None:
     person.world.fail(activity, Fault.HANGS)
@@ -171,7 +171,7 @@ def test_b1_a_backup_or_drill_of_the_others_cluster_is_not_joined(
 @pytest.mark.parametrize(
     ("arguments", "activity"), [(["-n"], "take_backup"), (["verify", "-n"], "verify_backup")]
 )
-def test_b1_what_a_joined_run_that_does_not_say_whose_it_is_made_of_the_others_cluster_is_not_taken_for_ours(
+def test_what_a_joined_run_that_does_not_say_whose_it_is_made_of_the_others_cluster_is_not_taken_for_ours(
     arguments: list[str],
     activity: str,
     staging: ClusterRecord,
@@ -215,7 +215,7 @@ async def _begin_prods(person: Person, name: str, what: str, *, memo: bool = Tru
     return handle.id
 
 
-def test_b1_the_list_does_not_say_that_the_others_workflow_keeps_it(
+def test_the_list_does_not_say_that_the_others_workflow_keeps_it(
     staging: ClusterRecord, capsys: Output
 ) -> None:
     assert get.main(["-n", staging.name, "-o", "json"]) == 0
@@ -225,7 +225,7 @@ def test_b1_the_list_does_not_say_that_the_others_workflow_keeps_it(
     assert "Temporal has no workflow for it" in shown["keptDetail"]
 
 
-def test_b1_a_create_does_not_advise_to_delete_the_others_cluster(
+def test_a_create_does_not_advise_to_delete_the_others_cluster(
     staging: ClusterRecord, person: Person, capsys: Output
 ) -> None:
     """Staging's index does not have the name; the workflow of that name is prod's."""
@@ -238,7 +238,7 @@ def test_b1_a_create_does_not_advise_to_delete_the_others_cluster(
     assert "wdrip delete" not in line
 
 
-def test_b1_migrate_leaves_the_others_workflow_alone(
+def test_migrate_leaves_the_others_workflow_alone(
     staging: ClusterRecord, prod: ClusterRecord, person: Person, capsys: Output
 ) -> None:
     asyncio.run(_as_of_before(person, prod))
@@ -269,7 +269,7 @@ def second(prod: ClusterRecord, person: Person, monkeypatch: pytest.MonkeyPatch)
 
 
 @pytest.mark.parametrize("verb", [*VERBS, "backup"])
-def test_b1_a_second_context_of_one_bucket_changes_nothing_and_names_the_first(
+def test_a_second_context_of_one_bucket_changes_nothing_and_names_the_first(
     verb: str, second: ClusterRecord, person: Person, capsys: Output
 ) -> None:
     before = list(person.world.calls)
@@ -282,7 +282,7 @@ def test_b1_a_second_context_of_one_bucket_changes_nothing_and_names_the_first(
     assert person.world.calls == before
 
 
-def test_b1_a_second_context_of_one_bucket_shows_what_is_there(second: ClusterRecord, capsys: Output) -> None:
+def test_a_second_context_of_one_bucket_shows_what_is_there(second: ClusterRecord, capsys: Output) -> None:
     assert get.main(["-n", second.name, "-o", "json"]) == 0
     shown = json.loads(capsys.readouterr().out)
     assert (shown["provider"], shown["kept"]) == (PROD, True)
@@ -290,7 +290,7 @@ def test_b1_a_second_context_of_one_bucket_shows_what_is_there(second: ClusterRe
     assert get.main(["-r", "operations", "-n", second.name]) == 0
 
 
-def test_b1_a_context_whose_region_is_not_the_clusters_is_refused(
+def test_a_context_whose_region_is_not_the_clusters_is_refused(
     prod: ClusterRecord, person: Person, capsys: Output
 ) -> None:
     put(person.bucket, prod.model_copy(update={"region": "cn-beijing"}))
@@ -301,7 +301,7 @@ def test_b1_a_context_whose_region_is_not_the_clusters_is_refused(
 # --- the question ---------------------------------------------------------------------------------
 
 
-def test_b1_the_question_says_which_cluster_is_deleted(
+def test_the_question_says_which_cluster_is_deleted(
     prod: ClusterRecord, person: Person, monkeypatch: pytest.MonkeyPatch, capsys: Output
 ) -> None:
     meant = f"(provider {PROD}, region cn-hangzhou, bucket wdrip-index, uid {prod.uid})"
@@ -318,6 +318,6 @@ def test_b1_the_question_says_which_cluster_is_deleted(
     assert person.world.billed() == []
 
 
-def test_b1_without_a_question_the_log_says_which_cluster(prod: ClusterRecord, capsys: Output) -> None:
+def test_without_a_question_the_log_says_which_cluster(prod: ClusterRecord, capsys: Output) -> None:
     assert delete.main(["-n", prod.name, "--yes", "--wait"]) == 0
     assert f"delete cluster [{prod.name}]: provider {PROD}, region " in capsys.readouterr().err

@@ -14,7 +14,7 @@ from tests.starters.conftest import TOKEN, Person
 from tests.world.world import Fault
 from wdrip import names
 from wdrip.errors import PermanentError
-from wdrip.models.manifests import unpacked
+from wdrip.models.config.manifests import unpacked
 from wdrip.security.sealing import load_key, unseal
 
 Output = pytest.CaptureFixture[str]
@@ -184,7 +184,7 @@ def test_existing_cluster_is_refused_and_the_token_taken_back(
         ("kubernetes.version", "1.99.0", "kubernetes.version: no package has Kubernetes 1.99"),
     ],
 )
-def test_u7_a_typo_is_refused_before_a_workflow_starts(
+def test_a_typo_is_refused_before_a_workflow_starts(
     path: str, value: str, words: str, person: Person, name: str, capsys: Output
 ) -> None:
     def change(document: dict[str, Any]) -> None:
@@ -210,7 +210,7 @@ async def _workflow_exists(address: str, name: str) -> bool:
     return True
 
 
-def test_u7_what_only_the_worker_finds_out_is_one_line(
+def test_what_only_the_worker_finds_out_is_one_line(
     person: Person, name: str, monkeypatch: pytest.MonkeyPatch, capsys: Output
 ) -> None:
     def not_allowed(*_: object) -> None:

@@ -122,7 +122,7 @@ def test_each_failure_has_its_line_and_code(
     assert capsys.readouterr().err.strip() == line
 
 
-def test_u4_a_failure_is_broken_between_words_on_a_terminal(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_failure_is_broken_between_words_on_a_terminal(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("WDRIP_CONFIG", "/a/folder/of/somebody/config")
     ended = in_terminal("get", columns=80)
     assert ended.code == 2
@@ -146,7 +146,7 @@ def test_debugging_shows_where(monkeypatch: pytest.MonkeyPatch) -> None:
     [("gett", "get"), ("creat", "create"), ("wacth", "watch"), ("list", "get"), ("rm", "delete"),
      ("restore", "recover")],
 )  # fmt: skip
-def test_u9_a_command_that_is_not_known_is_suggested(
+def test_a_command_that_is_not_known_is_suggested(
     written: str, meant: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert cli.main([written]) == 2
@@ -181,7 +181,7 @@ def test_a_misspelt_word_before_a_name_is_named(
     assert said in capsys.readouterr().err
 
 
-def test_u9_help_and_version_have_their_usual_words(capsys: pytest.CaptureFixture[str]) -> None:
+def test_help_and_version_have_their_usual_words(capsys: pytest.CaptureFixture[str]) -> None:
     assert cli.main(["--version"]) == 0
     assert capsys.readouterr().out == f"{__version__}\n"
     for arguments in (["help", "backup", "verify"], ["backup", "verify", "-h"]):
@@ -189,7 +189,7 @@ def test_u9_help_and_version_have_their_usual_words(capsys: pytest.CaptureFixtur
         assert "Usage: wdrip backup verify [OPTIONS] NAME" in capsys.readouterr().out
 
 
-def test_u9_two_names_are_refused(capsys: pytest.CaptureFixture[str]) -> None:
+def test_two_names_are_refused(capsys: pytest.CaptureFixture[str]) -> None:
     assert cli.main(["watch", "a", "-n", "b"]) == 2
     assert "two names are given, a and b" in capsys.readouterr().err
 
@@ -240,12 +240,12 @@ def test_completion_offers_verbs() -> None:
     assert completed("help", "ge") == ["get"]
 
 
-def test_u9_completion_of_what_cannot_be_asked_offers_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_completion_of_what_cannot_be_asked_offers_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("WDRIP_CONFIG", "/nonexistent")
     assert completed("watch", "a") == []
 
 
-def test_u10_every_problem_of_a_file_has_its_line(
+def test_every_problem_of_a_file_has_its_line(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     path = tmp_path / "config"

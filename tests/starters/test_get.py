@@ -21,11 +21,11 @@ from tests.starters.conftest import TOKEN, Person
 from tests.starters.test_frame import completed
 from tests.world.guide import guide_config
 from wdrip import names
-from wdrip.models.cluster import ClusterRecord, Endpoints, Phase, Versions
-from wdrip.models.kept_memory import KeptMemory
-from wdrip.models.members import EtcdMember
-from wdrip.models.memory import CertificateEnd, Memory
+from wdrip.models.cluster.record import ClusterRecord, Endpoints, Phase, Versions
 from wdrip.models.package import AddonEntry, PackageEntry, PackageIndex, PackageVersions
+from wdrip.models.reconcile.members import EtcdMember
+from wdrip.models.reconcile.memory import CertificateEnd, Memory
+from wdrip.models.reconcile.stored_memory import KeptMemory
 from wdrip.security.bundle import SecretsBundle
 from wdrip.security.sealing import load_key, seal
 
@@ -75,7 +75,7 @@ def test_list_has_name_and_endpoints(cluster: str, capsys: Output) -> None:
 
 
 @pytest.mark.parametrize("content", [b"{", b'{"shape": "of a newer version"}'], ids=["damaged", "newer"])
-def test_c1_a_cluster_that_is_not_understood_hides_no_other(
+def test_a_cluster_that_is_not_understood_hides_no_other(
     person: Person, cluster: str, content: bytes, capsys: Output
 ) -> None:
     key = names.cluster_key("a-strange-one")
@@ -97,7 +97,7 @@ def test_c1_a_cluster_that_is_not_understood_hides_no_other(
         person.bucket.delete(key)
 
 
-def test_c1_a_cluster_is_shown_with_what_a_newer_version_wrote(
+def test_a_cluster_is_shown_with_what_a_newer_version_wrote(
     person: Person, cluster: str, capsys: Output
 ) -> None:
     key = names.cluster_key(cluster)
@@ -201,7 +201,7 @@ def test_kubeconfig_of_a_cluster_without_api_server(person: Person, name: str, c
     assert not path.exists()
 
 
-def test_u2_a_dash_is_standard_output(
+def test_a_dash_is_standard_output(
     cluster: str, person: Person, monkeypatch: pytest.MonkeyPatch, capsys: Output
 ) -> None:
     monkeypatch.chdir(person.home)
@@ -212,7 +212,7 @@ def test_u2_a_dash_is_standard_output(
     assert _error(capsys).startswith("wdrip: --merge: ")
 
 
-def test_u2_a_pipe_is_written_to_and_stays_one(cluster: str, person: Person) -> None:
+def test_a_pipe_is_written_to_and_stays_one(cluster: str, person: Person) -> None:
     pipe = person.home / "pipe"
     os.mkfifo(pipe)
     with ThreadPoolExecutor() as executor:
@@ -222,7 +222,7 @@ def test_u2_a_pipe_is_written_to_and_stays_one(cluster: str, person: Person) -> 
     assert pipe.is_fifo()
 
 
-def test_u2_a_link_stays_one(cluster: str, person: Person) -> None:
+def test_a_link_stays_one(cluster: str, person: Person) -> None:
     real, link = person.home / "real", person.home / "link"
     real.write_text("", encoding="utf-8")
     link.symlink_to(real)
@@ -232,14 +232,14 @@ def test_u2_a_link_stays_one(cluster: str, person: Person) -> None:
     assert real.stat().st_mode & 0o777 == 0o600
 
 
-def test_u2_no_folder_is_made(cluster: str, person: Person, capsys: Output) -> None:
+def test_no_folder_is_made(cluster: str, person: Person, capsys: Output) -> None:
     assert get.main(["-r", "kubeconfig", cluster, "-w", str(person.home / "kub" / "config")]) == 2
     assert f"there is no folder {person.home / 'kub'}; make it" in _error(capsys)
     assert not (person.home / "kub").exists()
 
 
 @pytest.mark.parametrize("content", ["a letter: [", "just words\n", ""], ids=["no yaml", "words", "other"])
-def test_u2_a_file_of_something_else_is_not_replaced(
+def test_a_file_of_something_else_is_not_replaced(
     cluster: str, person: Person, content: str, capsys: Output
 ) -> None:
     own = {"name": "mine", "context": {"cluster": "mine", "user": "me"}}
@@ -251,7 +251,7 @@ def test_u2_a_file_of_something_else_is_not_replaced(
     assert path.read_text(encoding="utf-8") == content
 
 
-def test_u2_its_own_file_is_written_again(cluster: str, person: Person) -> None:
+def test_its_own_file_is_written_again(cluster: str, person: Person) -> None:
     path = person.home / "config.txt"
     for _ in range(2):
         assert get.main(["-r", "kubeconfig", cluster, "-w", str(path)]) == 0
@@ -334,7 +334,7 @@ def test_file_that_cannot_be_written(cluster: str, person: Person, capsys: Outpu
     assert _error(capsys).startswith("wdrip: --write: ")
 
 
-def test_u13_a_wide_list_says_more(cluster: str, capsys: Output) -> None:
+def test_a_wide_list_says_more(cluster: str, capsys: Output) -> None:
     assert get.main(["-o", "wide"]) == 0
     head, *rows = [re.split("  +", line) for line in capsys.readouterr().out.splitlines()]
     assert head == ["NAME", "ENDPOINT", "STATUS", "VERSION", "MASTERS", "WORKERS", "REGION", "CREATED"]
@@ -342,13 +342,13 @@ def test_u13_a_wide_list_says_more(cluster: str, capsys: Output) -> None:
             "2026-01-02T00:00:00Z"] in rows  # fmt: skip
 
 
-def test_u9_names_and_contexts_are_completed(cluster: str, person: Person) -> None:
+def test_names_and_contexts_are_completed(cluster: str, person: Person) -> None:
     assert completed("watch", cluster[:6]) == [cluster]
     assert completed("get", "-n", cluster[:6]) == [cluster]
     assert completed("get", "--context", "l") == ["local"]
 
 
-def test_u9_the_resource_may_come_first_as_in_kubectl(cluster: str, capsys: Output) -> None:
+def test_the_resource_may_come_first_as_in_kubectl(cluster: str, capsys: Output) -> None:
     for written, meant in (
         (["clusters"], []),
         (["cluster", cluster, "-o", "json"], ["-n", cluster, "-o", "json"]),
@@ -361,7 +361,7 @@ def test_u9_the_resource_may_come_first_as_in_kubectl(cluster: str, capsys: Outp
         assert lines[: len(lines) // 2] == lines[len(lines) // 2 :] != []
 
 
-def test_u10_json_has_a_kind_and_keys_of_one_form(cluster: str, capsys: Output) -> None:
+def test_json_has_a_kind_and_keys_of_one_form(cluster: str, capsys: Output) -> None:
     assert get.main([cluster, "-o", "json"]) == 0
     shown = json.loads(capsys.readouterr().out)
     assert (shown["apiVersion"], shown["kind"]) == ("alibabacloud.com/v1", "Cluster")
@@ -386,7 +386,7 @@ def test_wrong_secret(person: Person, monkeypatch: pytest.MonkeyPatch, capsys: O
     assert _error(capsys).startswith("wdrip: accessKeySecret: ")
 
 
-def test_u13_a_context_is_chosen_by_an_option_of_any_verb(person: Person, capsys: Output) -> None:
+def test_a_context_is_chosen_by_an_option_of_any_verb(person: Person, capsys: Output) -> None:
     for arguments in (["get", "--context", "nowhere"], ["--context", "nowhere", "get"]):
         assert cli.main(arguments) == 2
         assert _error(capsys) == "wdrip: --context: there is no context nowhere; name one of: local"
@@ -408,7 +408,7 @@ def test_u13_a_context_is_chosen_by_an_option_of_any_verb(person: Person, capsys
         assert "--context NAME" in capsys.readouterr().out, verb
 
 
-def test_u13_contexts_are_listed_and_one_is_made_current(person: Person, capsys: Output) -> None:
+def test_contexts_are_listed_and_one_is_made_current(person: Person, capsys: Output) -> None:
     text = "# mine\n" + person.config.read_text(encoding="utf-8")
     text = text.replace("contexts:\n", "contexts:\n- name: other\n  context: {provider-key: alibaba.local}\n")
     person.config.write_text(text, encoding="utf-8")

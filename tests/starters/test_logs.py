@@ -16,7 +16,7 @@ from starters.view.tables import table
 from tests.starters.conftest import Person
 from tests.starters.test_status import record
 from wdrip import names
-from wdrip.models.log_reference import log_id, with_log
+from wdrip.models.base.log_reference import log_id, with_log
 
 NOON = datetime(2026, 1, 2, 12, tzinfo=UTC)
 

@@ -62,7 +62,7 @@ async def _run_id(person: Person, workflow_id: str) -> str:
     return found.run_id
 
 
-def test_d4_a_kept_cluster_is_brought_over_once(cluster: str, person: Person, capsys: Output) -> None:
+def test_a_kept_cluster_is_brought_over_once(cluster: str, person: Person, capsys: Output) -> None:
     before = asyncio.run(_run_id(person, cluster))
 
     # Without a name all clusters are brought over; other tests' share the bucket.
@@ -78,7 +78,7 @@ def test_d4_a_kept_cluster_is_brought_over_once(cluster: str, person: Person, ca
     assert "migrate" in [each["what"] for each in json.loads(capsys.readouterr().out)["items"]]
 
 
-def test_d4_a_cluster_that_is_being_created_is_left_to_0_2_0(
+def test_a_cluster_that_is_being_created_is_left_to_0_2_0(
     cluster: str, person: Person, capsys: Output
 ) -> None:
     record = person.world.index[cluster].model_dump(mode="json", by_alias=True) | {"phase": "Creating"}
@@ -94,7 +94,7 @@ def test_d4_a_cluster_that_is_being_created_is_left_to_0_2_0(
     assert asyncio.run(_run_id(person, cluster)) == before
 
 
-def test_d4_a_cluster_that_0_2_0_let_be_cancelled_is_named_with_the_remedy(
+def test_a_cluster_that_0_2_0_let_be_cancelled_is_named_with_the_remedy(
     cluster: str, person: Person, capsys: Output
 ) -> None:
     """*Request Cancellation* ended the workflows of that version."""
@@ -109,7 +109,7 @@ async def _terminate(person: Person, name: str) -> None:
     await (await _client(person)).get_workflow_handle(name).terminate()
 
 
-def test_d4_no_such_cluster(person: Person, name: str, capsys: Output) -> None:
+def test_no_such_cluster(person: Person, name: str, capsys: Output) -> None:
     person.bucket.ensure()
     assert migrate.main(["-n", name]) == 2
     assert f"there is no cluster `{name}`" in capsys.readouterr().err
@@ -147,7 +147,7 @@ def _former_worker(person: Person, cluster: str) -> Iterator[None]:
         loop.close()
 
 
-def test_d4_a_backup_that_0_2_0_began_does_not_block_the_next(cluster: str, person: Person) -> None:
+def test_a_backup_that_0_2_0_began_does_not_block_the_next(cluster: str, person: Person) -> None:
     with _former_worker(person, cluster):
         pass
 
@@ -163,7 +163,7 @@ async def _describe(person: Person, workflow_id: str) -> str:
     return found.status.name
 
 
-def test_d4_a_worker_of_0_2_0_that_still_runs_is_refused(
+def test_a_worker_of_0_2_0_that_still_runs_is_refused(
     cluster: str, person: Person, capsys: Output, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     before = asyncio.run(_run_id(person, cluster))

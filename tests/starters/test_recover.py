@@ -13,10 +13,10 @@ from starters.view.offers import describe, describe_sizes
 from tests.starters.conftest import Person
 from tests.wdrip.backup_entries import entry
 from tests.world.world import Fault
-from wdrip.models.addon import AddonHealth
-from wdrip.models.backup import Quality
-from wdrip.models.recovery import RecoveryPlan, Size, Sizes, SizesChoice
-from wdrip.models.recovery_stages import stages_of
+from wdrip.models.backup.index import Quality
+from wdrip.models.observation.addon import AddonHealth
+from wdrip.models.recovery.plan import RecoveryPlan, Size, Sizes, SizesChoice
+from wdrip.models.recovery.stages import stages_of
 
 Output = pytest.CaptureFixture[str]
 
@@ -134,7 +134,7 @@ def test_the_plan_is_shown_and_no_changes_nothing(
 
 
 @pytest.mark.parametrize("verb", [recover, approve])
-def test_u13_the_plan_as_data(
+def test_the_plan_as_data(
     cluster: str, person: Person, monkeypatch: pytest.MonkeyPatch, capsys: Output, verb: ModuleType
 ) -> None:
     answer(monkeypatch, "")
@@ -157,7 +157,7 @@ def test_yes_lets_it_begin_and_it_is_followed(
     assert f"recovered from backup {OLDER} of {cluster}" in person.world.index[cluster].notes
 
 
-def test_u13_progress_goes_beside_the_plan_as_data(cluster: str, capsys: Output) -> None:
+def test_progress_goes_beside_the_plan_as_data(cluster: str, capsys: Output) -> None:
     assert recover.main(["-n", cluster, "--yes", "-o", "json"]) == 0
     shown = capsys.readouterr()
     assert json.loads(shown.out)["kind"] == "RecoveryPlan"
@@ -202,7 +202,7 @@ def test_consent_to_whatever_restores_is_followed_to_the_one_that_does(
     assert f"cluster {cluster}: recover done, Running" in capsys.readouterr().err
 
 
-def test_c5_the_sizes_at_the_backup_come_back_when_asked_for(
+def test_the_sizes_at_the_backup_come_back_when_asked_for(
     cluster: str, person: Person, capsys: Output
 ) -> None:
     person.world.restored = (1, {"p": 0})
@@ -247,7 +247,7 @@ def test_onto_another_cluster_it_is_said_what_is_replaced() -> None:
 
 
 @pytest.mark.parametrize("only_while_lost", [True, False])
-def test_b3_what_ends_with_the_loss_says_so_and_how_to_go_back_in_any_case(only_while_lost: bool) -> None:
+def test_what_ends_with_the_loss_says_so_and_how_to_go_back_in_any_case(only_while_lost: bool) -> None:
     plan = RecoveryPlan(
         target="x",
         source="x",
@@ -281,7 +281,7 @@ def sized(source: str = "x", **changes: Any) -> list[str]:
     return describe_sizes(plan)
 
 
-def test_c5_an_offer_says_how_large_the_cluster_was_is_and_becomes() -> None:
+def test_an_offer_says_how_large_the_cluster_was_is_and_becomes() -> None:
     assert sized() == [
         "masters: 1 at the backup, 3 now",
         "node pool gone: 2 at the backup, deleted since",
@@ -295,7 +295,7 @@ def test_c5_an_offer_says_how_large_the_cluster_was_is_and_becomes() -> None:
     ]
 
 
-def test_c5_an_offer_says_what_is_not_known() -> None:
+def test_an_offer_says_what_is_not_known() -> None:
     unrecorded = Size(at_backup=None, now=3)
     assert sized(recorded=False, masters=unrecorded)[0] == "masters: not recorded at the backup, 3 now"
     assert sized(seen=None)[1:] == [
@@ -305,7 +305,7 @@ def test_c5_an_offer_says_what_is_not_known() -> None:
     ]
 
 
-def test_c5_an_offer_onto_another_cluster_says_whose_sizes_they_are() -> None:
+def test_an_offer_onto_another_cluster_says_whose_sizes_they_are() -> None:
     assert sized("old") == [
         "masters: 1 of old at the backup, 3 of x now",
         "node pool gone: 2 of old at the backup, none of x now",
@@ -315,7 +315,7 @@ def test_c5_an_offer_onto_another_cluster_says_whose_sizes_they_are() -> None:
     ]
 
 
-def test_c5_an_offer_of_many_pools_stays_readable() -> None:
+def test_an_offer_of_many_pools_stays_readable() -> None:
     lines = sized(pools={f"p{number:03}": Size(at_backup=1, now=1) for number in range(100)})
     assert len(lines) == 23
     assert lines[21] == "and 80 more node pools"

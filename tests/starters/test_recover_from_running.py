@@ -12,12 +12,12 @@ from tests.wdrip.backup_entries import entry
 from tests.world import recovering
 from wdrip.clients.temporal import connect
 from wdrip.errors import InvalidInput
-from wdrip.models.backup import Quality
-from wdrip.models.cluster_config import Kubernetes
-from wdrip.models.cluster_ref import ClusterRef
-from wdrip.models.manifests import Addons
-from wdrip.models.recovery import ApproveRequest, RecoveredSettings
-from wdrip.models.shared_resources import ObjectSample, SharedResources
+from wdrip.models.backup.index import Quality
+from wdrip.models.backup.shared_resources import ObjectSample, SharedResources
+from wdrip.models.cluster.reference import ClusterRef
+from wdrip.models.config.cluster import Kubernetes
+from wdrip.models.config.manifests import Addons
+from wdrip.models.recovery.plan import ApproveRequest, RecoveredSettings
 
 __all__ = ["cluster"]
 

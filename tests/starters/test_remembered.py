@@ -7,17 +7,17 @@ import pytest
 
 from starters import get, status
 from starters.client.cluster_status import ClusterHealth, Facts, Overview, conclude
-from starters.client.keeping import Keeping
+from starters.client.management import Keeping
 from starters.view.status import tree
 from starters.view.status_table import status_table
 from tests.starters.test_status import KEPT, cluster, facts, member, rendered  # noqa: F401
 from wdrip import names
-from wdrip.models.cluster import Phase, Progress
-from wdrip.models.kept_memory import KeptMemory
-from wdrip.models.members import Health
-from wdrip.models.memory import KnownMachine, Memory
-from wdrip.models.observation import ClusterObservation, MachineState
-from wdrip.planning.symptoms import API_AWAY, refreshed, symptom
+from wdrip.models.cluster.record import Phase, Progress
+from wdrip.models.observation.cluster import ClusterObservation, MachineState
+from wdrip.models.reconcile.members import Health
+from wdrip.models.reconcile.memory import KnownMachine, Memory
+from wdrip.models.reconcile.stored_memory import KeptMemory
+from wdrip.planning.healing.symptoms import API_AWAY, refreshed, symptom
 
 MINUTE = timedelta(minutes=1)
 

@@ -21,7 +21,7 @@ def released(running, monkeypatch):
     @contextmanager
     def start():
         with monkeypatch.context() as patch:
-            patch.setattr("wdrip.planning.features.SUPPORTED", frozenset())
+            patch.setattr("wdrip.planning.rollout.features.SUPPORTED", frozenset())
             with running(OLD):
                 patch.undo()
                 yield

@@ -10,9 +10,9 @@ from starters import create, get, scale
 from tests.starters.conftest import Person
 from tests.world.planned import PlannedCluster
 from wdrip import names
-from wdrip.models.kept_memory import KeptMemory
-from wdrip.models.memory import Memory
-from wdrip.planning.symptoms import refreshed
+from wdrip.models.reconcile.memory import Memory
+from wdrip.models.reconcile.stored_memory import KeptMemory
+from wdrip.planning.healing.symptoms import refreshed
 
 Output = pytest.CaptureFixture[str]
 
@@ -57,7 +57,7 @@ def test_masters_come_and_what_was_done_is_listed(cluster: str, person: Person, 
     assert "masters to 2" in first
 
 
-def test_c6_comparisons_of_etcds_data_are_listed(cluster: str, person: Person, capsys: Output) -> None:
+def test_comparisons_of_etcds_data_are_listed(cluster: str, person: Person, capsys: Output) -> None:
     seen, memory = PlannedCluster.of(3).look(), Memory()
     wrong = (seen.members or ())[0]
     for hours, found in enumerate([None, (wrong.id,), *[()] * 20]):

@@ -21,7 +21,7 @@ from tests.starters.conftest import person_at
 from tests.starters.test_status import cluster  # noqa: F401
 from tests.world.world import Fault
 from wdrip import names
-from wdrip.models.backup_request import MEMO_FIRST_BACKUP, BackupRequest
+from wdrip.models.backup.requests import MEMO_FIRST_BACKUP, BackupRequest
 
 # ruff: noqa: F811
 

@@ -15,19 +15,27 @@ from rich.tree import Tree
 
 from starters import create, get, scale, status
 from starters.client.cluster_status import ClusterHealth, ClusterStatus, Facts, conclude
-from starters.client.keeping import Keeping
+from starters.client.management import Keeping
 from starters.view.status import tree
 from tests.starters.conftest import Person
 from tests.wdrip.backup_entries import entry
 from tests.world.guide import guide_config
 from tests.world.world import Fault
 from wdrip import names
-from wdrip.models.backup import BackupEntry, BackupIndex, Quality
-from wdrip.models.cluster import ClusterRecord, MachineRecord, Phase, Progress, Step, StepStatus, Versions
-from wdrip.models.kept_memory import KeptMemory
-from wdrip.models.kept_objects import KeptObject, KeptObjects
-from wdrip.models.members import EtcdMember, Health
-from wdrip.models.memory import KnownMachine, Memory, Obstacle
+from wdrip.models.api.stored_objects import KeptObject, KeptObjects
+from wdrip.models.backup.index import BackupEntry, BackupIndex, Quality
+from wdrip.models.cluster.record import (
+    ClusterRecord,
+    MachineRecord,
+    Phase,
+    Progress,
+    Step,
+    StepStatus,
+    Versions,
+)
+from wdrip.models.reconcile.members import EtcdMember, Health
+from wdrip.models.reconcile.memory import KnownMachine, Memory, Obstacle
+from wdrip.models.reconcile.stored_memory import KeptMemory
 from wdrip.planning.pools.pauses import REQUEST_REFUSED
 from wdrip.planning.pools.scale import DELETION_PROTECTED
 
@@ -329,7 +337,7 @@ def test_status_of_all_shows_a_cluster_that_is_not_understood(
         person.bucket.delete(key)
 
 
-def test_u13_status_of_all_in_one_context(cluster: str, person: Person, capsys: Output) -> None:
+def test_status_of_all_in_one_context(cluster: str, person: Person, capsys: Output) -> None:
     add_contexts(person, far="broken")
     status.main(["--context", "local"])
     captured = capsys.readouterr()
@@ -340,7 +348,7 @@ def test_u13_status_of_all_in_one_context(cluster: str, person: Person, capsys: 
 
 
 @pytest.mark.parametrize("verb", [get, status])
-def test_u9_an_empty_list_says_how_to_create_a_cluster(
+def test_an_empty_list_says_how_to_create_a_cluster(
     verb: ModuleType, person: Person, monkeypatch: pytest.MonkeyPatch, capsys: Output
 ) -> None:
     person.bucket.ensure()
@@ -373,7 +381,7 @@ def test_a_list_loads_only_what_it_uses(cluster: str, verb: str) -> None:
     script = (
         f"import sys; from starters.{verb} import main; main([]);"
         f"print([name for name in {unused!r} if name in sys.modules], file=sys.stderr);"
-        "from wdrip.leaving import leave; leave(0)"
+        "from wdrip.process_exit import leave; leave(0)"
     )
     done = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True)
     assert cluster in done.stdout

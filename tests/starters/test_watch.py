@@ -15,7 +15,7 @@ from tests.starters.conftest import Person
 from tests.starters.terminal import in_terminal
 from tests.world.world import Fault
 from wdrip import names
-from wdrip.models.cluster import Phase, Progress, Step, StepStatus
+from wdrip.models.cluster.record import Phase, Progress, Step, StepStatus
 from workflows.create.plans import CREATE_STEPS, MANIFESTS, OPTIONAL_ADDONS
 
 Output = pytest.CaptureFixture[str]
@@ -34,14 +34,14 @@ def cluster(person: Person, name: str, capsys: Output) -> str:
     return name
 
 
-def test_u1_watch_follows_a_scaling_to_its_end(cluster: str, person: Person, capsys: Output) -> None:
+def test_watch_follows_a_scaling_to_its_end(cluster: str, person: Person, capsys: Output) -> None:
     assert scale.main(["--name", cluster, "--target-count", "3"]) == 0
     assert watch.main([cluster]) == 0
     assert person.world.cluster.voting() == 3
     assert f"cluster {cluster}: nothing is left to do, Running" in capsys.readouterr().err
 
 
-def test_u1_watch_follows_a_change_that_wdrip_is_still_looking_at(
+def test_watch_follows_a_change_that_wdrip_is_still_looking_at(
     cluster: str, person: Person, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """As after `kubectl scale masterset`: a pass over real machines takes seconds."""
@@ -60,19 +60,19 @@ def test_u1_watch_follows_a_change_that_wdrip_is_still_looking_at(
     assert person.world.cluster.voting() == 2
 
 
-def test_u1_scale_waits_until_the_masters_are_there(cluster: str, person: Person) -> None:
+def test_scale_waits_until_the_masters_are_there(cluster: str, person: Person) -> None:
     assert scale.main([cluster, "--target-count", "3", "--wait"]) == 0
     assert person.world.cluster.voting() == 3
 
 
-def test_u1_backup_does_not_wait_when_told_so(cluster: str, person: Person, capsys: Output) -> None:
+def test_backup_does_not_wait_when_told_so(cluster: str, person: Person, capsys: Output) -> None:
     person.world.fail("take_backup", Fault.HANGS)
     assert backup.main([cluster, "--no-wait"]) == 0
     assert person.world.await_call("take_backup", _SECONDS)
     assert f"[ wdrip get -r backup {cluster} ]" in capsys.readouterr().err
 
 
-def test_u1_follow_stays_when_nothing_is_left_to_do(cluster: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_follow_stays_when_nothing_is_left_to_do(cluster: str, monkeypatch: pytest.MonkeyPatch) -> None:
     ends = 0
 
     def counted(progress: Progress) -> bool:
@@ -87,7 +87,7 @@ def test_u1_follow_stays_when_nothing_is_left_to_do(cluster: str, monkeypatch: p
 
 
 @pytest.mark.parametrize("columns", [80, 120])
-def test_u4_a_terminal_shows_every_step_within_its_width(cluster: str, columns: int) -> None:
+def test_a_terminal_shows_every_step_within_its_width(cluster: str, columns: int) -> None:
     queue = f"from wdrip import names; names.TASK_QUEUE = {names.TASK_QUEUE!r}"
     ended = in_terminal("watch", cluster, columns=columns, lines=24, before=queue)
     assert ended.code == 0, ended.text
@@ -125,5 +125,5 @@ def _progress(**changes: object) -> Progress:
         (_progress(condition="ApiUnreachable", waiting_for="the API server"), False),
     ],
 )
-def test_u1_what_is_over(progress: Progress, over: bool) -> None:
+def test_what_is_over(progress: Progress, over: bool) -> None:
     assert is_over(progress) is over

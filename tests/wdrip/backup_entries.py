@@ -3,7 +3,7 @@
 from datetime import UTC, datetime
 
 from wdrip import names
-from wdrip.models.backup import DATE_FORMAT, BackupEntry, Quality, Verdict, VerdictKind
+from wdrip.models.backup.index import DATE_FORMAT, BackupEntry, Quality, Verdict, VerdictKind
 
 CLUSTER = "kubernetes-id-001"
 UID = "uid"

@@ -13,9 +13,9 @@ from tests.temporal_server import temporal_server
 from tests.wdrip.backup_entries import entry
 from tests.world.stage import Stage
 from tests.world.world import Fault
-from wdrip.leaving import leave
-from wdrip.models.backup import Quality
-from wdrip.models.cluster import Phase
+from wdrip.models.backup.index import Quality
+from wdrip.models.cluster.record import Phase
+from wdrip.process_exit import leave
 
 FOLDER = Path(__file__).parent / "histories"
 

@@ -14,10 +14,10 @@ from tests.world.stage import Stage
 from tests.world.world import Fault
 from wdrip import names
 from wdrip.failures import INVALID_INPUT, PERMANENT
-from wdrip.models.backup import BackupEntry, Quality
-from wdrip.models.backup_health import BackupDue, BackupHealth
-from wdrip.models.backup_request import BackupRequest, Verified, VerifyRequest
-from wdrip.models.cluster import Phase
+from wdrip.models.backup.health import BackupDue, BackupHealth
+from wdrip.models.backup.index import BackupEntry, Quality
+from wdrip.models.backup.requests import BackupRequest, Verified, VerifyRequest
+from wdrip.models.cluster.record import Phase
 from workflows.backup.verify import VerifyBackup
 from workflows.backup.workflow import Backup, ScheduledBackup
 
@@ -83,7 +83,7 @@ async def test_the_loop_starts_a_backup_that_is_due_after_the_create(
     assert [each.what for each in await stage.operations()] == recorded
 
 
-async def test_u10_the_first_backup_is_known_at_once(stage: Stage) -> None:
+async def test_the_first_backup_is_known_at_once(stage: Stage) -> None:
     stage.world.backup_health = BackupHealth(
         ok=True, reason="BackupExpected", message="no backup was due yet"
     )
@@ -100,7 +100,7 @@ async def test_u10_the_first_backup_is_known_at_once(stage: Stage) -> None:
             await asyncio.sleep(0.05)
 
 
-async def test_u10_a_backup_without_the_clusters_workflow_is_a_backup(stage: Stage) -> None:
+async def test_a_backup_without_the_clusters_workflow_is_a_backup(stage: Stage) -> None:
     await running(stage)
     asked = await request(stage)
     await stage.handle.terminate("as if it were lost")
@@ -110,7 +110,7 @@ async def test_u10_a_backup_without_the_clusters_workflow_is_a_backup(stage: Sta
     assert entry.name == stage.name
 
 
-async def test_u10_the_link_that_up_prints_shows_clusters_without_their_backups(stage: Stage) -> None:
+async def test_the_link_that_up_prints_shows_clusters_without_their_backups(stage: Stage) -> None:
     await running(stage)
     await backed_up(stage)
     own = f"{names.SEARCH_CLUSTER} = '{stage.name}'"

@@ -10,9 +10,9 @@ from tests.wdrip.backup_entries import entry
 from tests.world.stage import Stage
 from tests.world.world import Fault
 from wdrip import names
-from wdrip.models.backup import Quality
-from wdrip.models.cluster import Phase, Progress
-from wdrip.models.memory import Outcome
+from wdrip.models.backup.index import Quality
+from wdrip.models.cluster.record import Phase, Progress
+from wdrip.models.reconcile.memory import Outcome
 
 BACKUP = "20211002-1024"
 
@@ -77,7 +77,7 @@ Moment = Callable[[Stage], Awaitable[None]]
 
 
 @pytest.mark.parametrize("moment", MOMENTS)
-async def test_b6_a_cluster_is_kept_on_and_what_runs_goes_on(stage: Stage, moment: Moment) -> None:
+async def test_a_cluster_is_kept_on_and_what_runs_goes_on(stage: Stage, moment: Moment) -> None:
     await running(stage)
     await moment(stage)
     await cancel(stage)
@@ -99,7 +99,7 @@ async def test_b6_a_cluster_is_kept_on_and_what_runs_goes_on(stage: Stage, momen
 
 
 @pytest.mark.parametrize("moment", MOMENTS)
-async def test_b6_a_delete_after_it_deletes_everything(stage: Stage, moment: Moment) -> None:
+async def test_a_delete_after_it_deletes_everything(stage: Stage, moment: Moment) -> None:
     await running(stage)
     await moment(stage)
     await cancel(stage)
@@ -111,7 +111,7 @@ async def test_b6_a_delete_after_it_deletes_everything(stage: Stage, moment: Mom
     assert stage.world.index == {}
 
 
-async def test_b6_a_delete_goes_on(stage: Stage) -> None:
+async def test_a_delete_goes_on(stage: Stage) -> None:
     await running(stage)
     stage.world.fail("delete_stack", Fault.HANGS)
     await stage.delete()
@@ -124,7 +124,7 @@ async def test_b6_a_delete_goes_on(stage: Stage) -> None:
     assert stage.world.index == {}
 
 
-async def test_b6_the_web_ui_says_what_became_of_the_request(stage: Stage) -> None:
+async def test_the_web_ui_says_what_became_of_the_request(stage: Stage) -> None:
     await running(stage)
     await cancel(stage)
 
@@ -135,7 +135,7 @@ async def test_b6_the_web_ui_says_what_became_of_the_request(stage: Stage) -> No
     assert "cancelling this workflow is rejected" in metadata.current_details
 
 
-async def test_b6_each_run_of_a_cluster_refuses_it(short_runs: Stage) -> None:
+async def test_each_run_of_a_cluster_refuses_it(short_runs: Stage) -> None:
     stage = short_runs
     await running(stage)
     await cancel(stage)
@@ -151,7 +151,7 @@ async def test_b6_each_run_of_a_cluster_refuses_it(short_runs: Stage) -> None:
     assert await status(stage) is WorkflowExecutionStatus.RUNNING
 
 
-async def test_b6_a_create_is_undone_to_its_end(stage: Stage) -> None:
+async def test_a_create_is_undone_to_its_end(stage: Stage) -> None:
     stage.world.fail("start_first_etcd", Fault.HANGS)
     await stage.create()
     await stage.until_called("start_first_etcd")
@@ -168,7 +168,7 @@ async def test_b6_a_create_is_undone_to_its_end(stage: Stage) -> None:
     assert (stage.world.index, stage.world.secrets, stage.world.transit) == ({}, set(), set())
 
 
-async def test_b6_the_undoing_of_a_failed_create_goes_on(stage: Stage) -> None:
+async def test_the_undoing_of_a_failed_create_goes_on(stage: Stage) -> None:
     stage.world.fail("start_first_etcd", Fault.REFUSED)
     stage.world.fail("delete_stack", Fault.HANGS)
     await stage.create()
@@ -191,7 +191,7 @@ async def test_b6_the_undoing_of_a_failed_create_goes_on(stage: Stage) -> None:
         ("resume_backups", ""),
     ],
 )
-async def test_b6_a_recovery_that_has_switched_stays_when_it_is_cancelled(
+async def test_a_recovery_that_has_switched_stays_when_it_is_cancelled(
     stage: Stage, activity: str, source: str
 ) -> None:
     await running(stage)

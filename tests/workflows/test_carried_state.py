@@ -14,16 +14,16 @@ from activities.reconcile.tasks import Looked
 from activities.tasks import SizesTask
 from tests.wdrip.models.test_text import record
 from tests.wdrip.planning.recovery.test_consent import PLAN
-from wdrip.models.backup_health import BackupHealth
-from wdrip.models.backup_request import BackupRequest
-from wdrip.models.cluster import Phase, Progress, ScaleRequest, Step
-from wdrip.models.kept_memory import KeptMemory
-from wdrip.models.members import EtcdMember, Health
-from wdrip.models.memory import Attempt, KnownMachine, Memory, Outcome
-from wdrip.models.operation import Operation
-from wdrip.models.recovery import Offer, RecoverRequest
-from wdrip.models.step_kind import StepKind
-from wdrip.models.stored import read_stored
+from wdrip.models.backup.health import BackupHealth
+from wdrip.models.backup.requests import BackupRequest
+from wdrip.models.base.stored import read_stored
+from wdrip.models.cluster.operation import Operation
+from wdrip.models.cluster.record import Phase, Progress, ScaleRequest, Step
+from wdrip.models.reconcile.members import EtcdMember, Health
+from wdrip.models.reconcile.memory import Attempt, KnownMachine, Memory, Outcome
+from wdrip.models.reconcile.step_kind import StepKind
+from wdrip.models.reconcile.stored_memory import KeptMemory
+from wdrip.models.recovery.plan import Offer, RecoverRequest
 from workflows.cluster.state import ClusterState
 
 NOW = datetime(2026, 11, 28, tzinfo=UTC)

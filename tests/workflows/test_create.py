@@ -11,9 +11,9 @@ from tests.world.stage import Stage
 from tests.world.stocked import PACKAGE
 from tests.world.world import Fault
 from wdrip.failures import CREATE_FAILED, INVALID_INPUT
-from wdrip.models.cluster import Phase, StepStatus
-from wdrip.models.manifests import Addons
-from wdrip.models.optional_addon import METRICS_SERVER
+from wdrip.models.cluster.record import Phase, StepStatus
+from wdrip.models.config.manifests import Addons
+from wdrip.models.config.optional_addon import METRICS_SERVER
 
 ACTIVITIES_OF_A_CREATE = (
     "claim_name",
@@ -115,7 +115,7 @@ async def test_a_cluster_with_a_network_of_its_owner_is_running_without_it(stage
     assert "network mode: a note" in stage.world.index[stage.name].notes
 
 
-async def test_n1_a_create_waits_for_the_add_ons_and_does_the_rest_beside(stage: Stage) -> None:
+async def test_a_create_waits_for_the_add_ons_and_does_the_rest_beside(stage: Stage) -> None:
     stage.world.fail("await_addons", Fault.HANGS)
     await stage.create()
     await stage.until_called("schedule_backups")
@@ -128,7 +128,7 @@ async def test_n1_a_create_waits_for_the_add_ons_and_does_the_rest_beside(stage:
     await stage.until(Phase.RUNNING)
 
 
-async def test_n1_a_create_whose_add_ons_do_not_come_fails_and_is_undone(stage: Stage) -> None:
+async def test_a_create_whose_add_ons_do_not_come_fails_and_is_undone(stage: Stage) -> None:
     stage.world.fail("await_addons", Fault.REFUSED)
     await stage.create()
     with pytest.raises(WorkflowFailureError) as failed:
@@ -137,7 +137,7 @@ async def test_n1_a_create_whose_add_ons_do_not_come_fails_and_is_undone(stage: 
     assert stage.world.billed() == []
 
 
-async def test_u7_a_refused_configuration_names_field_and_remedy_and_leaves_nothing(stage: Stage) -> None:
+async def test_a_refused_configuration_names_field_and_remedy_and_leaves_nothing(stage: Stage) -> None:
     with pytest.raises(WorkflowUpdateFailedError) as refused:
         await stage.create(stage.request(region="cn-nowhere"))
 
@@ -151,7 +151,7 @@ async def test_u7_a_refused_configuration_names_field_and_remedy_and_leaves_noth
     assert stage.world.index == {}
 
 
-async def test_u7_a_failure_is_one_line_in_the_workers_log(
+async def test_a_failure_is_one_line_in_the_workers_log(
     stage: Stage, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level("INFO")

@@ -10,7 +10,7 @@ from tests.world.activities import SimulatedActivities
 from tests.world.sized import SIZES, Size, pass_bytes
 from tests.world.stage import Stage
 from tests.world.world import Fault, World
-from wdrip.models.cluster import ClusterRecord, Phase
+from wdrip.models.cluster.record import ClusterRecord, Phase
 
 OF_A_CREATE_OR_DELETE = {
     *("claim_name", "issue_secrets", "create_stack", "await_stack", "start_first_master", "await_machine"),

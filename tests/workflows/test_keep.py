@@ -25,13 +25,13 @@ from tests.world.stage import Stage
 from tests.world.world import Fault
 from wdrip import names
 from wdrip.failures import INVALID_INPUT
-from wdrip.models.backup_health import BackupHealth
-from wdrip.models.cluster import Phase, Progress
-from wdrip.models.decision import Act
-from wdrip.models.memory import Outcome
-from wdrip.models.observation import Definition
-from wdrip.models.resources import MASTER_SETS_DEFINITION, NODE_POOLS_DEFINITION
-from wdrip.models.settings import Settings
+from wdrip.models.api.resources import MASTER_SETS_DEFINITION, NODE_POOLS_DEFINITION
+from wdrip.models.backup.health import BackupHealth
+from wdrip.models.cluster.record import Phase, Progress
+from wdrip.models.cluster.settings import Settings
+from wdrip.models.observation.cluster import Definition
+from wdrip.models.reconcile.decision import Act
+from wdrip.models.reconcile.memory import Outcome
 
 BACKUPS_A_DAY = 24 * 6
 MOST_BACKUPS_A_DAY = 24 * 60
@@ -93,7 +93,7 @@ async def test_the_index_has_the_machines_that_are_there(stage: Stage) -> None:
     await stage.until_seen("recorded", recorded)
 
 
-async def test_e14_c5_the_bucket_has_a_copy_of_the_objects_as_they_are(stage: Stage) -> None:
+async def test_the_bucket_has_a_copy_of_the_objects_as_they_are(stage: Stage) -> None:
     await running(stage)
     stage.world.cluster.apply_pool("blue", 2)
 
@@ -159,7 +159,7 @@ async def test_pools_grow_and_shrink_and_go(stage: Stage) -> None:
     [(NODE_POOLS_DEFINITION,), (MASTER_SETS_DEFINITION,), (MASTER_SETS_DEFINITION, NODE_POOLS_DEFINITION)],
     ids=["NodePool", "MasterSet", "both"],
 )
-async def test_e14_a_deleted_definition_comes_back_with_its_objects_and_no_machine_goes(
+async def test_a_deleted_definition_comes_back_with_its_objects_and_no_machine_goes(
     stage: Stage, definitions: tuple[str, ...]
 ) -> None:
     await running(stage)
@@ -184,7 +184,7 @@ async def test_e14_a_deleted_definition_comes_back_with_its_objects_and_no_machi
     assert cluster.broken_rules == []
 
 
-async def test_e14_definitions_that_are_missing_are_looked_at_twice_and_made_again(stage: Stage) -> None:
+async def test_definitions_that_are_missing_are_looked_at_twice_and_made_again(stage: Stage) -> None:
     await running(stage)
     cluster = stage.world.cluster
     await with_workers(stage, blue=2)
@@ -201,7 +201,7 @@ async def test_e14_definitions_that_are_missing_are_looked_at_twice_and_made_aga
     assert dict(stage.world.machines) == machines
 
 
-async def test_e14_a_definition_that_somebody_made_again_gets_its_objects_back(stage: Stage) -> None:
+async def test_a_definition_that_somebody_made_again_gets_its_objects_back(stage: Stage) -> None:
     await running(stage)
     cluster = stage.world.cluster
     await with_workers(stage, blue=2)
@@ -214,7 +214,7 @@ async def test_e14_a_definition_that_somebody_made_again_gets_its_objects_back(s
     assert dict(stage.world.machines) == machines
 
 
-async def test_e14_a_pool_that_a_person_had_deleted_before_goes_on_going(stage: Stage) -> None:
+async def test_a_pool_that_a_person_had_deleted_before_goes_on_going(stage: Stage) -> None:
     await running(stage)
     cluster = stage.world.cluster
     await with_workers(stage, blue=2, green=1)
@@ -410,7 +410,7 @@ async def test_a_machine_that_fails_is_healed(stage: Stage) -> None:
     assert "not Ready" in done.why
 
 
-async def test_a3_machines_whose_tags_are_missing_for_minutes_stay(stage: Stage) -> None:
+async def test_machines_whose_tags_are_missing_for_minutes_stay(stage: Stage) -> None:
     await running(stage)
     cluster = stage.world.cluster
     cluster.scale(3)
@@ -494,7 +494,7 @@ async def test_pools_wait_while_a_master_is_healed(stage: Stage) -> None:
 
 
 @pytest.mark.parametrize(("others", "minutes"), [(None, 1), (SIZES[1], 60)], ids=["small", "1,000 Nodes"])
-async def test_e13_a_drain_of_a_day_adds_only_its_backups_to_the_history(
+async def test_a_drain_of_a_day_adds_only_its_backups_to_the_history(
     stage: Stage, others: Size | None, minutes: int
 ) -> None:
     """`make bench` also observes the large cluster once a minute."""

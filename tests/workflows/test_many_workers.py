@@ -8,7 +8,7 @@ from temporalio.contrib.pydantic import pydantic_data_converter
 
 from tests.world.stage import Stage
 from tests.world.workers import serving, worker_process
-from wdrip.models.cluster import Phase
+from wdrip.models.cluster.record import Phase
 
 
 async def test_a_cluster_whose_worker_is_killed_is_kept_again_within_a_minute(

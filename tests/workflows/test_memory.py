@@ -5,13 +5,13 @@ from temporalio.common import SearchAttributeKey
 from tests.world.stage import Stage
 from tests.world.world import Fault
 from wdrip import names
-from wdrip.models.cluster import ClusterRecord, Phase
-from wdrip.models.decision import Act, Target
-from wdrip.models.step_kind import StepKind
+from wdrip.models.cluster.record import ClusterRecord, Phase
+from wdrip.models.reconcile.decision import Act, Target
+from wdrip.models.reconcile.step_kind import StepKind
 from workflows.cluster.steps import plan_of
 
 
-async def test_u5_the_web_ui_says_where_the_cluster_is_and_that_nothing_runs(stage: Stage) -> None:
+async def test_the_web_ui_says_where_the_cluster_is_and_that_nothing_runs(stage: Stage) -> None:
     stage.world.fail("start_first_etcd", Fault.HANGS)
     await stage.create()
     await stage.until_called("start_first_etcd")
@@ -34,7 +34,7 @@ async def test_u5_the_web_ui_says_where_the_cluster_is_and_that_nothing_runs(sta
     }
 
 
-def test_u5_a_step_on_many_machines_names_a_few_of_them() -> None:
+def test_a_step_on_many_machines_names_a_few_of_them() -> None:
     machines = tuple(f"i-{number}" for number in range(30))
     put = Act(step=StepKind.SET_BACKENDS, target=Target(instance_ids=machines), reason="a test")
     assert plan_of(put, None, "a").title.endswith(": i-0, i-1, i-2, i-3, i-4 and 25 more")

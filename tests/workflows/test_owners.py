@@ -4,7 +4,7 @@ import pytest
 from temporalio.client import WorkflowUpdateFailedError
 
 from tests.world.stage import Stage
-from wdrip.models.cluster import Phase, Progress
+from wdrip.models.cluster.record import Phase, Progress
 from workflows.cluster.state import ClusterState
 from workflows.cluster.workflow import Cluster
 
@@ -19,7 +19,7 @@ async def unkept(stage: Stage) -> None:
     await stage.handle.terminate("the Temporal database is lost")
 
 
-async def test_b6_an_adopted_cluster_is_kept_and_nothing_in_it_has_changed(stage: Stage) -> None:
+async def test_an_adopted_cluster_is_kept_and_nothing_in_it_has_changed(stage: Stage) -> None:
     await unkept(stage)
     before = list(stage.world.calls)
     accepted = await stage.adopt()
@@ -32,7 +32,7 @@ async def test_b6_an_adopted_cluster_is_kept_and_nothing_in_it_has_changed(stage
     await stage.until_masters(3)
 
 
-async def test_b6_a_cluster_of_another_installation_is_not_adopted_unasked(stage: Stage) -> None:
+async def test_a_cluster_of_another_installation_is_not_adopted_unasked(stage: Stage) -> None:
     await unkept(stage)
     stage.world.installation, here = ELSEWHERE, stage.world.installation
     with pytest.raises(WorkflowUpdateFailedError) as refused:
@@ -81,7 +81,7 @@ async def test_a_cluster_that_an_earlier_version_made_gets_an_owner_once(stage: 
     assert stage.world.owners[record.uid].installation == stage.world.installation
 
 
-async def test_b6_whoever_no_longer_owns_a_cluster_leaves_it_alone(stage: Stage) -> None:
+async def test_whoever_no_longer_owns_a_cluster_leaves_it_alone(stage: Stage) -> None:
     await stage.create()
     await stage.until(Phase.RUNNING)
     await stage.until_idle()

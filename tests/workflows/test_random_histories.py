@@ -19,7 +19,7 @@ from temporalio.worker import UnsandboxedWorkflowRunner
 from tests.world.cluster import SimulatedCluster
 from tests.world.stage import Stage
 from tests.world.world import Fault
-from wdrip.models.cluster import Phase
+from wdrip.models.cluster.record import Phase
 
 _FIRST, _COUNT = map(int, os.environ.get("WDRIP_WORKFLOW_SEEDS", "0:50").split(":"))
 POOL = "a"

@@ -15,13 +15,13 @@ from tests.world.stage import Stage
 from tests.world.world import Fault
 from wdrip import names
 from wdrip.failures import INVALID_INPUT
-from wdrip.models.backup import Quality
-from wdrip.models.cluster import Phase, Progress, StepStatus
-from wdrip.models.decision import Wait
-from wdrip.models.memory import Outcome
-from wdrip.models.quorum_loss import QuorumLossPolicy
-from wdrip.models.recovery import ApproveRequest, Offer, SizesChoice, WithdrawRequest
-from wdrip.models.settings import Settings
+from wdrip.models.backup.index import Quality
+from wdrip.models.cluster.record import Phase, Progress, StepStatus
+from wdrip.models.cluster.settings import Settings
+from wdrip.models.config.quorum_loss import QuorumLossPolicy
+from wdrip.models.reconcile.decision import Wait
+from wdrip.models.reconcile.memory import Outcome
+from wdrip.models.recovery.plan import ApproveRequest, Offer, SizesChoice, WithdrawRequest
 from wdrip.planning.create.addons import not_well, well
 from wdrip.planning.recovery.consent import Consent
 from workflows.cluster.state import ClusterState
@@ -127,7 +127,7 @@ async def running_by_policy(stage: Stage, masters: int) -> None:
     await stage.until_called("write_status")
 
 
-async def test_a1_a_hung_only_master_is_rebooted_and_no_recovery_is_offered(stage: Stage) -> None:
+async def test_a_hung_only_master_is_rebooted_and_no_recovery_is_offered(stage: Stage) -> None:
     await running_by_policy(stage, masters=1)
     cluster = stage.world.cluster
     (host,) = cluster.masters()
@@ -142,7 +142,7 @@ async def test_a1_a_hung_only_master_is_rebooted_and_no_recovery_is_offered(stag
     assert (await stage.handle.query(Cluster.offer)).offer is None
 
 
-async def test_a2_silence_of_three_masters_is_waited_out_and_nothing_is_offered(stage: Stage) -> None:
+async def test_silence_of_three_masters_is_waited_out_and_nothing_is_offered(stage: Stage) -> None:
     await running_by_policy(stage, masters=3)
     cluster = stage.world.cluster
     masters = [each.id for each in cluster.masters()]
@@ -216,7 +216,7 @@ async def test_a_policy_that_cannot_be_asked_consents_to_nothing_and_ends_nothin
     await waits_for(stage, "automatically in")
 
 
-async def test_b4_a_quorum_without_an_api_server_ends_the_loss_and_the_next_one_starts_over(
+async def test_a_quorum_without_an_api_server_ends_the_loss_and_the_next_one_starts_over(
     stage: Stage,
 ) -> None:
     await running(stage, masters=3)
@@ -239,7 +239,7 @@ async def test_b4_a_quorum_without_an_api_server_ends_the_loss_and_the_next_one_
     await stage.approve(LATER)
 
 
-async def test_b4_a_loss_does_not_show_what_a_person_left_unanswered_before_it(stage: Stage) -> None:
+async def test_a_loss_does_not_show_what_a_person_left_unanswered_before_it(stage: Stage) -> None:
     await running(stage)
     offer = (await stage.recover(date=OLDER)).offer
     assert offer
@@ -288,7 +288,7 @@ async def offered_days_ago(stage: Stage) -> Offer:
     return old
 
 
-async def test_b2_consent_to_what_is_withdrawn_while_it_is_planned_again_does_not_count(stage: Stage) -> None:
+async def test_consent_to_what_is_withdrawn_while_it_is_planned_again_does_not_count(stage: Stage) -> None:
     old = await offered_days_ago(stage)
     stage.world.looks.clear()
     stage.world.fail("offer_recovery", Fault.HANGS)
@@ -304,7 +304,7 @@ async def test_b2_consent_to_what_is_withdrawn_while_it_is_planned_again_does_no
     assert (await stage.progress()).phase is Phase.RUNNING
 
 
-async def test_b2_consent_to_what_can_no_longer_be_done_is_refused(stage: Stage) -> None:
+async def test_consent_to_what_can_no_longer_be_done_is_refused(stage: Stage) -> None:
     await offered_days_ago(stage)
     stage.world.store.clear()
     with pytest.raises(WorkflowUpdateFailedError) as refusal:
@@ -313,7 +313,7 @@ async def test_b2_consent_to_what_can_no_longer_be_done_is_refused(stage: Stage)
     assert (await stage.progress()).phase is Phase.RUNNING
 
 
-async def test_b2_an_old_offer_is_planned_again_before_consent_counts(stage: Stage) -> None:
+async def test_an_old_offer_is_planned_again_before_consent_counts(stage: Stage) -> None:
     await offered_days_ago(stage)
     stage.world.store.append(entry(LATER, Quality.SOUND, name=stage.name))
     with pytest.raises(WorkflowUpdateFailedError) as refusal:
@@ -324,7 +324,7 @@ async def test_b2_an_old_offer_is_planned_again_before_consent_counts(stage: Sta
     assert (await ended(stage)).failure == ""
 
 
-async def test_b2_the_policy_consents_to_nothing_that_a_person_left_unanswered(
+async def test_the_policy_consents_to_nothing_that_a_person_left_unanswered(
     stage: Stage, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     await running_by_policy(stage, masters=1)
@@ -376,7 +376,7 @@ async def test_an_offer_waits_for_consent_and_only_backs_up_what_would_be_replac
     assert f"recovered from backup {OLDER} of {stage.name}" in stage.world.index[stage.name].notes
 
 
-async def test_c2_an_earlier_cluster_of_the_name_replaces_this_one(stage: Stage) -> None:
+async def test_an_earlier_cluster_of_the_name_replaces_this_one(stage: Stage) -> None:
     await running(stage)
     stage.world.bad_backups = {NEWEST}
     await stage.recover(source=stage.name, date=NEWEST, consented=True)
@@ -480,7 +480,7 @@ async def test_a_failure_after_the_switch_is_reported_and_takes_nothing_back(
     assert "release_recovery_master" not in stage.world.calls
 
 
-async def test_b7_the_loop_resumes_backups_that_a_recovery_left_paused(stage: Stage) -> None:
+async def test_the_loop_resumes_backups_that_a_recovery_left_paused(stage: Stage) -> None:
     await running(stage)
     stage.world.fail("resume_backups", Fault.REFUSED)
     await stage.recover(consented=True)
@@ -493,7 +493,7 @@ async def test_b7_the_loop_resumes_backups_that_a_recovery_left_paused(stage: St
             await asyncio.sleep(0.02)
 
 
-async def test_n1_add_ons_that_are_not_well_are_named_and_nothing_is_undone(stage: Stage) -> None:
+async def test_add_ons_that_are_not_well_are_named_and_nothing_is_undone(stage: Stage) -> None:
     await running(stage)
     words = "DaemonSet kube-proxy: pod p: CrashLoopBackOff after Error, exit code 1"
     stage.world.addon_health = not_well([words])
@@ -508,7 +508,7 @@ async def test_n1_add_ons_that_are_not_well_are_named_and_nothing_is_undone(stag
     await stage.until_seen("reported", lambda: statuses[-1].addons == stage.world.addon_health)
 
 
-async def test_n1_add_ons_are_looked_at_again_until_they_are_well(stage: Stage) -> None:
+async def test_add_ons_are_looked_at_again_until_they_are_well(stage: Stage) -> None:
     await running(stage)
     stage.world.addon_looks = [not_well(["Deployment coredns: pod p: has not started yet"])]
     await stage.recover(consented=True)
@@ -517,7 +517,7 @@ async def test_n1_add_ons_are_looked_at_again_until_they_are_well(stage: Stage) 
     assert stage.world.looks.count("look_at_addons") == 2
 
 
-async def test_n1_a_look_at_the_add_ons_that_does_not_end_holds_up_nothing_for_long(stage: Stage) -> None:
+async def test_a_look_at_the_add_ons_that_does_not_end_holds_up_nothing_for_long(stage: Stage) -> None:
     await running(stage)
     stage.world.fail("look_at_addons", Fault.HANGS)
     await stage.recover(consented=True)
@@ -593,7 +593,7 @@ async def test_no_backup_that_restores_leaves_everything_as_it_is(stage: Stage) 
     assert "set_old_aside" not in stage.world.calls
 
 
-async def test_n2_add_ons_are_led_to_the_target_first_after_the_switch(stage: Stage) -> None:
+async def test_add_ons_are_led_to_the_target_first_after_the_switch(stage: Stage) -> None:
     await running(stage)
     stage.world.store = [entry(NEWEST, Quality.VERIFIED, name="kubernetes-id-120")]
     await stage.recover(source="kubernetes-id-120", consented=True)
@@ -740,7 +740,7 @@ async def test_a_worker_that_comes_back_goes_on_where_the_other_was(
 # --- a quorum that comes back ---------------------------------------------------------------------
 
 
-async def test_b3_a_quorum_that_is_back_before_anything_is_disturbed_ends_the_recovery(stage: Stage) -> None:
+async def test_a_quorum_that_is_back_before_anything_is_disturbed_ends_the_recovery(stage: Stage) -> None:
     await running(stage, masters=3)
     masters, machines = stage.world.cluster.masters()[:2], dict(stage.world.machines)
     stage.world.cluster.hurry(60)
@@ -770,7 +770,7 @@ async def test_b3_a_quorum_that_is_back_before_anything_is_disturbed_ends_the_re
     assert stage.world.cluster.broken_rules == []
 
 
-async def test_b3_a_quorum_that_is_back_after_the_last_look_ends_the_recovery_too(stage: Stage) -> None:
+async def test_a_quorum_that_is_back_after_the_last_look_ends_the_recovery_too(stage: Stage) -> None:
     """As when the worker is away between the look and the next step."""
     await running(stage, masters=3)
     masters, machines = stage.world.cluster.masters()[:2], dict(stage.world.machines)
@@ -794,7 +794,7 @@ async def test_b3_a_quorum_that_is_back_after_the_last_look_ends_the_recovery_to
     assert stage.world.cluster.broken_rules == []
 
 
-async def test_b3_a_quorum_that_stays_lost_is_recovered(stage: Stage) -> None:
+async def test_a_quorum_that_stays_lost_is_recovered(stage: Stage) -> None:
     await running(stage, masters=3)
     stage.world.cluster.hurry(60)
     lose_masters(stage, left=1)
@@ -805,7 +805,7 @@ async def test_b3_a_quorum_that_stays_lost_is_recovered(stage: Stage) -> None:
     assert "set_old_aside" in stage.world.calls
 
 
-async def test_b3_a_person_s_own_recovery_in_a_loss_ends_with_it(stage: Stage) -> None:
+async def test_a_person_s_own_recovery_in_a_loss_ends_with_it(stage: Stage) -> None:
     await running(stage, masters=3)
     masters, machines = stage.world.cluster.masters()[:2], dict(stage.world.machines)
     stage.world.cluster.hurry(60)
@@ -830,7 +830,7 @@ async def test_b3_a_person_s_own_recovery_in_a_loss_ends_with_it(stage: Stage) -
     assert stage.world.machines == machines
 
 
-async def test_b3_a_person_s_own_recovery_of_a_well_cluster_goes_on(stage: Stage) -> None:
+async def test_a_person_s_own_recovery_of_a_well_cluster_goes_on(stage: Stage) -> None:
     await running(stage)
     await stage.recover(date=OLDER, consented=True)
     assert (await ended(stage)).failure == ""
@@ -840,7 +840,7 @@ async def test_b3_a_person_s_own_recovery_of_a_well_cluster_goes_on(stage: Stage
 # --- sizes ----------------------------------------------------------------------------------------
 
 
-async def test_c5_an_older_backup_takes_no_worker_and_no_master_away(stage: Stage) -> None:
+async def test_an_older_backup_takes_no_worker_and_no_master_away(stage: Stage) -> None:
     await running(stage, masters=3, workers=2)
     cluster = stage.world.cluster
     cluster.apply_pool("since", 1)
@@ -863,7 +863,7 @@ async def test_c5_an_older_backup_takes_no_worker_and_no_master_away(stage: Stag
     assert cluster.broken_rules == []
 
 
-async def test_c5_the_sizes_at_the_backup_come_back_on_request(stage: Stage) -> None:
+async def test_the_sizes_at_the_backup_come_back_on_request(stage: Stage) -> None:
     await running(stage, workers=2)
     stage.world.restored = (1, {"blue": 1})
     await stage.recover(date=OLDER, consented=True, sizes=SizesChoice.BACKUP)
@@ -872,7 +872,7 @@ async def test_c5_the_sizes_at_the_backup_come_back_on_request(stage: Stage) -> 
     assert "write_sizes" not in stage.world.calls
 
 
-async def test_c5_nothing_acts_on_what_was_restored_before_the_sizes_are_written(stage: Stage) -> None:
+async def test_nothing_acts_on_what_was_restored_before_the_sizes_are_written(stage: Stage) -> None:
     await running(stage, workers=2)
     stage.world.restored = (3, {"blue": 1})
     stage.world.fail("write_sizes", Fault.REFUSED)
@@ -894,7 +894,7 @@ async def test_c5_nothing_acts_on_what_was_restored_before_the_sizes_are_written
     assert "write-sizes" in {each.what for each in await stage.operations()}
 
 
-async def test_c5_a_cluster_whose_workflow_is_gone_has_the_sizes_of_the_bucket_s_copy(stage: Stage) -> None:
+async def test_a_cluster_whose_workflow_is_gone_has_the_sizes_of_the_bucket_s_copy(stage: Stage) -> None:
     await running(stage, workers=2)
     copy = stage.world.kept_objects
     await stage.until_seen("kept", lambda: copy[stage.name].desired.get("blue") == 2)
@@ -907,7 +907,7 @@ async def test_c5_a_cluster_whose_workflow_is_gone_has_the_sizes_of_the_bucket_s
     assert stage.world.cluster.pools["blue"].desired == 2
 
 
-async def test_c5_onto_another_cluster_nothing_of_the_target_shrinks(stage: Stage) -> None:
+async def test_onto_another_cluster_nothing_of_the_target_shrinks(stage: Stage) -> None:
     await running(stage, masters=3, workers=2)
     stage.world.store = [entry(NEWEST, Quality.VERIFIED, name="kubernetes-id-120")]
     stage.world.restored = (1, {"blue": 3, "of-the-other": 1})
@@ -942,7 +942,7 @@ def child(stage: Stage) -> "WorkflowHandle[Any, Any]":
         ("bind_pools", "kubernetes-id-120", {"write_sizes", "resume_backups"}),
     ],
 )
-async def test_c5_a_recovery_cancelled_after_the_switch_leaves_only_the_waiting_out(
+async def test_a_recovery_cancelled_after_the_switch_leaves_only_the_waiting_out(
     stage: Stage, activity: str, source: str, done: set[str]
 ) -> None:
     await hung_at(stage, activity, source)
@@ -957,7 +957,7 @@ async def test_c5_a_recovery_cancelled_after_the_switch_leaves_only_the_waiting_
     assert "shrink_pool" not in stage.world.calls
 
 
-async def test_c5_a_recovery_cancelled_while_it_writes_sizes_has_them_written_before_anything_acts(
+async def test_a_recovery_cancelled_while_it_writes_sizes_has_them_written_before_anything_acts(
     stage: Stage,
 ) -> None:
     await running(stage, workers=2)
@@ -983,7 +983,7 @@ async def test_c5_a_recovery_cancelled_while_it_writes_sizes_has_them_written_be
         ("kubernetes-id-120", SizesChoice.NOW, 1),
     ],
 )
-async def test_c5_an_accepted_scale_outlasts_a_recovery_or_is_named(
+async def test_an_accepted_scale_outlasts_a_recovery_or_is_named(
     stage: Stage, source: str, sizes: SizesChoice, masters: int
 ) -> None:
     await running(stage)
@@ -1004,9 +1004,7 @@ async def test_c5_an_accepted_scale_outlasts_a_recovery_or_is_named(
 
 
 @pytest.mark.parametrize("source", ["", "kubernetes-id-120"])
-async def test_c5_a_recovery_terminated_after_the_switch_takes_no_worker_away(
-    stage: Stage, source: str
-) -> None:
+async def test_a_recovery_terminated_after_the_switch_takes_no_worker_away(stage: Stage, source: str) -> None:
     await hung_at(stage, "bind_addons", source)
     looks = stage.world.looks.count("observe")
     await child(stage).terminate("a person's hand")
@@ -1019,7 +1017,7 @@ async def test_c5_a_recovery_terminated_after_the_switch_takes_no_worker_away(
 
 
 @pytest.mark.parametrize("activity", ["prove_backup", "start_restored_control_plane", "switch_endpoint"])
-async def test_c5_a_recovery_that_is_taken_back_leaves_the_sizes_alone(stage: Stage, activity: str) -> None:
+async def test_a_recovery_that_is_taken_back_leaves_the_sizes_alone(stage: Stage, activity: str) -> None:
     await running(stage, workers=2)
     stage.world.fail(activity, Fault.REFUSED)
     await stage.recover(consented=True)
@@ -1029,7 +1027,7 @@ async def test_c5_a_recovery_that_is_taken_back_leaves_the_sizes_alone(stage: St
     assert "write_sizes" not in stage.world.calls
 
 
-async def test_c5_sizes_stay_to_be_written_while_a_switch_is_not_taken_back(stage: Stage) -> None:
+async def test_sizes_stay_to_be_written_while_a_switch_is_not_taken_back(stage: Stage) -> None:
     """The restored objects may be what the API server shows."""
     await running(stage, workers=2)
     stage.world.restored = (1, {"blue": 1})
@@ -1045,7 +1043,7 @@ async def test_c5_sizes_stay_to_be_written_while_a_switch_is_not_taken_back(stag
     assert "shrink_pool" not in stage.world.calls
 
 
-async def test_b6_a_recovery_cancelled_twice_is_taken_back_to_its_end(stage: Stage) -> None:
+async def test_a_recovery_cancelled_twice_is_taken_back_to_its_end(stage: Stage) -> None:
     await hung_at(stage, "start_restored_control_plane")
     machines = set(stage.world.machines)
     stage.world.fail("take_old_back", Fault.HANGS)
@@ -1062,7 +1060,7 @@ async def test_b6_a_recovery_cancelled_twice_is_taken_back_to_its_end(stage: Sta
     assert {"write_sizes", "shrink_pool"} & set(stage.world.calls) == set()
 
 
-async def test_c5_a_recovery_that_was_lost_with_its_workflow_takes_no_worker_away(stage: Stage) -> None:
+async def test_a_recovery_that_was_lost_with_its_workflow_takes_no_worker_away(stage: Stage) -> None:
     """The loop runs again while the person looks at the new offer."""
     await hung_at(stage, "bind_addons")
     await stage.handle.terminate("the Temporal database is lost")
@@ -1075,7 +1073,7 @@ async def test_c5_a_recovery_that_was_lost_with_its_workflow_takes_no_worker_awa
     assert "shrink_pool" not in stage.world.calls
 
 
-async def test_b2_the_policy_consents_to_its_own_old_offer_only_after_it_is_planned_again(
+async def test_the_policy_consents_to_its_own_old_offer_only_after_it_is_planned_again(
     stage: Stage, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     await running(stage)

@@ -9,9 +9,9 @@ from tests.workflows.test_recover import ended, waits_for
 from tests.workflows.test_recover import running as recoverable
 from tests.world.stage import Stage
 from tests.world.world import Fault
-from wdrip.models.backup import BackupPolicy
-from wdrip.models.cluster import Phase
-from wdrip.models.settings import Settings
+from wdrip.models.cluster.record import Phase
+from wdrip.models.cluster.settings import Settings
+from wdrip.models.config.backup_policy import BackupPolicy
 
 
 async def running(stage: Stage) -> None:

@@ -13,14 +13,14 @@ from activities.tasks import SizesTask, StepResult, StepTask
 from tests.wdrip.models.test_text import record
 from tests.world.stage import Stage
 from tests.world.world import Fault
-from wdrip.models.cluster import ClusterRecord, MachineRecord, Phase, Progress, Step
-from wdrip.models.component_arguments import Component
-from wdrip.models.decision import Act, Wait
-from wdrip.models.members import Health
-from wdrip.models.memory import MASTERS, Attempt, Outcome
-from wdrip.models.operation import MOST_OPERATIONS, Operation, Operations
-from wdrip.models.step_kind import StepKind
-from wdrip.models.text import LONGEST
+from wdrip.models.base.text import LONGEST
+from wdrip.models.cluster.operation import MOST_OPERATIONS, Operation, Operations
+from wdrip.models.cluster.record import ClusterRecord, MachineRecord, Phase, Progress, Step
+from wdrip.models.config.component_arguments import Component
+from wdrip.models.reconcile.decision import Act, Wait
+from wdrip.models.reconcile.members import Health
+from wdrip.models.reconcile.memory import MASTERS, Attempt, Outcome
+from wdrip.models.reconcile.step_kind import StepKind
 from workflows.cluster.state import MOST_ATTEMPTS, MOST_BYTES, ClusterState
 
 JOINS = 10
@@ -119,7 +119,7 @@ async def size(given: BaseModel) -> int:
     ["x" * 16_000, "机" * 16_000, f"{'x' * 8000}; log: `wdrip logs c1 id`{'x' * 8000}"],
     ids=["latin", "chinese", "with-log"],
 )
-async def test_d3_a_day_of_failed_joins_of_a_thousand_nodes_stays_small(log: str) -> None:
+async def test_a_day_of_failed_joins_of_a_thousand_nodes_stays_small(log: str) -> None:
     state = a_day_of_failed_joins(log)
     reconcile, cluster = state.reconcile, state.record
     assert cluster
@@ -190,7 +190,7 @@ def test_failed_joins_do_not_displace_what_was_done_to_masters() -> None:
     assert reboot in state.attempts
 
 
-async def test_d3_a_pool_whose_joins_fail_leaves_short_words_and_a_cluster_that_can_be_deleted(
+async def test_a_pool_whose_joins_fail_leaves_short_words_and_a_cluster_that_can_be_deleted(
     stage: Stage,
 ) -> None:
     await stage.create()

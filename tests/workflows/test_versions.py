@@ -22,9 +22,9 @@ from tests.world.workers import copy_code, serving, worker_process
 from tests.world.world import Fault
 from wdrip import names
 from wdrip.clients.worker_deployment import describe_deployment, set_current_version, set_ramping_version
-from wdrip.models.backup import Quality
-from wdrip.models.cluster import Phase
-from wdrip.models.memory import Outcome
+from wdrip.models.backup.index import Quality
+from wdrip.models.cluster.record import Phase
+from wdrip.models.reconcile.memory import Outcome
 from worker import WORKFLOWS, deployment_config
 
 OLD, NEW = "0.3.0-old", "0.3.1-new"

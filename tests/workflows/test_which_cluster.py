@@ -10,8 +10,8 @@ from temporalio.exceptions import ApplicationError
 from tests.world.stage import Stage
 from wdrip import names
 from wdrip.failures import INVALID_INPUT
-from wdrip.models.backup_request import BackupRequest
-from wdrip.models.cluster import Phase
+from wdrip.models.backup.requests import BackupRequest
+from wdrip.models.cluster.record import Phase
 
 DATE = "20211002-1024"
 UPDATES: dict[str, dict[str, Any]] = {
@@ -63,9 +63,7 @@ def _details(cause: BaseException | None) -> list[str]:
 
 
 @pytest.mark.parametrize("update", UPDATES)
-async def test_b1_an_update_of_before_is_refused_with_the_way_to_read_the_uid(
-    stage: Stage, update: str
-) -> None:
+async def test_an_update_of_before_is_refused_with_the_way_to_read_the_uid(stage: Stage, update: str) -> None:
     await running(stage)
     before = list(stage.world.calls)
 
@@ -80,7 +78,7 @@ async def test_b1_an_update_of_before_is_refused_with_the_way_to_read_the_uid(
 
 
 @pytest.mark.parametrize("update", UPDATES)
-async def test_b1_an_update_for_another_cluster_of_the_name_is_refused(stage: Stage, update: str) -> None:
+async def test_an_update_for_another_cluster_of_the_name_is_refused(stage: Stage, update: str) -> None:
     own = await running(stage)
     before = list(stage.world.calls)
 
@@ -95,7 +93,7 @@ async def test_b1_an_update_for_another_cluster_of_the_name_is_refused(stage: St
     assert stage.world.calls == before
 
 
-async def test_b1_a_delete_of_another_cluster_is_refused_although_one_is_under_way(stage: Stage) -> None:
+async def test_a_delete_of_another_cluster_is_refused_although_one_is_under_way(stage: Stage) -> None:
     own = await running(stage)
     first = stage.handle.execute_update("delete", own)
     second = refused(stage, "delete", {**own, "uid": "another"})
@@ -103,7 +101,7 @@ async def test_b1_a_delete_of_another_cluster_is_refused_although_one_is_under_w
     assert field == "uid"
 
 
-async def test_b1_the_bucket_of_the_create_is_compared(stage: Stage) -> None:
+async def test_the_bucket_of_the_create_is_compared(stage: Stage) -> None:
     await stage.create(stage.request().model_copy(update={"bucket": "prod", "region": "cn-hangzhou"}))
     await stage.until(Phase.RUNNING)
     own = await stage.ref()
@@ -114,20 +112,20 @@ async def test_b1_the_bucket_of_the_create_is_compared(stage: Stage) -> None:
 
 
 @pytest.mark.parametrize("update", ["scale", "withdraw", "delete"])
-async def test_b1_an_update_that_says_which_cluster_is_accepted(stage: Stage, update: str) -> None:
+async def test_an_update_that_says_which_cluster_is_accepted(stage: Stage, update: str) -> None:
     own = await running(stage)
     accepted = await stage.handle.execute_update(update, {**UPDATES[update], **own})
     assert accepted["cluster"] == stage.name
 
 
-async def test_b1_answers_say_of_which_cluster_they_are(stage: Stage) -> None:
+async def test_answers_say_of_which_cluster_they_are(stage: Stage) -> None:
     own = await running(stage)
     for query in ("progress", "operations", "offer"):
         answer: dict[str, str] = await stage.client.get_workflow_handle(stage.name).query(query)
         assert {field: answer[field] for field in own} == own, query
 
 
-async def test_b1_a_create_learns_that_another_contexts_cluster_has_the_name(stage: Stage) -> None:
+async def test_a_create_learns_that_another_contexts_cluster_has_the_name(stage: Stage) -> None:
     """`wdrip delete` would be the wrong advice: it is not theirs to delete."""
     await running(stage)
     other = stage.request().model_copy(update={"provider": "alibaba.staging", "bucket": "staging"})
@@ -142,7 +140,7 @@ async def test_b1_a_create_learns_that_another_contexts_cluster_has_the_name(sta
 
 
 @pytest.mark.parametrize("workflow", STARTS)
-async def test_b1_a_backup_or_drill_of_before_is_refused(stage: Stage, workflow: str) -> None:
+async def test_a_backup_or_drill_of_before_is_refused(stage: Stage, workflow: str) -> None:
     own = await running(stage)
     given = {"cluster": stage.name, "provider": own["provider"], **STARTS[workflow]}
     field, problem, remedy = await refused_start(stage, workflow, given)
@@ -152,12 +150,12 @@ async def test_b1_a_backup_or_drill_of_before_is_refused(stage: Stage, workflow:
 
 
 @pytest.mark.parametrize("workflow", STARTS)
-async def test_b1_a_backup_or_drill_that_says_which_cluster_is_done(stage: Stage, workflow: str) -> None:
+async def test_a_backup_or_drill_that_says_which_cluster_is_done(stage: Stage, workflow: str) -> None:
     own = await running(stage)
     assert await started(stage, workflow, {"cluster": stage.name, **own, **STARTS[workflow]})
 
 
-async def test_b1_a_schedule_of_before_goes_on_backing_up(stage: Stage) -> None:
+async def test_a_schedule_of_before_goes_on_backing_up(stage: Stage) -> None:
     own = await running(stage)
     stage.world.due_drill = DATE
     given = {"cluster": stage.name, "provider": own["provider"], "reason": "on schedule"}
@@ -173,7 +171,7 @@ async def test_b1_a_schedule_of_before_goes_on_backing_up(stage: Stage) -> None:
         assert await (await handle.describe()).memo_value(names.MEMO_CLUSTER_UID, "") == own["uid"]
 
 
-async def test_b1_the_loop_writes_a_schedule_of_before_again(stage: Stage) -> None:
+async def test_the_loop_writes_a_schedule_of_before_again(stage: Stage) -> None:
     stage.world.backup_health = stage.world.backup_health.model_copy(update={"schedule_current": False})
     await running(stage)
     await stage.until_seen(

@@ -1,15 +1,15 @@
 """The simulated world behind the face that a pass reads and writes."""
 
 from activities.reconcile.status import StatusTask
-from activities.support.memory import Remembered
-from activities.support.records import require_owner
+from activities.store.memory import Remembered
+from activities.store.records import require_owner
 from tests.world.world import World
 from wdrip.errors import PermanentError, RecordGoneError, TemporaryError
-from wdrip.models.cluster import ClusterKey, ClusterRecord
-from wdrip.models.kept_memory import KeptMemory
-from wdrip.models.kept_objects import KeptObjects
-from wdrip.models.memory import Memory
-from wdrip.models.observation import Observed
+from wdrip.models.api.stored_objects import KeptObjects
+from wdrip.models.cluster.record import ClusterKey, ClusterRecord
+from wdrip.models.observation.cluster import Observed
+from wdrip.models.reconcile.memory import Memory
+from wdrip.models.reconcile.stored_memory import KeptMemory
 
 
 class SimulatedAccess:

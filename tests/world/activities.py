@@ -6,7 +6,7 @@ from typing import Any
 
 from temporalio import activity
 
-from activities.support.records import require_owner
+from activities.store.records import require_owner
 from activities.tasks import (
     BackendsTask,
     HandoverTask,
@@ -25,8 +25,14 @@ from tests.world.steps import step_activities
 from tests.world.stocked import PACKAGE
 from tests.world.world import World
 from wdrip.errors import InvalidInput, PermanentError
-from wdrip.models.cluster import ClusterRecord, CreateRequest, InfrastructureOutputs, MachineRecord, Versions
-from wdrip.models.owner import Owner
+from wdrip.models.cluster.owner import Owner
+from wdrip.models.cluster.record import (
+    ClusterRecord,
+    CreateRequest,
+    InfrastructureOutputs,
+    MachineRecord,
+    Versions,
+)
 from wdrip.planning.ownership import epoch_to_take
 
 CERTIFICATE = "-----BEGIN CERTIFICATE-----\nsimulated\n-----END CERTIFICATE-----"

@@ -6,10 +6,10 @@ from activities.tasks import CopyTask, VerifyTask
 from tests.wdrip.backup_entries import entry
 from tests.world.keeping import KeepingActivities
 from wdrip.errors import InvalidInput
-from wdrip.models.backup import Quality
-from wdrip.models.backup_health import BackupHealth
-from wdrip.models.backup_request import BackupRequest, OwnedRef, Retained, Verified
-from wdrip.models.cluster import ClusterKey, ClusterRecord
+from wdrip.models.backup.health import BackupHealth
+from wdrip.models.backup.index import Quality
+from wdrip.models.backup.requests import BackupRequest, OwnedRef, Retained, Verified
+from wdrip.models.cluster.record import ClusterKey, ClusterRecord
 
 
 class BackingActivities(KeepingActivities):

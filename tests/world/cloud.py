@@ -20,10 +20,11 @@ from wdrip.clients.kubernetes import ClusterApi
 from wdrip.clients.oss import Bucket, BucketSettings, ObjectContent, ObjectInfo
 from wdrip.clients.ros import RosClient, Stack, StackResource
 from wdrip.errors import PermanentError
-from wdrip.models.backup import CopyTarget, SecondCopy
-from wdrip.models.members import Health
-from wdrip.models.observation import NodeState
-from wdrip.models.provider_config import Endpoints, Provider
+from wdrip.models.backup.index import SecondCopy
+from wdrip.models.config.backup_policy import CopyTarget
+from wdrip.models.config.provider import Endpoints, Provider
+from wdrip.models.observation.cluster import NodeState
+from wdrip.models.reconcile.members import Health
 from wdrip.security import pki
 from wdrip.security.bundle import SecretsBundle
 from wdrip.security.sealing import make_key

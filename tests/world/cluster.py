@@ -12,12 +12,11 @@ from typing import Any
 
 from tests.world.machines import NEWEST, ZONES, Host, Machines, Member, Node
 from wdrip import names
-from wdrip.models.cluster import ClusterRecord, MachineRecord
-from wdrip.models.kept_objects import KeptObject, KeptObjects
-from wdrip.models.members import EtcdMember, Health
-from wdrip.models.memory import Memory
-from wdrip.models.node_pool import NodePoolSpec
-from wdrip.models.observation import (
+from wdrip.models.api.node_pool import NodePoolSpec
+from wdrip.models.api.resources import MASTER_SETS_DEFINITION, NODE_POOLS_DEFINITION
+from wdrip.models.api.stored_objects import KeptObject, KeptObjects
+from wdrip.models.cluster.record import ClusterRecord, MachineRecord
+from wdrip.models.observation.cluster import (
     LEADER_LEASES,
     ClusterObservation,
     Definition,
@@ -28,11 +27,12 @@ from wdrip.models.observation import (
     Observed,
     Sight,
 )
-from wdrip.models.resources import MASTER_SETS_DEFINITION, NODE_POOLS_DEFINITION
-from wdrip.models.step_kind import StepKind
-from wdrip.planning.etcd_health import confirmed_members
+from wdrip.models.reconcile.members import EtcdMember, Health
+from wdrip.models.reconcile.memory import Memory
+from wdrip.models.reconcile.step_kind import StepKind
+from wdrip.planning.etcd.quorum import has_quorum, quorum_in_words
 from wdrip.planning.evidence import LookUp, Sightings
-from wdrip.planning.quorum import has_quorum, quorum_in_words
+from wdrip.planning.healing.etcd_health import confirmed_members
 
 
 @dataclass(frozen=True)

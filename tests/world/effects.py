@@ -11,11 +11,11 @@ from tests.world.cluster import SimulatedCluster
 from tests.world.machines import Host, Member
 from wdrip import names
 from wdrip.errors import PermanentError
-from wdrip.models.decision import Act, Launch
-from wdrip.models.kept_objects import KeptObjects
-from wdrip.models.memory import Attempt, Outcome, pool_group
-from wdrip.models.step_kind import StepKind
-from wdrip.planning.quorum import quorum
+from wdrip.models.api.stored_objects import KeptObjects
+from wdrip.models.reconcile.decision import Act, Launch
+from wdrip.models.reconcile.memory import Attempt, Outcome, pool_group
+from wdrip.models.reconcile.step_kind import StepKind
+from wdrip.planning.etcd.quorum import quorum
 
 Failures = dict[tuple[str, str], str]
 """Subject and group of each attempt to why it failed; empty when it did not."""

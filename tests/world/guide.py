@@ -1,6 +1,6 @@
 """The guide's own texts: access to the cloud, cluster configuration and node pool."""
 
-from wdrip.models.cluster_config import ClusterConfig
+from wdrip.models.config.cluster import ClusterConfig
 from wdrip.package.versions import companions
 
 CONFIG = """

@@ -20,7 +20,7 @@ from tests.world.cluster import SimulatedCluster
 from tests.world.world import World
 from wdrip import names
 from wdrip.errors import PermanentError, TemporaryError
-from wdrip.models.backup import BackupEntry, SecondCopy
+from wdrip.models.backup.index import BackupEntry, SecondCopy
 
 _GLANCE_SECONDS = 0.02
 """How often a simulated watch looks."""

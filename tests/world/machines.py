@@ -5,11 +5,11 @@ from datetime import datetime, timedelta
 from functools import cached_property
 
 from wdrip import names
-from wdrip.models.cluster import MachineRecord
-from wdrip.models.members import EtcdMember, Health
-from wdrip.models.observation import MachineState, NodeState
-from wdrip.models.step_kind import StepKind
-from wdrip.planning.remedies import REMEDIES
+from wdrip.models.cluster.record import MachineRecord
+from wdrip.models.observation.cluster import MachineState, NodeState
+from wdrip.models.reconcile.members import EtcdMember, Health
+from wdrip.models.reconcile.step_kind import StepKind
+from wdrip.planning.healing.remediation import REMEDIES
 
 ZONES = ("cn-hangzhou-k", "cn-hangzhou-h", "cn-hangzhou-i")
 

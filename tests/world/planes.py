@@ -5,10 +5,10 @@ from functools import cache
 
 from tests.world.guide import guide_config
 from tests.world.machines import ZONES
-from wdrip.models.cluster import ClusterRecord, MachineRecord, Phase, Versions
-from wdrip.models.cluster_config import ClusterConfig
-from wdrip.models.memory import Memory
-from wdrip.models.observation import ClusterObservation
+from wdrip.models.cluster.record import ClusterRecord, MachineRecord, Phase, Versions
+from wdrip.models.config.cluster import ClusterConfig
+from wdrip.models.observation.cluster import ClusterObservation
+from wdrip.models.reconcile.memory import Memory
 from wdrip.planning.control_plane import ControlPlane
 
 

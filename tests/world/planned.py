@@ -10,12 +10,12 @@ from tests.world.cluster import SimulatedCluster
 from tests.world.effects import Effects, attempts_of
 from tests.world.machines import NEWEST, Member
 from tests.world.planes import plane, record
-from wdrip.models.decision import Act, QuorumLost, Settled, StepKind, Wait, first_of
-from wdrip.models.memory import Attempt, Memory, Outcome
-from wdrip.models.observation import ClusterObservation
+from wdrip.models.observation.cluster import ClusterObservation
+from wdrip.models.reconcile.decision import Act, QuorumLost, Settled, StepKind, Wait, first_of
+from wdrip.models.reconcile.memory import Attempt, Memory, Outcome
 from wdrip.planning.decide import plan_healing
+from wdrip.planning.healing.symptoms import refreshed
 from wdrip.planning.masters.scale import plan_masters
-from wdrip.planning.symptoms import refreshed
 from workflows.cluster.steps import failed_attempts
 
 NOW = datetime(2026, 3, 1, 12, 0, tzinfo=UTC)

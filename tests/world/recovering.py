@@ -19,14 +19,14 @@ from tests.world.machines import Host
 from tests.world.world import World
 from wdrip import names
 from wdrip.errors import QuorumBackError
-from wdrip.models.addon import AddonHealth
-from wdrip.models.backup import BackupIndex, Verdict, VerdictKind
-from wdrip.models.cluster import ClusterKey, ClusterRecord, MachineRecord
-from wdrip.models.cluster_config import Network
-from wdrip.models.decision import Wait
-from wdrip.models.kept_objects import KeptObjects
-from wdrip.models.memory import Memory
-from wdrip.models.recovery import RecoveryPlan, Restored
+from wdrip.models.api.stored_objects import KeptObjects
+from wdrip.models.backup.index import BackupIndex, Verdict, VerdictKind
+from wdrip.models.cluster.record import ClusterKey, ClusterRecord, MachineRecord
+from wdrip.models.config.cluster import Network
+from wdrip.models.observation.addon import AddonHealth
+from wdrip.models.reconcile.decision import Wait
+from wdrip.models.reconcile.memory import Memory
+from wdrip.models.recovery.plan import RecoveryPlan, Restored
 from wdrip.planning.recovery.consent import consent, end_of_loss
 from wdrip.planning.recovery.plan import RecoveryTarget, plan_recovery, source_of
 from wdrip.planning.recovery.sizes import compare_sizes, plan_sizes

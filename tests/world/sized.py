@@ -12,8 +12,8 @@ from tests.world import keeping
 from tests.world.stage import Stage
 from tests.world.world import Fault
 from wdrip import names
-from wdrip.models.cluster import Phase
-from wdrip.models.node_pool import LONGEST_DRAIN_SECONDS, NodePoolSpec
+from wdrip.models.api.node_pool import LONGEST_DRAIN_SECONDS, NodePoolSpec
+from wdrip.models.cluster.record import Phase
 from workflows.backup.workflow import BACKED_UP
 from workflows.cluster.state import MOST_ATTEMPTS
 

@@ -15,7 +15,8 @@ from tests.world.activities import SimulatedActivities
 from tests.world.guide import guide_config
 from tests.world.sandbox import sandbox
 from tests.world.world import World
-from wdrip.models.cluster import (
+from wdrip.models.cluster.operation import Operation
+from wdrip.models.cluster.record import (
     Accepted,
     AdoptRequest,
     ClusterRecord,
@@ -25,10 +26,9 @@ from wdrip.models.cluster import (
     Progress,
     ScaleRequest,
 )
-from wdrip.models.cluster_ref import ClusterRef
-from wdrip.models.operation import Operation
-from wdrip.models.recovery import ApproveRequest, Offered, RecoverRequest, SizesChoice
-from wdrip.models.settings import ConfigureRequest, Settings
+from wdrip.models.cluster.reference import ClusterRef
+from wdrip.models.cluster.settings import ConfigureRequest, Settings
+from wdrip.models.recovery.plan import ApproveRequest, Offered, RecoverRequest, SizesChoice
 from worker import GRACE, running_workers
 from workflows.cluster.state import ClusterState
 from workflows.cluster.workflow import Cluster

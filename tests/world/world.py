@@ -13,13 +13,14 @@ from temporalio.exceptions import CancelledError
 from activities.reconcile.status import StatusTask
 from tests.world.cluster import SimulatedCluster
 from wdrip.errors import OutdatedError, PermanentError, StalledError, TemporaryError
-from wdrip.models.addon import AddonHealth
-from wdrip.models.backup import BackupEntry, BackupPolicy
-from wdrip.models.backup_health import BackupHealth
-from wdrip.models.cluster import ClusterRecord, MachineRecord
-from wdrip.models.kept_memory import KeptMemory
-from wdrip.models.kept_objects import KeptObjects
-from wdrip.models.owner import Owner
+from wdrip.models.api.stored_objects import KeptObjects
+from wdrip.models.backup.health import BackupHealth
+from wdrip.models.backup.index import BackupEntry
+from wdrip.models.cluster.owner import Owner
+from wdrip.models.cluster.record import ClusterRecord, MachineRecord
+from wdrip.models.config.backup_policy import BackupPolicy
+from wdrip.models.observation.addon import AddonHealth
+from wdrip.models.reconcile.stored_memory import KeptMemory
 from wdrip.planning.create.addons import well
 
 

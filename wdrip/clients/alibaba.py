@@ -8,7 +8,7 @@ from urllib.parse import urlsplit
 from wdrip import names
 from wdrip.clients.errors import ThrottledError, translated
 from wdrip.clients.throttling import throttling
-from wdrip.models.provider_config import Provider
+from wdrip.models.config.provider import Provider
 
 CONNECT_MILLISECONDS = 5_000
 READ_MILLISECONDS = 30_000

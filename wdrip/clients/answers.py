@@ -8,7 +8,7 @@ from temporalio.api.common.v1 import Payload
 from temporalio.contrib.pydantic import PydanticJSONPlainPayloadConverter, pydantic_data_converter
 from temporalio.converter import CompositePayloadConverter, DefaultPayloadConverter
 
-from wdrip.models.answer import read_answer
+from wdrip.models.base.answer import read_answer
 
 
 class _Json(PydanticJSONPlainPayloadConverter):

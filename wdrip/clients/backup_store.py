@@ -17,9 +17,9 @@ from pydantic import ValidationError
 from wdrip import names
 from wdrip.clients.oss import Bucket, ObjectInfo
 from wdrip.errors import PermanentError, TemporaryError
-from wdrip.models.backup import BackupEntry, BackupIndex, FailedDrills, Verdict
-from wdrip.models.backup_request import BackupClaim
-from wdrip.models.stored import NotUnderstoodError, is_json, read_stored
+from wdrip.models.backup.index import BackupEntry, BackupIndex, FailedDrills, Verdict
+from wdrip.models.backup.requests import BackupClaim
+from wdrip.models.base.stored import NotUnderstoodError, is_json, read_stored
 from wdrip.planning.backup.schedule import next_date
 
 _log = getLogger(__name__)

@@ -10,11 +10,10 @@ from typing import Any
 
 from wdrip import names
 from wdrip.clients.quantities import amount
-from wdrip.models.addon import Addon, AddonContainer, AddonPod
-from wdrip.models.members import Health
-from wdrip.models.node_pool import NodePoolSpec
-from wdrip.models.observation import Definition, MasterSetState, NodePoolState, NodeState
-from wdrip.models.workload import (
+from wdrip.models.api.node_pool import NodePoolSpec
+from wdrip.models.observation.addon import Addon, AddonContainer, AddonPod
+from wdrip.models.observation.cluster import Definition, MasterSetState, NodePoolState, NodeState
+from wdrip.models.observation.workload import (
     ATTACHED,
     INSTANCE_TYPE,
     NODE_NAME,
@@ -32,6 +31,7 @@ from wdrip.models.workload import (
     Selector,
     Toleration,
 )
+from wdrip.models.reconcile.members import Health
 
 Json = Mapping[str, Any]
 

@@ -12,7 +12,7 @@ from typing import Any
 from wdrip.clients.alibaba import CloudCalls, sdk_config, time_of
 from wdrip.clients.errors import NotFoundError, TokenUsedUpError
 from wdrip.errors import PermanentError
-from wdrip.models.provider_config import Provider
+from wdrip.models.config.provider import Provider
 
 _PAGE = 100
 """Maximum of instances per page, and of ids per request (DescribeInstances)."""

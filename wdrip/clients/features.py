@@ -8,12 +8,12 @@ from wdrip import names
 from wdrip.clients.key_index import read_index
 from wdrip.clients.oss import Bucket
 from wdrip.errors import WdripError
-from wdrip.models.cluster import ClusterRecord
-from wdrip.models.kept_objects import KeptObjects
+from wdrip.models.api.stored_objects import KeptObjects
+from wdrip.models.base.stored import read_stored
+from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.config.provider import WdripConfig
 from wdrip.models.keys import KeyIndex
-from wdrip.models.provider_config import WdripConfig
-from wdrip.models.stored import read_stored
-from wdrip.planning.features import StoredCluster
+from wdrip.planning.rollout.features import StoredCluster
 
 _AT_ONCE = 10
 

@@ -10,8 +10,8 @@ from logging import getLogger
 from wdrip import names
 from wdrip.clients.oss import Bucket
 from wdrip.errors import TemporaryError, WdripError
+from wdrip.models.base.stored import is_json, read_stored
 from wdrip.models.keys import KeyIndex
-from wdrip.models.stored import is_json, read_stored
 from wdrip.planning.keys import reminders
 
 _WRITE_ATTEMPTS = 5

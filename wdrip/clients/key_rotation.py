@@ -32,10 +32,10 @@ from wdrip.clients.sealed_objects import (
 )
 from wdrip.clients.secrets_lock import LEASE, Lock, LockedError, rotation_lock
 from wdrip.errors import InvalidInput, PermanentError, TemporaryError, WdripError
+from wdrip.models.base.stored import NotUnderstoodError, read_stored
+from wdrip.models.base.text import some
+from wdrip.models.config.provider import Provider
 from wdrip.models.keys import KeyIndex, KeyState, WorkerKeys
-from wdrip.models.provider_config import Provider
-from wdrip.models.stored import NotUnderstoodError, read_stored
-from wdrip.models.text import some
 from wdrip.planning.keys import workers_without
 from wdrip.security.key_file import FIELD, MasterKey, locked, replace_file
 from wdrip.security.sealing import load_key, seal, sealed_with, unseal

@@ -16,7 +16,7 @@ from wdrip.clients.sealed_objects import (
     find_record,
 )
 from wdrip.errors import PermanentError, WdripError
-from wdrip.models.cluster import Phase
+from wdrip.models.cluster.record import Phase
 from wdrip.security.sealing import MasterKey, sealed_with, unseal
 
 OpenBucket = Callable[[str, str], Bucket]

@@ -22,8 +22,8 @@ from wdrip.clients.errors import (
     translated,
 )
 from wdrip.errors import UnreachableError, WdripError
-from wdrip.models.observation import NodeState
-from wdrip.models.resources import API_VERSION, MASTER_SET_NAME, for_server
+from wdrip.models.api.resources import API_VERSION, MASTER_SET_NAME, for_server
+from wdrip.models.observation.cluster import NodeState
 from wdrip.security import pki
 from wdrip.security.bundle import SecretsBundle
 

@@ -9,9 +9,9 @@ from wdrip.clients.key_index import read_index, update_index
 from wdrip.clients.oss import Bucket
 from wdrip.clients.sealed_objects import backup_secrets, cluster_secrets
 from wdrip.errors import InvalidInput
+from wdrip.models.base.stored import NotUnderstoodError
+from wdrip.models.config.provider import Provider
 from wdrip.models.keys import KeyIndex, KeyState
-from wdrip.models.provider_config import Provider
-from wdrip.models.stored import NotUnderstoodError
 from wdrip.security.key_file import FIELD, LOSS, MasterKey, is_missing, missing_file
 from wdrip.security.sealing import load_key, make_key, sealed_with
 

@@ -20,7 +20,7 @@ from wdrip.clients.errors import (
     translated,
 )
 from wdrip.errors import InvalidInput, PermanentError
-from wdrip.models.provider_config import Provider
+from wdrip.models.config.provider import Provider
 
 TIMEOUT_SECONDS = (5, 30)
 """For connecting, and for each read. oss2 documents one number only, but passes both on to requests."""

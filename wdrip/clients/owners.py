@@ -5,8 +5,8 @@ An epoch is taken by creating its object, which succeeds once (`Bucket.create`).
 
 from wdrip import names
 from wdrip.clients.oss import Bucket
-from wdrip.models.owner import Owner
-from wdrip.models.stored import read_stored
+from wdrip.models.base.stored import read_stored
+from wdrip.models.cluster.owner import Owner
 
 
 def find_owner(bucket: Bucket, uid: str) -> Owner | None:

@@ -9,7 +9,7 @@ from typing import Any
 
 from wdrip.clients.alibaba import CloudCalls, sdk_config, time_of
 from wdrip.clients.errors import NotFoundError
-from wdrip.models.provider_config import Provider
+from wdrip.models.config.provider import Provider
 
 TIMEOUT_MINUTES = 60
 """How long ROS tries an operation; its default."""

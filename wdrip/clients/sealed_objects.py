@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from wdrip import names
 from wdrip.clients.backup_store import BackupStore
 from wdrip.clients.oss import Bucket
-from wdrip.models.cluster import ClusterRecord
-from wdrip.models.stored import NotUnderstoodError, read_stored
+from wdrip.models.base.stored import NotUnderstoodError, read_stored
+from wdrip.models.cluster.record import ClusterRecord
 
 _BACKUPS = f"{names.BACKUP_PREFIX}/"
 

@@ -4,8 +4,9 @@ from collections.abc import Callable
 
 from wdrip.clients.oss import Bucket
 from wdrip.errors import InvalidInput
-from wdrip.models.backup import BackupEntry, BackupPolicy, SecondCopy
-from wdrip.models.provider_config import Provider
+from wdrip.models.backup.index import BackupEntry, SecondCopy
+from wdrip.models.config.backup_policy import BackupPolicy
+from wdrip.models.config.provider import Provider
 
 
 def second_bucket(provider: Provider, bucket: str, region: str) -> Bucket:

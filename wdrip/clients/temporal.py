@@ -19,8 +19,8 @@ from temporalio.service import ConnectConfig, RPCError, RPCStatusCode, ServiceCl
 
 from wdrip.clients.workflow_service import HasService, Service
 from wdrip.errors import InvalidInput, TemporaryError
-from wdrip.models.owner import Owner
-from wdrip.models.provider_config import Temporal, WdripConfig
+from wdrip.models.cluster.owner import Owner
+from wdrip.models.config.provider import Temporal, WdripConfig
 from wdrip.planning.ownership import has_address
 
 if TYPE_CHECKING:

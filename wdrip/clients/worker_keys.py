@@ -19,9 +19,9 @@ from wdrip.clients.master_key import (
 )
 from wdrip.clients.oss import Bucket
 from wdrip.errors import InvalidInput, PermanentError, TemporaryError, WdripError
+from wdrip.models.base.stored import NotUnderstoodError
+from wdrip.models.config.provider import ENV_CONTEXT, Provider, WdripConfig
 from wdrip.models.keys import KeyIndex, WorkerKeys
-from wdrip.models.provider_config import ENV_CONTEXT, Provider, WdripConfig
-from wdrip.models.stored import NotUnderstoodError
 from wdrip.security.key_file import FIELD, is_missing
 from wdrip.security.sealing import load_key
 

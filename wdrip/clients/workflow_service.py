@@ -11,7 +11,7 @@ from temporalio.api.workflow.v1 import WorkflowExecutionInfo
 from temporalio.api.workflowservice.v1 import DescribeWorkflowExecutionRequest, QueryWorkflowRequest
 from temporalio.service import RPCError, RPCStatusCode, WorkflowService
 
-from wdrip.models.answer import read_answer
+from wdrip.models.base.answer import read_answer
 
 _CALL = timedelta(seconds=10)
 

@@ -10,8 +10,8 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from wdrip import names
-from wdrip.models.cluster import InfrastructureOutputs
-from wdrip.models.cluster_config import ClusterConfig
+from wdrip.models.cluster.record import InfrastructureOutputs
+from wdrip.models.config.cluster import ClusterConfig
 from wdrip.planning.create.vswitches import vswitch_ranges
 
 EIP_BANDWIDTH = 100

@@ -6,7 +6,7 @@ from typing import Self
 
 from pydantic import AwareDatetime, ConfigDict
 
-from wdrip.models.stored import Stored, StoredEnum
+from wdrip.models.base.stored import Stored, StoredEnum
 
 
 class KeyState(StoredEnum):

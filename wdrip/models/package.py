@@ -12,7 +12,7 @@ from pydantic import (
 )
 
 from wdrip.errors import PermanentError
-from wdrip.models.stored import Stored
+from wdrip.models.base.stored import Stored
 
 ARCHITECTURE = "amd64"
 """The one architecture that packages are made for, as Go names it."""

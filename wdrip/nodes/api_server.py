@@ -2,8 +2,8 @@
 
 from typing import Any
 
-from wdrip.models.cluster_config import Kubernetes
-from wdrip.models.component_arguments import ADMISSION_PLUGINS, Oidc
+from wdrip.models.config.cluster import Kubernetes
+from wdrip.models.config.component_arguments import ADMISSION_PLUGINS, Oidc
 
 AUDIT_POLICY_FILE = "etc/kubernetes/audit/policy.json"
 OIDC_CA_FILE = "etc/kubernetes/pki/oidc-ca.crt"

@@ -13,8 +13,8 @@ from types import MappingProxyType
 
 from pydantic import BaseModel, ConfigDict, TypeAdapter
 
-from wdrip.models.backup import BackupEntry, ObjectFacts, SnapshotFacts, Verdict, VerdictKind
-from wdrip.models.recovery import Restored
+from wdrip.models.backup.index import BackupEntry, ObjectFacts, SnapshotFacts, Verdict, VerdictKind
+from wdrip.models.recovery.plan import Restored
 from wdrip.nodes.operations import NodeOperation, curl_config, render
 
 MARKER_KEY = "/wdrip/backup-marker"

@@ -3,7 +3,7 @@
 import re
 from datetime import UTC, datetime
 
-from wdrip.models.memory import CertificateEnd
+from wdrip.models.reconcile.memory import CertificateEnd
 
 _LINE = re.compile(r"^wdrip-certificate (\d+) (\d+) (\S+)$", re.MULTILINE)
 _RENEWED = re.compile(

@@ -4,7 +4,7 @@ import json
 from collections.abc import Mapping
 from typing import Any
 
-from wdrip.models.members import DataHash, EtcdMember, Health
+from wdrip.models.reconcile.members import DataHash, EtcdMember, Health
 
 _BEGIN, _END = "-----BEGIN ETCD MEMBERS-----", "-----END ETCD MEMBERS-----"
 

@@ -15,11 +15,11 @@ import yaml
 
 from wdrip import names
 from wdrip.errors import InvalidInput
-from wdrip.models.cidrs import pod_addresses
-from wdrip.models.cluster_config import Kubernetes
-from wdrip.models.kubelet_arguments import not_allowed
-from wdrip.models.node_pool import Taint
-from wdrip.models.version import minor
+from wdrip.models.api.node_pool import Taint
+from wdrip.models.base.cidrs import pod_addresses
+from wdrip.models.base.version import minor
+from wdrip.models.config.cluster import Kubernetes
+from wdrip.models.config.kubelet_arguments import not_allowed
 from wdrip.nodes.api_server import api_server_arguments, api_server_volumes
 from wdrip.nodes.operations import (
     DISCOVERY_FILE,

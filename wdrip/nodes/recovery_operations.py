@@ -6,7 +6,7 @@ controller manager or scheduler. So nothing in the backup can refuse, change or 
 
 from collections.abc import Sequence
 
-from wdrip.models.cluster_config import Network
+from wdrip.models.config.cluster import Network
 from wdrip.nodes.operations import NodeOperation, render
 
 _PRIVATE_API = ("snapshotter", "reasons", "private-api")

@@ -3,7 +3,7 @@
 import re
 from collections.abc import Sequence
 
-from wdrip.models.version import minor
+from wdrip.models.base.version import minor
 from wdrip.nodes.operations import NodeOperation, render
 
 KUBEADM_CONFIG = "kubeadm-config"

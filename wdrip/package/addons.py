@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from types import MappingProxyType
 
-from wdrip.models.optional_addon import METRICS_SERVER, NETWORK_POLICY, OptionalAddon
+from wdrip.models.config.optional_addon import METRICS_SERVER, NETWORK_POLICY, OptionalAddon
 from wdrip.models.package import AddonEntry, AddonManifest, PackagedLicence
 from wdrip.names import PACKAGES_PREFIX
 from wdrip.package.archive import Member, write_package_archive

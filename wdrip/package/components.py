@@ -8,8 +8,8 @@ from pathlib import Path
 from typing import Literal
 
 from wdrip.errors import PermanentError
+from wdrip.models.base.version import minor
 from wdrip.models.package import PackagedLicence, PackageVersions
-from wdrip.models.version import minor
 from wdrip.names import NEUTRAL_REPOSITORY
 from wdrip.package.archive import Member, Members
 from wdrip.package.container_image import (

@@ -5,8 +5,8 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
+from wdrip.models.base.version import minor
 from wdrip.models.package import PackagedLicence, PackageVersions
-from wdrip.models.version import minor
 from wdrip.package import golang
 from wdrip.package.components import (
     CONTROL_PLANE,

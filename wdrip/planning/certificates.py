@@ -10,13 +10,13 @@ from datetime import datetime, timedelta
 from typing import TYPE_CHECKING
 
 from wdrip import names
-from wdrip.models.decision import Act, Settled
-from wdrip.models.memory import CertificateEnd, Memory, Outcome
-from wdrip.models.step_kind import StepKind
+from wdrip.models.reconcile.decision import Act, Settled
+from wdrip.models.reconcile.memory import CertificateEnd, Memory, Outcome
+from wdrip.models.reconcile.step_kind import StepKind
 
 if TYPE_CHECKING:
     # `wdrip status` puts dates in words with this module, and should not wait for the planners.
-    from wdrip.models.observation import MachineState
+    from wdrip.models.observation.cluster import MachineState
     from wdrip.planning.control_plane import ControlPlane
     from wdrip.planning.topology import Master
 

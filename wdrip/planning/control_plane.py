@@ -8,17 +8,20 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 from functools import cached_property
 
-from wdrip.models.cluster_config import ClusterConfig
-from wdrip.models.decision import Wait
-from wdrip.models.members import EtcdMember, Health
-from wdrip.models.memory import MASTERS, Memory, Outcome
-from wdrip.models.observation import ClusterObservation, MachineState, NodeState
-from wdrip.models.refusal import Refusal
-from wdrip.models.step_kind import StepKind
-from wdrip.planning import brakes, leases, remedies, retries, symptoms, topology
-from wdrip.planning.quorum import Change, ChangeKind, Projection, healthy, projection
-from wdrip.planning.remedies import ILL_AFTER, SEEN_TWICE, Remedy
-from wdrip.planning.retries import JOIN_GRACE, MOST_TRIES, RECENT
+from wdrip.models.config.cluster import ClusterConfig
+from wdrip.models.observation.cluster import ClusterObservation, MachineState, NodeState
+from wdrip.models.observation.refusal import Refusal
+from wdrip.models.reconcile.decision import Wait
+from wdrip.models.reconcile.members import EtcdMember, Health
+from wdrip.models.reconcile.memory import MASTERS, Memory, Outcome
+from wdrip.models.reconcile.step_kind import StepKind
+from wdrip.planning import topology
+from wdrip.planning.etcd.quorum import Change, ChangeKind, Projection, healthy, projection
+from wdrip.planning.healing import circuit_breakers as brakes
+from wdrip.planning.healing import leases, retries, symptoms
+from wdrip.planning.healing import remediation as remedies
+from wdrip.planning.healing.remediation import ILL_AFTER, SEEN_TWICE, Remedy
+from wdrip.planning.healing.retries import JOIN_GRACE, MOST_TRIES, RECENT
 from wdrip.planning.topology import Master
 
 BACKUP_FRESH = timedelta(minutes=5)

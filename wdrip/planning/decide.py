@@ -9,14 +9,14 @@ holds up nothing but itself.
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from wdrip.models.cluster_config import ClusterConfig
-from wdrip.models.decision import Act, Decision, Gate, QuorumLost, Settled, Wait, first_of
-from wdrip.models.kept_objects import KeptObjects
-from wdrip.models.memory import Memory
-from wdrip.models.observation import ApiRead, Observed
+from wdrip.models.api.stored_objects import KeptObjects
+from wdrip.models.config.cluster import ClusterConfig
+from wdrip.models.observation.cluster import ApiRead, Observed
+from wdrip.models.reconcile.decision import Act, Decision, Gate, QuorumLost, Settled, Wait, first_of
+from wdrip.models.reconcile.memory import Memory
 from wdrip.planning.certificates import plan_certificates, renew_urgent
 from wdrip.planning.control_plane import ControlPlane
-from wdrip.planning.definitions import plan_definitions
+from wdrip.planning.crds import plan_definitions
 from wdrip.planning.evidence import plan_tags, spared
 from wdrip.planning.masters.heal import heal_masters
 from wdrip.planning.masters.orphans import plan_orphaned_member, plan_orphaned_node

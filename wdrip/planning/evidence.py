@@ -20,16 +20,16 @@ from functools import cached_property
 from typing import TypeVar
 
 from wdrip import names
-from wdrip.models.cluster import ClusterRecord
-from wdrip.models.decision import Act, QuorumLost, Settled, Target, Wait
-from wdrip.models.members import EtcdMember, Health
-from wdrip.models.memory import MASTERS, KnownMachine, Memory, Outcome, pool_group
-from wdrip.models.observation import UNKNOWN_STATUS, MachineState, NodeState, Sight
-from wdrip.models.step_kind import StepKind
-from wdrip.planning import leases, symptoms
+from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.observation.cluster import UNKNOWN_STATUS, MachineState, NodeState, Sight
+from wdrip.models.reconcile.decision import Act, QuorumLost, Settled, Target, Wait
+from wdrip.models.reconcile.members import EtcdMember, Health
+from wdrip.models.reconcile.memory import MASTERS, KnownMachine, Memory, Outcome, pool_group
+from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.control_plane import ControlPlane
-from wdrip.planning.problems import JOINS_BROKEN, why_joins_fail
-from wdrip.planning.remedies import ILL_AFTER
+from wdrip.planning.healing import leases, symptoms
+from wdrip.planning.healing.problems import JOINS_BROKEN, why_joins_fail
+from wdrip.planning.healing.remediation import ILL_AFTER
 from wdrip.planning.topology import address_of, instance_of, is_alive, some_of
 
 LOOKED_FOR = timedelta(hours=1)

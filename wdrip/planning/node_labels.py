@@ -1,7 +1,7 @@
 """The labels by which the scheduler and volume drivers know where a Node is and what it is."""
 
-from wdrip.models.observation import ClusterObservation
-from wdrip.models.workload import INSTANCE_TYPE, REGION, ZONE
+from wdrip.models.observation.cluster import ClusterObservation
+from wdrip.models.observation.workload import INSTANCE_TYPE, REGION, ZONE
 
 
 def missing_labels(observation: ClusterObservation, region: str) -> dict[str, dict[str, str]]:

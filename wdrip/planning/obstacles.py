@@ -3,12 +3,12 @@
 from collections.abc import Iterable, Sequence
 from datetime import timedelta
 
-from wdrip.models.addon import ADMISSION_BLOCKS, AddonHealth
-from wdrip.models.memory import Obstacle
-from wdrip.models.node_pool import Condition
-from wdrip.models.observation import ClusterObservation
-from wdrip.models.refusal import find_refusal
-from wdrip.models.text import some
+from wdrip.models.api.node_pool import Condition
+from wdrip.models.base.text import some
+from wdrip.models.observation.addon import ADMISSION_BLOCKS, AddonHealth
+from wdrip.models.observation.cluster import ClusterObservation
+from wdrip.models.observation.refusal import find_refusal
+from wdrip.models.reconcile.memory import Obstacle
 from wdrip.planning.unknowns import READ_FAILED
 
 NODE_TERMINATING = "NodeTerminating"

@@ -3,7 +3,7 @@
 import re
 
 from wdrip.errors import InvalidInput
-from wdrip.models.owner import Owner, namespace_id_of
+from wdrip.models.cluster.owner import Owner, namespace_id_of
 
 _LOOPBACK = re.compile(r" at (localhost|127\.0\.0\.1):")
 

@@ -10,10 +10,10 @@ from collections.abc import Collection
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 
-from wdrip.models.decision import NOT_SEEN_YET, Act, Decision, Wait
-from wdrip.models.memory import Attempt, Memory, Outcome, Repeat
-from wdrip.models.refusal import explain
-from wdrip.models.step_kind import StepKind
+from wdrip.models.observation.refusal import explain
+from wdrip.models.reconcile.decision import NOT_SEEN_YET, Act, Decision, Wait
+from wdrip.models.reconcile.memory import Attempt, Memory, Outcome, Repeat
+from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.control_plane import ControlPlane
 
 STEP_FAILED = "StepFailed"

@@ -2,8 +2,8 @@
 
 from collections.abc import Callable, Mapping
 
-from wdrip.models.decision import Act, QuorumLost, Settled, Target, Wait
-from wdrip.models.step_kind import Preemption
+from wdrip.models.reconcile.decision import Act, QuorumLost, Settled, Target, Wait
+from wdrip.models.reconcile.step_kind import Preemption
 from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.decide import heal_control_plane, plan_healing
 from wdrip.planning.masters.outage import plan_control_plane

@@ -7,12 +7,12 @@ from datetime import datetime, timedelta
 from urllib.parse import urlsplit
 
 from wdrip import names
-from wdrip.models.decision import Act, Target
-from wdrip.models.members import EtcdMember, Health
-from wdrip.models.memory import MASTERS
-from wdrip.models.observation import ClusterObservation, MachineState, NodeState
-from wdrip.models.step_kind import StepKind
-from wdrip.models.text import some
+from wdrip.models.base.text import some
+from wdrip.models.observation.cluster import ClusterObservation, MachineState, NodeState
+from wdrip.models.reconcile.decision import Act, Target
+from wdrip.models.reconcile.members import EtcdMember, Health
+from wdrip.models.reconcile.memory import MASTERS
+from wdrip.models.reconcile.step_kind import StepKind
 
 LEASE_FRESH = timedelta(seconds=40)
 """A kubelet renews its lease every 10 s; the controller manager waits 40 s for it

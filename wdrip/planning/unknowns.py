@@ -2,11 +2,11 @@
 
 from collections.abc import Iterator
 
-from wdrip.models.decision import Act, Decision, Settled, Wait
-from wdrip.models.members import Health
-from wdrip.models.observation import ApiRead
-from wdrip.models.refusal import explain
-from wdrip.models.step_kind import StepKind
+from wdrip.models.observation.cluster import ApiRead
+from wdrip.models.observation.refusal import explain
+from wdrip.models.reconcile.decision import Act, Decision, Settled, Wait
+from wdrip.models.reconcile.members import Health
+from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.control_plane import ControlPlane
 
 READ_FAILED = "ReadFailed"

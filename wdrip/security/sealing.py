@@ -14,7 +14,7 @@ from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from wdrip.errors import InvalidInput, PermanentError
-from wdrip.models.provider_config import Provider
+from wdrip.models.config.provider import Provider
 from wdrip.security.key_file import FIELD, KEY_BYTES, create_file, is_missing, missing_file, read_keys
 from wdrip.security.key_file import MasterKey as MasterKey  # noqa: PLC0414 - part of this module's interface
 

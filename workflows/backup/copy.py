@@ -8,7 +8,7 @@ from temporalio.exceptions import FailureError
 with workflow.unsafe.imports_passed_through():
     from activities.backup.copies import Copies
     from activities.tasks import CopyTask
-    from wdrip.models.backup_request import CopyRequest
+    from wdrip.models.backup.requests import CopyRequest
     from wdrip.names import Queue
 from workflows.common.failures import plain, reason
 from workflows.common.run_activity import run_activity

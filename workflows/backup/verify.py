@@ -9,7 +9,7 @@ with workflow.unsafe.imports_passed_through():
     from activities.backup.backups import Backups
     from activities.backup.drills import Drills
     from activities.tasks import VerifyTask
-    from wdrip.models.backup_request import BackupRequest, Verified, VerifyRequest
+    from wdrip.models.backup.requests import BackupRequest, Verified, VerifyRequest
     from wdrip.names import Queue
 from workflows.common.failures import plain, reason
 from workflows.common.rejections import invalid_request, reject_incomplete

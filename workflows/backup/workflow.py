@@ -12,8 +12,8 @@ with workflow.unsafe.imports_passed_through():
     from activities.backup.drills import Drills
     from activities.tasks import BackupTask
     from wdrip import names
-    from wdrip.models.backup import BackupEntry
-    from wdrip.models.backup_request import BackupRequest, CopyRequest, VerifyRequest
+    from wdrip.models.backup.index import BackupEntry
+    from wdrip.models.backup.requests import BackupRequest, CopyRequest, VerifyRequest
     from wdrip.names import Queue
 from workflows.backup.copy import CopyBackup
 from workflows.backup.verify import VerifyBackup

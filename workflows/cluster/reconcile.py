@@ -16,22 +16,22 @@ with workflow.unsafe.imports_passed_through():
     from activities.backup.health import BackupHealths
     from activities.backup.schedules import BackupSchedules
     from activities.create.addons import Addons
-    from activities.create.owners import Owners
-    from activities.reconcile.master_set import MasterSets
+    from activities.masters.master_set import MasterSets
     from activities.reconcile.reconcile import Reconcile
     from activities.reconcile.tasks import LastStep, Pass, PassTask, StepWatchTask
+    from activities.store.owners import Owners
     from activities.tasks import AddonsTask, ScaleTask, TakeTask
     from wdrip.failures import PERMANENT, RECORD_GONE, STALLED, TAKEN_OVER
-    from wdrip.models.addon import unfinished, unknown
-    from wdrip.models.backup_health import BackupDue, BackupHealth
-    from wdrip.models.cluster import ClusterRecord, StepStatus
-    from wdrip.models.decision import Act, Decision, Wait
-    from wdrip.models.members import Health
-    from wdrip.models.memory import Attempt, Outcome, latest
-    from wdrip.models.operation import Operation
-    from wdrip.models.quorum_loss import APPROVAL_NEEDED
-    from wdrip.models.refusal import find_refusal
-    from wdrip.models.step_kind import StepKind
+    from wdrip.models.backup.health import BackupDue, BackupHealth
+    from wdrip.models.cluster.operation import Operation
+    from wdrip.models.cluster.record import ClusterRecord, StepStatus
+    from wdrip.models.config.quorum_loss import APPROVAL_NEEDED
+    from wdrip.models.observation.addon import unfinished, unknown
+    from wdrip.models.observation.refusal import find_refusal
+    from wdrip.models.reconcile.decision import Act, Decision, Wait
+    from wdrip.models.reconcile.members import Health
+    from wdrip.models.reconcile.memory import Attempt, Outcome, latest
+    from wdrip.models.reconcile.step_kind import StepKind
     from wdrip.names import Queue
 from workflows.cluster.preemption import Preempted, RunningStep
 from workflows.cluster.recoveries import Recoveries

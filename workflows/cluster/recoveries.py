@@ -9,11 +9,11 @@ from temporalio.exceptions import ActivityError, ApplicationError, FailureError
 
 with workflow.unsafe.imports_passed_through():
     from activities.backup.backups import Backups
-    from activities.create.index import Index
     from activities.recovery.identity import RecoveryIdentity
     from activities.recovery.offers import RecoveryOffers
     from activities.recovery.old_machines import OldMachines
     from activities.recovery.sizes import RecoverySizes
+    from activities.store.index import Index
     from activities.tasks import (
         BackupTask,
         ConsentTask,
@@ -34,13 +34,14 @@ with workflow.unsafe.imports_passed_through():
         RECOVER_FAILED,
         TAKEN_OVER,
     )
-    from wdrip.models.addon import unfinished, unknown
-    from wdrip.models.cluster import ClusterRecord, Phase
-    from wdrip.models.decision import Decision, QuorumLost, Wait
-    from wdrip.models.memory import Outcome
-    from wdrip.models.operation import Operation
-    from wdrip.models.quorum_loss import APPROVAL_NEEDED
-    from wdrip.models.recovery import (
+    from wdrip.models.cluster.operation import Operation
+    from wdrip.models.cluster.record import ClusterRecord, Phase
+    from wdrip.models.config.quorum_loss import APPROVAL_NEEDED
+    from wdrip.models.observation.addon import unfinished, unknown
+    from wdrip.models.observation.refusal import explain
+    from wdrip.models.reconcile.decision import Decision, QuorumLost, Wait
+    from wdrip.models.reconcile.memory import Outcome
+    from wdrip.models.recovery.plan import (
         ALLOW_SHARED_RESOURCES,
         RECOVERED_FROM,
         ApproveRequest,
@@ -50,7 +51,6 @@ with workflow.unsafe.imports_passed_through():
         Stage,
         WithdrawRequest,
     )
-    from wdrip.models.refusal import explain
 from workflows.cluster.state import ClusterState, Retiring
 from workflows.common.failures import failure_type, plain, reason
 from workflows.common.progress import ProgressTracker

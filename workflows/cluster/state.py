@@ -23,21 +23,28 @@ from pydantic import (
 
 from activities.reconcile.tasks import NOT_SEEN_YET, Forget, Looked, Pass, PassTask
 from activities.tasks import SizesTask, UnfinishedStages
-from wdrip.models.addon import AddonHealth
-from wdrip.models.backup_health import BackupHealth
-from wdrip.models.carried import read_carried
-from wdrip.models.cluster import ClusterRecord, CreateRequest, DeleteRequest, Phase, Progress, ScaleRequest
-from wdrip.models.decision import Act, Wait
-from wdrip.models.memory import Attempt, Memory, latest
-from wdrip.models.operation import MOST_OPERATIONS, Operation
-from wdrip.models.recovery import Offer
+from wdrip.models.backup.health import BackupHealth
+from wdrip.models.base.workflow_state import read_carried
+from wdrip.models.cluster.operation import MOST_OPERATIONS, Operation
+from wdrip.models.cluster.record import (
+    ClusterRecord,
+    CreateRequest,
+    DeleteRequest,
+    Phase,
+    Progress,
+    ScaleRequest,
+)
+from wdrip.models.observation.addon import AddonHealth
+from wdrip.models.reconcile.decision import Act, Wait
+from wdrip.models.reconcile.memory import Attempt, Memory, latest
+from wdrip.models.recovery.plan import Offer
 
 MOST_BYTES = 200_000
 """Limit of the state as JSON when a run continues as another: a tenth of what Temporal accepts in one
 payload."""
 
 STATE_FORMAT = 2
-"""Of `ClusterState.format`. wdrip 0.2.0 and earlier wrote none: see `starters.client.former`."""
+"""Of `ClusterState.format`. wdrip 0.2.0 and earlier wrote none: see `starters.client.legacy_state`."""
 
 
 _MEMORY = (("reconcile",), ("progress",))

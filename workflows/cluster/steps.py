@@ -1,6 +1,6 @@
 """Each kind of step, once: its activity, title, deadline and subjects.
 
-What planning must know of it is beside the enum (wdrip/models/step_kind.py).
+What planning must know of it is beside the enum (wdrip/models/reconcile/step_kind.py).
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -12,16 +12,16 @@ from temporalio import workflow
 
 with workflow.unsafe.imports_passed_through():
     from activities.backup.backups import Backups
+    from activities.healing.crds import DefinitionSteps
+    from activities.healing.steps import MachineSteps
     from activities.masters.steps import MasterSteps
     from activities.pools.steps import PoolSteps
-    from activities.reconcile.definitions import DefinitionSteps
-    from activities.reconcile.machine_steps import MachineSteps
     from activities.tasks import BackupTask, StepResult, StepTask
-    from wdrip.models.cluster import ClusterRecord
-    from wdrip.models.decision import Act
-    from wdrip.models.memory import Attempt, Outcome, pool_group
-    from wdrip.models.step_kind import StepKind
-    from wdrip.models.text import some
+    from wdrip.models.base.text import some
+    from wdrip.models.cluster.record import ClusterRecord
+    from wdrip.models.reconcile.decision import Act
+    from wdrip.models.reconcile.memory import Attempt, Outcome, pool_group
+    from wdrip.models.reconcile.step_kind import StepKind
 from workflows.common.progress import StepInfo
 from workflows.common.run_activity import run_activity
 

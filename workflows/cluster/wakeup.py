@@ -8,9 +8,9 @@ from temporalio.exceptions import FailureError
 from temporalio.workflow import ActivityCancellationType, ActivityHandle
 
 with workflow.unsafe.imports_passed_through():
-    from activities.reconcile.watch import Watch
     from activities.tasks import Change, WatchTask
-    from wdrip.models.cluster import ClusterKey
+    from activities.watch.watch import Watch
+    from wdrip.models.cluster.record import ClusterKey
     from wdrip.names import Queue
 from workflows.cluster.state import ReconcileState
 from workflows.common.failures import reason

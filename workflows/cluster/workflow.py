@@ -13,12 +13,12 @@ with workflow.unsafe.imports_passed_through():
     from activities.backup.schedules import BackupSchedules
     from activities.create.addons import Addons
     from activities.create.first_master import Bootstrap
-    from activities.create.index import Index
     from activities.create.manifests import Manifests
     from activities.create.objects import Kubernetes
-    from activities.create.owners import Owners
     from activities.create.secrets import Secrets
     from activities.create.validation import Validation
+    from activities.store.index import Index
+    from activities.store.owners import Owners
     from activities.tasks import (
         MachineTask,
         ManifestsTask,
@@ -30,7 +30,9 @@ with workflow.unsafe.imports_passed_through():
     )
     from wdrip import names
     from wdrip.failures import CREATE_CANCELLED, CREATE_FAILED, DELETE_FAILED, PERMANENT
-    from wdrip.models.cluster import (
+    from wdrip.models.cluster.identity import NAMESPACE_EACH, misplaced
+    from wdrip.models.cluster.operation import Operations
+    from wdrip.models.cluster.record import (
         Accepted,
         AdoptRequest,
         ClusterRecord,
@@ -43,13 +45,11 @@ with workflow.unsafe.imports_passed_through():
         Progress,
         ScaleRequest,
     )
-    from wdrip.models.cluster_ref import ClusterRef
-    from wdrip.models.cluster_refs import NAMESPACE_EACH, misplaced
-    from wdrip.models.masters_target import judge_target
-    from wdrip.models.operation import Operations
-    from wdrip.models.optional_addon import chosen
-    from wdrip.models.recovery import ApproveRequest, Offered, RecoverRequest, WithdrawRequest
-    from wdrip.models.settings import ConfigureRequest
+    from wdrip.models.cluster.reference import ClusterRef
+    from wdrip.models.cluster.settings import ConfigureRequest
+    from wdrip.models.config.optional_addon import chosen
+    from wdrip.models.reconcile.masters_target import judge_target
+    from wdrip.models.recovery.plan import ApproveRequest, Offered, RecoverRequest, WithdrawRequest
 from workflows.cluster.new_run import begin_new_run, is_new_run_due
 from workflows.cluster.reconcile import OPERATION, Reconciler
 from workflows.cluster.recoveries import Recoveries, require_sharing_consent

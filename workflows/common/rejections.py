@@ -6,8 +6,8 @@ from temporalio.exceptions import ApplicationError
 with workflow.unsafe.imports_passed_through():
     from wdrip.errors import InvalidInput
     from wdrip.failures import INVALID_INPUT
-    from wdrip.models.cluster_ref import ClusterRef
-    from wdrip.models.cluster_refs import incomplete, rejection
+    from wdrip.models.cluster.identity import incomplete, rejection
+    from wdrip.models.cluster.reference import ClusterRef
 
 
 def reject_another(name: str, asked: ClusterRef, kept: ClusterRef) -> None:

@@ -13,7 +13,7 @@ with workflow.unsafe.imports_passed_through():
     from wdrip.names import Queue
 
 HEARTBEAT = timedelta(seconds=10)
-"""A dead worker is noticed after this time; `activities.support.interceptor` sends five heartbeats in it."""
+"""A dead worker is noticed after this time; `activities.runtime.interceptor` sends five heartbeats in it."""
 _BEFORE = timedelta(seconds=2)
 RETRY = RetryPolicy(
     initial_interval=timedelta(seconds=0.5), backoff_coefficient=2.0, maximum_interval=timedelta(seconds=20)

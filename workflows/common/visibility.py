@@ -5,8 +5,8 @@ from temporalio.common import SearchAttributeKey
 
 with workflow.unsafe.imports_passed_through():
     from wdrip import names
-    from wdrip.models.backup_request import BackupRequest
-    from wdrip.models.cluster_ref import ClusterRef
+    from wdrip.models.backup.requests import BackupRequest
+    from wdrip.models.cluster.reference import ClusterRef
 
 
 def show_details(request: BackupRequest, operation: str, words: str) -> None:

@@ -14,7 +14,7 @@ with workflow.unsafe.imports_passed_through():
         NodeTask,
         StartedMachine,
     )
-    from wdrip.models.cluster import MachineRecord
+    from wdrip.models.cluster.record import MachineRecord
 from workflows.common.child_progress import ReportingTracker
 from workflows.common.run_activity import run_activity, together
 from workflows.create import plans

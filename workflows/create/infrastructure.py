@@ -4,7 +4,7 @@ from temporalio import workflow
 
 with workflow.unsafe.imports_passed_through():
     from activities.create.infrastructure import Infrastructure
-    from wdrip.models.cluster import ClusterRecord, InfrastructureOutputs
+    from wdrip.models.cluster.record import ClusterRecord, InfrastructureOutputs
 from workflows.common.child_progress import ReportingTracker
 from workflows.common.run_activity import run_activity
 from workflows.create import plans

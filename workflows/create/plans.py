@@ -9,9 +9,9 @@ from datetime import timedelta
 from temporalio import workflow
 
 with workflow.unsafe.imports_passed_through():
-    from wdrip.models.cluster import CreateRequest
-    from wdrip.models.cluster_config import ClusterConfig
-    from wdrip.models.optional_addon import chosen
+    from wdrip.models.cluster.record import CreateRequest
+    from wdrip.models.config.cluster import ClusterConfig
+    from wdrip.models.config.optional_addon import chosen
 from workflows.common.progress import StepInfo
 
 

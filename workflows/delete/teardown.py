@@ -12,7 +12,7 @@ with workflow.unsafe.imports_passed_through():
     from activities.backup.schedules import BackupSchedules
     from activities.delete.bucket import BucketObjects
     from activities.delete.resources import CloudResources
-    from wdrip.models.cluster import ClusterRecord
+    from wdrip.models.cluster.record import ClusterRecord
 from workflows.common.failures import reason
 from workflows.common.progress import ProgressTracker, StepInfo
 from workflows.common.run_activity import run_activity

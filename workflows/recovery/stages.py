@@ -1,6 +1,6 @@
 """Each stage of a recovery, once: its activity, title, deadline and undo.
 
-What planning must know of it, such as what it needs, is in wdrip/models/recovery_stages.py. The longest
+What planning must know of it, such as what it needs, is in wdrip/models/recovery/stages.py. The longest
 leave room for etcd's largest database, 8 GiB, at 10 MB/s.
 """
 
@@ -19,16 +19,16 @@ with workflow.unsafe.imports_passed_through():
     from activities.recovery.addons import RecoveryAddons
     from activities.recovery.endpoint import RecoveryEndpoint
     from activities.recovery.identity import RecoveryIdentity
-    from activities.recovery.last_look import LastLook
     from activities.recovery.masters import RecoveryMasters
     from activities.recovery.old_machines import OldMachines
+    from activities.recovery.preflight import LastLook
     from activities.recovery.sizes import RecoverySizes
     from activities.recovery.workers import RecoveryWorkers
     from activities.tasks import AddonsTask, BackupTask, RecoverTask, SizesTask
     from wdrip.failures import PERMANENT
-    from wdrip.models.recovery import RecoveryPlan, Stage
-    from wdrip.models.recovery_stages import TRAITS
-    from wdrip.models.refusal import find_refusal
+    from wdrip.models.observation.refusal import find_refusal
+    from wdrip.models.recovery.plan import RecoveryPlan, Stage
+    from wdrip.models.recovery.stages import TRAITS
 from workflows.common.failures import failure_type, reason
 from workflows.common.progress import StepInfo
 

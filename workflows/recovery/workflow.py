@@ -19,11 +19,11 @@ with workflow.unsafe.imports_passed_through():
         RECOVER_FAILED,
         RECOVER_NOT_UNDONE,
     )
-    from wdrip.models.addon import AddonHealth
-    from wdrip.models.cluster import StepStatus
-    from wdrip.models.recovery import Stage
-    from wdrip.models.recovery_stages import TRAITS, missing_before
-    from wdrip.models.refusal import explain
+    from wdrip.models.cluster.record import StepStatus
+    from wdrip.models.observation.addon import AddonHealth
+    from wdrip.models.observation.refusal import explain
+    from wdrip.models.recovery.plan import Stage
+    from wdrip.models.recovery.stages import TRAITS, missing_before
 from workflows.common.child_progress import ReportingTracker
 from workflows.common.failures import failure_type, reason
 from workflows.common.run_activity import run_activity, through_cancellations

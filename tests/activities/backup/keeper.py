@@ -19,12 +19,13 @@ from tests.world.stocked import stock
 from wdrip import names
 from wdrip.clients.backup_store import BackupStore
 from wdrip.clients.ecs import CommandResult
-from wdrip.models.backup import BackupEntry, BackupPolicy
-from wdrip.models.backup_request import BackupRequest, Retained, Verified
-from wdrip.models.cluster import ClusterKey, ClusterRecord, Phase
-from wdrip.models.kept_memory import KeptMemory
-from wdrip.models.members import EtcdMember, Health
-from wdrip.models.memory import Memory
+from wdrip.models.backup.index import BackupEntry
+from wdrip.models.backup.requests import BackupRequest, Retained, Verified
+from wdrip.models.cluster.record import ClusterKey, ClusterRecord, Phase
+from wdrip.models.config.backup_policy import BackupPolicy
+from wdrip.models.reconcile.members import EtcdMember, Health
+from wdrip.models.reconcile.memory import Memory
+from wdrip.models.reconcile.stored_memory import KeptMemory
 from wdrip.nodes.exit_codes import ExitCode
 
 SNAPSHOT = b"a snapshot of etcd"

@@ -35,10 +35,11 @@ from wdrip.clients.backup_store import BackupStore
 from wdrip.clients.errors import ThrottledError
 from wdrip.clients.oss import ObjectInfo
 from wdrip.errors import InvalidInput, PermanentError, TemporaryError
-from wdrip.models.backup import DATE_FORMAT, BackupEntry, BackupIndex, BackupPolicy, Quality
-from wdrip.models.backup_request import BackupRequest, Retained
-from wdrip.models.cluster import ClusterRecord
-from wdrip.models.kept_objects import KeptObjects
+from wdrip.models.api.stored_objects import KeptObjects
+from wdrip.models.backup.index import DATE_FORMAT, BackupEntry, BackupIndex, Quality
+from wdrip.models.backup.requests import BackupRequest, Retained
+from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.config.backup_policy import BackupPolicy
 from wdrip.nodes.exit_codes import ExitCode
 
 
@@ -58,7 +59,7 @@ def keeper(cloud: ScriptedCloud, run: Run, record: ClusterRecord) -> Keeper:
 
 
 @pytest.mark.parametrize("field", ["uid", "provider", "region", "bucket"])
-def test_b1_a_backup_of_another_cluster_of_the_name_is_refused(field: str, keeper: Keeper) -> None:
+def test_a_backup_of_another_cluster_of_the_name_is_refused(field: str, keeper: Keeper) -> None:
     """Also of the one that is in the bucket now, when the request is from before it was created again."""
     record, clients = keeper.record, keeper.cloud.clients()
     bucket = clients.provider(record.provider).bucket
@@ -79,7 +80,7 @@ def test_a_backup_lies_whole_in_the_bucket_and_was_looked_at(keeper: Keeper) -> 
     assert entry.member == "192.168.0.2.i-m2", "the follower"
 
 
-def test_c5_the_objects_as_they_were_lie_beside_the_snapshot(
+def test_the_objects_as_they_were_lie_beside_the_snapshot(
     keeper: Keeper, record: ClusterRecord, run: Run
 ) -> None:
     master_set = {"metadata": {"name": "masterset"}, "spec": {"replicas": 3}}
@@ -91,7 +92,7 @@ def test_c5_the_objects_as_they_were_lie_beside_the_snapshot(
     assert KeptObjects.model_validate_json(beside) == objects
 
 
-def test_a7_a_backup_has_temporals_time_whatever_its_worker_s_clock_says(keeper: Keeper) -> None:
+def test_a_backup_has_temporals_time_whatever_its_worker_s_clock_says(keeper: Keeper) -> None:
     """Its date, its age and how long it counts as unfinished are compared by other workers."""
     temporals = datetime.now(UTC) - timedelta(minutes=14)
 
@@ -141,7 +142,7 @@ def test_what_did_not_arrive_is_sent_and_removed_from_its_machine(
 
 
 @pytest.mark.parametrize("encrypt", [False, True])
-def test_r15_a_backup_is_one_command_on_the_follower_that_is_remembered(
+def test_a_backup_is_one_command_on_the_follower_that_is_remembered(
     keeper: Keeper, cloud: ScriptedCloud, encrypt: bool
 ) -> None:
     config = keeper.record.config.model_copy(update={"backup": BackupPolicy(encrypt=encrypt)})
@@ -243,7 +244,7 @@ def test_as_many_stay_as_the_policy_keeps(keeper: Keeper) -> None:
     assert [keeper.keys(date) for date in dates] == [[], [], [], EVERYTHING, EVERYTHING]
 
 
-def test_c1_a_backup_that_begins_while_others_are_removed_keeps_its_objects(
+def test_a_backup_that_begins_while_others_are_removed_keeps_its_objects(
     keeper: Keeper, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     keeper.take("first")
@@ -293,7 +294,7 @@ def test_a_bad_one_is_found_and_stays_for_a_look(keeper: Keeper, content: bytes 
 
 
 @pytest.mark.parametrize("code", [ExitCode.NOT_IN_TIME, ExitCode.MACHINE_FAILED, ExitCode.NO_SPACE])
-def test_c3_a_drill_that_its_machine_cannot_finish_is_no_verdict(keeper: Keeper, code: ExitCode) -> None:
+def test_a_drill_that_its_machine_cannot_finish_is_no_verdict(keeper: Keeper, code: ExitCode) -> None:
     machines = keeper.cloud.machines
     assert isinstance(machines, BackupMachines)
     taken = keeper.take("first")
@@ -436,7 +437,7 @@ def index_of(keeper: Keeper) -> dict[str, Any]:
     return document
 
 
-def test_c1_unknown_fields_in_entries_and_index_cost_no_backup_and_stay(keeper: Keeper) -> None:
+def test_unknown_fields_in_entries_and_index_cost_no_backup_and_stay(keeper: Keeper) -> None:
     dates = [keeper.take(str(number)).date for number in range(2)]
     index_key = names.backup_index_key(keeper.record.name)
     for date in dates:
@@ -458,7 +459,7 @@ def test_c1_unknown_fields_in_entries_and_index_cost_no_backup_and_stay(keeper: 
 
 @pytest.mark.parametrize("change", [{"size": None}, {"path": "elsewhere"}, {"date": "20200101-0000"}])
 @pytest.mark.parametrize("index", ["as it was", "of the newer version", "damaged", "missing"])
-def test_c1_a_backup_that_is_not_understood_is_left_alone_and_named(
+def test_a_backup_that_is_not_understood_is_left_alone_and_named(
     keeper: Keeper, change: dict[str, Any], index: str
 ) -> None:
     foreign, *others = (keeper.take(str(number)).date for number in range(5))
@@ -481,7 +482,7 @@ def test_c1_a_backup_that_is_not_understood_is_left_alone_and_named(
 
 
 @pytest.mark.parametrize("snapshot", ["there", "gone"])
-def test_c1_a_date_with_a_truncated_entry_is_never_removed_though_the_index_knows_it(
+def test_a_date_with_a_truncated_entry_is_never_removed_though_the_index_knows_it(
     keeper: Keeper, snapshot: str
 ) -> None:
     cut, *others = (keeper.take(str(number)).date for number in range(4))
@@ -496,7 +497,7 @@ def test_c1_a_date_with_a_truncated_entry_is_never_removed_though_the_index_know
     assert keeper.retain() == Retained(not_understood=(cut,)), "round after round"
 
 
-def test_c1_a_damaged_index_is_made_of_the_entries_and_names_what_is_not_understood(keeper: Keeper) -> None:
+def test_a_damaged_index_is_made_of_the_entries_and_names_what_is_not_understood(keeper: Keeper) -> None:
     dates = [keeper.take(str(number)).date for number in range(3)]
     rewrite(keeper, entry_key(keeper, dates[1]), revision="many")
     key = names.backup_index_key(keeper.record.name)
@@ -509,7 +510,7 @@ def test_c1_a_damaged_index_is_made_of_the_entries_and_names_what_is_not_underst
     assert keeper.verify(dates[0]).mended == words
 
 
-def test_c1_what_an_older_version_did_not_understand_a_newer_one_takes_up_again(keeper: Keeper) -> None:
+def test_what_an_older_version_did_not_understand_a_newer_one_takes_up_again(keeper: Keeper) -> None:
     entry = keeper.take("first")
     text = keeper.objects[entry_key(keeper, entry.date)]
     rewrite(keeper, entry_key(keeper, entry.date), size="large")
@@ -520,7 +521,7 @@ def test_c1_what_an_older_version_did_not_understand_a_newer_one_takes_up_again(
     assert keeper.store.index().not_understood == ()
 
 
-def test_c1_one_line_of_the_index_that_is_not_understood_loses_no_other(keeper: Keeper) -> None:
+def test_one_line_of_the_index_that_is_not_understood_loses_no_other(keeper: Keeper) -> None:
     dates = [keeper.take(str(number)).date for number in range(2)]
     key = names.backup_index_key(keeper.record.name)
     newest, older = index_of(keeper)["entries"]
@@ -533,7 +534,7 @@ def test_c1_one_line_of_the_index_that_is_not_understood_loses_no_other(keeper: 
     assert keeper.retain() == Retained(not_understood=(dates[0],))
 
 
-def test_c1_the_index_of_another_cluster_dooms_nothing_here(keeper: Keeper) -> None:
+def test_the_index_of_another_cluster_dooms_nothing_here(keeper: Keeper) -> None:
     dates = [keeper.take(str(number)).date for number in range(2)]
     key = names.backup_index_key(keeper.record.name)
     other = [entry(date, name="other") for date in reversed(dates)]
@@ -543,7 +544,7 @@ def test_c1_the_index_of_another_cluster_dooms_nothing_here(keeper: Keeper) -> N
     assert [keeper.keys(date) for date in dates] == [EVERYTHING, EVERYTHING]
 
 
-def test_c1_a_backup_that_the_index_does_not_have_yet_is_no_garbage(
+def test_a_backup_that_the_index_does_not_have_yet_is_no_garbage(
     keeper: Keeper, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     first = keeper.take("first")
@@ -561,7 +562,7 @@ def test_c1_a_backup_that_the_index_does_not_have_yet_is_no_garbage(
     assert keeper.keys(second.date) == EVERYTHING
 
 
-def test_c1_a_claim_that_is_not_understood_is_anothers(keeper: Keeper) -> None:
+def test_a_claim_that_is_not_understood_is_anothers(keeper: Keeper) -> None:
     date, _ = keeper.store.claim("a newer version's", datetime.now(UTC))
     rewrite(keeper, names.backup_claim_key(keeper.record.name, date), attempt_id=None, holder="x")
     assert keeper.take("first").date > date
@@ -570,7 +571,7 @@ def test_c1_a_claim_that_is_not_understood_is_anothers(keeper: Keeper) -> None:
     assert keeper.keys(date) == []
 
 
-def test_c1_a_claim_keeps_what_a_newer_version_noted(keeper: Keeper, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_claim_keeps_what_a_newer_version_noted(keeper: Keeper, monkeypatch: pytest.MonkeyPatch) -> None:
     date, _ = keeper.store.claim("first", datetime.now(UTC))
     key = names.backup_claim_key(keeper.record.name, date)
     rewrite(keeper, key, future=1)
@@ -578,7 +579,7 @@ def test_c1_a_claim_keeps_what_a_newer_version_noted(keeper: Keeper, monkeypatch
     assert json.loads(keeper.objects[key])["future"] == 1
 
 
-def test_c1_a_repeated_attempt_does_not_write_over_what_it_does_not_understand(keeper: Keeper) -> None:
+def test_a_repeated_attempt_does_not_write_over_what_it_does_not_understand(keeper: Keeper) -> None:
     date = keeper.take("first").date
     rewrite(keeper, entry_key(keeper, date), size=None)
     text = keeper.objects[entry_key(keeper, date)]
@@ -589,7 +590,7 @@ def test_c1_a_repeated_attempt_does_not_write_over_what_it_does_not_understand(k
     assert keeper.objects[entry_key(keeper, date)] == text
 
 
-def test_c1_what_is_not_understood_cannot_be_verified_and_is_said_to_be_there(keeper: Keeper) -> None:
+def test_what_is_not_understood_cannot_be_verified_and_is_said_to_be_there(keeper: Keeper) -> None:
     date = keeper.take("first").date
     rewrite(keeper, entry_key(keeper, date), size=None)
     keeper.retain()
@@ -598,7 +599,7 @@ def test_c1_what_is_not_understood_cannot_be_verified_and_is_said_to_be_there(ke
             keeper.verify(asked)
 
 
-def test_c1_a_drill_keeps_what_a_newer_version_wrote_of_the_backup(keeper: Keeper) -> None:
+def test_a_drill_keeps_what_a_newer_version_wrote_of_the_backup(keeper: Keeper) -> None:
     date = keeper.take("first").date
     live = {"verified_at": "2026-01-01T00:00:00Z", "kind": "live", "ok": True, "reason": "", "future": 1}
     found = json.loads(keeper.objects[entry_key(keeper, date)])["verdicts"]
@@ -610,7 +611,7 @@ def test_c1_a_drill_keeps_what_a_newer_version_wrote_of_the_backup(keeper: Keepe
     assert written["verdicts"][0] == live
 
 
-def test_c1_a_cluster_whose_entry_is_not_understood_is_not_backed_up_and_named(keeper: Keeper) -> None:
+def test_a_cluster_whose_entry_is_not_understood_is_not_backed_up_and_named(keeper: Keeper) -> None:
     key = names.cluster_key(keeper.record.name)
     rewrite(keeper, key, uid=None)
     with pytest.raises(PermanentError, match=rf"{key} is not understood \(uid: Field required\)"):
@@ -631,7 +632,7 @@ def enter(keeper: Keeper, date: str, quality: Quality, **facts: Any) -> None:
     keeper.store.enter(entry(date, quality, **{"name": "c1", "cluster_uid": "uid-1", **facts}))
 
 
-def test_c2_an_earlier_clusters_backup_is_neither_drilled_nor_counted(keeper: Keeper) -> None:
+def test_an_earlier_clusters_backup_is_neither_drilled_nor_counted(keeper: Keeper) -> None:
     enter(keeper, "20211002-1014", Quality.VERIFIED, cluster_uid="uid-former")
     assert keeper.due() == ""
     with pytest.raises(InvalidInput, match="c1 has no backups"):

@@ -13,8 +13,8 @@ from tests.activities.backup.test_schedules import recovery_of, schedule
 from tests.temporal_server import temporal_server
 from tests.world.cloud import MemoryCloud
 from wdrip import names
-from wdrip.models.backup_health import BackupDue
-from wdrip.models.cluster import ClusterRecord
+from wdrip.models.backup.health import BackupDue
+from wdrip.models.cluster.record import ClusterRecord
 
 
 @pytest.fixture

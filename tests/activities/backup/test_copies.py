@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from activities.backup.copies import Copies
-from activities.support.readable import bucket_of
+from activities.store.backup_source import bucket_of
 from activities.tasks import CopyTask
 from tests.activities.backup.keeper import (
     EVERYTHING,
@@ -25,9 +25,10 @@ from wdrip.clients.backup_store import BackupStore
 from wdrip.clients.errors import ImmutableError
 from wdrip.clients.secrets_lock import rotation_lock
 from wdrip.errors import PermanentError, TemporaryError
-from wdrip.models.backup import BackupEntry, BackupPolicy, CopyTarget, Quality
-from wdrip.models.backup_request import Retained
-from wdrip.models.cluster import ClusterRecord
+from wdrip.models.backup.index import BackupEntry, Quality
+from wdrip.models.backup.requests import Retained
+from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.config.backup_policy import BackupPolicy, CopyTarget
 
 
 @pytest.fixture

@@ -19,9 +19,9 @@ from tests.wdrip.backup_entries import entry
 from tests.world.cloud import MemoryCloud
 from wdrip import names
 from wdrip.clients.backup_store import BackupStore
-from wdrip.models.backup import DATE_FORMAT, Quality
-from wdrip.models.backup_health import BackupHealth
-from wdrip.models.cluster import ClusterRecord
+from wdrip.models.backup.health import BackupHealth
+from wdrip.models.backup.index import DATE_FORMAT, Quality
+from wdrip.models.cluster.record import ClusterRecord
 
 
 @workflow.defn(name="Backup", sandboxed=False)

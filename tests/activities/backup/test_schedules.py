@@ -21,12 +21,12 @@ from tests.temporal_server import temporal_server
 from tests.wdrip.backup_entries import entry
 from tests.world.cloud import MemoryCloud
 from wdrip.errors import PermanentError
-from wdrip.models.backup import BackupPolicy
-from wdrip.models.cluster import ClusterRecord
-from wdrip.models.recovery import RecoveryPlan
+from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.config.backup_policy import BackupPolicy
+from wdrip.models.recovery.plan import RecoveryPlan
 
 
-async def test_b1_a_schedule_is_made_kept_up_to_date_and_deleted(
+async def test_a_schedule_is_made_kept_up_to_date_and_deleted(
     cloud: MemoryCloud, record: ClusterRecord
 ) -> None:
     async with temporal_server() as server:

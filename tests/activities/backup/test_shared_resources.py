@@ -6,7 +6,7 @@ from tests.activities.backup.test_backups import cloud, keeper, record
 from tests.activities.recovery.recoveries import secrets_of
 from wdrip import names
 from wdrip.errors import TemporaryError
-from wdrip.models.shared_resources import ObjectSample
+from wdrip.models.backup.shared_resources import ObjectSample
 from wdrip.security.sealing import load_key, seal
 
 __all__ = ["cloud", "keeper", "record"]

@@ -15,9 +15,9 @@ from tests.activities.scripted import ScriptedApi, node_item
 from tests.world.addons import addon_item, addon_pod_item, crashing
 from wdrip import names
 from wdrip.errors import PermanentError
-from wdrip.models.addon import AddonHealth
-from wdrip.models.optional_addon import OPTIONAL_ADDONS
-from wdrip.models.text import shortened
+from wdrip.models.base.text import shortened
+from wdrip.models.config.optional_addon import OPTIONAL_ADDONS
+from wdrip.models.observation.addon import AddonHealth
 from workflows.create import plans
 
 _REAL_PAUSE = waiting.pause
@@ -76,7 +76,7 @@ def wait(recovery: Recovery, run: Run) -> list[str]:
     return notes
 
 
-def test_n1_add_ons_that_hold_out_end_the_wait(recovery: Recovery, api: ScriptedApi, clock: Clock) -> None:
+def test_add_ons_that_hold_out_end_the_wait(recovery: Recovery, api: ScriptedApi, clock: Clock) -> None:
     wait(recovery, recovery.run)
     assert clock.now == 0, "a name that resolves proves both"
     del api.system["deployments"]["coredns"]
@@ -110,9 +110,7 @@ def test_a_master_that_cannot_be_asked_is_named(recovery: Recovery, api: Scripte
     assert look(recovery).message == "Services: i-1 did not try them within 15 s"
 
 
-def test_n1_another_contexts_cluster_of_the_same_name_is_not_asked(
-    recovery: Recovery, api: ScriptedApi
-) -> None:
+def test_another_contexts_cluster_of_the_same_name_is_not_asked(recovery: Recovery, api: ScriptedApi) -> None:
     other = {**recovery.tags(), names.TAG_CLUSTER_UID: "another"}
     recovery.cloud.machines.machines.clear()
     recovery.cloud.machines.add("i-theirs", other, names.ROLE_MASTER)
@@ -136,7 +134,7 @@ def test_another_mode_of_kube_proxy_than_asked_is_noted(
     assert without_waiting == ([note] if actual else [])
 
 
-def test_n1_without_coredns_kube_proxy_suffices_but_is_needed(
+def test_without_coredns_kube_proxy_suffices_but_is_needed(
     recovery: Recovery, api: ScriptedApi, run_late: Run
 ) -> None:
     del api.system["deployments"]
@@ -163,7 +161,7 @@ def test_optional_add_ons_are_applied_and_awaited(
     wait(recovery, recovery.run)
 
 
-def test_n1_a_crash_loop_fails_the_create_with_the_pod_and_its_last_line(
+def test_a_crash_loop_fails_the_create_with_the_pod_and_its_last_line(
     recovery: Recovery, api: ScriptedApi, run_late: Run
 ) -> None:
     api.system_pods[0] = addon_pod_item("kube-proxy-1", "kube-proxy", **crashing())
@@ -180,7 +178,7 @@ def test_n1_a_crash_loop_fails_the_create_with_the_pod_and_its_last_line(
     )
 
 
-def test_n1_of_two_that_crash_both_pods_and_their_last_lines_are_shown(
+def test_of_two_that_crash_both_pods_and_their_last_lines_are_shown(
     recovery: Recovery, api: ScriptedApi, run_late: Run
 ) -> None:
     """Also where the reason is kept: behind the step's title, in at most 300 characters."""
@@ -200,7 +198,7 @@ def test_n1_of_two_that_crash_both_pods_and_their_last_lines_are_shown(
         assert f"its last log line: {line[:30]}" in shown
 
 
-def test_n1_a_kubelet_that_refuses_its_logs_is_reported(
+def test_a_kubelet_that_refuses_its_logs_is_reported(
     recovery: Recovery, api: ScriptedApi, run_late: Run
 ) -> None:
     api.system_pods[1] = addon_pod_item("coredns-1", "coredns", **crashing())
@@ -210,7 +208,7 @@ def test_n1_a_kubelet_that_refuses_its_logs_is_reported(
         wait(recovery, run_late)
 
 
-def test_n1_a_pod_that_is_ready_only_between_its_crashes_is_not_ready(
+def test_a_pod_that_is_ready_only_between_its_crashes_is_not_ready(
     recovery: Recovery, api: ScriptedApi, clock: Clock
 ) -> None:
     """kube-proxy has no readiness probe: it is Ready from its start to its crash, a second later."""
@@ -227,7 +225,7 @@ def test_n1_a_pod_that_is_ready_only_between_its_crashes_is_not_ready(
     assert "all are Ready, for less than 10 s" in health.message
 
 
-def test_n1_one_that_was_restarted_has_to_hold_out_for_longer(
+def test_one_that_was_restarted_has_to_hold_out_for_longer(
     recovery: Recovery, api: ScriptedApi, clock: Clock
 ) -> None:
     api.system_pods[0] = addon_pod_item("kube-proxy-1", "kube-proxy", restartCount=1)
@@ -235,7 +233,7 @@ def test_n1_one_that_was_restarted_has_to_hold_out_for_longer(
     assert clock.now >= 10
 
 
-def test_n1_a_look_ends_in_time_and_names_each_that_is_not_well(
+def test_a_look_ends_in_time_and_names_each_that_is_not_well(
     recovery: Recovery, api: ScriptedApi, clock: Clock
 ) -> None:
     api.system["deployments"]["metrics"] = addon_item("metrics")
@@ -250,9 +248,7 @@ def test_n1_a_look_ends_in_time_and_names_each_that_is_not_well(
     )
 
 
-def test_n1_the_last_line_of_a_log_is_quoted_without_its_secrets(
-    recovery: Recovery, api: ScriptedApi
-) -> None:
+def test_the_last_line_of_a_log_is_quoted_without_its_secrets(recovery: Recovery, api: ScriptedApi) -> None:
     """It goes into the workflow's history, the index and the MasterSet's status."""
     api.system["daemonsets"]["csi"] = addon_item("csi")
     api.system_pods.append(addon_pod_item("csi-1", "csi", **crashing()))
@@ -260,7 +256,7 @@ def test_n1_the_last_line_of_a_log_is_quoted_without_its_secrets(
     assert "its last log line: no volume API: AccessKeySecret=[hidden] was refused" in look(recovery).message
 
 
-def test_n1_an_api_server_that_does_not_answer_is_no_verdict(recovery: Recovery, api: ScriptedApi) -> None:
+def test_an_api_server_that_does_not_answer_is_no_verdict(recovery: Recovery, api: ScriptedApi) -> None:
     api.down = 10**6
     health = look(recovery)
     assert (health.ok, health.reason) == (False, "AddOnsUnknown")

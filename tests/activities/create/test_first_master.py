@@ -10,7 +10,7 @@ from tests.world.cloud import MemoryCloud, answer
 from tests.world.stocked import PACKAGE
 from wdrip import names
 from wdrip.errors import PermanentError, TemporaryError
-from wdrip.models.cluster import ClusterRecord, MachineRecord
+from wdrip.models.cluster.record import ClusterRecord, MachineRecord
 from wdrip.models.package import AddonEntry, PackageIndex
 from wdrip.nodes.exit_codes import ExitCode
 

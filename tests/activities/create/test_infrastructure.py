@@ -10,7 +10,7 @@ from activities.tasks import BackendsTask
 from tests.activities.conftest import Run
 from tests.world.cloud import MemoryCloud
 from wdrip.errors import PermanentError
-from wdrip.models.cluster import ClusterRecord
+from wdrip.models.cluster.record import ClusterRecord
 
 
 @pytest.fixture

@@ -12,7 +12,7 @@ from tests.activities.kept import kept
 from tests.world.cloud import MemoryCloud
 from wdrip import names
 from wdrip.errors import PermanentError
-from wdrip.models.cluster import ClusterRecord, InfrastructureOutputs, MachineRecord
+from wdrip.models.cluster.record import ClusterRecord, InfrastructureOutputs, MachineRecord
 
 
 @pytest.fixture
@@ -111,7 +111,7 @@ def test_a_stack_of_another_cluster_of_the_name_is_not_ours_to_tell(
     run(CloudResources(cloud.clients()).confirm_gone, record)
 
 
-def test_a3_a_machine_of_the_index_that_has_lost_its_tags_is_found_by_a_delete(
+def test_a_machine_of_the_index_that_has_lost_its_tags_is_found_by_a_delete(
     cloud: MemoryCloud, run: Run, record: ClusterRecord, started: StartedMachine
 ) -> None:
     """Nothing else would find what costs money and keeps the network from going."""

@@ -10,8 +10,8 @@ from tests.activities.conftest import Run
 from tests.world.cloud import MemoryCloud
 from wdrip import names
 from wdrip.errors import PermanentError
-from wdrip.models.cluster import ClusterRecord
-from wdrip.models.manifests import Manifest, packed
+from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.config.manifests import Manifest, packed
 from wdrip.security.bundle import SecretsBundle
 from wdrip.security.sealing import load_key, seal
 

@@ -8,9 +8,9 @@ from activities.tasks import NodeTask, SecretsTask
 from tests.activities.conftest import Run
 from tests.world.cloud import MemoryCloud
 from wdrip.errors import PermanentError, TemporaryError
-from wdrip.models.cluster import ClusterRecord, Endpoints, MachineRecord
-from wdrip.models.members import Health
-from wdrip.models.observation import NodeState
+from wdrip.models.cluster.record import ClusterRecord, Endpoints, MachineRecord
+from wdrip.models.observation.cluster import NodeState
+from wdrip.models.reconcile.members import Health
 
 NODE = "192.168.0.77.i-1"
 NOT_READY = NodeState(name=NODE, ready=Health.UNHEALTHY, not_ready="cni plugin not initialized")

@@ -4,17 +4,17 @@ import json
 
 import pytest
 
-from activities.create.index import Index, kept_objects
 from activities.create.secrets import Secrets
 from activities.delete.bucket import BucketObjects
 from activities.reconcile.access import CloudAccess
-from activities.support.secrets import read_bundle
+from activities.store.index import Index, kept_objects
+from activities.store.secrets import read_bundle
 from activities.tasks import SecretsTask
 from tests.activities.conftest import Run
 from tests.world.cloud import MemoryCloud
 from wdrip.errors import InvalidInput, PermanentError
-from wdrip.models.cluster import ClusterRecord
-from wdrip.models.kept_objects import KeptObjects
+from wdrip.models.api.stored_objects import KeptObjects
+from wdrip.models.cluster.record import ClusterRecord
 from wdrip.security.sealing import load_key, seal
 
 REFERENCE = "wdrip/transit/t.sealed"
@@ -85,7 +85,7 @@ def test_only_the_cluster_s_own_entry_is_removed(cloud: MemoryCloud, run: Run, r
     assert "wdrip/clusters/c1.json" not in cloud.oss.objects
 
 
-def test_b1_the_entry_of_another_cluster_of_the_name_is_never_overwritten(
+def test_the_entry_of_another_cluster_of_the_name_is_never_overwritten(
     cloud: MemoryCloud, run: Run, record: ClusterRecord
 ) -> None:
     """As when the worker's provider of that key has a different bucket than the requester's."""
@@ -107,7 +107,7 @@ def test_an_entry_that_is_gone_or_damaged_is_written_again(
     assert json.loads(cloud.oss.objects["wdrip/clusters/c1.json"])["uid"] == "uid-1"
 
 
-def test_c1_an_entry_of_a_newer_version_is_not_overwritten(
+def test_an_entry_of_a_newer_version_is_not_overwritten(
     cloud: MemoryCloud, run: Run, record: ClusterRecord
 ) -> None:
     key = "wdrip/clusters/c1.json"
@@ -117,7 +117,7 @@ def test_c1_an_entry_of_a_newer_version_is_not_overwritten(
     assert cloud.oss.objects[key] == newer
 
 
-def test_c5_the_copy_of_the_objects_is_the_cluster_s_own_and_goes_with_its_entry(
+def test_the_copy_of_the_objects_is_the_cluster_s_own_and_goes_with_its_entry(
     cloud: MemoryCloud, run: Run, record: ClusterRecord
 ) -> None:
     index, clients = Index(cloud.clients()), cloud.clients()
@@ -133,7 +133,7 @@ def test_c5_the_copy_of_the_objects_is_the_cluster_s_own_and_goes_with_its_entry
     assert not [key for key in cloud.oss.objects if "c1" in key and "transit" not in key]
 
 
-def test_c1_an_entry_that_is_not_understood_still_holds_its_name(
+def test_an_entry_that_is_not_understood_still_holds_its_name(
     cloud: MemoryCloud, run: Run, record: ClusterRecord
 ) -> None:
     index, key = Index(cloud.clients()), "wdrip/clusters/c1.json"
@@ -147,7 +147,7 @@ def test_c1_an_entry_that_is_not_understood_still_holds_its_name(
 
 
 @pytest.mark.parametrize("content", [b"{", b"[]", b'{"uid": 5}'])
-def test_c1_an_entry_of_nobody_knows_whom_is_never_removed(
+def test_an_entry_of_nobody_knows_whom_is_never_removed(
     cloud: MemoryCloud, run: Run, record: ClusterRecord, content: bytes
 ) -> None:
     cloud.oss.objects["wdrip/clusters/c1.json"] = content

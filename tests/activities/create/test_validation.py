@@ -18,11 +18,11 @@ from tests.world.stocked import PACKAGE
 from wdrip import names
 from wdrip.clients.errors import NotFoundError
 from wdrip.errors import InvalidInput, PermanentError, TemporaryError, UnreachableError
-from wdrip.models.cluster import CreateRequest
-from wdrip.models.component_arguments import Component
-from wdrip.models.manifests import Addons
+from wdrip.models.cluster.record import CreateRequest
+from wdrip.models.config.component_arguments import Component
+from wdrip.models.config.manifests import Addons
+from wdrip.models.config.provider import WdripConfig
 from wdrip.models.package import PackageIndex, PackageManifest
-from wdrip.models.provider_config import WdripConfig
 
 REQUEST = CreateRequest(config=guide_config("c1"), provider="alibaba.test")
 
@@ -77,7 +77,7 @@ def test_a_configuration_that_no_command_can_bring_onto_the_first_master_is_refu
 
 
 @pytest.mark.parametrize(("field", "named"), [("region", "region"), ("bucket", "bucketName")])
-def test_b1_a_provider_that_the_worker_calls_alike_and_that_is_another_is_refused(
+def test_a_provider_that_the_worker_calls_alike_and_that_is_another_is_refused(
     field: str, named: str, cloud: MemoryCloud, run: Run
 ) -> None:
     ours = cloud.provider("alibaba.test")
@@ -89,7 +89,7 @@ def test_b1_a_provider_that_the_worker_calls_alike_and_that_is_another_is_refuse
     assert "of provider alibaba.test is another in the request, " in refused.value.problem
 
 
-def test_r7_the_guides_own_two_files_are_accepted_and_both_versions_reported(
+def test_the_guides_own_two_files_are_accepted_and_both_versions_reported(
     cloud: MemoryCloud, run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     file = tmp_path / "config"

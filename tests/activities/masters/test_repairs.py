@@ -5,17 +5,17 @@ from types import SimpleNamespace
 
 import pytest
 
+from activities.healing.steps import MachineSteps
 from activities.machine import drain
-from activities.reconcile.machine_steps import MachineSteps
 from tests.activities.conftest import Run
 from tests.activities.masters.test_steps import cloud, masters, outcomes, record, task
 from tests.activities.scripted import ScriptedCloud, node_item, pod_item
 from wdrip.errors import TemporaryError
-from wdrip.models.cluster import ClusterRecord
-from wdrip.models.memory import Outcome
-from wdrip.models.refusal import find_refusal
-from wdrip.models.step_kind import StepKind
-from wdrip.planning.leases import NOT_ELECTED
+from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.observation.refusal import find_refusal
+from wdrip.models.reconcile.memory import Outcome
+from wdrip.models.reconcile.step_kind import StepKind
+from wdrip.planning.healing.leases import NOT_ELECTED
 
 __all__ = ["cloud", "record"]
 

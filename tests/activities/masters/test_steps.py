@@ -10,10 +10,10 @@ from typing import Any
 import pytest
 from temporalio.testing import ActivityEnvironment
 
+from activities.healing.crds import DefinitionSteps
+from activities.healing.steps import MachineSteps
 from activities.masters.steps import MasterSteps
 from activities.pools.steps import PoolSteps
-from activities.reconcile.definitions import DefinitionSteps
-from activities.reconcile.machine_steps import MachineSteps
 from activities.support.load_balancer import backends_of
 from activities.tasks import StepResult, StepTask
 from tests.activities.conftest import Run
@@ -25,12 +25,12 @@ from wdrip import names
 from wdrip.clients.errors import QuotaExceededError
 from wdrip.clients.ros import Stack
 from wdrip.errors import OutdatedError, PermanentError, StalledError, TemporaryError
-from wdrip.models.cluster import ClusterRecord
-from wdrip.models.decision import Act, Launch, Target
-from wdrip.models.kept_objects import KeptObjects
-from wdrip.models.memory import Attempt, Outcome
-from wdrip.models.resources import NODE_POOLS_DEFINITION, POOL_FINALIZER
-from wdrip.models.step_kind import StepKind
+from wdrip.models.api.resources import NODE_POOLS_DEFINITION, POOL_FINALIZER
+from wdrip.models.api.stored_objects import KeptObjects
+from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.reconcile.decision import Act, Launch, Target
+from wdrip.models.reconcile.memory import Attempt, Outcome
+from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.security.bundle import SecretsBundle
 from wdrip.security.sealing import load_key, seal
 from workflows.cluster.steps import WORK
@@ -109,7 +109,7 @@ def masters(cloud: ScriptedCloud, record: ClusterRecord, count: int = 2) -> Mast
 
 
 @pytest.mark.parametrize("kind", [StepKind.RESTART_SERVICES, StepKind.RENEW_CERTIFICATES])
-def test_d2_a_kubelet_whose_certificate_ended_while_it_was_off_gets_another(
+def test_a_kubelet_whose_certificate_ended_while_it_was_off_gets_another(
     kind: StepKind, cloud: ScriptedCloud, run: Run, record: ClusterRecord
 ) -> None:
     cloud.machines.add("i-m1", tags(record), names.ROLE_MASTER)
@@ -126,7 +126,7 @@ def test_d2_a_kubelet_whose_certificate_ended_while_it_was_off_gets_another(
 
 
 @pytest.mark.parametrize(("count", "outcome"), [(1, Outcome.DONE), (2, Outcome.FAILED), (3, Outcome.DONE)])
-def test_a5_a_member_is_defragmented_only_while_the_others_have_the_quorum(
+def test_a_member_is_defragmented_only_while_the_others_have_the_quorum(
     cloud: ScriptedCloud, run: Run, record: ClusterRecord, count: int, outcome: Outcome
 ) -> None:
     steps = masters(cloud, record, count)
@@ -136,7 +136,7 @@ def test_a5_a_member_is_defragmented_only_while_the_others_have_the_quorum(
     assert done == (["i-m1"] if outcome is Outcome.DONE else [])
 
 
-def test_a5_a_member_of_a_full_etcd_is_defragmented_even_if_the_quorum_needs_it(
+def test_a_member_of_a_full_etcd_is_defragmented_even_if_the_quorum_needs_it(
     cloud: ScriptedCloud, run: Run, record: ClusterRecord
 ) -> None:
     steps = masters(cloud, record, 2)
@@ -422,7 +422,7 @@ def test_another_type_serves_when_the_first_is_sold_out(
     assert cloud.machines.machines["i-1"].type_id == "ecs.c7.xlarge"
 
 
-def test_e4_no_machine_comes_elsewhere_for_pods_that_are_bound_to_a_zone(
+def test_no_machine_comes_elsewhere_for_pods_that_are_bound_to_a_zone(
     cloud: ScriptedCloud, run: Run, pools: PoolSteps, record: ClusterRecord
 ) -> None:
     cloud.api.pools["p"]["spec"]["infra"]["zones"] = ["cn-hangzhou-k", "cn-hangzhou-h"]
@@ -554,7 +554,7 @@ def restore(cloud: ScriptedCloud, run: Run, record: ClusterRecord, kept: KeptObj
 
 
 @pytest.mark.parametrize("which", [DEFINITIONS[:1], DEFINITIONS[1:], DEFINITIONS])
-def test_e14_deleted_definitions_end_and_come_back_with_their_objects(
+def test_deleted_definitions_end_and_come_back_with_their_objects(
     cloud: ScriptedCloud, run: Run, record: ClusterRecord, kept: KeptObjects, which: tuple[str, ...]
 ) -> None:
     worker(cloud, record)
@@ -577,7 +577,7 @@ def test_e14_deleted_definitions_end_and_come_back_with_their_objects(
     assert list(cloud.machines.machines) == ["i-w"]
 
 
-def test_e14_what_a_person_has_made_again_stays_theirs(
+def test_what_a_person_has_made_again_stays_theirs(
     cloud: ScriptedCloud, run: Run, record: ClusterRecord, kept: KeptObjects
 ) -> None:
     cloud.api.pools = {"p": pool_item("p", desired=9)}
@@ -587,7 +587,7 @@ def test_e14_what_a_person_has_made_again_stays_theirs(
     assert cloud.api.pools["p"]["spec"]["infra"]["desiredCapacity"] == 9
 
 
-def test_e14_a_pool_that_a_person_was_deleting_is_deleted_again(
+def test_a_pool_that_a_person_was_deleting_is_deleted_again(
     cloud: ScriptedCloud, run: Run, record: ClusterRecord, kept: KeptObjects
 ) -> None:
     cloud.api.delete_definition(NODE_POOLS_DEFINITION)
@@ -596,7 +596,7 @@ def test_e14_a_pool_that_a_person_was_deleting_is_deleted_again(
     assert "deletionTimestamp" not in cloud.api.pools["p"]["metadata"]
 
 
-def test_e14_what_holds_a_definition_up_is_named_and_nothing_is_lost(
+def test_what_holds_a_definition_up_is_named_and_nothing_is_lost(
     cloud: ScriptedCloud, run_late: Run, record: ClusterRecord, kept: KeptObjects
 ) -> None:
     cloud.api.pools["p"]["metadata"]["finalizers"] = ["theirs", POOL_FINALIZER]
@@ -612,7 +612,7 @@ def test_e14_what_holds_a_definition_up_is_named_and_nothing_is_lost(
 
 
 @pytest.mark.parametrize("foreign", [False, True])
-def test_e14_what_still_ends_with_an_earlier_definition_is_made_again(
+def test_what_still_ends_with_an_earlier_definition_is_made_again(
     cloud: ScriptedCloud, run_late: Run, record: ClusterRecord, kept: KeptObjects, foreign: bool
 ) -> None:
     for each in cloud.api.pools.values():
@@ -629,7 +629,7 @@ def test_e14_what_still_ends_with_an_earlier_definition_is_made_again(
     assert "define" not in [each[0] for each in cloud.api.changes]
 
 
-def test_e14_without_its_copy_nothing_is_released(
+def test_without_its_copy_nothing_is_released(
     cloud: ScriptedCloud, run: Run, record: ClusterRecord, kept: KeptObjects
 ) -> None:
     cloud.api.pools["p"]["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z"
@@ -641,7 +641,7 @@ def test_e14_without_its_copy_nothing_is_released(
     assert cloud.api.changes == []
 
 
-def test_e14_without_a_copy_only_the_definitions_are_made(
+def test_without_a_copy_only_the_definitions_are_made(
     cloud: ScriptedCloud, run: Run, record: ClusterRecord
 ) -> None:
     cloud.api.crds, cloud.api.pools, cloud.api.masters = {}, {}, None
@@ -688,7 +688,7 @@ def untagged_worker(cloud: ScriptedCloud, record: ClusterRecord) -> str:
     return node
 
 
-def test_a3_a_machine_without_tags_is_neither_deleted_nor_its_node(
+def test_a_machine_without_tags_is_neither_deleted_nor_its_node(
     cloud: ScriptedCloud, run: Run, record: ClusterRecord
 ) -> None:
     node = untagged_worker(cloud, record)
@@ -704,9 +704,7 @@ def test_a3_a_machine_without_tags_is_neither_deleted_nor_its_node(
     assert cloud.api.changes == []
 
 
-def test_a3_a_node_goes_when_its_machine_is_gone(
-    cloud: ScriptedCloud, run: Run, record: ClusterRecord
-) -> None:
+def test_a_node_goes_when_its_machine_is_gone(cloud: ScriptedCloud, run: Run, record: ClusterRecord) -> None:
     node = untagged_worker(cloud, record)
     del cloud.machines.machines["i-w"]
     step = task(record, StepKind.DELETE_NODE, instance_id="i-w", node_name=node)
@@ -714,7 +712,7 @@ def test_a3_a_node_goes_when_its_machine_is_gone(
     assert cloud.api.changes == [("delete node", node)]
 
 
-def test_a3_tags_are_given_back(cloud: ScriptedCloud, run: Run, record: ClusterRecord) -> None:
+def test_tags_are_given_back(cloud: ScriptedCloud, run: Run, record: ClusterRecord) -> None:
     untagged_worker(cloud, record)
     own = indexed(cloud, record.model_copy(update={"vpc_id": "vpc-1"}))
     steps = MachineSteps(cloud.clients())
@@ -731,7 +729,7 @@ def test_a3_tags_are_given_back(cloud: ScriptedCloud, run: Run, record: ClusterR
         ("vpc-1", {names.TAG_CLUSTER_UID: "another"}, "another cluster's tags"),
     ],
 )
-def test_a3_only_the_clusters_own_machine_is_given_tags(
+def test_only_the_clusters_own_machine_is_given_tags(
     cloud: ScriptedCloud, run: Run, record: ClusterRecord, vpc: str, left: dict[str, str], words: str
 ) -> None:
     untagged_worker(cloud, record)

@@ -12,7 +12,7 @@ from tests.activities.scripted import ScriptedCloud, node_item, pool_item
 from tests.world.stocked import stock
 from wdrip import names
 from wdrip.clients.ros import Stack
-from wdrip.models.cluster import ClusterRecord
+from wdrip.models.cluster.record import ClusterRecord
 from wdrip.security.bundle import SecretsBundle
 from wdrip.security.sealing import load_key, seal
 
@@ -62,7 +62,7 @@ def loop(cloud: ScriptedCloud, record: ClusterRecord, monkeypatch: pytest.Monkey
     cloud.machines.add("i-m1", tags(record), names.ROLE_MASTER)
     made.register("i-m1")["spec"]["taints"] = [{"key": "control-plane", "effect": "NoSchedule"}]
     monkeypatch.setattr("activities.support.clock.now", lambda: made.now)
-    monkeypatch.setattr("activities.reconcile.machine_steps.MachineSteps.join_and_await", made.join)
+    monkeypatch.setattr("activities.healing.steps.MachineSteps.join_and_await", made.join)
     monkeypatch.setattr("activities.support.waiting.FIRST_INTERVAL", 0)
     monkeypatch.setattr("activities.machine.drain.ROUND_SECONDS", 0)
     return made

@@ -7,23 +7,23 @@ from functools import partial
 
 from temporalio.testing import ActivityEnvironment
 
+from activities.healing.steps import MachineSteps
+from activities.observation.cluster import observe
 from activities.pools.steps import PoolSteps
-from activities.reconcile.machine_steps import MachineSteps
-from activities.reconcile.observe import observe
 from activities.tasks import StepTask
 from tests.activities.scripted import ScriptedCloud, node_item, pod_item, pool_item
 from wdrip import names
 from wdrip.errors import PermanentError
-from wdrip.models.cluster import ClusterRecord
-from wdrip.models.decision import Act, Decision
-from wdrip.models.memory import Memory
-from wdrip.models.node_pool import NodePoolStatus
-from wdrip.models.step_kind import StepKind
-from wdrip.models.workload import SAFE_TO_EVICT
+from wdrip.models.api.node_pool import NodePoolStatus
+from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.observation.workload import SAFE_TO_EVICT
+from wdrip.models.reconcile.decision import Act, Decision
+from wdrip.models.reconcile.memory import Memory
+from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.control_plane import ControlPlane
+from wdrip.planning.healing.symptoms import refreshed
 from wdrip.planning.pools.scale import plan_pool, plan_pools
 from wdrip.planning.pools.status import pool_status
-from wdrip.planning.symptoms import refreshed
 
 DENIED = 'admission webhook "guard.example.com" denied the request: not on Fridays'
 

@@ -7,7 +7,7 @@ import pytest
 
 from activities.reconcile.crd_upgrade import upgrade_definitions
 from tests.activities.scripted import ScriptedApi
-from wdrip.models import resources
+from wdrip.models.api import resources
 
 
 @pytest.mark.parametrize(

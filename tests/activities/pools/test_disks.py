@@ -2,16 +2,16 @@
 
 import pytest
 
-from activities.reconcile.machine_steps import MachineSteps
+from activities.healing.steps import MachineSteps
 from tests.activities.conftest import Run
 from tests.activities.masters.test_steps import task
 from tests.activities.pools.conftest import AddWorker
 from tests.activities.scripted import ScriptedCloud, pool_item
 from tests.world.guide import guide_config
 from wdrip.clients.ecs import Image
-from wdrip.models.cluster import ClusterRecord
-from wdrip.models.memory import Attempt, Outcome
-from wdrip.models.step_kind import StepKind
+from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.reconcile.memory import Attempt, Outcome
+from wdrip.models.reconcile.step_kind import StepKind
 
 
 def replaced(cloud: ScriptedCloud, run: Run, record: ClusterRecord) -> Attempt:
@@ -22,7 +22,7 @@ def replaced(cloud: ScriptedCloud, run: Run, record: ClusterRecord) -> Attempt:
 
 
 @pytest.mark.parametrize(("now", "asked_for", "then"), [(100, 100, 100), (100, 40, 100), (40, 100, 100)])
-def test_e12_the_new_disk_has_the_pools_size_and_is_never_smaller(
+def test_the_new_disk_has_the_pools_size_and_is_never_smaller(
     cloud: ScriptedCloud,
     run: Run,
     record: ClusterRecord,
@@ -42,7 +42,7 @@ def test_e12_the_new_disk_has_the_pools_size_and_is_never_smaller(
     assert cloud.machines.disks["i-w"] == then
 
 
-def test_e12_a_machine_whose_image_is_gone_is_not_stopped(
+def test_a_machine_whose_image_is_gone_is_not_stopped(
     cloud: ScriptedCloud, run: Run, record: ClusterRecord, add_worker: AddWorker
 ) -> None:
     add_worker("i-w")

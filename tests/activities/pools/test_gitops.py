@@ -2,9 +2,9 @@
 
 import pytest
 
-from wdrip.models.decision import Settled
-from wdrip.models.resources import POOL_FINALIZER
-from wdrip.models.step_kind import StepKind
+from wdrip.models.api.resources import POOL_FINALIZER
+from wdrip.models.reconcile.decision import Settled
+from wdrip.models.reconcile.step_kind import StepKind
 
 BOUNDS = {"min": 1, "max": 10}
 FIVE = ("a", "b", "c", "d", "e")

@@ -7,10 +7,10 @@ import pytest
 from tests.activities.pools.reconciling import DENIED
 from wdrip.clients.errors import ForbiddenError
 from wdrip.errors import TemporaryError
-from wdrip.models.decision import Settled
-from wdrip.models.memory import Outcome
-from wdrip.models.resources import POOL_FINALIZER
-from wdrip.models.step_kind import StepKind
+from wdrip.models.api.resources import POOL_FINALIZER
+from wdrip.models.reconcile.decision import Settled
+from wdrip.models.reconcile.memory import Outcome
+from wdrip.models.reconcile.step_kind import StepKind
 
 DOWN = 'InternalError failed calling webhook "guard.example.com": connection refused'
 

@@ -15,9 +15,9 @@ from tests.activities.scripted import ScriptedCloud, budget_item, pod_item, pool
 from wdrip import names
 from wdrip.clients.errors import ForbiddenError
 from wdrip.errors import TakenOverError, TemporaryError
-from wdrip.models.cluster import ClusterRecord
-from wdrip.models.memory import Attempt, Outcome
-from wdrip.models.step_kind import StepKind
+from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.reconcile.memory import Attempt, Outcome
+from wdrip.models.reconcile.step_kind import StepKind
 
 Shrink = Callable[..., Attempt]
 
@@ -50,9 +50,7 @@ def protect(cloud: ScriptedCloud) -> None:
 
 
 @pytest.mark.usefixtures("node")
-def test_e2_a_machine_with_deletion_protection_is_not_even_drained(
-    cloud: ScriptedCloud, shrink: Shrink
-) -> None:
+def test_a_machine_with_deletion_protection_is_not_even_drained(cloud: ScriptedCloud, shrink: Shrink) -> None:
     protect(cloud)
     attempt = shrink()
     assert (attempt.outcome, attempt.not_deletable) == (Outcome.FAILED, True)
@@ -76,7 +74,7 @@ def test_a_machine_that_ecs_shows_without_its_address_is_drained_before_it_is_de
 
 
 @pytest.mark.parametrize("taken_over", [True, False])
-def test_b5_nothing_is_deleted_on_an_old_word_of_who_keeps_the_cluster(
+def test_nothing_is_deleted_on_an_old_word_of_who_keeps_the_cluster(
     cloud: ScriptedCloud,
     record: ClusterRecord,
     node: str,
@@ -105,7 +103,7 @@ def test_b5_nothing_is_deleted_on_an_old_word_of_who_keeps_the_cluster(
     assert node in cloud.api.node_items
 
 
-def test_e2_a_machine_that_ecs_does_not_delete_takes_pods_again(
+def test_a_machine_that_ecs_does_not_delete_takes_pods_again(
     cloud: ScriptedCloud, node: str, shrink: Shrink, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def rejects(instance_id: str) -> None:
@@ -119,7 +117,7 @@ def test_e2_a_machine_that_ecs_does_not_delete_takes_pods_again(
 
 
 @pytest.mark.usefixtures("node")
-def test_e2_the_autoscalers_number_is_taken_back_for_a_machine_that_stays(
+def test_the_autoscalers_number_is_taken_back_for_a_machine_that_stays(
     cloud: ScriptedCloud, shrink: Shrink
 ) -> None:
     """Else the pool would remove a machine that is in use in its place."""
@@ -152,7 +150,7 @@ def test_a_pod_that_came_since_the_autoscaler_decided_is_not_ended(
     assert shrink().outcome is Outcome.DONE
 
 
-def test_e2_a_cordon_of_a_person_stays(cloud: ScriptedCloud, node: str, shrink: Shrink) -> None:
+def test_a_cordon_of_a_person_stays(cloud: ScriptedCloud, node: str, shrink: Shrink) -> None:
     cloud.api.pools["p"] = pool_item(desired=2)
     cloud.api.node_items[node]["spec"]["unschedulable"] = True
     attempt = shrink()
@@ -160,7 +158,7 @@ def test_e2_a_cordon_of_a_person_stays(cloud: ScriptedCloud, node: str, shrink: 
     assert cloud.api.node_items[node]["spec"]["unschedulable"] is True
 
 
-def test_e3_a_denied_eviction_is_asked_for_again(
+def test_a_denied_eviction_is_asked_for_again(
     cloud: ScriptedCloud, node: str, shrink: Shrink, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("activities.machine.drain.ROUND_SECONDS", 0.1)

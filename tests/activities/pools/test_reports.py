@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from activities.reconcile.observe import observe
+from activities.observation.cluster import observe
 from activities.reconcile.status import StatusTask, write_status
 from tests.activities.conftest import Run
 from tests.activities.masters.test_steps import REPORT, tags
@@ -15,13 +15,13 @@ from tests.activities.pools.conftest import AddWorker
 from tests.activities.scripted import ScriptedCloud, pod_item, pool_item
 from wdrip import names
 from wdrip.clients.ecs import InstanceType
-from wdrip.models.cluster import ClusterRecord
-from wdrip.models.decision import Settled
-from wdrip.models.memory import Memory
-from wdrip.models.observation import Observed
-from wdrip.models.resources import POOL_FINALIZER
-from wdrip.models.workload import ScaleVerdict
-from wdrip.planning.symptoms import refreshed
+from wdrip.models.api.resources import POOL_FINALIZER
+from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.observation.cluster import Observed
+from wdrip.models.observation.workload import ScaleVerdict
+from wdrip.models.reconcile.decision import Settled
+from wdrip.models.reconcile.memory import Memory
+from wdrip.planning.healing.symptoms import refreshed
 
 
 @pytest.fixture(autouse=True)
@@ -56,7 +56,7 @@ def verdict(cloud: ScriptedCloud, run: Run, record: ClusterRecord) -> ScaleVerdi
     return scale
 
 
-def test_e7_a_label_that_a_person_gave_one_node_brings_no_machine(
+def test_a_label_that_a_person_gave_one_node_brings_no_machine(
     cloud: ScriptedCloud, run: Run, record: ClusterRecord, autoscaled: str
 ) -> None:
     cloud.api.node_items[autoscaled]["metadata"]["labels"] = {"dedicated": "db"}
@@ -66,7 +66,7 @@ def test_e7_a_label_that_a_person_gave_one_node_brings_no_machine(
     assert (found.desired, found.unplaced[0].why) == (1, "requires the label dedicated=db")
 
 
-def test_a3_a_cluster_of_which_every_node_was_deleted_can_still_be_observed(
+def test_a_cluster_of_which_every_node_was_deleted_can_still_be_observed(
     cloud: ScriptedCloud, run: Run, record: ClusterRecord
 ) -> None:
     """`kubectl delete nodes --all`: its kubelets register again only when wdrip restarts them."""
@@ -78,7 +78,7 @@ def test_a3_a_cluster_of_which_every_node_was_deleted_can_still_be_observed(
     assert again.outlooks["p"].scale is None
 
 
-def test_e7_a_label_that_names_the_zone_counts_only_where_a_volume_driver_gives_it(
+def test_a_label_that_names_the_zone_counts_only_where_a_volume_driver_gives_it(
     cloud: ScriptedCloud, run: Run, record: ClusterRecord, autoscaled: str
 ) -> None:
     cloud.api.node_items[autoscaled]["spec"]["unschedulable"] = True
@@ -89,7 +89,7 @@ def test_e7_a_label_that_names_the_zone_counts_only_where_a_volume_driver_gives_
         assert verdict(cloud, run, record).desired == desired
 
 
-def test_e4_a_pod_that_chooses_a_zone_gets_its_machine_there(
+def test_a_pod_that_chooses_a_zone_gets_its_machine_there(
     cloud: ScriptedCloud, run: Run, record: ClusterRecord, autoscaled: str
 ) -> None:
     pending(cloud, "db", nodeSelector={"topology.kubernetes.io/zone": "cn-hangzhou-h"})
@@ -146,7 +146,7 @@ def test_a_deleted_pool_has_changed_so_that_a_drain_given_up_before_is_tried_aga
         {"topology.kubernetes.io/zone": "cn-hangzhou-k"},
     ],
 )
-def test_e8_a_pool_without_machines_grows_for_labels_that_its_nodes_will_have(
+def test_a_pool_without_machines_grows_for_labels_that_its_nodes_will_have(
     cloud: ScriptedCloud, run: Run, record: ClusterRecord, autoscaled: str, label: dict[str, str]
 ) -> None:
     cloud.api.pools["p"] = pool_item(desired=0, autoscaling={"min": 0, "max": 5})
@@ -170,7 +170,7 @@ def test_a_pool_of_gpu_machines_grows_from_none(
     assert (found.gpus, found.scale and found.scale.desired) == (1, 1)
 
 
-def test_e4_a_pod_whose_volume_no_node_takes_any_more_gets_a_machine(
+def test_a_pod_whose_volume_no_node_takes_any_more_gets_a_machine(
     cloud: ScriptedCloud, run: Run, record: ClusterRecord, autoscaled: str
 ) -> None:
     data = [{"name": "v", "persistentVolumeClaim": {"claimName": "data"}}]
@@ -187,7 +187,7 @@ def test_e4_a_pod_whose_volume_no_node_takes_any_more_gets_a_machine(
     assert verdict(cloud, run, record).desired == 2
 
 
-def test_e5_what_no_machine_helps_is_named_on_the_pool_and_on_the_pod(
+def test_what_no_machine_helps_is_named_on_the_pool_and_on_the_pod(
     cloud: ScriptedCloud, run: Run, record: ClusterRecord
 ) -> None:
     pending(cloud, "db", 'persistentvolumeclaim "dta" not found')
@@ -204,7 +204,7 @@ def test_e5_what_no_machine_helps_is_named_on_the_pool_and_on_the_pod(
     assert cloud.api.involved[-1]["kind"] == "Pod"
 
 
-def test_e4_nodes_get_the_labels_of_their_place(
+def test_nodes_get_the_labels_of_their_place(
     cloud: ScriptedCloud, run: Run, record: ClusterRecord, autoscaled: str
 ) -> None:
     labels = cloud.api.node_items[autoscaled]["metadata"].setdefault("labels", {})

@@ -5,17 +5,17 @@ from types import SimpleNamespace
 
 import pytest
 
-from activities.reconcile import reads
-from activities.reconcile.join_check import join_problems
+from activities.observation import reads
+from activities.observation.join_check import join_problems
 from tests.activities.reconcile.test_idle import MASTERS, cloud, look, record  # noqa: F401 - fixtures
 from tests.activities.scripted import ScriptedApi, node_item, pod_item, pool_item
 from wdrip.clients.errors import EtcdCheckError, ForbiddenError, ThrottledError, UnreadableError
 from wdrip.clients.kubernetes import REACH_SECONDS, REQUEST_SECONDS
 from wdrip.errors import TemporaryError
-from wdrip.models.members import Health
-from wdrip.models.memory import Memory
-from wdrip.models.observation import LEADER_LEASES, ApiRead
-from wdrip.planning.symptoms import refreshed
+from wdrip.models.observation.cluster import LEADER_LEASES, ApiRead
+from wdrip.models.reconcile.members import Health
+from wdrip.models.reconcile.memory import Memory
+from wdrip.planning.healing.symptoms import refreshed
 
 # ruff: noqa: F811 - the imported fixtures are arguments
 

@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from activities.reconcile.observe import observe
+from activities.observation.cluster import observe
 from activities.support import clock
 from tests.activities.conftest import Run
 from tests.activities.masters.test_steps import REPORT as MEMBERS
@@ -23,18 +23,18 @@ from tests.world.stocked import stock
 from wdrip import names
 from wdrip.clients.errors import QuotaExceededError, UnreadableError
 from wdrip.errors import PermanentError, TemporaryError
-from wdrip.models.cluster import ClusterRecord
-from wdrip.models.decision import Act, Settled, Wait
-from wdrip.models.members import Health
-from wdrip.models.memory import Attempt, Memory, Outcome
-from wdrip.models.observation import ClusterObservation, Observed
-from wdrip.models.step_kind import StepKind
+from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.observation.cluster import ClusterObservation, Observed
+from wdrip.models.reconcile.decision import Act, Settled, Wait
+from wdrip.models.reconcile.members import Health
+from wdrip.models.reconcile.memory import Attempt, Memory, Outcome
+from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.decide import decide
+from wdrip.planning.healing.symptoms import refreshed
 from wdrip.planning.masters.outage import plan_control_plane
 from wdrip.planning.masters.status import MEMORY_SUFFICES, masters_status
 from wdrip.planning.pools.scale import plan_pools
-from wdrip.planning.symptoms import refreshed
 from wdrip.planning.topology import is_well
 from wdrip.security.bundle import SecretsBundle
 from wdrip.security.sealing import load_key, seal
@@ -106,7 +106,7 @@ def asked(cloud: ScriptedCloud) -> int:
     return len(cloud.machines.commands)
 
 
-def test_r15_while_all_is_well_the_masters_are_asked_once_an_hour(cloud: ScriptedCloud, look: Look) -> None:
+def test_while_all_is_well_the_masters_are_asked_once_an_hour(cloud: ScriptedCloud, look: Look) -> None:
     first = look(Memory())
     memory = refreshed(Memory(), first)
     # The second one only for its certificates, and one of them to compare the members' data.
@@ -120,7 +120,7 @@ def test_r15_while_all_is_well_the_masters_are_asked_once_an_hour(cloud: Scripte
     assert asked(cloud) == 4
 
 
-def test_d1_renewed_certificates_are_read_at_once(look: Look) -> None:
+def test_renewed_certificates_are_read_at_once(look: Look) -> None:
     """Otherwise those that had minutes left are shown as expired for up to an hour."""
     memory, now = refreshed(Memory(), look(Memory())), clock.now()
     step = StepKind.RENEW_CERTIFICATES
@@ -128,7 +128,7 @@ def test_d1_renewed_certificates_are_read_at_once(look: Look) -> None:
     assert "i-m2" in look(memory.record(renewed)).certificates
 
 
-def test_r15_a_day_of_an_idle_cluster_costs_less_than_200_commands(
+def test_a_day_of_an_idle_cluster_costs_less_than_200_commands(
     cloud: ScriptedCloud, look: Look, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     now, memory = datetime.now(UTC), Memory()
@@ -257,7 +257,7 @@ def test_the_clusters_own_add_ons_are_seen_and_no_other(cloud: ScriptedCloud, lo
     assert look(Memory()).addons == ("DaemonSet kube-proxy", "Deployment coredns")
 
 
-def test_a9_a_node_whose_kubelet_crashes_is_not_well_though_it_is_ready(
+def test_a_node_whose_kubelet_crashes_is_not_well_though_it_is_ready(
     cloud: ScriptedCloud, look: Look
 ) -> None:
     node, now = MASTERS["i-m1"], datetime.now(UTC)
@@ -290,7 +290,7 @@ def test_an_etcd_that_is_ended_for_memory_is_reported_though_it_is_up_at_each_lo
     assert found.message.endswith("killed processes: etcd, kube-apiserver on i-m1")
 
 
-def test_a7_one_api_server_that_refuses_does_not_hide_the_others(
+def test_one_api_server_that_refuses_does_not_hide_the_others(
     cloud: ScriptedCloud, look: Look, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Its clock is behind, so wdrip's new certificate is not valid yet."""
@@ -346,7 +346,7 @@ def test_masters_that_the_cloud_refuses_to_ask_are_not_called_silent(
     assert (seen.members, seen.heard, seen.commands_refused) == (None, (), "CmdCount.ExceedQuota")
 
 
-def test_a4_masters_that_disagree_about_etcd_are_named(cloud: ScriptedCloud, look: Look) -> None:
+def test_masters_that_disagree_about_etcd_are_named(cloud: ScriptedCloud, look: Look) -> None:
     def said() -> list[tuple[str, str]]:
         status = masters_status(ControlPlane(look(Memory()), Memory(), config()), Settled())
         return [(each.status, each.message) for each in status.conditions if each.type == "EtcdReportsAgree"]
@@ -360,7 +360,7 @@ def test_a4_masters_that_disagree_about_etcd_are_named(cloud: ScriptedCloud, loo
     assert said() == [("False", words)]
 
 
-def test_a4_an_oldest_master_that_became_a_cluster_of_its_own_is_not_believed(
+def test_an_oldest_master_that_became_a_cluster_of_its_own_is_not_believed(
     cloud: ScriptedCloud, look: Look
 ) -> None:
     """The other two would be replaced as masters without a member, with all that was written to them."""
@@ -396,7 +396,7 @@ def test_a_split_is_remembered_until_every_master_is_heard_in_one_cluster(
     assert not refreshed(memory, whole).split
 
 
-def test_c6_members_with_other_data_are_remembered(cloud: ScriptedCloud, look: Look) -> None:
+def test_members_with_other_data_are_remembered(cloud: ScriptedCloud, look: Look) -> None:
     answers = [
         {"HashKV": {"header": {"member_id": each}, "hash": each, "compact_revision": 3}} for each in (1, 2)
     ]
@@ -409,7 +409,7 @@ def test_c6_members_with_other_data_are_remembered(cloud: ScriptedCloud, look: L
     assert refreshed(later, look(later)).different_members == ("1", "2")
 
 
-def test_c6_a_comparison_that_fails_is_not_taken_for_equal_data(cloud: ScriptedCloud, look: Look) -> None:
+def test_a_comparison_that_fails_is_not_taken_for_equal_data(cloud: ScriptedCloud, look: Look) -> None:
     cloud.machines.failing = {"compare-etcd-data"}
     observation = look(Memory())
     memory = refreshed(Memory(), observation)
@@ -471,7 +471,7 @@ def test_more_masters_cost_no_command_until_one_of_them_has_a_machine(
 
 
 @pytest.mark.parametrize(("has_copy", "health"), [(True, Health.HEALTHY), (False, Health.UNKNOWN)])
-def test_c4_a_bucket_that_is_down_is_not_taken_for_an_api_server_that_is(
+def test_a_bucket_that_is_down_is_not_taken_for_an_api_server_that_is(
     cloud: ScriptedCloud, look: Look, monkeypatch: pytest.MonkeyPatch, has_copy: bool, health: Health
 ) -> None:
     """The secrets with which wdrip signs in are in the bucket."""
@@ -487,7 +487,7 @@ def test_c4_a_bucket_that_is_down_is_not_taken_for_an_api_server_that_is(
     assert look(Memory()).api is health
 
 
-def test_a6_the_wait_says_why_the_api_server_could_not_be_queried(
+def test_the_wait_says_why_the_api_server_could_not_be_queried(
     cloud: ScriptedCloud, look: Look, record: ClusterRecord
 ) -> None:
     key = names.secrets_key(record.name)

@@ -7,18 +7,18 @@ import pytest
 
 from activities.reconcile.reconcile import reconcile, watch
 from activities.reconcile.tasks import NOT_SEEN_YET, Forget, LastStep, Pass, PassTask, StepWatchTask
-from activities.support.memory import Remembered
+from activities.store.memory import Remembered
 from tests.activities.test_metrics import reported
 from tests.world.access import SimulatedAccess
 from tests.world.world import World
 from wdrip import names
 from wdrip.errors import PermanentError, RecordGoneError, TakenOverError, TemporaryError
-from wdrip.models.cluster import ClusterRecord
-from wdrip.models.decision import Act, Settled, Target, Wait
-from wdrip.models.members import Health
-from wdrip.models.memory import Attempt, Memory, Outcome
-from wdrip.models.resources import NODE_POOLS_DEFINITION
-from wdrip.models.step_kind import StepKind
+from wdrip.models.api.resources import NODE_POOLS_DEFINITION
+from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.reconcile.decision import Act, Settled, Target, Wait
+from wdrip.models.reconcile.members import Health
+from wdrip.models.reconcile.memory import Attempt, Memory, Outcome
+from wdrip.models.reconcile.step_kind import StepKind
 
 
 class Access(SimulatedAccess):
@@ -305,7 +305,7 @@ def test_sizes_that_are_not_written_yet_are_not_taken_for_what_people_ask(
     assert world.kept_objects[record.name] != kept
 
 
-def test_c5_pools_of_before_a_recovery_with_the_backup_s_sizes_do_not_come_back(
+def test_pools_of_before_a_recovery_with_the_backup_s_sizes_do_not_come_back(
     access: Access, world: World, record: ClusterRecord
 ) -> None:
     """Another cluster's definitions came with its backup: the pools that are gone did not end with theirs."""
@@ -404,7 +404,7 @@ def test_a_watch_goes_on_while_nothing_is_urgent_and_looks_fail(
         watch(access, join(record), looks(5))
 
 
-def test_b5_a_watch_ends_the_step_of_a_cluster_that_another_workflow_keeps_by_now(
+def test_a_watch_ends_the_step_of_a_cluster_that_another_workflow_keeps_by_now(
     access: Access, record: ClusterRecord, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     settled(access, record)

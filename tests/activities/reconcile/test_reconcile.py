@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from activities.machine.lookup import cluster_tags
-from activities.reconcile.observe import observe
+from activities.observation.cluster import observe
 from activities.reconcile.status import StatusTask, write_status
 from tests.activities.conftest import Run
 from tests.activities.masters.test_steps import REPORT, indexed
@@ -20,17 +20,17 @@ from tests.world.stocked import stock
 from wdrip import names
 from wdrip.clients.ros import Stack
 from wdrip.errors import TemporaryError
-from wdrip.models.backup_health import BackupHealth
-from wdrip.models.cluster import ClusterRecord
-from wdrip.models.decision import Settled, Wait
-from wdrip.models.members import Health
-from wdrip.models.memory import MASTERS, Attempt, Memory, Outcome, pool_group
-from wdrip.models.observation import Observed
-from wdrip.models.resources import NODE_POOLS_DEFINITION, POOL_FINALIZER
-from wdrip.models.step_kind import StepKind
+from wdrip.models.api.resources import NODE_POOLS_DEFINITION, POOL_FINALIZER
+from wdrip.models.backup.health import BackupHealth
+from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.observation.cluster import Observed
+from wdrip.models.reconcile.decision import Settled, Wait
+from wdrip.models.reconcile.members import Health
+from wdrip.models.reconcile.memory import MASTERS, Attempt, Memory, Outcome, pool_group
+from wdrip.models.reconcile.step_kind import StepKind
+from wdrip.planning.crds import pools_trouble
 from wdrip.planning.create.addons import not_well, well
-from wdrip.planning.definitions import pools_trouble
-from wdrip.planning.symptoms import refreshed
+from wdrip.planning.healing.symptoms import refreshed
 from wdrip.security.bundle import SecretsBundle
 from wdrip.security.sealing import load_key, seal
 
@@ -145,7 +145,7 @@ def test_a_changed_spec_is_dated_by_the_look_that_saw_it(
     assert third.outlooks["p"].changed == fourth.outlooks["p"].changed == third.observation.at
 
 
-def test_a7_a_spec_that_changed_while_a_clock_was_ahead_has_changed_by_now(
+def test_a_spec_that_changed_while_a_clock_was_ahead_has_changed_by_now(
     cloud: ScriptedCloud, run: Run, record: ClusterRecord
 ) -> None:
     """Only launches since then count: machines that cannot join would be bought without a pause."""
@@ -164,9 +164,7 @@ def test_a_size_that_no_zone_sells_is_reported(cloud: ScriptedCloud, run: Run, r
     assert "no instance type with 3 vCPU" in look(cloud, run, record).outlooks["p"].refusal
 
 
-def test_e14_c5_a_look_tells_the_objects_to_be_kept(
-    cloud: ScriptedCloud, run: Run, record: ClusterRecord
-) -> None:
+def test_a_look_tells_the_objects_to_be_kept(cloud: ScriptedCloud, run: Run, record: ClusterRecord) -> None:
     first = look(cloud, run, record)
     assert first.objects is not None
     assert [each.name for each in first.objects.node_pools] == ["p"]
@@ -177,9 +175,7 @@ def test_e14_c5_a_look_tells_the_objects_to_be_kept(
     assert second.objects.digest != before
 
 
-def test_e14_c5_what_ends_with_its_kind_is_still_kept(
-    cloud: ScriptedCloud, run: Run, record: ClusterRecord
-) -> None:
+def test_what_ends_with_its_kind_is_still_kept(cloud: ScriptedCloud, run: Run, record: ClusterRecord) -> None:
     cloud.api.pools["p"]["metadata"] |= {
         "deletionTimestamp": "2026-01-01T00:00:00Z",
         "finalizers": [POOL_FINALIZER],
@@ -204,7 +200,7 @@ def test_e14_c5_what_ends_with_its_kind_is_still_kept(
     assert "is gone" in pools_trouble(plane(gone.observation))
 
 
-def test_e14_what_still_ends_with_an_earlier_definition_was_deleted_by_nobody(
+def test_what_still_ends_with_an_earlier_definition_was_deleted_by_nobody(
     cloud: ScriptedCloud, run: Run, record: ClusterRecord
 ) -> None:
     cloud.api.pools["p"]["metadata"] |= {
@@ -223,7 +219,7 @@ def test_e14_what_still_ends_with_an_earlier_definition_was_deleted_by_nobody(
     )
 
 
-def test_e14_a_definition_that_is_deleted_during_a_look_is_never_seen_well_with_its_pools_ending(
+def test_a_definition_that_is_deleted_during_a_look_is_never_seen_well_with_its_pools_ending(
     cloud: ScriptedCloud, run: Run, record: ClusterRecord, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """It is deleted as soon as the look has read either of the two."""
@@ -247,14 +243,14 @@ def test_e14_a_definition_that_is_deleted_during_a_look_is_never_seen_well_with_
     )
 
 
-def test_e14_an_absent_master_set_is_not_kept_as_absent(
+def test_an_absent_master_set_is_not_kept_as_absent(
     cloud: ScriptedCloud, run: Run, record: ClusterRecord
 ) -> None:
     cloud.api.masters = None
     assert look(cloud, run, record).objects is None
 
 
-def test_e14_a_kind_that_is_not_served_for_a_moment_has_no_fewer_objects(
+def test_a_kind_that_is_not_served_for_a_moment_has_no_fewer_objects(
     cloud: ScriptedCloud, run: Run, record: ClusterRecord, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(cloud.api, "served_node_pools", lambda: None)
@@ -297,7 +293,7 @@ def test_a_status_is_written_once_and_marks_the_pool(
 
 
 @pytest.mark.parametrize("change", [{"future": 1}, {"reason": None}, {"status": "Perhaps"}])
-def test_c1_a_condition_that_is_not_understood_does_not_end_the_pass(
+def test_a_condition_that_is_not_understood_does_not_end_the_pass(
     cloud: ScriptedCloud, run: Run, record: ClusterRecord, change: dict[str, Any]
 ) -> None:
     """By a newer version, or by somebody else: the definition does not even require a reason."""
@@ -312,7 +308,7 @@ def test_c1_a_condition_that_is_not_understood_does_not_end_the_pass(
         assert "Ready" in {condition["type"] for condition in each["status"]["conditions"]}
 
 
-def test_u3_events_name_the_uid_by_which_describe_finds_them(
+def test_events_name_the_uid_by_which_describe_finds_them(
     cloud: ScriptedCloud, run: Run, record: ClusterRecord
 ) -> None:
     seen = look(cloud, run, record)
@@ -348,7 +344,7 @@ def test_the_status_says_how_well_the_cluster_is_backed_up(
     assert (found["status"], found["reason"], found["message"]) == ("False", "BackupTooOld", "7 missed")
 
 
-def test_n1_the_status_names_the_add_ons_that_a_recovery_left_unhealthy(
+def test_the_status_names_the_add_ons_that_a_recovery_left_unhealthy(
     cloud: ScriptedCloud, run: Run, record: ClusterRecord
 ) -> None:
     seen = look(cloud, run, record)
@@ -361,7 +357,7 @@ def test_n1_the_status_names_the_add_ons_that_a_recovery_left_unhealthy(
         assert (found["status"], found["reason"], found["message"]) == (status, health.reason, health.message)
 
 
-def test_n1_without_a_recovery_the_status_says_nothing_of_add_ons(
+def test_without_a_recovery_the_status_says_nothing_of_add_ons(
     cloud: ScriptedCloud, run: Run, record: ClusterRecord
 ) -> None:
     task = StatusTask(record=record, observed=look(cloud, run, record), memory=Memory(), masters=Settled())
@@ -425,7 +421,7 @@ def found(seen: Observed) -> dict[str, tuple[str, str, str, str]]:
 
 
 @pytest.mark.usefixtures("worker")
-def test_a3_machines_without_tags_are_found_by_their_ids(
+def test_machines_without_tags_are_found_by_their_ids(
     cloud: ScriptedCloud, run: Run, record: ClusterRecord
 ) -> None:
     untag(cloud, "i-m2", "i-w")
@@ -440,7 +436,7 @@ def test_a3_machines_without_tags_are_found_by_their_ids(
 
 
 @pytest.mark.usefixtures("worker")
-def test_a3_the_memory_tells_what_an_untagged_machine_is(
+def test_the_memory_tells_what_an_untagged_machine_is(
     cloud: ScriptedCloud, run: Run, record: ClusterRecord
 ) -> None:
     memory = refreshed(Memory(), look(cloud, run, record).observation)
@@ -464,7 +460,7 @@ def test_a3_the_memory_tells_what_an_untagged_machine_is(
         {names.TAG_ROLE: names.ROLE_RETIRED},
     ],
 )
-def test_a3_a_machine_of_another_cluster_or_a_retired_one_is_gone(
+def test_a_machine_of_another_cluster_or_a_retired_one_is_gone(
     cloud: ScriptedCloud, run: Run, record: ClusterRecord, left: dict[str, str]
 ) -> None:
     untag(cloud, "i-w", **left)
@@ -483,7 +479,7 @@ def test_a3_a_machine_of_another_cluster_or_a_retired_one_is_gone(
         {names.TAG_ROLE: "Worker"},
     ],
 )
-def test_a3_a_machine_whose_tags_were_edited_or_emptied_is_not_gone(
+def test_a_machine_whose_tags_were_edited_or_emptied_is_not_gone(
     cloud: ScriptedCloud, run: Run, record: ClusterRecord, edited: dict[str, str]
 ) -> None:
     """Its member or its Node shows what it is, and its tags are restored; only another cluster's uid excludes
@@ -496,7 +492,7 @@ def test_a3_a_machine_whose_tags_were_edited_or_emptied_is_not_gone(
     assert seen["i-w"] == ("worker", "p", "Running", "by-id")
 
 
-def test_a3_a_look_up_that_fails_says_nothing_of_the_machine(
+def test_a_look_up_that_fails_says_nothing_of_the_machine(
     cloud: ScriptedCloud, run: Run, record: ClusterRecord, worker: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     asked = cloud.machines.instances
@@ -514,7 +510,7 @@ def test_a3_a_look_up_that_fails_says_nothing_of_the_machine(
     assert seen.observation.lookup_failure == "Throttling: too many requests"
 
 
-def test_a3_a_machine_that_ecs_does_not_have_is_gone_once_nobody_answers_for_it(
+def test_a_machine_that_ecs_does_not_have_is_gone_once_nobody_answers_for_it(
     cloud: ScriptedCloud, run: Run, record: ClusterRecord, worker: str
 ) -> None:
     del cloud.machines.machines["i-w"]

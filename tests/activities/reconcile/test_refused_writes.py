@@ -5,8 +5,8 @@ from functools import partial
 
 import pytest
 
+from activities.healing.crds import _make_objects
 from activities.reconcile.access import CloudAccess
-from activities.reconcile.definitions import _make_objects
 from activities.reconcile.reconcile import reconcile
 from activities.reconcile.tasks import PassTask
 from tests.activities.reconcile.test_failing_reads import fail
@@ -14,12 +14,12 @@ from tests.activities.reconcile.test_idle import cloud, record  # noqa: F401 - f
 from tests.activities.scripted import ScriptedApi, node_item, pool_item
 from wdrip.clients.errors import ConflictError, ForbiddenError
 from wdrip.errors import PermanentError, TemporaryError
-from wdrip.models.addon import AddonHealth
-from wdrip.models.decision import Act
-from wdrip.models.kept_objects import KeptObjects
-from wdrip.models.memory import Attempt, Outcome
-from wdrip.models.resources import POOL_FINALIZER
-from wdrip.models.step_kind import StepKind
+from wdrip.models.api.resources import POOL_FINALIZER
+from wdrip.models.api.stored_objects import KeptObjects
+from wdrip.models.observation.addon import AddonHealth
+from wdrip.models.reconcile.decision import Act
+from wdrip.models.reconcile.memory import Attempt, Outcome
+from wdrip.models.reconcile.step_kind import StepKind
 
 # ruff: noqa: F811 - the imported fixtures are arguments
 

@@ -9,11 +9,11 @@ import pytest
 from temporalio import activity
 from temporalio.testing import ActivityEnvironment
 
+from activities.healing import steps as machines
+from activities.healing.steps import MachineSteps
 from activities.machine import etcd_members as membership
 from activities.machine.etcd_members import Heard, hear_masters
 from activities.machine.run_command import DELIVERY, run_operation
-from activities.reconcile import machine_steps as machines
-from activities.reconcile.machine_steps import MachineSteps
 from tests.activities.conftest import Run
 from tests.activities.masters.test_steps import REPORT, indexed, tags, task
 from tests.activities.scripted import ScriptedCloud
@@ -22,11 +22,11 @@ from tests.world.stocked import stock
 from wdrip import names
 from wdrip.clients.ecs import CommandResult
 from wdrip.errors import PermanentError, TemporaryError
-from wdrip.models.cluster import ClusterRecord
-from wdrip.models.members import Health
-from wdrip.models.memory import Outcome
-from wdrip.models.observation import MachineState
-from wdrip.models.step_kind import StepKind
+from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.observation.cluster import MachineState
+from wdrip.models.reconcile.members import Health
+from wdrip.models.reconcile.memory import Outcome
+from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.nodes.exit_codes import ExitCode
 from wdrip.nodes.operations import NodeOperation
 
@@ -75,7 +75,7 @@ def restarted(cloud: MemoryCloud) -> str:
         answer(None, status="Failed", error_code="ClientNotResponse"),
     ],
 )
-def test_a1_a_command_that_nobody_takes_up_fails_after_a_minute(
+def test_a_command_that_nobody_takes_up_fails_after_a_minute(
     cloud: MemoryCloud, result: CommandResult
 ) -> None:
     assert timedelta(seconds=60) == DELIVERY
@@ -93,14 +93,14 @@ def _until_permanent(cloud: MemoryCloud) -> str:
             activity.wait_for_cancelled_sync(0.2)
 
 
-def test_a1_a_command_that_was_taken_up_may_last(cloud: MemoryCloud) -> None:
+def test_a_command_that_was_taken_up_may_last(cloud: MemoryCloud) -> None:
     running = answer(None, status="Running")
     attached = answer(ExitCode.STILL_RUNNING)
     cloud.machines.answers = [running, running, attached, running, answer(0, "restarted")]
     assert after(DELIVERY - timedelta(milliseconds=100))(restarted, cloud) == "restarted"
 
 
-def test_a1_a_hung_machine_has_failed_to_restart_its_services(
+def test_a_hung_machine_has_failed_to_restart_its_services(
     scripted: ScriptedCloud, record: ClusterRecord
 ) -> None:
     scripted.machines.add("i-m1", tags(record), names.ROLE_MASTER)
@@ -115,7 +115,7 @@ def test_a1_a_hung_machine_has_failed_to_restart_its_services(
 
 
 @pytest.mark.parametrize("dead", [False, True])
-def test_a1_a_machine_that_runs_again_was_rebooted_whether_it_answers_or_not(
+def test_a_machine_that_runs_again_was_rebooted_whether_it_answers_or_not(
     scripted: ScriptedCloud, run: Run, record: ClusterRecord, dead: bool
 ) -> None:
     scripted.machines.add("i-m1", tags(record), names.ROLE_MASTER)
@@ -153,39 +153,37 @@ def test_all_masters_are_asked_when_one_may_be_cut_off(scripted: ScriptedCloud, 
     assert heard(scripted, run, 3, at_once=True).machines == ("i-m1", "i-m2", "i-m3")
 
 
-def test_a2_while_the_first_knows_of_a_quorum_nobody_else_is_asked(scripted: ScriptedCloud, run: Run) -> None:
+def test_while_the_first_knows_of_a_quorum_nobody_else_is_asked(scripted: ScriptedCloud, run: Run) -> None:
     found = heard(scripted, run, 2)
     assert [each.health for each in found.members or ()] == [Health.HEALTHY] * 2
     assert found.machines == ("i-m1",)
 
 
-def test_a2_silent_masters_are_known_by_name(scripted: ScriptedCloud, run: Run) -> None:
+def test_silent_masters_are_known_by_name(scripted: ScriptedCloud, run: Run) -> None:
     scripted.machines.hung = {f"i-m{number}" for number in range(1, 8)}
     assert heard(scripted, run, 7) == Heard(None, ())
 
 
-def test_a2_the_last_of_seven_speaks_for_all(scripted: ScriptedCloud, run: Run) -> None:
+def test_the_last_of_seven_speaks_for_all(scripted: ScriptedCloud, run: Run) -> None:
     scripted.machines.hung = {f"i-m{number}" for number in range(1, 7)}
     found = heard(scripted, run, 7)
     assert len(found.members or ()) == 2
     assert found.machines == ("i-m7",)
 
 
-def test_a2_machines_that_answer_although_no_etcd_does_are_not_silent(
-    scripted: ScriptedCloud, run: Run
-) -> None:
+def test_machines_that_answer_although_no_etcd_does_are_not_silent(scripted: ScriptedCloud, run: Run) -> None:
     scripted.machines.report = NOBODY
     assert heard(scripted, run, 3) == Heard(None, ("i-m1", "i-m2", "i-m3"))
 
 
-def test_a2_who_knows_of_a_quorum_is_believed_before_the_oldest(scripted: ScriptedCloud, run: Run) -> None:
+def test_who_knows_of_a_quorum_is_believed_before_the_oldest(scripted: ScriptedCloud, run: Run) -> None:
     scripted.machines.reports = {"i-m1": ISOLATED}
     found = heard(scripted, run, 2)
     assert [each.health for each in found.members or ()] == [Health.HEALTHY] * 2
     assert found.machines == ("i-m1", "i-m2")
 
 
-def test_a2_an_oldest_without_quorum_is_believed_when_no_other_knows_of_one(
+def test_an_oldest_without_quorum_is_believed_when_no_other_knows_of_one(
     scripted: ScriptedCloud, run: Run
 ) -> None:
     scripted.machines.report = ISOLATED

@@ -13,10 +13,10 @@ from tests.world.guide import guide_config
 from wdrip import names
 from wdrip.clients.backup_store import BackupStore
 from wdrip.clients.ecs import Instance
-from wdrip.models.backup import BackupEntry, Quality
-from wdrip.models.cluster import ClusterRecord, MachineRecord
-from wdrip.models.recovery import RecoveryPlan
-from wdrip.models.recovery_stages import stages_of
+from wdrip.models.backup.index import BackupEntry, Quality
+from wdrip.models.cluster.record import ClusterRecord, MachineRecord
+from wdrip.models.recovery.plan import RecoveryPlan
+from wdrip.models.recovery.stages import stages_of
 from wdrip.security.bundle import SecretsBundle
 from wdrip.security.sealing import load_key, seal, unseal
 

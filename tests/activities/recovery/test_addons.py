@@ -11,7 +11,7 @@ from tests.activities.scripted import ScriptedApi, node_item
 from tests.world.addons import KUBECONFIG, addon_item
 from tests.world.stocked import PACKAGE
 from wdrip import names
-from wdrip.models.cluster import ClusterRecord, Versions
+from wdrip.models.cluster.record import ClusterRecord, Versions
 from wdrip.models.package import PackageIndex
 
 SOURCE, TARGET = "registry-vpc.cn-beijing.aliyuncs.com", "registry-vpc.cn-hangzhou.aliyuncs.com"
@@ -65,7 +65,7 @@ def test_onto_another_cluster_only_the_image_becomes_its_own(recovery: Recovery,
     assert bind(recovery, given) == ()
 
 
-def test_n2_in_place_nothing_of_the_add_ons_is_touched(recovery: Recovery, api: ScriptedApi) -> None:
+def test_in_place_nothing_of_the_add_ons_is_touched(recovery: Recovery, api: ScriptedApi) -> None:
     api.system["daemonsets"]["kube-proxy"] = addon_item(
         "kube-proxy", image=f"{TARGET}/acs/kube-proxy:v1.20.2"
     )
@@ -74,7 +74,7 @@ def test_n2_in_place_nothing_of_the_add_ons_is_touched(recovery: Recovery, api: 
     assert (api.system, api.changes) == (before, [])
 
 
-def test_n2_in_place_an_image_of_another_package_becomes_the_one_that_is_there(
+def test_in_place_an_image_of_another_package_becomes_the_one_that_is_there(
     recovery: Recovery, api: ScriptedApi
 ) -> None:
     api.system["daemonsets"]["kube-proxy"] = addon_item(
@@ -89,7 +89,7 @@ def test_n2_in_place_an_image_of_another_package_becomes_the_one_that_is_there(
 
 
 @pytest.mark.parametrize("in_place", [True, False])
-def test_n2_an_image_that_a_person_took_from_the_public_name_space_stays(
+def test_an_image_that_a_person_took_from_the_public_name_space_stays(
     recovery: Recovery, api: ScriptedApi, in_place: bool
 ) -> None:
     versions = PACKAGE.versions.model_copy(update={"coredns": "1.7.0"})
@@ -104,7 +104,7 @@ def test_n2_an_image_that_a_person_took_from_the_public_name_space_stays(
     assert api.system["deployments"]["coredns"] == chosen
 
 
-def test_n2_an_image_of_the_package_that_the_cluster_had_is_replaced_whatever_was_uploaded_since(
+def test_an_image_of_the_package_that_the_cluster_had_is_replaced_whatever_was_uploaded_since(
     recovery: Recovery, api: ScriptedApi
 ) -> None:
     """The bucket's present package of that name has no CoreDNS."""
@@ -116,7 +116,7 @@ def test_n2_an_image_of_the_package_that_the_cluster_had_is_replaced_whatever_wa
     assert f"coredns: {TARGET}/acs/coredns:1.8.4" in bind(recovery, task(recovery, of))
 
 
-def test_n2_add_ons_that_people_removed_stay_away(recovery: Recovery, api: ScriptedApi) -> None:
+def test_add_ons_that_people_removed_stay_away(recovery: Recovery, api: ScriptedApi) -> None:
     api.system = {}
     assert bind(recovery, task(recovery, elsewhere(recovery))) == ()
     assert [each for each in api.changes if each[0] == "change"] == []

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from activities.recovery.last_look import LastLook
+from activities.recovery.preflight import LastLook
 from tests.activities.masters.test_steps import REPORT
 from tests.activities.recovery.recoveries import ATTEMPT, Recovery
 from wdrip import names
@@ -30,20 +30,20 @@ def look(recovery: Recovery) -> str:
     return ""
 
 
-def test_b3_members_that_are_healthy_again_are_seen_while_the_api_server_is_still_away(
+def test_members_that_are_healthy_again_are_seen_while_the_api_server_is_still_away(
     recovery: Recovery,
 ) -> None:
     recovery.cloud.api.down, recovery.cloud.machines.report = 99, REPORT
     assert look(recovery) == "etcd has its quorum again: 2 of 2 voters healthy, 2 needed"
 
 
-def test_b3_an_api_server_that_answers_is_enough(recovery: Recovery) -> None:
+def test_an_api_server_that_answers_is_enough(recovery: Recovery) -> None:
     recovery.cloud.machines.silent = True
     assert look(recovery) == "etcd has its quorum again: the API server answers"
 
 
 @pytest.mark.parametrize("silent", [True, False], ids=["silence", "sick members"])
-def test_b3_what_nobody_shows_ends_nothing(recovery: Recovery, silent: bool) -> None:
+def test_what_nobody_shows_ends_nothing(recovery: Recovery, silent: bool) -> None:
     recovery.cloud.api.down, recovery.cloud.machines.report = 99, SICK
     recovery.cloud.machines.silent = silent
     assert look(recovery) == ""

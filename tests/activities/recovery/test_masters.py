@@ -12,8 +12,8 @@ from tests.activities.recovery.recoveries import ATTEMPT, NEWEST, SNAPSHOT, Reco
 from tests.activities.scripted import ZONES
 from wdrip import names
 from wdrip.errors import PermanentError, TemporaryError
-from wdrip.models.backup import Quality
-from wdrip.models.cluster import MachineRecord
+from wdrip.models.backup.index import Quality
+from wdrip.models.cluster.record import MachineRecord
 
 FIRST, SECOND = ZONES[::-1]
 """In the order of the cluster's configuration."""
@@ -196,7 +196,7 @@ def test_in_place_the_workers_nodes_stay(
     assert "WDRIP_ALL_OTHERS=no\n" in script
 
 
-def test_a3_in_place_the_node_of_a_worker_without_tags_stays(
+def test_in_place_the_node_of_a_worker_without_tags_stays(
     recovery: Recovery, masters: RecoveryMasters, built: RecoverTask, nodes: dict[str, str]
 ) -> None:
     machines = recovery.cloud.machines.machines
@@ -206,7 +206,7 @@ def test_a3_in_place_the_node_of_a_worker_without_tags_stays(
     assert recovery.run(masters.clean_stale, built) == (nodes["i-old"], nodes["i-w"])
 
 
-def test_a3_in_place_no_node_goes_whose_machine_cannot_be_looked_up(
+def test_in_place_no_node_goes_whose_machine_cannot_be_looked_up(
     recovery: Recovery,
     masters: RecoveryMasters,
     built: RecoverTask,

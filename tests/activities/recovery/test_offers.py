@@ -15,11 +15,11 @@ from wdrip import names
 from wdrip.clients.backup_store import BackupStore
 from wdrip.clients.key_index import update_index
 from wdrip.errors import InvalidInput, PermanentError
-from wdrip.models.backup import Quality
-from wdrip.models.cluster import Phase
-from wdrip.models.kept_objects import KeptObjects
+from wdrip.models.api.stored_objects import KeptObjects
+from wdrip.models.backup.index import Quality
+from wdrip.models.cluster.record import Phase
 from wdrip.models.keys import KeyIndex
-from wdrip.models.recovery import RecoverRequest, RecoveryPlan, Size, Stage
+from wdrip.models.recovery.plan import RecoverRequest, RecoveryPlan, Size, Stage
 from wdrip.security.sealing import load_key
 
 GIB = 1024**3
@@ -44,7 +44,7 @@ def test_the_newest_good_one_is_offered_and_what_it_loses(recovery: Recovery) ->
     assert recovery.objects == {**before, names.backup_hold_key("c1", OLDER, "offer"): b""}
 
 
-def test_c2_an_offered_backup_outlives_those_that_are_taken_before_the_consent(recovery: Recovery) -> None:
+def test_an_offered_backup_outlives_those_that_are_taken_before_the_consent(recovery: Recovery) -> None:
     recovery.back_up(OLDER)
     kept(recovery.cloud, recovery.record)
     offered(recovery, date=OLDER)
@@ -55,7 +55,7 @@ def test_c2_an_offered_backup_outlives_those_that_are_taken_before_the_consent(r
     assert offered(recovery, date=OLDER).backup.date == OLDER
 
 
-def test_c5_the_sizes_at_the_backup_and_now_are_shown(recovery: Recovery) -> None:
+def test_the_sizes_at_the_backup_and_now_are_shown(recovery: Recovery) -> None:
     def copy(replicas: int, desired: int, uid: str = recovery.record.uid) -> KeptObjects:
         master_set = {"metadata": {"name": "masterset"}, "spec": {"replicas": replicas}}
         return KeptObjects.of(uid, recovery.record.updated, master_set, [pool_item("p", desired)])
@@ -78,7 +78,7 @@ def test_c5_the_sizes_at_the_backup_and_now_are_shown(recovery: Recovery) -> Non
         assert not sizes.recorded
 
 
-def test_b3_an_offer_that_only_a_loss_brought_says_so(recovery: Recovery) -> None:
+def test_an_offer_that_only_a_loss_brought_says_so(recovery: Recovery) -> None:
     recovery.back_up()
     assert Stage.LOOK_AGAIN in offered(recovery, only_while_lost=True).steps
     assert Stage.LOOK_AGAIN not in offered(recovery).steps
@@ -104,7 +104,7 @@ def test_a_former_cluster_of_the_name_is_not_brought_back(recovery: Recovery) ->
         offered(recovery)
 
 
-def test_c2_a_former_cluster_of_the_name_is_brought_back_by_name_and_date(recovery: Recovery) -> None:
+def test_a_former_cluster_of_the_name_is_brought_back_by_name_and_date(recovery: Recovery) -> None:
     recovery.back_up(NEWEST)
     recovery.back_up(OLDER, cluster_uid="uid-former")
     plan = offered(recovery, recovery.record.name, date=OLDER)
@@ -189,7 +189,7 @@ def make_newer(recovery: Recovery, date: str) -> None:
     BackupStore(recovery.cloud.bucket(""), recovery.record.name).rewrite_index()
 
 
-def test_c1_one_that_is_not_understood_is_passed_over_and_named(recovery: Recovery) -> None:
+def test_one_that_is_not_understood_is_passed_over_and_named(recovery: Recovery) -> None:
     recovery.back_up(NEWEST)
     recovery.back_up(OLDER)
     make_newer(recovery, NEWEST)
@@ -203,7 +203,7 @@ def test_c1_one_that_is_not_understood_is_passed_over_and_named(recovery: Recove
         offered(recovery, date=NEWEST)
 
 
-def test_c1_with_none_that_is_understood_nobody_says_that_there_are_none(recovery: Recovery) -> None:
+def test_with_none_that_is_understood_nobody_says_that_there_are_none(recovery: Recovery) -> None:
     recovery.back_up(NEWEST)
     make_newer(recovery, NEWEST)
     with pytest.raises(

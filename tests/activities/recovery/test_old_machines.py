@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from activities.recovery.old_machines import OldMachines
-from activities.support.records import read_record
+from activities.store.records import read_record
 from activities.tasks import RecoverTask, RetireTask
 from tests.activities.kept import kept
 from tests.activities.masters.test_steps import REPORT
@@ -14,7 +14,7 @@ from tests.activities.recovery.test_last_look import SICK
 from wdrip import names
 from wdrip.clients.oss import ObjectContent
 from wdrip.errors import PermanentError, QuorumBackError, TemporaryError
-from wdrip.models.cluster import MachineRecord
+from wdrip.models.cluster.record import MachineRecord
 
 MASTER, WORKER = (names.ROLE_MASTER, "Running"), (names.ROLE_WORKER, "Running")
 COMING, RETIRED = (names.ROLE_COMING, "Running"), (names.ROLE_RETIRED, "Stopped")
@@ -96,7 +96,7 @@ def test_taken_back_they_serve_again(recovery: Recovery, old: OldMachines, here:
     }
 
 
-def test_e1_one_without_stock_does_not_hold_up_the_others_and_is_a_master_again(
+def test_one_without_stock_does_not_hold_up_the_others_and_is_a_master_again(
     recovery: Recovery, old: OldMachines, here: RecoverTask
 ) -> None:
     """wdrip starts stopped masters, but only those that are tagged as such."""
@@ -143,7 +143,7 @@ def test_what_is_retired_but_was_not_named_stays(recovery: Recovery, old: OldMac
     assert {"i-other", "i-m1"} <= set(state(recovery))
 
 
-def test_a3_a_master_that_has_lost_its_tags_rests_and_goes_with_the_others(
+def test_a_master_that_has_lost_its_tags_rests_and_goes_with_the_others(
     recovery: Recovery, old: OldMachines, here: RecoverTask
 ) -> None:
     """Left running, it would serve what the cluster was before."""
@@ -169,7 +169,7 @@ def without_role(recovery: Recovery, instance_id: str, **left: str) -> None:
 
 @pytest.mark.parametrize("left", [{}, {names.TAG_ROLE: ""}, {names.TAG_ROLE: "Worker"}])
 @pytest.mark.parametrize("indexed", [True, False])
-def test_a3_in_place_a_worker_that_has_lost_its_role_works_on(
+def test_in_place_a_worker_that_has_lost_its_role_works_on(
     recovery: Recovery, old: OldMachines, here: RecoverTask, indexed: bool, left: dict[str, str]
 ) -> None:
     without_role(recovery, "i-w", **left)
@@ -180,7 +180,7 @@ def test_a3_in_place_a_worker_that_has_lost_its_role_works_on(
     assert (own.status, own.tags.get(names.TAG_ROLE, "")) == ("Running", left.get(names.TAG_ROLE, ""))
 
 
-def test_a3_a_master_of_the_index_that_has_lost_its_role_rests_and_comes_back(
+def test_a_master_of_the_index_that_has_lost_its_role_rests_and_comes_back(
     recovery: Recovery, old: OldMachines, here: RecoverTask
 ) -> None:
     without_role(recovery, "i-m1")
@@ -192,7 +192,7 @@ def test_a3_a_master_of_the_index_that_has_lost_its_role_rests_and_comes_back(
 
 
 @pytest.mark.parametrize("left", [{}, {names.TAG_ROLE: "Worker"}])
-def test_a3_onto_another_a_machine_of_unknown_role_is_taken_back_too(
+def test_onto_another_a_machine_of_unknown_role_is_taken_back_too(
     recovery: Recovery, old: OldMachines, here: RecoverTask, left: dict[str, str]
 ) -> None:
     without_role(recovery, "i-w", **left)
@@ -203,7 +203,7 @@ def test_a3_onto_another_a_machine_of_unknown_role_is_taken_back_too(
     assert state(recovery)["i-w"] == (left.get(names.TAG_ROLE, ""), "Running")
 
 
-def test_a3_a_former_role_that_somebody_deleted_does_not_stop_the_undo(
+def test_a_former_role_that_somebody_deleted_does_not_stop_the_undo(
     recovery: Recovery, old: OldMachines, here: RecoverTask
 ) -> None:
     recovery.run(old.set_old_aside, here)
@@ -221,7 +221,7 @@ def lost(recovery: Recovery, here: RecoverTask) -> RecoverTask:
     return here.model_copy(update={"plan": here.plan.model_copy(update={"only_while_lost": True})})
 
 
-def test_b3_a_quorum_that_is_back_once_the_worker_is_leaves_every_machine_alone(
+def test_a_quorum_that_is_back_once_the_worker_is_leaves_every_machine_alone(
     recovery: Recovery, old: OldMachines, lost: RecoverTask
 ) -> None:
     """However long ago the last look was: the worker may have been away between the two."""
@@ -235,14 +235,12 @@ def test_b3_a_quorum_that_is_back_once_the_worker_is_leaves_every_machine_alone(
     )
 
 
-def test_b3_a_loss_that_goes_on_sets_them_aside(
-    recovery: Recovery, old: OldMachines, lost: RecoverTask
-) -> None:
+def test_a_loss_that_goes_on_sets_them_aside(recovery: Recovery, old: OldMachines, lost: RecoverTask) -> None:
     assert recovery.run(old.set_old_aside, lost) == ("i-m1", "i-m2")
     assert state(recovery)["i-m1"] == RETIRED
 
 
-def test_b3_once_the_first_is_set_aside_what_answers_ends_nothing(
+def test_once_the_first_is_set_aside_what_answers_ends_nothing(
     recovery: Recovery, old: OldMachines, lost: RecoverTask
 ) -> None:
     recovery.cloud.machines.tag_instances(

@@ -11,7 +11,7 @@ import yaml
 
 from activities.create.first_master import kubeadm_input
 from activities.recovery.identity import RecoveryIdentity
-from activities.support.stage_activity import read_stage
+from activities.runtime.stage_activity import read_stage
 from activities.tasks import RecoverTask
 from starters.view.offers import describe
 from tests.activities.kept import kept
@@ -19,9 +19,9 @@ from tests.activities.recovery.recoveries import ATTEMPT, NEWEST, OLD, Recovery,
 from tests.activities.recovery.test_offers import offered
 from wdrip import names
 from wdrip.errors import PermanentError
-from wdrip.models.cluster import ClusterRecord, MachineRecord
-from wdrip.models.cluster_config import Kubernetes
-from wdrip.models.recovery import RecoveryPlan
+from wdrip.models.cluster.record import ClusterRecord, MachineRecord
+from wdrip.models.config.cluster import Kubernetes
+from wdrip.models.recovery.plan import RecoveryPlan
 from wdrip.nodes.kubeadm import init_config
 from wdrip.security.bundle import SecretsBundle
 from wdrip.security.machine_files import master_archive

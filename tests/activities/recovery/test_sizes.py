@@ -10,8 +10,8 @@ from tests.activities.kept import kept as indexed
 from tests.activities.recovery.recoveries import Recovery
 from tests.activities.scripted import pool_item
 from wdrip import names
-from wdrip.models.kept_objects import KeptObjects
-from wdrip.models.resources import NODE_POOLS_DEFINITION, POOL_FINALIZER
+from wdrip.models.api.resources import NODE_POOLS_DEFINITION, POOL_FINALIZER
+from wdrip.models.api.stored_objects import KeptObjects
 
 MASTER_SET = {"metadata": {"name": "masterset"}, "spec": {"replicas": 3}}
 
@@ -42,7 +42,7 @@ def restored(recovery: Recovery) -> None:
         recovery.cloud.machines.add(name, recovery.tags(), names.ROLE_WORKER, "p")
 
 
-def test_c5_the_sizes_of_now_are_written_once(recovery: Recovery) -> None:
+def test_the_sizes_of_now_are_written_once(recovery: Recovery) -> None:
     api = recovery.cloud.api
     assert write(recovery, kept(recovery, p=2, since=1)) == ()
     assert api.masters is not None
@@ -57,13 +57,13 @@ def test_c5_the_sizes_of_now_are_written_once(recovery: Recovery) -> None:
     assert {each[0] for each in api.changes} == {"define"}
 
 
-def test_c5_a_pool_that_is_asked_for_no_more_goes(recovery: Recovery) -> None:
+def test_a_pool_that_is_asked_for_no_more_goes(recovery: Recovery) -> None:
     write(recovery, kept(recovery, p=5))
     assert recovery.cloud.api.pools["p"]["spec"]["infra"]["desiredCapacity"] == 5
     assert "gone" not in recovery.cloud.api.pools
 
 
-def test_c5_without_any_copy_nothing_gets_fewer_machines_than_it_has(recovery: Recovery) -> None:
+def test_without_any_copy_nothing_gets_fewer_machines_than_it_has(recovery: Recovery) -> None:
     recovery.cloud.machines.add("i-s1", recovery.tags(), names.ROLE_WORKER, "since")
     notes = write(recovery, None)
     api = recovery.cloud.api
@@ -76,7 +76,7 @@ def test_c5_without_any_copy_nothing_gets_fewer_machines_than_it_has(recovery: R
     assert notes == ("node pool since is not in the backup and its spec is not known: apply it again",)
 
 
-def test_c5_workers_that_were_set_aside_count_as_the_targets(recovery: Recovery) -> None:
+def test_workers_that_were_set_aside_count_as_the_targets(recovery: Recovery) -> None:
     for name in ("i-r1", "i-r2", "i-r3"):
         tags = {**recovery.tags(), names.TAG_FORMER_ROLE: names.ROLE_WORKER}
         recovery.cloud.machines.add(name, tags, names.ROLE_RETIRED, "gone")
@@ -84,7 +84,7 @@ def test_c5_workers_that_were_set_aside_count_as_the_targets(recovery: Recovery)
     assert recovery.cloud.api.pools["gone"]["spec"]["infra"]["desiredCapacity"] == 3
 
 
-def test_c5_a_pool_that_was_being_deleted_at_the_backup_is_made_again(recovery: Recovery) -> None:
+def test_a_pool_that_was_being_deleted_at_the_backup_is_made_again(recovery: Recovery) -> None:
     going = pool_item("p", 1)
     going["metadata"] |= {"deletionTimestamp": "then", "finalizers": [POOL_FINALIZER]}
     recovery.cloud.api.pools["p"] = going
@@ -94,7 +94,7 @@ def test_c5_a_pool_that_was_being_deleted_at_the_backup_is_made_again(recovery: 
     assert made["spec"]["infra"]["desiredCapacity"] == 2
 
 
-def test_c5_a_definition_that_was_being_deleted_at_the_backup_takes_nothing_with_it(
+def test_a_definition_that_was_being_deleted_at_the_backup_takes_nothing_with_it(
     recovery: Recovery,
 ) -> None:
     api = recovery.cloud.api

@@ -7,7 +7,7 @@ from tests.activities.recovery.test_offers import offered
 from wdrip import names
 from wdrip.clients.errors import ForbiddenError, ThrottledError
 from wdrip.errors import TemporaryError, UnreachableError
-from wdrip.models.cluster import Endpoints
+from wdrip.models.cluster.record import Endpoints
 
 ADDRESS = "203.0.113.9"
 

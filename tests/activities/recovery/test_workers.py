@@ -13,7 +13,7 @@ from tests.activities.scripted import node_item
 from tests.world.addons import addon_item
 from wdrip import names
 from wdrip.errors import PermanentError, TemporaryError
-from wdrip.models.cluster import Versions
+from wdrip.models.cluster.record import Versions
 
 BEFORE = "2026-01-01T00:00:00.000000Z"
 SINCE = (datetime.now(UTC) + timedelta(hours=1)).isoformat()
@@ -67,7 +67,7 @@ def test_one_that_hangs_does_not_hold_up_the_others(
 
 
 @pytest.mark.parametrize(("etcd", "restarted"), [("3.4.23", True), ("3.7.4", False)])
-def test_c8_dns_restarts_where_its_watches_would_stay_silent(
+def test_dns_restarts_where_its_watches_would_stay_silent(
     recovery: Recovery, workers: RecoveryWorkers, here: RecoverTask, etcd: str, restarted: bool
 ) -> None:
     has = Versions(kubernetes="1.20.2", etcd=etcd, runtime="1.6.20")

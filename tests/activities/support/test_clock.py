@@ -11,7 +11,7 @@ LATENCY = timedelta(seconds=1)
 
 
 @pytest.mark.parametrize("minutes", [-6, 0, 6])
-def test_a7_a_workers_wrong_clock_does_not_show(minutes: int) -> None:
+def test_a_workers_wrong_clock_does_not_show(minutes: int) -> None:
     def begins() -> datetime:
         # Temporal says when the activity began: minutes before or after the worker's own time.
         clock.set_right(datetime.now(UTC) - timedelta(minutes=minutes))

@@ -54,7 +54,7 @@ def test_orders_that_do_not_fit_the_state_are_refused(ecs: Ecs) -> None:
         ecs.client.reboot_instance(models.RebootInstanceRequest(instance_id=instance_id))
 
 
-def test_e12_a_new_disk_is_not_smaller_than_the_old_one(ecs: Ecs) -> None:
+def test_a_new_disk_is_not_smaller_than_the_old_one(ecs: Ecs) -> None:
     instance_id = ecs.running(system_disk=models.RunInstancesRequestSystemDisk(size="100"))
     ecs.stop(instance_id)
     before = _disk(ecs, instance_id)

@@ -120,7 +120,7 @@ def test_waiting_for_another_run_has_an_end(tmp_path: Path) -> None:
         pass
 
 
-def test_u8_what_machines_lack_is_one_line_with_the_remedy(
+def test_what_machines_lack_is_one_line_with_the_remedy(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(os, "geteuid", lambda: 0)

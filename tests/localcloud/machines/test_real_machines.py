@@ -76,7 +76,7 @@ def test_metadata_and_the_bucket_are_reached_from_inside(place: Place, network: 
     place.delete(instance_id)
 
 
-def test_n1_machines_have_name_servers_that_answer_at_once(place: Place, network: dict[str, Any]) -> None:
+def test_machines_have_name_servers_that_answer_at_once(place: Place, network: dict[str, Any]) -> None:
     instance_id = place.launch(network)[0]
     servers = "sed -n 's/^nameserver //p' /etc/resolv.conf"
     assert place.run(instance_id, servers).split() == ["100.100.2.136", "100.100.2.138"]
@@ -130,7 +130,7 @@ def test_disk_and_user_data_through_power_and_replacement(place: Place, network:
     place.delete(instance_id)
 
 
-def test_a1_a_machine_that_hangs_is_silent_and_comes_back_by_a_forced_reboot(
+def test_a_machine_that_hangs_is_silent_and_comes_back_by_a_forced_reboot(
     place: Place, network: dict[str, Any]
 ) -> None:
     instance_id = place.launch(network)[0]

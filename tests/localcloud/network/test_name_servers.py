@@ -51,7 +51,7 @@ def said_to(query: dns.message.Message) -> dns.message.Message:
         ("example.com", "AXFR", "REFUSED"),
     ],
 )
-def test_n1_names_beyond_the_vpc_cannot_be_found_out_and_those_of_nowhere_do_not_exist(
+def test_names_beyond_the_vpc_cannot_be_found_out_and_those_of_nowhere_do_not_exist(
     name: str, kind: str, code: str
 ) -> None:
     response = ask(name, kind)
@@ -129,7 +129,7 @@ async def port() -> AsyncIterator[int]:
     server.close()
 
 
-async def test_n1_both_protocols_answer_alike(port: int) -> None:
+async def test_both_protocols_answer_alike(port: int) -> None:
     query = dns.message.make_query("localhost", "A")
     by_datagram = await dns.asyncquery.udp(query, "127.0.0.1", timeout=5, port=port)
     by_stream = await dns.asyncquery.tcp(query, "127.0.0.1", timeout=5, port=port)
@@ -156,7 +156,7 @@ async def test_a_connection_carries_several_questions_however_they_are_cut(port:
     writer.close()
 
 
-async def test_n1_each_vpc_has_both_name_servers_until_it_goes(context: Context) -> None:
+async def test_each_vpc_has_both_name_servers_until_it_goes(context: Context) -> None:
     opened: list[tuple[str, int, int]] = []
     sockets: list[socket.socket] = []
 

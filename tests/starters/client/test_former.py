@@ -12,10 +12,10 @@ import pytest
 from temporalio.api.history.v1 import HistoryEvent
 from temporalio.client import WorkflowHistory
 
-from starters.client.former import former_state
-from wdrip.models.cluster import Phase
-from wdrip.models.memory import Attempt, Memory, Outcome
-from wdrip.models.step_kind import StepKind
+from starters.client.legacy_state import former_state
+from wdrip.models.cluster.record import Phase
+from wdrip.models.reconcile.memory import Attempt, Memory, Outcome
+from wdrip.models.reconcile.step_kind import StepKind
 from workflows.cluster.state import MOST_ATTEMPTS, MOST_BYTES, ClusterState
 
 NOW = datetime(2026, 11, 26, 12, tzinfo=UTC)
@@ -42,7 +42,7 @@ def _read(events: Sequence[HistoryEvent]) -> ClusterState:
     return state
 
 
-def test_d4_a_cluster_of_0_2_0_goes_on_with_its_entry_and_memory() -> None:
+def test_a_cluster_of_0_2_0_goes_on_with_its_entry_and_memory() -> None:
     state = _read(_events("cluster-scaled", until="delete"))
 
     assert state.record is not None
@@ -91,7 +91,7 @@ def test_what_was_remembered_of_a_large_cluster_is_brought_within_the_limits_of_
     assert state.reconcile.seed.first_seen == symptoms
 
 
-def test_d4_what_was_asked_for_and_not_written_is_still_asked_for() -> None:
+def test_what_was_asked_for_and_not_written_is_still_asked_for() -> None:
     asked = _read(_events("cluster-scaled", until="set_replicas"))
     written = _read(_events("cluster-scaled", until="delete"))
 
@@ -100,7 +100,7 @@ def test_d4_what_was_asked_for_and_not_written_is_still_asked_for() -> None:
     assert written.reconcile.scale is None
 
 
-def test_d4_a_number_asked_for_while_another_was_written_is_not_lost() -> None:
+def test_a_number_asked_for_while_another_was_written_is_not_lost() -> None:
     events = list(_events("cluster-scaled", until="delete"))
     asked = next(each for each in events if "scale" in _names(each))
     again = HistoryEvent()
@@ -117,7 +117,7 @@ def test_d4_a_number_asked_for_while_another_was_written_is_not_lost() -> None:
     assert state.reconcile.scale.target == 5
 
 
-def test_d4_a_history_that_lacks_what_is_read_is_named_not_a_crash() -> None:
+def test_a_history_that_lacks_what_is_read_is_named_not_a_crash() -> None:
     events = list(_events("cluster-recovered"))
     child = next(
         each.start_child_workflow_execution_initiated_event_attributes
@@ -130,14 +130,14 @@ def test_d4_a_history_that_lacks_what_is_read_is_named_not_a_crash() -> None:
         _read(events)
 
 
-def test_d4_a_delete_that_had_begun_goes_on() -> None:
+def test_a_delete_that_had_begun_goes_on() -> None:
     state = _read(_events("cluster-scaled", until="delete_machines"))
 
     assert state.delete is not None
     assert state.progress.phase is Phase.DELETING
 
 
-def test_d4_machines_that_a_recovery_set_aside_are_still_deleted_later() -> None:
+def test_machines_that_a_recovery_set_aside_are_still_deleted_later() -> None:
     waiting = _read(_events("cluster-recovered", until="forget_former"))
     gone = _read(_events("cluster-recovered", until="delete"))
 
@@ -148,7 +148,7 @@ def test_d4_machines_that_a_recovery_set_aside_are_still_deleted_later() -> None
     assert gone.retiring is None
 
 
-def test_d4_a_recovery_under_way_and_a_create_are_seen_as_such() -> None:
+def test_a_recovery_under_way_and_a_create_are_seen_as_such() -> None:
     assert _read(_events("cluster-recovered", until="take_backup")).progress.phase is Phase.RUNNING
     recovering = [
         each
@@ -160,7 +160,7 @@ def test_d4_a_recovery_under_way_and_a_create_are_seen_as_such() -> None:
     assert _read(_events("cluster-scaled", until="define_objects")).progress.phase is Phase.CREATING
 
 
-def test_d4_a_history_of_this_version_needs_nothing() -> None:
+def test_a_history_of_this_version_needs_nothing() -> None:
     events = list(_events("cluster-scaled"))
     payload = events[0].workflow_execution_started_event_attributes.input.payloads[0]
     payload.data = json.dumps(ClusterState(cluster="c").model_dump(mode="json")).encode()
@@ -168,7 +168,7 @@ def test_d4_a_history_of_this_version_needs_nothing() -> None:
     assert former_state(events, NOW) is None
 
 
-def test_d4_what_cannot_be_read_is_said() -> None:
+def test_what_cannot_be_read_is_said() -> None:
     events = list(_events("cluster-scaled"))
     payload = events[0].workflow_execution_started_event_attributes.input.payloads[0]
     payload.metadata["encoding"] = b"binary/encrypted"

@@ -13,9 +13,9 @@ from starters import create, delete, get, recover, scale, watch
 from tests.starters.conftest import Person
 from tests.wdrip.backup_entries import entry
 from wdrip import names
-from wdrip.models.backup import Quality
-from wdrip.models.cluster import ClusterRecord, Phase
-from wdrip.models.owner import Owner
+from wdrip.models.backup.index import Quality
+from wdrip.models.cluster.owner import Owner
+from wdrip.models.cluster.record import ClusterRecord, Phase
 
 Output = pytest.CaptureFixture[str]
 
@@ -66,7 +66,7 @@ def until(seen: Callable[[], bool]) -> None:
         time.sleep(0.1)
 
 
-def test_b6_a_kept_cluster_is_running_and_no_more(cluster: str, capsys: Output) -> None:
+def test_a_kept_cluster_is_running_and_no_more(cluster: str, capsys: Output) -> None:
     assert shown(capsys, cluster).endswith("   Running")
     assert get.main(["-n", cluster, "-o", "json"]) == 0
     captured = capsys.readouterr()
@@ -75,9 +75,7 @@ def test_b6_a_kept_cluster_is_running_and_no_more(cluster: str, capsys: Output) 
     assert "warning" not in captured.err
 
 
-def test_b6_a_cancelled_workflow_still_keeps_the_cluster(
-    cluster: str, person: Person, capsys: Output
-) -> None:
+def test_a_cancelled_workflow_still_keeps_the_cluster(cluster: str, person: Person, capsys: Output) -> None:
     cancel(person, cluster)
     assert scale.main(["-n", cluster, "--target-count", "3"]) == 0
     until(lambda: person.world.cluster.voting() == 3)
@@ -86,7 +84,7 @@ def test_b6_a_cancelled_workflow_still_keeps_the_cluster(
     assert f"`wdrip delete -n {cluster}` deletes the cluster" in capsys.readouterr().out
 
 
-def test_b6_a_cluster_that_nobody_keeps_is_told_with_the_remedy_which_works(
+def test_a_cluster_that_nobody_keeps_is_told_with_the_remedy_which_works(
     cluster: str, person: Person, capsys: Output
 ) -> None:
     terminate(person, cluster)
@@ -108,7 +106,7 @@ def test_b6_a_cluster_that_nobody_keeps_is_told_with_the_remedy_which_works(
     assert shown(capsys, cluster).endswith("   Running")
 
 
-def test_b6_a_cluster_that_temporal_does_not_know_is_not_kept(
+def test_a_cluster_that_temporal_does_not_know_is_not_kept(
     person: Person, cluster: str, name: str, capsys: Output
 ) -> None:
     other = f"{name}-b"
@@ -123,7 +121,7 @@ def test_b6_a_cluster_that_temporal_does_not_know_is_not_kept(
     )
 
 
-def test_b6_what_was_broken_off_can_be_gone_on_with(cluster: str, person: Person, capsys: Output) -> None:
+def test_what_was_broken_off_can_be_gone_on_with(cluster: str, person: Person, capsys: Output) -> None:
     terminate(person, cluster)
     left_as(person, cluster, Phase.RECOVERING)
     assert get.main(["-n", cluster]) == 0
@@ -144,7 +142,7 @@ def test_b6_what_was_broken_off_can_be_gone_on_with(cluster: str, person: Person
     assert person.world.billed() == []
 
 
-def test_b6_the_list_comes_without_temporal(
+def test_the_list_comes_without_temporal(
     cluster: str, person: Person, monkeypatch: pytest.MonkeyPatch, capsys: Output
 ) -> None:
     monkeypatch.setenv("TEMPORAL_ADDRESS", "127.0.0.1:1")
@@ -155,7 +153,7 @@ def test_b6_the_list_comes_without_temporal(
     assert "no Temporal server answers at 127.0.0.1:1" in captured.err
 
 
-def test_b6_without_a_worker_nothing_is_kept(
+def test_without_a_worker_nothing_is_kept(
     cluster: str, monkeypatch: pytest.MonkeyPatch, capsys: Output
 ) -> None:
     monkeypatch.setattr(names, "TASK_QUEUE", "wdrip-nobody-polls")
@@ -165,7 +163,7 @@ def test_b6_without_a_worker_nothing_is_kept(
     assert "no worker takes tasks; start one with `wdrip up`" in captured.err
 
 
-def test_b5_a_cluster_of_another_installation_is_not_called_unkept(
+def test_a_cluster_of_another_installation_is_not_called_unkept(
     cluster: str, person: Person, capsys: Output
 ) -> None:
     terminate(person, cluster)

@@ -22,9 +22,9 @@ from wdrip import names
 from wdrip.clients.backup_store import BackupStore
 from wdrip.clients.oss import Bucket
 from wdrip.clients.second_copies import second_bucket
-from wdrip.models.backup import SecondCopy
-from wdrip.models.cluster import ClusterRecord, Phase, Versions
-from wdrip.models.provider_config import Provider, WdripConfig
+from wdrip.models.backup.index import SecondCopy
+from wdrip.models.cluster.record import ClusterRecord, Phase, Versions
+from wdrip.models.config.provider import Provider, WdripConfig
 from wdrip.security.sealing import MasterKey, key_from, make_key, seal, sealed_with, unseal
 
 ROOT = Path(__file__).parents[3]

@@ -15,7 +15,7 @@ from wdrip import names
 from wdrip.clients.key_index import key_reminders, read_index
 from wdrip.clients.master_key import first_key, require_key, sealing_key
 from wdrip.errors import InvalidInput
-from wdrip.models.provider_config import WdripConfig
+from wdrip.models.config.provider import WdripConfig
 from wdrip.security.sealing import MasterKey, key_from, make_key
 
 OTHER = MasterKey(bytes(range(32)))

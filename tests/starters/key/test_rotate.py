@@ -27,8 +27,8 @@ from wdrip.clients.owners import write_owner
 from wdrip.clients.second_copies import second_bucket
 from wdrip.clients.secrets_lock import rotation_lock, writing_secrets
 from wdrip.errors import TemporaryError
-from wdrip.models.backup_request import Sent
-from wdrip.models.owner import Owner
+from wdrip.models.backup.requests import Sent
+from wdrip.models.cluster.owner import Owner
 from wdrip.security.sealing import MasterKey, key_from, sealed_with
 
 

@@ -19,8 +19,8 @@ from wdrip.clients.owners import write_owner
 from wdrip.clients.sealed_objects import find_record
 from wdrip.clients.temporal import namespace_id
 from wdrip.clients.worker_deployment import describe_deployment
-from wdrip.models.backup_request import BackupRequest
-from wdrip.models.owner import Installation, Owner
+from wdrip.models.backup.requests import BackupRequest
+from wdrip.models.cluster.owner import Installation, Owner
 from wdrip.security.sealing import MasterKey, make_key
 
 pytestmark = pytest.mark.timeout(400)

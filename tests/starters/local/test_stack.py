@@ -22,7 +22,7 @@ from tests.localcloud.running import RunningCloud, running_cloud, wait_until
 from tests.starters.terminal import in_terminal
 from wdrip import names
 from wdrip.clients.oss import Bucket
-from wdrip.models.provider_config import WdripConfig
+from wdrip.models.config.provider import WdripConfig
 
 Output = pytest.CaptureFixture[str]
 
@@ -68,7 +68,7 @@ def test_up_promotes_a_worker_of_other_code(
     assert "0.3.0-second   current" in capsys.readouterr().out
 
 
-def test_u12_up_is_idempotent_heals_and_down_asks_and_leaves_nothing(
+def test_up_is_idempotent_heals_and_down_asks_and_leaves_nothing(
     stack: LocalStack, capsys: Output, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     monkeypatch.setenv("WDRIP_CACHE", str(tmp_path / "no images"))
@@ -122,7 +122,7 @@ async def _matching(stack: LocalStack, query: str) -> int:
     return (await (await Client.connect(address)).count_workflows(query)).count
 
 
-def test_u12_a_directory_of_something_else_is_left_alone(
+def test_a_directory_of_something_else_is_left_alone(
     stack: LocalStack, tmp_path: Path, capsys: Output
 ) -> None:
     home = tmp_path / "other"
@@ -134,7 +134,7 @@ def test_u12_a_directory_of_something_else_is_left_alone(
     assert [each.name for each in home.iterdir()] == ["letter"]
 
 
-def test_u12_down_names_the_clusters_that_it_would_delete(stack: LocalStack, cloud: RunningCloud) -> None:
+def test_down_names_the_clusters_that_it_would_delete(stack: LocalStack, cloud: RunningCloud) -> None:
     stack.state_dir.mkdir()
     kept_ports(stack.state_dir, {"temporal": 0})
     write_access(stack.config, stack.name, cloud.context.state_dir, "127.0.0.1:1", stack.state_dir / "key")

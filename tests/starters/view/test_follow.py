@@ -6,7 +6,7 @@ from io import StringIO
 
 from starters.view.follow import Documents
 from starters.view.progress import Row, step_rows
-from wdrip.models.cluster import Phase, Progress, Step, StepStatus
+from wdrip.models.cluster.record import Phase, Progress, Step, StepStatus
 
 NOW = datetime(2026, 1, 2, tzinfo=UTC)
 

@@ -4,9 +4,9 @@ from datetime import UTC, datetime, timedelta
 
 from starters.view.operations import logs_by_operation, operations_table
 from wdrip import names
-from wdrip.models.log_reference import log_command
-from wdrip.models.memory import Outcome
-from wdrip.models.operation import Operation
+from wdrip.models.base.log_reference import log_command
+from wdrip.models.cluster.operation import Operation
+from wdrip.models.reconcile.memory import Outcome
 
 BEGIN = datetime(2026, 3, 1, 12, 0, 0, 500_000, tzinfo=UTC)
 FOLDER = names.logs_folder("c1", "uid-1")

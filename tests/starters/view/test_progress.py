@@ -11,7 +11,7 @@ from rich.console import Console
 from starters.view.progress import Row, changed_lines, line, step_rows, summary, table
 from tests.world.guide import guide_config
 from wdrip.infrastructure.template import stack_template
-from wdrip.models.cluster import Phase, Progress, Step, StepStatus
+from wdrip.models.cluster.record import Phase, Progress, Step, StepStatus
 
 _BEGIN = datetime(2026, 1, 2, 3, 4, 5, tzinfo=UTC)
 
@@ -102,7 +102,7 @@ def test_only_changes_are_printed_and_nothing_pending() -> None:
     assert "(Start etcd with TLS) [Done, 2/3]" in changed
 
 
-def test_u1_a_step_that_runs_again_is_printed_again_and_the_earlier_one_is_not() -> None:
+def test_a_step_that_runs_again_is_printed_again_and_the_earlier_one_is_not() -> None:
     def backup(start: int, end: int) -> Row:
         return Row("WDRIP::STEP", "Take a backup", "Done", "done", _at(start), _at(end))
 
@@ -124,7 +124,7 @@ def test_table_shows_every_row_and_the_count() -> None:
     assert "waits for etcd to be healthy" in text
 
 
-def test_u10_times_are_the_persons_own_and_name_their_zone() -> None:
+def test_times_are_the_persons_own_and_name_their_zone() -> None:
     row = Row("ALIYUN::ECS::VPC", "vpc", "CREATE_COMPLETE", "done", _at(0), _at(3))
     assert "2026-01-02T11:04:05+08:00 2026-01-02T11:04:08+08:00 3s" in line(row, [row], _at(9))
 
@@ -148,7 +148,7 @@ def _drawn(width: int, height: int | None) -> list[str]:
 
 
 @pytest.mark.parametrize("width", [60, 80, 109, 110, 120, 200])
-def test_u4_every_name_and_mark_is_there_at_any_width(width: int) -> None:
+def test_every_name_and_mark_is_there_at_any_width(width: int) -> None:
     lines = _drawn(width, None)
     assert max(len(line) for line in lines) <= width
     text = "".join(lines)
@@ -158,14 +158,14 @@ def test_u4_every_name_and_mark_is_there_at_any_width(width: int) -> None:
 
 
 @pytest.mark.parametrize(("width", "height"), [(80, 23), (120, 23), (80, 10)])
-def test_u4_the_picture_is_no_taller_than_the_terminal(width: int, height: int) -> None:
+def test_the_picture_is_no_taller_than_the_terminal(width: int, height: int) -> None:
     lines = _drawn(width, height)
     assert len(lines) <= height
     assert any("Step number 0 of the create" in line for line in lines)
     assert any("more done" in line for line in lines)
 
 
-def test_u4_after_its_end_the_time_stands_still() -> None:
+def test_after_its_end_the_time_stands_still() -> None:
     step = Step(name="s", title="s", status=StepStatus.DONE, started=_at(0), finished=_at(40))
     done = Progress(operation="create", phase=Phase.RUNNING, steps=[step])
     assert summary(done, _at(9000)) == "create: Running, 40s"

@@ -16,7 +16,7 @@ MADE = datetime(2026, 12, 18, 17, 0, tzinfo=UTC)
 CHANGED = MADE + timedelta(minutes=8)
 
 
-def test_u4_the_last_picture_of_a_delete_shows_what_is_deleted(
+def test_the_last_picture_of_a_delete_shows_what_is_deleted(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     statuses = ["CREATE_COMPLETE", "DELETE_IN_PROGRESS", "DELETE_COMPLETE"]

@@ -29,7 +29,7 @@ def terminal(monkeypatch: pytest.MonkeyPatch) -> pytest.MonkeyPatch:
 
 
 @pytest.mark.parametrize("columns", [70, 80, 120])
-def test_u4_a_narrow_terminal_shows_every_word(terminal: pytest.MonkeyPatch, columns: int) -> None:
+def test_a_narrow_terminal_shows_every_word(terminal: pytest.MonkeyPatch, columns: int) -> None:
     terminal.setenv("COLUMNS", str(columns))
     shown = table(HEAD, ROWS, below="WHY")
     assert max(map(len, shown.splitlines())) <= columns
@@ -41,18 +41,18 @@ def test_u4_a_narrow_terminal_shows_every_word(terminal: pytest.MonkeyPatch, col
     assert shown.count("cn-hangzhou-k") == 2
 
 
-def test_u4_a_wide_terminal_shows_a_line_each(terminal: pytest.MonkeyPatch) -> None:
+def test_a_wide_terminal_shows_a_line_each(terminal: pytest.MonkeyPatch) -> None:
     terminal.setenv("COLUMNS", "400")
     assert len(table(HEAD, ROWS, below="WHY").splitlines()) == 3
 
 
-def test_u4_a_name_that_no_terminal_shows_stays_whole(terminal: pytest.MonkeyPatch) -> None:
+def test_a_name_that_no_terminal_shows_stays_whole(terminal: pytest.MonkeyPatch) -> None:
     terminal.setenv("COLUMNS", "40")
     name = "c" * 63
     assert name in table(("NAME", "WHY"), [(name, "a reason")])
 
 
-def test_u4_sentences_and_questions_break_between_words(terminal: pytest.MonkeyPatch) -> None:
+def test_sentences_and_questions_break_between_words(terminal: pytest.MonkeyPatch) -> None:
     terminal.setenv("COLUMNS", "80")
     question = f"This deletes cluster k8s (provider alibaba.prod, uid {'a' * 32}) for good. Go on?"
     shown = folded(question, sys.stdout, answer=10).splitlines()
@@ -65,7 +65,7 @@ def test_u4_sentences_and_questions_break_between_words(terminal: pytest.MonkeyP
 
 
 @pytest.mark.parametrize("output", ["table", "wide"])
-def test_u13_a_file_has_whole_lines(monkeypatch: pytest.MonkeyPatch, output: str) -> None:
+def test_a_file_has_whole_lines(monkeypatch: pytest.MonkeyPatch, output: str) -> None:
     monkeypatch.setenv("COLUMNS", "40")
     lines = table(HEAD, ROWS, output, below="WHY").splitlines()
     assert [re.split("   +", line)[0] for line in lines] == ["TIME", ROWS[0][0], ROWS[1][0]]

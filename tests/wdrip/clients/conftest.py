@@ -8,7 +8,7 @@ from pydantic import SecretStr
 
 from localcloud.client import Access
 from wdrip.clients.throttling import throttling
-from wdrip.models.provider_config import Endpoints, Provider
+from wdrip.models.config.provider import Endpoints, Provider
 
 MakeProvider = Callable[[Access, str], Provider]
 

@@ -15,11 +15,11 @@ from wdrip import names
 from wdrip.clients.temporal import connect, connect_service
 from wdrip.clients.workflow_service import query_workflow
 from wdrip.errors import PermanentError
-from wdrip.models.answer import read_answer
-from wdrip.models.cluster import Accepted, Progress
-from wdrip.models.cluster_ref import ClusterRef
-from wdrip.models.operation import Operations
-from wdrip.models.recovery import ApproveRequest, Offered, WithdrawRequest
+from wdrip.models.base.answer import read_answer
+from wdrip.models.cluster.operation import Operations
+from wdrip.models.cluster.record import Accepted, Progress
+from wdrip.models.cluster.reference import ClusterRef
+from wdrip.models.recovery.plan import ApproveRequest, Offered, WithdrawRequest
 
 
 @workflow.defn(name="Cluster", sandboxed=False)

@@ -7,8 +7,15 @@ import pytest
 
 from wdrip.clients import cluster_objects as objects
 from wdrip.errors import InvalidInput
-from wdrip.models.members import Health
-from wdrip.models.workload import ATTACHED, SAFE_LOCAL_VOLUMES, PodRule, Requirement, Selector, Toleration
+from wdrip.models.observation.workload import (
+    ATTACHED,
+    SAFE_LOCAL_VOLUMES,
+    PodRule,
+    Requirement,
+    Selector,
+    Toleration,
+)
+from wdrip.models.reconcile.members import Health
 
 AT = "2026-01-01T00:00:00Z"
 
@@ -83,7 +90,7 @@ def test_a_pod_asks_for_its_containers_or_its_largest_first_one() -> None:
     assert found.requests == {"cpu": 1200}
 
 
-def test_e4_sidecars_overhead_and_requests_of_a_whole_pod_count() -> None:
+def test_sidecars_overhead_and_requests_of_a_whole_pod_count() -> None:
     """Otherwise a machine comes that is too small for the pod."""
 
     def asks(cpu: str, **more: Any) -> dict[str, Any]:
@@ -173,7 +180,7 @@ REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
         ),
     ],
 )
-def test_e4_rules_between_pods_are_read(spec: dict[str, Any], rules: tuple[PodRule, ...]) -> None:
+def test_rules_between_pods_are_read(spec: dict[str, Any], rules: tuple[PodRule, ...]) -> None:
     assert objects.pod_state(pod(**spec)).rules == rules
 
 
@@ -186,7 +193,7 @@ def test_e4_rules_between_pods_are_read(spec: dict[str, Any], rules: tuple[PodRu
         ({"configMap": {}}, ""),
     ],
 )
-def test_e9_data_on_the_machine_is_seen_unless_declared_safe(volume: dict[str, Any], data: str) -> None:
+def test_data_on_the_machine_is_seen_unless_declared_safe(volume: dict[str, Any], data: str) -> None:
     item = pod(volumes=[{"name": "v", **volume}])
     assert objects.pod_state(item).local_data == data
     item["metadata"]["annotations"] = {SAFE_LOCAL_VOLUMES: "other, v"}
@@ -205,14 +212,14 @@ def test_e9_data_on_the_machine_is_seen_unless_declared_safe(volume: dict[str, A
         ("0/3 nodes are available: 3 Insufficient cpu.", ""),
     ],
 )
-def test_e5_a_pod_whose_volumes_are_missing_goes_nowhere(message: str, why: str) -> None:
+def test_a_pod_whose_volumes_are_missing_goes_nowhere(message: str, why: str) -> None:
     item = pod()
     scheduled = {"type": "PodScheduled", "status": "False", "reason": "Unschedulable", "message": message}
     item["status"] = {"phase": "Pending", "conditions": [{**scheduled, "lastTransitionTime": AT}]}
     assert objects.pod_state(item).unplaceable == why
 
 
-def test_e4_a_pod_goes_where_its_volumes_are() -> None:
+def test_a_pod_goes_where_its_volumes_are() -> None:
     found = objects.pod_state(pod(volumes=[{"name": "v", "persistentVolumeClaim": {"claimName": "c"}}]))
     claim = {"metadata": {"namespace": "default", "name": "c"}, "spec": {"volumeName": "pv"}}
     in_k = {"matchExpressions": [{"key": "disk/zone", "operator": "In", "values": ["k"]}]}
@@ -229,7 +236,7 @@ def test_e4_a_pod_goes_where_its_volumes_are() -> None:
     assert objects.with_volumes([found], [], [], []) == (found,)
 
 
-def test_e4_volumes_count_against_what_their_driver_attaches_to_a_node() -> None:
+def test_volumes_count_against_what_their_driver_attaches_to_a_node() -> None:
     volumes = [
         {"name": name, "persistentVolumeClaim": {"claimName": name}} for name in ("old", "new", "gone")
     ]
@@ -312,9 +319,7 @@ def test_a_node_pool_of_another_definition_is_refused() -> None:
         ([130, 250, 370, 490, 610], False),
     ],
 )
-def test_a9_a_kubelet_that_starts_again_and_again_is_crashing(
-    seconds_ago: list[int], *, crashing: bool
-) -> None:
+def test_a_kubelet_that_starts_again_and_again_is_crashing(seconds_ago: list[int], *, crashing: bool) -> None:
     now = datetime(2026, 3, 1, 12, 0, tzinfo=UTC)
     events = [
         {

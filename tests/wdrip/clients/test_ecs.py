@@ -18,7 +18,7 @@ from tests.wdrip.clients.conftest import MakeProvider
 from wdrip.clients.ecs import EcsClient
 from wdrip.clients.errors import NotFoundError, OutOfStockError, QuotaExceededError
 from wdrip.errors import PermanentError, TemporaryError
-from wdrip.models.provider_config import Provider
+from wdrip.models.config.provider import Provider
 
 INSTANCE = {
     "InstanceId": "i-1",
@@ -215,7 +215,7 @@ def test_a_refused_machine_has_its_word(
         run_instance(ecs)
 
 
-def test_r10_a_failed_call_uses_up_its_token_and_repetitions_come_to_the_same_machine(
+def test_a_failed_call_uses_up_its_token_and_repetitions_come_to_the_same_machine(
     ecs: EcsClient, answers: dict[str, Any]
 ) -> None:
     used_up = ApiError(400, "IdempotentFailed", "A request with this token has failed.")
@@ -292,7 +292,7 @@ def test_power_is_switched(ecs: EcsClient, answers: dict[str, Any]) -> None:
     assert asked("RebootInstance")["ForceStop"].lower() == "false"
 
 
-def test_e12_the_size_of_a_system_disk_is_read(ecs: EcsClient, answers: dict[str, Any]) -> None:
+def test_the_size_of_a_system_disk_is_read(ecs: EcsClient, answers: dict[str, Any]) -> None:
     disks = [{"DiskId": "d-1", "Type": "data", "Size": 500}, {"DiskId": "d-2", "Type": "system", "Size": 100}]
     answers["DescribeDisks"] = [{"Disks": {"Disk": disks}}, {"Disks": {"Disk": []}}]
     assert ecs.system_disk_gigabytes("i-1") == 100

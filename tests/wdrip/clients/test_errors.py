@@ -89,7 +89,7 @@ KINDS: dict[str, tuple[type[WdripError], str]] = {
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_r11_each_documented_code_is_what_can_be_done_about_it(kind: str) -> None:
+def test_each_documented_code_is_what_can_be_done_about_it(kind: str) -> None:
     word, remedy = KINDS[kind]
     documented = [each for each in CODES if each.kind == kind]
     assert documented
@@ -104,7 +104,7 @@ def test_r11_each_documented_code_is_what_can_be_done_about_it(kind: str) -> Non
     ("code", "status"),
     [("InvalidInstanceType.NotSupportDiskCategory", 403), ("InvalidResourceType.NotSupported", 400)],
 )
-def test_e11_what_is_wrong_with_one_type_or_zone_may_work_with_another(code: str, status: int) -> None:
+def test_what_is_wrong_with_one_type_or_zone_may_work_with_another(code: str, status: int) -> None:
     assert type(classify(refused(code, status), "start a machine")) is OutOfStockError
 
 
@@ -115,9 +115,7 @@ def test_e11_what_is_wrong_with_one_type_or_zone_may_work_with_another(code: str
         ("Forbidden", 'admission webhook "a" denied the request: no', False),
     ],
 )
-def test_e11_a_permission_is_asked_for_only_where_one_is_missing(
-    code: str, message: str, advised: bool
-) -> None:
+def test_a_permission_is_asked_for_only_where_one_is_missing(code: str, message: str, advised: bool) -> None:
     error = classify(refused(code, 403, message), "do it")
     assert isinstance(error, ForbiddenError)
     assert ("grant" in str(error)) is advised

@@ -10,7 +10,7 @@ from tests.temporal_server import temporal_server
 from tests.wdrip.clients.test_temporal import config
 from wdrip.clients.temporal import connect_service, installation, is_this_installation, namespace_id
 from wdrip.errors import InvalidInput
-from wdrip.models.owner import Installation, Owner
+from wdrip.models.cluster.owner import Installation, Owner
 from wdrip.planning.ownership import epoch_to_take, require_installation
 
 ADDRESS = "default at 127.0.0.1:7233 on host-1"

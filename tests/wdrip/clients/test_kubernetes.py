@@ -20,7 +20,7 @@ from wdrip.clients.cluster_objects import node_state
 from wdrip.clients.errors import EtcdCheckError, ForbiddenError, NotFoundError, UnreadableError, refusal_of
 from wdrip.clients.kubernetes import ClusterApi
 from wdrip.errors import PermanentError, TemporaryError
-from wdrip.models.resources import default_node_pool, master_set_definition
+from wdrip.models.api.resources import default_node_pool, master_set_definition
 from wdrip.security import pki
 from wdrip.security.bundle import SecretsBundle
 
@@ -213,7 +213,7 @@ def test_a_server_that_is_down_is_temporary(bundle: SecretsBundle) -> None:
         api.nodes()
 
 
-def test_a1_a_server_whose_machine_hangs_is_given_up_soon(
+def test_a_server_whose_machine_hangs_is_given_up_soon(
     bundle: SecretsBundle, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Its kernel takes connections, and nobody answers."""
@@ -263,7 +263,7 @@ def test_an_eviction_is_asked_for_in_the_words_of_the_server(
         (403, "Forbidden", 'admission webhook "guard.example.com" denied the request: not today'),
     ],
 )
-def test_e3_a_rejected_eviction_is_an_answer_not_a_failure(
+def test_a_rejected_eviction_is_an_answer_not_a_failure(
     server: ApiServer, api: ClusterApi, status: int, reason: str, message: str
 ) -> None:
     server.answers["GET /version"] = (200, {"minor": "20"})
@@ -423,20 +423,20 @@ def test_a_long_list_is_read_to_its_end(bundle: SecretsBundle, server: ApiServer
 PODS = "/api/v1/namespaces/kube-system/pods"
 
 
-def test_n1_a_log_is_read_as_text_of_the_run_that_is_meant(server: ApiServer, api: ClusterApi) -> None:
+def test_a_log_is_read_as_text_of_the_run_that_is_meant(server: ApiServer, api: ClusterApi) -> None:
     server.answers[f"GET {PODS}/p/log"] = (200, "one\ntwo\n")
     assert api.system_log("p", "main", previous=True) == "one\ntwo\n"
     assert server.query == {"container": ["main"], "tailLines": ["500"], "previous": ["true"]}
 
 
-def test_n1_why_a_log_cannot_be_read_is_told(server: ApiServer, api: ClusterApi) -> None:
+def test_why_a_log_cannot_be_read_is_told(server: ApiServer, api: ClusterApi) -> None:
     message = "previous terminated container main in pod p not found"
     server.answers[f"GET {PODS}/p/log"] = (400, {"reason": "BadRequest", "message": message})
     with pytest.raises(PermanentError, match=f"cannot read the log of p: BadRequest {message}"):
         api.system_log("p", "main", previous=True)
 
 
-def test_n1_the_add_ons_of_the_system_are_listed_with_their_pods(server: ApiServer, api: ClusterApi) -> None:
+def test_the_add_ons_of_the_system_are_listed_with_their_pods(server: ApiServer, api: ClusterApi) -> None:
     item = {"metadata": {"name": "kube-proxy"}}
     server.answers["GET /apis/apps/v1/namespaces/kube-system/daemonsets"] = (200, {"items": [item]})
     server.answers[f"GET {PODS}"] = (200, {"items": [item]})
@@ -451,7 +451,7 @@ def test_names_of_add_ons_are_read_from_a_table(server: ApiServer, api: ClusterA
     assert (api.list_system_names("daemonsets"), api.list_system_names("deployments")) == (["kube-proxy"], [])
 
 
-def test_n2_an_add_on_that_was_changed_meanwhile_is_left(server: ApiServer, api: ClusterApi) -> None:
+def test_an_add_on_that_was_changed_meanwhile_is_left(server: ApiServer, api: ClusterApi) -> None:
     path = "PATCH /apis/apps/v1/namespaces/kube-system/daemonsets/kube-proxy"
     server.answers[path] = (409, {"reason": "Conflict", "message": "the object has been modified"})
     found = {"metadata": {"name": "kube-proxy", "resourceVersion": "7"}}
@@ -461,9 +461,7 @@ def test_n2_an_add_on_that_was_changed_meanwhile_is_left(server: ApiServer, api:
     assert server.asked[-1] == (path, "application/merge-patch+json", merged)
 
 
-def test_n2_the_images_of_a_machine_are_those_that_its_node_reports(
-    server: ApiServer, api: ClusterApi
-) -> None:
+def test_the_images_of_a_machine_are_those_that_its_node_reports(server: ApiServer, api: ClusterApi) -> None:
     images = [{"names": ["a/kube-proxy:v1", "b/kube-proxy:v1"]}, {"names": None}]
     server.answers["GET /api/v1/nodes/n"] = (200, {"status": {"images": images}})
     assert api.node_images("n") == {"a/kube-proxy:v1", "b/kube-proxy:v1"}

@@ -16,8 +16,8 @@ from wdrip.clients.errors import NotFoundError
 from wdrip.clients.oss import PART_BYTES, Bucket
 from wdrip.clients.owners import find_owner, write_owner
 from wdrip.errors import InvalidInput, PermanentError, TemporaryError
-from wdrip.models.owner import Owner
-from wdrip.models.provider_config import Provider
+from wdrip.models.cluster.owner import Owner
+from wdrip.models.config.provider import Provider
 from wdrip.names import owner_key
 
 

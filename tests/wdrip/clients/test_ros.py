@@ -13,7 +13,7 @@ from tests.wdrip.clients.conftest import MakeProvider
 from wdrip.clients.errors import AlreadyExistsError, NothingToChangeError
 from wdrip.clients.ros import RosClient, Stack
 from wdrip.errors import InvalidInput, PermanentError, TemporaryError
-from wdrip.models.provider_config import Provider
+from wdrip.models.config.provider import Provider
 
 TEMPLATE = template(
     {"Vpc": vpc()},

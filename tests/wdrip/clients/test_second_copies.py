@@ -8,7 +8,7 @@ from pydantic import SecretStr
 
 from wdrip.clients.second_copies import second_bucket
 from wdrip.errors import InvalidInput
-from wdrip.models.provider_config import Endpoints, Provider
+from wdrip.models.config.provider import Endpoints, Provider
 
 PROVIDER = Provider(
     key="alibaba.test",

@@ -17,7 +17,7 @@ from temporalio.service import TLSConfig
 
 from wdrip.clients.temporal import connect, connect_settings
 from wdrip.errors import InvalidInput
-from wdrip.models.provider_config import WdripConfig
+from wdrip.models.config.provider import WdripConfig
 
 _PROVIDER = {"name": "alibaba", "value": {"bucketName": "wdrip-index", "region": "cn-hangzhou"}}
 _TOML = """
@@ -55,18 +55,18 @@ def config(folder: Path, section: dict[str, object] | None = None, **environment
 # --- who names the server -------------------------------------------------------------------------
 
 
-def test_u6_without_anything_it_is_the_local_one(tmp_path: Path) -> None:
+def test_without_anything_it_is_the_local_one(tmp_path: Path) -> None:
     found = connect_settings(config(tmp_path, TEMPORAL_CONFIG_FILE="/dev/null"))
     assert found == {"target_host": "localhost:7233", "namespace": "default"}
 
 
-def test_u6_the_default_profile_fills_in_what_is_left_out(toml: Path, tmp_path: Path) -> None:
+def test_the_default_profile_fills_in_what_is_left_out(toml: Path, tmp_path: Path) -> None:
     assert connect_settings(config(tmp_path))["target_host"] == "from-default:7233"
     found = connect_settings(config(tmp_path, {"address": "ours:7233"}))
     assert (found["target_host"], found["namespace"]) == ("ours:7233", "default-namespace")
 
 
-def test_u6_a_profile_that_is_chosen_goes_before_the_configuration(toml: Path, tmp_path: Path) -> None:
+def test_a_profile_that_is_chosen_goes_before_the_configuration(toml: Path, tmp_path: Path) -> None:
     chosen = config(tmp_path, {"address": "ours:7233", "namespace": "ours"}, TEMPORAL_PROFILE="cloud")
     assert connect_settings(chosen) == {
         "target_host": "from-cloud:7233",
@@ -76,13 +76,13 @@ def test_u6_a_profile_that_is_chosen_goes_before_the_configuration(toml: Path, t
     }
 
 
-def test_u6_the_environment_goes_before_everything(toml: Path, tmp_path: Path) -> None:
+def test_the_environment_goes_before_everything(toml: Path, tmp_path: Path) -> None:
     environment = {"TEMPORAL_PROFILE": "cloud", "TEMPORAL_ADDRESS": "env:7233", "TEMPORAL_API_KEY": "env-key"}
     found = connect_settings(config(tmp_path, {"address": "ours:7233"}, **environment))
     assert (found["target_host"], found["api_key"]) == ("env:7233", "env-key")
 
 
-def test_u6_the_configuration_may_have_an_api_key_and_certificates(tmp_path: Path) -> None:
+def test_the_configuration_may_have_an_api_key_and_certificates(tmp_path: Path) -> None:
     for name in ("ca", "cert", "key"):
         (tmp_path / name).write_text(name, encoding="utf-8")
     section: dict[str, object] = {"address": "ours:7233", "apiKey": "ours"}
@@ -108,7 +108,7 @@ def test_u6_the_configuration_may_have_an_api_key_and_certificates(tmp_path: Pat
         ({}, {"TEMPORAL_PROFILE": "nowhere"}, "temporal.toml"),
     ],
 )
-def test_u6_what_cannot_be_read_is_named(
+def test_what_cannot_be_read_is_named(
     section: dict[str, object], environment: dict[str, str], field: str, tmp_path: Path
 ) -> None:
     with pytest.raises(InvalidInput) as refused:
@@ -190,20 +190,20 @@ async def _said(folder: Path, section: dict[str, object]) -> str:
     return str(refused.value)
 
 
-async def test_u6_a_refused_api_key_is_named(tmp_path: Path) -> None:
+async def test_a_refused_api_key_is_named(tmp_path: Path) -> None:
     async with server() as address:
         said = await _said(tmp_path, {"address": address})
     assert said.startswith(f"temporal.apiKey: {address} refuses it (Request unauthorized); ")
 
 
-async def test_u6_a_certificate_that_is_not_trusted_is_named(tmp_path: Path) -> None:
+async def test_a_certificate_that_is_not_trusted_is_named(tmp_path: Path) -> None:
     async with server(_tls(tmp_path)) as address:
         said = await _said(tmp_path, {"address": address, "tls": {}})
     assert said.startswith(f"temporal.tls: no TLS connection to {address}: ")
     assert "serverCaFile" in said
 
 
-async def test_u6_a_clients_certificate_without_its_key_is_named(tmp_path: Path) -> None:
+async def test_a_clients_certificate_without_its_key_is_named(tmp_path: Path) -> None:
     async with server(_tls(tmp_path)) as address:
         certificate, _ = _certificate(tmp_path)
         said = await _said(tmp_path, {"address": address, "tls": {"clientCertFile": str(certificate)}})
@@ -211,19 +211,19 @@ async def test_u6_a_clients_certificate_without_its_key_is_named(tmp_path: Path)
     assert "clientKeyFile" in said
 
 
-async def test_u6_a_server_that_wants_tls_is_named(tmp_path: Path) -> None:
+async def test_a_server_that_wants_tls_is_named(tmp_path: Path) -> None:
     async with server(_tls(tmp_path)) as address:
         said = await _said(tmp_path, {"address": address})
     assert said.startswith(f"temporal.tls: {address} ends a connection without TLS; add `tls: {{}}`")
 
 
-async def test_u6_a_server_without_tls_is_named(tmp_path: Path) -> None:
+async def test_a_server_without_tls_is_named(tmp_path: Path) -> None:
     async with server() as address:
         said = await _said(tmp_path, {"address": address, "apiKey": "secret"})
     assert said.startswith(f"temporal.tls: {address} does not speak TLS; ")
     assert "secret" not in said
 
 
-async def test_u6_nobody_there_is_named(tmp_path: Path) -> None:
+async def test_nobody_there_is_named(tmp_path: Path) -> None:
     said = await _said(tmp_path, {"address": "127.0.0.1:1"})
     assert said.startswith("temporal.address: no Temporal server answers at 127.0.0.1:1; ")

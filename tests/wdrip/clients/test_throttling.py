@@ -10,7 +10,7 @@ from temporalio.testing import ActivityEnvironment
 from wdrip.clients.alibaba import CloudCalls
 from wdrip.clients.errors import ThrottledError
 from wdrip.clients.throttling import Throttling, throttling
-from wdrip.models.provider_config import Provider
+from wdrip.models.config.provider import Provider
 
 MINUTE = 1_800_000_000.0
 

@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 from tests.localcloud.ros.stacks import Ros, running_ros
 from tests.world.guide import guide_config
 from wdrip.infrastructure.template import outputs_of, stack_parameters, stack_template
-from wdrip.models.cluster_config import ClusterConfig
+from wdrip.models.config.cluster import ClusterConfig
 
 NAME = "kubernetes-id-001"
 CONFIG = guide_config(NAME)

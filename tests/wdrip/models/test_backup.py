@@ -6,15 +6,9 @@ from pydantic import ValidationError
 from tests.wdrip.backup_entries import CLUSTER, entry, moment
 from wdrip import names
 from wdrip.errors import InvalidInput
-from wdrip.models.backup import (
-    BackupEntry,
-    BackupIndex,
-    BackupPolicy,
-    Quality,
-    Verdict,
-    VerdictKind,
-)
-from wdrip.models.reading import read_document
+from wdrip.models.backup.index import BackupEntry, BackupIndex, Quality, Verdict, VerdictKind
+from wdrip.models.base.parsing import read_document
+from wdrip.models.config.backup_policy import BackupPolicy
 
 LATE, EARLY = "20211002-1024", "20211002-1014"
 

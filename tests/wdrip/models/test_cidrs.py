@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from wdrip.models.cidrs import free_range, is_vpc_space, node_capacity, normalise, reserved_for
+from wdrip.models.base.cidrs import free_range, is_vpc_space, node_capacity, normalise, reserved_for
 
 ADDRESSES = st.integers(0, 2**32 - 1).map(IPv4Address)
 PREFIXES = st.integers(0, 32)

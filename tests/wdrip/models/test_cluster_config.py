@@ -10,8 +10,8 @@ from hypothesis import strategies as st
 
 from tests.world.guide import CONFIG
 from wdrip.errors import InvalidInput, SeveralInvalid
-from wdrip.models.backup import BackupPolicy
-from wdrip.models.cluster_config import ClusterConfig
+from wdrip.models.config.backup_policy import BackupPolicy
+from wdrip.models.config.cluster import ClusterConfig
 
 TOKEN = "abcdef.0123456789abcdef"
 GUIDE: dict[str, Any] = yaml.safe_load(CONFIG.format(name="kubernetes-id-001", region="cn-hangzhou"))
@@ -188,7 +188,7 @@ def test_what_cannot_work_is_refused_in_one_line(path: str, value: object, line:
     assert "\n" not in message
 
 
-def test_u10_values_out_of_range_do_not_hide_each_other() -> None:
+def test_values_out_of_range_do_not_hide_each_other() -> None:
     document = copy.deepcopy(GUIDE)
     document["iaas"]["disk"] = {"size": "10G", "type": "cloud_foo"}
     document["network"] |= {"netMask": 40, "svccidr": "172.19.0.0/30"}

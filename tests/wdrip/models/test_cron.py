@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 from temporalio.client import Client, Schedule, ScheduleActionStartWorkflow, ScheduleSpec, ScheduleState
 
 from tests.temporal_server import temporal_server
-from wdrip.models.cron import Cron
+from wdrip.models.base.cron import Cron
 
 MINUTE = timedelta(minutes=1)
 

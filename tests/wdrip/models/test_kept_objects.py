@@ -3,9 +3,9 @@
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
-from wdrip.models import kept_objects
-from wdrip.models.kept_objects import KeptObject, KeptObjects
-from wdrip.models.resources import NODE_POOLS_DEFINITION
+from wdrip.models.api import stored_objects as kept_objects
+from wdrip.models.api.resources import NODE_POOLS_DEFINITION
+from wdrip.models.api.stored_objects import KeptObject, KeptObjects
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 
@@ -18,7 +18,7 @@ def pool(name: str, desired: int = 1, **metadata: Any) -> dict[str, Any]:
     return {"metadata": {"name": name, **metadata}, "spec": {"infra": {"desiredCapacity": desired}}}
 
 
-def test_e14_c5_what_a_person_wrote_is_kept_and_nothing_that_the_api_server_adds() -> None:
+def test_what_a_person_wrote_is_kept_and_nothing_that_the_api_server_adds() -> None:
     written = pool("blue", labels={"team": "a"}, annotations={"note": "keep"}, resourceVersion="7")
     written["metadata"]["annotations"]["kubectl.kubernetes.io/last-applied-configuration"] = "{}"
     written["metadata"]["annotations"]["long"] = "x" * 2000
@@ -37,14 +37,14 @@ def test_e14_c5_what_a_person_wrote_is_kept_and_nothing_that_the_api_server_adds
     assert KeptObjects.model_validate_json(kept.model_dump_json()) == kept
 
 
-def test_e14_c5_a_copy_says_the_same_whenever_it_was_seen() -> None:
+def test_a_copy_says_the_same_whenever_it_was_seen() -> None:
     first = KeptObjects.of("uid-1", NOW, master_set(), [pool("blue"), pool("green")])
     later = KeptObjects.of("uid-1", NOW + timedelta(hours=1), master_set(), [pool("green"), pool("blue")])
     assert first.digest == later.digest
     assert first.digest != KeptObjects.of("uid-1", NOW, master_set(), [pool("blue", 2), pool("green")]).digest
 
 
-def test_e14_c5_what_is_kept_is_bounded_and_says_what_it_left_out() -> None:
+def test_what_is_kept_is_bounded_and_says_what_it_left_out() -> None:
     large = pool("large")
     large["spec"]["labels"] = {"x": "y" * kept_objects.MOST_BYTES}
     kept = KeptObjects.of("uid-1", NOW, master_set(), [large, pool("blue")])
@@ -53,7 +53,7 @@ def test_e14_c5_what_is_kept_is_bounded_and_says_what_it_left_out() -> None:
     assert kept.desired == {"blue": 1, "large": 1}
 
 
-def test_e14_c5_a_copy_of_a_newer_version_is_read() -> None:
+def test_a_copy_of_a_newer_version_is_read() -> None:
     kept = KeptObjects.of("uid-1", NOW, master_set(), [pool("blue")])
     newer = {**kept.model_dump(mode="json"), "future": 1}
     assert KeptObjects.model_validate(newer).node_pools == kept.node_pools
@@ -63,13 +63,13 @@ def kept(*pools: dict[str, Any], uid: str = "1") -> KeptObjects:
     return KeptObjects.of("uid-1", NOW, master_set(), pools, {"nodepools.alibabacloud.com": uid})
 
 
-def test_e14_a_pool_that_went_under_the_same_definition_is_not_kept() -> None:
+def test_a_pool_that_went_under_the_same_definition_is_not_kept() -> None:
     new = kept(pool("blue"), pool("red", deletionTimestamp="now"))
     assert kept(pool("blue"), pool("green"), pool("red")).followed_by(new) == new
     assert new.deleted == ("red",)
 
 
-def test_e14_a_pool_that_went_with_its_definition_stays_kept_until_it_is_there_again() -> None:
+def test_a_pool_that_went_with_its_definition_stays_kept_until_it_is_there_again() -> None:
     before = kept(pool("blue"), pool("green"))
     assert before.followed_by(kept(pool("blue"), uid="2")) == before
     again = kept(pool("blue", 3), pool("green", deletionTimestamp="now"), pool("new"), uid="2")
@@ -78,7 +78,7 @@ def test_e14_a_pool_that_went_with_its_definition_stays_kept_until_it_is_there_a
     assert legacy.followed_by(kept(uid="2")) == kept(uid="2")
 
 
-def test_e14_what_ends_with_its_definition_is_kept_as_it_was_last() -> None:
+def test_what_ends_with_its_definition_is_kept_as_it_was_last() -> None:
     large = pool("large")
     large["spec"]["labels"] = {"x": "y" * kept_objects.MOST_BYTES}
     ending = [KeptObject.of(each) for each in (pool("blue", 7, deletionTimestamp="now"), pool("new"), large)]
@@ -87,7 +87,7 @@ def test_e14_what_ends_with_its_definition_is_kept_as_it_was_last() -> None:
     assert found.pool("blue") == ending[0]
 
 
-def test_e14_a_pool_that_still_ends_with_an_earlier_definition_was_deleted_by_nobody() -> None:
+def test_a_pool_that_still_ends_with_an_earlier_definition_was_deleted_by_nobody() -> None:
     def found(*pools: dict[str, Any], uid: str = "2", ended: tuple[str, ...] = ()) -> KeptObjects:
         uids = {NODE_POOLS_DEFINITION: "" if ended else uid}
         return KeptObjects.of("uid-1", NOW, master_set(), pools, uids, ended)

@@ -3,7 +3,7 @@
 import pytest
 
 from wdrip.errors import InvalidInput
-from wdrip.models.manifests import packed, read_manifests, unpacked
+from wdrip.models.config.manifests import packed, read_manifests, unpacked
 
 ADDON = """\
 # An add-on, as projects publish them.

@@ -12,8 +12,8 @@ from hypothesis import strategies as st
 from tests.wdrip.models.test_resources import accepts, schema_of
 from tests.world.guide import NODE_POOL
 from wdrip.errors import InvalidInput
-from wdrip.models.node_pool import Condition, NodePoolSpec, NodePoolStatus, PoolPhase
-from wdrip.models.resources import node_pool_definition
+from wdrip.models.api.node_pool import Condition, NodePoolSpec, NodePoolStatus, PoolPhase
+from wdrip.models.api.resources import node_pool_definition
 
 SCHEMA = schema_of(node_pool_definition())
 SPEC = SCHEMA["properties"]["spec"]

@@ -2,8 +2,16 @@
 
 from datetime import UTC, datetime, timedelta
 
-from wdrip.models.memory import MASTERS, MOST_ATTEMPTS, REMEMBERED, Attempt, Memory, Outcome, pool_group
-from wdrip.models.step_kind import StepKind
+from wdrip.models.reconcile.memory import (
+    MASTERS,
+    MOST_ATTEMPTS,
+    REMEMBERED,
+    Attempt,
+    Memory,
+    Outcome,
+    pool_group,
+)
+from wdrip.models.reconcile.step_kind import StepKind
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 

@@ -5,8 +5,8 @@ import re
 import pytest
 
 from wdrip import names
-from wdrip.models import patterns
-from wdrip.models.version import minor, numbers
+from wdrip.models.base import patterns
+from wdrip.models.base.version import minor, numbers
 from wdrip.planning.topology import address_of, instance_of
 from wdrip.security.tokens import new_token
 

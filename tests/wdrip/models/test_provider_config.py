@@ -7,7 +7,7 @@ import pytest
 from tests.world.guide import ACCESS as GUIDE
 from wdrip.clients.temporal import connect_settings
 from wdrip.errors import InvalidInput
-from wdrip.models.provider_config import ConfigFile, WdripConfig
+from wdrip.models.config.provider import ConfigFile, WdripConfig
 
 LOCAL = (
     GUIDE
@@ -58,7 +58,7 @@ def test_a_changed_file_counts_at_once(tmp_path: Path) -> None:
     assert load(tmp_path, GUIDE.replace("wdrip-index", "another-one")).provider().bucket == "another-one"
 
 
-def test_r7_the_nearest_package_serves_unless_exact_is_asked_for(tmp_path: Path) -> None:
+def test_the_nearest_package_serves_unless_exact_is_asked_for(tmp_path: Path) -> None:
     assert load(tmp_path).provider().version_policy == "nearest"
     assert load(tmp_path, LOCAL).provider().version_policy == "exact"
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from wdrip.models.refusal import RefuserKind, explain, find_refusal
-from wdrip.models.text import LONGEST
+from wdrip.models.base.text import LONGEST
+from wdrip.models.observation.refusal import RefuserKind, explain, find_refusal
 
 DOWN = (
     'Internal error occurred: failed calling webhook "guard.example.com": failed to call webhook: '

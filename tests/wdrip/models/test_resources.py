@@ -7,7 +7,7 @@ import pytest
 import yaml
 
 from tests.world.guide import NODE_POOL
-from wdrip.models.resources import (
+from wdrip.models.api.resources import (
     default_node_pool,
     for_server,
     master_set,

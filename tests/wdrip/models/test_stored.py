@@ -15,7 +15,9 @@ from temporalio.contrib.pydantic import pydantic_data_converter
 from tests.wdrip.backup_entries import entry, moment
 from tests.world.guide import CONFIG, guide_config
 from wdrip.errors import InvalidInput
-from wdrip.models.backup import (
+from wdrip.models.api.node_pool import NodePoolSpec
+from wdrip.models.api.stored_objects import KeptObject, KeptObjects
+from wdrip.models.backup.index import (
     BackupEntry,
     BackupIndex,
     ObjectFacts,
@@ -24,11 +26,17 @@ from wdrip.models.backup import (
     Verdict,
     VerdictKind,
 )
-from wdrip.models.backup_request import BackupClaim, Sent
-from wdrip.models.cluster import ClusterRecord, CreateRequest, Endpoints, MachineRecord, Phase, Versions
-from wdrip.models.cluster_config import ClusterConfig
-from wdrip.models.kept_objects import KeptObject, KeptObjects
-from wdrip.models.node_pool import NodePoolSpec
+from wdrip.models.backup.requests import BackupClaim, Sent
+from wdrip.models.base.stored import NotUnderstoodError, Stored, StoredEnum, read_stored
+from wdrip.models.cluster.record import (
+    ClusterRecord,
+    CreateRequest,
+    Endpoints,
+    MachineRecord,
+    Phase,
+    Versions,
+)
+from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.package import (
     AddonEntry,
     AddonManifest,
@@ -38,7 +46,6 @@ from wdrip.models.package import (
     PackageManifest,
     PackageVersions,
 )
-from wdrip.models.stored import NotUnderstoodError, Stored, StoredEnum, read_stored
 from wdrip.planning.recovery.plan import with_network_of
 from wdrip.security.bundle import SecretsBundle
 from workflows.cluster.state import ClusterState
@@ -124,7 +131,7 @@ def with_future(document: Any) -> Any:
 
 
 @pytest.mark.parametrize("stored", STORED, ids=lambda each: type(each).__name__)
-def test_c1_unknown_fields_at_every_depth_are_kept_and_written_back(stored: Stored) -> None:
+def test_unknown_fields_at_every_depth_are_kept_and_written_back(stored: Stored) -> None:
     written = with_future(json.loads(stored.model_dump_json(by_alias=True)))
     read = read_stored(type(stored), json.dumps(written).encode(), "key")
     assert json.loads(read.model_dump_json(by_alias=True)) == written
@@ -146,7 +153,7 @@ def parts_of(model: type[BaseModel], seen: set[Any]) -> Iterator[Any]:
 
 
 @pytest.mark.parametrize("stored", STORED, ids=lambda each: type(each).__name__)
-def test_c1_every_part_of_a_stored_document_is_tolerant(stored: Stored) -> None:
+def test_every_part_of_a_stored_document_is_tolerant(stored: Stored) -> None:
     parts = [type(stored), *parts_of(type(stored), set())]
     models = [each for each in parts if isinstance(each, type) and issubclass(each, BaseModel)]
     assert [each for each in models if each.model_config.get("extra") != "allow"] == []
@@ -177,7 +184,7 @@ def placed(document: dict[str, Any], path: str, value: object) -> dict[str, Any]
 
 
 @pytest.mark.parametrize(("path", "value"), VALUES.items())
-def test_c1_unknown_values_of_a_record_are_kept_and_written_back(path: str, value: str) -> None:
+def test_unknown_values_of_a_record_are_kept_and_written_back(path: str, value: str) -> None:
     written = placed(json.loads(record().model_dump_json(by_alias=True)), path, value)
     read = read_stored(ClusterRecord, json.dumps(written).encode(), "key")
     assert read.phase is not Phase.RUNNING or path != "phase"
@@ -185,7 +192,7 @@ def test_c1_unknown_values_of_a_record_are_kept_and_written_back(path: str, valu
     assert json.loads(read.model_dump_json(by_alias=True)) == written
 
 
-def test_c1_what_is_kept_survives_the_workflow_and_a_recovery_from_another_cluster() -> None:
+def test_what_is_kept_survives_the_workflow_and_a_recovery_from_another_cluster() -> None:
     written = with_future(json.loads(record().model_dump_json(by_alias=True)))
     written = placed(placed(written, "phase", "Hibernating"), "config.iaas.disk.type", "cloud_next")
     read = ClusterRecord.model_validate(written)
@@ -199,7 +206,7 @@ def test_c1_what_is_kept_survives_the_workflow_and_a_recovery_from_another_clust
     assert found["config"]["iaas"]["disk"]["type"] == "cloud_next"
 
 
-def test_c1_a_verdict_of_an_unknown_kind_stays_and_speaks() -> None:
+def test_a_verdict_of_an_unknown_kind_stays_and_speaks() -> None:
     newer = Verdict.model_validate({"verified_at": moment(DATE), "kind": "live", "ok": True, "future": 1})
     judged = entry(DATE, Quality.UNVERIFIED).with_verdict(newer)
     assert (judged.quality, judged.good) == (Quality.UNVERIFIED, False)
@@ -211,17 +218,17 @@ def test_c1_a_verdict_of_an_unknown_kind_stays_and_speaks() -> None:
     assert [str(each.kind) for each in worse.verdicts] == ["drill", "live"]
 
 
-def test_c1_an_index_keeps_its_own_unknown_fields_when_entries_come_and_go() -> None:
+def test_an_index_keeps_its_own_unknown_fields_when_entries_come_and_go() -> None:
     index = BackupIndex.model_validate({"entries": [entry(DATE)], "future": FUTURE})
     changed = index.with_entry(entry("20211002-1034")).without({DATE})
     assert json.loads(changed.model_dump_json())["future"] == FUTURE
 
 
-def test_c1_an_index_that_is_understood_whole_is_one_that_older_versions_read() -> None:
+def test_an_index_that_is_understood_whole_is_one_that_older_versions_read() -> None:
     assert set(json.loads(BackupIndex.of([entry(DATE)]).model_dump_json())) == {"entries"}
 
 
-def test_c1_a_package_that_is_not_understood_stays_and_loses_no_other() -> None:
+def test_a_package_that_is_not_understood_stays_and_loses_no_other() -> None:
     newer = {"name": "newer", "parts": ["a", "b"]}
     text = json.dumps({"packages": [newer, package().model_dump()], "future": FUTURE})
     index = read_stored(PackageIndex, text.encode(), "key")
@@ -233,7 +240,7 @@ def test_c1_a_package_that_is_not_understood_stays_and_loses_no_other() -> None:
     assert set(written) == {"packages", "addons", "future"}
 
 
-def test_c1_sealed_secrets_keep_what_a_newer_version_added() -> None:
+def test_sealed_secrets_keep_what_a_newer_version_added() -> None:
     document = with_future(json.loads(SecretsBundle.new("abcdef.0123456789abcdef").to_bytes()))
     assert json.loads(SecretsBundle.from_bytes(json.dumps(document).encode()).to_bytes()) == document
 
@@ -253,7 +260,7 @@ def test_c1_sealed_secrets_keep_what_a_newer_version_added() -> None:
         ),
     ],
 )
-def test_c1_what_is_not_understood_is_named_without_its_content(content: bytes, words: str) -> None:
+def test_what_is_not_understood_is_named_without_its_content(content: bytes, words: str) -> None:
     with pytest.raises(NotUnderstoodError) as found:
         read_stored(BackupClaim, content, "key")
     assert str(found.value).startswith(words)
@@ -265,7 +272,7 @@ def test_c1_what_is_not_understood_is_named_without_its_content(content: bytes, 
 
 
 @pytest.mark.parametrize("path", [path.removeprefix("config.") for path in VALUES if path != "phase"])
-def test_c1_a_persons_file_may_not_have_values_that_are_not_known(path: str) -> None:
+def test_a_persons_file_may_not_have_values_that_are_not_known(path: str) -> None:
     document = placed(yaml.safe_load(CONFIG.format(name="c1", region="cn-hangzhou")), path, "unheard-of")
     with pytest.raises(InvalidInput, match=f"{path}: has a value that is not supported"):
         ClusterConfig.from_yaml(yaml.safe_dump(document))
@@ -274,7 +281,7 @@ def test_c1_a_persons_file_may_not_have_values_that_are_not_known(path: str) -> 
 @pytest.mark.parametrize(
     "path", ["future", "iaas.future", "iaas.disk.future", "backup.future", "quorumLoss.future"]
 )
-def test_c1_a_persons_file_may_not_have_keys_that_are_not_known(path: str) -> None:
+def test_a_persons_file_may_not_have_keys_that_are_not_known(path: str) -> None:
     document = yaml.safe_load(CONFIG.format(name="c1", region="cn-hangzhou"))
     document |= {"backup": {}, "quorumLoss": {}}
     with pytest.raises(InvalidInput, match=f"{path}: is unknown"):
@@ -290,7 +297,7 @@ def test_c1_a_persons_file_may_not_have_keys_that_are_not_known(path: str) -> No
         ("config.backup", {"keep": 0}, "backup.keep: would keep no backup"),
     ],
 )
-def test_c1_a_request_is_judged_as_strictly(path: str, value: object, words: str) -> None:
+def test_a_request_is_judged_as_strictly(path: str, value: object, words: str) -> None:
     request = CreateRequest(config=guide_config("c1"), provider="alibaba.test")
     document = json.loads(request.model_dump_json(by_alias=True))
     assert CreateRequest.model_validate_json(json.dumps(document)) == request
@@ -309,7 +316,7 @@ def test_a_request_has_no_option_that_the_person_left_out() -> None:
     assert CreateRequest.model_validate_json(request.model_dump_json()).config == request.config
 
 
-def test_c1_a_pool_is_judged_as_strictly() -> None:
+def test_a_pool_is_judged_as_strictly() -> None:
     disk = {"size": "40G", "type": "cloud_essd"}
     for change, words in (
         ({"future": 1}, "infra.disk.future: is unknown"),

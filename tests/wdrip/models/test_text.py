@@ -9,25 +9,25 @@ from hypothesis import strategies as st
 from pydantic import BaseModel
 
 from tests.world.guide import guide_config
-from wdrip.models.backup_health import BackupHealth
-from wdrip.models.cluster import MOST_NOTES, ClusterRecord, Phase, Progress, Step, Versions
-from wdrip.models.decision import Act, QuorumLost, Wait
-from wdrip.models.members import Health
-from wdrip.models.memory import MOST_ATTEMPTS, REMEMBERED, Attempt, Memory, Outcome
-from wdrip.models.node_pool import Condition
-from wdrip.models.observation import ClusterObservation
-from wdrip.models.operation import Operation
-from wdrip.models.step_kind import StepKind
-from wdrip.models.text import LONGEST, MAX_FAILURE_BYTES, shortened
-from wdrip.models.workload import PoolOutlook
-from wdrip.planning.symptoms import refreshed
+from wdrip.models.api.node_pool import Condition
+from wdrip.models.backup.health import BackupHealth
+from wdrip.models.base.text import LONGEST, MAX_FAILURE_BYTES, shortened
+from wdrip.models.cluster.operation import Operation
+from wdrip.models.cluster.record import MOST_NOTES, ClusterRecord, Phase, Progress, Step, Versions
+from wdrip.models.observation.cluster import ClusterObservation
+from wdrip.models.observation.workload import PoolOutlook
+from wdrip.models.reconcile.decision import Act, QuorumLost, Wait
+from wdrip.models.reconcile.members import Health
+from wdrip.models.reconcile.memory import MOST_ATTEMPTS, REMEMBERED, Attempt, Memory, Outcome
+from wdrip.models.reconcile.step_kind import StepKind
+from wdrip.planning.healing.symptoms import refreshed
 
 NOW = datetime(2026, 1, 2, tzinfo=UTC)
 LOG = "begins " + "x" * 16_000 + " log: wdrip/logs/c1/uid/20260102-000000-join-worker-ab12.log"
 
 
 @given(st.text(max_size=2000))
-def test_d3_a_text_keeps_its_beginning_and_its_end(text: str) -> None:
+def test_a_text_keeps_its_beginning_and_its_end(text: str) -> None:
     short = shortened(text)
     assert len(short) <= LONGEST
     assert shortened(short) == short
@@ -100,7 +100,7 @@ LASTING = [
 @pytest.mark.parametrize(
     ("model", "field"), LASTING, ids=lambda each: each if isinstance(each, str) else type(each).__name__
 )
-def test_d3_no_text_that_lasts_is_long(model: BaseModel, field: str) -> None:
+def test_no_text_that_lasts_is_long(model: BaseModel, field: str) -> None:
     read = type(model).model_validate({**model.model_dump(), field: LOG})
     copied = model.model_copy(update={field: LOG})
     for shown in (getattr(read, field), read.model_dump()[field], copied.model_dump(mode="json")[field]):
@@ -109,12 +109,12 @@ def test_d3_no_text_that_lasts_is_long(model: BaseModel, field: str) -> None:
 
 
 @pytest.mark.parametrize(("model", "field"), [(Progress(), "failure"), (Step(name="", title=""), "detail")])
-def test_d3_what_is_written_into_progress_is_short_at_once(model: Any, field: str) -> None:
+def test_what_is_written_into_progress_is_short_at_once(model: Any, field: str) -> None:
     setattr(model, field, LOG)
     assert len(getattr(model, field)) <= LONGEST
 
 
-def test_d3_an_index_entry_has_the_latest_notes_and_no_long_ones() -> None:
+def test_an_index_entry_has_the_latest_notes_and_no_long_ones() -> None:
     notes = [f"{number} {LOG}" for number in range(50)]
     for entry in (record(notes), record([]).model_copy(update={"notes": notes})):
         kept = ClusterRecord.model_validate_json(entry.model_dump_json(by_alias=True)).notes
@@ -122,7 +122,7 @@ def test_d3_an_index_entry_has_the_latest_notes_and_no_long_ones() -> None:
         assert max(map(len, kept)) <= LONGEST
 
 
-def test_d3_attempts_fall_out_by_count_and_by_age() -> None:
+def test_attempts_fall_out_by_count_and_by_age() -> None:
     memory = Memory()
     for number in range(2 * MOST_ATTEMPTS):
         memory = memory.record(attempt(finished=NOW + timedelta(seconds=number)))

@@ -5,7 +5,7 @@ from pathlib import Path
 
 from tests.wdrip.nodes.etcd_machine import EtcdMachine
 from wdrip import names
-from wdrip.models.backup import BackupEntry, SnapshotFacts, Verdict
+from wdrip.models.backup.index import BackupEntry, SnapshotFacts, Verdict
 from wdrip.nodes import backup_operations as backups
 
 DATE = "20211002-1024"

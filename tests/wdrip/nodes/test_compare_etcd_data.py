@@ -9,14 +9,14 @@ from tests.wdrip.nodes.etcd_machine import EtcdMachine
 from wdrip import names
 from wdrip.nodes.etcd_operations import compare_etcd_data
 from wdrip.nodes.etcd_report import read_hashes
-from wdrip.planning.etcd_data import differing
+from wdrip.planning.etcd.consistency import differing
 from wdrip.security.bundle import SecretsBundle
 
 # It needs the software package.
 pytestmark = pytest.mark.machines
 
 
-def test_c6_other_data_has_another_hash(
+def test_other_data_has_another_hash(
     tmp_path_factory: pytest.TempPathFactory, programs: Path, bundle: SecretsBundle
 ) -> None:
     with ExitStack() as stack:

@@ -55,19 +55,19 @@ def test_a_sound_one_passes(sandbox: Sandbox) -> None:
         "echo 'runtime: failed to create new OS thread (have 5 already; errno=11)' >&2; exit 2",
     ],
 )
-def test_c3_what_the_machine_did_not_finish_is_no_verdict(sandbox: Sandbox, moment: str, fault: str) -> None:
+def test_what_the_machine_did_not_finish_is_no_verdict(sandbox: Sandbox, moment: str, fault: str) -> None:
     result = drilled(sandbox, **{moment: fault})
     assert result.code == ExitCode.MACHINE_FAILED, result.output
     assert "wdrip-result" not in result.output
 
 
-def test_c3_an_etcd_that_is_too_slow_is_no_verdict(sandbox: Sandbox) -> None:
+def test_an_etcd_that_is_too_slow_is_no_verdict(sandbox: Sandbox) -> None:
     result = drilled(sandbox, read="exit 1")
     assert result.code == ExitCode.NOT_IN_TIME, result.output
     assert "wdrip-result" not in result.output
 
 
-def test_c3_a_lease_that_ends_before_it_is_read_is_no_fault_of_the_backup(sandbox: Sandbox) -> None:
+def test_a_lease_that_ends_before_it_is_read_is_no_fault_of_the_backup(sandbox: Sandbox) -> None:
     """The API servers' own entries live for 15 s."""
     later = """[[ $* == *--rev=100* ]] || { echo '{"revision":101,"count":39}'; exit; }"""
     assert '"ok":true' in drilled(sandbox, read=later).output
@@ -86,7 +86,7 @@ def test_what_etcd_itself_refuses_is_bad(sandbox: Sandbox, moment: str, words: s
     assert f'{{"ok":false,"reason":"{words}"}}' in result.output, result.output
 
 
-def test_c3_a_large_one_has_more_time(sandbox: Sandbox) -> None:
+def test_a_large_one_has_more_time(sandbox: Sandbox) -> None:
     script = backups.verify_snapshot(entry("20211002-1024", size=8 * 1024**3), "file:///none").script
     function = script[script.index("start_seconds() {") :].partition("\n}")[0]
     assert sandbox.run(f"WDRIP_SIZE={8 * 1024**3}\n{function}\n}}\nstart_seconds").output == "978\n"

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from wdrip.models.members import EtcdMember, Health
+from wdrip.models.reconcile.members import EtcdMember, Health
 from wdrip.nodes.etcd_operations import added_member
 from wdrip.nodes.etcd_report import read_report
 
@@ -93,7 +93,7 @@ def test_a_member_that_names_an_error_is_unhealthy() -> None:
     assert member.health == Health.UNHEALTHY
 
 
-def test_a5_a_member_whose_database_is_full_still_votes() -> None:
+def test_a_member_whose_database_is_full_still_votes() -> None:
     errors = [f"memberID:{FIRST} alarm:NOSPACE "]
     (member,) = read([listed(FIRST, 77, "n1")], answer(77, FIRST, leader=FIRST, errors=errors))
     assert (member.health, member.full) == (Health.HEALTHY, True)

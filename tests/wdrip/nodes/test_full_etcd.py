@@ -39,7 +39,7 @@ def full(
         yield machine
 
 
-def test_a5_a_full_etcd_is_backed_up_and_the_restored_one_takes_writes(
+def test_a_full_etcd_is_backed_up_and_the_restored_one_takes_writes(
     full: EtcdMachine, tmp_path: Path, programs: Path, bundle: SecretsBundle
 ) -> None:
     result = full.launch(backups.take_snapshot(DATE, full.ip, "uid"))
@@ -56,7 +56,7 @@ def test_a5_a_full_etcd_is_backed_up_and_the_restored_one_takes_writes(
         fresh.etcdctl("put", "/registry/pods/new", "written again")
 
 
-def test_a5_defragmentation_lets_a_full_etcd_take_writes_again(full: EtcdMachine) -> None:
+def test_defragmentation_lets_a_full_etcd_take_writes_again(full: EtcdMachine) -> None:
     result = full.launch(defragment_etcd_member(full.ip))
     assert result.code == 0, result.output
     assert not is_full(full)

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.wdrip.nodes.sandbox import Sandbox
-from wdrip.models.refusal import find_refusal
+from wdrip.models.observation.refusal import find_refusal
 from wdrip.nodes.operations import NodeOperation, join_control_plane, join_worker
 
 BALANCER, OWN = "192.168.0.1", "192.168.0.77"

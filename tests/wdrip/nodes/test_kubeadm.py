@@ -15,8 +15,8 @@ from tests.wdrip.nodes.kubeadm_fields import (
 )
 from tests.world.guide import guide_config
 from wdrip.errors import InvalidInput
-from wdrip.models.cluster_config import Kubernetes
-from wdrip.models.node_pool import Taint
+from wdrip.models.api.node_pool import Taint
+from wdrip.models.config.cluster import Kubernetes
 from wdrip.nodes.kubeadm import (
     JoinInput,
     KubeadmInput,
@@ -164,7 +164,7 @@ def test_a_machine_gets_its_pools_kubelet_arguments_beside_the_derived_ones() ->
 
 
 @pytest.mark.parametrize("name", ["node-ip", "manifest-url", "pod-manifest-path", 'v" --x "', "v\nExecStart"])
-def test_e16_no_machine_gets_a_flag_that_pools_may_not_set(name: str) -> None:
+def test_no_machine_gets_a_flag_that_pools_may_not_set(name: str) -> None:
     node = replace(NODE, kubelet_arguments={name: "x"})
     with pytest.raises(InvalidInput, match="kubeletArguments"):
         init_config(replace(GIVEN, node=node))

@@ -61,27 +61,27 @@ _BORNE = [
 
 
 @pytest.mark.parametrize("name, text", _NOT_BORNE)
-def test_r2_each_construct_that_an_old_bash_does_not_support_is_found(name: str, text: str) -> None:
+def test_each_construct_that_an_old_bash_does_not_support_is_found(name: str, text: str) -> None:
     found = findings(text)
     assert [construct.name for _, construct in found] == [name]
     assert found[0][0] == text.count("\n") + 1
 
 
-def test_r2_every_construct_has_its_example() -> None:
+def test_every_construct_has_its_example() -> None:
     assert {name for name, _ in _NOT_BORNE} == {each.name for each in (*CONSTRUCTS, EMPTY_ARRAY)}
 
 
 @pytest.mark.parametrize("text", _BORNE)
-def test_r2_what_every_supported_bash_understands_is_let_be(text: str) -> None:
+def test_what_every_supported_bash_understands_is_let_be(text: str) -> None:
     assert findings(text) == []
 
 
 @pytest.mark.parametrize("script", _SCRIPTS, ids=lambda path: path.name)
-def test_r2_no_script_needs_more_than_bash_4_2(script: Path) -> None:
+def test_no_script_needs_more_than_bash_4_2(script: Path) -> None:
     assert findings(script.read_text(encoding="utf-8")) == []
 
 
-def test_r2_lint_looks_at_the_scripts_and_names_line_release_and_remedy(tmp_path: Path) -> None:
+def test_lint_looks_at_the_scripts_and_names_line_release_and_remedy(tmp_path: Path) -> None:
     assert "hack/old_bash.py wdrip/nodes/scripts/*/*.sh" in (_ROOT / "hack" / "lint.sh").read_text()
     bad = tmp_path / "bad.sh"
     bad.write_text("set -u\nwait -n\n")

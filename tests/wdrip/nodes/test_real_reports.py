@@ -16,13 +16,13 @@ from activities.machine.run_command import Glance
 from tests.wdrip.nodes.etcd_machine import EtcdMachine
 from tests.world.planes import config
 from wdrip import names
-from wdrip.models.decision import Wait
-from wdrip.models.members import Health
-from wdrip.models.memory import Memory
-from wdrip.models.observation import ClusterObservation, MachineState, Observed
+from wdrip.models.observation.cluster import ClusterObservation, MachineState, Observed
+from wdrip.models.reconcile.decision import Wait
+from wdrip.models.reconcile.members import Health
+from wdrip.models.reconcile.memory import Memory
 from wdrip.nodes import operations
 from wdrip.planning.decide import decide
-from wdrip.planning.symptoms import refreshed
+from wdrip.planning.healing.symptoms import refreshed
 from wdrip.planning.topology import instance_of
 from wdrip.security.bundle import SecretsBundle
 

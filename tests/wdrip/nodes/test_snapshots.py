@@ -12,7 +12,7 @@ from tests.wdrip.nodes.etcd_machine import LEADERS_LEASE, EtcdMachine
 from tests.wdrip.nodes.put_server import PutServer, put_server
 from tests.wdrip.nodes.sandbox import Result
 from tests.wdrip.nodes.snapshot_claims import DATE, NOW, entry, looked_at, served
-from wdrip.models.backup import BackupEntry, SnapshotFacts, Verdict, VerdictKind
+from wdrip.models.backup.index import BackupEntry, SnapshotFacts, Verdict, VerdictKind
 from wdrip.nodes import backup_operations as backups
 from wdrip.nodes.exit_codes import ExitCode
 from wdrip.nodes.operations import launch

@@ -79,7 +79,7 @@ def settings(path: Path) -> list[tuple[str, str, str]]:
 
 
 @pytest.mark.parametrize("unit", _UNITS, ids=lambda path: path.name)
-def test_r3_every_setting_is_known_to_the_oldest_systemd(unit: Path) -> None:
+def test_every_setting_is_known_to_the_oldest_systemd(unit: Path) -> None:
     asked_for = ONLY_WHERE_KNOWN.get(unit.name)
     too_new = [
         name for section, name, _ in settings(unit) if SINCE[section][name] > OLDEST and name != asked_for
@@ -88,7 +88,7 @@ def test_r3_every_setting_is_known_to_the_oldest_systemd(unit: Path) -> None:
 
 
 @pytest.mark.parametrize("unit", _UNITS, ids=lambda path: path.name)
-def test_r3_every_value_means_the_same_to_each_systemd(unit: Path) -> None:
+def test_every_value_means_the_same_to_each_systemd(unit: Path) -> None:
     other = [
         f"{name}={value}"
         for _, name, value in settings(unit)
@@ -97,7 +97,7 @@ def test_r3_every_value_means_the_same_to_each_systemd(unit: Path) -> None:
     assert other == []
 
 
-def test_r3_what_is_walked_is_all_that_is_written() -> None:
+def test_what_is_walked_is_all_that_is_written() -> None:
     """No script makes up a unit or drop-in of its own, and every file of units/ reaches a machine."""
     texts = {path.name: path.read_text(encoding="utf-8") for path in _SCRIPTS}
     assert [name for name, text in texts.items() if re.search(r"\[(Unit|Service|Install)\]", text)] == []
@@ -115,7 +115,7 @@ def test_r3_what_is_walked_is_all_that_is_written() -> None:
     assert [unit.name for unit in _UNITS if unit.read_text().replace("'", "'\"'\"'") not in sent] == []
 
 
-def test_r3_a_setting_of_later_releases_is_written_where_it_is_known() -> None:
+def test_a_setting_of_later_releases_is_written_where_it_is_known() -> None:
     script = (_NODES / "scripts" / "machine" / "install-package.sh").read_text(encoding="utf-8")
     asked = "".join(
         f"    if [[ -n $(systemctl show --property={name} containerd) ]]; then\n        write_file "
@@ -125,7 +125,7 @@ def test_r3_a_setting_of_later_releases_is_written_where_it_is_known() -> None:
 
 
 @pytest.mark.parametrize("script", _SCRIPTS, ids=lambda path: path.name)
-def test_r3_no_command_has_an_option_of_later_releases(script: Path) -> None:
+def test_no_command_has_an_option_of_later_releases(script: Path) -> None:
     text = script.read_text(encoding="utf-8").replace("\\\n", " ")
     found = [
         (command, option)

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from wdrip.models.optional_addon import OPTIONAL_ADDONS
+from wdrip.models.config.optional_addon import OPTIONAL_ADDONS
 from wdrip.models.package import AddonManifest
 from wdrip.package import addons
 from wdrip.package.addons import BuiltAddon, build_addon

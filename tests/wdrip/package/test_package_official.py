@@ -74,7 +74,7 @@ def test_a_version_that_was_never_released_is_refused(tmp_path: Path, downloads:
         OfficialSite(tmp_path, quiet, downloads.open).unreachable("1.37.9", "amd64")
 
 
-def test_r9_a_mirror_serves_every_file_below_the_names_of_the_projects_hosts(
+def test_a_mirror_serves_every_file_below_the_names_of_the_projects_hosts(
     tmp_path: Path, downloads: Downloads
 ) -> None:
     downloads.files = {

@@ -54,7 +54,7 @@ def test_official_downloads_come_first_when_they_can_be_reached(packages: Packag
 
 
 @pytest.mark.parametrize("version", ["1.34.4", "1.35.4", "1.36.3", "1.37.3"])
-def test_r9_without_official_downloads_the_same_version_is_built_from_modules_and_said_to_be(
+def test_without_official_downloads_the_same_version_is_built_from_modules_and_said_to_be(
     offline: Packages, version: str
 ) -> None:
     with pytest.raises(TakenError, match=f"^modules {version}$"):
@@ -70,7 +70,7 @@ def test_without_official_downloads_1_20_2_is_built_from_the_distribution(offlin
     assert offline.said[1] == "not from modules: no Kubernetes 1.20.2; there are 1.34, 1.35, 1.36, 1.37"
 
 
-def test_r9_a_version_that_no_source_has_is_refused_naming_what_each_has(offline: Packages) -> None:
+def test_a_version_that_no_source_has_is_refused_naming_what_each_has(offline: Packages) -> None:
     with pytest.raises(InvalidInput) as refused:
         offline.take("1.20.4")
     message = str(refused.value)

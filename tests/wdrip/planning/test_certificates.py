@@ -6,11 +6,11 @@ import pytest
 
 from tests.world.planes import config
 from tests.world.planned import PlannedCluster
-from wdrip.models.decision import Act, Settled
-from wdrip.models.members import Health
-from wdrip.models.memory import Attempt, CertificateEnd, Outcome
-from wdrip.models.observation import Observed
-from wdrip.models.step_kind import StepKind
+from wdrip.models.observation.cluster import Observed
+from wdrip.models.reconcile.decision import Act, Settled
+from wdrip.models.reconcile.members import Health
+from wdrip.models.reconcile.memory import Attempt, CertificateEnd, Outcome
+from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.certificates import certificates_to_read, end_in_words, is_ending
 from wdrip.planning.decide import decide
 
@@ -40,7 +40,7 @@ def decided(cluster: PlannedCluster, *days: float, api: Health | None = None) ->
 
 
 @pytest.mark.parametrize("masters", [1, 3])
-def test_d1_a_month_before_their_end_they_are_renewed_the_first_to_end_first(masters: int) -> None:
+def test_a_month_before_their_end_they_are_renewed_the_first_to_end_first(masters: int) -> None:
     cluster = PlannedCluster.of(masters)
     assert decided(cluster, *[31] * masters) == Settled()
     found = decided(cluster, *[300] * (masters - 1), 29)
@@ -89,7 +89,7 @@ def test_no_api_server_restarts_while_no_other_serves() -> None:
     assert not isinstance(found, Act) or found.step is not StepKind.RENEW_CERTIFICATES
 
 
-def test_d1_ended_ones_are_renewed_before_any_other_remedy() -> None:
+def test_ended_ones_are_renewed_before_any_other_remedy() -> None:
     """wdrip does not trust such an API server: it looks as if it were away."""
     cluster = PlannedCluster.of(3)
     found = decided(cluster, 1, -1, -2, api=Health.UNHEALTHY)

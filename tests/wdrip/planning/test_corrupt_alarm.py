@@ -5,12 +5,12 @@ import pytest
 from tests.world.planes import config, plane
 from tests.world.planned import PlannedCluster
 from wdrip.errors import PermanentError
-from wdrip.models.decision import Act, Wait
-from wdrip.models.members import Health
-from wdrip.models.observation import ClusterObservation, Observed
+from wdrip.models.observation.cluster import ClusterObservation, Observed
+from wdrip.models.reconcile.decision import Act, Wait
+from wdrip.models.reconcile.members import Health
 from wdrip.planning.backup.source import surviving_source
 from wdrip.planning.decide import decide
-from wdrip.planning.symptoms import refreshed
+from wdrip.planning.healing.symptoms import refreshed
 
 
 class Alarmed(PlannedCluster):

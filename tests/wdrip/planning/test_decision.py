@@ -5,7 +5,16 @@ from datetime import UTC, datetime
 import pytest
 from pydantic import TypeAdapter
 
-from wdrip.models.decision import Act, Decision, QuorumLost, Settled, StepKind, Target, Wait, first_of
+from wdrip.models.reconcile.decision import (
+    Act,
+    Decision,
+    QuorumLost,
+    Settled,
+    StepKind,
+    Target,
+    Wait,
+    first_of,
+)
 
 ACT = Act(step=StepKind.REBOOT, target=Target(instance_id="i-1"), reason="it is ill")
 OTHER = Act(step=StepKind.DRAIN, reason="another")

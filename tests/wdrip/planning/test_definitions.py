@@ -10,17 +10,17 @@ from hypothesis import strategies as st
 from tests.wdrip.planning.pools.test_scale import DEFINED, a_pool, machine, seen
 from tests.wdrip.planning.workloads import NOW
 from tests.world.planes import plane
-from wdrip.models.decision import Act, Decision, Settled, Wait
-from wdrip.models.kept_objects import KeptObject, KeptObjects
-from wdrip.models.members import Health
-from wdrip.models.memory import Memory
-from wdrip.models.observation import ClusterObservation, Definition, NodePoolState
-from wdrip.models.resources import MASTER_SETS_DEFINITION, NODE_POOLS_DEFINITION
-from wdrip.models.step_kind import StepKind
-from wdrip.models.workload import PoolOutlook
-from wdrip.planning.definitions import plan_definitions
+from wdrip.models.api.resources import MASTER_SETS_DEFINITION, NODE_POOLS_DEFINITION
+from wdrip.models.api.stored_objects import KeptObject, KeptObjects
+from wdrip.models.observation.cluster import ClusterObservation, Definition, NodePoolState
+from wdrip.models.observation.workload import PoolOutlook
+from wdrip.models.reconcile.decision import Act, Decision, Settled, Wait
+from wdrip.models.reconcile.members import Health
+from wdrip.models.reconcile.memory import Memory
+from wdrip.models.reconcile.step_kind import StepKind
+from wdrip.planning.crds import plan_definitions
+from wdrip.planning.healing.symptoms import refreshed
 from wdrip.planning.pools.scale import plan_pool, plan_pools, still_to_go
-from wdrip.planning.symptoms import refreshed
 
 WELL_MASTERS, WELL_POOLS = DEFINED
 POOLS_ENDING = WELL_POOLS.model_copy(update={"terminating": True})
@@ -46,7 +46,7 @@ def plan(
     return plan_definitions(plane(observation, refreshed(before or Memory(), observation)), kept)
 
 
-def test_e14_nothing_is_done_while_both_are_well() -> None:
+def test_nothing_is_done_while_both_are_well() -> None:
     assert plan(look(*DEFINED)) == Settled()
     assert plan(look(*DEFINED), kept=None) == Settled()
 
@@ -55,7 +55,7 @@ def test_e14_nothing_is_done_while_both_are_well() -> None:
     "definitions",
     [(WELL_MASTERS, POOLS_ENDING), (MASTERS_ENDING, WELL_POOLS), (MASTERS_ENDING, POOLS_ENDING)],
 )
-def test_e14_a_definition_that_is_being_deleted_is_made_again_at_once(
+def test_a_definition_that_is_being_deleted_is_made_again_at_once(
     definitions: tuple[Definition, ...],
 ) -> None:
     decision = plan(look(*definitions))
@@ -65,7 +65,7 @@ def test_e14_a_definition_that_is_being_deleted_is_made_again_at_once(
         assert (f"{each.name} is being deleted" in decision.reason) == each.terminating
 
 
-def test_e14_a_definition_that_is_not_there_is_looked_for_twice() -> None:
+def test_a_definition_that_is_not_there_is_looked_for_twice() -> None:
     first = look(MASTERS_GONE, POOLS_GONE)
     held = plan(first)
     assert isinstance(held, Wait)
@@ -79,19 +79,19 @@ def test_e14_a_definition_that_is_not_there_is_looked_for_twice() -> None:
     assert isinstance(plan(later, before=memory), Wait)
 
 
-def test_e14_what_would_be_lost_with_the_definition_is_kept_first() -> None:
+def test_what_would_be_lost_with_the_definition_is_kept_first() -> None:
     held = plan(look(WELL_MASTERS, POOLS_ENDING), kept=None)
     assert isinstance(held, Wait)
     assert "no copy" in held.reason
 
 
-def test_e14_nothing_is_concluded_from_what_was_not_read() -> None:
+def test_nothing_is_concluded_from_what_was_not_read() -> None:
     blind = look(*DEFINED).model_copy(update={"definitions": None})
     assert plan(blind) == Settled()
     assert plan(look(WELL_MASTERS, POOLS_GONE, api=Health.UNKNOWN)) == Settled()
 
 
-def test_e14_a_definition_made_again_by_somebody_gets_its_objects() -> None:
+def test_a_definition_made_again_by_somebody_gets_its_objects() -> None:
     other = WELL_POOLS.model_copy(update={"uid": "3"})
     decision = plan(look(WELL_MASTERS, other))
     assert isinstance(decision, Act)
@@ -116,7 +116,7 @@ def pools(observation: ClusterObservation) -> Decision:
     definition=st.sampled_from([POOLS_ENDING, POOLS_GONE]),
     minutes=st.floats(0, 60),
 )
-def test_e14_no_machine_goes_or_comes_while_the_definition_is_not_well(
+def test_no_machine_goes_or_comes_while_the_definition_is_not_well(
     deleting: bool, desired: int, machines: int, listed: bool, definition: Definition, minutes: float
 ) -> None:
     there = [machine(number, minutes=minutes) for number in range(machines)]
@@ -129,14 +129,14 @@ def test_e14_no_machine_goes_or_comes_while_the_definition_is_not_well(
     assert still_to_go(plane(observation), "a", [each.instance_id for each in there]) == ()
 
 
-def test_e14_a_deletion_of_which_the_cause_is_unknown_is_no_consent() -> None:
+def test_a_deletion_of_which_the_cause_is_unknown_is_no_consent() -> None:
     observation = seen([a_pool(0, deleting=True)], [machine(1)], definitions=None)
     assert isinstance(pools(observation), Wait)
     assert still_to_go(plane(observation), "a", ["i-1"]) == ()
 
 
 @pytest.mark.parametrize("masters", [WELL_MASTERS, MASTERS_ENDING, MASTERS_GONE])
-def test_e14_the_deletion_of_an_object_whose_definition_is_well_is_consent(masters: Definition) -> None:
+def test_the_deletion_of_an_object_whose_definition_is_well_is_consent(masters: Definition) -> None:
     observation = seen([a_pool(1, deleting=True)], [machine(1)], definitions=(masters, WELL_POOLS))
     decision = pools(observation)
     assert isinstance(decision, Act)
@@ -156,7 +156,7 @@ def ended(minutes: float, desired: int = 1) -> NodePoolState:
 
 
 @given(minutes=st.floats(5, 600), desired=st.integers(0, 3), machines=st.integers(0, 3))
-def test_e14_a_deletion_that_is_older_than_the_definition_is_nobodys(
+def test_a_deletion_that_is_older_than_the_definition_is_nobodys(
     minutes: float, desired: int, machines: int
 ) -> None:
     there = [machine(number) for number in range(machines)]
@@ -179,7 +179,7 @@ def test_e14_a_deletion_that_is_older_than_the_definition_is_nobodys(
     assert "no copy" in held.reason
 
 
-def test_e14_a_deletion_under_the_definition_that_is_there_is_consent() -> None:
+def test_a_deletion_under_the_definition_that_is_there_is_consent() -> None:
     observation = seen([ended(4)], [machine(1)], definitions=(WELL_MASTERS, LATER))
     decision = pools(observation)
     assert isinstance(decision, Act)

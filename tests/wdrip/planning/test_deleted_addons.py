@@ -2,12 +2,12 @@
 
 from tests.world.planes import config
 from tests.world.planned import PlannedCluster
-from wdrip.models.decision import Settled
-from wdrip.models.memory import Memory
-from wdrip.models.observation import ClusterObservation
+from wdrip.models.observation.cluster import ClusterObservation
+from wdrip.models.reconcile.decision import Settled
+from wdrip.models.reconcile.memory import Memory
 from wdrip.planning.control_plane import ControlPlane
+from wdrip.planning.healing.symptoms import refreshed
 from wdrip.planning.masters.status import ADDONS_PRESENT, masters_status
-from wdrip.planning.symptoms import refreshed
 
 PROXY, DNS = "DaemonSet kube-proxy", "Deployment coredns"
 

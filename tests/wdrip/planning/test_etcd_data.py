@@ -6,12 +6,12 @@ import pytest
 
 from tests.world.planes import plane
 from tests.world.planned import PlannedCluster
-from wdrip.models.decision import Act
-from wdrip.models.members import DataHash, Health
+from wdrip.models.reconcile.decision import Act
+from wdrip.models.reconcile.members import DataHash, Health
 from wdrip.planning.backup.source import backup_source
-from wdrip.planning.etcd_data import COMPARE_EVERY, difference_in_words, differing, needs_comparison
+from wdrip.planning.etcd.consistency import COMPARE_EVERY, difference_in_words, differing, needs_comparison
+from wdrip.planning.healing.symptoms import UNREADY, refreshed, symptom
 from wdrip.planning.masters.scale import plan_masters
-from wdrip.planning.symptoms import UNREADY, refreshed, symptom
 
 
 @pytest.mark.parametrize(
@@ -27,11 +27,11 @@ from wdrip.planning.symptoms import UNREADY, refreshed, symptom
         ({"a": (1, 7), "b": (2, 8), "c": (1, 7)}, ""),
     ],
 )
-def test_c6_the_majority_has_the_right_data(hashes: dict[str, tuple[int, int]], different: str) -> None:
+def test_the_majority_has_the_right_data(hashes: dict[str, tuple[int, int]], different: str) -> None:
     assert differing({key: DataHash(*each) for key, each in hashes.items()}) == frozenset(different)
 
 
-def test_c6_members_are_compared_now_and_then_while_all_is_well() -> None:
+def test_members_are_compared_now_and_then_while_all_is_well() -> None:
     cluster = PlannedCluster.of(3)
     seen = cluster.look()
     members = seen.members or ()
@@ -49,7 +49,7 @@ def test_c6_members_are_compared_now_and_then_while_all_is_well() -> None:
     assert (later.different_members, later.data_compared) == ((members[0].id,), memory.data_compared)
 
 
-def test_c6_a_member_with_other_data_is_named_gives_no_backup_and_leaves_first() -> None:
+def test_a_member_with_other_data_is_named_gives_no_backup_and_leaves_first() -> None:
     cluster = PlannedCluster.of(3, target=1)
     seen = cluster.look()
     members = seen.members or ()
@@ -65,7 +65,7 @@ def test_c6_a_member_with_other_data_is_named_gives_no_backup_and_leaves_first()
     assert wrong.name.endswith(min(set(seen.backends or ()) - set(act.target.instance_ids)))
 
 
-def test_c6_the_member_that_a_person_kept_of_two_is_not_called_the_wrong_one() -> None:
+def test_the_member_that_a_person_kept_of_two_is_not_called_the_wrong_one() -> None:
     cluster = PlannedCluster.of(2)
     seen = cluster.look()
     right, wrong = seen.members or ()
@@ -78,7 +78,7 @@ def test_c6_the_member_that_a_person_kept_of_two_is_not_called_the_wrong_one() -
     assert needs_comparison(memory, members, seen.at)
 
 
-def test_c6_a_member_that_was_down_is_compared_when_it_is_back() -> None:
+def test_a_member_that_was_down_is_compared_when_it_is_back() -> None:
     """Six hours later, every backup that is kept might be of its data."""
     cluster = PlannedCluster.of(3)
     seen = cluster.look()
@@ -89,12 +89,12 @@ def test_c6_a_member_that_was_down_is_compared_when_it_is_back() -> None:
     assert needs_comparison(memory, members, seen.at)
 
 
-def test_c6_without_a_majority_the_backup_is_the_leaders() -> None:
+def test_without_a_majority_the_backup_is_the_leaders() -> None:
     members = PlannedCluster.of(2).look().members or ()
     assert backup_source(members, [each.id for each in members]).leader
 
 
-def test_c6_only_the_latest_results_are_remembered() -> None:
+def test_only_the_latest_results_are_remembered() -> None:
     cluster = PlannedCluster.of(3)
     seen, memory = cluster.look(), cluster.memory
     for _ in range(20):

@@ -10,15 +10,15 @@ from tests.world.cluster import SimulatedCluster
 from tests.world.machines import Host, Node
 from tests.world.planes import plane, record
 from wdrip import names
-from wdrip.models.cluster import MachineRecord
-from wdrip.models.decision import Act, Decision, StepKind, Wait
-from wdrip.models.memory import Attempt, Memory, Outcome, pool_group
-from wdrip.models.observation import Observed, Sight
-from wdrip.planning.brakes import BELIEVED_AFTER
+from wdrip.models.cluster.record import MachineRecord
+from wdrip.models.observation.cluster import Observed, Sight
+from wdrip.models.reconcile.decision import Act, Decision, StepKind, Wait
+from wdrip.models.reconcile.memory import Attempt, Memory, Outcome, pool_group
 from wdrip.planning.decide import decide
 from wdrip.planning.evidence import RETAG_AFTER, LookUp, Sightings
+from wdrip.planning.healing.circuit_breakers import BELIEVED_AFTER
+from wdrip.planning.healing.symptoms import of_workers, refreshed
 from wdrip.planning.pools.scale import plan_pools
-from wdrip.planning.symptoms import of_workers, refreshed
 
 LOOK_EVERY = timedelta(seconds=20)
 ZONE = "cn-hangzhou-k"
@@ -165,7 +165,7 @@ def test_a_machine_that_ecs_shows_without_its_address_keeps_its_node_and_its_mem
         (silence, "MachinesUnclear", "failed: Throttling: DescribeInstances was refused"),
     ],
 )
-def test_a3_what_ecs_does_not_show_for_minutes_is_neither_replaced_nor_deleted(
+def test_what_ecs_does_not_show_for_minutes_is_neither_replaced_nor_deleted(
     lie: Callable[[History], None], condition: str, words: str
 ) -> None:
     history = History()
@@ -183,7 +183,7 @@ def test_a3_what_ecs_does_not_show_for_minutes_is_neither_replaced_nor_deleted(
     assert history.acts() == []
 
 
-def test_a3_nobody_leaves_and_no_pool_shrinks_while_tags_are_missing() -> None:
+def test_nobody_leaves_and_no_pool_shrinks_while_tags_are_missing() -> None:
     history = History()
     history.cluster.untag([*history.masters[1:], *history.workers[1:]])
     history.cluster.scale(1)
@@ -202,7 +202,7 @@ def test_a3_nobody_leaves_and_no_pool_shrinks_while_tags_are_missing() -> None:
     assert held(history.look()).condition == "TagsMissing"
 
 
-def test_a3_an_ill_master_without_tags_is_neither_drained_nor_rebooted() -> None:
+def test_an_ill_master_without_tags_is_neither_drained_nor_rebooted() -> None:
     history = History()
     ill, *others = history.masters
     history.cluster.set_backends(tuple(others))
@@ -214,7 +214,7 @@ def test_a3_an_ill_master_without_tags_is_neither_drained_nor_rebooted() -> None
     assert {each.step for each in history.acts()} == {StepKind.RESTART_SERVICES}
 
 
-def test_a3_tags_that_do_not_come_back_are_given_back() -> None:
+def test_tags_that_do_not_come_back_are_given_back() -> None:
     history = History()
     history.cluster.untag([*history.masters[:2], *history.workers])
     history.watch(RETAG_AFTER - LOOK_EVERY)
@@ -233,7 +233,7 @@ def test_a3_tags_that_do_not_come_back_are_given_back() -> None:
     assert held(history.look()).condition == "TagsMissing"
 
 
-def test_a3_a_machine_that_is_gone_is_replaced() -> None:
+def test_a_machine_that_is_gone_is_replaced() -> None:
     history = History()
     history.dead(history.workers[:2])
     assert held(history.look()).until is not None
@@ -253,7 +253,7 @@ def test_a3_a_machine_that_is_gone_is_replaced() -> None:
 
 
 @pytest.mark.parametrize("joined", [True, False])
-def test_a3_voters_whose_machines_go_at_once_stay_for_ten_minutes(joined: bool) -> None:
+def test_voters_whose_machines_go_at_once_stay_for_ten_minutes(joined: bool) -> None:
     """Their members answer, and the quorum holds: so no machine has died."""
     history = History()
     cluster = history.cluster
@@ -274,7 +274,7 @@ def test_a3_voters_whose_machines_go_at_once_stay_for_ten_minutes(joined: bool) 
     assert "a backup comes before removing etcd member" in act.reason
 
 
-def test_a3_many_machines_that_go_at_once_are_believed_gone_after_ten_minutes() -> None:
+def test_many_machines_that_go_at_once_are_believed_gone_after_ten_minutes() -> None:
     history = History()
     history.dead(history.workers[:3])
     hold = held(history.watch(BELIEVED_AFTER - LOOK_EVERY))
@@ -286,7 +286,7 @@ def test_a3_many_machines_that_go_at_once_are_believed_gone_after_ten_minutes() 
 
 
 @pytest.mark.parametrize("lost", [1, 4])
-def test_a3_machines_that_come_back_without_their_nodes_register_again(lost: int) -> None:
+def test_machines_that_come_back_without_their_nodes_register_again(lost: int) -> None:
     """All sources lied for long enough: the Nodes are deleted. That makes no failed launches of machines."""
     history = History()
     cluster, ids = history.cluster, history.workers[:lost]
@@ -308,9 +308,7 @@ def test_a3_machines_that_come_back_without_their_nodes_register_again(lost: int
 
 
 @pytest.mark.parametrize(("had_nodes", "condition"), [(False, ""), (True, "Brake")])
-def test_a3_only_launches_that_never_joined_are_replaced_past_the_brake(
-    had_nodes: bool, condition: str
-) -> None:
+def test_only_launches_that_never_joined_are_replaced_past_the_brake(had_nodes: bool, condition: str) -> None:
     history = History()
     history.cluster.apply_pool("a", 12)
     late = [history.worker(f"late{number}", ready=False) for number in range(6)]
@@ -348,7 +346,7 @@ def restarted_then_braked(history: History) -> None:
     assert {each.step for each in history.acts()} == {StepKind.RESTART_SERVICES}
 
 
-def test_a3_workers_older_than_the_memory_had_their_nodes() -> None:
+def test_workers_older_than_the_memory_had_their_nodes() -> None:
     """An adopted cluster, or one whose first look comes after a recovery."""
     history = History()
     history.cluster.advance(timedelta(days=1))
@@ -357,7 +355,7 @@ def test_a3_workers_older_than_the_memory_had_their_nodes() -> None:
     restarted_then_braked(history)
 
 
-def test_a3_a_recovery_in_place_remembers_that_young_workers_had_their_nodes() -> None:
+def test_a_recovery_in_place_remembers_that_young_workers_had_their_nodes() -> None:
     history = History()
     history.cluster.apply_pool("a", 12)
     for number in range(6):
@@ -369,7 +367,7 @@ def test_a3_a_recovery_in_place_remembers_that_young_workers_had_their_nodes() -
     restarted_then_braked(history)
 
 
-def test_a3_what_a_recovery_keeps_of_workers_is_of_those_that_are_there() -> None:
+def test_what_a_recovery_keeps_of_workers_is_of_those_that_are_there() -> None:
     history = History()
     launched = history.worker("launched", ready=False).id
     history.cluster.nodes.pop(history.cluster.hosts[launched].node_name)
@@ -383,7 +381,7 @@ def test_a3_what_a_recovery_keeps_of_workers_is_of_those_that_are_there() -> Non
     assert here.attempts == ()
 
 
-def test_a3_a_launch_that_this_memory_knows_is_no_worker_older_than_it() -> None:
+def test_a_launch_that_this_memory_knows_is_no_worker_older_than_it() -> None:
     history = History()
     history.memory = Memory()
     for each in history.workers:
@@ -394,7 +392,7 @@ def test_a3_a_launch_that_this_memory_knows_is_no_worker_older_than_it() -> None
     assert (act.step, set(act.target.instance_ids)) == (StepKind.SHRINK_POOL, set(history.workers))
 
 
-def test_a3_a_learner_whose_machine_is_not_listed_yet_is_not_removed() -> None:
+def test_a_learner_whose_machine_is_not_listed_yet_is_not_removed() -> None:
     """An unstarted member has no name: the memory knows whose address it is."""
     history = History()
     cluster = history.cluster
@@ -410,7 +408,7 @@ def test_a3_a_learner_whose_machine_is_not_listed_yet_is_not_removed() -> None:
     assert history.acts() == []
 
 
-def test_a3_a_launched_machine_that_is_not_listed_yet_needs_no_other() -> None:
+def test_a_launched_machine_that_is_not_listed_yet_needs_no_other() -> None:
     history = History()
     history.cluster.apply_pool("a", 7)
     host = history.cluster.add_host("young", ZONE, names.ROLE_WORKER, "a")
@@ -419,7 +417,7 @@ def test_a3_a_launched_machine_that_is_not_listed_yet_needs_no_other() -> None:
     assert held(history.look()).condition == "TagsMissing"
 
 
-def test_a3_another_clusters_machine_is_gone_from_this_one() -> None:
+def test_another_clusters_machine_is_gone_from_this_one() -> None:
     history = History()
     observed: Observed = history.cluster.observed(history.record, history.memory)
     first, *others = [each for each in observed.observation.machines if each.node_pool]
@@ -441,7 +439,7 @@ def test_a3_another_clusters_machine_is_gone_from_this_one() -> None:
     assert [each.sight for each in lagging if each.instance_id == first.instance_id] == [Sight.LISTED]
 
 
-def test_a3_what_is_remembered_of_machines_is_bounded_and_ends_after_a_day() -> None:
+def test_what_is_remembered_of_machines_is_bounded_and_ends_after_a_day() -> None:
     history = History()
     workers = history.workers
     history.dead(workers)
@@ -459,7 +457,7 @@ def test_a3_what_is_remembered_of_machines_is_bounded_and_ends_after_a_day() -> 
     assert Memory.model_validate({**stored, "later": 1}) == history.memory
 
 
-def test_a8_a_stack_whose_update_ended_halfway_is_updated_again() -> None:
+def test_a_stack_whose_update_ended_halfway_is_updated_again() -> None:
     history = History()
     history.cluster.stack_failed = "ROLLBACK_FAILED"
     act = history.look()

@@ -6,10 +6,10 @@ from datetime import UTC, datetime
 import pytest
 
 from tests.world.guide import guide_config
-from wdrip.models.cluster import ClusterRecord, Phase, Versions
-from wdrip.models.kept_objects import KeptObject, KeptObjects
+from wdrip.models.api.stored_objects import KeptObject, KeptObjects
+from wdrip.models.cluster.record import ClusterRecord, Phase, Versions
 from wdrip.models.keys import KeyIndex
-from wdrip.planning.features import SUPPORTED, StoredCluster, obstacle
+from wdrip.planning.rollout.features import SUPPORTED, StoredCluster, obstacle
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 FIXED = {"infra": {"desiredCapacity": 0}}

@@ -12,13 +12,13 @@ from tests.world.machines import ZONES, Host, Node
 from tests.world.planes import plane
 from tests.world.planned import PlannedCluster
 from wdrip import names
-from wdrip.models.decision import Act, QuorumLost, Settled, StepKind, Wait
-from wdrip.models.members import Health
-from wdrip.models.memory import MASTERS, Attempt, Memory, Outcome
+from wdrip.models.reconcile.decision import Act, QuorumLost, Settled, StepKind, Wait
+from wdrip.models.reconcile.members import Health
+from wdrip.models.reconcile.memory import MASTERS, Attempt, Memory, Outcome
 from wdrip.planning.decide import plan_healing
-from wdrip.planning.quorum import ChangeKind
-from wdrip.planning.remedies import ILL_AFTER, PATIENCE, REMEDIES, next_remedy
-from wdrip.planning.symptoms import refreshed
+from wdrip.planning.etcd.quorum import ChangeKind
+from wdrip.planning.healing.remediation import ILL_AFTER, PATIENCE, REMEDIES, next_remedy
+from wdrip.planning.healing.symptoms import refreshed
 
 ORDER = [StepKind.RESTART_SERVICES, StepKind.REBOOT, StepKind.REPLACE_SYSTEM_DISK, StepKind.DELETE_MACHINE]
 """Of the remedies."""
@@ -192,7 +192,7 @@ def test_a_worker_that_does_not_start_is_deleted() -> None:
     assert machine.id not in cluster.hosts
 
 
-def test_e1_workers_that_no_zone_can_start_are_not_deleted() -> None:
+def test_workers_that_no_zone_can_start_are_not_deleted() -> None:
     cluster, machines = pool_of(5)
     for each in machines[:3]:
         each.status = "Stopped"
@@ -347,7 +347,7 @@ def test_no_master_is_taken_away_on_the_vote_of_one_that_reboots_in_a_loop() -> 
     assert may_pause(third)
 
 
-def test_a3_masters_that_are_unready_at_once_keep_their_machines_while_etcd_is_healthy() -> None:
+def test_masters_that_are_unready_at_once_keep_their_machines_while_etcd_is_healthy() -> None:
     cluster = PlannedCluster.of(3)
     old = {each.id for each in cluster.masters()}
     for each in cluster.masters():
@@ -362,7 +362,7 @@ def test_a3_masters_that_are_unready_at_once_keep_their_machines_while_etcd_is_h
     assert {each.id for each in cluster.masters()} == old
 
 
-def test_a3_masters_that_are_unready_at_once_are_rebooted_one_after_the_other_while_that_helps() -> None:
+def test_masters_that_are_unready_at_once_are_rebooted_one_after_the_other_while_that_helps() -> None:
     cluster = PlannedCluster.of(3)
     for each in cluster.masters()[:2]:
         each.fault, each.etcd_hit = StepKind.REBOOT, False

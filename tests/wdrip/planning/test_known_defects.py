@@ -12,7 +12,7 @@ import pytest
 from tests.wdrip.planning.masters.test_scale import settled
 from tests.world.machines import ZONES, Host
 from tests.world.planned import PlannedCluster
-from wdrip.models.decision import StepKind
+from wdrip.models.reconcile.decision import StepKind
 
 
 @dataclass(frozen=True)

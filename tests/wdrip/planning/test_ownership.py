@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 import pytest
 
 from wdrip.errors import InvalidInput
-from wdrip.models.owner import Owner
+from wdrip.models.cluster.owner import Owner
 from wdrip.planning.ownership import epoch_to_take
 
 HERE, THERE = "default at temporal.test:7233", "default at other.test:7233"

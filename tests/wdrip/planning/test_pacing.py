@@ -7,12 +7,12 @@ import pytest
 
 from tests.world.planes import config, plane
 from tests.world.planned import RECORD, PlannedCluster
-from wdrip.models.decision import NOT_SEEN_YET, Act, StepKind, Target, Wait
-from wdrip.models.memory import Attempt, Memory, Outcome
-from wdrip.models.observation import ApiRead
+from wdrip.models.observation.cluster import ApiRead
+from wdrip.models.reconcile.decision import NOT_SEEN_YET, Act, StepKind, Target, Wait
+from wdrip.models.reconcile.memory import Attempt, Memory, Outcome
 from wdrip.planning.decide import decide, plan_healing
+from wdrip.planning.healing.symptoms import refreshed
 from wdrip.planning.pacing import MAX_PAUSE, MAX_REPEATS, Pacer, after_step, without_finished
-from wdrip.planning.symptoms import refreshed
 
 DOWN = 'cannot delete node a: failed calling webhook "guard": context deadline exceeded'
 HOUR = timedelta(hours=1)

@@ -7,10 +7,10 @@ import pytest
 from tests.world.machines import Host
 from tests.world.planes import plane
 from tests.world.planned import PlannedCluster
-from wdrip.models.decision import Act, StepKind, Target
+from wdrip.models.reconcile.decision import Act, StepKind, Target
+from wdrip.planning.healing.remediation import ILL_AFTER, SEEN_TWICE
+from wdrip.planning.healing.symptoms import refreshed
 from wdrip.planning.preemption import preempts
-from wdrip.planning.remedies import ILL_AFTER, SEEN_TWICE
-from wdrip.planning.symptoms import refreshed
 
 OF_MASTERS = [
     StepKind.LAUNCH_MASTER,

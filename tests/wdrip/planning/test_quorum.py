@@ -4,8 +4,8 @@ from itertools import combinations_with_replacement
 
 import pytest
 
-from wdrip.models.members import EtcdMember, Health
-from wdrip.planning.quorum import (
+from wdrip.models.reconcile.members import EtcdMember, Health
+from wdrip.planning.etcd.quorum import (
     Change,
     ChangeKind,
     has_quorum,

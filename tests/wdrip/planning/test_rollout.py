@@ -6,7 +6,7 @@ import pytest
 
 from wdrip.errors import InvalidInput
 from wdrip.models.deployment import Deployment, LiveWorker, OpenWorkflow, Version, VersionState
-from wdrip.planning.rollout import (
+from wdrip.planning.rollout.plan import (
     advice,
     arrival,
     is_settled,

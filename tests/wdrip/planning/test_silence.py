@@ -12,15 +12,15 @@ from tests.wdrip.planning.test_healing import remedies
 from tests.world.machines import ZONES
 from tests.world.planes import plane
 from tests.world.planned import PlannedCluster
-from wdrip.models.decision import Act, QuorumLost, Settled, StepKind, Wait
-from wdrip.models.members import Health
-from wdrip.models.memory import Attempt, Memory, Outcome
-from wdrip.models.observation import UNKNOWN_STATUS, ClusterObservation
-from wdrip.models.quorum_loss import QuorumLossPolicy
-from wdrip.models.recovery import RecoveryPlan
+from wdrip.models.config.quorum_loss import QuorumLossPolicy
+from wdrip.models.observation.cluster import UNKNOWN_STATUS, ClusterObservation
+from wdrip.models.reconcile.decision import Act, QuorumLost, Settled, StepKind, Wait
+from wdrip.models.reconcile.members import Health
+from wdrip.models.reconcile.memory import Attempt, Memory, Outcome
+from wdrip.models.recovery.plan import RecoveryPlan
+from wdrip.planning.healing.symptoms import refreshed
 from wdrip.planning.masters.outage import COMMANDS_REFUSED, plan_control_plane
 from wdrip.planning.recovery.consent import Consent, consent
-from wdrip.planning.symptoms import refreshed
 
 Decision = Act | Wait | Settled | QuorumLost
 
@@ -62,7 +62,7 @@ def plan() -> RecoveryPlan:
 # One master.
 
 
-def test_a1_a_hung_only_master_is_restarted_then_rebooted_and_is_never_lost() -> None:
+def test_a_hung_only_master_is_restarted_then_rebooted_and_is_never_lost() -> None:
     cluster = seen_before(1)
     cluster.masters()[0].hung = True
     begin = cluster.now()
@@ -77,7 +77,7 @@ def test_a1_a_hung_only_master_is_restarted_then_rebooted_and_is_never_lost() ->
     assert decisions[-1] == Settled()
 
 
-def test_a1_what_is_remembered_of_a_member_is_not_called_healthy() -> None:
+def test_what_is_remembered_of_a_member_is_not_called_healthy() -> None:
     cluster = seen_before(1)
     cluster.masters()[0].hung = True
     held = cluster.decide()
@@ -87,7 +87,7 @@ def test_a1_what_is_remembered_of_a_member_is_not_called_healthy() -> None:
     assert f"Cloud Assistant and etcd of {cluster.masters()[0].id}" in held.reason
 
 
-def test_a1_an_only_master_that_stays_silent_after_its_reboot_is_lost_by_what_is_on_record() -> None:
+def test_an_only_master_that_stays_silent_after_its_reboot_is_lost_by_what_is_on_record() -> None:
     cluster = seen_before(1)
     machine = cluster.masters()[0]
     machine.fault = StepKind.DELETE_MACHINE
@@ -140,7 +140,7 @@ def test_what_one_master_says_counts_though_the_cloud_refused_to_ask_the_others(
     assert "etcd has no quorum" in held.reason
 
 
-def test_a1_a_reboot_that_the_cloud_refuses_is_tried_again_and_is_not_called_without_effect() -> None:
+def test_a_reboot_that_the_cloud_refuses_is_tried_again_and_is_not_called_without_effect() -> None:
     cluster = seen_before(1)
     cluster.masters()[0].hung = True
     cluster.failing = {StepKind.REBOOT: 100}
@@ -154,7 +154,7 @@ def test_a1_a_reboot_that_the_cloud_refuses_is_tried_again_and_is_not_called_wit
 
 
 @pytest.mark.parametrize("minutes", [3, 10, 30, 50])
-def test_a1_an_only_master_that_hangs_again_is_rebooted_again(minutes: int) -> None:
+def test_an_only_master_that_hangs_again_is_rebooted_again(minutes: int) -> None:
     """What helped the last time is no proof that nothing helps now."""
     cluster = seen_before(1)
     for _ in range(3):
@@ -167,7 +167,7 @@ def test_a1_an_only_master_that_hangs_again_is_rebooted_again(minutes: int) -> N
     assert cluster.steps().count(StepKind.REBOOT) == 3
 
 
-def test_a1_an_only_master_that_hangs_all_the_time_is_rebooted_three_times_an_hour() -> None:
+def test_an_only_master_that_hangs_all_the_time_is_rebooted_three_times_an_hour() -> None:
     cluster = seen_before(1)
     begin = cluster.now()
     while cluster.now() - begin < timedelta(minutes=55):
@@ -183,7 +183,7 @@ def test_a1_an_only_master_that_hangs_all_the_time_is_rebooted_three_times_an_ho
     assert isinstance(decision, Wait) and decision.condition == "Throttled"
 
 
-def test_a1_a_master_that_is_to_be_joined_by_others_is_still_the_only_one() -> None:
+def test_a_master_that_is_to_be_joined_by_others_is_still_the_only_one() -> None:
     """Machines that do not vote yet can neither prove nor save anything."""
     cluster = seen_before(1)
     machine = cluster.masters()[0]
@@ -201,7 +201,7 @@ def test_a1_a_master_that_is_to_be_joined_by_others_is_still_the_only_one() -> N
 
 @pytest.mark.parametrize("masters", [2, 3, 5, 7])
 @pytest.mark.parametrize("lasts", [timedelta(minutes=30), timedelta(hours=26)])
-def test_a2_silence_of_several_masters_is_waited_out(masters: int, lasts: timedelta) -> None:
+def test_silence_of_several_masters_is_waited_out(masters: int, lasts: timedelta) -> None:
     cluster = seen_before(masters)
     silence(cluster)
     decisions = during(cluster, lasts)
@@ -217,7 +217,7 @@ def test_a2_silence_of_several_masters_is_waited_out(masters: int, lasts: timede
 
 
 @pytest.mark.parametrize("masters", [1, 2, 3, 5])
-def test_a2_nothing_is_done_for_an_answer_that_wdrip_could_not_ask_for(masters: int) -> None:
+def test_nothing_is_done_for_an_answer_that_wdrip_could_not_ask_for(masters: int) -> None:
     """The API server rejects wdrip, or its secrets cannot be read, while Cloud Assistant is throttled."""
     cluster = seen_before(masters)
     for heard in ((), tuple(each.id for each in cluster.masters())):
@@ -236,7 +236,7 @@ def test_a2_nothing_is_done_for_an_answer_that_wdrip_could_not_ask_for(masters: 
                 assert isinstance(held, Wait) and held.condition == "ApiUnknown"
 
 
-def test_a2_two_released_of_three_are_a_lost_quorum_whatever_the_third_says() -> None:
+def test_two_released_of_three_are_a_lost_quorum_whatever_the_third_says() -> None:
     cluster = seen_before(3)
     silent, *released = cluster.masters()
     silent.hung = True
@@ -250,7 +250,7 @@ def test_a2_two_released_of_three_are_a_lost_quorum_whatever_the_third_says() ->
     assert "without effect" not in lost.reason
 
 
-def test_a2_two_stopped_of_three_are_started_while_the_third_is_silent() -> None:
+def test_two_stopped_of_three_are_started_while_the_third_is_silent() -> None:
     cluster = seen_before(3)
     silent, *stopped = cluster.masters()
     silent.hung = True
@@ -263,7 +263,7 @@ def test_a2_two_stopped_of_three_are_started_while_the_third_is_silent() -> None
     assert not any(isinstance(each, QuorumLost) for each in during(cluster, timedelta(minutes=20)))
 
 
-def test_a2_two_that_do_not_start_are_a_lost_quorum_whatever_the_third_says() -> None:
+def test_two_that_do_not_start_are_a_lost_quorum_whatever_the_third_says() -> None:
     cluster = seen_before(3)
     silent, *stopped = cluster.masters()
     silent.hung = True
@@ -276,7 +276,7 @@ def test_a2_two_that_do_not_start_are_a_lost_quorum_whatever_the_third_says() ->
     assert sum("does not start" in each for each in lost.evidence) == 2
 
 
-def test_a2_machines_that_run_again_but_stay_silent_are_waited_for() -> None:
+def test_machines_that_run_again_but_stay_silent_are_waited_for() -> None:
     """The start is on record, and the machine runs: that it says nothing proves nothing."""
     cluster = seen_before(3)
     for each in cluster.masters():
@@ -287,7 +287,7 @@ def test_a2_machines_that_run_again_but_stay_silent_are_waited_for() -> None:
     assert {type(each) for each in decisions} == {Act, Wait}
 
 
-def test_a2_the_word_of_one_master_reboots_no_other_that_is_silent() -> None:
+def test_the_word_of_one_master_reboots_no_other_that_is_silent() -> None:
     """It says that it has no quorum. It may be the one that is cut off, and the two others serve."""
     cluster = seen_before(3)
     witness, *hung = cluster.masters()
@@ -306,7 +306,7 @@ def test_a2_the_word_of_one_master_reboots_no_other_that_is_silent() -> None:
 
 
 @pytest.mark.parametrize(("masters", "hung"), [(2, 1), (5, 2), (7, 3)])
-def test_a2_silent_masters_are_rebooted_first_when_the_others_prove_the_quorum_gone(
+def test_silent_masters_are_rebooted_first_when_the_others_prove_the_quorum_gone(
     masters: int, hung: int
 ) -> None:
     """The silent ones are too few for a quorum, so nothing that serves can be among them."""
@@ -325,7 +325,7 @@ def test_a2_silent_masters_are_rebooted_first_when_the_others_prove_the_quorum_g
 
 
 @pytest.mark.parametrize("masters", [3, 5])
-def test_a2_etcd_that_no_machine_finds_is_seen_not_silent(masters: int) -> None:
+def test_etcd_that_no_machine_finds_is_seen_not_silent(masters: int) -> None:
     """Cloud Assistant answers everywhere, so it is known that etcd does not."""
     cluster = seen_before(masters)
     for each in cluster.masters():
@@ -334,7 +334,7 @@ def test_a2_etcd_that_no_machine_finds_is_seen_not_silent(masters: int) -> None:
     assert set(remedies(cluster)) == {StepKind.RESTART_SERVICES, StepKind.REBOOT}
 
 
-def test_a2_masters_that_were_all_tried_without_effect_can_be_recovered_although_they_are_silent() -> None:
+def test_masters_that_were_all_tried_without_effect_can_be_recovered_although_they_are_silent() -> None:
     cluster = seen_before(3)
     for each in cluster.masters():
         each.fault = StepKind.DELETE_MACHINE
@@ -347,7 +347,7 @@ def test_a2_masters_that_were_all_tried_without_effect_can_be_recovered_although
     assert "RestartServices and Reboot of" in lost.reason and "were without effect" in lost.reason
 
 
-def test_a2_patience_begins_when_the_api_server_is_away_not_when_etcd_could_not_be_asked() -> None:
+def test_patience_begins_when_the_api_server_is_away_not_when_etcd_could_not_be_asked() -> None:
     cluster = seen_before(1)
     cluster.assistant_up = False
     during(cluster, timedelta(hours=2))
@@ -357,7 +357,7 @@ def test_a2_patience_begins_when_the_api_server_is_away_not_when_etcd_could_not_
     assert cluster.log == []
 
 
-def test_a2_machines_that_ecs_does_not_show_for_sure_are_no_loss() -> None:
+def test_machines_that_ecs_does_not_show_for_sure_are_no_loss() -> None:
     """Two of three could not be looked up; of the third everything is on record."""
     cluster = seen_before(3)
     visible, *unclear = cluster.masters()
@@ -379,7 +379,7 @@ def test_a2_machines_that_ecs_does_not_show_for_sure_are_no_loss() -> None:
     assert {type(each) for each in decisions} == {Wait}
 
 
-def test_a2_with_no_known_member_a_master_is_not_the_only_one_while_others_are_unclear() -> None:
+def test_with_no_known_member_a_master_is_not_the_only_one_while_others_are_unclear() -> None:
     cluster = PlannedCluster.of(3)
     for each in cluster.masters()[1:]:
         each.status = UNKNOWN_STATUS
@@ -394,7 +394,7 @@ def test_a2_with_no_known_member_a_master_is_not_the_only_one_while_others_are_u
     silences=st.lists(st.tuples(st.booleans(), st.booleans(), st.integers(1, 90)), min_size=1, max_size=8),
 )
 @settings(max_examples=80, deadline=None)
-def test_a2_masters_that_are_well_are_never_rebooted_nor_lost_however_silent_they_are(
+def test_masters_that_are_well_are_never_rebooted_nor_lost_however_silent_they_are(
     masters: int, silences: list[tuple[bool, bool, int]]
 ) -> None:
     cluster = seen_before(masters)
@@ -407,7 +407,7 @@ def test_a2_masters_that_are_well_are_never_rebooted_nor_lost_however_silent_the
     assert cluster.run() == Settled()
 
 
-def test_a2_a_look_without_any_answer_and_without_memory_is_no_loss() -> None:
+def test_a_look_without_any_answer_and_without_memory_is_no_loss() -> None:
     cluster = PlannedCluster.of(3)
     silence(cluster)
     look, memory = cluster.look(), Memory()
@@ -417,7 +417,7 @@ def test_a2_a_look_without_any_answer_and_without_memory_is_no_loss() -> None:
         assert isinstance(plan_control_plane(plane(look, memory)), Wait)
 
 
-def test_a1_a_reboot_that_itself_took_the_api_server_away_is_no_attempt_against_the_outage() -> None:
+def test_a_reboot_that_itself_took_the_api_server_away_is_no_attempt_against_the_outage() -> None:
     cluster = seen_before(1)
     machine = cluster.masters()[0]
     machine.hung = True
@@ -440,7 +440,7 @@ def test_a1_a_reboot_that_itself_took_the_api_server_away_is_no_attempt_against_
 
 
 @pytest.mark.parametrize("looked_up", [True, False])
-def test_a2_of_several_masters_whose_votes_nobody_knows_the_only_visible_one_is_not_the_only_one(
+def test_of_several_masters_whose_votes_nobody_knows_the_only_visible_one_is_not_the_only_one(
     looked_up: bool,
 ) -> None:
     """Nothing is remembered, one machine is listed; the others could not be looked up, or are unclear."""

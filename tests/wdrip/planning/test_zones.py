@@ -8,8 +8,8 @@ import pytest
 from tests.world.machines import ZONES, Host
 from tests.world.planes import plane
 from tests.world.planned import PlannedCluster
-from wdrip.models.decision import Act, Settled, StepKind, Wait
-from wdrip.planning.brakes import BELIEVED_AFTER
+from wdrip.models.reconcile.decision import Act, Settled, StepKind, Wait
+from wdrip.planning.healing.circuit_breakers import BELIEVED_AFTER
 from wdrip.planning.pools.scale import plan_pools
 
 DISRUPTED = ZONES[0]

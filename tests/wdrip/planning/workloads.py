@@ -3,7 +3,7 @@
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
-from wdrip.models.workload import BudgetState, NodeRoom, PodState, Requirement, Selector
+from wdrip.models.observation.workload import BudgetState, NodeRoom, PodState, Requirement, Selector
 
 NOW = datetime(2026, 3, 1, 12, 0, tzinfo=UTC)
 GIB = 2**30

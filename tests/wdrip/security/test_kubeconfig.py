@@ -50,7 +50,7 @@ def test_merging_keeps_the_others_and_replaces_its_own(bundle: SecretsBundle) ->
         b"apiVersion: alibabacloud.com/v1\nkind: NodePool\n",
     ],
 )
-def test_u2_a_file_that_is_no_kubeconfig_is_not_touched(
+def test_a_file_that_is_no_kubeconfig_is_not_touched(
     tmp_path: Path, bundle: SecretsBundle, content: bytes, merge: bool
 ) -> None:
     path = tmp_path / "config"

@@ -70,7 +70,7 @@ def test_a_key_file_is_made_once_for_its_owner_alone(tmp_path: Path) -> None:
     assert [each.name for each in path.parent.iterdir()] == ["encryption.key"]
 
 
-def test_u12_a_missing_key_is_not_made_again_on_a_read(tmp_path: Path) -> None:
+def test_a_missing_key_is_not_made_again_on_a_read(tmp_path: Path) -> None:
     path = tmp_path / "encryption.key"
     with pytest.raises(PermanentError, match=r"restore it from a copy.*no kubeconfig"):
         key_from(path)
@@ -80,7 +80,7 @@ def test_u12_a_missing_key_is_not_made_again_on_a_read(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     "sealed", ["wdrip/secrets/c1.sealed", "wdrip/backup/c1/20260101-0000/secrets.sealed"]
 )
-def test_u12_a_key_is_made_only_when_nothing_was_sealed_before(tmp_path: Path, sealed: str) -> None:
+def test_a_key_is_made_only_when_nothing_was_sealed_before(tmp_path: Path, sealed: str) -> None:
     cloud = MemoryCloud(tmp_path)
     provider, bucket = cloud.provider(""), cloud.bucket("")
     path = provider.encryption_key_file

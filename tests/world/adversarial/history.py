@@ -12,9 +12,9 @@ from tests.world.adversarial.sources import HostileCluster, Lie, Source, Word
 from tests.world.machines import ZONES, Host
 from tests.world.planes import record
 from wdrip import names
-from wdrip.models.cluster import ClusterRecord
-from wdrip.models.decision import QuorumLost, Wait
-from wdrip.models.step_kind import StepKind
+from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.reconcile.decision import QuorumLost, Wait
+from wdrip.models.reconcile.step_kind import StepKind
 
 BEGIN = datetime(2026, 3, 1, 12, 0, tzinfo=UTC)
 POOL = "a"

@@ -12,22 +12,22 @@ from activities.reconcile.access import CloudAccess
 from activities.reconcile.reconcile import reconcile, watch
 from activities.reconcile.status import StatusTask
 from activities.reconcile.tasks import LastStep, Pass, PassTask, StepWatchTask
+from activities.runtime.step_activity import DECIDED_LATELY
+from activities.store.secrets import sealed_for_session
 from activities.support.clients import Clients
-from activities.support.secrets import sealed_for_session
-from activities.support.step_activity import DECIDED_LATELY
 from tests.world.adversarial.rules import Judge
 from tests.world.adversarial.sources import HostileBucket, HostileCluster, Word
 from tests.world.effects import Effects, attempts_of
 from wdrip import names
 from wdrip.clients.errors import UnreadableError
 from wdrip.errors import PermanentError, RecordGoneError, TemporaryError, WdripError
-from wdrip.models.cluster import ClusterRecord
-from wdrip.models.decision import Act, Decision, QuorumLost, Wait
-from wdrip.models.kept_objects import KeptObjects
-from wdrip.models.members import Health
-from wdrip.models.memory import Attempt, Memory
-from wdrip.models.observation import Observed
-from wdrip.models.step_kind import StepKind
+from wdrip.models.api.stored_objects import KeptObjects
+from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.observation.cluster import Observed
+from wdrip.models.reconcile.decision import Act, Decision, QuorumLost, Wait
+from wdrip.models.reconcile.members import Health
+from wdrip.models.reconcile.memory import Attempt, Memory
+from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.pools.scale import still_to_go
 from workflows.cluster.state import ReconcileState

@@ -8,11 +8,11 @@ from tests.world.adversarial.sources import HostileCluster, Source
 from tests.world.effects import Failures
 from tests.world.machines import Host
 from wdrip import names
-from wdrip.models.decision import Act, QuorumLost
-from wdrip.models.memory import Attempt, Outcome
-from wdrip.models.step_kind import StepKind
+from wdrip.models.reconcile.decision import Act, QuorumLost
+from wdrip.models.reconcile.memory import Attempt, Outcome
+from wdrip.models.reconcile.step_kind import StepKind
+from wdrip.planning.etcd.quorum import quorum
 from wdrip.planning.masters.outage import LOST_AFTER, START_PATIENCE
-from wdrip.planning.quorum import quorum
 
 GRACE = timedelta(minutes=3)
 """How long a machine must have been sound before harming it is wrong: a step begins a little after the look

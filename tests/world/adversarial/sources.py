@@ -10,10 +10,10 @@ from tests.world.cluster import ApiAnswer, SimulatedCluster
 from tests.world.machines import Host
 from wdrip.clients.oss import ObjectContent
 from wdrip.errors import PermanentError, TemporaryError
-from wdrip.models.members import EtcdMember, Health
-from wdrip.models.observation import MachineState, NodeState
+from wdrip.models.observation.cluster import MachineState, NodeState
+from wdrip.models.reconcile.members import EtcdMember, Health
+from wdrip.planning.etcd.quorum import believed
 from wdrip.planning.evidence import LookUp
-from wdrip.planning.quorum import believed
 
 
 class Word(StrEnum):

@@ -14,7 +14,7 @@ from tests.world.adversarial import history as happens
 from tests.world.adversarial.history import Happening, Stage
 from tests.world.adversarial.loop import Mishap
 from tests.world.adversarial.sources import Lie, Source
-from wdrip.models.step_kind import StepKind
+from wdrip.models.reconcile.step_kind import StepKind
 
 HISTORIES = 100
 """Of one seed."""

@@ -26,7 +26,7 @@ from tests.world.adversarial.history import (
 from tests.world.adversarial.loop import Mishap
 from tests.world.adversarial.sources import Lie, Source
 from tests.world.machines import ZONES
-from wdrip.models.step_kind import StepKind
+from wdrip.models.reconcile.step_kind import StepKind
 
 REPORTS: dict[str, tuple[int, int, tuple[Happening, ...]]] = {
     "a1-the-only-master-hangs": (1, 1, (Hangs(60, 0),)),
@@ -143,7 +143,7 @@ def test_a_zone_that_is_down_for_an_hour_keeps_its_workers_and_its_master_moves(
     assert ZONES[0] not in {each.zone for each in stage.cluster.masters()}
 
 
-def test_c4_a_dead_member_is_removed_while_the_bucket_with_the_secrets_is_down() -> None:
+def test_a_dead_member_is_removed_while_the_bucket_with_the_secrets_is_down() -> None:
     stage = Stage(3, 1)
     voters: list[int] = []
     stage.later(3000, lambda: voters.append(stage.cluster.voting()))

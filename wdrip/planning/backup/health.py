@@ -3,9 +3,10 @@
 from datetime import datetime, timedelta
 from itertools import takewhile
 
-from wdrip.models.backup import DATE_FORMAT, BackupEntry, BackupIndex, BackupPolicy, VerdictKind
-from wdrip.models.backup_health import BackupDue, BackupHealth
-from wdrip.models.cron import Cron
+from wdrip.models.backup.health import BackupDue, BackupHealth
+from wdrip.models.backup.index import DATE_FORMAT, BackupEntry, BackupIndex, VerdictKind
+from wdrip.models.base.cron import Cron
+from wdrip.models.config.backup_policy import BackupPolicy
 
 _GRACE = timedelta(minutes=5)
 """How long taking, uploading and verifying a backup may take before it counts as late."""

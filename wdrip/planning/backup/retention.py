@@ -5,7 +5,8 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 
 from wdrip import names
-from wdrip.models.backup import BackupEntry, BackupIndex, BackupPolicy, Quality
+from wdrip.models.backup.index import BackupEntry, BackupIndex, Quality
+from wdrip.models.config.backup_policy import BackupPolicy
 
 
 @dataclass(frozen=True)

@@ -5,16 +5,16 @@ from collections.abc import Collection
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 
-from wdrip.models.backup import (
+from wdrip.models.backup.index import (
     DATE_FORMAT,
     BackupEntry,
     BackupIndex,
-    BackupPolicy,
     FailedDrills,
     Quality,
     VerdictKind,
 )
-from wdrip.models.cron import Cron
+from wdrip.models.base.cron import Cron
+from wdrip.models.config.backup_policy import BackupPolicy
 
 CATCH_UP = timedelta(minutes=1)
 """Backups missed while Temporal was down are not caught up, except one that has only just become due."""

@@ -3,7 +3,7 @@
 from collections.abc import Collection, Sequence
 
 from wdrip.errors import PermanentError, TemporaryError
-from wdrip.models.members import EtcdMember, Health
+from wdrip.models.reconcile.members import EtcdMember, Health
 
 
 def backup_source(members: Sequence[EtcdMember], different: Collection[str] = ()) -> EtcdMember:

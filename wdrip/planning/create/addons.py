@@ -10,8 +10,8 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from wdrip.models.addon import Addon, AddonContainer, AddonHealth, AddonPod
-from wdrip.models.text import LONGEST
+from wdrip.models.base.text import LONGEST
+from wdrip.models.observation.addon import Addon, AddonContainer, AddonHealth, AddonPod
 from wdrip.planning.pools.scheduling import selects
 
 PROXY, DNS = "kube-proxy", "coredns"

@@ -6,9 +6,9 @@ Source: pkg/apis/audit/validation and pkg/apis/apiserver/validation of the modul
 import re
 
 from wdrip.errors import InvalidInput
-from wdrip.models.audit_policy import AuditRule
-from wdrip.models.cluster_config import Kubernetes
-from wdrip.models.patterns import DNS_LABEL
+from wdrip.models.base.patterns import DNS_LABEL
+from wdrip.models.config.audit_policy import AuditRule
+from wdrip.models.config.cluster import Kubernetes
 
 _GROUP = re.compile(rf"\*?|{DNS_LABEL}(\.{DNS_LABEL})*")
 _PATH = re.compile(r"\*|/[^*]*\*?")

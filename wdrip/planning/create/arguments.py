@@ -6,10 +6,10 @@ from difflib import get_close_matches
 from types import MappingProxyType
 
 from wdrip.errors import InvalidInput
-from wdrip.models.cidrs import pod_addresses
-from wdrip.models.cluster_config import ClusterConfig
-from wdrip.models.component_arguments import ADMISSION_PLUGINS, Component
-from wdrip.models.version import minor
+from wdrip.models.base.cidrs import pod_addresses
+from wdrip.models.base.version import minor
+from wdrip.models.config.cluster import ClusterConfig
+from wdrip.models.config.component_arguments import ADMISSION_PLUGINS, Component
 from wdrip.planning.create import kubelet_fields as kinds
 from wdrip.planning.create.api_server import require_audit_policy, require_oidc
 

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from typing import Protocol
 
 from wdrip.errors import InvalidInput
-from wdrip.models.cluster_config import ClusterConfig
+from wdrip.models.config.cluster import ClusterConfig
 from wdrip.planning.alternatives import alternatives
 
 

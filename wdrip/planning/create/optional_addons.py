@@ -9,9 +9,9 @@ from typing import Any
 import yaml
 
 from wdrip.errors import InvalidInput
-from wdrip.models.cluster_config import ClusterConfig
-from wdrip.models.optional_addon import METRICS_SERVER, NETWORK_POLICY, OptionalAddon, chosen
-from wdrip.models.version import minor
+from wdrip.models.base.version import minor
+from wdrip.models.config.cluster import ClusterConfig
+from wdrip.models.config.optional_addon import METRICS_SERVER, NETWORK_POLICY, OptionalAddon, chosen
 
 METRICS_SERVER_HOST = "metrics-server.kube-system.svc"
 """The name by which API servers verify it."""

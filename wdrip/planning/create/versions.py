@@ -5,10 +5,10 @@ from dataclasses import dataclass
 from typing import Literal
 
 from wdrip.errors import InvalidInput
-from wdrip.models.cluster import Versions
-from wdrip.models.cluster_config import ClusterConfig
+from wdrip.models.base.version import minor, numbers
+from wdrip.models.cluster.record import Versions
+from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.package import ARCHITECTURE, PackageEntry
-from wdrip.models.version import minor, numbers
 
 Policy = Literal["exact", "nearest"]
 

@@ -7,12 +7,12 @@ that is healthy again is put back by `plan_masters`.
 from collections.abc import Sequence
 from datetime import timedelta
 
-from wdrip.models.decision import Act, Target, Wait
-from wdrip.models.members import Health
-from wdrip.models.step_kind import StepKind
-from wdrip.planning import symptoms
+from wdrip.models.reconcile.decision import Act, Target, Wait
+from wdrip.models.reconcile.members import Health
+from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.control_plane import LEASE_OVERDUE, ControlPlane
-from wdrip.planning.remedies import SEEN_TWICE
+from wdrip.planning.healing import symptoms
+from wdrip.planning.healing.remediation import SEEN_TWICE
 from wdrip.planning.topology import Master, in_words
 
 

@@ -1,11 +1,11 @@
 """The backup that is taken before etcd's membership or a master is changed."""
 
-from wdrip.models.decision import Act, Wait
-from wdrip.models.step_kind import StepKind
-from wdrip.planning import symptoms
+from wdrip.models.reconcile.decision import Act, Wait
+from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.evidence import BUCKET_SILENT, LOOK_AGAIN
-from wdrip.planning.remedies import SEEN_TWICE
+from wdrip.planning.healing import symptoms
+from wdrip.planning.healing.remediation import SEEN_TWICE
 from wdrip.planning.topology import Master
 
 BRIEFLY = 180

@@ -6,19 +6,19 @@ The last remedy, a new machine, is not planned here: `ControlPlane.to_replace` n
 
 from datetime import timedelta
 
-from wdrip.models.decision import Act, Gate, Settled, Wait, first_of
-from wdrip.models.memory import MASTERS
-from wdrip.models.step_kind import StepKind
-from wdrip.planning import symptoms
-from wdrip.planning.brakes import BRAKED
+from wdrip.models.reconcile.decision import Act, Gate, Settled, Wait, first_of
+from wdrip.models.reconcile.memory import MASTERS
+from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.evidence import spared
+from wdrip.planning.healing import symptoms
+from wdrip.planning.healing.circuit_breakers import BRAKED
+from wdrip.planning.healing.remediation import SEEN_TWICE, Remedy
+from wdrip.planning.healing.retries import RECENT
 from wdrip.planning.masters.backends import take_out_of_service
 from wdrip.planning.masters.backup_first import backup_first, is_dead
 from wdrip.planning.masters.leave import leave_etcd, move_leader
 from wdrip.planning.masters.repairs import repair_joins, restart_controllers
-from wdrip.planning.remedies import SEEN_TWICE, Remedy
-from wdrip.planning.retries import RECENT
 from wdrip.planning.topology import Master
 
 

@@ -2,15 +2,15 @@
 
 from datetime import timedelta
 
-from wdrip.models.decision import Act, Wait
-from wdrip.models.members import EtcdMember, Health
-from wdrip.models.memory import MASTERS, Outcome
-from wdrip.models.step_kind import StepKind
-from wdrip.planning import symptoms
+from wdrip.models.reconcile.decision import Act, Wait
+from wdrip.models.reconcile.members import EtcdMember, Health
+from wdrip.models.reconcile.memory import MASTERS, Outcome
+from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.control_plane import ControlPlane
+from wdrip.planning.etcd.quorum import ChangeKind, voters
+from wdrip.planning.healing import symptoms
+from wdrip.planning.healing.problems import JOIN_REFUSED
 from wdrip.planning.masters.backup_first import backup_first
-from wdrip.planning.problems import JOIN_REFUSED
-from wdrip.planning.quorum import ChangeKind, voters
 from wdrip.planning.topology import Master
 
 BOOT_DEADLINE = timedelta(minutes=10)

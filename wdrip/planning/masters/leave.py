@@ -4,11 +4,11 @@ Remove it from the load balancer, drain it, take a backup, move leadership away,
 more, remove the member from etcd; then delete the machine.
 """
 
-from wdrip.models.decision import Act, Target, Wait
-from wdrip.models.step_kind import StepKind
+from wdrip.models.reconcile.decision import Act, Target, Wait
+from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.control_plane import ControlPlane
+from wdrip.planning.etcd.quorum import ChangeKind
 from wdrip.planning.masters.backup_first import backup_first, is_dead
-from wdrip.planning.quorum import ChangeKind
 from wdrip.planning.topology import Master
 
 LEADER_MOVES = 2

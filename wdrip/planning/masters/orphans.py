@@ -1,17 +1,17 @@
 """Orphans: the etcd member and the Node of a machine that is gone."""
 
-from wdrip.models.decision import Act, Gate, Target, Wait, first_of
-from wdrip.models.members import EtcdMember, Health
-from wdrip.models.memory import Outcome
-from wdrip.models.observation import NodeState
-from wdrip.models.refusal import explain
-from wdrip.models.step_kind import StepKind
-from wdrip.planning import symptoms
+from wdrip.models.observation.cluster import NodeState
+from wdrip.models.observation.refusal import explain
+from wdrip.models.reconcile.decision import Act, Gate, Target, Wait, first_of
+from wdrip.models.reconcile.members import EtcdMember, Health
+from wdrip.models.reconcile.memory import Outcome
+from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.control_plane import ControlPlane
+from wdrip.planning.etcd.quorum import ChangeKind
+from wdrip.planning.healing import symptoms
+from wdrip.planning.healing.remediation import SEEN_TWICE
 from wdrip.planning.masters.backup_first import backup_first
 from wdrip.planning.pacing import STEP_FAILED
-from wdrip.planning.quorum import ChangeKind
-from wdrip.planning.remedies import SEEN_TWICE
 from wdrip.planning.topology import instance_of
 
 

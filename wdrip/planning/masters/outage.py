@@ -8,17 +8,17 @@ tried on the others are on record and had no effect. A silent source is evidence
 from dataclasses import replace
 from datetime import datetime, timedelta
 
-from wdrip.models.decision import Act, QuorumLost, Settled, Target, Wait
-from wdrip.models.members import EtcdMember, Health
-from wdrip.models.memory import Outcome
-from wdrip.models.step_kind import StepKind
-from wdrip.planning import symptoms
+from wdrip.models.reconcile.decision import Act, QuorumLost, Settled, Target, Wait
+from wdrip.models.reconcile.members import EtcdMember, Health
+from wdrip.models.reconcile.memory import Outcome
+from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.control_plane import ControlPlane
-from wdrip.planning.etcd_data import alarm_in_words
+from wdrip.planning.etcd.consistency import alarm_in_words
+from wdrip.planning.etcd.quorum import has_quorum, quorum, quorum_in_words, voters
+from wdrip.planning.healing import symptoms
+from wdrip.planning.healing.remediation import ILL_AFTER, PATIENCE, SEEN_TWICE, tried_in_words
+from wdrip.planning.healing.retries import RECENT
 from wdrip.planning.masters.backends import remove_unhealthy_backends
-from wdrip.planning.quorum import has_quorum, quorum, quorum_in_words, voters
-from wdrip.planning.remedies import ILL_AFTER, PATIENCE, SEEN_TWICE, tried_in_words
-from wdrip.planning.retries import RECENT
 from wdrip.planning.topology import Master, belongs, in_words, instance_of
 
 LOST_AFTER = timedelta(minutes=2)

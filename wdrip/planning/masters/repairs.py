@@ -7,13 +7,13 @@ repeated, ever more rarely, and never followed by a reboot or a replacement.
 from collections.abc import Sequence
 from datetime import datetime, timedelta
 
-from wdrip.models.decision import Act, Target, Wait
-from wdrip.models.memory import MASTERS
-from wdrip.models.observation import LEADER_LEASES
-from wdrip.models.step_kind import StepKind
-from wdrip.planning import leases, problems
+from wdrip.models.observation.cluster import LEADER_LEASES
+from wdrip.models.reconcile.decision import Act, Target, Wait
+from wdrip.models.reconcile.memory import MASTERS
+from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.control_plane import ControlPlane
-from wdrip.planning.retries import LONGEST_PAUSE, RECENT
+from wdrip.planning.healing import leases, problems
+from wdrip.planning.healing.retries import LONGEST_PAUSE, RECENT
 
 RESTART_PAUSES = (timedelta(minutes=2), timedelta(minutes=10), timedelta(hours=1))
 """After the first, the second and every further restart that did not help."""

@@ -4,7 +4,8 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from datetime import timedelta
 
-from wdrip.models.decision import (
+from wdrip.models.observation.refusal import explain
+from wdrip.models.reconcile.decision import (
     LAUNCH_FAILED,
     NO_MASTER_SET,
     QUOTA_EXCEEDED,
@@ -16,16 +17,15 @@ from wdrip.models.decision import (
     Wait,
     first_of,
 )
-from wdrip.models.masters_target import judge_target
-from wdrip.models.memory import MASTERS, Attempt, Outcome
-from wdrip.models.refusal import explain
-from wdrip.models.step_kind import StepKind
+from wdrip.models.reconcile.masters_target import judge_target
+from wdrip.models.reconcile.memory import MASTERS, Attempt, Outcome
+from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.control_plane import ControlPlane
+from wdrip.planning.etcd.quorum import has_quorum, quorum_in_words
 from wdrip.planning.evidence import spared, unsure
 from wdrip.planning.masters.join import plan_join
 from wdrip.planning.masters.leave import plan_leave
 from wdrip.planning.masters.orphans import plan_orphaned_member
-from wdrip.planning.quorum import has_quorum, quorum_in_words
 from wdrip.planning.topology import Master, in_words
 
 MOST_AT_ONCE = 2

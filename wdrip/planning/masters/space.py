@@ -2,14 +2,14 @@
 
 from datetime import timedelta
 
-from wdrip.models.decision import Act, Settled, Wait
-from wdrip.models.members import EtcdMember
-from wdrip.models.step_kind import StepKind
+from wdrip.models.reconcile.decision import Act, Settled, Wait
+from wdrip.models.reconcile.members import EtcdMember
+from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.control_plane import ControlPlane
-from wdrip.planning.etcd_space import free_bytes, is_nearly_full, size_in_words
+from wdrip.planning.etcd.quorum import ChangeKind, voters
+from wdrip.planning.etcd.space import free_bytes, is_nearly_full, size_in_words
 from wdrip.planning.masters.backup_first import backup_first
 from wdrip.planning.masters.leave import move_leader
-from wdrip.planning.quorum import ChangeKind, voters
 from wdrip.planning.topology import Master
 
 WORTHWHILE = 512 * 1024**2

@@ -4,18 +4,18 @@ from collections.abc import Iterable
 
 from pydantic import Field
 
-from wdrip.models.addon import AddonHealth
-from wdrip.models.backup_health import BackupHealth
-from wdrip.models.decision import Act, Decision, QuorumLost, Settled, Wait
-from wdrip.models.masters_target import judge_target
-from wdrip.models.node_pool import Condition
-from wdrip.models.reading import Document
-from wdrip.models.text import Text
-from wdrip.planning import problems
+from wdrip.models.api.node_pool import Condition
+from wdrip.models.backup.health import BackupHealth
+from wdrip.models.base.parsing import Document
+from wdrip.models.base.text import Text
+from wdrip.models.observation.addon import AddonHealth
+from wdrip.models.reconcile.decision import Act, Decision, QuorumLost, Settled, Wait
+from wdrip.models.reconcile.masters_target import judge_target
 from wdrip.planning.certificates import end_in_words, is_ending
 from wdrip.planning.control_plane import ControlPlane
-from wdrip.planning.etcd_data import difference_in_words
-from wdrip.planning.etcd_space import is_nearly_full, size_in_words
+from wdrip.planning.etcd.consistency import difference_in_words
+from wdrip.planning.etcd.space import is_nearly_full, size_in_words
+from wdrip.planning.healing import problems
 from wdrip.planning.pools.status import READY, dated
 
 ACCEPTED = "Accepted"

@@ -18,8 +18,8 @@ from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from itertools import chain, islice, repeat
 
-from wdrip.models.node_pool import AutoscalingBounds, AutoscalingMemory, NodePoolSpec
-from wdrip.models.workload import (
+from wdrip.models.api.node_pool import AutoscalingBounds, AutoscalingMemory, NodePoolSpec
+from wdrip.models.observation.workload import (
     HOSTNAME,
     NODE_NAME,
     ZONE,

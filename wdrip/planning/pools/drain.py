@@ -20,10 +20,10 @@ from datetime import datetime, timedelta
 from enum import StrEnum
 from types import MappingProxyType
 
-from wdrip.models.node_pool import DrainPolicy
-from wdrip.models.observation import NodeState
-from wdrip.models.refusal import find_refusal
-from wdrip.models.workload import BudgetState, NodeLoad, PodState
+from wdrip.models.api.node_pool import DrainPolicy
+from wdrip.models.observation.cluster import NodeState
+from wdrip.models.observation.refusal import find_refusal
+from wdrip.models.observation.workload import BudgetState, NodeLoad, PodState
 from wdrip.planning.pools.scheduling import CORDON, selects, tolerates
 
 MOST_EVICTIONS = 20

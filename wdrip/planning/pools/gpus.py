@@ -8,7 +8,7 @@ when that one has shown its GPUs; a pool whose machine did not show them gets no
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime, timedelta
 
-from wdrip.models.workload import Amounts, NodeRoom, PodState
+from wdrip.models.observation.workload import Amounts, NodeRoom, PodState
 
 GPU = "nvidia.com/gpu"
 

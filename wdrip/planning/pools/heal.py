@@ -6,24 +6,24 @@ from datetime import timedelta
 from functools import cached_property
 
 from wdrip import names
-from wdrip.models.decision import Act, Gate, Settled, Target, Wait, first_of
-from wdrip.models.members import Health
-from wdrip.models.memory import Outcome, pool_group
-from wdrip.models.observation import ApiRead, MachineState, NodeState
-from wdrip.models.refusal import explain
-from wdrip.models.step_kind import StepKind
-from wdrip.planning import symptoms
-from wdrip.planning.brakes import BRAKE, BRAKED, is_braked, showing
+from wdrip.models.observation.cluster import ApiRead, MachineState, NodeState
+from wdrip.models.observation.refusal import explain
+from wdrip.models.reconcile.decision import Act, Gate, Settled, Target, Wait, first_of
+from wdrip.models.reconcile.members import Health
+from wdrip.models.reconcile.memory import Outcome, pool_group
+from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.evidence import spared
-from wdrip.planning.pools.machines import refused_join
-from wdrip.planning.remedies import (
+from wdrip.planning.healing import symptoms
+from wdrip.planning.healing.circuit_breakers import BRAKE, BRAKED, is_braked, showing
+from wdrip.planning.healing.remediation import (
     ILL_AFTER,
     PATIENCE,
     SEEN_TWICE,
     next_remedy,
 )
-from wdrip.planning.retries import JOIN_GRACE, LONGEST_PAUSE, MOST_TRIES, RECENT
+from wdrip.planning.healing.retries import JOIN_GRACE, LONGEST_PAUSE, MOST_TRIES, RECENT
+from wdrip.planning.pools.machines import refused_join
 from wdrip.planning.topology import is_well
 
 

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from wdrip.errors import InvalidInput
-from wdrip.models.node_pool import PoolInfrastructure
+from wdrip.models.api.node_pool import PoolInfrastructure
 from wdrip.models.package import ARCHITECTURE
 from wdrip.planning.alternatives import alternatives
 

@@ -8,7 +8,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 
-from wdrip.models.workload import NodeRoom, PodRule, PodState
+from wdrip.models.observation.workload import NodeRoom, PodRule, PodState
 from wdrip.planning.pools import scheduling
 
 _Check = Callable[["Place"], str]

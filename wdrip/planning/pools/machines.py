@@ -3,13 +3,13 @@
 from dataclasses import dataclass
 from datetime import timedelta
 
-from wdrip.models.members import Health
-from wdrip.models.memory import Attempt, Outcome
-from wdrip.models.observation import MachineState, NodeState
-from wdrip.models.refusal import find_refusal
-from wdrip.models.step_kind import StepKind
+from wdrip.models.observation.cluster import MachineState, NodeState
+from wdrip.models.observation.refusal import find_refusal
+from wdrip.models.reconcile.members import Health
+from wdrip.models.reconcile.memory import Attempt, Outcome
+from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.control_plane import ControlPlane
-from wdrip.planning.symptoms import JOIN_DEADLINE
+from wdrip.planning.healing.symptoms import JOIN_DEADLINE
 
 REFUSAL_COUNTS = timedelta(hours=6)
 """How long a refusal explains later failures of the same machine's join; then the machine is replaced."""

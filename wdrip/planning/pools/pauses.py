@@ -6,12 +6,12 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 from itertools import takewhile
 
-from wdrip.models.decision import Wait
-from wdrip.models.memory import Attempt, Memory, Outcome, pool_group
-from wdrip.models.observation import MachineState, NodePoolState
-from wdrip.models.refusal import explain, find_refusal
-from wdrip.models.step_kind import StepKind
-from wdrip.models.workload import PoolOutlook
+from wdrip.models.observation.cluster import MachineState, NodePoolState
+from wdrip.models.observation.refusal import explain, find_refusal
+from wdrip.models.observation.workload import PoolOutlook
+from wdrip.models.reconcile.decision import Wait
+from wdrip.models.reconcile.memory import Attempt, Memory, Outcome, pool_group
+from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.pools.machines import pool_machines, refused_join
 

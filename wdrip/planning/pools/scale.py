@@ -23,7 +23,12 @@ from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime, timedelta
 
-from wdrip.models.decision import (
+from wdrip.models.api.node_pool import NodePoolSpec
+from wdrip.models.base.text import some
+from wdrip.models.observation.cluster import ApiRead, MachineState, NodePoolState
+from wdrip.models.observation.refusal import explain, find_refusal
+from wdrip.models.observation.workload import NodeLoad, PoolOutlook
+from wdrip.models.reconcile.decision import (
     LAUNCH_FAILED,
     QUOTA_EXCEEDED,
     REFUSED,
@@ -37,16 +42,12 @@ from wdrip.models.decision import (
     Wait,
     first_of,
 )
-from wdrip.models.memory import pool_group
-from wdrip.models.node_pool import NodePoolSpec
-from wdrip.models.observation import ApiRead, MachineState, NodePoolState
-from wdrip.models.refusal import explain, find_refusal
-from wdrip.models.text import some
-from wdrip.models.workload import NodeLoad, PoolOutlook
-from wdrip.planning.brakes import BRAKE, BRAKED, is_braked
+from wdrip.models.reconcile.memory import pool_group
 from wdrip.planning.control_plane import ControlPlane
-from wdrip.planning.definitions import pools_trouble
+from wdrip.planning.crds import pools_trouble
 from wdrip.planning.evidence import spared, unsure
+from wdrip.planning.healing.circuit_breakers import BRAKE, BRAKED, is_braked
+from wdrip.planning.healing.symptoms import JOIN_DEADLINE
 from wdrip.planning.pools.machines import PoolMachines, pool_machines
 from wdrip.planning.pools.pauses import (
     PAUSE_AFTER_STUCK_DRAIN,
@@ -66,7 +67,6 @@ from wdrip.planning.pools.pauses import (
 from wdrip.planning.pools.size import contested_until, is_leaving, size_in_force, sized
 from wdrip.planning.pools.spec import name_problems, spec_problems
 from wdrip.planning.pools.turns import next_step
-from wdrip.planning.symptoms import JOIN_DEADLINE
 from wdrip.planning.topology import some_of
 
 __all__ = [

@@ -8,7 +8,7 @@ the pod's volumes and how many a Node takes, taints and tolerations, cordons. Wh
 import sys
 from collections.abc import Iterable, Mapping
 
-from wdrip.models.workload import (
+from wdrip.models.observation.workload import (
     ATTACHED,
     NODE_NAME,
     Amounts,

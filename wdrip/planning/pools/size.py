@@ -11,10 +11,10 @@ it.
 from collections.abc import Collection
 from datetime import datetime, timedelta
 
-from wdrip.models.memory import Outcome, pool_group
-from wdrip.models.node_pool import AutoscalingBounds
-from wdrip.models.observation import MachineState, NodePoolState
-from wdrip.models.step_kind import StepKind
+from wdrip.models.api.node_pool import AutoscalingBounds
+from wdrip.models.observation.cluster import MachineState, NodePoolState
+from wdrip.models.reconcile.memory import Outcome, pool_group
+from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.pools.machines import pool_machines
 

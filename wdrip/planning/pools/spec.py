@@ -3,10 +3,10 @@
 import re
 from dataclasses import dataclass
 
-from wdrip.models import patterns
-from wdrip.models.kubelet_arguments import SINCE, not_allowed
-from wdrip.models.node_pool import NodePoolSpec
-from wdrip.models.version import minor
+from wdrip.models.api.node_pool import NodePoolSpec
+from wdrip.models.base import patterns
+from wdrip.models.base.version import minor
+from wdrip.models.config.kubelet_arguments import SINCE, not_allowed
 
 MOST_BYTES = 6000
 """Of labels, taints and kubelet flags together: they travel to the machine in one command, for which Cloud

@@ -13,8 +13,8 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
-from wdrip.models.node_pool import Taint
-from wdrip.models.workload import NodeRoom, NodeTaint, PodState
+from wdrip.models.api.node_pool import Taint
+from wdrip.models.observation.workload import NodeRoom, NodeTaint, PodState
 from wdrip.planning.pools.scheduling import CORDON, UNBEARABLE, tolerates
 
 STARTUP_DEADLINE = timedelta(minutes=10)

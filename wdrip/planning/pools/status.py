@@ -3,12 +3,12 @@
 from collections.abc import Iterable, Iterator, Sequence
 from datetime import datetime
 
-from wdrip.models.decision import REFUSED, Act, Decision, StepKind, Wait
-from wdrip.models.memory import Attempt, Outcome
-from wdrip.models.node_pool import Condition, NodePoolStatus, PoolPhase
-from wdrip.models.observation import NodePoolState
-from wdrip.models.refusal import explain, find_refusal
-from wdrip.models.workload import PoolOutlook, ScaleVerdict
+from wdrip.models.api.node_pool import Condition, NodePoolStatus, PoolPhase
+from wdrip.models.observation.cluster import NodePoolState
+from wdrip.models.observation.refusal import explain, find_refusal
+from wdrip.models.observation.workload import PoolOutlook, ScaleVerdict
+from wdrip.models.reconcile.decision import REFUSED, Act, Decision, StepKind, Wait
+from wdrip.models.reconcile.memory import Attempt, Outcome
 from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.pools.drain import BlockedPod
 from wdrip.planning.pools.machines import PoolMachines, pool_machines

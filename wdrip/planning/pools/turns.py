@@ -8,8 +8,8 @@ from collections.abc import Sequence
 from datetime import timedelta
 from itertools import chain, zip_longest
 
-from wdrip.models.decision import Act, Decision, StepKind, Target
-from wdrip.models.memory import pool_group
+from wdrip.models.reconcile.decision import Act, Decision, StepKind, Target
+from wdrip.models.reconcile.memory import pool_group
 from wdrip.planning.control_plane import ControlPlane
 
 UNDISTURBED = timedelta(minutes=2)

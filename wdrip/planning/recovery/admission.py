@@ -6,9 +6,9 @@ from dataclasses import dataclass
 from enum import Enum
 from typing import Any
 
-from wdrip.models.addon import ADMISSION_BLOCKS, AddonHealth
-from wdrip.models.refusal import Refusal, RefuserKind
-from wdrip.models.text import LONGEST
+from wdrip.models.base.text import LONGEST
+from wdrip.models.observation.addon import ADMISSION_BLOCKS, AddonHealth
+from wdrip.models.observation.refusal import Refusal, RefuserKind
 
 
 class Blocked(Enum):

@@ -5,12 +5,12 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
-from wdrip.models.decision import QuorumLost, Wait
-from wdrip.models.members import EtcdMember, Health
-from wdrip.models.quorum_loss import APPROVAL_NEEDED, QuorumLossPolicy
-from wdrip.models.recovery import RecoveryPlan
+from wdrip.models.config.quorum_loss import APPROVAL_NEEDED, QuorumLossPolicy
+from wdrip.models.reconcile.decision import QuorumLost, Wait
+from wdrip.models.reconcile.members import EtcdMember, Health
+from wdrip.models.recovery.plan import RecoveryPlan
 from wdrip.planning.backup.schedule import in_words
-from wdrip.planning.quorum import has_quorum, quorum_in_words
+from wdrip.planning.etcd.quorum import has_quorum, quorum_in_words
 
 _ONCE_IN = timedelta(hours=24)
 """A cluster that is lost again within this time has a fault that recoveries do not cure."""

@@ -12,12 +12,12 @@ from typing import Any
 from pydantic import ValidationError
 
 from wdrip.errors import InvalidInput, PermanentError
-from wdrip.models.backup import BackupEntry, BackupIndex, Quality
-from wdrip.models.cluster import ClusterKey, ClusterRecord
-from wdrip.models.cluster_config import ClusterConfig
-from wdrip.models.recovery import RecoverRequest, RecoveryPlan, SizesChoice
-from wdrip.models.recovery_stages import stages_of
-from wdrip.models.version import minor
+from wdrip.models.backup.index import BackupEntry, BackupIndex, Quality
+from wdrip.models.base.version import minor
+from wdrip.models.cluster.record import ClusterKey, ClusterRecord
+from wdrip.models.config.cluster import ClusterConfig
+from wdrip.models.recovery.plan import RecoverRequest, RecoveryPlan, SizesChoice
+from wdrip.models.recovery.stages import stages_of
 from wdrip.planning.backup.schedule import in_words
 
 MOST_NAMED = 5

@@ -8,10 +8,10 @@ import json
 from collections.abc import Collection, Iterator, Mapping
 from fnmatch import fnmatchcase
 
-from wdrip.models.cluster import ClusterRecord
-from wdrip.models.cluster_config import Kubernetes
-from wdrip.models.component_arguments import Component
-from wdrip.models.recovery import ENCRYPT_SECRETS, Difference, RecoveredSettings
+from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.config.cluster import Kubernetes
+from wdrip.models.config.component_arguments import Component
+from wdrip.models.recovery.plan import ENCRYPT_SECRETS, Difference, RecoveredSettings
 
 _EVERY_PROGRAM = ("feature-gates", "emulated-version", "min-compatibility-version")
 

@@ -9,8 +9,8 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Any
 
-from wdrip.models.kept_objects import KeptObject, KeptObjects, desired_capacity, written_number
-from wdrip.models.recovery import Size, Sizes, SizesChoice
+from wdrip.models.api.stored_objects import KeptObject, KeptObjects, desired_capacity, written_number
+from wdrip.models.recovery.plan import Size, Sizes, SizesChoice
 
 Json = dict[str, Any]
 

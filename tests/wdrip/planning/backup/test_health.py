@@ -6,18 +6,17 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from tests.wdrip.backup_entries import entry
-from wdrip.models.backup import (
+from wdrip.models.backup.health import BackupDue, BackupHealth
+from wdrip.models.backup.index import (
     DATE_FORMAT,
     BackupEntry,
     BackupIndex,
-    BackupPolicy,
-    CopyTarget,
     Quality,
     SecondCopy,
     Verdict,
     VerdictKind,
 )
-from wdrip.models.backup_health import BackupDue, BackupHealth
+from wdrip.models.config.backup_policy import BackupPolicy, CopyTarget
 from wdrip.planning.backup.health import backup_due, backup_health
 
 MINUTE = timedelta(minutes=1)
@@ -154,7 +153,7 @@ def test_a_backup_of_the_future_hides_no_miss() -> None:
     assert (found.reason, missed(found)) == ("BackupTooOld", 5)
 
 
-def test_c1_backups_that_are_not_understood_are_reported_while_the_others_come() -> None:
+def test_backups_that_are_not_understood_are_reported_while_the_others_come() -> None:
     index = BackupIndex.of([entry(dated(NOW - 3 * MINUTE))])
     index = index.with_entries(index.entries, ["20211001-0000", "20211002-0000"])
     found = backup_health(index, BackupPolicy(), NOW, NOW - 1000 * MINUTE)

@@ -10,7 +10,8 @@ from hypothesis import strategies as st
 
 from tests.wdrip.backup_entries import CLUSTER, UID, entry
 from wdrip import names
-from wdrip.models.backup import DATE_FORMAT, BackupEntry, BackupIndex, BackupPolicy, BackupTiers, Quality
+from wdrip.models.backup.index import DATE_FORMAT, BackupEntry, BackupIndex, Quality
+from wdrip.models.config.backup_policy import BackupPolicy, BackupTiers
 from wdrip.planning.backup.retention import Retention, retention
 
 BEGIN = datetime(2021, 10, 1, tzinfo=UTC)
@@ -137,7 +138,7 @@ def test_other_clusters_objects_are_nobodys_garbage() -> None:
     assert retention(CLUSTER, UID, BackupIndex(), others, BackupPolicy()).keys_to_delete == ()
 
 
-def test_c1_a_date_with_an_entry_that_is_not_understood_is_never_garbage() -> None:
+def test_a_date_with_an_entry_that_is_not_understood_is_never_garbage() -> None:
     index = BackupIndex.of([entry(date(10))])
     foreign = {names.backup_entry_key(CLUSTER, date(0)), names.backup_key(CLUSTER, date(0))}
     claimed = {names.backup_claim_key(CLUSTER, date(20)), names.backup_key(CLUSTER, date(20))}
@@ -145,7 +146,7 @@ def test_c1_a_date_with_an_entry_that_is_not_understood_is_never_garbage() -> No
     assert set(done.keys_to_delete) == claimed, "what has no entry of its own is garbage still"
 
 
-def test_c1_with_nothing_understood_no_backup_goes() -> None:
+def test_with_nothing_understood_no_backup_goes() -> None:
     keys = objects(entry(date(10 * n)) for n in range(4))
     assert retention(CLUSTER, UID, BackupIndex(), keys, BackupPolicy(keep=1)).keys_to_delete == ()
 
@@ -153,13 +154,13 @@ def test_c1_with_nothing_understood_no_backup_goes() -> None:
 @pytest.mark.parametrize(
     "rest", ["policy.json", "pins/20211001-0000", "2021-10-01T00:00/snapshot.db", "x/y/z"]
 )
-def test_c1_what_lies_under_no_date_is_not_ours_to_remove(rest: str) -> None:
+def test_what_lies_under_no_date_is_not_ours_to_remove(rest: str) -> None:
     key = names.backup_folder(CLUSTER) + rest
     assert retention(CLUSTER, UID, BackupIndex(), {key}, BackupPolicy()).keys_to_delete == ()
 
 
 @pytest.mark.parametrize("policy", [{"tiers": {"monthly": 12}}, {"keepForDays": 90}])
-def test_c1_what_a_newer_version_keeps_for_longer_stays_by_the_day(policy: dict[str, object]) -> None:
+def test_what_a_newer_version_keeps_for_longer_stays_by_the_day(policy: dict[str, object]) -> None:
     index = BackupIndex.of(entry(date(6 * 60 * number)) for number in range(40 * 4))
     last_of_each_day = {each.date for each in index.entries if each.date.endswith("-1800")}
     known = BackupPolicy(keep=2)
@@ -168,7 +169,7 @@ def test_c1_what_a_newer_version_keeps_for_longer_stays_by_the_day(policy: dict[
     assert {each.date for each in done.index.entries} == last_of_each_day | {done.index.entries[1].date}
 
 
-def test_c2_backups_of_an_earlier_cluster_of_the_name_neither_count_nor_go() -> None:
+def test_backups_of_an_earlier_cluster_of_the_name_neither_count_nor_go() -> None:
     former = [entry(date(10 * n), Quality.VERIFIED, cluster_uid="former") for n in range(6)]
     own = [entry(date(100 + 10 * n)) for n in range(5)]
     index = BackupIndex.of([*former, *own])

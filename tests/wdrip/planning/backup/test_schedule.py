@@ -8,15 +8,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from tests.wdrip.backup_entries import CLUSTER, entry, moment
-from wdrip.models.backup import (
-    DATE_FORMAT,
-    BackupIndex,
-    BackupPolicy,
-    FailedDrills,
-    Quality,
-    Verdict,
-    VerdictKind,
-)
+from wdrip.models.backup.index import DATE_FORMAT, BackupIndex, FailedDrills, Quality, Verdict, VerdictKind
+from wdrip.models.config.backup_policy import BackupPolicy
 from wdrip.planning.backup.schedule import backup_spec, drill_is_due, in_words, next_date
 
 MINUTE = timedelta(minutes=1)
@@ -87,7 +80,7 @@ def test_after_a_failed_drill_the_next_backup_is_due_and_the_bad_one_is_not() ->
     assert drill_is_due(index.with_entry(later), BackupPolicy(), NOW) == later
 
 
-def test_c3_drills_that_keep_failing_are_few() -> None:
+def test_drills_that_keep_failing_are_few() -> None:
     """A machine that finishes none leaves no verdict; each ten minutes there is another backup."""
     drills: list[datetime] = []
     failed = None

@@ -5,7 +5,7 @@ from itertools import permutations
 import pytest
 
 from wdrip.errors import PermanentError, TemporaryError
-from wdrip.models.members import EtcdMember, Health
+from wdrip.models.reconcile.members import EtcdMember, Health
 from wdrip.planning.backup.source import backup_source, surviving_source
 
 
@@ -62,5 +62,5 @@ def test_a_survivor_that_holds_no_more_than_a_backup_is_of_no_use(members: list[
 
 
 @pytest.mark.parametrize(("beyond", "chosen"), [(6, "little"), (8, "most")])
-def test_c6_a_survivor_with_other_data_is_the_last_choice(beyond: int, chosen: str) -> None:
+def test_a_survivor_with_other_data_is_the_last_choice(beyond: int, chosen: str) -> None:
     assert surviving_source(SURVIVORS, beyond, [SURVIVORS[1].id]).name == chosen

@@ -2,9 +2,9 @@
 
 import pytest
 
-from wdrip.models.addon import Addon, AddonContainer, AddonPod
-from wdrip.models.text import LONGEST
-from wdrip.models.workload import Requirement, Selector
+from wdrip.models.base.text import LONGEST
+from wdrip.models.observation.addon import Addon, AddonContainer, AddonPod
+from wdrip.models.observation.workload import Requirement, Selector
 from wdrip.planning.create.addons import (
     STEADY_AFTER_RESTART_SECONDS,
     STEADY_SECONDS,
@@ -61,7 +61,7 @@ def crashing(name: str, addon: str = "kube-proxy") -> AddonPod:
     return pod(name, addon, ready=False, restarts=3, waiting=waiting, ended="Error, exit code 1")
 
 
-def test_n1_add_ons_with_all_their_pods_are_no_trouble() -> None:
+def test_add_ons_with_all_their_pods_are_no_trouble() -> None:
     pods = [pod("p"), pod("a", "coredns"), pod("b", "coredns", node="n2")]
     assert troubles([PROXY, DNS], pods, {"n1", "n2"}) == ()
 
@@ -75,7 +75,7 @@ def test_a_daemon_set_needs_no_pod_on_a_node_that_a_finalizer_holds(deleting):
     assert found.addon == "Deployment coredns"
 
 
-def test_n1_one_that_must_be_there_and_is_not_is_named() -> None:
+def test_one_that_must_be_there_and_is_not_is_named() -> None:
     (found,) = troubles([DNS.model_copy(update={"wanted": 0})], [], {"n1"}, {"kube-proxy": "DaemonSet"})
     assert found.in_words() == "DaemonSet kube-proxy: does not exist"
     # Its controller has counted no Node yet: that is not "no Node wants it".
@@ -115,7 +115,7 @@ def test_n1_one_that_must_be_there_and_is_not_is_named() -> None:
         (pod("p", deleting=True), "has 0 of 1 pods", ("", False)),
     ],
 )
-def test_n1_the_pod_its_reason_and_the_log_that_says_more_are_named(
+def test_the_pod_its_reason_and_the_log_that_says_more_are_named(
     ill: AddonPod, told: str, log: tuple[str, bool]
 ) -> None:
     (found,) = troubles([PROXY], [ill], {"n1"})
@@ -123,18 +123,18 @@ def test_n1_the_pod_its_reason_and_the_log_that_says_more_are_named(
     assert (found.container, found.previous) == log
 
 
-def test_n1_a_pod_with_a_reason_of_its_own_is_named_before_one_whose_node_is_away() -> None:
+def test_a_pod_with_a_reason_of_its_own_is_named_before_one_whose_node_is_away() -> None:
     away, crashes = pod("a", "coredns", node="n9"), crashing("b", "coredns")
     (found,) = troubles([DNS], [away, crashes], {"n1"})
     assert found.pod == "b"
 
 
-def test_n1_a_workload_that_its_controller_has_not_seen_is_not_well_yet() -> None:
+def test_a_workload_that_its_controller_has_not_seen_is_not_well_yet() -> None:
     (found,) = troubles([PROXY.model_copy(update={"observed": False})], [pod("p")], {"n1"})
     assert "has not observed it" in found.problem
 
 
-def test_n1_a_restart_is_another_run_and_asks_for_more_patience() -> None:
+def test_a_restart_is_another_run_and_asks_for_more_patience() -> None:
     before, after = pod("p"), pod("p", run="later/1", restarts=1)
     assert runs([PROXY], [before]) != runs([PROXY], [after])
     assert runs([PROXY], [before]) == runs([PROXY], [before, pod("x", "other")])
@@ -162,12 +162,12 @@ def test_what_a_resolved_name_proves_needs_no_time_as_well() -> None:
         ("panic: nil map\n\ngoroutine 1 [running]:\nmain.main()\n", "panic: nil map"),
     ],
 )
-def test_n1_the_line_that_says_why_is_found_before_the_stacks(log: str, line: str) -> None:
+def test_the_line_that_says_why_is_found_before_the_stacks(log: str, line: str) -> None:
     assert decisive_line(log).startswith(line)
     assert bool(decisive_line(log)) == bool(line)
 
 
-def test_n1_every_name_keeps_its_place_in_a_short_message() -> None:
+def test_every_name_keeps_its_place_in_a_short_message() -> None:
     told = [Trouble(f"Deployment d{number}", "x" * 400, "pod").in_words("y" * 400) for number in range(5)]
     assert all(len(each) <= LONGEST for each in told)
     health = not_well(told)
@@ -195,7 +195,7 @@ def test_n1_every_name_keeps_its_place_in_a_short_message() -> None:
         (f"{SOURCE}/coredns", None),
     ],
 )
-def test_n2_an_image_that_the_machines_do_not_carry_becomes_the_one_that_they_do(
+def test_an_image_that_the_machines_do_not_carry_becomes_the_one_that_they_do(
     image: str, becomes: str | None
 ) -> None:
     carried = {
@@ -210,7 +210,7 @@ def test_n2_an_image_that_the_machines_do_not_carry_becomes_the_one_that_they_do
     assert found == (None if becomes is None else [{"name": "main", "image": becomes, "args": ["--v=2"]}])
 
 
-def test_n2_of_several_versions_the_newest_is_taken_and_nothing_when_nothing_is_known() -> None:
+def test_of_several_versions_the_newest_is_taken_and_nothing_when_nothing_is_known() -> None:
     containers = [{"name": "main", "image": f"{TARGET}/kube-proxy:v1.37.0"}]
     carried = {f"{TARGET}/kube-proxy:v1.37.{patch}" for patch in (2, 9, 10)}
     brought = {"kube-proxy": "1.37.0"}

@@ -6,7 +6,7 @@ import pytest
 
 from tests.world.guide import guide_config
 from wdrip.errors import InvalidInput
-from wdrip.models.cluster_config import ClusterConfig
+from wdrip.models.config.cluster import ClusterConfig
 from wdrip.planning.create.arguments import require_arguments, require_kubelet_fields
 
 KNOWN = {

@@ -9,9 +9,9 @@ from kubernetes.client import models
 
 from tests.world.guide import guide_config
 from wdrip.errors import InvalidInput
-from wdrip.models.cluster_config import ClusterConfig
-from wdrip.models.manifests import Addons
-from wdrip.models.optional_addon import METRICS_SERVER, NETWORK_POLICY
+from wdrip.models.config.cluster import ClusterConfig
+from wdrip.models.config.manifests import Addons
+from wdrip.models.config.optional_addon import METRICS_SERVER, NETWORK_POLICY
 from wdrip.planning.create.optional_addons import metrics_server, network_policy, require_addons
 
 

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from tests.world.guide import CONFIG
 from wdrip.errors import InvalidInput
-from wdrip.models.cluster_config import ClusterConfig
+from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.package import PackageEntry, PackageVersions
 from wdrip.package import GUIDE_VERSION
 from wdrip.package.versions import COMPANIONS

@@ -6,12 +6,12 @@ from datetime import datetime, timedelta
 from tests.world.machines import Host
 from tests.world.planes import plane
 from tests.world.planned import RECORD, PlannedCluster
-from wdrip.models.decision import Act, QuorumLost, Settled, Wait
-from wdrip.models.members import Health
-from wdrip.models.observation import LEADER_LEASES, ClusterObservation, NodeState
+from wdrip.models.observation.cluster import LEADER_LEASES, ClusterObservation, NodeState
+from wdrip.models.reconcile.decision import Act, QuorumLost, Settled, Wait
+from wdrip.models.reconcile.members import Health
 from wdrip.planning.decide import decide
+from wdrip.planning.healing.symptoms import refreshed
 from wdrip.planning.masters.status import masters_status
-from wdrip.planning.symptoms import refreshed
 
 MARKED_AFTER = timedelta(seconds=50)
 DROPPED_AFTER = timedelta(seconds=15)

@@ -6,10 +6,10 @@ import pytest
 
 from tests.wdrip.planning.masters.leased import DROPPED_AFTER, leased
 from tests.world.planes import plane
-from wdrip.models.decision import Act, Settled, StepKind, Wait
-from wdrip.models.members import Health
+from wdrip.models.reconcile.decision import Act, Settled, StepKind, Wait
+from wdrip.models.reconcile.members import Health
+from wdrip.planning.healing.symptoms import refreshed
 from wdrip.planning.masters.outage import plan_control_plane
-from wdrip.planning.symptoms import refreshed
 
 
 @pytest.mark.parametrize("number", [0, 2])

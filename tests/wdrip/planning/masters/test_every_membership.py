@@ -10,9 +10,9 @@ from itertools import combinations_with_replacement
 import pytest
 
 from tests.world.planned import PlannedCluster
-from wdrip.models.decision import Act, QuorumLost, Settled, StepKind, Wait
-from wdrip.models.members import EtcdMember, Health
-from wdrip.models.memory import Attempt, Memory, Outcome
+from wdrip.models.reconcile.decision import Act, QuorumLost, Settled, StepKind, Wait
+from wdrip.models.reconcile.members import EtcdMember, Health
+from wdrip.models.reconcile.memory import Attempt, Memory, Outcome
 
 STATES = ("healthy", "unhealthy", "unknown", "learner", "unstarted")
 TURNS = 6

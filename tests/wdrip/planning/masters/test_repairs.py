@@ -5,10 +5,10 @@ from datetime import datetime, timedelta
 import pytest
 
 from tests.wdrip.planning.masters.leased import LeasedCluster, leased
-from wdrip.models.decision import Act, Settled, StepKind
-from wdrip.models.memory import Attempt, Outcome
-from wdrip.planning.leases import NOT_ELECTED
-from wdrip.planning.problems import CONTROLLERS_RUNNING, JOINABLE, find_problems
+from wdrip.models.reconcile.decision import Act, Settled, StepKind
+from wdrip.models.reconcile.memory import Attempt, Outcome
+from wdrip.planning.healing.leases import NOT_ELECTED
+from wdrip.planning.healing.problems import CONTROLLERS_RUNNING, JOINABLE, find_problems
 from workflows.cluster.steps import failed_attempts
 
 DENIED = 'admission webhook "guard.example.com" denied the request: not today'

@@ -9,14 +9,14 @@ from hypothesis import strategies as st
 from tests.world.machines import ZONES
 from tests.world.planes import plane
 from tests.world.planned import PlannedCluster
-from wdrip.models.decision import Act, Settled, StepKind, Wait
-from wdrip.models.masters_target import judge_target
-from wdrip.models.members import Health
-from wdrip.models.memory import Attempt, Memory, Outcome
-from wdrip.models.observation import MasterSetState
+from wdrip.models.observation.cluster import MasterSetState
+from wdrip.models.reconcile.decision import Act, Settled, StepKind, Wait
+from wdrip.models.reconcile.masters_target import judge_target
+from wdrip.models.reconcile.members import Health
+from wdrip.models.reconcile.memory import Attempt, Memory, Outcome
+from wdrip.planning.healing.symptoms import refreshed
 from wdrip.planning.masters.backup_first import BRIEFLY
 from wdrip.planning.masters.scale import plan_masters
-from wdrip.planning.symptoms import refreshed
 
 SIZES = range(1, 8)
 
@@ -207,7 +207,7 @@ def test_a_bucket_that_fails_holds_membership_changes_up() -> None:
     assert "check that the masters reach the bucket" in hold.reason
 
 
-def test_c4_a_member_whose_machine_is_gone_does_not_wait_for_the_bucket() -> None:
+def test_a_member_whose_machine_is_gone_does_not_wait_for_the_bucket() -> None:
     cluster = PlannedCluster.of(3, 3)
     cluster.failing = {StepKind.BACK_UP: 1000}
     cluster.lose(cluster.masters()[1].id)
@@ -221,7 +221,7 @@ def test_c4_a_member_whose_machine_is_gone_does_not_wait_for_the_bucket() -> Non
     settled(cluster)
 
 
-def test_c4_a_master_whose_etcd_is_dead_is_rebooted_while_the_bucket_is_away() -> None:
+def test_a_master_whose_etcd_is_dead_is_rebooted_while_the_bucket_is_away() -> None:
     cluster = PlannedCluster.of(3, 3)
     cluster.failing = {StepKind.BACK_UP: 1000}
     cluster.masters()[1].fault = StepKind.REBOOT
@@ -230,7 +230,7 @@ def test_c4_a_master_whose_etcd_is_dead_is_rebooted_while_the_bucket_is_away() -
     assert StepKind.REBOOT in cluster.steps()
 
 
-def test_c4_a_dead_master_leaves_etcd_while_the_bucket_is_away() -> None:
+def test_a_dead_master_leaves_etcd_while_the_bucket_is_away() -> None:
     cluster = PlannedCluster.of(3, 3)
     cluster.failing = {StepKind.BACK_UP: 1000}
     dead = cluster.masters()[1]

@@ -6,13 +6,13 @@ import pytest
 
 from tests.world.planes import config
 from tests.world.planned import PlannedCluster
-from wdrip.models.decision import Act, Settled, Wait
-from wdrip.models.members import EtcdMember
-from wdrip.models.memory import Attempt, Outcome
-from wdrip.models.observation import Observed
-from wdrip.models.step_kind import StepKind
+from wdrip.models.observation.cluster import Observed
+from wdrip.models.reconcile.decision import Act, Settled, Wait
+from wdrip.models.reconcile.members import EtcdMember
+from wdrip.models.reconcile.memory import Attempt, Outcome
+from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.decide import Verdict, decide
-from wdrip.planning.etcd_space import size_in_words
+from wdrip.planning.etcd.space import size_in_words
 
 GIB = 1024**3
 
@@ -51,7 +51,7 @@ def defragmented(cluster: PlannedCluster, act: object) -> str:
 
 
 @pytest.mark.parametrize("masters", [1, 3])
-def test_a5_every_member_of_a_full_etcd_is_defragmented_and_nothing_else_happens(masters: int) -> None:
+def test_every_member_of_a_full_etcd_is_defragmented_and_nothing_else_happens(masters: int) -> None:
     cluster = PlannedCluster.of(masters, target=3)
     cluster.apply_pool("default", 5)
     sizes = [(8.0, 7.9)] * masters
@@ -71,7 +71,7 @@ def test_a5_every_member_of_a_full_etcd_is_defragmented_and_nothing_else_happens
     defragmented(cluster, decided(cluster, *sizes, full=True, minutes=11).chosen)
 
 
-def test_a5_a_full_etcd_with_a_dead_member_gets_space_from_the_others() -> None:
+def test_a_full_etcd_with_a_dead_member_gets_space_from_the_others() -> None:
     """Without space nothing else would ever happen: no write, no healing of the dead member."""
     cluster = PlannedCluster.of(3)
     dead, *well = cluster.masters()
@@ -80,7 +80,7 @@ def test_a5_a_full_etcd_with_a_dead_member_gets_space_from_the_others() -> None:
     assert sorted(order) == sorted(each.id for each in well)
 
 
-def test_a5_a_learner_leaves_a_full_etcd_which_could_not_get_space_with_it() -> None:
+def test_a_learner_leaves_a_full_etcd_which_could_not_get_space_with_it() -> None:
     cluster = PlannedCluster.of(2)
     first, learner = cluster.masters()
     for member in cluster.members.values():
@@ -97,7 +97,7 @@ def test_a5_a_learner_leaves_a_full_etcd_which_could_not_get_space_with_it() -> 
     assert defragmented(cluster, decided(cluster, (8, 1), (8, 1), full=True).chosen) == first.id
 
 
-def test_c7_a_file_that_is_mostly_free_shrinks_the_leaders_last() -> None:
+def test_a_file_that_is_mostly_free_shrinks_the_leaders_last() -> None:
     cluster = PlannedCluster.of(3)
     sizes = {each.id: (2.0, 0.5) for each in cluster.masters()}
     for _ in range(2):
@@ -124,14 +124,12 @@ def test_c7_a_file_that_is_mostly_free_shrinks_the_leaders_last() -> None:
     ],
     ids=["little to win", "mostly used", "nearly full", "all used", "an only master", "it must"],
 )
-def test_c7_a_member_pauses_only_when_that_pays(
-    masters: int, size: float, in_use: float, *, pays: bool
-) -> None:
+def test_a_member_pauses_only_when_that_pays(masters: int, size: float, in_use: float, *, pays: bool) -> None:
     found = decided(PlannedCluster.of(masters), *[(size, in_use)] * masters).chosen
     assert isinstance(found, Act) == pays
 
 
-def test_c7_no_member_pauses_while_a_master_is_not_well() -> None:
+def test_no_member_pauses_while_a_master_is_not_well() -> None:
     cluster = PlannedCluster.of(5)
     cluster.masters()[0].fault = StepKind.REBOOT
     found = decided(cluster, *[(6, 1)] * 5).chosen

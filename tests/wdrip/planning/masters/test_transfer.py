@@ -7,8 +7,8 @@ import pytest
 
 from tests.world.guide import guide_config
 from wdrip.errors import InvalidInput
-from wdrip.models.cluster import ClusterRecord, Phase, Versions
-from wdrip.models.cluster_config import ClusterConfig
+from wdrip.models.cluster.record import ClusterRecord, Phase, Versions
+from wdrip.models.config.cluster import ClusterConfig
 from wdrip.planning.recovery.plan import rebound, with_network_of
 
 ZONES = ["cn-hangzhou-h", "cn-hangzhou-k"]

@@ -8,8 +8,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from tests.wdrip.planning.workloads import GIB, NOW, ago, budget, node, pod
-from wdrip.models.node_pool import AutoscalingBounds, AutoscalingMemory, NodePoolSpec
-from wdrip.models.workload import (
+from wdrip.models.api.node_pool import AutoscalingBounds, AutoscalingMemory, NodePoolSpec
+from wdrip.models.observation.workload import (
     ATTACHED,
     HOSTNAME,
     ZONE,
@@ -124,7 +124,7 @@ def test_no_second_machine_comes_for_a_pod_whose_machine_is_on_its_way() -> None
     assert verdict(coming, [there], [filling, pod("p", cpu=3000), pod("q", cpu=3000)]).desired == 3
 
 
-def test_e4_a_machine_that_did_not_help_is_not_bought_again_and_again() -> None:
+def test_a_machine_that_did_not_help_is_not_bought_again_and_again() -> None:
     """Whatever rule keeps the pod away that the simulation does not know."""
     there, filling = full("n1")
     waiting = pod("p", uid="p", unschedulable_since=ago(minutes=4))
@@ -149,14 +149,14 @@ def test_e4_a_machine_that_did_not_help_is_not_bought_again_and_again() -> None:
     [{"ready_since": ago(seconds=10)}, {"taints": (NodeTaint(key="starting", effect="NoSchedule"),)}],
     ids=["only just Ready", "not opened yet"],
 )
-def test_e4_a_machine_that_no_pod_could_use_yet_is_not_in_vain(changes: dict[str, Any]) -> None:
+def test_a_machine_that_no_pod_could_use_yet_is_not_in_vain(changes: dict[str, Any]) -> None:
     there, filling = full("n1")
     waiting = [pod(each, uid=each, cpu=3000, unschedulable_since=ago(minutes=4)) for each in "pq"]
     came = node("n2").model_copy(update={"created": ago(minutes=2), **changes})
     assert verdict(scaled_pool(2), [there, came], [filling, *waiting]).in_vain == ()
 
 
-def test_e4_a_machine_that_came_for_others_elsewhere_was_not_in_vain_for_a_pod() -> None:
+def test_a_machine_that_came_for_others_elsewhere_was_not_in_vain_for_a_pod() -> None:
     there, filling = full("n1")
     came = zoned("n2", "k").model_copy(update={"created": ago(minutes=2)})
     bound = pod("db", uid="db", volumes=(IN_H,), unschedulable_since=ago(minutes=4))
@@ -192,7 +192,7 @@ def pool_spec(**more: Any) -> NodePoolSpec:
     return NodePoolSpec.read({"infra": {"desiredCapacity": 0}, **more})
 
 
-def test_e7_a_new_machine_has_the_labels_and_taints_of_its_pool_only() -> None:
+def test_a_new_machine_has_the_labels_and_taints_of_its_pool_only() -> None:
     spec = pool_spec(labels={"team": "a"}, taints=[{"key": "batch", "effect": "NoSchedule"}])
     made = template_of(spec, {"kubernetes.io/os": "linux"}, {"cpu": 4000, "pods": 110}, [])
     assert made.labels == {"kubernetes.io/os": "linux", "team": "a"}
@@ -230,7 +230,7 @@ def zoned(name: str, zone: str) -> NodeRoom:
     return node(name, labels={ZONE: zone, HOSTNAME: name})
 
 
-def test_e4_a_spread_over_zones_gets_machines_only_where_it_needs_them() -> None:
+def test_a_spread_over_zones_gets_machines_only_where_it_needs_them() -> None:
     """6 replicas, at most one more in a zone than in another."""
     replicas = [pod(f"p{number}", cpu=100, rules=(SPREAD,)) for number in range(6)]
     assert verdict(scaled_pool(2), [zoned("n1", "k"), zoned("n2", "h")], replicas).desired == 2
@@ -243,7 +243,7 @@ def test_e4_a_spread_over_zones_gets_machines_only_where_it_needs_them() -> None
     assert verdict(scaled_pool(2, zones={"k": 1, "h": 1}), filled, pods).desired == 3
 
 
-def test_e4_pods_apart_get_a_machine_each_and_no_more() -> None:
+def test_pods_apart_get_a_machine_each_and_no_more() -> None:
     pods = [pod(f"p{number}", cpu=100, rules=(APART,)) for number in range(3)]
     assert verdict(scaled_pool(0), [], pods).desired == 3
     running = [pod(f"r{number}", cpu=100, node=f"n{number}", rules=(APART,)) for number in range(2)]
@@ -251,7 +251,7 @@ def test_e4_pods_apart_get_a_machine_each_and_no_more() -> None:
     assert verdict(scaled_pool(2), nodes, [*running, pod("new", cpu=100)]).desired == 3, "they keep it away"
 
 
-def test_e4_pods_with_free_volumes_share_machines_and_others_go_to_their_zone() -> None:
+def test_pods_with_free_volumes_share_machines_and_others_go_to_their_zone() -> None:
     ten = [pod(f"p{number}", cpu=100, memory=GIB // 4, claims=("data",)) for number in range(10)]
     assert verdict(scaled_pool(0), [], ten).desired == 1
     bound = pod("db", cpu=100, volumes=(IN_H,))
@@ -260,7 +260,7 @@ def test_e4_pods_with_free_volumes_share_machines_and_others_go_to_their_zone() 
     assert (found.desired, found.unplaced[0].why) == (0, "one of its volumes cannot be used there")
 
 
-def test_e4_a_pod_that_is_bound_to_a_zone_gets_its_machine_there() -> None:
+def test_a_pod_that_is_bound_to_a_zone_gets_its_machine_there() -> None:
     """Also where the pool has the most; others share it."""
     there, filling = zoned("n1", "h"), pod("fills", cpu=4000, node="n1")
     pods = [filling, pod("db", cpu=2000, volumes=(IN_H,)), pod("web", cpu=1000)]
@@ -272,7 +272,7 @@ def test_e4_a_pod_that_is_bound_to_a_zone_gets_its_machine_there() -> None:
     assert (free.desired, free.bound) == (2, ())
 
 
-def test_e6_a_zone_without_stock_delays_only_the_pods_that_are_bound_to_it() -> None:
+def test_a_zone_without_stock_delays_only_the_pods_that_are_bound_to_it() -> None:
     there, filling = zoned("n1", "h"), pod("fills", cpu=4000, node="n1")
     bound = pod("db", volumes=(IN_H,))
     closed: dict[str, Any] = {
@@ -287,7 +287,7 @@ def test_e6_a_zone_without_stock_delays_only_the_pods_that_are_bound_to_it() -> 
     assert (needed.desired, needed.bound, needed.unplaced_count) == (2, (), 1)
 
 
-def test_e4_a_full_pool_gives_a_machine_back_for_one_that_a_waiting_pod_can_use() -> None:
+def test_a_full_pool_gives_a_machine_back_for_one_that_a_waiting_pod_can_use() -> None:
     there, filling = zoned("n1", "h"), pod("fills", cpu=4000, node="n1")
     full_pool: dict[str, Any] = {"most": 2, "zones": {"k": 1, "h": 1}, "memory": idle_for(11, "n2")}
     found = verdict(
@@ -297,7 +297,7 @@ def test_e4_a_full_pool_gives_a_machine_back_for_one_that_a_waiting_pod_can_use(
     assert found.unplaced[0].why == "the pool has its max of 2 machines"
 
 
-def test_e5_a_misspelt_claim_brings_no_machine_and_keeps_none() -> None:
+def test_a_misspelt_claim_brings_no_machine_and_keeps_none() -> None:
     lost = pod("p", unplaceable='persistentvolumeclaim "dta" not found')
     assert verdict(scaled_pool(0), [], [lost]).desired == 0
     found = verdict(scaled_pool(1, memory=idle_for(11, "n1")), [node("n1")], [lost])
@@ -305,7 +305,7 @@ def test_e5_a_misspelt_claim_brings_no_machine_and_keeps_none() -> None:
     assert [(each.name, each.why) for each in found.unplaced] == [("p", lost.unplaceable)]
 
 
-def test_e5_a_pod_that_the_scheduler_does_not_place_holds_machines_for_five_minutes_only() -> None:
+def test_a_pod_that_the_scheduler_does_not_place_holds_machines_for_five_minutes_only() -> None:
     nodes = [node("n1"), node("n2")]
     used = pod("used", cpu=3000, node="n2")
     waiting = pod("p", cpu=100, unschedulable_since=ago(minutes=6), unschedulable="exceed max volume count")
@@ -316,7 +316,7 @@ def test_e5_a_pod_that_the_scheduler_does_not_place_holds_machines_for_five_minu
     assert not verdict(scaled_pool(2, memory=idle_for(11, "n1")), nodes, [used, recent]).remove
 
 
-def test_e5_a_pod_whose_machine_has_only_just_come_is_not_called_hopeless() -> None:
+def test_a_pod_whose_machine_has_only_just_come_is_not_called_hopeless() -> None:
     """However long it has waited for that machine."""
     there, filling = full("n1")
     came = node("n2", ready_since=ago(seconds=5))
@@ -331,7 +331,7 @@ def test_e5_a_pod_whose_machine_has_only_just_come_is_not_called_hopeless() -> N
 DISKS = f"{ATTACHED}disk.example.com"
 
 
-def test_e4_a_node_that_takes_no_more_volumes_gets_company() -> None:
+def test_a_node_that_takes_no_more_volumes_gets_company() -> None:
     full_of_disks = node("n1")
     full_of_disks.allocatable[DISKS] = 2
     disks = [pod(f"d{number}", cpu=100, requests={"cpu": 100, DISKS: 1}, node="n1") for number in range(2)]
@@ -342,7 +342,7 @@ def test_e4_a_node_that_takes_no_more_volumes_gets_company() -> None:
     assert verdict(scaled_pool(1, template=template), [full_of_disks], [*disks, *waiting]).desired == 3
 
 
-def test_e4_no_machine_goes_whose_volumes_no_other_takes() -> None:
+def test_no_machine_goes_whose_volumes_no_other_takes() -> None:
     nodes = [node("n1"), node("n2")]
     for each in nodes:
         each.allocatable[DISKS] = 3
@@ -356,7 +356,7 @@ def test_e4_no_machine_goes_whose_volumes_no_other_takes() -> None:
     assert "would find no room elsewhere" in found.reason
 
 
-def test_e6_a_pool_without_stock_is_left_out_and_another_grows() -> None:
+def test_a_pool_without_stock_is_left_out_and_another_grows() -> None:
     pods = [pod("p", cpu=3000), pod("q", cpu=3000)]
     small = scaled_pool(2, name="a", machines=0, unavailable="out of stock")
     big = scaled_pool(0, name="b", template=node("new", "b", cpu=8000, memory=16 * GIB))
@@ -367,7 +367,7 @@ def test_e6_a_pool_without_stock_is_left_out_and_another_grows() -> None:
     assert alone.unplaced[0].why == "out of stock"
 
 
-def test_e8_labels_that_a_new_node_will_have_count() -> None:
+def test_labels_that_a_new_node_will_have_count() -> None:
     labels = {"beta.kubernetes.io/os": "linux", "wdrip/nodepool": "a"}
     for key, value in labels.items():
         waiting = pod("p", node_selector={key: value})
@@ -443,13 +443,13 @@ def test_what_keeps_an_under_used_machine(
 
 
 @pytest.mark.parametrize("mover", [{"owner": ""}, {"local_data": "hostPath data"}])
-def test_e9_a_pod_that_is_marked_as_safe_keeps_nothing(mover: dict[str, Any]) -> None:
+def test_a_pod_that_is_marked_as_safe_keeps_nothing(mover: dict[str, Any]) -> None:
     pods = [pod("p", cpu=500, node="n1", safe_to_evict=True, **mover)]
     found = verdict(scaled_pool(1, memory=idle_for(11, "n1")), [node("n1"), node("n2", "other")], pods)
     assert found.remove == ("n1",)
 
 
-def test_e9_a_filler_keeps_no_machine() -> None:
+def test_a_filler_keeps_no_machine() -> None:
     nodes, filler = [node("n1"), node("n2", "other")], pod("p", cpu=4000, node="n1", priority=-11)
     others = pod("q", cpu=3000, node="n2")
     assert verdict(scaled_pool(1, memory=idle_for(11, "n1")), nodes, [filler, others]).remove == ("n1",)
@@ -457,7 +457,7 @@ def test_e9_a_filler_keeps_no_machine() -> None:
     assert verdict(scaled_pool(1, memory=idle_for(11, "n1")), nodes, [bare, others]).remove == ()
 
 
-def test_e2_a_machine_that_may_not_or_cannot_go_leaves_the_turn_to_another() -> None:
+def test_a_machine_that_may_not_or_cannot_go_leaves_the_turn_to_another() -> None:
     nodes = [node("n1", stays=True), node("n2"), node("n3")]
     pool = scaled_pool(3, memory=idle_for(11, "n1", "n2", "n3"), kept={"n2": "it is protected"})
     assert verdict(pool, nodes, []).remove == ("n3",)

@@ -8,8 +8,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from tests.wdrip.planning.workloads import NOW, ago, budget, pod
-from wdrip.models.node_pool import DrainPolicy
-from wdrip.models.workload import BudgetState, NodeLoad, PodState, Toleration
+from wdrip.models.api.node_pool import DrainPolicy
+from wdrip.models.observation.workload import BudgetState, NodeLoad, PodState, Toleration
 from wdrip.planning.pools.drain import (
     MOST_EVICTIONS,
     BlockedPod,
@@ -128,7 +128,7 @@ def test_a_person_may_decide_that_the_deadline_wins() -> None:
 DENIED = 'cannot evict default/web: Forbidden admission webhook "guard.example.com" denied the request: no'
 
 
-def test_e3_a_denied_eviction_is_asked_for_until_the_deadline_and_the_webhook_is_named() -> None:
+def test_a_denied_eviction_is_asked_for_until_the_deadline_and_the_webhook_is_named() -> None:
     denied = {"default/web": DENIED}
     before = drained([there("web"), there("gone")], rejected=denied)
     assert (before.outcome, names(before.evict)) == (DrainOutcome.GOES_ON, ["gone", "web"])

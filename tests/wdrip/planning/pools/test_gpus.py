@@ -5,8 +5,8 @@ from typing import Any
 import pytest
 
 from tests.wdrip.planning.workloads import GIB, NOW, ago, node, pod
-from wdrip.models.node_pool import AutoscalingBounds, AutoscalingMemory, NodePoolSpec
-from wdrip.models.workload import NodeRoom, PodState, ScaleVerdict
+from wdrip.models.api.node_pool import AutoscalingBounds, AutoscalingMemory, NodePoolSpec
+from wdrip.models.observation.workload import NodeRoom, PodState, ScaleVerdict
 from wdrip.planning.pools.autoscale import ScaledPool, decide_scale, estimated_room, template_of
 from wdrip.planning.pools.gpus import FIRST_ALONE, GPU, MISSING, measured_room, with_expected
 

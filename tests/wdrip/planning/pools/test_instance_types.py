@@ -7,7 +7,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from wdrip.errors import InvalidInput
-from wdrip.models.node_pool import PoolInfrastructure
+from wdrip.models.api.node_pool import PoolInfrastructure
 from wdrip.planning.pools.instance_types import TypeChoice, choose_types
 
 

@@ -5,7 +5,15 @@ from typing import Any
 import pytest
 
 from tests.wdrip.planning.workloads import node, pod
-from wdrip.models.workload import HOSTNAME, ZONE, NodeRoom, PodRule, PodState, Requirement, Selector
+from wdrip.models.observation.workload import (
+    HOSTNAME,
+    ZONE,
+    NodeRoom,
+    PodRule,
+    PodState,
+    Requirement,
+    Selector,
+)
 from wdrip.planning.pools.layout import Layout, Place
 
 WEB = Selector(requirements=(Requirement(key="app", operator="In", values=("web",)),))
@@ -48,13 +56,13 @@ def allowed(wanted: PodState, *there: PodState) -> list[str]:
         (web("p", host_ports=("80/TCP",)), (web("a", "k1", host_ports=("80/TCP",)),), ["k2", "h1", "x"]),
     ],
 )
-def test_e4_where_a_pod_may_go_beside_others(
+def test_where_a_pod_may_go_beside_others(
     wanted: PodState, there: tuple[PodState, ...], nodes: list[str]
 ) -> None:
     assert allowed(wanted, *there) == nodes
 
 
-def test_e4_who_was_placed_counts_for_the_next() -> None:
+def test_who_was_placed_counts_for_the_next() -> None:
     layout = Layout([Place.of(zoned("k1", "k")), Place.of(zoned("h1", "h"))])
     pods = [web(f"p{number}", rules=(rule("apart"),)) for number in range(3)]
     places = [layout.put(each) for each in pods]

@@ -9,14 +9,20 @@ from hypothesis import strategies as st
 
 from tests.wdrip.planning.workloads import NOW, ago
 from tests.world.planes import plane
-from wdrip.models.decision import Act, Decision, Settled, Wait
-from wdrip.models.members import Health
-from wdrip.models.memory import Attempt, KnownMachine, Memory, Outcome, pool_group
-from wdrip.models.node_pool import NodePoolSpec
-from wdrip.models.observation import ClusterObservation, Definition, MachineState, NodePoolState, NodeState
-from wdrip.models.resources import MASTER_SETS_DEFINITION, NODE_POOLS_DEFINITION
-from wdrip.models.step_kind import StepKind
-from wdrip.models.workload import NodeLoad, PoolOutlook, ScaleVerdict
+from wdrip.models.api.node_pool import NodePoolSpec
+from wdrip.models.api.resources import MASTER_SETS_DEFINITION, NODE_POOLS_DEFINITION
+from wdrip.models.observation.cluster import (
+    ClusterObservation,
+    Definition,
+    MachineState,
+    NodePoolState,
+    NodeState,
+)
+from wdrip.models.observation.workload import NodeLoad, PoolOutlook, ScaleVerdict
+from wdrip.models.reconcile.decision import Act, Decision, Settled, Wait
+from wdrip.models.reconcile.members import Health
+from wdrip.models.reconcile.memory import Attempt, KnownMachine, Memory, Outcome, pool_group
+from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.pools.scale import (
     MOST_LAUNCHES,
     MOST_REMOVALS,
@@ -287,7 +293,7 @@ def same_failures(number: int, minutes: float) -> tuple[Attempt, ...]:
     )
 
 
-def test_e15_the_same_failure_again_and_again_buys_no_more_machines() -> None:
+def test_the_same_failure_again_and_again_buys_no_more_machines() -> None:
     rare = held(planned(a_pool(5), [], attempts=same_failures(6, 31)))
     assert rare.until == ago(minutes=31) + timedelta(hours=6)
     assert "or when the spec changes" in rare.reason
@@ -297,20 +303,20 @@ def test_e15_the_same_failure_again_and_again_buys_no_more_machines() -> None:
     assert len(launched(planned(a_pool(5), [], attempts=same_failures(6, 31), outlook=mended))) == 5
 
 
-def test_e15_failures_six_hours_apart_still_count_as_a_series() -> None:
+def test_failures_six_hours_apart_still_count_as_a_series() -> None:
     memory = Memory()
     for hours in range(36, 0, -6):
         memory = memory.record(same_failures(1, hours * 60)[0])
     assert len(launched(planned(a_pool(5), [], attempts=memory.attempts))) == 1
 
 
-def test_e15_different_failures_are_tried_on() -> None:
+def test_different_failures_are_tried_on() -> None:
     other = (grow_failed("i-9", 31, detail="no connection"),)
     earlier = tuple(each for each in same_failures(6, 71))
     assert launched(planned(a_pool(1), [], attempts=(*earlier, *other)))
 
 
-def test_e4_a_machine_for_pods_that_are_bound_to_a_zone_is_launched_only_there() -> None:
+def test_a_machine_for_pods_that_are_bound_to_a_zone_is_launched_only_there() -> None:
     needs = PoolOutlook(scale=ScaleVerdict(desired=3, reason="two pods found no room", bound=(H,)))
     decision = planned(a_pool(3), [machine(1, zone=H)], outlook=needs)
     assert launched(decision) == [H, K]
@@ -318,7 +324,7 @@ def test_e4_a_machine_for_pods_that_are_bound_to_a_zone_is_launched_only_there()
     assert [each.only_here for each in decision.target.launches] == [True, False]
 
 
-def test_e6_a_zone_without_stock_is_left_out_and_the_pool_is_not() -> None:
+def test_a_zone_without_stock_is_left_out_and_the_pool_is_not() -> None:
     failed = tuple(grow_failed(H, minutes, only_in=H, detail="no stock") for minutes in (2, 1))
     pool = a_pool(2)
 
@@ -347,7 +353,7 @@ def rejected(subject: str, minutes: float, **more: Any) -> Attempt:
     )
 
 
-def test_e2_no_other_machine_goes_in_place_of_one_that_cannot_be_deleted() -> None:
+def test_no_other_machine_goes_in_place_of_one_that_cannot_be_deleted() -> None:
     machines = [machine(1), machine(2, minutes=50), machine(3, minutes=40)]
     waiting = held(planned(a_pool(2), machines, attempts=(rejected("i-3", 5),)))
     assert (waiting.condition, waiting.until) == ("NotDeletable", ago(minutes=5) + timedelta(minutes=30))
@@ -362,7 +368,7 @@ def test_e2_no_other_machine_goes_in_place_of_one_that_cannot_be_deleted() -> No
     assert rarer.until == ago(minutes=31) + timedelta(hours=1)
 
 
-def test_e2_a_cordon_that_a_broken_off_removal_left_is_taken_back() -> None:
+def test_a_cordon_that_a_broken_off_removal_left_is_taken_back() -> None:
     one = machine(1)
     left = ready(one, unschedulable=True, cordoned_by_wdrip=True)
     decision = planned(a_pool(1), [one], [left])

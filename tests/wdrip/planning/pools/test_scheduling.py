@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from tests.wdrip.planning.workloads import GIB, node, pod
-from wdrip.models.workload import NodeTaint, Requirement, Selector, Toleration
+from wdrip.models.observation.workload import NodeTaint, Requirement, Selector, Toleration
 from wdrip.planning.pools.scheduling import free, mismatch, selects
 
 BATCH = NodeTaint(key="batch", value="yes", effect="NoSchedule")

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from wdrip.models.node_pool import NodePoolSpec
+from wdrip.models.api.node_pool import NodePoolSpec
 from wdrip.nodes.kubeadm import JoinInput, NodeIdentity, join_config
 from wdrip.nodes.operations import join_worker, launch
 from wdrip.planning.pools.spec import MOST_BYTES, name_problems, spec_problems
@@ -66,7 +66,7 @@ def test_each_problem_is_named_once(spec: dict[str, Any], words: str) -> None:
         *("root-dir", "resolv-conf", "node-ip", 'v" --manifest-url "http://x', "v\nExecStartPre", "V" * 5000),
     ],
 )
-def test_e16_a_flag_that_runs_something_or_that_wdrip_sets_is_refused(name: str) -> None:
+def test_a_flag_that_runs_something_or_that_wdrip_sets_is_refused(name: str) -> None:
     (problem,) = problems(kubeletArguments={name: "x"})[:1]
     assert "is not a flag that a pool may set" in problem
     assert "\n" not in problem
@@ -80,12 +80,12 @@ def test_a_flag_that_ends_the_kubelet_of_1_20_is_refused_there(name: str) -> Non
     assert not problems("1.34.2", kubeletArguments={name: "x"})
 
 
-def test_e15_a_name_that_no_label_takes_is_refused() -> None:
+def test_a_name_that_no_label_takes_is_refused() -> None:
     assert name_problems("a" * 63) == ()
     assert "has 64 characters" in str(name_problems("a" * 64)[0])
 
 
-def test_e15_what_does_not_fit_into_one_command_is_refused_and_what_is_accepted_fits() -> None:
+def test_what_does_not_fit_into_one_command_is_refused_and_what_is_accepted_fits() -> None:
     """64 long kubelet arguments, or as many labels or taints."""
     labels = {f"example.com/{number:050}": "v" * 60 for number in range(64)}
     (problem,) = problems(labels=labels)

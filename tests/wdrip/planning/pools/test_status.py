@@ -7,12 +7,12 @@ import pytest
 from tests.wdrip.planning.pools.test_scale import ZONES, a_pool, attempt, grow_failed, machine, ready, seen
 from tests.wdrip.planning.workloads import NOW, ago
 from tests.world.planes import plane
-from wdrip.models.members import Health
-from wdrip.models.memory import Attempt, Memory, Outcome
-from wdrip.models.node_pool import Condition, NodePoolStatus, PoolPhase
-from wdrip.models.observation import MachineState, NodePoolState
-from wdrip.models.step_kind import StepKind
-from wdrip.models.workload import PoolOutlook, ScaleVerdict
+from wdrip.models.api.node_pool import Condition, NodePoolStatus, PoolPhase
+from wdrip.models.observation.cluster import MachineState, NodePoolState
+from wdrip.models.observation.workload import PoolOutlook, ScaleVerdict
+from wdrip.models.reconcile.members import Health
+from wdrip.models.reconcile.memory import Attempt, Memory, Outcome
+from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.pools.scale import plan_pool
 from wdrip.planning.pools.status import pool_status
 

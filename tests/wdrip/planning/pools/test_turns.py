@@ -8,11 +8,11 @@ import pytest
 from tests.wdrip.planning.pools.test_scale import ZONES, a_pool, attempt, machine, ready, removed, seen
 from tests.wdrip.planning.workloads import NOW, ago
 from tests.world.planes import plane
-from wdrip.models.decision import Act, Target
-from wdrip.models.memory import Memory, Outcome
-from wdrip.models.node_pool import DrainPolicy
-from wdrip.models.step_kind import StepKind
-from wdrip.models.workload import PoolOutlook
+from wdrip.models.api.node_pool import DrainPolicy
+from wdrip.models.observation.workload import PoolOutlook
+from wdrip.models.reconcile.decision import Act, Target
+from wdrip.models.reconcile.memory import Memory, Outcome
+from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.pools.drain import drain_start
 from wdrip.planning.pools.machines import pool_machines
 from wdrip.planning.pools.scale import plan_pools

@@ -6,11 +6,11 @@ import pytest
 
 from tests.wdrip.backup_entries import CLUSTER, entry
 from wdrip.errors import InvalidInput
-from wdrip.models.decision import QuorumLost, Wait
-from wdrip.models.members import EtcdMember, Health
-from wdrip.models.quorum_loss import QuorumLossPolicy
-from wdrip.models.reading import read_document
-from wdrip.models.recovery import RecoveryPlan
+from wdrip.models.base.parsing import read_document
+from wdrip.models.config.quorum_loss import QuorumLossPolicy
+from wdrip.models.reconcile.decision import QuorumLost, Wait
+from wdrip.models.reconcile.members import EtcdMember, Health
+from wdrip.models.recovery.plan import RecoveryPlan
 from wdrip.planning.recovery.consent import Consent, consent, end_of_loss
 
 SINCE = datetime(2021, 10, 2, 10, 0, tzinfo=UTC)
@@ -78,7 +78,7 @@ def member(name: str, health: Health) -> EtcdMember:
         (Health.UNKNOWN, None, ""),
     ],
 )
-def test_b3_only_a_quorum_that_is_seen_ends_a_loss(api: Health, healths: str | None, words: str) -> None:
+def test_only_a_quorum_that_is_seen_ends_a_loss(api: Health, healths: str | None, words: str) -> None:
     known = {"H": Health.HEALTHY, "U": Health.UNHEALTHY, "?": Health.UNKNOWN}
     members = None
     if healths is not None:

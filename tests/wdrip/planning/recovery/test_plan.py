@@ -9,10 +9,10 @@ from hypothesis import strategies as st
 
 from tests.wdrip.backup_entries import CLUSTER, entry
 from wdrip.errors import InvalidInput, PermanentError
-from wdrip.models.backup import BackupEntry, BackupIndex, Quality
-from wdrip.models.cluster import ClusterKey
-from wdrip.models.recovery import RecoverRequest, RecoveryPlan, SizesChoice, Stage
-from wdrip.models.recovery_stages import TRAITS, missing_before, stages_of
+from wdrip.models.backup.index import BackupEntry, BackupIndex, Quality
+from wdrip.models.cluster.record import ClusterKey
+from wdrip.models.recovery.plan import RecoverRequest, RecoveryPlan, SizesChoice, Stage
+from wdrip.models.recovery.stages import TRAITS, missing_before, stages_of
 from wdrip.planning.recovery.plan import (
     RecoverySource,
     RecoveryTarget,
@@ -215,7 +215,7 @@ def test_any_other_order_is_stopped_before_it_destroys(order: list[Stage]) -> No
 
 
 @pytest.mark.parametrize("in_place", [True, False])
-def test_b3_the_last_thing_before_what_runs_is_disturbed_is_a_look(in_place: bool) -> None:
+def test_the_last_thing_before_what_runs_is_disturbed_is_a_look(in_place: bool) -> None:
     steps = stages_of(in_place=in_place, only_while_lost=True)
     first = next(place for place, step in enumerate(steps) if step in DISRUPTIVE)
     assert steps[first - 1] is Stage.LOOK_AGAIN
@@ -223,7 +223,7 @@ def test_b3_the_last_thing_before_what_runs_is_disturbed_is_a_look(in_place: boo
 
 
 @pytest.mark.parametrize("in_place", [True, False])
-def test_c5_sizes_are_written_before_the_cluster_is_kept_again(in_place: bool) -> None:
+def test_sizes_are_written_before_the_cluster_is_kept_again(in_place: bool) -> None:
     steps = stages_of(in_place=in_place)
     assert steps.index(Stage.SWITCH_ENDPOINT) < steps.index(Stage.WRITE_SIZES)
     assert steps.index(Stage.WRITE_SIZES) < steps.index(Stage.RESUME_AUTOMATION)
@@ -278,7 +278,7 @@ def with_earlier() -> BackupIndex:
     return BackupIndex.of([entry(NEWEST), *before])
 
 
-def test_c2_an_earlier_cluster_of_the_name_comes_back_by_its_own_name_and_a_date() -> None:
+def test_an_earlier_cluster_of_the_name_comes_back_by_its_own_name_and_a_date() -> None:
     index = with_earlier()
     sizes = {each.path: each.size for each in index.entries}
     source = source_of(EARLIER.model_copy(update={"date": MIDDLE}), HERE, index, "uid", "key-1")
@@ -290,20 +290,20 @@ def test_c2_an_earlier_cluster_of_the_name_comes_back_by_its_own_name_and_a_date
     assert found.steps == stages_of(in_place=False)
 
 
-def test_c2_without_its_name_an_earlier_cluster_is_refused_and_the_way_is_named() -> None:
+def test_without_its_name_an_earlier_cluster_is_refused_and_the_way_is_named() -> None:
     with pytest.raises(InvalidInput, match=f"to restore that one, add -f {CLUSTER}"):
         plan(with_earlier(), date=MIDDLE)
     assert plan(with_earlier()).fallbacks == ()
 
 
 @pytest.mark.parametrize("date", [None, NEWEST])
-def test_c2_the_clusters_own_name_stands_only_for_an_earlier_one(date: str | None) -> None:
+def test_the_clusters_own_name_stands_only_for_an_earlier_one(date: str | None) -> None:
     request = RecoverRequest(source=CLUSTER, date=date)
     with pytest.raises(InvalidInput, match=f"--from: is {CLUSTER} itself"):
         source_of(request, HERE, with_earlier(), "uid", "")
 
 
-def test_c2_a_date_decides_which_cluster_of_anothers_name_is_meant() -> None:
+def test_a_date_decides_which_cluster_of_anothers_name_is_meant() -> None:
     onto = ClusterKey(name=NEW.name, uid="new", provider="")
     former = source_of(EARLIER, onto, with_earlier(), "uid", "")
     assert (former.uid, former.earlier) == ("former", True)

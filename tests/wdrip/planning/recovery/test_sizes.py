@@ -7,8 +7,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from wdrip.models.kept_objects import KeptObject, KeptObjects
-from wdrip.models.recovery import Size, SizesChoice
+from wdrip.models.api.stored_objects import KeptObject, KeptObjects
+from wdrip.models.recovery.plan import Size, SizesChoice
 from wdrip.planning.recovery.sizes import SizeChanges, compare_sizes, plan_sizes
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
@@ -60,18 +60,18 @@ def planned(
         ((1, [pool("p", 5, going=True)]), kept(1), SizeChanges()),
     ],
 )
-def test_c5_in_place_the_sizes_of_now_are_written(
+def test_in_place_the_sizes_of_now_are_written(
     restored: tuple[int, list[Json]], now: KeptObjects, changes: SizeChanges
 ) -> None:
     assert planned(*restored, now) == changes
 
 
-def test_c5_a_pool_made_since_is_made_again_as_it_was() -> None:
+def test_a_pool_made_since_is_made_again_as_it_was() -> None:
     now = kept(1, pool("p", 1), pool("since", 2, labels={"team": "a"}))
     assert planned(1, [pool("p", 1)], now).made == (KeptObject.of(pool("since", 2, labels={"team": "a"})),)
 
 
-def test_c5_the_bounds_of_autoscaling_are_a_size_too() -> None:
+def test_the_bounds_of_autoscaling_are_a_size_too() -> None:
     """A pool of five with bounds up to one would be made smaller by the next look."""
     narrow, wide = {"min": 0, "max": 1}, {"min": 2, "max": 9}
     found = planned(1, [pool("p", 1, autoscaling=narrow)], kept(1, pool("p", 5, autoscaling=wide)))
@@ -80,7 +80,7 @@ def test_c5_the_bounds_of_autoscaling_are_a_size_too() -> None:
     assert found.changed == (("p", {**sized(5), "autoscaling": None}),)
 
 
-def test_c5_a_pool_that_was_being_deleted_at_the_backup_and_was_made_again_keeps_its_machines() -> None:
+def test_a_pool_that_was_being_deleted_at_the_backup_and_was_made_again_keeps_its_machines() -> None:
     found = planned(1, [pool("p", 3, going=True)], kept(1, pool("p", 3)), {"p": 3})
     assert found.released == ("p",)
     assert found.made == (KeptObject.of(pool("p", 3)),)
@@ -90,18 +90,18 @@ def test_c5_a_pool_that_was_being_deleted_at_the_backup_and_was_made_again_keeps
     assert (found.released, [each.spec for each in found.made]) == (("p",), [sized(3)])
 
 
-def test_c5_a_pool_that_was_deleted_and_still_has_machines_is_not_deleted() -> None:
+def test_a_pool_that_was_deleted_and_still_has_machines_is_not_deleted() -> None:
     found = planned(1, [pool("p", 1)], kept(1), {"p": 2})
     assert (found.deleted, found.changed) == ((), (("p", sized(2)),))
     assert "node pool p was deleted after the backup, but 2 of its machines exist" in found.notes[0]
 
 
-def test_c5_a_pool_whose_machines_were_on_their_way_out_is_deleted_again() -> None:
+def test_a_pool_whose_machines_were_on_their_way_out_is_deleted_again() -> None:
     found = planned(1, [pool("p", 2)], kept(1, pool("p", 2, going=True)), {"p": 1})
     assert (found.deleted, found.notes) == (("p",), ())
 
 
-def test_c5_without_knowledge_nothing_gets_fewer_machines_than_it_has() -> None:
+def test_without_knowledge_nothing_gets_fewer_machines_than_it_has() -> None:
     pools = [pool("a", 1), pool("b", 4), pool("c", 1, autoscaling={"min": 0, "max": 2})]
     found = planned(1, pools, None, {"a": 3, "b": 2, "c": 5, "since": 1}, masters=3)
     assert found.replicas == 3
@@ -111,20 +111,20 @@ def test_c5_without_knowledge_nothing_gets_fewer_machines_than_it_has() -> None:
     assert planned(5, pools, None, masters=3).replicas is None
 
 
-def test_c5_a_pool_whose_spec_was_too_large_to_be_kept_keeps_its_size() -> None:
+def test_a_pool_whose_spec_was_too_large_to_be_kept_keeps_its_size() -> None:
     now = kept(1, left_out={"large": 4, "larger": 1})
     found = planned(1, [pool("large", 1)], now, {"large": 4})
     assert (found.changed, found.deleted) == ((("large", sized(4)),), ())
     assert found.notes == ("node pool larger is not in the backup and its spec is not known: apply it again",)
 
 
-def test_c5_a_backup_without_a_master_set_gets_the_one_of_now() -> None:
+def test_a_backup_without_a_master_set_gets_the_one_of_now() -> None:
     now = kept(3)
     assert plan_sizes(None, [], now, {}, 1, in_place=True) == SizeChanges(master_set=now.master_set)
     assert plan_sizes(None, [], None, {}, 1, in_place=True) == SizeChanges()
 
 
-def test_c5_onto_another_cluster_the_greater_size_counts() -> None:
+def test_onto_another_cluster_the_greater_size_counts() -> None:
     """Its own workers go in any case; pools that only the target has are made again."""
     restored = [pool("both", 2), pool("larger", 7), pool("of-the-source", 1)]
     now = kept(3, pool("both", 5), pool("larger", 1), pool("of-the-target", 2))
@@ -147,7 +147,7 @@ _SIZES = st.dictionaries(st.sampled_from("abc"), st.integers(0, 5))
     masters=st.tuples(st.integers(1, 5), st.integers(1, 5)),
     in_place=st.booleans(),
 )
-def test_c5_nothing_that_is_wanted_shrinks_whatever_the_backup_holds(
+def test_nothing_that_is_wanted_shrinks_whatever_the_backup_holds(
     before: dict[str, int],
     now: dict[str, int] | None,
     machines: dict[str, int],
@@ -181,7 +181,7 @@ def test_c5_nothing_that_is_wanted_shrinks_whatever_the_backup_holds(
     assert (again.replicas, again.changed, again.made, again.deleted) == (None, (), (), ())
 
 
-def test_c5_an_offer_shows_both() -> None:
+def test_an_offer_shows_both() -> None:
     shown = compare_sizes(SizesChoice.NOW, kept(1, pool("p", 1), pool("gone", 2)), kept(3, pool("p", 5)), 2)
     assert shown.masters == Size(at_backup=1, now=3)
     assert shown.pools == {"gone": Size(at_backup=2, now=None), "p": Size(at_backup=1, now=5)}
@@ -190,7 +190,7 @@ def test_c5_an_offer_shows_both() -> None:
     assert (unknown.masters, unknown.recorded, unknown.seen) == (Size(at_backup=None, now=2), False, None)
 
 
-def test_c5_a_pool_made_after_the_last_look_stays_as_the_backup_has_it() -> None:
+def test_a_pool_made_after_the_last_look_stays_as_the_backup_has_it() -> None:
     """Nobody can have deleted it before the copy was made: it was not there then."""
     made = pool("p", 3)
     made["metadata"]["creationTimestamp"] = "2026-01-01T00:05:00Z"
@@ -202,14 +202,14 @@ def test_c5_a_pool_made_after_the_last_look_stays_as_the_backup_has_it() -> None
     assert planned(1, [made], kept(1)).deleted == ("p",)
 
 
-def test_c5_a_pool_made_again_after_it_was_deleted_stays() -> None:
+def test_a_pool_made_again_after_it_was_deleted_stays() -> None:
     made = pool("p", 3)
     made["metadata"]["creationTimestamp"] = "2026-01-01T00:05:00Z"
     assert planned(1, [made], kept(1, pool("p", 2, going=True)), {"p": 1}) == SizeChanges()
 
 
 @pytest.mark.parametrize("machines", [{}, {"p": 2}])
-def test_c5_a_pool_that_was_being_deleted_when_its_kind_ended_does_not_come_back(
+def test_a_pool_that_was_being_deleted_when_its_kind_ended_does_not_come_back(
     machines: dict[str, int],
 ) -> None:
     now = kept(1, pool("p", 2, going=True)).completed([KeptObject.of(pool("p", 2))])
@@ -220,7 +220,7 @@ def test_c5_a_pool_that_was_being_deleted_when_its_kind_ended_does_not_come_back
     assert planned(1, [pool("p", 1)], now, machines, in_place=False).changed == ()
 
 
-def test_c5_a_pool_whose_spec_was_not_kept_gets_the_number_that_was() -> None:
+def test_a_pool_whose_spec_was_not_kept_gets_the_number_that_was() -> None:
     now = kept(1, left_out={"p": 2})
     assert planned(1, [pool("p", 5)], now).changed == (("p", sized(2)),)
     found = planned(1, [pool("p", 5, autoscaling={"min": 3, "max": 9})], now)
@@ -241,7 +241,7 @@ def test_c5_a_pool_whose_spec_was_not_kept_gets_the_number_that_was() -> None:
         (kept(1, left_out={"p": 5}), {"min": 5}),
     ],
 )
-def test_c5_onto_another_cluster_no_autoscaler_goes_below_what_the_target_had(
+def test_onto_another_cluster_no_autoscaler_goes_below_what_the_target_had(
     now: KeptObjects, bounds: Json | None
 ) -> None:
     restored = [pool("p", 2, autoscaling={"min": 1, "max": 9})]

@@ -13,7 +13,12 @@ from tests.world.adversarial.neighbours.cluster import SharedCluster
 from tests.world.adversarial.neighbours.objects import Json, lease, merge, static_pod, timestamp
 from tests.world.adversarial.neighbours.refusals import StatusError, Write
 from tests.world.adversarial.sources import Source
-from wdrip.models.resources import API_VERSION, MASTER_SET_NAME, master_set_definition, node_pool_definition
+from wdrip.models.api.resources import (
+    API_VERSION,
+    MASTER_SET_NAME,
+    master_set_definition,
+    node_pool_definition,
+)
 
 _PATH = re.compile(
     r"/(?:api/v1|apis/[^/]+/[^/]+)(?:/namespaces/(?P<namespace>[^/]+))?"

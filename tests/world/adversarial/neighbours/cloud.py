@@ -9,12 +9,12 @@ from typing import Any, cast
 import pytest
 import yaml
 
+from activities.api import session as cluster_api
 from activities.machine import bootstrap, run_command
 from activities.machine.etcd_members import Heard
-from activities.reconcile import observe
-from activities.support import cluster_api
+from activities.observation import cluster as observe
+from activities.store.secrets import sealed_for_session
 from activities.support.load_balancer import PARAMETER
-from activities.support.secrets import sealed_for_session
 from tests.world.adversarial.neighbours.api import ApiServer
 from tests.world.adversarial.neighbours.cluster import TYPE, Registration, SharedCluster
 from tests.world.adversarial.neighbours.objects import CPU
@@ -27,8 +27,8 @@ from wdrip.clients.errors import OutOfStockError
 from wdrip.clients.kubernetes import ClusterApi
 from wdrip.clients.ros import Stack
 from wdrip.errors import TemporaryError
-from wdrip.models.cluster import ClusterRecord
-from wdrip.models.observation import MachineState
+from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.observation.cluster import MachineState
 from wdrip.nodes.exit_codes import ExitCode
 
 Ended = tuple[int, str]

@@ -18,11 +18,11 @@ from tests.world.adversarial.neighbours.refusals import (
 from tests.world.adversarial.sources import HostileCluster
 from tests.world.machines import NEWEST, Host
 from wdrip import names
-from wdrip.models.members import Health
-from wdrip.models.node_pool import NodePoolSpec
-from wdrip.models.observation import NodePoolState
-from wdrip.models.resources import API_VERSION
-from wdrip.models.workload import HOSTNAME, INSTANCE_TYPE, ZONE
+from wdrip.models.api.node_pool import NodePoolSpec
+from wdrip.models.api.resources import API_VERSION
+from wdrip.models.observation.cluster import NodePoolState
+from wdrip.models.observation.workload import HOSTNAME, INSTANCE_TYPE, ZONE
+from wdrip.models.reconcile.members import Health
 
 TYPE = "ecs.c6.xlarge"
 

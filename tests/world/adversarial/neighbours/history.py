@@ -15,7 +15,7 @@ from tests.world.adversarial.neighbours.objects import Deployment, Json
 from tests.world.adversarial.neighbours.refusals import FINALIZER, Failure, Refuser, StartupTaint, Write
 from tests.world.adversarial.neighbours.rules import SLOW_WORK_BOUND
 from tests.world.machines import Host
-from wdrip.models.decision import Wait
+from wdrip.models.reconcile.decision import Wait
 
 AUTOSCALED = "b"
 """The pool whose machines hold one pod of the Deployment `jobs` each. `POOL` has a fixed size."""

@@ -17,10 +17,10 @@ from tests.world.adversarial.neighbours.cluster import SharedCluster
 from tests.world.adversarial.neighbours.rules import SharedJudge
 from tests.world.adversarial.neighbours.timeline import Timeline
 from wdrip.errors import StalledError, TemporaryError, WdripError
-from wdrip.models.cluster import ClusterRecord
-from wdrip.models.decision import Act
-from wdrip.models.memory import Attempt, Memory
-from wdrip.models.step_kind import StepKind
+from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.reconcile.decision import Act
+from wdrip.models.reconcile.memory import Attempt, Memory
+from wdrip.models.reconcile.step_kind import StepKind
 from workflows.cluster import steps
 from workflows.common.run_activity import RETRY
 

@@ -6,7 +6,7 @@ from typing import Any
 
 from tests.world.machines import Node
 from wdrip import names
-from wdrip.models.members import Health
+from wdrip.models.reconcile.members import Health
 
 Json = dict[str, Any]
 

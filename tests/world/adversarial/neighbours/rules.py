@@ -14,9 +14,9 @@ from tests.world.adversarial.neighbours.cluster import SharedCluster
 from tests.world.adversarial.neighbours.refusals import Write
 from tests.world.adversarial.rules import Judge
 from tests.world.machines import Host
-from wdrip.models.decision import Act
-from wdrip.models.memory import Attempt, Outcome
-from wdrip.planning.retries import RECENT
+from wdrip.models.reconcile.decision import Act
+from wdrip.models.reconcile.memory import Attempt, Outcome
+from wdrip.planning.healing.retries import RECENT
 
 WORK_BOUND = timedelta(minutes=25)
 """How long work may stay undone while it is possible: a few of the longest steps on other subjects."""

@@ -34,8 +34,8 @@ from tests.world.adversarial.neighbours.refusals import (
     Write,
 )
 from tests.world.adversarial.rules import RuleBroken
-from wdrip.models.decision import Settled
-from wdrip.models.step_kind import StepKind
+from wdrip.models.reconcile.decision import Settled
+from wdrip.models.reconcile.step_kind import StepKind
 
 HOUR, MINUTE = timedelta(hours=1), timedelta(minutes=1)
 
@@ -308,7 +308,7 @@ def test_the_judge_demands_healing_beside_a_startup_taint(start, monkeypatch) ->
 
 
 def test_the_judge_counts_machines_that_do_not_help(start, monkeypatch) -> None:
-    monkeypatch.setattr("activities.reconcile.outlooks.stuck_node", lambda *_: None)
+    monkeypatch.setattr("activities.observation.pools.stuck_node", lambda *_: None)
     stage = start(1, 0, manifest=autoscaled(0, 0))
     stage.happen([TaintStays(0, CILIUM), Jobs(0, 1)])
     with pytest.raises(RuleBroken, match="machines bought"):

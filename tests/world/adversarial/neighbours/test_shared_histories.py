@@ -16,7 +16,7 @@ from tests.world.adversarial.neighbours.history import SharedStage, autoscaled
 from tests.world.adversarial.neighbours.refusals import CILIUM, UNINITIALIZED, Failure, Refuser, Write
 from tests.world.adversarial.rules import RuleBroken
 from tests.world.adversarial.test_histories import SEEDS
-from wdrip.models.step_kind import StepKind
+from wdrip.models.reconcile.step_kind import StepKind
 
 HISTORIES = 6
 """Of one seed."""

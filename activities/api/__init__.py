@@ -1,0 +1,1 @@
+"""Access to a cluster's Kubernetes API."""

@@ -1,0 +1,1 @@
+"""Steps that repair a machine or recreate wdrip's CRDs."""

@@ -1,0 +1,1 @@
+"""Observing a cluster: its machines, etcd members, Nodes and pods."""

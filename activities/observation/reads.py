@@ -1,0 +1,60 @@
+"""The reads of one observation, each of which succeeds or fails by itself."""
+
+import time
+from collections.abc import Callable
+from logging import getLogger
+from typing import Self, TypeVar
+
+from wdrip.clients.errors import ThrottledError
+from wdrip.clients.kubernetes import REACH_SECONDS, REQUEST_SECONDS, ClusterApi
+from wdrip.errors import WdripError
+from wdrip.models.observation.cluster import ApiRead
+
+MAX_SECONDS = 70
+"""No further read begins after this time: the pass must decide before its own deadline."""
+
+_Result = TypeVar("_Result")
+
+_log = getLogger(__name__)
+
+
+class ApiReads:
+    """Records failed reads instead of raising, as long as the API server still reaches etcd."""
+
+    def __init__(self, api: ClusterApi) -> None:
+        self.failures: dict[str, str] = {}
+        """See `ClusterObservation.unreadable`."""
+        self._api = api
+        self._deadline = time.monotonic() + MAX_SECONDS
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *error: object) -> None:
+        self._api.request_seconds = REQUEST_SECONDS
+
+    def get(self, name: ApiRead, read: Callable[[], _Result]) -> _Result | None:
+        """The result of `read`, or None if it fails. Raises what `ClusterApi.reach` raises."""
+        if time.monotonic() > self._deadline:
+            self.failures[name.value] = f"cannot read {name.value}: earlier reads took over {MAX_SECONDS} s"
+            return None
+        # The first failure may come from one bad master behind the load balancer, so it is retried.
+        retry = not self.failures
+        while True:
+            started = time.monotonic()
+            try:
+                return read()
+            except WdripError as error:
+                failure, retry = str(error), retry and not isinstance(error, ThrottledError)
+            except (ValueError, TypeError, LookupError, AttributeError):
+                _log.exception("the API server's answer for %s is not understood", name.value)
+                failure = f"cannot read {name.value}: the answer is not understood; see the worker's log"
+                retry = False
+            if time.monotonic() - started > REACH_SECONDS:
+                # More lists may hang, and all of them must fit into one pass.
+                self._api.request_seconds = REACH_SECONDS
+            self._api.reach()
+            if not retry:
+                self.failures[name.value] = failure
+                return None
+            retry = False

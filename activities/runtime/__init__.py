@@ -1,0 +1,1 @@
+"""How functions run as activities: the interceptor and the decorators."""

@@ -1,0 +1,1 @@
+"""Watching a cluster for changes that need a reconcile pass."""

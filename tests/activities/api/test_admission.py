@@ -1,0 +1,136 @@
+"""Admission rules from which a recovered cluster cannot free itself are named, with a remedy."""
+
+import pytest
+
+from activities.api.admission import find_blockage, refusal_is_final
+from tests.activities.scripted import ScriptedApi, node_item
+from wdrip.errors import PermanentError, TemporaryError
+from wdrip.models.base.text import LONGEST
+
+DOWN = TemporaryError(
+    'Internal error occurred: failed calling webhook "guard.example.com": failed to call webhook: '
+    'Post "https://guard.guard.svc:443/?timeout=10s": no endpoints available for service "guard"'
+)
+DENIED = PermanentError('admission webhook "guard.example.com" denied the request: no')
+POLICY = PermanentError("ValidatingAdmissionPolicy 'frozen' with binding 'frozen' denied request: no")
+IGNORE = (
+    "kubectl patch validatingwebhookconfiguration guard "
+    """-p '{"webhooks":[{"name":"guard.example.com","failurePolicy":"Ignore"}]}'"""
+)
+
+
+def guarded(error: Exception, *refused: str) -> ScriptedApi:
+    """A cluster whose webhook raises the error for paths that contain one of these."""
+
+    def admit(path, manifest):
+        if any(part in path for part in refused):
+            raise error
+
+    webhook = {
+        "name": "guard.example.com",
+        "clientConfig": {"service": {"namespace": "guard", "name": "guard"}},
+    }
+    rules = {"validatingwebhookconfigurations": [{"metadata": {"name": "guard"}, "webhooks": [webhook]}]}
+    return ScriptedApi(admission_rules=rules, admit=admit)
+
+
+@pytest.mark.parametrize(
+    ("error", "refused", "what", "command"),
+    [
+        (DOWN, ("/",), "blocks its own pods", IGNORE),
+        (DOWN, ("/v1/nodes", "/kube-system/"), "blocks every new Node", IGNORE),
+        (DOWN, ("/csinodes",), "blocks every new Node", IGNORE),
+        (DOWN, ("/kube-system/",), "blocks the pods of kube-system", IGNORE),
+        (
+            DENIED,
+            ("/v1/nodes",),
+            "denies every new Node",
+            "kubectl delete validatingwebhookconfiguration guard",
+        ),
+        (
+            POLICY,
+            ("/v1/nodes",),
+            "blocks every new Node",
+            "kubectl describe validatingadmissionpolicy frozen",
+        ),
+    ],
+)
+def test_a_blockage_is_named_with_its_command(error, refused, what, command):
+    found = find_blockage(guarded(error, *refused))
+    assert (found.ok, found.reason) == (False, "AdmissionBlocks")
+    assert what in found.message
+    assert command in found.message
+    assert len(found.message) <= LONGEST
+
+
+@pytest.mark.parametrize(
+    "api", [guarded(DOWN), guarded(DENIED, "/pods"), guarded(TemporaryError("slow"), "/")]
+)
+def test_a_webhook_that_answers_or_only_dislikes_the_made_up_pod_is_no_blockage(api):
+    assert find_blockage(api) is None
+
+
+def test_a_webhook_that_exempts_its_pods_by_their_labels_does_not_block_them():
+    api = guarded(DOWN)
+
+    def admit(path, manifest):
+        if "/guard/" in path and manifest["metadata"]["labels"] != {"app": "guard"}:
+            raise DOWN
+
+    api.admit = admit
+    assert find_blockage(api) is None
+
+
+def test_a_webhook_that_blocks_the_pods_of_another_network_is_named():
+    api = guarded(DOWN, "/calico-system/")
+    pods = {"template": {"spec": {"hostNetwork": True}}}
+    api.network_is_ours = False
+    api.list_daemon_sets = lambda: [{"metadata": {"namespace": "calico-system"}, "spec": pods}]
+    assert "blocks the pods of calico-system" in find_blockage(api).message
+
+
+def test_a_rule_that_requires_the_labels_of_real_nodes_is_no_blockage():
+    def admit(path, manifest):
+        if manifest["kind"] == "Node" and "kubernetes.io/hostname" not in manifest["metadata"]["labels"]:
+            raise DENIED
+
+    api = guarded(DENIED)
+    api.admit, api.node_items["n"] = admit, node_item("n")
+    api.node_items["n"]["metadata"]["labels"] = {"kubernetes.io/hostname": "n"}
+    assert find_blockage(api) is None
+
+
+def test_a_webhook_that_is_down_fails_the_activity_and_an_outage_does_not():
+    with pytest.raises(PermanentError, match=r"guard\.example\.com"), refusal_is_final():
+        raise DOWN
+    with pytest.raises(TemporaryError), refusal_is_final():
+        raise TemporaryError("connection refused")
+
+
+def neighbours(blocked_by: dict[str, str]) -> ScriptedApi:
+    """Webhooks that are down, each in the namespace of its name. blocked_by: by namespace, the webhook that
+    refuses its pods."""
+
+    def admit(path, manifest):
+        for namespace, webhook in blocked_by.items():
+            if f"/namespaces/{namespace}/" in path:
+                raise TemporaryError(f'failed calling webhook "{webhook}": no endpoints available')
+
+    configurations = [
+        {
+            "metadata": {"name": name},
+            "webhooks": [{"name": name, "clientConfig": {"service": {"namespace": name, "name": name}}}],
+        }
+        for name in ("guard", "mesh")
+    ]
+    return ScriptedApi(admission_rules={"validatingwebhookconfigurations": configurations}, admit=admit)
+
+
+def test_webhooks_that_block_each_others_pods_are_named():
+    found = find_blockage(neighbours({"guard": "mesh", "mesh": "guard"}))
+    assert 'webhook "guard" is down and blocks the pods of mesh, which it waits for' in found.message
+    assert "kubectl patch validatingwebhookconfiguration guard" in found.message
+
+
+def test_a_webhook_that_waits_for_one_that_can_start_is_no_blockage():
+    assert find_blockage(neighbours({"guard": "mesh"})) is None

@@ -1,0 +1,234 @@
+"""The logs of what failed: whole in the bucket, without secrets, and never in the way."""
+
+from contextlib import suppress
+from contextvars import copy_context
+from datetime import UTC, datetime, timedelta
+
+import pytest
+
+from activities.delete.bucket import BucketObjects
+from activities.machine.run_command import LAST_WORDS, failure_reason, last_words, run_operation
+from activities.runtime.interceptor import translate
+from activities.store.index import Index
+from activities.store.logs import MOST_LOGS, logs_kept
+from activities.support import clock
+from activities.support.parallel import side_by_side
+from tests.activities.conftest import Run
+from tests.world.cloud import MemoryBucket, MemoryCloud, answer
+from wdrip import names
+from wdrip.errors import PermanentError, TemporaryError
+from wdrip.models.base.log_reference import QUOTE_BYTES, log_command
+from wdrip.models.base.text import MAX_FAILURE_BYTES, shortened
+from wdrip.models.cluster.record import ClusterRecord, Phase, Progress
+from wdrip.nodes.exit_codes import ExitCode
+from wdrip.nodes.operations import NodeOperation
+
+OPERATION = NodeOperation(name="join-worker", script="echo join\n")
+LOG = "\n".join(
+    [*(f"line {number} {'x' * 100}" for number in range(150)), "token: abcdef.0123456789abcdef", "ERROR: no"]
+)
+
+
+def fail(cloud: MemoryCloud, record: ClusterRecord, run: Run, output: str = LOG, code: int = 1) -> str:
+    """Carry out an operation that fails; what the failure says."""
+    cloud.machines.answers = [answer(code, output)]
+
+    def work() -> None:
+        with logs_kept(cloud.clients(), record.key):
+            run_operation(cloud.ecs("alibaba.test"), "i-1", OPERATION)
+
+    with pytest.raises(PermanentError) as failed:
+        run(work)
+    return str(failed.value)
+
+
+def logs(cloud: MemoryCloud) -> dict[str, str]:
+    return {
+        key: text.decode() for key, text in cloud.oss.objects.items() if key.startswith(names.LOGS_PREFIX)
+    }
+
+
+def test_the_whole_log_lies_in_the_bucket_at_the_key_that_is_reported(
+    cloud: MemoryCloud, record: ClusterRecord, run: Run
+) -> None:
+    said = fail(cloud, record, run)
+    key, log = next(iter(logs(cloud).items()))
+
+    assert key.startswith("wdrip/logs/c1/uid-1/")
+    assert "join-worker" in key
+    assert said.endswith(f"; log: `wdrip logs c1 {key.rpartition('/')[2].removesuffix('.log')}`")
+    assert log == LOG.replace("abcdef.0123456789abcdef", "[hidden]")
+    assert "ERROR: no" in said
+    assert "0123456789abcdef" not in said
+    assert len(said) <= MAX_FAILURE_BYTES
+    assert shortened(f"{said * 3}").endswith(log_command(key))
+
+
+@pytest.mark.parametrize(
+    ("code", "words"),
+    [
+        (ExitCode.PACKAGE_CORRUPTED, "upload it again with `wdrip build --upload`"),
+        # Also of a worker that joins a cluster in use.
+        (ExitCode.SECRETS_CORRUPTED, "the next attempt sends them again"),
+    ],
+)
+def test_a_failure_that_is_explained_leaves_its_log_too(
+    cloud: MemoryCloud, record: ClusterRecord, run: Run, code: ExitCode, words: str
+) -> None:
+    said = fail(cloud, record, run, code=code)
+    assert words in said
+    assert "ERROR: no" in said
+    assert said.endswith(f"; log: {log_command(next(iter(logs(cloud))))}")
+
+
+def test_an_operation_that_does_not_end_leaves_its_log_too(
+    cloud: MemoryCloud, record: ClusterRecord, run_late: Run
+) -> None:
+    cloud.machines.answers = [answer(ExitCode.STILL_RUNNING, LOG)] * 10**4
+
+    def work() -> None:
+        with logs_kept(cloud.clients(), record.key):
+            run_operation(cloud.ecs("alibaba.test"), "i-1", OPERATION)
+
+    with pytest.raises(PermanentError) as failed:
+        run_late(work)
+    assert str(failed.value).endswith(f"; log: {log_command(next(iter(logs(cloud))))}")
+
+
+@pytest.mark.parametrize(
+    "error", [TemporaryError("the bucket is unavailable"), PermanentError("no"), ValueError("?")]
+)
+def test_a_log_that_cannot_be_kept_fails_nothing_more(
+    cloud: MemoryCloud, record: ClusterRecord, run: Run, monkeypatch: pytest.MonkeyPatch, error: Exception
+) -> None:
+    def put(*_: object) -> None:
+        raise error
+
+    monkeypatch.setattr(MemoryBucket, "put", put)
+    said = fail(cloud, record, run)
+    assert "failed with exit code 1" in said
+    assert "ERROR: no" in said
+    assert said.endswith("; log: not stored")
+
+
+def test_steps_side_by_side_keep_their_logs(cloud: MemoryCloud, record: ClusterRecord, run: Run) -> None:
+    cloud.machines.answers = [answer(1, LOG)] * 10
+
+    def work() -> str:
+        try:
+            return run_operation(cloud.ecs("alibaba.test"), "i-1", OPERATION)
+        except PermanentError as error:
+            return str(error)
+
+    def together() -> list[str]:
+        with logs_kept(cloud.clients(), record.key):
+            return side_by_side([work] * 10, 10)
+
+    said = run(together)
+    assert {each.rpartition("log: ")[2] for each in said} == set(map(log_command, logs(cloud)))
+    assert len(logs(cloud)) == 10
+
+
+@pytest.mark.parametrize("minutes", [-6, 6])
+def test_a_log_has_the_time_of_its_operation_whatever_the_workers_clock_says(
+    cloud: MemoryCloud, record: ClusterRecord, run: Run, minutes: int
+) -> None:
+    """`wdrip get -r operations` finds it by that time, and the workflow's times are Temporal's."""
+    cloud.machines.answers = [answer(1, LOG)]
+    began = datetime.now(UTC) - timedelta(minutes=minutes)
+
+    def work() -> None:
+        clock.set_right(began)
+        with logs_kept(cloud.clients(), record.key), suppress(PermanentError):
+            side_by_side([lambda: run_operation(cloud.ecs("alibaba.test"), "i-1", OPERATION)], 1)
+
+    copy_context().run(run, work)
+    written = names.log_time(next(iter(logs(cloud))))
+    assert written
+    assert abs(written - began) < timedelta(minutes=1)
+
+
+def test_the_oldest_logs_go(cloud: MemoryCloud, record: ClusterRecord, run: Run) -> None:
+    folder = names.logs_folder(record.name, record.uid)
+    old = [f"{folder}20200101-{number:06}-join-worker-ab12.log" for number in range(MOST_LOGS + 5)]
+    cloud.oss.objects |= dict.fromkeys(old, b"old")
+    fail(cloud, record, run)
+
+    assert len(logs(cloud)) == MOST_LOGS
+    assert set(old[:6]).isdisjoint(logs(cloud))
+
+
+def test_logs_go_with_their_cluster(cloud: MemoryCloud, record: ClusterRecord, run: Run) -> None:
+    index = Index(cloud.clients())
+    run(index.claim_name, record)
+    fail(cloud, record, run)
+    other = "wdrip/logs/c1-b/uid-2/20260101-000000-join-worker-ab12.log"
+    cloud.oss.objects[other] = b"another cluster's"
+    run(BucketObjects(cloud.clients()).remove_record, record.model_copy(update={"phase": Phase.DELETING}))
+
+    assert list(logs(cloud)) == [other]
+
+
+def test_the_log_that_tells_why_a_create_failed_stays_until_the_next(
+    cloud: MemoryCloud, record: ClusterRecord, run: Run
+) -> None:
+    index = Index(cloud.clients())
+    run(index.claim_name, record)
+    fail(cloud, record, run)
+    run(BucketObjects(cloud.clients()).remove_record, record)
+    assert len(logs(cloud)) == 1
+
+    run(index.claim_name, record.model_copy(update={"uid": "uid-2"}))
+    assert logs(cloud) == {}
+
+
+def test_the_last_words_of_a_log_are_its_last_whole_lines() -> None:
+    lines = [f"line {number} {'x' * 40}" for number in range(100)]
+    assert last_words("\n".join(lines)) == " / ".join(lines[-3:])
+    assert len(last_words("y" * 1000)) == LAST_WORDS
+    assert last_words("\n \n") == ""
+
+
+REFUSAL = (
+    'ERROR: kubeadm init failed: admission webhook "gate.example.com" denied the request: '.ljust(399, "y")
+    + "!"
+)
+
+
+@pytest.mark.parametrize("stored", [True, False])
+def test_a_long_reason_and_the_log_command_survive_every_wrapping(
+    cloud: MemoryCloud, record: ClusterRecord, run: Run, monkeypatch: pytest.MonkeyPatch, stored: bool
+) -> None:
+    if not stored:
+        monkeypatch.delattr(MemoryBucket, "put")
+    said = fail(cloud, record, run, f"{LOG}\n{REFUSAL}\nremoving temporary files")
+    message = translate(PermanentError(said)).message
+    for _ in range(3):
+        message = Progress(failure=f"{'before ' * 80}{message}; {'not undone ' * 80}").failure
+    reference = log_command(next(iter(logs(cloud)))) if stored else "not stored"
+    assert f"{REFUSAL}; log: {reference}" in message
+    assert len(message.encode()) <= MAX_FAILURE_BYTES
+
+
+TRAP = "ERROR: line 7: exit code 1 from: "
+
+
+@pytest.mark.parametrize(
+    ("log", "reason"),
+    [
+        ("", ""),
+        ("starting\nno ERROR line", "starting / no ERROR line"),
+        (f"{'x' * 300}\nERROR: no space\ncleaning up", "ERROR: no space"),
+        (f"{REFUSAL}\n{TRAP}a=$(b)\n{TRAP}c", REFUSAL),
+        (f"{'e' * 350}\n{TRAP}kubectl apply", f"{'e' * 350} / {TRAP}kubectl apply"),
+        ("ERROR: token: abcdef.0123456789abcdef", "ERROR: token: [hidden]"),
+    ],
+)
+def test_the_reason_of_a_failure_is_the_scripts_own(log: str, reason: str) -> None:
+    assert failure_reason(log) == reason
+
+
+def test_a_reason_that_is_too_long_keeps_its_beginning_and_its_end() -> None:
+    reason = failure_reason(f"ERROR: first {'机' * 1000} last")
+    assert (reason[:12], reason[-4:]) == ("ERROR: first", "last")
+    assert len(reason.encode()) <= QUOTE_BYTES

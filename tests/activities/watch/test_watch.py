@@ -1,0 +1,543 @@
+"""Waiting for a change, with real streams over TLS, and whatever can be at their other end."""
+
+import asyncio
+import gzip
+import itertools
+import os
+import time
+from collections import Counter
+from collections.abc import AsyncIterator, Awaitable, Callable
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import AsyncExitStack
+from dataclasses import dataclass, field, replace
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+from threading import Event
+from typing import Any
+
+import pytest
+from aiohttp import web
+from temporalio.testing import ActivityEnvironment
+
+from activities.tasks import Change, WatchTask
+from activities.watch import liveness as pulse
+from activities.watch import streams as following
+from activities.watch import watch
+from activities.watch.watch import AWAY, Watch
+from tests.activities.masters.test_steps import indexed
+from tests.activities.recovery.recoveries import secrets_of
+from tests.activities.scripted import pod_item
+from tests.world.api_server import StubApiServer, filled, master_set, node, node_pool
+from tests.world.cloud import MemoryCloud
+from wdrip import names
+from wdrip.clients import cluster_stream
+from wdrip.clients.cluster_stream import ClusterStream, StreamError, Trouble
+from wdrip.clients.kubernetes import MASTER_SETS, NODE_POOLS, NODES, PODS
+from wdrip.errors import TemporaryError
+from wdrip.models.cluster.record import ClusterRecord, Endpoints
+from wdrip.security import pki
+from wdrip.security.sealing import load_key, seal
+
+HOST = f"127.{50 + os.getpid() % 200}.{os.getpid() // 200 % 250}.9"
+"""Of this process alone: API servers have one port, and other tests may run beside."""
+
+MASTER = "192.168.0.77.i-1"
+ENOUGH_SECONDS = 60
+"""Far more than anything here takes, also on a busy machine."""
+
+Misbehaviour = Callable[[web.Request], Awaitable[web.StreamResponse]]
+
+
+@dataclass
+class Watched:
+    """A cluster with its API server, and who watches it."""
+
+    clients: MemoryCloud
+    record: ClusterRecord
+    server: StubApiServer = field(default_factory=filled)
+    said: list[str] = field(default_factory=list)
+    """What the watch says that it sees, in order."""
+    environment: ActivityEnvironment = field(default_factory=ActivityEnvironment)
+
+    def __post_init__(self) -> None:
+        self.environment.info = replace(
+            self.environment.info,
+            scheduled_time=datetime.now(UTC),
+            schedule_to_close_timeout=timedelta(minutes=2),
+            start_to_close_timeout=timedelta(minutes=2),
+        )
+        self.environment.on_heartbeat = lambda details: self.said.append(details.seen)
+
+    async def change(
+        self, seen: str = "", seconds: float = ENOUGH_SECONDS, worker: Watch | None = None
+    ) -> Change:
+        """The result of a watch of so many seconds. worker: whose it is; None: a new one's."""
+        until = datetime.now(UTC) + timedelta(seconds=seconds)
+        task = WatchTask(cluster=self.record.key, seen=seen, until=until)
+        found: Change = await self.environment.run((worker or Watch(self.clients)).await_change, task)
+        return found
+
+    async def seen(self) -> str:
+        """What there is now."""
+        found = (await self.change(seconds=0)).seen
+        assert found
+        return found
+
+    async def until_said(self, words: str) -> None:
+        async with asyncio.timeout(ENOUGH_SECONDS):
+            while not any(words in each for each in self.said):
+                await asyncio.sleep(0.01)
+
+
+@pytest.fixture
+def watched(tmp_path: Path, record: ClusterRecord, monkeypatch: pytest.MonkeyPatch) -> Watched:
+    """Its server does not listen yet. Pauses are short, and no answer comes too late."""
+    monkeypatch.setattr(cluster_stream, "REACH_SECONDS", ENOUGH_SECONDS)
+    monkeypatch.setattr(cluster_stream, "LIST_SECONDS", ENOUGH_SECONDS)
+    monkeypatch.setattr(watch, "AWAY_SECONDS", ENOUGH_SECONDS)
+    monkeypatch.setattr(following, "PROBE_SECONDS", 0.1)
+    monkeypatch.setattr(pulse, "ROUND_SECONDS", 10 * ENOUGH_SECONDS)
+    monkeypatch.setattr(following, "FIRST_PAUSE_SECONDS", 0.02)
+    monkeypatch.setattr(following, "LONGEST_PAUSE_SECONDS", 0.2)
+    cloud = MemoryCloud(tmp_path)
+    monkeypatch.setattr(cloud, "stream", ClusterStream.open)
+    key = names.secrets_key(record.name)
+    cloud.oss.objects[key] = seal(secrets_of(record.name).to_bytes(), load_key(cloud.provider("")), key)
+    endpoints = Endpoints(public=HOST, private=HOST)
+    return Watched(cloud, indexed(cloud, record.model_copy(update={"endpoints": endpoints})))
+
+
+@pytest.fixture
+async def cluster(watched: Watched) -> AsyncIterator[Watched]:
+    """Its server answers."""
+    async with watched.server.serving(secrets_of(watched.record.name).cluster_ca, HOST):
+        yield watched
+
+
+@pytest.mark.parametrize(
+    ("path", "item"),
+    [
+        (MASTER_SETS, master_set(generation=2)),
+        (NODE_POOLS, node_pool("default-nodepool", generation=2)),
+        (NODE_POOLS, node_pool("another")),
+        (NODES, node(MASTER, ready="Unknown")),
+        (NODES, node(MASTER, unschedulable=True)),
+        (NODES, node("192.168.0.78.i-2")),
+    ],
+)
+async def test_a_change_ends_a_watch_before_its_time(
+    cluster: Watched, path: str, item: dict[str, Any]
+) -> None:
+    before = await cluster.seen()
+    waits = asyncio.create_task(cluster.change(before))
+    await cluster.until_said("no change")
+    cluster.server.put(path, item)
+    found = await waits
+    assert found.changed
+    assert found.seen != before
+    assert await cluster.seen() == found.seen
+
+
+async def test_a_change_between_two_watches_ends_the_next_one(cluster: Watched) -> None:
+    before = await cluster.seen()
+    cluster.server.remove(NODES, MASTER)
+    assert (await cluster.change(before)).changed
+
+
+async def test_the_watch_after_a_change_goes_on_with_the_same_streams(cluster: Watched) -> None:
+    """A cluster of a thousand Nodes is not listed again for every Node that joins."""
+    worker = Watch(cluster.clients)
+    before = (await cluster.change(seconds=0, worker=worker)).seen
+    cluster.server.asked.clear()
+    for number in range(3):
+        cluster.server.put(NODES, node(f"new-{number}"))
+        found = await cluster.change(before, worker=worker)
+        assert found.changed
+        before = found.seen
+    assert all("watch=1" in each and "sendInitialEvents" not in each for each in cluster.server.asked)
+
+
+async def test_a_node_that_changes_all_the_time_does_not_make_passes_follow_each_other(
+    cluster: Watched, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(watch, "MOST_CHANGES", 3)
+    monkeypatch.setattr(watch, "PAUSE_SECONDS", 1.0)
+
+    async def flap() -> None:
+        for ready in itertools.cycle(("True", "False")):
+            cluster.server.put(NODES, node(MASTER, ready))
+            await asyncio.sleep(0.07)
+
+    worker, begin, times = Watch(cluster.clients), time.monotonic(), list[float]()
+    seen = (await cluster.change(seconds=0, worker=worker)).seen
+    flaps = asyncio.create_task(flap())
+    while len(times) < 5:
+        seen = (await cluster.change(seen, worker=worker)).seen
+        times.append(time.monotonic() - begin)
+    flaps.cancel()
+    assert times[4] - times[2] >= 1.9
+
+
+async def test_a_status_is_no_change_and_costs_a_row(cluster: Watched) -> None:
+    before = await cluster.seen()
+    cluster.said.clear()
+    waits = asyncio.create_task(cluster.change(before))
+    await cluster.until_said("no change")
+    sent = cluster.server.sent
+    written = node(MASTER)
+    written["status"]["images"] = [{"names": [f"registry/image-{number}"]} for number in range(500)]
+    cluster.server.put(NODES, written)
+    cluster.server.put(MASTER_SETS, master_set())
+    cluster.server.put(NODES, node(MASTER, unschedulable=True))
+    assert (await waits).changed
+    assert 0 < cluster.server.sent - sent < 2000
+    cluster.server.put(NODES, written)
+    assert await cluster.seen() == before
+
+
+async def test_a_pod_without_room_is_a_change_where_a_pool_may_grow(cluster: Watched) -> None:
+    def unschedulable(name: str, seconds: float) -> None:
+        since = (datetime.now(UTC) - timedelta(seconds=seconds)).isoformat()
+        condition = {"type": "PodScheduled", "status": "False", "reason": "Unschedulable"}
+        pod = pod_item(name, "")
+        conditions = [{**condition, "lastTransitionTime": since}]
+        cluster.server.put(PODS, {**pod, "status": {"phase": "Pending", "conditions": conditions}})
+
+    before = await cluster.seen()
+    unschedulable("a", 300)
+    assert await cluster.seen() == before, "no pool may grow for it"
+    cluster.server.put(NODE_POOLS, node_pool("default-nodepool", autoscaling={"min": 0, "max": 1}))
+    waiting = await cluster.seen()
+    assert waiting != before
+    # The scheduler may still place a pod that has waited for less than ten seconds.
+    unschedulable("b", -ENOUGH_SECONDS)
+    assert await cluster.seen() == waiting
+    unschedulable("c", 8)
+    assert (await cluster.change(waiting)).changed
+
+
+async def test_an_api_server_that_stays_away_is_a_change_and_its_return_is_another(
+    cluster: Watched, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(watch, "AWAY_SECONDS", 1.0)
+    before = await cluster.seen()
+    cluster.server.has_etcd = False
+    gone = await cluster.change(before)
+    assert (gone.changed, gone.seen) == (True, AWAY)
+    back = asyncio.create_task(cluster.change(gone.seen))
+    await cluster.until_said("Failing")
+    cluster.server.has_etcd = True
+    assert await back == Change(seen=before, changed=True)
+
+
+async def test_nobody_listens_is_no_change_at_first(watched: Watched) -> None:
+    found = await watched.change("as before", seconds=0)
+    assert (found.changed, found.seen) == (False, "as before")
+
+
+async def test_a_worker_that_stops_gives_its_watches_away(cluster: Watched) -> None:
+    waits = asyncio.create_task(cluster.change(await cluster.seen()))
+    await cluster.until_said("no change")
+    cluster.environment.worker_shutdown()
+    with pytest.raises(TemporaryError, match="another worker continues"):
+        await waits
+
+
+# --- what a server may do -------------------------------------------------------------------------
+
+
+async def test_a_watch_that_the_server_ends_goes_on_without_another_list(
+    cluster: Watched, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    before = await cluster.seen()
+    monkeypatch.setattr(cluster_stream, "WATCH_SECONDS", 0.05)
+    cluster.server.asked.clear()
+    waits = asyncio.create_task(cluster.change(before))
+    async with asyncio.timeout(ENOUGH_SECONDS):
+        while len(nodes := [each for each in cluster.server.asked if each.startswith(NODES)]) < 4:
+            await asyncio.sleep(0.01)
+    # The streams from before the change of the time may begin to watch meanwhile.
+    assert ["watch=1" in each for each in nodes[:4]].count(False) == 1
+    cluster.server.put(NODES, node(MASTER, ready="False"))
+    assert (await waits).changed
+
+
+async def test_a_version_that_the_server_has_forgotten_is_listed_again(
+    cluster: Watched, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    before = await cluster.seen()
+    monkeypatch.setattr(cluster_stream, "WATCH_SECONDS", 0.05)
+    waits = asyncio.create_task(cluster.change(before))
+    await cluster.until_said("no change")
+    # No event tells of it.
+    cluster.server._objects[NODES].clear()
+    cluster.server.forget_changes()
+    assert (await waits).changed
+
+
+async def test_an_api_server_answers_while_every_thread_waits_for_something_else(cluster: Watched) -> None:
+    """E.g. for a bucket that hangs: else all API servers would seem to be down at once."""
+    free = Event()
+    with ThreadPoolExecutor(1) as only:
+        asyncio.get_running_loop().set_default_executor(only)
+        only.submit(free.wait)
+        try:
+            async with ClusterStream.open(names.api_server(HOST), secrets_of(cluster.record.name)) as stream:
+                async with asyncio.timeout(ENOUGH_SECONDS):
+                    await stream.reach()
+        finally:
+            free.set()
+
+
+async def silent(request: web.Request) -> web.StreamResponse:
+    await asyncio.sleep(ENOUGH_SECONDS)
+    return web.Response()
+
+
+async def nonsense(request: web.Request) -> web.StreamResponse:
+    return web.Response(text="<html>Please log in</html>")
+
+
+def answering(status: int, text: str = "", **headers: str) -> Misbehaviour:
+    async def answer(request: web.Request) -> web.StreamResponse:
+        return web.Response(status=status, text=text, headers=headers)
+
+    return answer
+
+
+async def stalling(request: web.Request) -> web.StreamResponse:
+    response = web.StreamResponse()
+    await response.prepare(request)
+    await response.write(b'{"kind": "Names')
+    return await silent(request)
+
+
+async def swelling(request: web.Request) -> web.StreamResponse:
+    return web.Response(body=BOMB, headers={"Content-Encoding": "gzip"})
+
+
+async def endless(request: web.Request) -> web.StreamResponse:
+    response = web.StreamResponse()
+    await response.prepare(request)
+    while True:
+        await response.write(b" " * 2**16)
+        # Once nobody reads, a write does not wait, and its cancellation could not arrive.
+        await asyncio.sleep(0)
+
+
+def in_watches(server: StubApiServer, line: bytes, pause: float = 0) -> Misbehaviour:
+    """Everything as usual, but each watch repeats this without an end."""
+
+    async def misbehave(request: web.Request) -> web.StreamResponse:
+        if "watch" not in request.query:
+            return await server.serve(request)
+        response = web.StreamResponse()
+        await response.prepare(request)
+        while True:
+            await response.write(line * 100)
+            await asyncio.sleep(pause)
+
+    return misbehave
+
+
+IRRELEVANT = (
+    b'{"type":"DELETED","object":{"metadata":{"resourceVersion":"9","name":"n"},'
+    b'"rows":[{"cells":["n","Ready"]}]}}\n'
+)
+"""An object that nobody knew is gone, in every form."""
+
+EXPIRED = b'{"type":"ERROR","object":{"code":410,"message":"too old resource version"}}\n'
+
+BOMB = gzip.compress(b" " * 2**23)
+"""8 kB."""
+
+
+@pytest.mark.parametrize(
+    ("name", "trouble"),
+    [
+        ("silent", Trouble.SILENT),
+        ("nonsense", Trouble.UNREADABLE),
+        ("stalling", Trouble.SILENT),
+        ("swelling", Trouble.UNREADABLE),
+        ("throttling", Trouble.THROTTLED),
+        ("refusing", Trouble.REFUSED),
+        ("another server", Trouble.UNREADABLE),
+        ("gone", Trouble.UNREADABLE),
+        ("flood", Trouble.FLOODED),
+        ("an answer without an end", Trouble.UNREADABLE),
+        ("a line without an end", Trouble.UNREADABLE),
+        ("watches of nonsense", Trouble.UNREADABLE),
+        ("watches that have expired", Trouble.EXPIRED),
+        ("watches without a word or an end", Trouble.SILENT),
+    ],
+)
+async def test_bad_servers_have_a_name_stay_small_and_heal(
+    cluster: Watched, name: str, trouble: Trouble, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    before = await cluster.seen()
+    if name in ("silent", "stalling"):
+        monkeypatch.setattr(cluster_stream, "REACH_SECONDS", 1)
+    monkeypatch.setattr(cluster_stream, "LONGEST_WATCH_SECONDS", 1)
+    monkeypatch.setattr(cluster_stream, "MOST_BYTES", 2**20)
+    monkeypatch.setattr(cluster_stream, "MOST_EVENT_BYTES", 2**20)
+    monkeypatch.setattr(following, "MOST_EVENTS", 100)
+    cluster.server.misbehave = {
+        "silent": silent,
+        "nonsense": nonsense,
+        "stalling": stalling,
+        "swelling": swelling,
+        "throttling": answering(429, "too many requests", **{"Retry-After": "1"}),
+        "refusing": answering(401, "Unauthorized"),
+        "another server": answering(404, "<html>no such page</html>"),
+        "gone": answering(410, "Gone"),
+        "an answer without an end": endless,
+        "flood": in_watches(cluster.server, IRRELEVANT),
+        "a line without an end": in_watches(cluster.server, b"x" * 1000),
+        "watches of nonsense": in_watches(cluster.server, b'{"type": "MODIFIED", "object": 1}\n'),
+        "watches that have expired": in_watches(cluster.server, EXPIRED),
+        "watches without a word or an end": in_watches(cluster.server, b"\n", 0.1),
+    }[name]
+    waits = asyncio.create_task(cluster.change(before))
+    await cluster.until_said(trouble)
+    assert max(map(len, cluster.said)) <= 2000
+
+    cluster.server.misbehave = None
+    cluster.server.put(NODES, node(MASTER, ready="False"))
+    assert (await waits).changed
+
+
+@pytest.mark.parametrize("server", ["served", "rejected", "failing", "ignored", "endless", "stalled"])
+async def test_whole_objects_are_streamed_or_else_listed_for_the_rest_of_the_session(
+    cluster: Watched, server: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    seconds = 1 if server in ("ignored", "stalled") else 2 * ENOUGH_SECONDS
+    monkeypatch.setattr(cluster_stream, "STREAMING_LIST_SECONDS", seconds)
+    monkeypatch.setattr(cluster_stream, "MOST_BYTES", 2**16)
+    stub, streamed = cluster.server, list[bool]()
+    stub.streaming_lists = server
+    added = IRRELEVANT.replace(b"DELETED", b"ADDED")
+    odd = {"endless": in_watches(stub, added), "stalled": in_watches(stub, added, 2 * ENOUGH_SECONDS)}
+
+    async def note(request: web.Request) -> web.StreamResponse:
+        streamed.append("sendInitialEvents" in request.query)
+        return await odd.get(server, stub.serve)(request)
+
+    stub.misbehave = note
+    session = ClusterStream.open(names.api_server(HOST), secrets_of(cluster.record.name))
+    async with asyncio.timeout(ENOUGH_SECONDS), session as stream:
+        for kind, expected in (
+            (cluster_stream.NODES, [MASTER]),
+            (cluster_stream.NODE_POOLS, ["default-nodepool"]),
+            (cluster_stream.UNASSIGNED_PODS, []),
+        ):
+            found, version = await stream.read(kind)
+            assert ([each.name for each in found], version) == (expected, str(stub.version))
+    assert streamed == ([False, True, True] if server == "served" else [False, True, False, False])
+
+
+@pytest.mark.parametrize(("status", "trouble"), [(404, Trouble.NOT_SERVED), (429, Trouble.THROTTLED)])
+async def test_a_busy_server_or_a_missing_kind_does_not_end_streaming_lists(
+    cluster: Watched, status: int, trouble: Trouble
+) -> None:
+    async with ClusterStream.open(names.api_server(HOST), secrets_of(cluster.record.name)) as stream:
+        cluster.server.misbehave = answering(status)
+        with pytest.raises(StreamError, match=trouble):
+            await stream.read(cluster_stream.NODE_POOLS)
+        cluster.server.misbehave = None
+        await stream.read(cluster_stream.NODE_POOLS)
+    assert "sendInitialEvents" in cluster.server.asked[0]
+
+
+@pytest.mark.parametrize("status", [200, 404, 410])
+async def test_an_api_server_in_whose_place_something_else_answers_is_away(
+    cluster: Watched, status: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(watch, "AWAY_SECONDS", 1.0)
+    before = await cluster.seen()
+    cluster.server.misbehave = answering(status, "<html>Please log in</html>")
+    assert await cluster.change(before) == Change(seen=AWAY, changed=True)
+
+
+@pytest.mark.parametrize("pause", ["0", "-5", "\u00b2", "9" * 400, "Wed, 21 Oct 2099 07:28:00 GMT"])
+async def test_whatever_pause_a_server_asks_for_it_is_neither_flooded_nor_forgotten(
+    cluster: Watched, pause: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(following, "PROBE_SECONDS", ENOUGH_SECONDS)
+    before, asked = await cluster.seen(), Counter[str]()
+
+    async def throttle(request: web.Request) -> web.StreamResponse:
+        asked[request.path] += 1
+        return await answering(429, "too many requests", **{"Retry-After": pause})(request)
+
+    cluster.server.misbehave = throttle
+    assert await cluster.change(before, seconds=2) == Change(seen=before)
+    assert any(Trouble.THROTTLED in each for each in cluster.said)
+    # At most 0.3 s apart. In 20 s without an answer the server would count as down.
+    assert 2 <= max(asked.values()) <= 15
+    cluster.server.misbehave = None
+    assert await cluster.seen() == before
+
+
+async def test_another_clusters_authority_has_a_name_and_heals(watched: Watched) -> None:
+    async with AsyncExitStack() as other:
+        await other.enter_async_context(watched.server.serving(pki.new_authority("another"), HOST))
+        waits = asyncio.create_task(watched.change("as before"))
+        await watched.until_said(Trouble.UNTRUSTED)
+    async with watched.server.serving(secrets_of(watched.record.name).cluster_ca, HOST):
+        assert (await waits).changed
+
+
+@dataclass
+class ControlPlaneObjects:
+    """What the pulse polls, served beside the other objects."""
+
+    server: StubApiServer
+    addresses: tuple[str, ...] = ("192.168.0.1", "192.168.0.2", "192.168.0.3")
+    renewing: bool = True
+    reads: int = 0
+
+    async def answer(self, request: web.Request) -> web.StreamResponse:
+        if request.path == pulse.API_SERVERS:
+            return web.json_response({"subsets": [{"addresses": [{"ip": ip} for ip in self.addresses]}]})
+        if not request.path.startswith(pulse.LEADERS):
+            return await self.server.serve(request)
+        self.reads += 1
+        return web.json_response({"spec": {"renewTime": str(self.reads if self.renewing else 0)}})
+
+
+@pytest.mark.parametrize(
+    ("field_name", "broken"), [("addresses", ("192.168.0.2", "192.168.0.3")), ("renewing", False)]
+)
+async def test_a_lost_api_server_or_a_stalled_leader_starts_a_pass_and_so_does_its_return(
+    cluster: Watched, monkeypatch: pytest.MonkeyPatch, field_name: str, broken: object
+) -> None:
+    monkeypatch.setattr(pulse, "ROUND_SECONDS", 0.01)
+    objects = ControlPlaneObjects(cluster.server)
+    cluster.server.misbehave, worker = objects.answer, Watch(cluster.clients)
+    before = (await cluster.change(seconds=0, worker=worker)).seen
+    waits = asyncio.create_task(cluster.change(before, worker=worker))
+    async with asyncio.timeout(ENOUGH_SECONDS):
+        while objects.reads < 6:
+            await asyncio.sleep(0.01)
+    assert not waits.done()
+    healthy = getattr(objects, field_name)
+    setattr(objects, field_name, broken)
+    found = await waits
+    assert found.changed
+    setattr(objects, field_name, healthy)
+    while found.seen != before:
+        found = await cluster.change(found.seen, worker=worker)
+        assert found.changed
+
+
+@pytest.mark.parametrize("status", [403, 429, 500])
+async def test_one_list_that_fails_hides_no_change_of_the_others(cluster: Watched, status: int) -> None:
+    async def fail_pools(request: web.Request) -> web.StreamResponse:
+        return await (answering(status) if request.path == NODE_POOLS else cluster.server.serve)(request)
+
+    cluster.server.misbehave = fail_pools
+    before = (await cluster.change("as before")).seen
+    cluster.server.put(NODES, node(MASTER, ready="Unknown"))
+    found = await cluster.change(before)
+    assert found.changed
+    assert AWAY not in (before, found.seen)

@@ -1,0 +1,1 @@
+from wdrip.models.config.audit_policy import *

@@ -1,0 +1,1 @@
+from wdrip.models.backup.requests import *

@@ -1,0 +1,1 @@
+from wdrip.models.config.component_arguments import *

@@ -1,0 +1,1 @@
+from wdrip.models.reconcile.stored_memory import *

@@ -1,0 +1,1 @@
+from wdrip.models.api.stored_objects import *

@@ -1,0 +1,1 @@
+from wdrip.models.reconcile.masters_target import *

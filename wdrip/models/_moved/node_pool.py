@@ -1,0 +1,1 @@
+from wdrip.models.api.node_pool import *

@@ -1,0 +1,1 @@
+from wdrip.models.config.optional_addon import *

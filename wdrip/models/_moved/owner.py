@@ -1,0 +1,1 @@
+from wdrip.models.cluster.owner import *

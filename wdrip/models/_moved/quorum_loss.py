@@ -1,0 +1,1 @@
+from wdrip.models.config.quorum_loss import *

@@ -1,0 +1,1 @@
+from wdrip.models.base.version import *

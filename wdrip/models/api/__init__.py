@@ -1,0 +1,1 @@
+"""wdrip's Kubernetes API: the MasterSet and NodePool resources, and their conditions."""

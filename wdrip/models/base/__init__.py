@@ -1,0 +1,1 @@
+"""What all models build on: parsing, stored documents, bounded text."""

@@ -1,0 +1,33 @@
+"""The operations on a cluster: what happened, when and why."""
+
+from pydantic import AwareDatetime, BaseModel, ConfigDict, Field
+
+from wdrip.models.base.text import Text
+from wdrip.models.cluster.reference import ClusterRef
+from wdrip.models.reconcile.memory import Outcome
+
+MOST_OPERATIONS = 100
+"""How many are kept; the workflow's state carries them when it continues as new, some 100 KB."""
+
+
+class Operation(BaseModel):
+    """One thing that wdrip did, or that a person requested."""
+
+    model_config = ConfigDict(extra="forbid", frozen=True)
+
+    what: Text
+    """Kind of the step, e.g. `JoinEtcd`, or of the request, e.g. `scale`."""
+    subject: Text
+    """What it was done to: an instance, a zone, a pool, or `the cluster`."""
+    why: Text
+    started: AwareDatetime
+    finished: AwareDatetime
+    outcome: Outcome
+    detail: Text = ""
+    """Why it failed, or what it could not do; otherwise empty."""
+
+
+class Operations(ClusterRef):
+    """Answer of the `operations` query, oldest first."""
+
+    operations: list[Operation] = Field(default_factory=list)

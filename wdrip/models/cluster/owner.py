@@ -1,0 +1,52 @@
+"""Which workflow keeps a cluster: `wdrip/owners/<uid>/<epoch>` in the bucket, one document a takeover."""
+
+from datetime import datetime
+from typing import Self
+
+from pydantic import AwareDatetime, ConfigDict, Field
+
+from wdrip.models.base.stored import Stored
+
+
+class Installation(str):
+    """A Temporal namespace: its address as text, e.g. `default at 127.0.0.1:7233 on host-1`, and its id.
+
+    The id is not part of the text, which earlier versions compare with their own.
+    """
+
+    __slots__ = ("namespace_id",)
+    namespace_id: str
+
+    def __new__(cls, address: str, namespace_id: str = "") -> Self:
+        """namespace_id: as Temporal reports it; empty if unknown."""
+        installation = super().__new__(cls, address)
+        installation.namespace_id = namespace_id
+        return installation
+
+
+def namespace_id_of(installation: str) -> str:
+    """The id of the installation's Temporal namespace; empty if only its address is known."""
+    return installation.namespace_id if isinstance(installation, Installation) else ""
+
+
+class Owner(Stored):
+    """Whoever has the highest epoch keeps the cluster; everybody else changes nothing of it."""
+
+    model_config = ConfigDict(frozen=True)
+
+    epoch: int
+    installation: str
+    """The Temporal namespace of the workflow, e.g. `default at 127.0.0.1:7233 on host-1`."""
+    namespace_id: str = Field("", exclude_if=lambda value: not value)
+    """Temporal's id of that namespace; empty in documents of earlier versions."""
+    run: str
+    """Id of the first run of the workflow. Later runs continue it and own the cluster as well."""
+    since: AwareDatetime
+
+    @classmethod
+    def of(cls, installation: str, *, epoch: int, run: str, since: datetime) -> Self:
+        """A workflow of that installation."""
+        namespace_id = namespace_id_of(installation)
+        return cls(
+            epoch=epoch, installation=str(installation), namespace_id=namespace_id, run=run, since=since
+        )

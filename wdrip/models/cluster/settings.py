@@ -1,0 +1,43 @@
+"""Settings that a person may change while the cluster runs."""
+
+from typing import Annotated
+
+from pydantic import AwareDatetime, BaseModel, BeforeValidator, ConfigDict
+
+from wdrip.models.base.parsing import as_written
+from wdrip.models.base.text import Text
+from wdrip.models.cluster.reference import ClusterRef
+from wdrip.models.config.backup_policy import BackupPolicy
+from wdrip.models.config.cluster import ClusterConfig
+
+
+class Settings(BaseModel):
+    """Parts of the cluster's configuration. None: unchanged."""
+
+    model_config = ConfigDict(extra="forbid")
+
+    backup: Annotated[BackupPolicy | None, BeforeValidator(as_written(BackupPolicy))] = None
+    deletion_protection: bool | None = None
+    certificates_after: AwareDatetime | None = None
+
+    def within(self, config: ClusterConfig) -> ClusterConfig:
+        """The configuration with these settings."""
+        return config.model_copy(update={name: value for name, value in self if value is not None})
+
+    @property
+    def in_words(self) -> str:
+        """What is set, e.g. `backup, deletion protection on`."""
+        protection = "on" if self.deletion_protection else "off"
+        words = (
+            "backup" if self.backup else "",
+            "" if self.deletion_protection is None else f"deletion protection {protection}",
+            "new certificates" if self.certificates_after else "",
+        )
+        return ", ".join(filter(None, words))
+
+
+class ConfigureRequest(ClusterRef):
+    """Input of the `configure` update."""
+
+    settings: Settings
+    requested_by: Text = ""

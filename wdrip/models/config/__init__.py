@@ -1,0 +1,1 @@
+"""What users write: the cluster's configuration file and `~/.wdrip/config`."""

@@ -1,0 +1,58 @@
+"""Which requests the API server records in its audit log: a Policy of `audit.k8s.io/v1`."""
+
+from typing import Annotated
+
+from pydantic import Field, model_validator
+
+from wdrip.models.base.parsing import OneOf, StoredDocument, refuse
+
+MOST_CHARACTERS = 16_000
+"""Size of a policy as JSON. It is part of the cluster's configuration, which every step gets."""
+
+_STAGES = ("RequestReceived", "ResponseStarted", "ResponseComplete", "Panic")
+
+
+class AuditResources(StoredDocument):
+    """Resources of one API group."""
+
+    group: str = ""
+    resources: list[str] = Field(default_factory=list)
+    resource_names: list[str] = Field(default_factory=list, alias="resourceNames")
+
+
+class AuditRule(StoredDocument):
+    """What is recorded of the requests that it matches; the first rule that matches counts."""
+
+    level: Annotated[str, OneOf(("None", "Metadata", "Request", "RequestResponse"))]
+    users: list[str] = Field(default_factory=list)
+    user_groups: list[str] = Field(default_factory=list, alias="userGroups")
+    verbs: list[str] = Field(default_factory=list)
+    resources: list[AuditResources] = Field(default_factory=list)
+    namespaces: list[str] = Field(default_factory=list)
+    non_resource_urls: list[str] = Field(default_factory=list, alias="nonResourceURLs")
+    omit_stages: list[Annotated[str, OneOf(_STAGES)]] = Field(default_factory=list, alias="omitStages")
+    omit_managed_fields: bool | None = Field(default=None, alias="omitManagedFields")
+
+
+class AuditPolicy(StoredDocument):
+    """An audit policy, with the fields of Kubernetes' own type."""
+
+    api_version: Annotated[str, OneOf(("audit.k8s.io/v1",))] = Field(alias="apiVersion")
+    kind: Annotated[str, OneOf(("Policy",))]
+    metadata: dict[str, object] = Field(default_factory=dict, description="Has no effect.")
+    rules: list[AuditRule]
+    omit_stages: list[Annotated[str, OneOf(_STAGES)]] = Field(default_factory=list, alias="omitStages")
+    omit_managed_fields: bool = Field(default=False, alias="omitManagedFields")
+
+    @model_validator(mode="after")
+    def _usable(self) -> "AuditPolicy":
+        if not self.rules:
+            raise refuse("is empty", "add a rule such as `- level: Metadata`", "rules")
+        size = len(self.as_json())
+        if size > MOST_CHARACTERS:
+            raise refuse(f"the policy has {size} characters", f"shorten it to {MOST_CHARACTERS}")
+        return self
+
+    def as_json(self) -> str:
+        """As the API server reads it."""
+        return self.model_dump_json(exclude_defaults=True, by_alias=True)

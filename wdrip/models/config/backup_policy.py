@@ -1,0 +1,109 @@
+"""When a cluster is backed up, and which backups are retained."""
+
+from datetime import timedelta
+from typing import Annotated, Self
+
+from pydantic import Field, Strict, model_validator
+
+from wdrip.models.base.cron import Cron
+from wdrip.models.base.parsing import StoredDocument, Whole, refuse
+from wdrip.models.base.patterns import BUCKET, whole
+
+
+class BackupTiers(StoredDocument):
+    """Backups kept in addition to the newest ones: the last of each hour, day and ISO week, in UTC."""
+
+    hourly: Annotated[Whole, Field(ge=0)] = Field(0, description="For this many hours.")
+    daily: Annotated[Whole, Field(ge=0)] = Field(0, description="For this many days.")
+    weekly: Annotated[Whole, Field(ge=0)] = Field(0, description="For this many ISO weeks.")
+
+
+class CopyTarget(StoredDocument):
+    """A second bucket, for a copy of each backup."""
+
+    bucket: str = Field(
+        pattern=whole(BUCKET),
+        description="Its name; created, private, if missing. Must not be the provider's own.",
+    )
+    region: str = Field("", description="Its region, e.g. `cn-beijing`; by default the provider's.")
+
+
+_Seconds = Annotated[Whole, Field(le=366 * 86_400)]
+"""More than a year between backups is as good as none."""
+
+
+class BackupPolicy(StoredDocument):
+    """How often a cluster is backed up and how long backups are kept."""
+
+    interval_seconds: _Seconds = Field(
+        600, alias="intervalSeconds", description="Seconds between two backups, at least 60."
+    )
+    cron: str | None = Field(
+        None,
+        description="Five cron fields in UTC, instead of the interval, e.g. `0 */2 * * *`.",
+    )
+    keep: Whole = Field(
+        4, description="How many of the newest backups are kept, at least 1; bad ones do not count."
+    )
+    tiers: BackupTiers = Field(default_factory=BackupTiers)
+    max_age_seconds: _Seconds | None = Field(
+        None,
+        alias="maxAgeSeconds",
+        description="Age of the last good backup at which the cluster gets a condition; by default when two "
+        "were missed.",
+    )
+    drill_every_seconds: _Seconds = Field(
+        86_400,
+        alias="drillEverySeconds",
+        description="How often the newest backup is restored as a drill, in seconds, at least 60.",
+    )
+    encrypt: Annotated[bool, Strict()] = Field(
+        True,
+        description="Encrypt snapshots on the master, with a key that is in the bucket only in the cluster's "
+        "sealed secrets.",
+    )
+    copy_to: CopyTarget | None = Field(
+        None,
+        alias="copyTo",
+        description="Copy each backup into a second bucket.",
+        # Versions that do not know it would keep more backups.
+        exclude_if=lambda target: target is None,
+    )
+
+    @model_validator(mode="after")
+    def _sensible(self) -> Self:
+        if self.interval_seconds < 60:
+            raise refuse("is below a minute", "write 60 or more", "intervalSeconds")
+        if self.cron is not None:
+            try:
+                Cron(self.cron)
+            except ValueError as error:
+                raise refuse(str(error), "write e.g. `0 */2 * * *` for every second hour", "cron") from None
+        if self.keep < 1:
+            raise refuse("would keep no backup", "write 1 or more", "keep")
+        if self.max_age_seconds is not None and self.max_age_seconds < 60:
+            raise refuse("is below a minute", "write 60 or more", "maxAgeSeconds")
+        if (
+            self.cron is None
+            and self.max_age_seconds is not None
+            and self.max_age_seconds < self.interval_seconds
+        ):
+            raise refuse(
+                "is shorter than the interval, so every backup would be too old",
+                f"write {self.interval_seconds} or more",
+                "maxAgeSeconds",
+            )
+        if self.drill_every_seconds < 60:
+            raise refuse("is below a minute", "write 60 or more", "drillEverySeconds")
+        return self
+
+    @property
+    def is_understood(self) -> bool:
+        """Whether this version knows every setting in it."""
+        parts = (self, self.tiers, self.copy_to)
+        return not any(part.model_extra for part in parts if part is not None)
+
+    @property
+    def interval(self) -> timedelta:
+        """`interval_seconds`."""
+        return timedelta(seconds=self.interval_seconds)

@@ -1,0 +1,70 @@
+"""What a person adds to the arguments of Kubernetes' own programs."""
+
+import re
+from typing import Annotated, Self
+
+from pydantic import BeforeValidator, Field, model_validator
+
+from wdrip.models.base.parsing import StoredDocument, refuse
+
+ADMISSION_PLUGINS = "enable-admission-plugins"
+"""The API server's argument."""
+
+_NAME = re.compile(r"[a-z][a-z0-9-]*")
+_PEM = re.compile(r"\s*-----BEGIN CERTIFICATE-----\s.+-----END CERTIFICATE-----\s*", re.DOTALL)
+
+
+def _as_text(value: object) -> object:
+    """A flag's value as the program reads it: YAML writes numbers and truth values without quotes."""
+    if isinstance(value, bool):
+        return str(value).lower()
+    if isinstance(value, int | float):
+        return str(value)
+    if not isinstance(value, str):
+        raise refuse("must be one value", "join several with commas, in quotes")
+    return value
+
+
+class Component(StoredDocument):
+    """One program of the control plane."""
+
+    extra_args: dict[str, Annotated[str, BeforeValidator(_as_text)]] = Field(
+        default_factory=dict,
+        alias="extraArgs",
+        description="Arguments by name, without leading hyphens, e.g. `profiling: false`. The program "
+        "must have them in this version; those that wdrip itself sets are rejected.",
+    )
+
+    @model_validator(mode="after")
+    def _names(self) -> Self:
+        for name in self.extra_args:
+            if not _NAME.fullmatch(name):
+                remedy = "write it like `max-requests-inflight`, without leading hyphens"
+                raise refuse(f"{name!r} is not the name of an argument", remedy, "extraArgs")
+        return self
+
+
+class Oidc(StoredDocument):
+    """Accept the tokens of an OpenID Connect provider at the API server."""
+
+    issuer_url: str = Field(alias="issuerUrl", description="The provider's address, `https://…`.")
+    client_id: str = Field(alias="clientId", description="The client for which its tokens must be issued.")
+    username_claim: str = Field(default="sub", alias="usernameClaim")
+    username_prefix: str = Field(
+        default="", alias="usernamePrefix", description="Default: the issuer's address; `-` for none."
+    )
+    groups_claim: str = Field(default="", alias="groupsClaim")
+    groups_prefix: str = Field(default="", alias="groupsPrefix")
+    ca: str = Field(
+        default="", description="PEM of the authority that signed its certificate, if it is not a public one."
+    )
+
+    @model_validator(mode="after")
+    def _usable(self) -> Self:
+        if not re.fullmatch(r"https://[^\s/]+\S*", self.issuer_url):
+            raise refuse("is not an https address", "write one such as https://login.example", "issuerUrl")
+        if not self.client_id:
+            raise refuse("is empty", "take it from the provider", "clientId")
+        if self.ca and not _PEM.fullmatch(self.ca):
+            raise refuse("is not a certificate in PEM", "copy the whole file below `ca: |`", "ca")
+        return self

@@ -1,0 +1,61 @@
+"""Add-ons that a cluster can have besides kubeadm's own: each is a package of its own."""
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+from typing import Literal
+
+from wdrip import names
+from wdrip.models.config.manifests import Addons
+
+
+@dataclass(frozen=True)
+class OptionalAddon:
+    """An add-on, with the version that this wdrip installs into new clusters."""
+
+    field: str
+    """Its key in the configuration, below `addons`."""
+    name: str
+    """Also that of its workload in kube-system, and of its image."""
+    version: str
+    """Of its program, without a leading `v`."""
+    kind: Literal["DaemonSet", "Deployment"]
+
+    @property
+    def package(self) -> str:
+        """Name of its package, e.g. `metrics-server-v0.9.1-linux-amd64`."""
+        return f"{self.name}-v{self.version}-linux-amd64"
+
+    @property
+    def image(self) -> str:
+        """Complete name of its image. No registry has it, so it is the same on every cluster."""
+        return f"{names.NEUTRAL_REPOSITORY}/{self.name}:v{self.version}"
+
+
+METRICS_SERVER = OptionalAddon("metricsServer", "metrics-server", "0.9.1", "Deployment")
+
+NETWORK_POLICY = OptionalAddon("networkPolicy", "network-policy", "2.1.0", "DaemonSet")
+"""The firewall part of kube-router, whose version this is."""
+
+OPTIONAL_ADDONS = (METRICS_SERVER, NETWORK_POLICY)
+
+
+ADDONS = frozenset(
+    {
+        "DaemonSet kube-proxy",
+        "Deployment coredns",
+        *(f"{each.kind} {each.name}" for each in OPTIONAL_ADDONS),
+    }
+)
+"""The workloads of all add-ons that come with a cluster; kubeadm makes the first two."""
+
+
+def chosen(addons: Addons) -> tuple[OptionalAddon, ...]:
+    """Those that a configuration asks for."""
+    wanted = {METRICS_SERVER: addons.metrics_server, NETWORK_POLICY: addons.network_policy}
+    return tuple(addon for addon, is_wanted in wanted.items() if is_wanted)
+
+
+def with_packages(packages: Iterable[str]) -> tuple[OptionalAddon, ...]:
+    """The add-ons whose packages these are; those of another version of wdrip are left out."""
+    wanted = set(packages)
+    return tuple(each for each in OPTIONAL_ADDONS if each.package in wanted)

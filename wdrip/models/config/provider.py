@@ -1,0 +1,336 @@
+"""Accounts and endpoints: `~/.wdrip/config`."""
+
+import os
+import re
+import stat
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from functools import lru_cache
+from pathlib import Path
+from typing import Annotated, Literal, Self
+
+from pydantic import BeforeValidator, Field, SecretStr
+
+from wdrip.errors import InvalidInput
+from wdrip.models.base import patterns
+from wdrip.models.base.parsing import Document, read_yaml, refuse
+
+DEFAULT_PATH = "~/.wdrip/config"
+DEFAULT_KEY_FILE = "~/.wdrip/encryption.key"
+
+ENV_CONFIG = "WDRIP_CONFIG"
+ENV_CONTEXT = "WDRIP_CONTEXT"
+ENV_GENERATE_KEY = "WDRIP_GENERATE_KEY"
+ENV_KEY_ID = "ALIBABA_CLOUD_ACCESS_KEY_ID"
+ENV_KEY_SECRET = "ALIBABA_CLOUD_ACCESS_KEY_SECRET"  # noqa: S105 - a variable's name
+
+_PLACEHOLDER = re.compile(r"\{?replace-with-your-own", re.IGNORECASE)
+
+
+def _credential(value: object) -> object:
+    # Unquoted, the guide's `{replace-with-your-own-…}` is a YAML mapping, not text.
+    text = next(iter(value), "") if isinstance(value, dict) else value
+    if isinstance(text, str) and (not text or _PLACEHOLDER.match(text)):
+        raise refuse("still has the guide's placeholder", "replace it with your own access key")
+    return value
+
+
+def _bucket(value: object) -> object:
+    if isinstance(value, str) and not re.fullmatch(patterns.BUCKET, value):
+        raise refuse(
+            "is not a bucket name", "use 3 to 63 lower-case letters, digits and hyphens, no hyphen at an end"
+        )
+    return value
+
+
+def _url(value: object) -> object:
+    if isinstance(value, str) and not re.fullmatch(patterns.SERVICE_URL, value):
+        raise refuse("is not a service address", "write scheme, host and port such as http://127.0.0.1:18001")
+    return value
+
+
+_Url = Annotated[str, BeforeValidator(_url)]
+
+
+class Endpoints(Document):
+    """Addresses of the services when they are not Alibaba Cloud's own: scheme, host and port."""
+
+    ecs: _Url | None = None
+    ros: _Url | None = None
+    oss: _Url | None = None
+    oss_internal: _Url | None = Field(
+        default=None, alias="ossInternal", description="OSS as machines inside a VPC reach it."
+    )
+
+
+class ProviderValue(Document):
+    """Account, bucket and region of one provider."""
+
+    access_key_id: Annotated[str | None, BeforeValidator(_credential)] = Field(
+        default=None, alias="accessKeyId", description=f"AccessKey id; ${ENV_KEY_ID} overrides it."
+    )
+    access_key_secret: Annotated[SecretStr | None, BeforeValidator(_credential)] = Field(
+        default=None,
+        alias="accessKeySecret",
+        description=f"AccessKey secret; ${ENV_KEY_SECRET} overrides it.",
+    )
+    bucket_name: Annotated[str, BeforeValidator(_bucket)] = Field(
+        alias="bucketName",
+        description="OSS bucket for index, packages and backups; created, private, if missing.",
+    )
+    region: str = Field(description="Region of the bucket and of the clusters, e.g. `cn-hangzhou`.")
+    endpoints: Endpoints = Field(
+        default_factory=Endpoints, description="Addresses of the services; default: Alibaba Cloud's own."
+    )
+    encryption_key_file: str = Field(
+        default=DEFAULT_KEY_FILE,
+        alias="encryptionKeyFile",
+        description="Key that seals secrets in the bucket; created with mode 0600 by `wdrip key create`, or "
+        "by the bucket's first create. Without it no cluster can be recovered: save a copy with "
+        "`wdrip key export FILE`.",
+    )
+    version_policy: Literal["exact", "nearest"] = Field(
+        default="nearest",
+        alias="versionPolicy",
+        description="`nearest`: a create uses the nearest package of the same Kubernetes minor version, with "
+        "its own etcd, and with containerd in place of docker; `wdrip get` shows requested and actual "
+        "versions. `exact`: a create is rejected unless a package has all requested versions.",
+    )
+
+
+class ProviderBody(Document):
+    """What kind of cloud, and how to reach it."""
+
+    name: Literal["alibaba"]
+    value: ProviderValue
+
+
+class ProviderEntry(Document):
+    """A provider under the key by which contexts name it."""
+
+    name: str = Field(description="Provider key, e.g. `alibaba.dev`.")
+    provider: ProviderBody
+
+
+class ContextBody(Document):
+    """What a context refers to."""
+
+    provider_key: str = Field(alias="provider-key", description="`name` of one of the providers.")
+
+
+class ContextEntry(Document):
+    """A context, chosen by `current-context` or $WDRIP_CONTEXT."""
+
+    name: str
+    context: ContextBody
+
+
+class Tls(Document):
+    """TLS with the Temporal server; `{}` for a server whose certificate this machine trusts already."""
+
+    server_name: str | None = Field(
+        default=None, alias="serverName", description="Name in the server's certificate, if not its address."
+    )
+    server_ca_file: str | None = Field(
+        default=None, alias="serverCaFile", description="PEM file of the authority that signed it."
+    )
+    client_cert_file: str | None = Field(
+        default=None, alias="clientCertFile", description="PEM file of the client's certificate (mTLS)."
+    )
+    client_key_file: str | None = Field(
+        default=None, alias="clientKeyFile", description="PEM file of the client's key (mTLS)."
+    )
+
+
+class Temporal(Document):
+    """Where the Temporal server is. Temporal's own environment variables override it, and so does a profile
+    of its `temporal.toml` that $TEMPORAL_PROFILE or $TEMPORAL_CONFIG_FILE chooses."""
+
+    address: str = Field(default="localhost:7233", description="host:port; $TEMPORAL_ADDRESS overrides it.")
+    namespace: str = Field(default="default", description="$TEMPORAL_NAMESPACE overrides it.")
+    api_key: SecretStr | None = Field(
+        default=None,
+        alias="apiKey",
+        description="Implies TLS; $TEMPORAL_API_KEY overrides it.",
+    )
+    tls: Tls | None = Field(default=None, description="Leave it out for a server without TLS.")
+
+
+class ConfigFile(Document):
+    """The whole of `~/.wdrip/config`."""
+
+    api_version: Literal["alibabacloud.com/v1"] = Field(default="alibabacloud.com/v1", alias="apiVersion")
+    kind: Literal["Config"] = "Config"
+    contexts: list[ContextEntry]
+    current_context: str | None = Field(default=None, alias="current-context")
+    providers: list[ProviderEntry]
+    temporal: Temporal = Field(default_factory=Temporal)
+
+
+@dataclass(frozen=True)
+class Provider:
+    """One provider, resolved from file, environment and defaults."""
+
+    key: str
+    """E.g. `alibaba.dev`."""
+    access_key_id: str
+    access_key_secret: SecretStr
+    bucket: str
+    region: str
+    endpoints: Endpoints
+    encryption_key_file: Path
+    version_policy: Literal["exact", "nearest"]
+    generates_key: bool = True
+    """Whether a bucket's first create may generate the key file. False in the container image."""
+
+    @property
+    def oss_endpoint(self) -> str:
+        """URL of OSS as this process reaches it."""
+        return self.endpoints.oss or f"https://oss-{self.region}.aliyuncs.com"
+
+    @property
+    def oss_internal_endpoint(self) -> str:
+        """URL of OSS as the cluster's machines reach it: not over the public network, and free of charge."""
+        return self.endpoints.oss_internal or f"https://oss-{self.region}-internal.aliyuncs.com"
+
+    def elsewhere(self, bucket: str, region: str) -> "Provider":
+        """The same account with another bucket, which may be in another region (empty: the same).
+
+        Internal endpoints do not reach another region: everything goes to the public one.
+        """
+        if region in ("", self.region):
+            return replace(self, bucket=bucket)
+        # A configured endpoint that does not name the region serves all.
+        public = self.oss_endpoint.replace(self.region, region).replace("-internal.", ".")
+        endpoints = self.endpoints.model_copy(update={"oss": public, "oss_internal": public})
+        return replace(self, bucket=bucket, region=region, endpoints=endpoints)
+
+
+@dataclass(frozen=True)
+class WdripConfig:
+    """The configuration file as read; the environment overrides it."""
+
+    path: Path
+    file: ConfigFile
+    mode: int
+    """Permission bits of the file."""
+    environment: Mapping[str, str] = field(repr=False)
+    context: str | None = None
+    """The context that a command names; None: the environment or the file does."""
+
+    @classmethod
+    def load(cls, environment: Mapping[str, str] | None = None, context: str | None = None) -> Self:
+        """Read the file that $WDRIP_CONFIG names, else `~/.wdrip/config`. context: as in the field.
+
+        Raises InvalidInput when there is none, it cannot be read or something in it is wrong.
+        """
+        environment = os.environ if environment is None else environment
+        path = _home(environment.get(ENV_CONFIG) or DEFAULT_PATH, environment)
+        try:
+            text = path.read_text(encoding="utf-8")
+            mode = stat.S_IMODE(path.stat().st_mode)
+        except FileNotFoundError:
+            remedy = "write it as in the README, or start the local cloud with `wdrip up`"
+            raise InvalidInput(str(path), "there is no configuration file", remedy) from None
+        except (OSError, UnicodeDecodeError) as error:
+            raise InvalidInput(str(path), f"cannot be read ({error})", "fix the file") from None
+        return cls(path, _parse(text, str(path)), mode, dict(environment), context)
+
+    def warnings(self) -> list[str]:
+        """What a person should fix although wdrip can continue: secrets that others can read."""
+        modes = {self.path: self.mode}
+        for entry in self.file.providers:
+            with suppress(OSError, RuntimeError):
+                key_file = _home(entry.provider.value.encryption_key_file, self.environment)
+                modes[key_file] = key_file.stat().st_mode
+        return [warning for path, mode in modes.items() for warning in permission_warnings(path, mode)]
+
+    @property
+    def current_provider_key(self) -> str:
+        """The provider key of the current context. Raises InvalidInput as `current_context` and when there is
+        no such context."""
+        name, where = self._current()
+        known = ", ".join(each.name for each in self.file.contexts) or "none"
+        for entry in self.file.contexts:
+            if entry.name == name:
+                return entry.context.provider_key
+        raise InvalidInput(where, f"there is no context {name}", f"name one of: {known}")
+
+    @property
+    def current_context(self) -> str:
+        """The context that the command, $WDRIP_CONTEXT or `current-context` names, the first that does.
+
+        Raises InvalidInput when none does.
+        """
+        return self._current()[0]
+
+    def _current(self) -> tuple[str, str]:
+        """The context's name, and where it is set."""
+        places = (
+            ("--context", self.context),
+            (ENV_CONTEXT, self.environment.get(ENV_CONTEXT)),
+            ("current-context", self.file.current_context),
+        )
+        for where, name in places:
+            if name:
+                return name, where
+        known = ", ".join(each.name for each in self.file.contexts) or "none"
+        raise InvalidInput("current-context", "is not set", f"name one of the contexts: {known}")
+
+    def provider(self, key: str | None = None) -> Provider:
+        """The provider with this key, or the current context's.
+
+        Raises InvalidInput when there is none of that key or it has no access key.
+        """
+        key = key or self.current_provider_key
+        for index, entry in enumerate(self.file.providers):
+            if entry.name == key:
+                return self._resolve(entry, f"providers[{index}].provider.value")
+        known = ", ".join(each.name for each in self.file.providers) or "none"
+        raise InvalidInput("providers", f"there is no provider {key} in {self.path}", f"known: {known}")
+
+    def _resolve(self, entry: ProviderEntry, where: str) -> Provider:
+        value = entry.provider.value
+        key_id = self.environment.get(ENV_KEY_ID) or value.access_key_id
+        secret = self.environment.get(ENV_KEY_SECRET) or value.access_key_secret
+        for name, found, variable in (
+            ("accessKeyId", key_id, ENV_KEY_ID),
+            ("accessKeySecret", secret, ENV_KEY_SECRET),
+        ):
+            if not found:
+                raise InvalidInput(
+                    f"{where}.{name}", "is missing", f"add it to {self.path} or set {variable}"
+                )
+        return Provider(
+            key=entry.name,
+            access_key_id=str(key_id),
+            access_key_secret=secret if isinstance(secret, SecretStr) else SecretStr(str(secret)),
+            bucket=value.bucket_name,
+            region=value.region,
+            endpoints=value.endpoints,
+            encryption_key_file=_home(value.encryption_key_file, self.environment),
+            version_policy=value.version_policy,
+            generates_key=self.environment.get(ENV_GENERATE_KEY, "").lower() not in ("0", "false"),
+        )
+
+
+def permission_warnings(path: Path, mode: int) -> list[str]:
+    """A warning if other users have access to a file with secrets. mode: as `stat` gives it."""
+    if mode & (stat.S_IRWXG | stat.S_IRWXO):
+        return [f"{path} contains secrets and others can read it; run `chmod 600 {path}`"]
+    return []
+
+
+@lru_cache(maxsize=1)
+def _parse(text: str, path: str) -> ConfigFile:
+    """A worker reads the file for every client that an activity uses: only a changed one is parsed again."""
+    return read_yaml(ConfigFile, text, path)
+
+
+def _home(path: str, environment: Mapping[str, str]) -> Path:
+    """`~/…` in the $HOME of `environment`, which in tests is not this process's."""
+    home = environment.get("HOME")
+    if home and (path == "~" or path.startswith("~/")):
+        return Path(home) / path[2:]
+    return Path(path).expanduser()

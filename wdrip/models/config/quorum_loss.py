@@ -1,0 +1,28 @@
+"""What wdrip may do about a lost quorum."""
+
+from typing import Annotated, Self
+
+from pydantic import Field, model_validator
+
+from wdrip.models.base.parsing import StoredDocument, Whole, refuse
+
+APPROVAL_NEEDED = "ApprovalNeeded"
+"""Condition of a cluster that waits for a person's consent to its recovery."""
+
+
+class QuorumLossPolicy(StoredDocument):
+    """What wdrip does when a cluster has permanently lost its quorum."""
+
+    act_after_seconds: Annotated[Whole, Field(le=366 * 86_400)] | None = Field(
+        None,
+        alias="actAfterSeconds",
+        description="Recover without consent when the loss has lasted this long, at least 300; by default "
+        "wdrip waits for a person.",
+    )
+
+    @model_validator(mode="after")
+    def _sensible(self) -> Self:
+        # Machines that were all restarted together come back by themselves within this time.
+        if self.act_after_seconds is not None and self.act_after_seconds < 300:
+            raise refuse("is below five minutes", "write 300 or more", "actAfterSeconds")
+        return self

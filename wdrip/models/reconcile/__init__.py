@@ -1,0 +1,1 @@
+"""What a reconcile pass decides, and what it stores for the next pass."""

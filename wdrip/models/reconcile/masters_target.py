@@ -1,0 +1,43 @@
+"""How many masters a cluster may be asked to have."""
+
+from dataclasses import dataclass
+
+from wdrip.models.config.cluster import MASTERS_EXPECTED
+from wdrip.models.reconcile.decision import REPLICAS_REFUSED
+
+
+@dataclass(frozen=True)
+class TargetVerdict:
+    """The verdict on a number of masters."""
+
+    accepted: bool
+    reason: str
+    """CamelCase, for a condition."""
+    message: str
+    """The warning, or why it is rejected; otherwise empty."""
+
+
+def judge_target(replicas: int) -> TargetVerdict:
+    """Whether this number of masters is possible, and recommended."""
+    if replicas < 1:
+        return TargetVerdict(
+            False,
+            REPLICAS_REFUSED,
+            f"{replicas} masters cannot run a cluster; set replicas to 1 or more, or delete the cluster",
+        )
+    if replicas > MASTERS_EXPECTED:
+        return TargetVerdict(
+            True,
+            "ManyMasters",
+            f"{replicas} masters: more than {MASTERS_EXPECTED} make every write slower; {MASTERS_EXPECTED} "
+            f"tolerate {(MASTERS_EXPECTED - 1) // 2} failures",
+        )
+    if replicas % 2 == 0:
+        tolerated = (replicas - 1) // 2
+        return TargetVerdict(
+            True,
+            "EvenMasters",
+            f"{replicas} masters tolerate {tolerated} failure{'' if tolerated == 1 else 's'}, no more than "
+            f"{replicas - 1}; an odd number is better",
+        )
+    return TargetVerdict(True, "ReplicasAccepted", "")

@@ -1,0 +1,1 @@
+"""Rules about etcd: quorum, consistency and space."""

@@ -1,0 +1,40 @@
+"""How large etcd's database is, and how much of it is free.
+
+Deletions free pages inside the file, and only defragmentation returns them. At its limit etcd takes no more
+writes.
+"""
+
+from collections.abc import Sequence
+
+from wdrip.models.reconcile.members import EtcdMember
+
+LIMIT = 8 * 1024**3
+"""Bytes of `ETCD_QUOTA_BACKEND_BYTES` on wdrip's masters, the largest that etcd's documentation
+recommends."""
+
+NEARLY_FULL = 0.7
+"""The share of the limit from which a person should know."""
+
+
+def is_nearly_full(member: EtcdMember) -> bool:
+    """Whether a person should know how large its database is."""
+    return (member.db_size or 0) >= NEARLY_FULL * (member.db_limit or LIMIT)
+
+
+def free_bytes(member: EtcdMember) -> int:
+    """What defragmentation would return; 0 when it is not known."""
+    return 0 if member.db_size is None or member.db_in_use is None else member.db_size - member.db_in_use
+
+
+def size_in_words(members: Sequence[EtcdMember]) -> str:
+    """`5.8 of 8.0 GiB, 2.1 GiB in use`, of the member with the largest file; empty when no size is known."""
+    largest = max(members, key=lambda each: each.db_size or 0, default=None)
+    if largest is None or largest.db_size is None:
+        return ""
+    words = f"{_gib(largest.db_size)} of {_gib(largest.db_limit or LIMIT)} GiB"
+    return words if largest.db_in_use is None else f"{words}, {_gib(largest.db_in_use)} GiB in use"
+
+
+def _gib(size: int) -> str:
+    # In steps, so that the status does not change with every write.
+    return f"{size / 1024**3:.1f}" if size >= 0.1 * 1024**3 else "less than 0.1"

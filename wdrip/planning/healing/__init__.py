@@ -1,0 +1,1 @@
+"""What healing of masters and pools shares: symptoms, remediations and circuit breakers."""

@@ -1,0 +1,46 @@
+"""When a failed step may be retried, and how often at most."""
+
+from datetime import datetime, timedelta
+
+from wdrip.models.observation.refusal import Refusal, find_refusal
+from wdrip.models.reconcile.memory import Memory, Outcome
+from wdrip.models.reconcile.step_kind import StepKind
+
+FIRST_PAUSE = timedelta(seconds=30)
+LONGEST_PAUSE = timedelta(minutes=10)
+
+RECENT = timedelta(hours=1)
+"""Older attempts no longer count. Cluster API forgets a remediation after the same time
+(`minHealthyPeriod`)."""
+
+MOST_TRIES = 3
+"""Tries of a join or a start of one machine; after that a fresh machine is cheaper."""
+
+JOIN_GRACE = timedelta(minutes=5)
+"""A Node that has just joined is NotReady until its pod network is there."""
+
+
+def failures(memory: Memory, subject: str, step: StepKind, at: datetime) -> int:
+    """How often the step has recently failed on the subject since its last success."""
+    count = 0
+    for attempt in reversed(memory.tried(subject, (step,), at - RECENT)):
+        if attempt.outcome is Outcome.DONE:
+            break
+        count += 1
+    return count
+
+
+def refusal(memory: Memory, subject: str, step: StepKind) -> Refusal | None:
+    """Who refused the last attempt of the step; None if it succeeded, or failed for another reason."""
+    last = memory.last(subject, step)
+    return find_refusal(last.detail) if last is not None and last.outcome is Outcome.FAILED else None
+
+
+def pause_until(memory: Memory, subject: str, step: StepKind, at: datetime) -> datetime | None:
+    """When the step may be retried on the subject: the pause doubles with each failure; None means now."""
+    count = failures(memory, subject, step, at)
+    last = memory.last(subject, step)
+    if not count or last is None:
+        return None
+    until = last.finished + min(FIRST_PAUSE * 2 ** (count - 1), LONGEST_PAUSE)
+    return until if until > at else None

@@ -1,0 +1,1 @@
+"""Decisions about moving clusters between versions of wdrip."""

@@ -1,0 +1,101 @@
+"""Features that not every version of wdrip has: no cluster moves to a version that lacks one which it uses.
+
+A worker advertises `SUPPORTED` on its version in Temporal; 0.3 and earlier advertise nothing. Add an entry to
+`FEATURES` for anything that users can turn on and that the version before would mishandle.
+"""
+
+from collections.abc import Callable, Collection, Mapping
+from dataclasses import dataclass
+
+from wdrip.models.api.stored_objects import KeptObjects
+from wdrip.models.cluster.record import ClusterRecord, Phase
+from wdrip.models.keys import KeyIndex, KeyState
+
+
+@dataclass(frozen=True)
+class StoredCluster:
+    """What the bucket says about a cluster."""
+
+    record: ClusterRecord
+    objects: KeptObjects | None = None
+    """None before the first pass."""
+    keys: KeyIndex | None = None
+    """Of its bucket; None when the bucket records none."""
+
+
+@dataclass(frozen=True)
+class Feature:
+    """A feature, and how to tell that a cluster uses it."""
+
+    description: str
+    is_used: Callable[[StoredCluster], bool | None]
+    """None: unknown."""
+
+
+def _encrypts_secrets(cluster: StoredCluster) -> bool | None:
+    if cluster.record.config.kubernetes.encrypt_secrets:
+        return True
+    # A recovery may bring it along; the record has it only at the end.
+    return None if cluster.record.phase is Phase.RECOVERING else False
+
+
+def _has_rotated_key(cluster: StoredCluster) -> bool:
+    """Earlier versions read only the first key of the file, and reject backups from before a rotation."""
+    keys = cluster.keys
+    return keys is not None and bool(keys.rotating_to or keys.fingerprints(KeyState.RETIRED))
+
+
+def _any_pool(has: Callable[[Mapping[str, object]], bool]) -> Callable[[StoredCluster], bool | None]:
+    def is_used(cluster: StoredCluster) -> bool | None:
+        if cluster.objects is None:
+            return False
+        if any(has(pool.spec) for pool in cluster.objects.node_pools):
+            return True
+        return None if cluster.objects.left_out else False
+
+    return is_used
+
+
+def _has_no_size(spec: Mapping[str, object]) -> bool:
+    infra = spec.get("infra")
+    return not isinstance(infra, dict) or infra.get("desiredCapacity") is None
+
+
+FEATURES: Mapping[str, Feature] = {
+    "encrypt-secrets": Feature("kubernetes.encryptSecrets", _encrypts_secrets),
+    "key-rotation": Feature("a rotated encryption key", _has_rotated_key),
+    "pool-deletion-protection": Feature(
+        # Also when it is false: earlier versions neither scale nor heal a pool with an unknown field.
+        "a NodePool with the field deletionProtection",
+        _any_pool(lambda spec: "deletionProtection" in spec),
+    ),
+    "pool-without-desired-capacity": Feature("a NodePool without desiredCapacity", _any_pool(_has_no_size)),
+}
+"""By the name that is advertised, which must never change."""
+
+SUPPORTED = frozenset(FEATURES)
+
+
+def obstacle(
+    cluster: StoredCluster | str, *, present: Collection[str], target: Collection[str], force: bool = False
+) -> str:
+    """Why a cluster must not move to a version, e.g. `uses kubernetes.encryptSecrets`; empty when it may.
+
+    cluster: a text says why the bucket could not be read. present, target: what its own version and the other
+    one advertise. force: move it also when it is unknown whether it uses what it would lose.
+    """
+    used, unknown = [], []
+    for name in sorted({*SUPPORTED, *present} - set(target)):
+        feature = FEATURES.get(name)
+        is_used = None if feature is None or isinstance(cluster, str) else feature.is_used(cluster)
+        description = feature.description if feature else f"{name} (unknown to this command)"
+        if is_used:
+            used.append(description)
+        elif is_used is None and name in present:
+            unknown.append(description)
+    if used:
+        return f"uses {' and '.join(used)}"
+    if not unknown or force:
+        return ""
+    why = f": {cluster}" if isinstance(cluster, str) else ""
+    return f"may use {' or '.join(unknown)}{why} (--force moves it anyway)"

@@ -1,8 +1,8 @@
 """Describe the public surface of the wdrip on `sys.path` as plain lines, one fact each.
 
-`record.py` runs this file against the code of a release, and `test_surface.py` against today's. So it uses only
-import paths that every release has. A line never depends on an internal name: a public class is called by
-the path under which it was first recorded, and an internal one is spelled out field by field.
+`record.py` runs this file against the code of a release, and `test_surface.py` against today's. So it
+uses only import paths that every release has. A line never depends on an internal name: a public class is
+called by the path under which it was first recorded, and an internal one is spelled out field by field.
 """
 
 import dataclasses
@@ -351,4 +351,4 @@ def crds():
 
 
 if __name__ == "__main__":
-    print("\n".join(sorted(Surface(sys.stdin.read().splitlines()).describe())))
+    sys.stdout.write("\n".join(Surface(sys.stdin.read().splitlines()).describe()))

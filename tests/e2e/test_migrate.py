@@ -1,4 +1,4 @@
-"""A cluster that wdrip 0.2.0 itself has created and kept is kept by this version after `wdrip migrate`."""
+"""A cluster that wdrip 0.2.0 itself has created is managed by this version after `wdrip migrate`."""
 
 import json
 import os
@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 import yaml
 
+from tests.contract.releases import unpack
 from tests.e2e.conftest import GuideConfig
 from tests.e2e.host import traces
 from tests.e2e.kept import JOINED_SECONDS
@@ -30,14 +31,7 @@ CLUSTER = "from-0-2-0"
 @pytest.fixture(scope="module")
 def released(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """The code of 0.2.0, from this repository's history."""
-    folder = tmp_path_factory.mktemp("released")
-    here = Path(__file__).parent
-    archive = subprocess.run(
-        ["git", "archive", RELEASED], cwd=here.parents[1], capture_output=True, check=False
-    )
-    assert archive.returncode == 0, f"the history lacks {RELEASED}: {archive.stderr.decode()}"
-    subprocess.run(["tar", "--extract", "--directory", str(folder)], input=archive.stdout, check=True)
-    return folder
+    return unpack(RELEASED, tmp_path_factory.mktemp("released"))
 
 
 @pytest.fixture
@@ -54,20 +48,21 @@ def own_stack(tmp_path: Path) -> Iterator[Stack]:
 
 
 @contextmanager
-def _former_worker(stack: Stack, released: Path) -> Iterator[dict[str, str]]:
-    """A worker of 0.2.0; gives the environment with which 0.2.0's own command reaches it."""
+def _legacy_worker(stack: Stack, released: Path) -> Iterator[dict[str, str]]:
+    """A worker of 0.2.0; yields the environment with which 0.2.0's own command reaches it."""
     access = yaml.safe_load((stack.home / ".wdrip" / "config").read_text(encoding="utf-8"))
-    # The default of this version; that of 0.2.0 refuses the guide's own versions.
+    # The default of this version; that of 0.2.0 refuses the example's versions.
     access["providers"][0]["provider"]["value"]["versionPolicy"] = "nearest"
-    config = stack.home / "former-config"
+    config = stack.home / "legacy-config"
     config.write_text(yaml.safe_dump(access), encoding="utf-8")
     config.chmod(0o600)
     environment = {
         **stack.environment,
+        "PYTHONPATH": str(released),
         "TEMPORAL_ADDRESS": stack.temporal_address,
         "WDRIP_CONFIG": str(config),
     }
-    with (stack.home / "former.log").open("wb") as log:
+    with (stack.home / "legacy.log").open("wb") as log:
         worker = subprocess.Popen(
             [sys.executable, "-m", "worker"], cwd=released, env=environment, stdout=log, stderr=log
         )
@@ -86,28 +81,28 @@ def _index_of_0_2_0(stack: Stack) -> Iterator[None]:
     assert ours is not None
     packages = [
         {
-            **{field: each[field] for field in ("name", "key", "size", "sha256", "architecture")},
+            **{field: package[field] for field in ("name", "key", "size", "sha256", "architecture")},
             "origin": "official",
             "versions": {
-                field: each["versions"][field]
+                field: package["versions"][field]
                 for field in ("kubernetes", "etcd", "containerd", "runc", "cni")
             },
         }
-        for each in json.loads(ours)["packages"]
+        for package in json.loads(ours)["packages"]
     ]
     bucket.put(names.PACKAGE_INDEX_KEY, json.dumps({"packages": packages}).encode())
     yield
     bucket.put(names.PACKAGE_INDEX_KEY, ours)
 
 
-def test_a_cluster_of_0_2_0_is_kept_on(own_stack: Stack, released: Path) -> None:
+def test_a_cluster_of_0_2_0_is_managed_after_migrate(own_stack: Stack, released: Path) -> None:
     stack = own_stack
     config = GuideConfig(stack, stack.home).write(CLUSTER)
     stack.kill("worker")
     # As in a namespace that has only had workers of 0.2.0.
     stack.temporal("worker", "deployment", "set-current-version", "--deployment-name", names.DEPLOYMENT,
                    "--unversioned", "--yes")  # fmt: skip
-    with _index_of_0_2_0(stack), _former_worker(stack, released) as environment:
+    with _index_of_0_2_0(stack), _legacy_worker(stack, released) as environment:
         create = [sys.executable, "-m", "starters.create", "--wait", "--config", str(config)]
         done = subprocess.run(
             create, cwd=released, env=environment, capture_output=True, text=True, check=False, timeout=600
@@ -116,9 +111,9 @@ def test_a_cluster_of_0_2_0_is_kept_on(own_stack: Stack, released: Path) -> None
     before = _record(stack)
     stack.wdrip("up")
 
-    said = stack.wdrip("migrate").err
+    messages = stack.wdrip("migrate").err
 
-    assert f"{CLUSTER}: migrated" in said
+    assert f"{CLUSTER}: migrated" in messages
     kubeconfig = stack.home / "kubeconfig"
     stack.wdrip("get", "-r", "kubeconfig", "-n", CLUSTER, "-w", str(kubeconfig))
     stack.kubectl(kubeconfig, "scale", "nodepool", "default-nodepool", "--replicas=1")
@@ -135,7 +130,7 @@ def test_a_cluster_of_0_2_0_is_kept_on(own_stack: Stack, released: Path) -> None
     assert after["machines"][0] == before["machines"][0]
     assert len(machines(stack, CLUSTER)) == 2
     operations = json.loads(stack.wdrip("get", "-r", "operations", "-n", CLUSTER, "-o", "json").out)["items"]
-    assert [each["what"] for each in operations if each["what"] != "CompareData"][:2] == [
+    assert [item["what"] for item in operations if item["what"] != "CompareData"][:2] == [
         "migrate",
         "GrowPools",
     ]

@@ -10,26 +10,23 @@ from tests.e2e.stack import BIN, Stack
 from tests.world.guide import guide_yaml, with_version
 from wdrip.package import NEWEST_VERSION
 
-Row = tuple[str, float, float, str]
-"""A figure's description, value, limit and unit."""
-
 
 @contextmanager
 def running(folder: Path, settings: str = "") -> Iterator[Kept]:
-    """A cluster of one master with the newest Kubernetes, on a stack below `folder`; removed at the end.
+    """Create a cluster of one master with the newest Kubernetes below `folder`, and remove it afterwards.
 
-    settings: YAML that is added to its configuration.
+    settings: YAML to append to its configuration.
     """
     stack = Stack(folder / "home")
     stack.home.mkdir(parents=True)
     with if_killed("env", "--unset=WDRIP_CONFIG", f"HOME={stack.home}", BIN / "wdrip", "down", "--yes"):
         try:
-            yield _created(stack, settings)
+            yield _create_cluster(stack, settings)
         finally:
             stack.wdrip("down", "--yes")
 
 
-def _created(stack: Stack, settings: str) -> Kept:
+def _create_cluster(stack: Stack, settings: str) -> Kept:
     stack.wdrip("up")
     stack.build(NEWEST_VERSION)
     config, kubeconfig = stack.home / "config.yaml", stack.home / "kubeconfig"

@@ -3,19 +3,16 @@
 import asyncio
 import json
 import os
-import re
-import statistics
 import subprocess
 import sys
-import time
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from datetime import datetime
 from pathlib import Path
 
 from temporalio.api.enums.v1 import EventType
 from temporalio.client import Client
 
-from benchmarks.clusters import Row
+from benchmarks.ratio import Ratio, read_megabytes, run_for_last_line, time_call
 from tests.abandoned import if_killed
 from tests.world.guide import CONFIG, with_version
 from wdrip.package import NEWEST_VERSION
@@ -23,13 +20,20 @@ from wdrip.package import NEWEST_VERSION
 _ROOT = Path(__file__).parents[1]
 _WDRIP = str(Path(sys.executable).with_name("wdrip"))
 _RUNS = 3
-_CREATE_SECONDS = 900
+
+_PYTHON_WITH_CLICK = "import click"
+_PYTHON_WITH_OSS = "import click, oss2, pydantic, rich.table, yaml"
+_PYTHON_WITH_SDKS = (
+    "import alibabacloud_ecs20140526.client, alibabacloud_ros20190910.client, kubernetes, oss2, "
+    "temporalio.worker; print(open('/proc/self/status').read())"
+)
+"""Baselines: Python processes that only import the libraries that a command or the worker needs."""
 
 Span = tuple[datetime, datetime]
 
 
-def measure(folder: Path) -> list[Row]:
-    """The figures, on a separate stack below the folder: medians of three."""
+def measure(folder: Path) -> list[Ratio]:
+    """Measure on a separate stack below the folder: medians of three."""
     folder.mkdir()
     stack = _Stack(folder)
     down = ("down", "--yes", "--state", str(stack.state))
@@ -42,7 +46,7 @@ def measure(folder: Path) -> list[Row]:
 
 
 class _Stack:
-    """A separate local stack, and the command as a person calls it."""
+    """A separate local stack, and the `wdrip` command for it."""
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
@@ -56,75 +60,61 @@ class _Stack:
             [_WDRIP, *arguments], check=True, env=self._environment, stdout=subprocess.DEVNULL, cwd=_ROOT
         )
 
-    def seconds(self, *arguments: str) -> float:
-        """The duration of `wdrip …` as a process."""
-        return _timed(lambda: self.run(*arguments))
-
     def address(self) -> str:
-        """Temporal's."""
+        """Return the address of the Temporal server."""
         ports = json.loads((self.state / "ports.json").read_text(encoding="utf-8"))
         return f"127.0.0.1:{ports['temporal']}"
 
     def worker_megabytes(self) -> float:
-        """The worker's resident memory."""
+        """Return the worker's resident memory."""
         pid = json.loads((self.state / "worker.json").read_text(encoding="utf-8"))["pid"]
-        status = Path(f"/proc/{pid}/status").read_text(encoding="utf-8")
-        found = re.search(r"^VmRSS:\s+(\d+) kB$", status, re.MULTILINE)
-        if found is None:
-            raise RuntimeError(f"process {pid} has no VmRSS")
-        return int(found[1]) / 1024
+        return read_megabytes(Path(f"/proc/{pid}/status").read_text(encoding="utf-8"), "VmRSS")
 
 
-def _measure(stack: _Stack) -> list[Row]:
+def _measure(stack: _Stack) -> list[Ratio]:
     stack.run("build", "--kubernetes", NEWEST_VERSION, "--upload")
-    creates, bares, outside = [], [], []
+    creates, overheads = [], []
     for run in range(_RUNS):
         # Alternating, so that a slow phase of the host affects both.
-        bares.append(_bare_seconds())
+        script = _time_script()
         name = f"bench-{run}"
         config = stack.folder / f"{name}.yaml"
         text = with_version(CONFIG.format(name=name, region="cn-hangzhou"), NEWEST_VERSION)
         config.write_text(text, encoding="utf-8")
-        creates.append(stack.seconds("create", "--wait", "--config", str(config)))
-        outside.append(asyncio.run(_outside_activities(stack.address(), name)))
+        create = time_call(stack.run, "create", "--wait", "--config", str(config))
+        creates.append((create, script))
+        overheads.append((asyncio.run(_time_outside_activities(stack.address(), name)), create))
         if run == _RUNS - 1:
-            lists = [stack.seconds("get") for _ in range(_RUNS)]
+            lists = _time_command(stack, "get", _PYTHON_WITH_OSS)
             memory = stack.worker_megabytes()
         stack.run("delete", "--name", name, "--yes", "--wait")
-    helps = [stack.seconds("-h") for _ in range(_RUNS)]
-    create, bare = statistics.median(creates), statistics.median(bares)
-    ratio = statistics.median(one / other for one, other in zip(creates, bares, strict=True))
+    sdks = read_megabytes(_run_python(_PYTHON_WITH_SDKS), "VmRSS")
     return [
-        (f"create --wait ({create:.1f} s) / bare script ({bare:.1f} s)", ratio, 1.05, "ratio"),
-        ("workflow time outside activities, per create", statistics.median(outside), 3.0, "s"),
-        ("wdrip get", statistics.median(lists), 0.7, "s"),
-        ("wdrip -h", statistics.median(helps), 0.3, "s"),
-        ("worker's resident memory after creates", memory, 250.0, "MB"),
+        Ratio.median("create --wait", "shell script", creates, 1.05),
+        Ratio.median("workflow time outside activities", "the whole create", overheads, 0.07),
+        Ratio.median("wdrip get", "importing its libraries", lists, 3),
+        Ratio.median("wdrip -h", "importing click", _time_command(stack, "-h", _PYTHON_WITH_CLICK), 3),
+        Ratio("worker's memory after three creates", memory, "importing its SDKs", sdks, "MB", 2),
     ]
 
 
-def _timed(action: Callable[[], object]) -> float:
-    began = time.monotonic()
-    action()
-    return time.monotonic() - began
+def _time_command(stack: _Stack, argument: str, baseline: str) -> list[tuple[float, float]]:
+    return [(time_call(stack.run, argument), time_call(_run_python, baseline)) for _ in range(3 * _RUNS)]
 
 
-def _bare_seconds() -> float:
-    """The same machine, etcd and kubeadm with a shell script, without cloud or workflow."""
-    rootfs = _printed([sys.executable, "-m", "localcloud.images", "prepare"])
-    package = _printed([_WDRIP, "build", "--kubernetes", NEWEST_VERSION])
-    said = _printed([str(_ROOT / "benchmarks" / "bare" / "create.sh"), rootfs, package])
-    return float(said.rpartition("seconds: ")[2])
+def _run_python(code: str) -> str:
+    return subprocess.run([sys.executable, "-c", code], check=True, stdout=subprocess.PIPE, text=True).stdout
 
 
-def _printed(command: Sequence[str]) -> str:
-    done = subprocess.run(
-        command, check=True, stdout=subprocess.PIPE, text=True, timeout=_CREATE_SECONDS, cwd=_ROOT
-    )
-    return done.stdout.strip()
+def _time_script() -> float:
+    """Time the same machine, etcd and kubeadm in a shell script, without cloud or workflow."""
+    rootfs = run_for_last_line(sys.executable, "-m", "localcloud.images", "prepare")
+    package = run_for_last_line(_WDRIP, "build", "--kubernetes", NEWEST_VERSION)
+    result = run_for_last_line(_ROOT / "benchmarks/bare/create.sh", rootfs, package)
+    return float(result.removeprefix("seconds: "))
 
 
-async def _outside_activities(address: str, cluster: str) -> float:
+async def _time_outside_activities(address: str, cluster: str) -> float:
     """Seconds of a create during which no activity of the cluster's workflow or its children ran.
 
     An activity with several attempts counts from its scheduling: only the last start is recorded.
@@ -134,12 +124,12 @@ async def _outside_activities(address: str, cluster: str) -> float:
     async for execution in client.list_workflows(
         f'WorkflowId = "{cluster}" OR WorkflowId STARTS_WITH "{cluster}/"'
     ):
-        spans += await _activities(client, execution.id, execution.run_id)
+        spans += await _read_activity_spans(client, execution.id, execution.run_id)
     began, ended = min(start for start, _ in spans), max(end for _, end in spans)
-    return (ended - began).total_seconds() - _covered(spans)
+    return (ended - began).total_seconds() - _sum_spans(spans)
 
 
-async def _activities(client: Client, workflow_id: str, run_id: str) -> list[Span]:
+async def _read_activity_spans(client: Client, workflow_id: str, run_id: str) -> list[Span]:
     scheduled: dict[int, datetime] = {}
     started: dict[int, datetime] = {}
     spans: list[Span] = []
@@ -157,8 +147,8 @@ async def _activities(client: Client, workflow_id: str, run_id: str) -> list[Spa
     return spans
 
 
-def _covered(spans: Sequence[Span]) -> float:
-    """Seconds covered by at least one span."""
+def _sum_spans(spans: Sequence[Span]) -> float:
+    """Return the seconds that at least one span covers."""
     total, reached = 0.0, min(start for start, _ in spans)
     for start, end in sorted(spans):
         if end > reached:

@@ -63,17 +63,17 @@ _SERVER, _RELAY = "127.49.0.1", "127.49.0.2"
 _ETCD = f"http://{_SERVER}:2379"
 _START_SECONDS = 300
 _EDITS = 3
-"""Of each kind."""
+"""Edits in each direction."""
 _REST_SECONDS = 25
-"""Between edits: with taking it back each is two changes, and a watch delays more than six in a minute."""
+"""Pause between edits. An edit and its reversal are two changes; a watch reports six a minute at once."""
 _WATCH = timedelta(hours=1)
 """How often the watch lists everything again."""
 _DAY = timedelta(days=1)
 
 
 @dataclasses.dataclass(frozen=True)
-class Used:
-    """What was used up to a moment, or since an earlier one."""
+class Usage:
+    """Resources used up to a moment, or between two moments."""
 
     at: float
     wdrip: float
@@ -81,13 +81,12 @@ class Used:
     server: float
     """Processor seconds of the API server."""
     read: int
-    """Bytes that wdrip read from it, with those of TLS."""
+    """Bytes that wdrip read from it, TLS overhead included."""
     renewed: int
     """Leases."""
 
-    def since(self, before: "Used") -> "Used":
-        """The difference."""
-        return Used(
+    def since(self, before: "Usage") -> "Usage":
+        return Usage(
             self.at - before.at,
             self.wdrip - before.wdrip,
             self.server - before.server,
@@ -111,7 +110,7 @@ class _Cloud(ScriptedCloud):
 
 
 class _Activities:
-    """The worker's own, but a step on the pool only takes the edit back."""
+    """The worker's real activities, except that a step on the pool only reverts the edit."""
 
     def __init__(self, cloud: _Cloud, api: ClusterApi, workers: int) -> None:
         self._cloud, self._api, self._workers = cloud, api, workers
@@ -123,7 +122,9 @@ class _Activities:
     def all_of(self) -> list[Callable[..., Any]]:
         own = (self.reconcile_pass, self.grow_pools, self.shrink_pool, self.look_at_backups)
         every: list[Callable[..., Any]] = [*activities(self._cloud), *own]
-        return list({activity._Definition.must_from_callable(each).name: each for each in every}.values())
+        return list(
+            {activity._Definition.must_from_callable(method).name: method for method in every}.values()
+        )
 
     @activity.defn
     def reconcile_pass(self, task: PassTask) -> Pass:
@@ -134,23 +135,23 @@ class _Activities:
 
     @activity.defn
     def grow_pools(self, _: StepTask) -> StepResult:
-        return self._take_back()
+        return self._revert_edit()
 
     @activity.defn
     def shrink_pool(self, _: StepTask) -> StepResult:
-        return self._take_back()
+        return self._revert_edit()
 
     @activity.defn
     def look_at_backups(self, _: ClusterKey) -> BackupHealth:
         return BackupHealth(ok=True, reason="BackupRecent", message="")
 
-    def _take_back(self) -> StepResult:
+    def _revert_edit(self) -> StepResult:
         self._steps.append(time.monotonic())
         self._api.set_desired_capacity(DEFAULT_NODE_POOL, self._workers)
         return StepResult(attempts=())
 
     async def first_step(self, stage: Stage, more: int) -> float:
-        """Seconds from asking for so many more workers until the step begins."""
+        """Seconds from requesting `more` workers until the step begins."""
         await self.rest(stage)
         self._steps.clear()
         began = time.monotonic()
@@ -163,56 +164,56 @@ class _Activities:
         await asyncio.sleep(_REST_SECONDS)
         await stage.until_seen(
             "idle",
-            lambda: any(each.decision.kind == "settled" for each, _ in self.passes[-1:]),
+            lambda: any(result.decision.kind == "settled" for result, _ in self.passes[-1:]),
             _START_SECONDS,
         )
 
 
 def main(nodes: int, pods: int, passes: int, *, autoscaled: bool) -> None:
-    """Time edits, then measure for so many idle passes, then as long without wdrip; print the figures."""
-    with tempfile.TemporaryDirectory(prefix="wdrip-crowd-") as place, ExitStack() as ends:
-        folder, bundle = Path(place), SecretsBundle.new("abcdef.0123456789abcdef")
+    """Time edits, then measure `passes` idle passes, then the same time without wdrip; print the figures."""
+    with tempfile.TemporaryDirectory(prefix="wdrip-crowd-") as temporary, ExitStack() as cleanup:
+        folder, bundle = Path(temporary), SecretsBundle.new("abcdef.0123456789abcdef")
         cloud, record = _cluster(folder, bundle, nodes)
-        server = ends.enter_context(_api_server(folder, bundle))
-        _define(bundle, nodes - 1)
+        server = cleanup.enter_context(_api_server(folder, bundle))
+        _install_crds(bundle, nodes - 1)
         machines = cloud.machines.machines.values()
         crowd = Crowd(
             server=_SERVER,
             relay=_RELAY,
-            authority=str(folder / "ca.crt"),
+            ca=str(folder / "ca.crt"),
             certificate=str(folder / "admin.crt"),
             key=str(folder / "admin.key"),
-            nodes=tuple(names.node_name(each.private_ip, each.instance_id) for each in machines),
+            nodes=tuple(names.node_name(machine.private_ip, machine.instance_id) for machine in machines),
             pods=pods,
         )
-        kubelets = ends.enter_context(_kubelets(crowd))
+        kubelets = cleanup.enter_context(_kubelets(crowd))
 
-        def used() -> Used:
+        def used() -> Usage:
             assert kubelets.stdin
             assert kubelets.stdout
             print(file=kubelets.stdin, flush=True)
             read, renewed = map(int, kubelets.stdout.readline().split())
-            return Used(time.monotonic(), time.process_time(), _processor_seconds(server.pid), read, renewed)
+            return Usage(time.monotonic(), time.process_time(), _processor_seconds(server.pid), read, renewed)
 
         print(f"{nodes} Nodes, {pods} pods, Kubernetes {NEWEST_VERSION}", flush=True)
-        # Not through the relay: a person's edits are not wdrip's bytes.
-        api = ends.enter_context(ClusterApi.open(names.api_server(_SERVER), bundle))
+        # Not through the relay: a user's edits are not wdrip's bytes.
+        api = cleanup.enter_context(ClusterApi.open(names.api_server(_SERVER), bundle))
         if autoscaled:
             bounds = {"min": nodes - 1, "max": nodes}
             api.change_node_pool(DEFAULT_NODE_POOL, {"spec": {"autoscaling": bounds}})
         # The autoscaler would take back a number below its bounds.
         edits = (1,) if autoscaled else (1, -1)
-        idle = asyncio.run(_keep(_Activities(cloud, api, nodes - 1), record, edits, passes, used))
+        idle = asyncio.run(_measure_worker(_Activities(cloud, api, nodes - 1), record, edits, passes, used))
         listed = asyncio.run(_list(cloud, bundle, used))
         before = used()
         time.sleep(idle.at)
         _print(nodes, idle, listed, used().since(before))
 
 
-async def _keep(
-    work: _Activities, record: ClusterRecord, edits: tuple[int, ...], passes: int, used: Callable[[], Used]
-) -> Used:
-    """Print what the edits take; return what is used in the time of so many idle passes."""
+async def _measure_worker(
+    work: _Activities, record: ClusterRecord, edits: tuple[int, ...], passes: int, used: Callable[[], Usage]
+) -> Usage:
+    """Print what the edits take; return the usage during `passes` idle passes."""
     async with temporal_server() as temporal, running_workers(temporal.client, work.all_of()):
         stage = Stage(temporal.client, name=record.name, queue=names.TASK_QUEUE)
         stage.world.index[record.name] = record.without_workers
@@ -228,14 +229,14 @@ async def _keep(
         # Each wait begins when a pass has ended, so the last one may be late.
         await stage.until_seen("reconciled", lambda: len(work.passes) >= passes, _START_SECONDS)
         idle = used().since(before)
-        if busy := [each.decision for each, _ in work.passes if each.decision.kind != "settled"]:
+        if busy := [result.decision for result, _ in work.passes if result.decision.kind != "settled"]:
             raise RuntimeError(f"the cluster was not idle: {busy}")
-        cost = statistics.mean(each for _, each in work.passes)
+        cost = statistics.mean(seconds for _, seconds in work.passes)
         print(f"idle passes in {idle.at:.0f} s: {len(work.passes)}, each {cost * 1000:.0f} ms of a core")
         return idle
 
 
-async def _list(cloud: _Cloud, bundle: SecretsBundle, used: Callable[[], Used]) -> Used:
+async def _list(cloud: _Cloud, bundle: SecretsBundle, used: Callable[[], Usage]) -> Usage:
     """What a new watch uses until it has listed everything."""
     before = used()
     async with asyncio.timeout(_START_SECONDS), Following(lambda: cloud.stream("", bundle)) as cluster:
@@ -244,15 +245,15 @@ async def _list(cloud: _Cloud, bundle: SecretsBundle, used: Callable[[], Used]) 
         return used().since(before)
 
 
-def _print(nodes: int, idle: Used, listed: Used, alone: Used) -> None:
+def _print(nodes: int, idle: Usage, listed: Usage, alone: Usage) -> None:
     """The idle cluster's figures, with the lists that begin each watch."""
     spans = ((idle, idle.at), (listed, _WATCH.total_seconds()))
     usual = alone.server / alone.at
-    worker = sum(each.wdrip / seconds for each, seconds in spans)
+    worker = sum(usage.wdrip / seconds for usage, seconds in spans)
     # Below zero when it is less than the noise of the kubelets' own writes.
-    server = sum((each.server - usual * each.at) / seconds for each, seconds in spans)
-    read = sum(each.read / seconds for each, seconds in spans) * _DAY.total_seconds()
-    renewed = [each.renewed * LEASE_SECONDS / each.at / nodes for each in (idle, alone)]
+    server = sum((usage.server - usual * usage.at) / seconds for usage, seconds in spans)
+    read = sum(usage.read / seconds for usage, seconds in spans) * _DAY.total_seconds()
+    renewed = [usage.renewed * LEASE_SECONDS / usage.at / nodes for usage in (idle, alone)]
     print(f"idle, the worker: {worker:.2%} of a core")
     print(f"idle, the API server because of wdrip: {server:.2%} of a core, beside {usual:.2%} without it")
     print(f"idle, read from the API server: {read / 1e6:.1f} MB a day")
@@ -315,11 +316,11 @@ def _api_server(folder: Path, bundle: SecretsBundle) -> Iterator[subprocess.Pope
     }
     for name, text in texts.items():
         (folder / name).write_text(text, encoding="ascii")
-    with ExitStack() as ends:
+    with ExitStack() as cleanup:
         urls = ("--listen-client-urls", _ETCD, "--advertise-client-urls", _ETCD)
         peers = ("--listen-peer-urls", "http://127.49.0.1:2380")
-        ends.enter_context(_running(folder, "etcd", "--data-dir", "data", *urls, *peers))
-        yield ends.enter_context(
+        cleanup.enter_context(_running(folder, "etcd", "--data-dir", "data", *urls, *peers))
+        yield cleanup.enter_context(
             _running(
                 folder,
                 "kube-apiserver",
@@ -343,7 +344,7 @@ def _api_server(folder: Path, bundle: SecretsBundle) -> Iterator[subprocess.Pope
 
 @contextmanager
 def _running(folder: Path, program: str, *arguments: str) -> Iterator[subprocess.Popen[bytes]]:
-    """A program in the folder; it ends with this process, however that ends."""
+    """Run a binary from the folder. It is killed when this process ends for any reason."""
     with (folder / f"{program}.log").open("wb") as log:
         command = ("setpriv", "--pdeathsig", "KILL", str(folder / program), *arguments)
         process = subprocess.Popen(command, cwd=folder, stdout=log, stderr=subprocess.STDOUT)
@@ -354,9 +355,9 @@ def _running(folder: Path, program: str, *arguments: str) -> Iterator[subprocess
             process.wait()
 
 
-def _define(bundle: SecretsBundle, workers: int) -> None:
-    """wdrip's definitions and objects, as soon as the API server takes them."""
-    patience = time.monotonic() + _START_SECONDS
+def _install_crds(bundle: SecretsBundle, workers: int) -> None:
+    """Create wdrip's CRDs and objects as soon as the API server is up."""
+    deadline = time.monotonic() + _START_SECONDS
     while True:
         try:
             with ClusterApi.open(names.api_server(_SERVER), bundle) as api:
@@ -370,14 +371,14 @@ def _define(bundle: SecretsBundle, workers: int) -> None:
                 api.set_desired_capacity(DEFAULT_NODE_POOL, workers)
                 return
         except WdripError:
-            if time.monotonic() > patience:
+            if time.monotonic() > deadline:
                 raise
         time.sleep(1)
 
 
 @contextmanager
 def _kubelets(crowd: Crowd) -> Iterator[subprocess.Popen[str]]:
-    """The process that writes what kubelets write, once everything is there."""
+    """Start the simulated kubelets, and wait until they have created all objects."""
     command = (sys.executable, "-m", "benchmarks.kubelets")
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
         assert process.stdin

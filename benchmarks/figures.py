@@ -1,4 +1,4 @@
-"""The figures of `make bench`, as a table, each with its limit.
+"""`make bench`: prints each figure as a ratio to its baseline, with its limit.
 
 Needs root, the machine image and the software package (`hack/prepare-machines.sh`). Each part runs a separate
 local stack in a temporary directory and removes it at the end.
@@ -13,10 +13,10 @@ from rich.console import Console
 from rich.table import Table
 
 from benchmarks import backup, create, growth, idle, passes, recovery
-from benchmarks.clusters import Row
+from benchmarks.ratio import Ratio
 from tests.abandoned import remove_abandoned
 
-_PARTS: Mapping[str, Callable[[Path], list[Row]]] = {
+_PARTS: Mapping[str, Callable[[Path], list[Ratio]]] = {
     "create": create.measure,
     "growth": growth.measure,
     "idle": idle.measure,
@@ -27,30 +27,29 @@ _PARTS: Mapping[str, Callable[[Path], list[Row]]] = {
 
 
 def main(parts: Sequence[str]) -> int:
-    """Measure these parts, or all; exit code 1 if a figure exceeds its limit, 2 if there is no such part."""
+    """Measure these parts, or all; exit code 1 if a ratio exceeds its limit, 2 for an unknown part."""
     if unknown := set(parts) - _PARTS.keys():
-        print(f"no part {', '.join(sorted(unknown))}; there are {', '.join(_PARTS)}", file=sys.stderr)
+        print(f"unknown part {', '.join(sorted(unknown))}; choose from {', '.join(_PARTS)}", file=sys.stderr)
         return 2
     remove_abandoned()
-    rows: list[Row] = []
+    rows: list[Ratio] = []
     with tempfile.TemporaryDirectory(prefix="wdrip-bench-") as folder:
         for part in parts or _PARTS:
             rows += _PARTS[part](Path(folder) / part)
     _print(rows)
-    return 1 if any(value > limit for _, value, limit, _ in rows) else 0
+    return 1 if any(row.value > row.limit for row in rows) else 0
 
 
-def _print(rows: Sequence[Row]) -> None:
-    table = Table(
-        "figure",
-        "measured",
-        "limit",
-        "unit",
-        "",
-        title="create, commands and backup: medians of three; growth and recovery: once",
-    )
-    for name, value, limit, unit in rows:
-        table.add_row(name, f"{value:.2f}", f"{limit:g}", unit, "ok" if value <= limit else "OVER")
+def _print(rows: Sequence[Ratio]) -> None:
+    table = Table("measured", "baseline", "ratio", "limit", "", show_lines=True)
+    for row in rows:
+        table.add_row(
+            f"{row.name}: {row.measured:,.4g} {row.unit}",
+            f"{row.baseline_name}: {row.baseline:,.5g} {row.unit}",
+            f"{row.value:.3f}",
+            f"{row.limit:g}",
+            "ok" if row.value <= row.limit else "OVER",
+        )
     Console().print(table)
 
 

@@ -1,63 +1,81 @@
 """How long masters and workers take to join, compared with a manual join."""
 
 import asyncio
-import subprocess
 import sys
 import time
+from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
+from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 
 from temporalio.client import Client
 
-from benchmarks.clusters import Row, running
+from benchmarks.clusters import running
+from benchmarks.ratio import Ratio, run_for_last_line, time_call
 from localcloud.images import default_cache
 from tests.e2e.bare import (
+    ENDPOINT,
     TOKEN,
     BareMachine,
     add_voter,
     bring_up,
+    hand_over,
     hand_over_secrets,
     installing,
+    join,
     join_master,
+    version_of,
 )
 from tests.e2e.kept import JOINED_SECONDS, NAME, Kept
 from tests.e2e.stack import Stack
+from wdrip.nodes.kubeadm import JoinInput, join_config
+from wdrip.nodes.operations import join_worker
 from wdrip.package import NEWEST_VERSION, build_package
+from wdrip.package.build import BuiltPackage
 from wdrip.security.bundle import SecretsBundle
+from wdrip.security.machine_files import worker_archive
 
 
-def measure(folder: Path) -> list[Row]:
-    """The figures, on a separate stack below the folder."""
-    bare = _bare_seconds(folder / "bare")
+@dataclass(frozen=True)
+class _Baseline:
+    """Seconds that each change takes on machines without a cloud or a workflow."""
+
+    masters: float
+    one_worker: float
+    five_workers: float
+
+
+def measure(folder: Path) -> list[Ratio]:
+    """Measure once, on a separate stack below the folder."""
+    bare = _measure_baseline(folder / "bare")
     with running(folder) as cluster:
         return _measure(cluster, bare)
 
 
-def _measure(cluster: Kept, bare: float) -> list[Row]:
+def _measure(cluster: Kept, bare: _Baseline) -> list[Ratio]:
     stack = cluster.stack
     cluster.await_masters(1, JOINED_SECONDS)
     began, edited = datetime.now(UTC), time.monotonic()
     cluster.edit("s/replicas: 1/replicas: 3/", "masterset")
-    # A watch: asking again and again would take processors from the machines, and answer late.
+    # Polling would take CPU from the machines, and notice the end late.
     for state in ("{.status.readyReplicas}=3", "{.status.phase}=Ready"):
         cluster.kubectl("wait", "masterset/masterset", f"--for=jsonpath={state}", "--timeout=280s")
     masters = time.monotonic() - edited
     cluster.await_masters(3, JOINED_SECONDS)
-    first = asyncio.run(_first_action(stack, "launch_master", began))
-    one = _pool_seconds(cluster, "one", 1)
-    five = _pool_seconds(cluster, "five", 5)
+    reaction = asyncio.run(_time_first_activity(stack, "launch_master", began))
+    one, five = _time_pool(cluster, "one", 1), _time_pool(cluster, "five", 5)
     return [
-        (f"1 to 3 masters ({masters:.0f} s) / by hand ({bare:.0f} s)", masters / bare, 1.2, "ratio"),
-        ("kubectl edit until the first action", first, 1.0, "s"),
-        ("a worker, applied to Ready", one, 90.0, "s"),
-        (f"five workers ({five:.0f} s) / one ({one:.0f} s)", five / one, 2.0, "ratio"),
+        Ratio("1 to 3 masters", masters, "without wdrip", bare.masters, "s", 1.2),
+        Ratio("kubectl edit until the first step", reaction, "1 to 3 masters", masters, "s", 0.02),
+        Ratio("one worker node", one, "without wdrip", bare.one_worker, "s", 1.5),
+        Ratio("five worker nodes", five, "without wdrip", bare.five_workers, "s", 1.5),
     ]
 
 
-def _pool_seconds(cluster: Kept, name: str, machines: int) -> float:
-    """From `kubectl apply` until all of the pool's Nodes are Ready."""
+def _time_pool(cluster: Kept, name: str, machines: int) -> float:
+    """Time `kubectl apply` until all of the pool's Nodes are Ready."""
     began = time.monotonic()
     cluster.kubectl(
         "apply",
@@ -70,33 +88,52 @@ def _pool_seconds(cluster: Kept, name: str, machines: int) -> float:
     return time.monotonic() - began
 
 
-def _bare_seconds(folder: Path) -> float:
-    """One master to three manually: two machines, installed in parallel, then one after the other a learner,
-    its promotion, `kubeadm join`."""
-    rootfs = subprocess.run(
-        [sys.executable, "-m", "localcloud.images", "prepare"], stdout=subprocess.PIPE, text=True, check=True
-    ).stdout.splitlines()[-1]
+def _measure_baseline(folder: Path) -> _Baseline:
+    """Run the same scripts as wdrip, in the same order of changes, on machines without a cloud."""
+    rootfs = Path(run_for_last_line(sys.executable, "-m", "localcloud.images", "prepare"))
     package = build_package(default_cache(), NEWEST_VERSION, print)
     bundle = SecretsBundle.new(TOKEN)
     folder.mkdir(parents=True)
-    first, *others = [BareMachine(folder / f"m{n}", f"192.168.0.{76 + n}", f"i-bare{n}") for n in range(3)]
-    with ExitStack() as machines:
-        machines.enter_context(first.booted(Path(rootfs), "bench"))
+    first, *others = [BareMachine(folder / f"m{n}", f"192.168.0.{76 + n}", f"i-bare{n}") for n in range(9)]
+    with ExitStack() as booted, ThreadPoolExecutor(len(others)) as threads:
+
+        def install(machines: Sequence[BareMachine], *, control_plane: bool) -> None:
+            def boot_and_install(machine: BareMachine) -> None:
+                booted.enter_context(machine.booted(rootfs, "bench"))
+                machine.succeed(installing(machine, package, control_plane=control_plane))
+
+            list(threads.map(boot_and_install, machines))
+
+        def add_masters(machines: Sequence[BareMachine]) -> None:
+            install(machines, control_plane=True)
+            for machine in machines:
+                hand_over_secrets(machine, bundle)
+                add_voter(first, machine)
+                join_master(machine, first, package)
+
+        def add_workers(machines: Sequence[BareMachine]) -> None:
+            install(machines, control_plane=False)
+            list(threads.map(lambda machine: _join_worker(machine, first, package, bundle), machines))
+
+        booted.enter_context(first.booted(rootfs, "bench"))
         hand_over_secrets(first, bundle)
         bring_up(first, package)
-        began = time.monotonic()
-        for each in others:
-            machines.enter_context(each.booted(Path(rootfs), "bench"))
-        with ThreadPoolExecutor() as together:
-            list(together.map(lambda each: each.succeed(installing(each, package)), others))
-        for each in others:
-            hand_over_secrets(each, bundle)
-            add_voter(first, each)
-            join_master(each, first, package)
-        return time.monotonic() - began
+        return _Baseline(
+            time_call(add_masters, others[:2]),
+            time_call(add_workers, others[2:3]),
+            time_call(add_workers, others[3:]),
+        )
 
 
-async def _first_action(stack: Stack, activity: str, since: datetime) -> float:
+def _join_worker(
+    machine: BareMachine, master: BareMachine, package: BuiltPackage, bundle: SecretsBundle
+) -> None:
+    hand_over(machine, worker_archive(bundle, machine.node.name, machine.ip))
+    config = join_config(JoinInput(version_of(package), machine.node, control_plane=False))
+    join(machine, join_worker(config, machine.node.name, ENDPOINT, master.ip))
+
+
+async def _time_first_activity(stack: Stack, activity: str, since: datetime) -> float:
     """Seconds until the first activity of that name was scheduled."""
     client = await Client.connect(stack.temporal_address)
     async for event in client.get_workflow_handle(NAME).fetch_history_events():

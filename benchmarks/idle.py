@@ -8,7 +8,8 @@ from pathlib import Path
 from temporalio.api.enums.v1 import EventType
 from temporalio.client import Client
 
-from benchmarks.clusters import Row, running
+from benchmarks.clusters import running
+from benchmarks.ratio import Ratio
 from tests.e2e.kept import NAME
 from tests.e2e.stack import Stack
 
@@ -22,17 +23,17 @@ _BILLED = (
 )
 
 
-def measure(folder: Path) -> list[Row]:
-    """The figure, on a separate stack below the folder."""
+def measure(folder: Path) -> list[Ratio]:
+    """Measure once, on a separate stack below the folder."""
     with running(folder) as cluster:
         time.sleep(_IDLE.total_seconds() * 1.5)
-        actions = asyncio.run(_actions(cluster.stack, datetime.now(UTC) - _IDLE))
+        actions = asyncio.run(_count_actions(cluster.stack, datetime.now(UTC) - _IDLE))
     hourly = actions * (timedelta(hours=1) / _IDLE)
-    return [("Temporal actions an hour, idle, by five minutes", hourly, 36.0, "actions")]
+    return [Ratio("idle cluster, per hour", hourly, "a timer and a pass every minute", 120, "actions", 0.3)]
 
 
-async def _actions(stack: Stack, since: datetime) -> int:
-    """Activities, timers and children started since then."""
+async def _count_actions(stack: Stack, since: datetime) -> int:
+    """Count the activities, timers and child workflows that started since that time."""
     client = await Client.connect(stack.temporal_address)
     return sum(
         [

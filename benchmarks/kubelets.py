@@ -31,12 +31,12 @@ _PODS = "/api/v1/namespaces/default/pods"
 _SYSTEM_PODS = "/api/v1/namespaces/kube-system/pods"
 _SYSTEM_APPS = "/apis/apps/v1/namespaces/kube-system"
 LEASE_SECONDS = 10
-_LEASES_A_STATUS = 30
-_AT_ONCE = 20
+_LEASES_PER_STATUS = 30
+_PARALLEL_REQUESTS = 20
 _IMAGES = 50
 """As many as a kubelet reports: most of a Node's size."""
 _ALL_IMAGES = 200
-"""Of the cluster. With the same ones on each Node, a list would be compressed to almost nothing."""
+"""Distinct images in the cluster. Identical lists on all Nodes would compress to almost nothing."""
 
 
 @dataclass(frozen=True)
@@ -47,8 +47,8 @@ class Crowd:
     """Address of the API server."""
     relay: str
     """Address at which wdrip reaches it through this process."""
-    authority: str
-    """Files in PEM: the cluster's authority, an administrator's certificate and key."""
+    ca: str
+    """Files in PEM: the cluster's CA, an administrator's certificate and key."""
     certificate: str
     key: str
     nodes: tuple[str, ...]
@@ -60,7 +60,7 @@ class _Kubelets:
     def __init__(self, crowd: Crowd, session: ClientSession) -> None:
         self._crowd = crowd
         self._session = session
-        self._gate = asyncio.Semaphore(_AT_ONCE)
+        self._gate = asyncio.Semaphore(_PARALLEL_REQUESTS)
         self.relayed = 0
         """Bytes from the API server to wdrip."""
         self.renewed = 0
@@ -71,12 +71,10 @@ class _Kubelets:
         nodes = self._crowd.nodes
         await asyncio.gather(*map(self._register, nodes))
         await self._start_system(nodes[0])
-        await asyncio.gather(
-            *(self._start(each, nodes[each % len(nodes)]) for each in range(self._crowd.pods))
-        )
+        await asyncio.gather(*(self._start(pod, nodes[pod % len(nodes)]) for pod in range(self._crowd.pods)))
 
     async def _start_system(self, master: str) -> None:
-        """What each pass reads of kube-system."""
+        """Create the objects of kube-system that each pass reads."""
         name = f"kube-apiserver-{master}"
         pod = _pod(name, master)
         pod["metadata"] |= {
@@ -84,14 +82,14 @@ class _Kubelets:
             "annotations": {"kubernetes.io/config.mirror": "1"},
         }
         await self._send("POST", _SYSTEM_PODS, pod)
-        await self._send("PATCH", f"{_SYSTEM_PODS}/{name}/status", {"status": _running(name)})
+        await self._send("PATCH", f"{_SYSTEM_PODS}/{name}/status", {"status": _running_status(name)})
         for plural, addon in (("daemonsets", "kube-proxy"), ("deployments", "coredns")):
             spec = {"selector": {"matchLabels": {"app": addon}}, "template": _pod(f"{addon}-0", "")}
             await self._send("POST", f"{_SYSTEM_APPS}/{plural}", {"metadata": {"name": addon}, "spec": spec})
 
     async def _register(self, node: str) -> None:
         await self._send("POST", NODES, _node(node))
-        await self._send("POST", _LEASES, {"metadata": {"name": node}, "spec": _renewed(node)})
+        await self._send("POST", _LEASES, {"metadata": {"name": node}, "spec": _lease_spec(node)})
 
     async def _start(self, number: int, node: str) -> None:
         name = f"service-{number % 100}-{_digest(str(number))[:10]}"
@@ -99,17 +97,17 @@ class _Kubelets:
         owner = {"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "service", "uid": "1"}
         pod["metadata"]["ownerReferences"] = [{**owner, "controller": True}]
         await self._send("POST", _PODS, pod)
-        await self._send("PATCH", f"{_PODS}/{name}/status", {"status": _running(name)})
+        await self._send("PATCH", f"{_PODS}/{name}/status", {"status": _running_status(name)})
 
     async def report(self, node: str) -> None:
-        """Write as this Node's kubelet does, forever."""
+        """Renew the Node's lease and report its status as a kubelet does, until cancelled."""
         await asyncio.sleep(random.uniform(0, LEASE_SECONDS))
-        count = random.randrange(_LEASES_A_STATUS)
+        count = random.randrange(_LEASES_PER_STATUS)
         while True:
             began = time.monotonic()
-            await self._send("PATCH", f"{_LEASES}/{node}", {"spec": _renewed(node)})
+            await self._send("PATCH", f"{_LEASES}/{node}", {"spec": _lease_spec(node)})
             self.renewed += 1
-            if count % _LEASES_A_STATUS == 0:
+            if count % _LEASES_PER_STATUS == 0:
                 await self._send("PATCH", f"{NODES}/{node}/status", {"status": {"conditions": _conditions()}})
             count += 1
             await asyncio.sleep(began + LEASE_SECONDS - time.monotonic())
@@ -145,11 +143,11 @@ class _Kubelets:
                 await writer.drain()
             writer.close()
 
-        await asyncio.gather(_quietly(up()), _quietly(down()))
+        await asyncio.gather(_ignore_disconnect(up()), _ignore_disconnect(down()))
 
 
-async def _quietly(work: Coroutine[Any, Any, None]) -> None:
-    """Either side may break the connection off."""
+async def _ignore_disconnect(work: Coroutine[Any, Any, None]) -> None:
+    """Either side may close the connection."""
     with suppress(ConnectionError):
         await work
 
@@ -162,7 +160,7 @@ def _now() -> str:
     return datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
 
 
-def _renewed(node: str) -> Json:
+def _lease_spec(node: str) -> Json:
     return {"holderIdentity": node, "leaseDurationSeconds": 40, "renewTime": _now()}
 
 
@@ -185,8 +183,8 @@ def _conditions() -> list[Json]:
 def _node(name: str) -> Json:
     address = name.partition(".i-")[0]
     room = {"cpu": "4", "memory": "7915928Ki", "pods": "110", "ephemeral-storage": "41151808Ki"}
-    digests = [_digest(f"image {each}") for each in random.Random(name).sample(range(_ALL_IMAGES), _IMAGES)]
-    images = [f"registry.example/team-{each[:2]}/service-{each[2:8]}" for each in digests]
+    digests = [_digest(f"image {n}") for n in random.Random(name).sample(range(_ALL_IMAGES), _IMAGES)]
+    images = [f"registry.example/team-{digest[:2]}/service-{digest[2:8]}" for digest in digests]
     return {
         "metadata": {
             "name": name,
@@ -226,7 +224,7 @@ def _pod(name: str, node: str) -> Json:
                 {
                     "name": "main",
                     "image": f"registry.example/team/{name.rpartition('-')[0]}:v1.2.3",
-                    "env": [{"name": f"SETTING_{each}", "value": f"value-{each}" * 3} for each in range(15)],
+                    "env": [{"name": f"SETTING_{n}", "value": f"value-{n}" * 3} for n in range(15)],
                     "ports": [{"containerPort": 8080, "name": "http"}],
                     "resources": {"requests": {"cpu": "100m", "memory": "128Mi"}},
                     "livenessProbe": probe,
@@ -239,14 +237,14 @@ def _pod(name: str, node: str) -> Json:
     }
 
 
-def _running(pod: str) -> Json:
+def _running_status(pod: str) -> Json:
     since = "2026-01-01T00:00:00Z"
     kinds = ("Initialized", "Ready", "ContainersReady", "PodScheduled")
     return {
         "phase": "Running",
         "startTime": since,
         "podIP": "172.16.0.7",
-        "conditions": [{"type": each, "status": "True", "lastTransitionTime": since} for each in kinds],
+        "conditions": [{"type": kind, "status": "True", "lastTransitionTime": since} for kind in kinds],
         "containerStatuses": [
             {
                 "name": "main",
@@ -265,24 +263,24 @@ async def main() -> None:
     """Serve until the input ends."""
     settings = json.loads(await asyncio.to_thread(sys.stdin.readline))
     crowd = Crowd(**{**settings, "nodes": tuple(settings["nodes"])})
-    context = ssl.create_default_context(cafile=crowd.authority)
+    context = ssl.create_default_context(cafile=crowd.ca)
     context.load_cert_chain(crowd.certificate, crowd.key)
     async with ClientSession(connector=TCPConnector(ssl=context)) as session:
         kubelets = _Kubelets(crowd, session)
         await kubelets.fill()
         server = await asyncio.start_server(kubelets.relay, crowd.relay, names.API_PORT)
-        reports = [asyncio.create_task(kubelets.report(each)) for each in crowd.nodes]
+        reports = [asyncio.create_task(kubelets.report(node)) for node in crowd.nodes]
         # Until each has renewed its lease: filling may take minutes.
         await asyncio.sleep(LEASE_SECONDS)
         print("filled", flush=True)
         while await asyncio.to_thread(sys.stdin.readline):
-            for each in reports:
-                if each.done():
-                    each.result()
+            for task in reports:
+                if task.done():
+                    task.result()
             print(kubelets.relayed, kubelets.renewed, flush=True)
         server.close()
-        for each in reports:
-            each.cancel()
+        for task in reports:
+            task.cancel()
 
 
 if __name__ == "__main__":

@@ -1,7 +1,6 @@
 """What a pass costs: bytes of history, time to decide, bytes of the state, by the size of the cluster.
 
-The workflow, the worker and the Temporal server are real, the cluster is the simulated one. Runs alone with
-`python -m benchmarks.passes`; it needs neither root nor machines.
+The workflow, the worker and the Temporal server are real, the cluster is the simulated one.
 """
 
 import asyncio
@@ -14,6 +13,7 @@ from temporalio.client import Client, WorkflowHistory
 from temporalio.contrib.pydantic import pydantic_data_converter
 from temporalio.worker import Replayer, UnsandboxedWorkflowRunner
 
+from benchmarks.ratio import Ratio
 from tests.temporal_server import temporal_server
 from tests.workflows.test_state_size import a_day_of_failed_joins
 from tests.world.sized import (
@@ -32,33 +32,22 @@ from wdrip.planning.decide import decide
 from wdrip.planning.healing.symptoms import refreshed
 from worker import WORKFLOWS
 
-Row = tuple[str, float, float, str]
-"""Figure, measured, limit, unit."""
-
-# As measured with wdrip 0.2.0.
-_FORMER_PASS_KB = {SIZES[0]: 106.0, SIZES[1]: 1590.0}
-_FORMER_STATE_KB = 957.0
-_FORMER_WORKFLOW_SECONDS = 1.1
+_MAX_PAYLOAD_KB = 2 * 1024 * 1024 / 1000
+"""Temporal's limit for one payload."""
+_RUN = "Temporal's limit for a run"
 
 
-def measure() -> list[Row]:
-    """All rows."""
+def measure() -> list[Ratio]:
+    """Sizes do not depend on the host, so their baselines are Temporal's limits."""
     # Texts are cut by characters, and a Chinese one has three bytes.
     days = [a_day_of_failed_joins(letter * 16_000) for letter in "x机"]
-    state = max(len(each.trimmed().model_dump_json().encode()) for each in days) / 1000
-    title = "state when the workflow continues as new, 1,000 Nodes, worst day"
+    state = max(len(day.trimmed().model_dump_json().encode()) for day in days) / 1000
+    title = "workflow state, 1,000 Nodes, worst day"
     return [
-        *(row for size in SIZES for row in asyncio.run(_sized(size))),
-        _compared((title, state, 200.0, "kB"), _FORMER_STATE_KB),
-        *asyncio.run(_drain()),
+        *(ratio for size in SIZES for ratio in asyncio.run(_measure_pass(size))),
+        Ratio(title, state, "Temporal's limit for a payload", _MAX_PAYLOAD_KB, "kB", 0.095),
+        *asyncio.run(_measure_drain()),
     ]
-
-
-def _compared(row: Row, former: float | None) -> Row:
-    name, value, limit, unit = row
-    if former is None:
-        return row
-    return f"{name} ({value / former:.3f} of 0.2.0's {former:g} {unit})", value, limit, unit
 
 
 @asynccontextmanager
@@ -73,22 +62,25 @@ async def _stage() -> AsyncIterator[Stage]:
         yield stage
 
 
-async def _sized(size: Size) -> list[Row]:
+async def _measure_pass(size: Size) -> list[Ratio]:
     async with _stage() as stage:
         largest = max(await pass_bytes(stage, size, worst=True)) / 1000
         history = await stage.handle.fetch_history()
-    row = (f"history of a pass, {size.title}", largest, size.most / 1000, "kB")
-    rows = [_compared(row, _FORMER_PASS_KB.get(size))]
+    limit = round(size.most / MOST_HISTORY_BYTES, 5)
+    ratios = [
+        Ratio(f"history of a pass, {size.title}", largest, _RUN, MOST_HISTORY_BYTES / 1000, "kB", limit)
+    ]
     if size.ill:
         # The worker has stopped: its threads would count as well.
-        row = (f"CPU in the workflow for a pass, {size.title}", await _workflow_seconds(history), 0.05, "s")
-        rows.append(_compared(row, _FORMER_WORKFLOW_SECONDS))
-        rows.append((f"CPU in the activity to decide, {size.title}", _decide_seconds(stage), 0.3, "s"))
-    return rows
+        workflow, (deciding, parsing) = await _time_workflow(history), _time_decision(stage)
+        baseline = "parsing the observation"
+        ratios.append(Ratio(f"workflow CPU per pass, {size.title}", workflow, baseline, parsing, "s", 3))
+        ratios.append(Ratio(f"CPU to decide, {size.title}", deciding, baseline, parsing, "s", 20))
+    return ratios
 
 
-async def _drain() -> list[Row]:
-    """Observed and backed up every minute. The limits are a fifth of Temporal's."""
+async def _measure_drain() -> list[Ratio]:
+    """The cluster is observed and backed up every minute during the drain."""
     async with _stage() as stage:
         await stage.create()
         await stage.until(Phase.RUNNING)
@@ -96,35 +88,39 @@ async def _drain() -> list[Row]:
         added = await longest_drain(stage, timedelta(minutes=1), backups=24 * 60)
     title = f"history of a drain of 24 hours, {SIZES[1].title}"
     return [
-        (title, sum(each.ByteSize() for each in added) / 1000, MOST_HISTORY_BYTES / 5 / 1000, "kB"),
-        (title, len(added), MOST_HISTORY_EVENTS / 5, "events"),
+        Ratio(
+            title, sum(event.ByteSize() for event in added) / 1000, _RUN, MOST_HISTORY_BYTES / 1000, "kB", 0.2
+        ),
+        Ratio(title, len(added), _RUN, MOST_HISTORY_EVENTS, "events", 0.2),
     ]
 
 
-async def _workflow_seconds(history: WorkflowHistory) -> float:
-    """All that the workflow does for a pass and its step, by a replay: none of it is planning."""
+async def _time_workflow(history: WorkflowHistory) -> float:
+    """Return the workflow's CPU seconds per pass and its step, measured by a replay."""
     replayer = Replayer(
         workflows=WORKFLOWS,
         data_converter=pydantic_data_converter,
         workflow_runner=UnsandboxedWorkflowRunner(),
     )
-    scheduled = [each.activity_task_scheduled_event_attributes.activity_type.name for each in history.events]
+    scheduled = [
+        event.activity_task_scheduled_event_attributes.activity_type.name for event in history.events
+    ]
     began = time.process_time()
     await replayer.replay_workflow(history)
     return (time.process_time() - began) / scheduled.count("reconcile_pass")
 
 
-def _decide_seconds(stage: Stage) -> float:
+def _time_decision(stage: Stage) -> tuple[float, float]:
+    """Return the CPU seconds to decide, and to parse the same observation from JSON."""
     record = stage.world.index[stage.name]
-    kept = stage.world.memories.get(stage.name)
-    memory = kept.memory if kept else Memory()
+    stored = stage.world.memories.get(stage.name)
+    memory = stored.memory if stored else Memory()
     observed = stage.world.cluster.observed(record, memory)
     began = time.process_time()
     memory = refreshed(memory, observed.observation, observed.outlooks)
     decide(observed, memory, record.config, stage.world.kept_objects.get(stage.name))
-    return time.process_time() - began
-
-
-if __name__ == "__main__":
-    for name, value, limit, unit in measure():
-        print(f"{name}: {value:.2f} {unit} (limit {limit:g})")
+    deciding = time.process_time() - began
+    text, began = observed.observation.model_dump_json(), time.process_time()
+    for _ in range(10):
+        type(observed.observation).model_validate_json(text)
+    return deciding, (time.process_time() - began) / 10

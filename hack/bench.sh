@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Measures the figures and prints them as a table (`make bench`); fails when one is over its limit.
+# Prints each figure as a ratio to its baseline (`make bench`); fails when one is over its limit.
 # Arguments: parts to measure, e.g. `create backup`; without any, all.
 set -euo pipefail
 cd "$(dirname "$0")/.."

@@ -1,6 +1,6 @@
 #!/bin/bash
 # Run inside the machine with its address: from an unpacked /package to a Ready control plane node on which names resolve.
-# As a person would do it with the newest Kubernetes.
+# As an administrator would do it with the newest Kubernetes.
 set -Eeuo pipefail
 address=$1
 name=bare
@@ -27,7 +27,7 @@ restrict_oom_score_adj = $restrict
 TOML
 systemd-run --quiet --unit=containerd --property=Delegate=yes --property=KillMode=process containerd
 
-# A certificate authority for etcd and one certificate for all clients and peers.
+# A CA for etcd and one certificate for all clients and peers.
 openssl req -x509 -newkey rsa:2048 -nodes -days 365 -subj /CN=etcd-ca -keyout "$pki/etcd/ca.key" -out "$pki/etcd/ca.crt" 2>/dev/null
 openssl req -newkey rsa:2048 -nodes -subj /CN=etcd -keyout "$pki/etcd/node.key" 2>/dev/null |
     openssl x509 -req -CA "$pki/etcd/ca.crt" -CAkey "$pki/etcd/ca.key" -CAcreateserial -days 365 -out "$pki/etcd/node.crt" \

@@ -63,21 +63,21 @@ from activities.support.clients import Clients, ConfiguredClients
 from activities.watch.watch import Watch
 from wdrip import __version__, names
 from wdrip.build_id import build_id
-from wdrip.clients import temporal
-from wdrip.clients.worker_deployment import (
+from wdrip.clients.keys.worker_check import KeyWatch
+from wdrip.clients.temporal import connection as temporal
+from wdrip.clients.temporal.worker_deployment import (
     advertise_features,
     describe_deployment,
     live_workers,
     open_workflows,
     set_current_version,
 )
-from wdrip.clients.worker_keys import KeyWatch
 from wdrip.errors import PermanentError, WdripError
 from wdrip.models.config.provider import WdripConfig
 from wdrip.names import Queue
 from wdrip.planning.rollout import features
 from wdrip.planning.rollout.plan import Arrival, arrival, stranded_words, uses
-from wdrip.process_exit import leave
+from wdrip.process_exit import exit_process
 from workflows.backup.copy import CopyBackup
 from workflows.backup.verify import VerifyBackup
 from workflows.backup.workflow import Backup, ScheduledBackup
@@ -204,7 +204,11 @@ async def running_workers(
     async with AsyncExitStack() as running:
         workers = list[Worker]()
         for queue, slots in SLOTS.items():
-            settings = {**shared, "task_queue": queue.beside(task_queue), "max_concurrent_activities": slots}
+            settings = {
+                **shared,
+                "task_queue": queue.task_queue(task_queue),
+                "max_concurrent_activities": slots,
+            }
             if queue is Queue.WATCHES:
                 settings["activities"] = [each for each in activities if iscoroutinefunction(each)]
             else:
@@ -265,7 +269,7 @@ async def require_search_attributes(client: Client) -> None:
 
 
 async def connect(config: WdripConfig, environment: Mapping[str, str]) -> Client:
-    """The worker's Temporal client. Raises InvalidInput as `wdrip.clients.temporal.connect`."""
+    """The worker's Temporal client. Raises InvalidInput as `wdrip.clients.temporal.connection.connect`."""
     more: dict[str, Any] = {
         "identity": names.worker_identity(os.getpid(), socket.gethostname(), __version__),
         "data_converter": pydantic_data_converter,
@@ -378,4 +382,4 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    leave(main())
+    exit_process(main())

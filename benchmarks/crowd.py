@@ -36,8 +36,8 @@ from tests.temporal_server import temporal_server
 from tests.world.guide import guide_config
 from tests.world.stage import Stage
 from wdrip import names
-from wdrip.clients.cluster_stream import ClusterStream
-from wdrip.clients.kubernetes import ADMINISTRATORS, ClusterApi
+from wdrip.clients.kubernetes.api import ADMINISTRATORS, ClusterApi
+from wdrip.clients.kubernetes.stream import ClusterStream
 from wdrip.clients.ros import Stack
 from wdrip.errors import WdripError
 from wdrip.models.api.resources import (
@@ -52,10 +52,10 @@ from wdrip.models.cluster.record import ClusterKey, ClusterRecord, Phase, Versio
 from wdrip.package import NEWEST_VERSION
 from wdrip.package.extract import extract_control_plane
 from wdrip.package.versions import companions
-from wdrip.process_exit import leave
+from wdrip.process_exit import exit_process
 from wdrip.security import pki
 from wdrip.security.bundle import SecretsBundle
-from wdrip.security.sealing import load_key, seal
+from wdrip.security.encryption import encrypt_object, load_key
 from worker import activities, allow_many_clusters, running_workers
 from workflows.cluster.wakeup import IDLE
 
@@ -285,7 +285,7 @@ def _cluster(folder: Path, bundle: SecretsBundle, nodes: int) -> tuple[_Cloud, C
     )
     cloud.oss.objects[names.cluster_key(record.name)] = record.model_dump_json(by_alias=True).encode()
     key = names.secrets_key(record.name)
-    cloud.oss.objects[key] = seal(bundle.to_bytes(), load_key(cloud.provider("")), key)
+    cloud.oss.objects[key] = encrypt_object(bundle.to_bytes(), load_key(cloud.provider("")), key)
     cloud.machines.report = report(1)
     tags = {names.TAG_CLUSTER: record.name, names.TAG_CLUSTER_UID: record.uid}
     cloud.machines.add("i-m1", tags, names.ROLE_MASTER)
@@ -364,8 +364,8 @@ def _install_crds(bundle: SecretsBundle, workers: int) -> None:
                 # The API server makes them itself, later.
                 for name in ("default", "kube-system", "kube-node-lease"):
                     api.apply({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}})
-                api.apply_definition(master_set_definition())
-                api.apply_definition(node_pool_definition())
+                api.apply_crd(master_set_definition())
+                api.apply_crd(node_pool_definition())
                 api.create_if_missing("mastersets", master_set())
                 api.create_if_missing("nodepools", default_node_pool())
                 api.set_desired_capacity(DEFAULT_NODE_POOL, workers)
@@ -405,4 +405,4 @@ if __name__ == "__main__":
     given = parser.parse_args()
     allow_many_clusters()
     main(given.nodes, given.pods, given.passes, autoscaled=given.autoscaled)
-    leave(0)
+    exit_process(0)

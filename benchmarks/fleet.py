@@ -49,11 +49,11 @@ from tests.world.cloud import MemoryCloud
 from tests.world.guide import guide_config
 from tests.world.stage import Stage
 from wdrip import names
-from wdrip.clients.cluster_stream import ClusterStream
-from wdrip.clients.kubernetes import MASTER_SETS, NODE_POOLS, NODES
+from wdrip.clients.kubernetes.api import MASTER_SETS, NODE_POOLS, NODES
+from wdrip.clients.kubernetes.stream import ClusterStream
 from wdrip.models.cluster.record import ClusterKey, ClusterRecord, Phase
 from wdrip.planning.backup.schedule import backup_spec
-from wdrip.process_exit import leave
+from wdrip.process_exit import exit_process
 from wdrip.security import pki
 from wdrip.security.bundle import SecretsBundle
 from worker import allow_many_clusters, running_workers
@@ -328,7 +328,7 @@ def _create_api_server() -> StubApiServer:
 
 def _create_key_pairs(number: int) -> tuple[pki.KeyPair, pki.KeyPair]:
     """Create the key pairs of a cluster's CA and API server."""
-    ca = pki.new_authority("kubernetes")
+    ca = pki.new_ca("kubernetes")
     return ca, server_pair(ca, _host(number))
 
 
@@ -366,4 +366,4 @@ if __name__ == "__main__":
     given = parser.parse_args()
     allow_many_clusters()
     asyncio.run(serve(given.count) if given.servers else main(given.count, given.idle))
-    leave(0)
+    exit_process(0)

@@ -22,7 +22,7 @@ from typing import Any
 from aiohttp import ClientSession, TCPConnector
 
 from wdrip import names
-from wdrip.clients.kubernetes import NODES
+from wdrip.clients.kubernetes.api import NODES
 
 Json = dict[str, Any]
 

@@ -10,7 +10,7 @@ import click
 from starters.options import cluster_name, in_context
 from starters.run import DONE, FAILED, run
 from wdrip.errors import PermanentError, WdripError
-from wdrip.process_exit import leave
+from wdrip.process_exit import exit_process
 
 if TYPE_CHECKING:
     from temporalio.client import Client
@@ -47,8 +47,8 @@ async def _adopt(name: str | None, take_over: bool) -> int:
     from starters.client.session import NO_CLUSTERS, list_records, load_config, open_bucket, require_record
     from starters.client.temporal import require_worker
     from starters.log import log
-    from wdrip.clients.temporal import connect
-    from wdrip.clients.workflow_service import Service
+    from wdrip.clients.temporal.connection import connect
+    from wdrip.clients.temporal.workflow_service import Service
     from wdrip.models.cluster.record import Phase
 
     config = load_config()
@@ -106,4 +106,4 @@ def main(argv: Sequence[str] | None = None) -> int:
 
 
 if __name__ == "__main__":
-    leave(main())
+    exit_process(main())

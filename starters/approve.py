@@ -10,7 +10,7 @@ from starters.options import cluster_name, in_context, output, waits
 from starters.run import DONE, run
 from starters.view.documents import TABLES
 from wdrip.errors import InvalidInput
-from wdrip.process_exit import leave
+from wdrip.process_exit import exit_process
 
 
 @click.command(name="approve")
@@ -41,7 +41,7 @@ async def _approve(name: str, yes: bool, allow_shared: bool, wait: bool, output:
     from starters.view.follow import follow
     from starters.view.offers import consents, show
     from starters.view.stack_resources import StackResources
-    from wdrip.clients.temporal import connect
+    from wdrip.clients.temporal.connection import connect
     from wdrip.models.recovery.plan import ApproveRequest
 
     config = load_config()
@@ -82,4 +82,4 @@ def main(argv: Sequence[str] | None = None) -> int:
 
 
 if __name__ == "__main__":
-    leave(main())
+    exit_process(main())

@@ -12,7 +12,7 @@ from starters.options import backup_date, cluster_name, complete_names, in_conte
 from starters.run import DONE, run
 from starters.suggestions import nearest, unknown
 from starters.view.documents import TABLES, document
-from wdrip.process_exit import leave
+from wdrip.process_exit import exit_process
 
 if TYPE_CHECKING:
     from temporalio.client import Client
@@ -213,7 +213,7 @@ async def _reached(name: str, date: str = "") -> "tuple[Client, OwnedRef]":
     from starters.client.session import load_config, open_bucket, ref_of, require_running
     from starters.client.temporal import require_worker, rpc_errors_in_words
     from starters.view.backups import require_backup
-    from wdrip.clients.temporal import connect
+    from wdrip.clients.temporal.connection import connect
     from wdrip.models.backup.requests import OwnedRef
 
     config = load_config()
@@ -236,4 +236,4 @@ def main(argv: Sequence[str] | None = None) -> int:
 
 
 if __name__ == "__main__":
-    leave(main())
+    exit_process(main())

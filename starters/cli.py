@@ -13,7 +13,7 @@ from starters.run import run
 from starters.suggestions import nearest, unknown
 from starters.verbs import USUAL_WORDS, VERBS
 from wdrip import __version__
-from wdrip.process_exit import leave
+from wdrip.process_exit import exit_process
 
 BANNER = r"""
             _         _
@@ -95,7 +95,7 @@ def program() -> NoReturn:
     # Imports make many objects and hardly any garbage; by default Python looks for some all the time.
     # A status needs over 100,000 objects, and one look at them takes as long as a twentieth of its imports.
     gc.set_threshold(400_000)
-    leave(main())
+    exit_process(main())
 
 
 if __name__ == "__main__":

@@ -14,7 +14,7 @@ import click
 from starters.options import in_context, waits
 from starters.run import DONE, run
 from wdrip.errors import WdripError
-from wdrip.process_exit import leave
+from wdrip.process_exit import exit_process
 
 if TYPE_CHECKING:
     from wdrip.clients.oss import Bucket
@@ -61,7 +61,7 @@ async def _create(
     from starters.log import log
     from starters.view.follow import follow
     from starters.view.stack_resources import StackResources
-    from wdrip.clients.temporal import connect
+    from wdrip.clients.temporal.connection import connect
     from wdrip.models.cluster.record import CreateRequest
     from wdrip.models.cluster.reference import ClusterRef
 
@@ -133,7 +133,7 @@ def _require_possible(provider: "Provider", cluster: "ClusterConfig") -> None:
 def _check_key(provider: "Provider", bucket: "Bucket") -> None:
     """Raise InvalidInput if this user's key file is damaged or another bucket's. A user may have none: then
     the worker's is used."""
-    from wdrip.clients.master_key import require_key
+    from wdrip.clients.keys.master_key import require_key
 
     if os.access(provider.encryption_key_file, os.R_OK):
         require_key(provider, bucket)
@@ -143,12 +143,12 @@ def _announce_key(provider: "Provider") -> None:
     """Tell the user if the worker is about to generate the bucket's key; its log may never be read."""
     from starters.client.session import open_bucket
     from starters.log import log
-    from wdrip.clients.master_key import bucket_keys
+    from wdrip.clients.keys.master_key import resolve_key_index
     from wdrip.security.key_file import LOSS, is_missing
 
     path = provider.encryption_key_file
     with suppress(WdripError):
-        if is_missing(path) and bucket_keys(open_bucket(provider)) is None:
+        if is_missing(path) and resolve_key_index(open_bucket(provider)) is None:
             log(
                 f"note: the worker seals this cluster with its encryptionKeyFile (here: {path}), and creates "
                 f"that file if it is missing; {LOSS}. Save it on the worker's machine with "
@@ -170,13 +170,13 @@ class _Sealed:
         """Put it into the bucket, which is made when it is missing."""
         from starters.client.session import open_bucket
         from starters.log import log
-        from wdrip.clients.master_key import first_key
-        from wdrip.security.sealing import seal
+        from wdrip.clients.keys.master_key import ensure_key
+        from wdrip.security.encryption import encrypt_object
 
         bucket = open_bucket(self._provider)
         bucket.ensure()
         if self.reference and self._content:
-            sealed = seal(self._content, first_key(self._provider, bucket, log), self.reference)
+            sealed = encrypt_object(self._content, ensure_key(self._provider, bucket, log), self.reference)
             bucket.put(self.reference, sealed)
 
     def take_back(self) -> None:
@@ -229,4 +229,4 @@ def main(argv: Sequence[str] | None = None) -> int:
 
 
 if __name__ == "__main__":
-    leave(main())
+    exit_process(main())

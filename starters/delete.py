@@ -11,7 +11,7 @@ import click
 from starters.options import cluster_name, in_context, waits
 from starters.run import DONE, run
 from wdrip.errors import InvalidInput
-from wdrip.process_exit import leave
+from wdrip.process_exit import exit_process
 
 if TYPE_CHECKING:
     from wdrip.models.cluster.reference import ClusterRef
@@ -54,7 +54,7 @@ async def _delete(name: str, force: bool, delete_backups: bool, wait: bool, yes:
     from starters.log import log
     from starters.view.follow import follow
     from starters.view.stack_resources import StackResources
-    from wdrip.clients.temporal import connect
+    from wdrip.clients.temporal.connection import connect
     from wdrip.models.cluster.record import DeleteRequest
 
     config = load_config()
@@ -82,4 +82,4 @@ def main(argv: Sequence[str] | None = None) -> int:
 
 
 if __name__ == "__main__":
-    leave(main())
+    exit_process(main())

@@ -11,7 +11,7 @@ from starters.run import run
 from starters.terminal import folded
 from starters.up import local_stack
 from wdrip.errors import InvalidInput, WdripError
-from wdrip.process_exit import leave
+from wdrip.process_exit import exit_process
 
 
 @click.command(name="down")
@@ -67,4 +67,4 @@ def main(argv: Sequence[str] | None = None) -> int:
 
 
 if __name__ == "__main__":
-    leave(main())
+    exit_process(main())

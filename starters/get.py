@@ -25,11 +25,11 @@ from starters.view.documents import TABLES, document, listing
 from starters.view.tables import table
 from wdrip import names
 from wdrip.errors import InvalidInput, PermanentError, WdripError
-from wdrip.models.base.version import numbers
+from wdrip.models.base.version import parse_version
 from wdrip.models.cluster.record import ClusterRecord, Phase
 from wdrip.models.config.provider import Provider, WdripConfig
-from wdrip.process_exit import leave
-from wdrip.security.holder import Holder
+from wdrip.process_exit import exit_process
+from wdrip.security.kubeconfig_user import KubeconfigUser
 
 if TYPE_CHECKING:
     from starters.client.management import Keeping
@@ -123,8 +123,10 @@ def command(
     config = load_config()
     provider = config.provider()
     if resource == "kubeconfig":
-        holder = Holder(
-            user or Holder.user, groups or (() if user else Holder.groups), ttl or Holder.lifetime
+        holder = KubeconfigUser(
+            user or KubeconfigUser.user,
+            groups or (() if user else KubeconfigUser.groups),
+            ttl or KubeconfigUser.lifetime,
         )
         _write_kubeconfig(provider, name, path, merge, holder)
     elif date and resource != "backup":
@@ -310,7 +312,7 @@ def _show_packages(provider: Provider, name: str | None, output: str) -> None:
 def _package_table(index: "PackageIndex", output: str) -> str:
     head = ("KUBERNETES", "ETCD", "CONTAINERD", "RUNC", "CNI", "COREDNS", "FROM", "SIZE", "NAME")
     rows = []
-    for entry in sorted(index.packages, key=lambda each: numbers(each.versions.kubernetes)):
+    for entry in sorted(index.packages, key=lambda each: parse_version(each.versions.kubernetes)):
         has = entry.versions
         size = f"{entry.size / 1e6:.0f} MB"
         programs = (has.kubernetes, has.etcd, has.containerd, has.runc, has.cni, has.coredns or "-")
@@ -384,15 +386,15 @@ def _show_operations(config: WdripConfig, provider: Provider, name: str | None, 
 
 
 def _write_kubeconfig(
-    provider: Provider, name: str | None, path: str | None, merge: bool, holder: Holder
+    provider: Provider, name: str | None, path: str | None, merge: bool, holder: KubeconfigUser
 ) -> None:
     if name is None:
         raise InvalidInput("--name", "a kubeconfig belongs to one cluster", "add `-n NAME`")
     if path is None:
         raise InvalidInput("--write", "there is no file to write the kubeconfig to", "add `-w PATH`")
     from wdrip.security.bundle import SecretsBundle
-    from wdrip.security.kubeconfig import signed_kubeconfig, text_of, write
-    from wdrip.security.sealing import load_key, unseal
+    from wdrip.security.encryption import decrypt_object, load_key
+    from wdrip.security.kubeconfig import signed_kubeconfig, to_yaml, write
 
     bucket = open_bucket(provider)
     record = require_record(bucket, name)
@@ -402,13 +404,13 @@ def _write_kubeconfig(
         raise PermanentError(
             f"cluster {name} is {record.phase} and has no API server yet; see `wdrip watch -n {name}`"
         )
-    bundle = SecretsBundle.from_bytes(unseal(sealed, load_key(provider), key))
+    bundle = SecretsBundle.from_bytes(decrypt_object(sealed, load_key(provider), key))
     log(f"sign kubernetes: [{name}]")
     kubeconfig = signed_kubeconfig(name, names.api_server(record.endpoints.public), bundle, holder)
     if path == "-":
         if merge:
             raise InvalidInput("--merge", "nothing can be merged into standard output", "leave it out")
-        print(text_of(kubeconfig), end="")
+        print(to_yaml(kubeconfig), end="")
         return
     target = Path(path).expanduser()
     try:
@@ -425,4 +427,4 @@ def main(argv: Sequence[str] | None = None) -> int:
 
 
 if __name__ == "__main__":
-    leave(main())
+    exit_process(main())

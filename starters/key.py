@@ -16,10 +16,10 @@ from starters.log import log
 from starters.options import in_context, output
 from starters.run import DONE, FAILED, run, say
 from wdrip.errors import InvalidInput, PermanentError, WdripError
-from wdrip.process_exit import leave
+from wdrip.process_exit import exit_process
 
 if TYPE_CHECKING:
-    from wdrip.clients.key_rotation import Resealed
+    from wdrip.clients.keys.rotation import ReencryptionResult
     from wdrip.clients.oss import Bucket
     from wdrip.models.config.provider import Provider, WdripConfig
     from wdrip.models.keys import KeyIndex
@@ -42,27 +42,27 @@ def create(replace: bool) -> None:
 
     An existing file is never overwritten: a bucket without a key takes the one in that file.
     """
-    from wdrip.clients import master_key
-    from wdrip.clients.key_index import update_index
+    from wdrip.clients.keys import master_key
+    from wdrip.clients.keys.index import update_index
     from wdrip.models.keys import KeyIndex
+    from wdrip.security.encryption import generate_key_file, load_key
     from wdrip.security.key_file import is_missing
-    from wdrip.security.sealing import load_key, make_key
 
     _, provider, bucket = _open()
     path = provider.encryption_key_file
     if not is_missing(path):
         load_key(provider)
     elif not replace:
-        master_key.require_keyless(path, bucket)
-    if replace and (sealed := master_key.sealed_objects(bucket)):
+        master_key.require_bucket_without_key(path, bucket)
+    if replace and (sealed := master_key.list_encrypted_objects(bucket)):
         problem = f"bucket {bucket.name} has sealed secrets, such as {sealed[0]}, and a new key opens none"
         raise InvalidInput("--replace", problem, "restore the saved key file, or run `wdrip key rotate`")
     bucket.ensure()
-    if created := make_key(path):
+    if created := generate_key_file(path):
         print(master_key.creation_notice(path))
     if replace:
         update_index(bucket, lambda _: KeyIndex.of([load_key(provider).id]))
-    fingerprint = master_key.sealing_key(provider, bucket).id
+    fingerprint = master_key.load_active_key(provider, bucket).id
     print(
         f"bucket {bucket.name} uses key {fingerprint}" + ("" if created else f" of the existing file {path}")
     )
@@ -78,20 +78,20 @@ def show(output: str) -> None:
     """
     from starters.view.documents import TABLES, document
     from starters.view.tables import table
-    from wdrip.clients.key_index import key_reminders
-    from wdrip.clients.master_key import active_key, bucket_keys
+    from wdrip.clients.keys.index import key_reminders
+    from wdrip.clients.keys.master_key import require_active_key, resolve_key_index
     from wdrip.models.keys import KeyIndex
-    from wdrip.security.sealing import load_key
+    from wdrip.security.encryption import load_key
 
     _, provider, bucket = _open()
-    path, index = provider.encryption_key_file, bucket_keys(bucket)
+    path, index = provider.encryption_key_file, resolve_key_index(bucket)
     in_file: list[str] = []
     problem: InvalidInput | None = None
     try:
         keys = load_key(provider)
         in_file = keys.ids
         if index is not None:
-            active_key(keys, index, path, bucket.name)
+            require_active_key(keys, index, path, bucket.name)
     except InvalidInput as error:
         if index is None:
             raise _or_create(error, path) from None
@@ -137,9 +137,9 @@ def export(file: str | None, write: str | None) -> None:
 
     The copy is itself a key file. Store it on another machine, and not in the bucket.
     """
-    from wdrip.clients.master_key import WrongKeyError, require_key
+    from wdrip.clients.keys.master_key import WrongKeyError, require_key
+    from wdrip.security.encryption import load_key
     from wdrip.security.key_file import create_file
-    from wdrip.security.sealing import load_key
 
     if file and write:
         raise click.UsageError("name one file")
@@ -180,8 +180,8 @@ def verify(file: str) -> int:
     Second copies are included. Needs neither Temporal nor the configured key file. Success is recorded in the
     bucket, and `wdrip status` stops reminding.
     """
-    from wdrip.clients.key_verification import verify_keys
-    from wdrip.clients.master_key import active_key, bucket_keys
+    from wdrip.clients.keys.master_key import require_active_key, resolve_key_index
+    from wdrip.clients.keys.verification import verify_keys
     from wdrip.clients.second_copies import second_bucket
     from wdrip.models.config.provider import permission_warnings
     from wdrip.models.keys import KeyState
@@ -201,15 +201,15 @@ def verify(file: str) -> int:
         if path.is_file() and not is_original:
             for warning in permission_warnings(path, path.stat().st_mode):
                 log(f"warning: {warning}")
-    index = bucket_keys(bucket)
+    index = resolve_key_index(bucket)
     if index is None:
         raise InvalidInput(
             "bucketName", f"bucket {bucket.name} has no key yet", "run `wdrip key create` first"
         )
-    active_key(keys, index, source, bucket.name, "FILE")
+    require_active_key(keys, index, source, bucket.name, "FILE")
     result = verify_keys(keys, bucket, partial(second_bucket, provider))
     lacking = [fingerprint for fingerprint in index.required if fingerprint not in keys.ids]
-    unopened = result.unopened or [f"{source} lacks key {name}; export the key again" for name in lacking]
+    unopened = result.undecrypted or [f"{source} lacks key {name}; export the key again" for name in lacking]
     opened = (
         f"{_count(result.clusters, 'cluster')}, {_count(result.backups, 'backup')} and "
         f"{_count(result.copies, 'second copy', 'second copies')} of bucket {bucket.name}"
@@ -256,9 +256,9 @@ def rotate(add_only: bool, abort: bool, timeout: float, ignore_other_installatio
     An interrupted rotation continues when it is run again. The old keys stay in the file. The clusters'
     certificate authorities do not change.
     """
-    from wdrip.clients.key_rotation import Rotation, abort_rotation
+    from wdrip.clients.keys.rotation import Rotation, abort_rotation
     from wdrip.clients.second_copies import second_bucket
-    from wdrip.security.sealing import load_key
+    from wdrip.security.encryption import load_key
 
     if add_only and abort:
         raise click.UsageError("write either --add-only or --abort")
@@ -289,7 +289,7 @@ def rotate(add_only: bool, abort: bool, timeout: float, ignore_other_installatio
             print(f"copy {path} to every worker, then run `wdrip key rotate`")
             return
         rotation.activate(fingerprint)
-        _print_resealed(rotation.reseal(fingerprint), fingerprint, bucket)
+        _print_resealed(rotation.reencrypt(fingerprint), fingerprint, bucket)
 
 
 def _open() -> tuple["WdripConfig", "Provider", "Bucket"]:
@@ -312,7 +312,7 @@ def _or_create(error: InvalidInput, path: Path) -> InvalidInput:
 
 
 def _record_verified(bucket: "Bucket", index: "KeyIndex", fingerprints: list[str]) -> None:
-    from wdrip.clients.key_index import update_index
+    from wdrip.clients.keys.index import update_index
 
     try:
         update_index(bucket, lambda latest: (latest or index).with_verified(fingerprints, datetime.now(UTC)))
@@ -321,10 +321,10 @@ def _record_verified(bucket: "Bucket", index: "KeyIndex", fingerprints: list[str
 
 
 def _workers(config: "WdripConfig") -> dict[str, bool]:
-    """See `wdrip.clients.key_rotation.ListWorkers`."""
+    """See `wdrip.clients.keys.rotation.ListWorkers`."""
     from starters.client.temporal import rpc_errors_in_words
-    from wdrip.clients.temporal import connect_service
-    from wdrip.clients.worker_deployment import describe_queue
+    from wdrip.clients.temporal.connection import connect_service
+    from wdrip.clients.temporal.worker_deployment import describe_queue
 
     async def ask() -> dict[str, bool]:
         queue, now = await describe_queue(await connect_service(config)), datetime.now(UTC)
@@ -341,7 +341,7 @@ def _require_one_installation(config: "WdripConfig", bucket: "Bucket") -> None:
     """Raise InvalidInput if a cluster is managed by workers that this Temporal namespace does not list."""
     from starters.client.session import list_records
     from wdrip.clients.owners import find_owner
-    from wdrip.clients.temporal import is_this_installation
+    from wdrip.clients.temporal.connection import is_this_installation
 
     for record in list_records(bucket)[0]:
         owner = find_owner(bucket, record.uid)
@@ -355,8 +355,8 @@ def _require_one_installation(config: "WdripConfig", bucket: "Bucket") -> None:
             )
 
 
-def _print_resealed(result: "Resealed", fingerprint: str, bucket: "Bucket") -> None:
-    from wdrip.clients.key_index import key_reminders
+def _print_resealed(result: "ReencryptionResult", fingerprint: str, bucket: "Bucket") -> None:
+    from wdrip.clients.keys.index import key_reminders
 
     print(f"bucket {bucket.name} is sealed with key {fingerprint}: {_count(result.count, 'object')} resealed")
     if result.left:
@@ -384,4 +384,4 @@ def main(argv: Sequence[str] | None = None) -> int:
 
 
 if __name__ == "__main__":
-    leave(main())
+    exit_process(main())

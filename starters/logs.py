@@ -8,7 +8,7 @@ from starters.options import complete_names, in_context, one_name, output
 from starters.run import DONE, run
 from starters.view.documents import TABLES, listing
 from wdrip.errors import InvalidInput
-from wdrip.process_exit import leave
+from wdrip.process_exit import exit_process
 
 
 @click.command(name="logs")
@@ -61,4 +61,4 @@ def main(argv: Sequence[str] | None = None) -> int:
 
 
 if __name__ == "__main__":
-    leave(main())
+    exit_process(main())

@@ -10,7 +10,7 @@ import click
 from starters.options import cluster_name, in_context
 from starters.run import DONE, FAILED, run
 from wdrip.errors import InvalidInput, WdripError
-from wdrip.process_exit import leave
+from wdrip.process_exit import exit_process
 
 if TYPE_CHECKING:
     from temporalio.client import Client
@@ -36,7 +36,7 @@ async def _migrate(name: str | None) -> int:
     from starters.client.session import list_records, load_config, open_bucket, place, ref_of
     from starters.client.temporal import require_worker, rpc_errors_in_words
     from starters.log import log
-    from wdrip.clients.temporal import connect
+    from wdrip.clients.temporal.connection import connect
     from wdrip.models.cluster.reference import ClusterRef
 
     config = load_config()
@@ -165,7 +165,7 @@ async def _end_former_reads(client: "Client", cluster: str) -> None:
                 for each in events
                 if each.HasField("workflow_task_completed_event_attributes")
             ]
-            if workers and names.is_former_worker(workers[0]):
+            if workers and names.is_legacy_worker(workers[0]):
                 await handle.terminate(reason="begun by wdrip 0.2.0; the next one is this version's")
         except RPCError as error:
             # Not there, or at its end already.
@@ -179,4 +179,4 @@ def main(argv: Sequence[str] | None = None) -> int:
 
 
 if __name__ == "__main__":
-    leave(main())
+    exit_process(main())

@@ -7,7 +7,7 @@ import click
 
 from starters.options import cluster_name, in_context
 from starters.run import DONE, run
-from wdrip.process_exit import leave
+from wdrip.process_exit import exit_process
 
 
 @click.command(name="protect")
@@ -31,4 +31,4 @@ def main(argv: Sequence[str] | None = None) -> int:
 
 
 if __name__ == "__main__":
-    leave(main())
+    exit_process(main())

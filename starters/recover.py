@@ -11,7 +11,7 @@ from starters.options import cluster_name, complete_dates, complete_names, in_co
 from starters.run import DONE, run
 from starters.view.documents import TABLES
 from wdrip.errors import InvalidInput
-from wdrip.process_exit import leave
+from wdrip.process_exit import exit_process
 
 if TYPE_CHECKING:
     from wdrip.models.recovery.plan import RecoverRequest
@@ -89,7 +89,7 @@ async def _recover(name: str, request: "RecoverRequest", wait: bool, output: str
     from starters.view.follow import follow
     from starters.view.offers import consents, show
     from starters.view.stack_resources import StackResources
-    from wdrip.clients.temporal import connect
+    from wdrip.clients.temporal.connection import connect
     from wdrip.models.recovery.plan import ApproveRequest, WithdrawRequest
 
     config = load_config()
@@ -155,4 +155,4 @@ def main(argv: Sequence[str] | None = None) -> int:
 
 
 if __name__ == "__main__":
-    leave(main())
+    exit_process(main())

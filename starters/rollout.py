@@ -10,7 +10,7 @@ import click
 from starters.options import in_context, output
 from starters.run import DONE, FAILED, run
 from starters.view.documents import TABLES, listing
-from wdrip.process_exit import leave
+from wdrip.process_exit import exit_process
 
 if TYPE_CHECKING:
     from temporalio.client import Client
@@ -137,7 +137,7 @@ async def _rescue(force: bool) -> int:
 
 async def _connected() -> "Client":
     from starters.client.session import load_config
-    from wdrip.clients.temporal import connect
+    from wdrip.clients.temporal.connection import connect
 
     config = load_config()
     return await connect(config)
@@ -184,4 +184,4 @@ def main(argv: Sequence[str] | None = None) -> int:
 
 
 if __name__ == "__main__":
-    leave(main())
+    exit_process(main())

@@ -9,7 +9,7 @@ import click
 from starters.options import cluster_name, in_context, waits
 from starters.run import DONE, run
 from wdrip.errors import InvalidInput
-from wdrip.process_exit import leave
+from wdrip.process_exit import exit_process
 
 
 @click.command(name="scale")
@@ -46,7 +46,7 @@ async def _scale(name: str, target: int, wait: bool) -> int:
     from starters.log import log
     from starters.view.follow import follow
     from starters.view.stack_resources import StackResources
-    from wdrip.clients.temporal import connect
+    from wdrip.clients.temporal.connection import connect
     from wdrip.models.cluster.record import ScaleRequest
 
     config = load_config()
@@ -69,4 +69,4 @@ def main(argv: Sequence[str] | None = None) -> int:
 
 
 if __name__ == "__main__":
-    leave(main())
+    exit_process(main())

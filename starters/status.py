@@ -10,7 +10,7 @@ from starters.options import cluster_name, in_context, output
 from starters.run import DONE, FAILED, NOT_YET, run, say
 from starters.view.documents import TABLES, document, listing
 from wdrip.errors import InvalidInput, PermanentError, TemporaryError
-from wdrip.process_exit import leave
+from wdrip.process_exit import exit_process
 
 if TYPE_CHECKING:
     from starters.client.cluster_status import ClusterStatus
@@ -132,4 +132,4 @@ def main(argv: Sequence[str] | None = None) -> int:
 
 
 if __name__ == "__main__":
-    leave(main())
+    exit_process(main())

@@ -8,7 +8,7 @@ import click
 
 from starters.local.stack import DEFAULT_STATE, LocalStack
 from starters.run import run
-from wdrip.process_exit import leave
+from wdrip.process_exit import exit_process
 
 
 @click.command(name="up")
@@ -40,4 +40,4 @@ def main(argv: Sequence[str] | None = None) -> int:
 
 
 if __name__ == "__main__":
-    leave(main())
+    exit_process(main())

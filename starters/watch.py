@@ -8,7 +8,7 @@ import click
 from starters.options import cluster_name, in_context, output
 from starters.run import run
 from wdrip.errors import PermanentError
-from wdrip.process_exit import leave
+from wdrip.process_exit import exit_process
 
 
 @click.command(name="watch")
@@ -33,7 +33,7 @@ async def _watch(name: str, forever: bool, *, documents: bool) -> int:
     from starters.client.temporal import require_worker, rpc_errors_in_words
     from starters.view.follow import follow
     from starters.view.stack_resources import StackResources
-    from wdrip.clients.temporal import connect
+    from wdrip.clients.temporal.connection import connect
 
     config = load_config()
     provider = config.provider()
@@ -56,4 +56,4 @@ def main(argv: Sequence[str] | None = None) -> int:
 
 
 if __name__ == "__main__":
-    leave(main())
+    exit_process(main())

@@ -5,7 +5,7 @@ from hypothesis import settings
 
 from tests.abandoned import remove_abandoned
 from tests.streams import pytest_xdist_make_scheduler
-from wdrip.process_exit import leave
+from wdrip.process_exit import exit_process
 
 __all__ = ["pytest_xdist_make_scheduler"]
 
@@ -24,9 +24,9 @@ def pytest_sessionfinish(session: pytest.Session, exitstatus: int) -> None:
 
 @pytest.hookimpl(trylast=True)
 def pytest_unconfigure(config: pytest.Config) -> None:
-    """All is said: end as the programs do whose client of Temporal this process has used, see `leave`."""
+    """All is said: end as the programs do whose client of Temporal this process has used, see `exit_process`."""
     if not hasattr(config, "workerinput") and _outcome in config.stash:
-        leave(config.stash[_outcome])
+        exit_process(config.stash[_outcome])
 
 
 def pytest_sessionstart(session: pytest.Session) -> None:

@@ -27,7 +27,7 @@ from tests.world.stocked import stock
 from tests.world.world import World
 from wdrip.build_id import build_id
 from wdrip.clients.ecs import CommandResult
-from wdrip.clients.worker_deployment import describe_deployment
+from wdrip.clients.temporal.worker_deployment import describe_deployment
 from wdrip.errors import PermanentError
 from wdrip.models.base.log_reference import log_command
 from wdrip.models.cluster.record import ClusterRecord, Phase
@@ -38,7 +38,7 @@ from wdrip.names import (
     METRIC_THROTTLED_CALLS,
     logs_prefix,
 )
-from wdrip.security.sealing import load_key, seal
+from wdrip.security.encryption import encrypt_object, load_key
 from worker import (
     METRICS_ADDRESS,
     activities,
@@ -58,7 +58,7 @@ def cloud(tmp_path: Path) -> MemoryCloud:
     """A cloud with image, package and a token in transit."""
     cloud = stock(MemoryCloud(tmp_path))
     key = load_key(cloud.provider("alibaba.test"))
-    cloud.oss.objects[REFERENCE] = seal(TOKEN.encode(), key, REFERENCE)
+    cloud.oss.objects[REFERENCE] = encrypt_object(TOKEN.encode(), key, REFERENCE)
     return cloud
 
 

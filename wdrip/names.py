@@ -21,7 +21,7 @@ class Queue(StrEnum):
     BACKUPS = "backups"
     """Backups on schedule, and drills."""
 
-    def beside(self, workflows: str) -> str:
+    def task_queue(self, workflows: str) -> str:
         """This kind's Temporal task queue, e.g. `wdrip-passes`, by the name of the workflows' queue."""
         return f"{workflows}-{self}" if self else workflows
 
@@ -102,7 +102,7 @@ def worker_identity(process: int, host: str, version: str) -> str:
     return f"{process}@{host}{_WORKER_MARK}{version}"
 
 
-def is_former_worker(identity: str) -> bool:
+def is_legacy_worker(identity: str) -> bool:
     """Whether a worker is of wdrip 0.2.0 or earlier: those had Temporal's own `process@host`."""
     return _WORKER_MARK not in identity
 
@@ -122,7 +122,7 @@ def cluster_key(cluster: str) -> str:
     return f"{CLUSTERS_PREFIX}{cluster}.json"
 
 
-def kept_objects_key(cluster: str) -> str:
+def stored_objects_key(cluster: str) -> str:
     """Bucket key of the cluster's MasterSet and NodePools as they were last seen (JSON, no secrets)."""
     return f"{BUCKET_PREFIX}/objects/{cluster}.json"
 
@@ -177,19 +177,19 @@ def secrets_key(cluster: str) -> str:
     return f"{SECRETS_PREFIX}{cluster}.sealed"
 
 
-def kept_secrets_prefix(cluster: str) -> str:
+def recovery_secrets_prefix(cluster: str) -> str:
     """Prefix of the sealed secrets that recoveries of a cluster keep temporarily."""
     return f"{SECRETS_PREFIX}{cluster}/"
 
 
 def staged_secrets_key(cluster: str, attempt_id: str) -> str:
     """Bucket key of the sealed secrets that a recovery has prepared for the cluster."""
-    return f"{kept_secrets_prefix(cluster)}{attempt_id}.staged.sealed"
+    return f"{recovery_secrets_prefix(cluster)}{attempt_id}.staged.sealed"
 
 
-def former_secrets_key(cluster: str, attempt_id: str) -> str:
+def previous_secrets_key(cluster: str, attempt_id: str) -> str:
     """Bucket key of the sealed secrets that a recovery replaced, as they were sealed."""
-    return f"{kept_secrets_prefix(cluster)}{attempt_id}.former.sealed"
+    return f"{recovery_secrets_prefix(cluster)}{attempt_id}.former.sealed"
 
 
 def key_index_key(revision: int) -> str:

@@ -7,7 +7,7 @@ from contextlib import suppress
 from typing import NoReturn
 
 
-def leave(code: int) -> NoReturn:
+def exit_process(code: int) -> NoReturn:
     """End the process with this exit code, without tearing the interpreter down.
 
     Temporal's client leaves native threads running for a moment; if the interpreter is torn down meanwhile,

@@ -5,8 +5,8 @@ from contextlib import contextmanager
 from functools import partial
 
 from activities.support.parallel import side_by_side
-from wdrip.clients.errors import refusal_of
-from wdrip.clients.kubernetes import NODES, SYSTEM, ClusterApi, Json
+from wdrip.clients.errors import extract_refusal
+from wdrip.clients.kubernetes.api import NODES, SYSTEM, ClusterApi, Json
 from wdrip.errors import PermanentError, TemporaryError, WdripError
 from wdrip.models.observation.addon import AddonHealth
 from wdrip.planning.recovery.admission import Blocked, Finding, Webhook, blockage, webhooks_of
@@ -24,7 +24,7 @@ def refusal_is_final() -> Iterator[None]:
     try:
         yield
     except TemporaryError as error:
-        if refusal_of(error):
+        if extract_refusal(error):
             raise PermanentError(str(error)) from error
         raise
 
@@ -41,7 +41,7 @@ def find_blockage(api: ClusterApi) -> AddonHealth | None:
         return None
     served = {(hook.namespace, hook.service): hook for hook in webhooks if hook.fails_closed and hook.service}
     # With a real Node's labels, and a provider id, which a rule may require.
-    real = next(iter(api.list_nodes_briefly()), {}).get("metadata", {})
+    real = next(iter(api.list_node_summaries()), {}).get("metadata", {})
     node = {
         "apiVersion": "v1",
         "kind": "Node",
@@ -50,7 +50,7 @@ def find_blockage(api: ClusterApi) -> AddonHealth | None:
     }
     csi_node = {**node, "apiVersion": "storage.k8s.io/v1", "kind": "CSINode", "spec": {"drivers": []}}
     # Until another pod network's pods run, the API server reaches no webhook.
-    essential = {SYSTEM} if api.network_is_ours else {SYSTEM, *_host_network_namespaces(api)}
+    essential = {SYSTEM} if api.manages_pod_network else {SYSTEM, *_host_network_namespaces(api)}
     probes = [
         partial(_probe, api, Blocked.NODE, NODES, node),
         partial(_probe, api, Blocked.CSI_NODE, "/apis/storage.k8s.io/v1/csinodes", csi_node),
@@ -68,7 +68,7 @@ def refuses_pods_of(api: ClusterApi, daemon_set: str) -> bool:
             # A rule may admit a harmless pod, and refuse a privileged one.
             template = found["spec"]["template"]
             pod |= {"metadata": {**template.get("metadata", {}), "name": _PROBE}, "spec": template["spec"]}
-        api.try_to_create(path, pod)
+        api.dry_run_create(path, pod)
     except WdripError:
         return True
     return False
@@ -97,9 +97,9 @@ def _probe(
     api: ClusterApi, blocked: Blocked, path: str, manifest: Json, namespace: str = ""
 ) -> Finding | None:
     try:
-        api.try_to_create(path, manifest)
+        api.dry_run_create(path, manifest)
     except WdripError as error:
-        refusal = refusal_of(error)
+        refusal = extract_refusal(error)
         return Finding(blocked, refusal, namespace) if refusal else None
     return None
 

@@ -7,7 +7,7 @@ from activities.store.secrets import session_bundle
 from activities.support.clients import Clients
 from activities.support.waiting import Look, wait_for
 from wdrip import names
-from wdrip.clients.kubernetes import ClusterApi
+from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.errors import TemporaryError
 from wdrip.models.cluster.record import ClusterRecord
 
@@ -16,7 +16,7 @@ from wdrip.models.cluster.record import ClusterRecord
 def cluster_api(clients: Clients, record: ClusterRecord) -> Iterator[ClusterApi]:
     """The API of the cluster, as its administrator."""
     with clients.cluster(names.api_server(record.endpoints.public), session_bundle(clients, record)) as api:
-        api.network_is_ours = record.config.network.is_ours
+        api.manages_pod_network = record.config.network.is_ours
         yield api
 
 

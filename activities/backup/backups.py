@@ -27,7 +27,7 @@ from wdrip.models.reconcile.memory import Memory
 from wdrip.planning.backup.health import uncopied_since
 from wdrip.planning.backup.retention import retention
 from wdrip.planning.ownership import require_installation
-from wdrip.security.sealing import sealed_with
+from wdrip.security.encryption import read_key_id
 
 
 class Backups:
@@ -109,7 +109,7 @@ class Backups:
                 etags=snapshots.send(machine, date, claim.upload_id, taken),
             )
             claim = claim.model_copy(update={"sent": sent})
-            store.note(date, claim)
+            store.update_claim(date, claim)
         snapshots.complete(date, claim.upload_id, sent.etags, sent.stored.size)
         key_id = self._save_config(record, date)
         entry = self._entry(record, date, sent, key_id)
@@ -117,7 +117,7 @@ class Backups:
         shared = list_shared_resources(self._clients, record) if sent.facts.marker else None
         copy = self._planned_copy(record, store, entry)
         entry = entry.model_copy(update={"second_copy": copy, "shared_resources": shared})
-        store.enter(entry)
+        store.write_entry(entry)
         if not removed:
             snapshots.discard(claim.instance_id, date)
         return entry
@@ -178,12 +178,12 @@ class Backups:
         if sealed is None:
             raise PermanentError(f"{names.secrets_key(record.name)} is missing from the bucket")
         bucket.put(names.backup_secrets_key(record.name, date), sealed)
-        objects = bucket.get(names.kept_objects_key(record.name))
+        objects = bucket.get(names.stored_objects_key(record.name))
         if objects is not None:
             bucket.put(names.backup_objects_key(record.name, date), objects)
         text = record.model_dump_json(by_alias=True, indent=2).encode()
         bucket.put(names.backup_config_key(record.name, date), text)
-        return sealed_with(sealed)
+        return read_key_id(sealed)
 
 
 def retain(store: BackupStore, record: ClusterRecord) -> Retained:
@@ -193,10 +193,10 @@ def retain(store: BackupStore, record: ClusterRecord) -> Retained:
     bucket's list of them is incomplete.
     """
     # Not the index: whatever an index lacks would be treated as garbage.
-    index = store.collected()
-    unread = store.unread()
+    index = store.scan_entries()
+    unread = store.unreadable_dates()
     policy = record.config.backup
-    sizes, in_flight = store.in_use(clock.now())
+    sizes, in_flight = store.sizes_and_busy_dates(clock.now())
     store.require_complete(sizes, index, in_flight)
     chosen = retention(record.name, record.uid, index, sizes, policy, in_flight, unread)
     gone: set[str] = set()
@@ -256,7 +256,7 @@ def _claimed(
         "upload_id": snapshots.begin(date),
     }
     claim = claim.model_copy(update=new)
-    store.note(date, claim)
+    store.update_claim(date, claim)
     return claim
 
 

@@ -19,8 +19,8 @@ from activities.tasks import CopyTask
 from wdrip import names
 from wdrip.clients.backup_store import BackupStore
 from wdrip.clients.errors import ImmutableError
+from wdrip.clients.keys.secrets_lock import lock_secrets
 from wdrip.clients.oss import Bucket
-from wdrip.clients.secrets_lock import writing_secrets
 from wdrip.errors import PermanentError
 from wdrip.models.backup.index import BackupEntry
 from wdrip.models.backup.requests import Retained
@@ -54,17 +54,17 @@ class Copies:
         copied = copies.entry(task.date)
         if copied is None:
             # Copying may take longer than the policy keeps a backup.
-            with store.held(task.date, "copy"):
+            with store.use(task.date, "copy"):
                 self._copy(record, entry, first, second)
             # Immutable already: the SDK repeated a write whose reply was lost.
             with suppress(ImmutableError):
-                copies.enter(entry.model_copy(update={"second_copy": None}))
+                copies.write_entry(entry.model_copy(update={"second_copy": None}))
         elif copied.cluster_uid != entry.cluster_uid:
             raise _taken(second, entry)
         # A drill may have judged it meanwhile.
         entry = store.entry(task.date) or entry
         done = entry.second_copy and entry.second_copy.model_copy(update={"copied_at": clock.now()})
-        store.enter(entry.model_copy(update={"second_copy": done}))
+        store.write_entry(entry.model_copy(update={"second_copy": done}))
 
     @activity.defn(no_thread_cancel_exception=True)
     def retain_copies(self, cluster: ClusterKey) -> Retained:
@@ -85,7 +85,7 @@ class Copies:
         found = second.head(entry.path)
         if found is None or found.size != entry.stored.size:
             self._send(record, entry, first, second, claim.upload_id)
-        with writing_secrets(first, record.name, "copy"):
+        with lock_secrets(first, record.name, "copy"):
             for key_of in (names.backup_config_key, names.backup_secrets_key, names.backup_objects_key):
                 key = key_of(record.name, entry.date)
                 content = first.get(key)

@@ -15,7 +15,7 @@ from wdrip.models.backup.index import BackupEntry, BackupIndex, Quality, Verdict
 from wdrip.models.backup.requests import BackupRequest, Verified
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.planning.backup.schedule import drill_is_due
-from wdrip.security.redaction import redacted
+from wdrip.security.redaction import redact
 
 
 class Drills:
@@ -44,7 +44,7 @@ class Drills:
         """
         record = read_record(self._clients, task.cluster)
         store = self._store(record)
-        index, damage = store.inspected()
+        index, damage = store.inspect_index()
         if damage:
             index = store.rewrite_index()
             if index.not_understood:
@@ -52,12 +52,12 @@ class Drills:
         entry = _chosen(index, task)
         if activity.info().attempt == 1:
             store.begin_drill(record.uid, clock.now())
-        with store.held(entry.date):
+        with store.use(entry.date):
             verdict, log = self._verdict(record, entry)
-            judged = store.judge(entry.date, verdict)
+            judged = store.record_verification(entry.date, verdict)
         if judged is None:
             raise PermanentError(f"backup {entry.date} of {entry.name} was removed during the drill")
-        store.keep_drill_log(entry.date, redacted(log))
+        store.store_drill_log(entry.date, redact(log))
         if judged.quality is Quality.VERIFIED:
             store.end_drill()
         return Verified(entry=judged, mended=damage)

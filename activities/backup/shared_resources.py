@@ -7,7 +7,7 @@ from functools import partial
 from activities.api.session import cluster_api
 from activities.support.clients import Clients
 from activities.support.parallel import side_by_side
-from wdrip.clients.kubernetes import Json
+from wdrip.clients.kubernetes.api import Json
 from wdrip.errors import WdripError
 from wdrip.models.backup.shared_resources import ObjectSample, SharedResources
 from wdrip.models.cluster.record import ClusterRecord
@@ -22,7 +22,7 @@ def list_shared_resources(clients: Clients, record: ClusterRecord) -> SharedReso
     """Each kind is known or unknown by itself; None when the API server does not answer."""
     try:
         with cluster_api(clients, record) as api:
-            api.reach()
+            api.check_health()
             kinds = (
                 (api.list_services, _is_load_balancer),
                 (api.list_volumes, _is_cloud_volume),

@@ -17,8 +17,8 @@ from activities.support.clients import Clients
 from activities.support.waiting import Look, pause, wait_for
 from activities.tasks import AddonsTask
 from wdrip import names
-from wdrip.clients import cluster_objects as objects
-from wdrip.clients.kubernetes import ClusterApi
+from wdrip.clients.kubernetes import objects
+from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.errors import PermanentError, TemporaryError, WdripError
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.optional_addon import NETWORK_POLICY, OptionalAddon, with_packages
@@ -28,7 +28,7 @@ from wdrip.planning.create import addons as planning
 from wdrip.planning.create.addons import DNS, PROXY, Trouble
 from wdrip.planning.create.optional_addons import METRICS_SERVER_HOST, metrics_server, network_policy
 from wdrip.security import pki
-from wdrip.security.redaction import redacted
+from wdrip.security.redaction import redact
 
 _REQUIRED = {PROXY: "DaemonSet"}
 """What kubeadm always makes; CoreDNS only where the package contains it."""
@@ -214,4 +214,4 @@ def _described(api: ClusterApi, trouble: Trouble) -> str:
         log = api.system_log(trouble.pod, trouble.container, previous=trouble.previous)
     except WdripError as error:
         return trouble.in_words(f"unknown, {error}")
-    return trouble.in_words(planning.decisive_line(redacted(log)) or "it wrote none")
+    return trouble.in_words(planning.decisive_line(redact(log)) or "it wrote none")

@@ -11,7 +11,7 @@ from wdrip import names
 from wdrip.clients.errors import AlreadyExistsError, NothingToChangeError
 from wdrip.clients.ros import RosClient, Stack
 from wdrip.errors import PermanentError
-from wdrip.infrastructure.template import outputs_of, stack_parameters, stack_template
+from wdrip.infrastructure.template import parse_stack_outputs, stack_parameters, stack_template
 from wdrip.models.cluster.record import ClusterRecord, InfrastructureOutputs
 
 _LOOK_AT_STACK = "check the stack's events in the ROS console, then create the cluster again"
@@ -52,7 +52,7 @@ class Infrastructure:
     def await_stack(self, record: ClusterRecord) -> InfrastructureOutputs:
         """Wait until the stack is complete; raise PermanentError with its own reasons when it failed."""
         stack = self._await(self._clients.ros(record.provider), record.stack_id)
-        return outputs_of(stack.stack_id, stack.outputs)
+        return parse_stack_outputs(stack.stack_id, stack.outputs)
 
     @activity.defn(no_thread_cancel_exception=True)
     def set_backends(self, task: BackendsTask) -> None:

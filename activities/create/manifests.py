@@ -10,10 +10,10 @@ from activities.support.clients import Clients
 from activities.support.waiting import Look, deadline, pause
 from activities.tasks import ManifestsTask
 from wdrip.clients.errors import NotFoundError
-from wdrip.clients.kubernetes import ClusterApi
+from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.errors import PermanentError, TemporaryError
 from wdrip.models.config.manifests import Manifest, unpacked
-from wdrip.security.sealing import load_key, unseal
+from wdrip.security.encryption import decrypt_object, load_key
 
 PATIENCE_SECONDS = 60.0
 """How long an object may lack its kind, its namespace or a webhook while no other one succeeds."""
@@ -41,7 +41,7 @@ class Manifests:
         if sealed is None:
             raise PermanentError("the manifests are no longer in transit; create the cluster again")
         key = load_key(self._clients.provider(record.provider))
-        manifests = unpacked(unseal(sealed, key, task.reference))
+        manifests = unpacked(decrypt_object(sealed, key, task.reference))
         with cluster_api(self._clients, record) as api:
             rejected = _applied(api, manifests)
         notes = [f"addons.manifests: {each}" for each in rejected[:_MOST_NAMED]]

@@ -6,7 +6,7 @@ from activities.api.session import await_node, cluster_api
 from activities.support.clients import Clients
 from activities.support.waiting import Look, wait_for
 from activities.tasks import NodeTask
-from wdrip.clients.kubernetes import ClusterApi
+from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.models.api import resources
 from wdrip.models.cluster.record import ClusterRecord
 
@@ -37,7 +37,7 @@ def define_kinds(api: ClusterApi) -> None:
     served."""
     definitions = (resources.master_set_definition(), resources.node_pool_definition())
     for definition in definitions:
-        api.apply_definition(definition)
+        api.apply_crd(definition)
 
     def established() -> bool | Look:
         missing = [name for each in definitions if not api.is_established(name := each["metadata"]["name"])]

@@ -5,11 +5,11 @@ from temporalio import activity
 from activities.support.clients import Clients
 from activities.tasks import SecretsTask, TransitObject
 from wdrip import names
-from wdrip.clients.master_key import first_key
-from wdrip.clients.secrets_lock import writing_secrets
+from wdrip.clients.keys.master_key import ensure_key
+from wdrip.clients.keys.secrets_lock import lock_secrets
 from wdrip.errors import PermanentError
 from wdrip.security.bundle import SecretsBundle
-from wdrip.security.sealing import load_key, seal, unseal
+from wdrip.security.encryption import decrypt_object, encrypt_object, load_key
 from wdrip.security.tokens import new_token
 
 
@@ -36,10 +36,10 @@ class Secrets:
                 return
             if sealed is None:
                 raise PermanentError("the kubeadm token is no longer in transit; create the cluster again")
-            token = unseal(sealed, load_key(provider), task.token_reference).decode()
+            token = decrypt_object(sealed, load_key(provider), task.token_reference).decode()
         bundle = SecretsBundle.new(token).for_encryption(task.record.config.kubernetes.encrypt_secrets)
-        with writing_secrets(bucket, task.record.name, "create"):
-            bucket.put(key, seal(bundle.to_bytes(), first_key(provider, bucket), key))
+        with lock_secrets(bucket, task.record.name, "create"):
+            bucket.put(key, encrypt_object(bundle.to_bytes(), ensure_key(provider, bucket), key))
         if task.token_reference:
             bucket.delete(task.token_reference)
 

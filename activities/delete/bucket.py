@@ -6,8 +6,8 @@ from activities.store.index import is_own_entry, require_own_entry
 from activities.store.logs import remove_logs
 from activities.support.clients import Clients
 from wdrip import names
+from wdrip.clients.keys.secrets_lock import lock_secrets
 from wdrip.clients.owners import remove_owners
-from wdrip.clients.secrets_lock import writing_secrets
 from wdrip.models.cluster.record import ClusterRecord, Phase
 
 
@@ -22,9 +22,9 @@ class BucketObjects:
         """Delete the sealed bundle, and the copies that a recovery kept beside it."""
         bucket = self._clients.bucket(record.provider)
         require_own_entry(bucket, record)
-        with writing_secrets(bucket, record.name, "delete"):
+        with lock_secrets(bucket, record.name, "delete"):
             bucket.delete(names.secrets_key(record.name))
-            for kept in bucket.list(names.kept_secrets_prefix(record.name)):
+            for kept in bucket.list(names.recovery_secrets_prefix(record.name)):
                 bucket.delete(kept.key)
 
     @activity.defn(no_thread_cancel_exception=True)
@@ -35,7 +35,7 @@ class BucketObjects:
         if is_own_entry(bucket, record):
             if record.phase is Phase.DELETING:
                 remove_logs(bucket, record.name)
-            bucket.delete(names.kept_objects_key(record.name))
+            bucket.delete(names.stored_objects_key(record.name))
             bucket.delete(names.memory_key(record.name))
             remove_owners(bucket, record.uid)
             bucket.delete(names.cluster_key(record.name))

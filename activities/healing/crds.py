@@ -12,8 +12,8 @@ from activities.store.index import kept_objects
 from activities.support.clients import Clients
 from activities.support.waiting import Look, wait_for
 from activities.tasks import StepResult
-from wdrip.clients.errors import refusal_of
-from wdrip.clients.kubernetes import ClusterApi
+from wdrip.clients.errors import extract_refusal
+from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.errors import PermanentError, WdripError
 from wdrip.models.api import resources
 from wdrip.models.api.stored_objects import KeptObjects
@@ -84,7 +84,7 @@ def _served(api: ClusterApi) -> bool | Look:
     there = {each.name for each in read_definitions(api) if each.uid}
     for each in definitions:
         if each["metadata"]["name"] not in there:
-            api.apply_definition(each)
+            api.apply_crd(each)
     missing = [name for each in definitions if not api.is_established(name := each["metadata"]["name"])]
     return not missing or Look(seen=f"not served yet: {', '.join(missing)}")
 
@@ -140,7 +140,7 @@ def _noting_refusal(refusals: list[str]) -> Iterator[None]:
     try:
         yield
     except WdripError as error:
-        if refusal_of(error) is None:
+        if extract_refusal(error) is None:
             raise
         refusals.append(str(error))
 

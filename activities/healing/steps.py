@@ -23,9 +23,9 @@ from activities.runtime.step_activity import StepCall, step_activity
 from activities.support.clients import Clients
 from activities.tasks import NodeTask, StepResult
 from wdrip import names
-from wdrip.clients.cluster_objects import node_pool_state
 from wdrip.clients.ecs import EcsClient
-from wdrip.clients.errors import refusal_of
+from wdrip.clients.errors import extract_refusal
+from wdrip.clients.kubernetes.objects import node_pool_state
 from wdrip.errors import PermanentError, WdripError
 from wdrip.models.api.node_pool import DrainPolicy, NodePoolSpec
 from wdrip.models.observation.cluster import MachineState
@@ -68,7 +68,7 @@ class MachineSteps:
             try:
                 last = drain(api, name, policy)
             except WdripError as error:
-                if refusal_of(error) is None:
+                if extract_refusal(error) is None:
                     raise
                 # Temporal would retry a webhook that is down until the deadline, and all else would wait.
                 return StepResult(attempts=(attempt(task, Outcome.FAILED, str(error)),))

@@ -4,8 +4,8 @@ from contextlib import suppress
 
 from activities.api.session import cluster_api
 from activities.support.clients import Clients
-from wdrip.clients import cluster_objects as objects
-from wdrip.clients.kubernetes import SYSTEM
+from wdrip.clients.kubernetes import objects
+from wdrip.clients.kubernetes.api import SYSTEM
 from wdrip.errors import WdripError
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.planning.create.addons import DNS, pod_to_move

@@ -8,11 +8,11 @@ from datetime import UTC, datetime, timedelta
 from temporalio import activity
 
 from activities.support.waiting import Waiting, pause
-from wdrip.clients import cluster_objects as objects
-from wdrip.clients.kubernetes import ClusterApi
+from wdrip.clients.kubernetes import objects
+from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.errors import UnreachableError, WdripError
 from wdrip.models.api.node_pool import DrainPolicy
-from wdrip.models.base.text import some
+from wdrip.models.base.text import abbreviate_list
 from wdrip.models.observation.refusal import find_refusal
 from wdrip.models.observation.workload import BudgetState, PodState
 from wdrip.planning.pools.drain import (
@@ -111,7 +111,7 @@ def _await_detach(api: ClusterApi, node: str) -> str:
         pods = read_pods(api, node, cached=True)
         if not awaited_volumes(state, () if isinstance(pods, str) else pods):
             break
-        seen = f"still attached: {some(state.volumes_attached, _NAMED)}"
+        seen = f"still attached: {abbreviate_list(state.volumes_attached, _NAMED)}"
         if datetime.now(UTC) >= until:
             return f"{DETACH_DEADLINE.total_seconds():g} s after the drain, volumes were {seen}"
         activity.heartbeat(
@@ -148,7 +148,7 @@ def read_pods(api: ClusterApi, node: str, *, cached: bool = False) -> list[PodSt
             return [objects.pod_state(pod) for pod in api.list_pods(node, cached=cached)]
         except WdripError as error:
             # Raises if the server is down.
-            api.reach()
+            api.check_health()
             failure = str(error)
         if tries < _LIST_TRIES:
             pause(ROUND_SECONDS)

@@ -6,7 +6,7 @@ from activities.machine.lookup import cluster_tags
 from activities.support.clients import Clients
 from wdrip import names
 from wdrip.errors import PermanentError
-from wdrip.infrastructure.template import outputs_of
+from wdrip.infrastructure.template import parse_stack_outputs
 from wdrip.models.cluster.record import ClusterRecord, InfrastructureOutputs
 
 
@@ -15,7 +15,7 @@ def read_outputs(clients: Clients, record: ClusterRecord) -> InfrastructureOutpu
     stack = clients.ros(record.provider).stack(record.stack_id)
     if stack is None or stack.deleted:
         raise PermanentError(f"stack {record.stack_id} is gone; without it there is no network")
-    return outputs_of(stack.stack_id, stack.outputs)
+    return parse_stack_outputs(stack.stack_id, stack.outputs)
 
 
 def run_master(

@@ -15,11 +15,11 @@ from activities.support.waiting import FIRST_INTERVAL, Look, check_deadline, pau
 from wdrip.clients.ecs import CommandResult, EcsClient
 from wdrip.clients.errors import ForbiddenError, QuotaExceededError, ThrottledError
 from wdrip.errors import PermanentError, TemporaryError, WdripError
-from wdrip.models.base.log_reference import QUOTE_BYTES, with_log
-from wdrip.models.base.text import within_bytes
+from wdrip.models.base.log_reference import QUOTE_BYTES, append_log_reference
+from wdrip.models.base.text import truncate_bytes
 from wdrip.nodes.exit_codes import ExitCode
 from wdrip.nodes.operations import NodeOperation, launch
-from wdrip.security.redaction import redacted
+from wdrip.security.redaction import redact
 
 LAUNCHER_SECONDS = 50
 """How long the launcher waits on the machine: most operations have ended by then, without another command,
@@ -134,7 +134,7 @@ def looked_at(ecs: EcsClient, instance_id: str, operation: NodeOperation, second
         invocation = _command(ecs, instance_id, operation, seconds, max(seconds, SHORTEST_COMMAND_SECONDS))
         while monotonic() < (until if answered else begun_until):
             result = ecs.command_result(invocation, instance_id)
-            answered = answered or (result is not None and result.taken_up)
+            answered = answered or (result is not None and result.started)
             if result is not None and result.finished:
                 return Glance(answered, result.output if result.exit_code == 0 else None)
             pause(FIRST_INTERVAL)
@@ -173,7 +173,7 @@ def _once(ecs: EcsClient, instance_id: str, operation: NodeOperation, silence: _
 
     def finished() -> CommandResult | Look:
         result = ecs.command_result(invocation, instance_id)
-        if result is not None and result.taken_up:
+        if result is not None and result.started:
             silence.broken()
         if result is not None and result.finished:
             return result
@@ -216,7 +216,7 @@ def explained(words: str, subject: str, log: str) -> str:
 
 def located(words: str, subject: str, log: str) -> str:
     """Store the log; returns the message with the command that prints it."""
-    return with_log(words, keep_log(subject, log)) if log.strip() else words
+    return append_log_reference(words, keep_log(subject, log)) if log.strip() else words
 
 
 def failure_reason(log: str) -> str:
@@ -225,7 +225,7 @@ def failure_reason(log: str) -> str:
     That is its last `ERROR:` line, after as many of the lines before it as fit: after the ERR trap's line,
     they are the failing program's output.
     """
-    lines = [each.strip() for each in redacted(log).splitlines() if each.strip()]
+    lines = [each.strip() for each in redact(log).splitlines() if each.strip()]
     errors = [number for number, line in enumerate(lines) if line.startswith("ERROR:")]
     # What follows is the script's cleanup.
     lines = lines[: errors[-1] + 1] if errors else lines
@@ -234,10 +234,10 @@ def failure_reason(log: str) -> str:
         lines.pop()
     if not lines:
         return ""
-    reason = within_bytes(lines.pop(), QUOTE_BYTES)
+    reason = truncate_bytes(lines.pop(), QUOTE_BYTES)
     if lines and _TRAP.match(reason):
-        command = f" / {within_bytes(reason, _TRAP_BYTES)}"
-        reason = within_bytes(lines.pop(), QUOTE_BYTES - len(command.encode())) + command
+        command = f" / {truncate_bytes(reason, _TRAP_BYTES)}"
+        reason = truncate_bytes(lines.pop(), QUOTE_BYTES - len(command.encode())) + command
     while lines and len(f"{lines[-1]} / {reason}".encode()) <= _CONTEXT_BYTES:
         reason = f"{lines.pop()} / {reason}"
     return reason
@@ -245,7 +245,7 @@ def failure_reason(log: str) -> str:
 
 def last_words(log: str) -> str:
     """The last lines of a log, as many as fit into LAST_WORDS, without secrets, on one line."""
-    lines = [each.strip() for each in redacted(log).splitlines() if each.strip()]
+    lines = [each.strip() for each in redact(log).splitlines() if each.strip()]
     words = ""
     for line in reversed(lines):
         longer = f"{line} / {words}" if words else line
@@ -256,5 +256,5 @@ def last_words(log: str) -> str:
 
 
 def _last_line(log: str) -> str:
-    lines = redacted(log).strip().splitlines()
+    lines = redact(log).strip().splitlines()
     return lines[-1][:200] if lines else ""

@@ -6,7 +6,7 @@ from activities.api.session import cluster_api
 from activities.store.records import read_record
 from activities.support.clients import Clients
 from activities.tasks import ScaleTask
-from wdrip.clients.errors import refusal_of
+from wdrip.clients.errors import extract_refusal
 from wdrip.errors import PermanentError, TemporaryError
 
 
@@ -24,6 +24,6 @@ class MasterSets:
             try:
                 api.set_replicas(task.replicas)
             except TemporaryError as error:
-                if refusal_of(error):
+                if extract_refusal(error):
                     raise PermanentError(str(error)) from None
                 raise

@@ -13,7 +13,7 @@ from activities.runtime.step_activity import StepCall
 from activities.support.clients import Clients
 from activities.support.parallel import side_by_side
 from activities.tasks import StepResult
-from wdrip.clients.kubernetes import SYSTEM
+from wdrip.clients.kubernetes.api import SYSTEM
 from wdrip.errors import PermanentError
 from wdrip.models.cluster.record import ClusterRecord, MachineRecord
 from wdrip.models.observation.cluster import LEADER_LEASES

@@ -17,10 +17,10 @@ from activities.support.clients import Clients
 from activities.support.load_balancer import backends_of, incomplete_update
 from activities.support.parallel import both, side_by_side
 from wdrip.clients.errors import EtcdCheckError, ThrottledError, UnreadableError
-from wdrip.clients.kubernetes import ClusterApi
+from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.clients.ros import Stack
 from wdrip.errors import PermanentError, TemporaryError, WdripError
-from wdrip.infrastructure.template import outputs_of
+from wdrip.infrastructure.template import parse_stack_outputs
 from wdrip.models.api.resources import MASTER_SETS_DEFINITION
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import ClusterObservation, MachineState, Observed
@@ -117,7 +117,7 @@ def observe(clients: Clients, record: ClusterRecord, memory: Memory) -> Observed
         ending=view.ending if view else (),
         observation=observation,
         outlooks=outlooks(ecs, record, memory, observation, view) if view and nodes is not None else {},
-        vswitch_ids=outputs_of(stack.stack_id, stack.outputs).vswitch_ids if stack else {},
+        vswitch_ids=parse_stack_outputs(stack.stack_id, stack.outputs).vswitch_ids if stack else {},
     )
 
 
@@ -189,9 +189,9 @@ def _try_api(
     try:
         with cluster_api(clients, record) as api:
             if slow:
-                api.definition(MASTER_SETS_DEFINITION)
+                api.crd(MASTER_SETS_DEFINITION)
             else:
-                api.reach()
+                api.check_health()
             return ApiLook(Health.HEALTHY, read(api))
     except (PermanentError, UnreadableError, ThrottledError) as error:
         # It answers, but rejects the request, or the secrets are gone: that says nothing about its health.

@@ -4,8 +4,8 @@ from typing import Any
 
 import yaml
 
-from wdrip.clients.errors import refusal_of
-from wdrip.clients.kubernetes import SYSTEM, ClusterApi
+from wdrip.clients.errors import extract_refusal
+from wdrip.clients.kubernetes.api import SYSTEM, ClusterApi
 from wdrip.errors import WdripError
 from wdrip.nodes.operations import BOOTSTRAP_GROUP
 
@@ -40,7 +40,7 @@ def join_problems(api: ClusterApi) -> dict[str, str]:
         return problems | _permission_problems(api, kubelet)
     except WdripError as error:
         # An access review is a write, so a webhook can refuse it. That says nothing about RBAC.
-        if problems or refusal_of(error):
+        if problems or extract_refusal(error):
             return problems
         raise
 

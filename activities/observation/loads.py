@@ -2,8 +2,8 @@
 
 from collections.abc import Collection, Mapping, Sequence
 
-from wdrip.clients.cluster_objects import pod_state
-from wdrip.clients.kubernetes import ClusterApi
+from wdrip.clients.kubernetes.api import ClusterApi
+from wdrip.clients.kubernetes.objects import pod_state
 from wdrip.models.observation.cluster import MachineState, NodePoolState, NodeState
 from wdrip.models.observation.workload import NodeLoad
 from wdrip.planning.pools.drain import loads, node_load

@@ -6,7 +6,7 @@ from logging import getLogger
 from typing import Self, TypeVar
 
 from wdrip.clients.errors import ThrottledError
-from wdrip.clients.kubernetes import REACH_SECONDS, REQUEST_SECONDS, ClusterApi
+from wdrip.clients.kubernetes.api import REACH_SECONDS, REQUEST_SECONDS, ClusterApi
 from wdrip.errors import WdripError
 from wdrip.models.observation.cluster import ApiRead
 
@@ -53,7 +53,7 @@ class ApiReads:
             if time.monotonic() - started > REACH_SECONDS:
                 # More lists may hang, and all of them must fit into one pass.
                 self._api.request_seconds = REACH_SECONDS
-            self._api.reach()
+            self._api.check_health()
             if not retry:
                 self.failures[name.value] = failure
                 return None

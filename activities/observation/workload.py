@@ -10,8 +10,8 @@ from activities.observation.join_check import describe_problems, join_problems
 from activities.observation.loads import read_loads
 from activities.observation.reads import ApiReads
 from wdrip import names
-from wdrip.clients import cluster_objects as objects
-from wdrip.clients.kubernetes import ClusterApi, Json
+from wdrip.clients.kubernetes import objects
+from wdrip.clients.kubernetes.api import ClusterApi, Json
 from wdrip.errors import InvalidInput
 from wdrip.models.api.resources import MASTER_SETS_DEFINITION, NODE_POOLS_DEFINITION
 from wdrip.models.api.stored_objects import KeptObject, KeptObjects
@@ -139,12 +139,14 @@ def _node_pools(api: ClusterApi) -> tuple[list[Json], tuple[NodePoolState, ...]]
 
 def _kubelet_reports(api: ClusterApi) -> tuple[dict[str, list[datetime]], dict[str, tuple[str, ...]]]:
     starts = objects.starts_by_node(api.list_kubelet_events(objects.KUBELET_STARTED))
-    return starts, objects.victims_by_node(api.list_kubelet_events(objects.OUT_OF_MEMORY))
+    return starts, objects.oom_victims_by_node(api.list_kubelet_events(objects.OUT_OF_MEMORY))
 
 
 def _nodes(api: ClusterApi, *, whole: bool) -> tuple[tuple[Json, ...], tuple[NodeState, ...]]:
-    found = tuple(api.list_nodes() if whole else api.list_nodes_briefly())
-    return found, tuple(objects.node_state(node, network_is_ours=api.network_is_ours) for node in found)
+    found = tuple(api.list_nodes() if whole else api.list_node_summaries())
+    return found, tuple(
+        objects.node_state(node, manages_pod_network=api.manages_pod_network) for node in found
+    )
 
 
 def _node_leases(api: ClusterApi) -> dict[str, datetime | None]:
@@ -166,7 +168,7 @@ def _completed(
 
 
 def _ready_api_servers(api: ClusterApi) -> frozenset[str]:
-    return frozenset(filter(None, map(objects.ready_api_server, api.list_api_server_pods())))
+    return frozenset(filter(None, map(objects.ready_api_server_node, api.list_api_server_pods())))
 
 
 def _with_loads(
@@ -240,7 +242,7 @@ def read_definitions(api: ClusterApi) -> tuple[Definition, ...]:
 
 
 def _definition(api: ClusterApi, name: str) -> Definition:
-    return objects.definition_state(name, api.definition(name))
+    return objects.crd_state(name, api.crd(name))
 
 
 def ended_before(definitions: Sequence[Definition], pool: Mapping[str, Any]) -> bool:

@@ -28,12 +28,12 @@ from activities.support.clients import Clients
 from activities.support.parallel import side_by_side
 from activities.tasks import StepResult
 from wdrip import names
-from wdrip.clients.cluster_objects import node_pool_state
 from wdrip.clients.ecs import EcsClient
-from wdrip.clients.errors import OutOfStockError, QuotaExceededError, refusal_of
-from wdrip.clients.kubernetes import ClusterApi
+from wdrip.clients.errors import OutOfStockError, QuotaExceededError, extract_refusal
+from wdrip.clients.kubernetes.api import ClusterApi
+from wdrip.clients.kubernetes.objects import node_pool_state
 from wdrip.errors import PermanentError, TakenOverError, WdripError
-from wdrip.infrastructure.template import outputs_of
+from wdrip.infrastructure.template import parse_stack_outputs
 from wdrip.models.api.resources import POOL_FINALIZER
 from wdrip.models.cluster.record import InfrastructureOutputs
 from wdrip.models.observation.cluster import ClusterObservation, MachineState, NodePoolState
@@ -265,7 +265,7 @@ class PoolSteps:
             raise
         except WdripError as error:
             # A webhook that cannot be called is a TemporaryError, whose retries would delay all other steps.
-            if not isinstance(error, PermanentError) and refusal_of(error) is None:
+            if not isinstance(error, PermanentError) and extract_refusal(error) is None:
                 raise
             return attempt(task, Outcome.FAILED, str(error), subject=instance_id, not_deletable=True)
 
@@ -349,7 +349,7 @@ class PoolSteps:
         stack = self._clients.ros(task.record.provider).stack(task.record.stack_id)
         if stack is None or stack.deleted:
             raise PermanentError(f"stack {task.record.stack_id} is gone; without it there is no network")
-        return outputs_of(stack.stack_id, stack.outputs)
+        return parse_stack_outputs(stack.stack_id, stack.outputs)
 
     def _ecs(self, task: StepCall) -> EcsClient:
         return self._clients.ecs(task.record.provider)
@@ -382,7 +382,7 @@ def _unless_refused() -> Iterator[None]:
     try:
         yield
     except WdripError as error:
-        if refusal_of(error) is None:
+        if extract_refusal(error) is None:
             raise
 
 

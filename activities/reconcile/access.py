@@ -79,13 +79,13 @@ class CloudAccess:
     def objects(self, record: ClusterRecord) -> tuple[KeptObjects | None, bool]:
         """By this worker's copy while the bucket is silent."""
         kept = kept_objects(self._clients, record)
-        key = names.kept_objects_key(record.name)
+        key = names.stored_objects_key(record.name)
         return kept, DOCUMENTS.is_stored(self._clients.bucket(record.provider), key)
 
     def save_objects(self, record: ClusterRecord, objects: KeptObjects) -> None:
         """In the bucket."""
         _require_wanted()
-        self._write(record.provider, names.kept_objects_key(record.name), objects.model_dump_json(indent=2))
+        self._write(record.provider, names.stored_objects_key(record.name), objects.model_dump_json(indent=2))
 
     def observe(self, record: ClusterRecord, memory: Memory) -> Observed:
         """From every source that answers."""

@@ -1,6 +1,6 @@
 """Giving a running cluster the CRDs of this version."""
 
-from wdrip.clients.kubernetes import ClusterApi
+from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.models.api import resources
 
 
@@ -11,9 +11,9 @@ def upgrade_definitions(api: ClusterApi) -> None:
     being deleted is left to `RestoreDefinitions`.
     """
     for definition in (resources.master_set_definition(), resources.node_pool_definition()):
-        found = api.definition(definition["metadata"]["name"])
+        found = api.crd(definition["metadata"]["name"])
         if found is None or "deletionTimestamp" in found["metadata"]:
             continue
         revision = (found["metadata"].get("annotations") or {}).get(resources.REVISION_ANNOTATION, "")
         if not revision.isdecimal() or int(revision) < resources.REVISION:
-            api.apply_definition(definition)
+            api.apply_crd(definition)

@@ -15,8 +15,8 @@ from activities.api.session import cluster_api
 from activities.reconcile.crd_upgrade import upgrade_definitions
 from activities.reconcile.writes import ApiWrites
 from activities.support.clients import Clients
-from wdrip.clients import cluster_objects as objects
-from wdrip.clients.kubernetes import MASTER_SETS, NODE_POOLS, ClusterApi
+from wdrip.clients.kubernetes import objects
+from wdrip.clients.kubernetes.api import MASTER_SETS, NODE_POOLS, ClusterApi
 from wdrip.errors import PermanentError, WdripError
 from wdrip.models.api.node_pool import Condition, NodePoolStatus
 from wdrip.models.api.resources import API_VERSION, MASTER_SET_NAME, POOL_FINALIZER, REVISION

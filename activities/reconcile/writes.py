@@ -3,7 +3,7 @@
 import time
 from collections.abc import Callable
 
-from wdrip.clients.errors import ConflictError, refusal_of
+from wdrip.clients.errors import ConflictError, extract_refusal
 from wdrip.errors import TemporaryError, UnreachableError, WdripError
 
 MAX_SECONDS = 15
@@ -47,7 +47,7 @@ class ApiWrites:
             self._complete = False
         except WdripError as error:
             self.errors.append(str(error))
-            refusal = refusal_of(error)
+            refusal = extract_refusal(error)
             if alike or (refusal.unreachable if refusal else isinstance(error, TemporaryError)):
                 self._given_up.add(kind)
 

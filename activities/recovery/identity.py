@@ -9,13 +9,13 @@ from activities.runtime.stage_activity import StageCall, stage_activity
 from activities.support.clients import Clients
 from activities.tasks import RetireTask
 from wdrip import names
-from wdrip.clients.master_key import require_key
-from wdrip.clients.secrets_lock import writing_secrets
+from wdrip.clients.keys.master_key import require_key
+from wdrip.clients.keys.secrets_lock import lock_secrets
 from wdrip.errors import PermanentError
 from wdrip.models.config.cluster import Network
 from wdrip.planning.recovery.plan import with_network_of
 from wdrip.security.bundle import SecretsBundle
-from wdrip.security.sealing import load_key, seal, unseal
+from wdrip.security.encryption import decrypt_object, encrypt_object, load_key
 from wdrip.security.tokens import new_token
 
 _HOLDER = "recovery"
@@ -41,14 +41,14 @@ class RecoveryIdentity:
         if sealed is None:
             raise PermanentError(f"{beside} is missing from the bucket; choose another backup with --backup")
         provider = self._clients.provider(record.provider)
-        content = unseal(sealed, load_key(provider), names.secrets_key(backup.name))
+        content = decrypt_object(sealed, load_key(provider), names.secrets_key(backup.name))
         bundle = SecretsBundle.from_bytes(content).for_encryption(record.config.kubernetes.encrypt_secrets)
         if not task.plan.in_place:
             bundle = replace(bundle, kubeadm_token=new_token())
         staged = names.staged_secrets_key(record.name, task.attempt_id)
-        with writing_secrets(bucket, record.name, _HOLDER):
+        with lock_secrets(bucket, record.name, _HOLDER):
             # On a repetition it must not replace secrets that a machine may already have.
-            bucket.create(staged, seal(bundle.to_bytes(), require_key(provider, bucket), staged))
+            bucket.create(staged, encrypt_object(bundle.to_bytes(), require_key(provider, bucket), staged))
         return with_network_of(record, record_at(self._clients, record.provider, backup)).config.network
 
     @stage_activity
@@ -58,22 +58,22 @@ class RecoveryIdentity:
         name, attempt_id = task.record.name, task.attempt_id
         bucket = self._clients.bucket(task.record.provider)
         own, staged = names.secrets_key(name), names.staged_secrets_key(name, attempt_id)
-        with writing_secrets(bucket, name, _HOLDER):
+        with lock_secrets(bucket, name, _HOLDER):
             key = require_key(self._clients.provider(task.record.provider), bucket)
             sealed = bucket.get(staged)
             if sealed is None:
                 raise PermanentError(f"{staged} is missing from the bucket; recover again")
             former = bucket.get(own)
             if former is not None:
-                bucket.create(names.former_secrets_key(name, attempt_id), former)
-            bucket.put(own, seal(unseal(sealed, key, staged), key, own))
+                bucket.create(names.previous_secrets_key(name, attempt_id), former)
+            bucket.put(own, encrypt_object(decrypt_object(sealed, key, staged), key, own))
 
     @activity.defn(no_thread_cancel_exception=True)
     def forget_former(self, task: RetireTask) -> None:
         """Delete the recovery's copy of the former secrets, and the staged ones."""
         name, bucket = task.cluster.name, self._clients.bucket(task.cluster.provider)
-        with writing_secrets(bucket, name, _HOLDER):
-            bucket.delete(names.former_secrets_key(name, task.attempt_id))
+        with lock_secrets(bucket, name, _HOLDER):
+            bucket.delete(names.previous_secrets_key(name, task.attempt_id))
             bucket.delete(names.staged_secrets_key(name, task.attempt_id))
 
     @stage_activity
@@ -81,8 +81,8 @@ class RecoveryIdentity:
         """Undo `adopt_identity` and `stage_identity`, as far as they were carried out."""
         name, attempt_id = task.record.name, task.attempt_id
         bucket = self._clients.bucket(task.record.provider)
-        former = names.former_secrets_key(name, attempt_id)
-        with writing_secrets(bucket, name, _HOLDER):
+        former = names.previous_secrets_key(name, attempt_id)
+        with lock_secrets(bucket, name, _HOLDER):
             kept = bucket.get(former)
             if kept is not None:
                 bucket.put(names.secrets_key(name), kept)

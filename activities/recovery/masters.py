@@ -63,7 +63,7 @@ class RecoveryMasters:
         beside it."""
         entry, bucket = task.backup, self._clients.bucket(task.record.provider)
         store = BackupStore(bucket, entry.name)
-        with store.held(entry.date):
+        with store.use(entry.date):
             found = bucket_of(self._clients, task.record.provider, entry).head(entry.path)
             mismatch = entry.mismatch(None if found is None else found.size)
             if mismatch:
@@ -71,7 +71,7 @@ class RecoveryMasters:
                 verdict = Verdict(verified_at=now, kind=VerdictKind.DRILL, ok=False, reason=mismatch)
             else:
                 verdict = self._drilled(task)
-            store.judge(entry.date, verdict)
+            store.record_verification(entry.date, verdict)
         return verdict
 
     @stage_activity

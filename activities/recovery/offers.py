@@ -15,7 +15,7 @@ from activities.tasks import ConsentFound, ConsentTask, OfferTask
 from wdrip import names
 from wdrip.clients.backup_store import BackupStore
 from wdrip.clients.errors import EtcdCheckError, ThrottledError
-from wdrip.clients.master_key import usable_fingerprints
+from wdrip.clients.keys.master_key import usable_fingerprints
 from wdrip.errors import InvalidInput, PermanentError, TemporaryError
 from wdrip.models.api.stored_objects import KeptObjects
 from wdrip.models.backup.index import BackupEntry, BackupIndex
@@ -34,7 +34,7 @@ from wdrip.planning.recovery.plan import (
 from wdrip.planning.recovery.settings import differences, recovered_settings
 from wdrip.planning.recovery.sizes import compare_sizes
 from wdrip.security.bundle import SecretsBundle
-from wdrip.security.sealing import load_key, unseal
+from wdrip.security.encryption import decrypt_object, load_key
 
 SYSTEM_GIGABYTES = 10
 """What an image, the package and the unpacked container images use of a system disk, estimated generously."""
@@ -113,7 +113,7 @@ class RecoveryOffers:
         def answers() -> bool:
             try:
                 with self._clients.cluster(names.api_server(source.endpoints.public), secrets) as api:
-                    api.reach()
+                    api.check_health()
             except (PermanentError, ThrottledError, EtcdCheckError):
                 # A refusal is an answer, and a server without etcd may get its quorum back.
                 return True
@@ -129,7 +129,7 @@ class RecoveryOffers:
         if sealed is None:
             raise PermanentError(f"{key} is missing from the bucket; choose another backup with --backup")
         master_key = load_key(self._clients.provider(provider))
-        return SecretsBundle.from_bytes(unseal(sealed, master_key, names.secrets_key(backup.name)))
+        return SecretsBundle.from_bytes(decrypt_object(sealed, master_key, names.secrets_key(backup.name)))
 
     def _sizes(self, provider: str, store: BackupStore, index: BackupIndex) -> dict[str, int]:
         """Every object of the backups: bytes by key. A snapshot that is lost has the size of its copy."""

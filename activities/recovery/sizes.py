@@ -16,8 +16,8 @@ from activities.store.records import read_record
 from activities.support.clients import Clients
 from activities.tasks import SizesTask
 from wdrip import names
-from wdrip.clients.errors import refusal_of
-from wdrip.clients.kubernetes import ClusterApi
+from wdrip.clients.errors import extract_refusal
+from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.errors import WdripError
 from wdrip.models.api.resources import written_again
 from wdrip.models.api.stored_objects import KeptObject, KeptObjects
@@ -65,7 +65,7 @@ def _define_unless_refused(api: ClusterApi) -> None:
     try:
         define_kinds(api)
     except WdripError as error:
-        if not refusal_of(error) or not all(definition.is_well for definition in read_definitions(api)):
+        if not extract_refusal(error) or not all(definition.is_well for definition in read_definitions(api)):
             raise
 
 

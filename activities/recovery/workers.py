@@ -15,11 +15,11 @@ from activities.support.clients import Clients
 from activities.support.parallel import side_by_side
 from activities.support.waiting import Look, wait_for
 from wdrip import names
-from wdrip.clients.cluster_objects import lease_renewal
-from wdrip.clients.errors import refusal_of
-from wdrip.clients.kubernetes import SYSTEM, ClusterApi
+from wdrip.clients.errors import extract_refusal
+from wdrip.clients.kubernetes.api import SYSTEM, ClusterApi
+from wdrip.clients.kubernetes.objects import lease_renewal
 from wdrip.errors import PermanentError, TemporaryError, WdripError
-from wdrip.models.base.text import some
+from wdrip.models.base.text import abbreviate_list
 from wdrip.models.base.version import minor
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import MachineState
@@ -72,7 +72,7 @@ class RecoveryWorkers:
                 # The new master's is new. CoreDNS waits for ten seconds if it starts without it.
                 api.delete_pods(SYSTEM, _PROXY_LABEL, task.machine.node_name if task.machine else "")
             except WdripError as error:
-                if not refusal_of(error):
+                if not extract_refusal(error):
                     raise
                 return False
         return True
@@ -97,7 +97,7 @@ class RecoveryWorkers:
                 late = wanted - back()
             except TemporaryError as error:
                 return Look(seen=str(error))
-            return not late or Look(seen=f"not back: {some(sorted(late))}")
+            return not late or Look(seen=f"not back: {abbreviate_list(sorted(late))}")
 
         with cluster_api(self._clients, task.record) as api:
             try:

@@ -7,7 +7,7 @@ from temporalio import activity
 from activities.runtime.step_activity import StepCall
 from activities.support import clock
 from activities.tasks import StepResult
-from wdrip.clients.errors import QuotaExceededError, refusal_of
+from wdrip.clients.errors import QuotaExceededError, extract_refusal
 from wdrip.errors import PermanentError, WdripError
 from wdrip.models.reconcile.memory import Attempt, Outcome
 
@@ -26,7 +26,7 @@ def attempted_on(task: StepCall, subject: str, work: Callable[[], str | None]) -
     try:
         detail = work() or ""
     except WdripError as error:
-        if not isinstance(error, PermanentError) and refusal_of(error) is None:
+        if not isinstance(error, PermanentError) and extract_refusal(error) is None:
             raise
         over_quota = isinstance(error, QuotaExceededError)
         return attempt(task, Outcome.FAILED, str(error), subject=subject, over_quota=over_quota)

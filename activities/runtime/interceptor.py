@@ -45,7 +45,7 @@ from wdrip.failures import (
     TAKEN_OVER,
     TEMPORARY,
 )
-from wdrip.models.base.text import shortened
+from wdrip.models.base.text import truncate
 from wdrip.models.cluster.record import ClusterKey, ClusterRecord
 
 _log = logging.getLogger(__name__)
@@ -153,11 +153,11 @@ def translate(error: WdripError) -> ApplicationError:
 
     Each is an answer, not a fault of the worker (BENIGN): the SDK writes no traceback into the worker's log.
     """
-    words = shortened(str(error))
+    words = truncate(str(error))
     if isinstance(error, InvalidInput):
         return ApplicationError(
             words,
-            *map(shortened, (error.field, error.problem, error.remedy)),
+            *map(truncate, (error.field, error.problem, error.remedy)),
             type=INVALID_INPUT,
             non_retryable=True,
             category=_ANSWER,
@@ -174,4 +174,4 @@ def unexpected(error: Exception) -> ApplicationError:
     """The failure that Temporal should see for an error that wdrip does not know: it is retried, and its
     traceback is in the worker's log only."""
     kind = type(error).__name__
-    return ApplicationError(shortened(f"{kind}: {error}"), type=kind, category=_ANSWER)
+    return ApplicationError(truncate(f"{kind}: {error}"), type=kind, category=_ANSWER)

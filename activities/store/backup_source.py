@@ -4,10 +4,10 @@ from functools import partial
 
 from activities.support.clients import Clients
 from wdrip.clients.oss import Bucket
-from wdrip.clients.second_copies import readable_bucket
+from wdrip.clients.second_copies import select_source_bucket
 from wdrip.models.backup.index import BackupEntry
 
 
 def bucket_of(clients: Clients, provider: str, entry: BackupEntry) -> Bucket:
     """The provider's bucket, or that of the second copy when the first has lost the backup."""
-    return readable_bucket(entry, clients.bucket(provider), partial(clients.second_bucket, provider))
+    return select_source_bucket(entry, clients.bucket(provider), partial(clients.second_bucket, provider))

@@ -136,7 +136,7 @@ def kept_objects(clients: Clients, record: ClusterRecord) -> KeptObjects | None:
 
     Raises TemporaryError when the bucket does not answer and this worker has not read it before.
     """
-    key = names.kept_objects_key(record.name)
+    key = names.stored_objects_key(record.name)
     found = DOCUMENTS.read(clients.bucket(record.provider), key).content
     try:
         kept = None if found is None else KeptObjects.model_validate_json(found)

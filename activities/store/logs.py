@@ -15,7 +15,7 @@ from activities.support.clients import Clients
 from wdrip import names
 from wdrip.clients.oss import Bucket
 from wdrip.models.cluster.record import ClusterKey
-from wdrip.security.redaction import redacted
+from wdrip.security.redaction import redact
 
 MOST_LOGS = 200
 """Logs kept per cluster, some 16 KB each; the oldest are removed first."""
@@ -57,7 +57,7 @@ def keep_log(subject: str, log: str) -> str:
     def write() -> None:
         try:
             bucket = clients.bucket(cluster.provider)
-            bucket.put(key, redacted(log).encode())
+            bucket.put(key, redact(log).encode())
             written.set()
             for each in sorted(each.key for each in bucket.list(folder))[:-MOST_LOGS]:
                 bucket.delete(each)

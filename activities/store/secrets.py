@@ -7,7 +7,7 @@ from wdrip.clients.errors import UnreadableError
 from wdrip.errors import PermanentError, TemporaryError
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.security.bundle import SecretsBundle
-from wdrip.security.sealing import load_key, unseal
+from wdrip.security.encryption import decrypt_object, load_key
 
 
 def read_bundle(clients: Clients, record: ClusterRecord, key: str = "") -> SecretsBundle:
@@ -38,4 +38,4 @@ def sealed_for_session(clients: Clients, record: ClusterRecord) -> bytes | None:
 def _opened(clients: Clients, record: ClusterRecord, key: str, sealed: bytes | None) -> SecretsBundle:
     if sealed is None:
         raise PermanentError(f"{key} is missing from the bucket; without it the cluster's identity is lost")
-    return SecretsBundle.from_bytes(unseal(sealed, load_key(clients.provider(record.provider)), key))
+    return SecretsBundle.from_bytes(decrypt_object(sealed, load_key(clients.provider(record.provider)), key))

@@ -5,13 +5,13 @@ from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from functools import cache
 from typing import Protocol
 
-from wdrip.clients.cluster_stream import ClusterStream
 from wdrip.clients.ecs import EcsClient
-from wdrip.clients.kubernetes import ClusterApi
+from wdrip.clients.kubernetes.api import ClusterApi
+from wdrip.clients.kubernetes.stream import ClusterStream
 from wdrip.clients.oss import Bucket
 from wdrip.clients.ros import RosClient
 from wdrip.clients.second_copies import second_bucket
-from wdrip.clients.temporal import installation
+from wdrip.clients.temporal.connection import installation
 from wdrip.models.backup.index import SecondCopy
 from wdrip.models.cluster.owner import Installation
 from wdrip.models.config.backup_policy import CopyTarget

@@ -5,17 +5,17 @@ from datetime import datetime
 from hashlib import sha256
 from typing import Any
 
-from wdrip.clients.cluster_objects import pod_state
-from wdrip.clients.cluster_stream import (
+from wdrip.clients.kubernetes.objects import pod_state
+from wdrip.clients.kubernetes.stream import (
     MASTER_SETS,
     NODE_POOLS,
     NODES,
     UNASSIGNED_PODS,
     Kind,
-    Seen,
     StreamError,
-    Trouble,
-    readable,
+    StreamProblem,
+    WatchedObject,
+    reject_malformed,
 )
 from wdrip.planning.pools.autoscale import PATIENCE_WITH_PENDING, waiting_pods
 
@@ -48,7 +48,7 @@ class Watched:
         """Nothing is known any more."""
         self._known.clear()
 
-    def replace(self, kind: Kind, found: Iterable[Seen]) -> None:
+    def replace(self, kind: Kind, found: Iterable[WatchedObject]) -> None:
         """These are all objects of the kind. Raises StreamError when they cannot be understood."""
         self._known[kind] = {}
         if kind is NODE_POOLS:
@@ -56,13 +56,13 @@ class Watched:
         for each in found:
             self.take(kind, each)
 
-    def take(self, kind: Kind, seen: Seen) -> bool:
+    def take(self, kind: Kind, seen: WatchedObject) -> bool:
         """Note one object; whether something changed that matters.
 
         Raises StreamError when it cannot be understood.
         """
         known = self._known[kind]
-        with readable():
+        with reject_malformed():
             now = "" if seen.item is None else _what_matters(kind, seen.item)
             if kind is NODE_POOLS:
                 self._scaled.discard(seen.name)
@@ -74,7 +74,9 @@ class Watched:
             del known[seen.name]
             return True
         if len(known) >= MOST_OBJECTS or len(seen.name) > LONGEST_NAME:
-            raise StreamError(Trouble.UNREADABLE, "more objects, or longer names, than a cluster can have")
+            raise StreamError(
+                StreamProblem.UNREADABLE, "more objects, or longer names, than a cluster can have"
+            )
         known[seen.name] = now
         return True
 

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from hashlib import sha256
 
-from wdrip.clients.cluster_stream import ClusterStream, StreamError, Trouble, readable
+from wdrip.clients.kubernetes.stream import ClusterStream, StreamError, StreamProblem, reject_malformed
 from wdrip.models.observation.cluster import LEADER_LEASES
 
 API_SERVERS = "/api/v1/namespaces/default/endpoints/kubernetes"
@@ -60,13 +60,13 @@ class Pulse:
         for _ in range(2):
             try:
                 found = await stream.get(API_SERVERS)
-                with readable():
+                with reject_malformed():
                     subsets = found.get("subsets") or ()
                     servers = frozenset(
                         str(address["ip"]) for subset in subsets for address in subset.get("addresses") or ()
                     )
             except StreamError as error:
-                if error.trouble is Trouble.THROTTLED:
+                if error.problem is StreamProblem.THROTTLED:
                     return
                 continue
             self._lost = (self._servers - servers) or (self._lost - servers)
@@ -76,7 +76,7 @@ class Pulse:
     async def _read_leader(self, stream: ClusterStream, name: str) -> None:
         with suppress(StreamError):
             found = await stream.get(f"{LEADERS}/{name}")
-            with readable():
+            with reject_malformed():
                 renewed = found["spec"].get("renewTime")
             if name in self._renewed and self._renewed[name] == renewed:
                 self._stalled.add(name)

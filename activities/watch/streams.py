@@ -9,7 +9,7 @@ from typing import Self
 
 from activities.watch.fingerprint import Watched
 from activities.watch.liveness import Pulse
-from wdrip.clients.cluster_stream import (
+from wdrip.clients.kubernetes.stream import (
     MASTER_SETS,
     NODE_POOLS,
     NODES,
@@ -17,7 +17,7 @@ from wdrip.clients.cluster_stream import (
     ClusterStream,
     Kind,
     StreamError,
-    Trouble,
+    StreamProblem,
 )
 
 Connect = Callable[[], AbstractAsyncContextManager[ClusterStream]]
@@ -33,7 +33,7 @@ come back together. A server that asks for a longer one must not look as if it w
 MOST_EVENTS = 1000
 """Of one kind in a second: above, its objects are listed from time to time instead."""
 
-_ANSWERS = (Trouble.THROTTLED, Trouble.FLOODED, Trouble.NOT_SERVED, Trouble.EXPIRED)
+_ANSWERS = (StreamProblem.THROTTLED, StreamProblem.FLOODED, StreamProblem.NOT_SERVED, StreamProblem.EXPIRED)
 """Troubles that show that the API server is there."""
 
 
@@ -98,7 +98,7 @@ class Following:
         while True:
             try:
                 async with self._connect() as stream:
-                    await stream.reach()
+                    await stream.check_health()
                     failures = 0
                     self.watched.forget()
                     self._note(None, None)
@@ -149,11 +149,11 @@ class Following:
                     failures = 0
                     await _pause(1)
             except StreamError as error:
-                if error.trouble is Trouble.NOT_SERVED:
+                if error.problem is StreamProblem.NOT_SERVED:
                     self.watched.replace(kind, ())
                 failures += 1
                 # A server forgets versions all the time, but not the one that it has just sent.
-                usual = error.trouble is Trouble.EXPIRED and failures == 1
+                usual = error.problem is StreamProblem.EXPIRED and failures == 1
                 self._note(kind, None if usual else error)
                 await _pause(failures, error.retry_after)
 
@@ -169,14 +169,14 @@ class Following:
                 second, events = now, events + 1 if now == second else 1
                 if events > MOST_EVENTS:
                     words = f"over {MOST_EVENTS} events in a second"
-                    raise StreamError(Trouble.FLOODED, words, LONGEST_PAUSE_SECONDS)
+                    raise StreamError(StreamProblem.FLOODED, words, LONGEST_PAUSE_SECONDS)
         return version
 
     def _note(self, kind: Kind | None, trouble: StreamError | None) -> None:
         """What came of a try."""
-        if trouble is None or trouble.trouble in _ANSWERS:
+        if trouble is None or trouble.problem in _ANSWERS:
             self.answered = datetime.now(UTC)
-        if trouble is None or trouble.trouble is Trouble.NOT_SERVED:
+        if trouble is None or trouble.problem is StreamProblem.NOT_SERVED:
             self._troubles.pop(kind, None)
         else:
             self._troubles[kind] = trouble
@@ -191,9 +191,9 @@ class Following:
 async def _reach(stream: ClusterStream) -> None:
     """A server that asks for a pause is there: to open all streams again would add to its load."""
     try:
-        await stream.reach()
+        await stream.check_health()
     except StreamError as error:
-        if error.trouble is not Trouble.THROTTLED:
+        if error.problem is not StreamProblem.THROTTLED:
             raise
 
 

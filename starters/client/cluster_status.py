@@ -18,7 +18,7 @@ from starters.client.session import list_records, open_bucket, require_record
 from starters.client.status_models import BackupStatus, ClusterHealth, ClusterStatus, MasterStatus, PoolStatus
 from starters.log import log
 from wdrip import names
-from wdrip.clients.workflow_service import Service, query_workflow
+from wdrip.clients.temporal.workflow_service import Service, query_workflow
 from wdrip.errors import PermanentError, WdripError
 from wdrip.models.api.stored_objects import KeptObjects
 from wdrip.models.backup.index import BackupEntry, BackupIndex, Quality
@@ -384,7 +384,7 @@ async def _statuses(
 
 
 def _key_reminders(bucket: "Bucket") -> list[str]:
-    from wdrip.clients.key_index import key_reminders
+    from wdrip.clients.keys.index import key_reminders
 
     return key_reminders(bucket)
 
@@ -442,7 +442,7 @@ def _read_backups(bucket: "Bucket", record: ClusterRecord) -> BackupIndex:
 
 
 def _read_objects(bucket: "Bucket", record: ClusterRecord) -> KeptObjects | None:
-    key = names.kept_objects_key(record.name)
+    key = names.stored_objects_key(record.name)
     found = bucket.get(key)
     objects = None if found is None else read_stored(KeptObjects, found, key)
     return objects if objects and objects.cluster_uid == record.uid else None

@@ -9,12 +9,12 @@ from tempfile import TemporaryDirectory
 from starters.log import log
 from wdrip import names
 from wdrip.clients.oss import Bucket
-from wdrip.clients.second_copies import readable_bucket, second_bucket
+from wdrip.clients.second_copies import second_bucket, select_source_bucket
 from wdrip.errors import InvalidInput, PermanentError, WdripError
 from wdrip.models.backup.index import BackupEntry, ObjectFacts, SecondCopy
 from wdrip.models.config.provider import Provider
 from wdrip.security.bundle import SecretsBundle
-from wdrip.security.sealing import load_key, unseal
+from wdrip.security.encryption import decrypt_object, load_key
 from wdrip.security.snapshot_cipher import decrypt
 
 _CONFIG_FLAG = "--write-encryption-config"
@@ -34,7 +34,7 @@ def download(
         _require_new(_CONFIG_FLAG, config_target, "a key")
         if config_target.resolve() == target.resolve():
             raise InvalidInput(_CONFIG_FLAG, f"{target} is for the snapshot", "name another file")
-    place = readable_bucket(entry, bucket, partial(_second_bucket, provider))
+    place = select_source_bucket(entry, bucket, partial(_second_bucket, provider))
     if place is not bucket:
         log(f"warning: oss://{bucket.name}/{entry.path} is lost; the second copy is read")
     try:
@@ -110,7 +110,7 @@ def _secrets(provider: Provider, bucket: Bucket, entry: BackupEntry) -> SecretsB
     if sealed is None:
         raise PermanentError(f"{key} is missing from the bucket, and with it the key of the snapshot")
     # Sealed for the place that it was copied from.
-    content = unseal(sealed, load_key(provider), names.secrets_key(entry.name))
+    content = decrypt_object(sealed, load_key(provider), names.secrets_key(entry.name))
     return SecretsBundle.from_bytes(content)
 
 

@@ -14,9 +14,9 @@ from temporalio.service import RPCError
 from starters.client.waiting import preflight
 from wdrip import names
 from wdrip.clients.owners import find_owner
-from wdrip.clients.temporal import connect_service, is_this_installation
-from wdrip.clients.worker_deployment import live_workers, pinned_build
-from wdrip.clients.workflow_service import HasService, Service, describe_workflow
+from wdrip.clients.temporal.connection import connect_service, is_this_installation
+from wdrip.clients.temporal.worker_deployment import live_workers, pinned_build
+from wdrip.clients.temporal.workflow_service import HasService, Service, describe_workflow
 from wdrip.errors import PermanentError, WdripError
 from wdrip.models.cluster.record import ClusterRecord, Phase
 from wdrip.models.config.provider import WdripConfig

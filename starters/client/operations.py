@@ -3,7 +3,7 @@
 from starters.client.cluster import expected, require_same
 from starters.client.temporal import require_worker, rpc_errors_in_words
 from wdrip import names
-from wdrip.clients.temporal import connect
+from wdrip.clients.temporal.connection import connect
 from wdrip.models.cluster.operation import Operations
 from wdrip.models.config.provider import WdripConfig
 

@@ -9,13 +9,13 @@ from temporalio.service import RPCError, RPCStatusCode
 
 from starters.client.session import load_config
 from starters.client.temporal import rpc_errors_in_words
-from wdrip.clients.worker_deployment import (
-    build_of,
+from wdrip.clients.temporal.worker_deployment import (
+    cancel_workflow_move,
     describe_deployment,
-    features_of,
+    get_features,
+    get_pinned_build,
     live_workers,
-    move_no_more,
-    move_once,
+    move_workflow,
     open_workflows,
     set_current_version,
     set_ramping_version,
@@ -152,17 +152,17 @@ async def _obstacles(
 ) -> dict[str, str]:
     """By cluster, why its workflows must not move to that version. force: it is no obstacle that the
     features of a cluster cannot be read."""
-    from wdrip.clients.features import stored_clusters
+    from wdrip.clients.features import read_stored_clusters
 
     moving = [each for each in workflows if each.build_id != build]
     with rpc_errors_in_words():
         builds = {build, *(each.build_id for each in moving)} if moving else set()
-        advertised = {each: await features_of(client, each) for each in builds}
+        advertised = {each: await get_features(client, each) for each in builds}
     # Between versions with the same features no bucket has to answer.
     moving = [each for each in moving if (SUPPORTED | advertised[each.build_id]) - advertised[build]]
     if not moving:
         return {}
-    stored = await asyncio.to_thread(stored_clusters, load_config, {each.cluster for each in moving})
+    stored = await asyncio.to_thread(read_stored_clusters, load_config, {each.cluster for each in moving})
     return {
         each.cluster: why
         for each in moving
@@ -202,13 +202,13 @@ async def rescue(client: Client, *, force: bool = False) -> tuple[str, list[Resc
 
 async def _moved(client: Client, workflow: OpenWorkflow, build: str) -> bool:
     """Whether it continues on that version; otherwise it waits for its own version as before."""
-    await move_once(client, workflow.id, build)
+    await move_workflow(client, workflow.id, build)
     # Between two tries of a task that fails Temporal waits longer and longer.
     patience = _PATIENCE_SECONDS * (4 if workflow.failing else 1)
     deadline = asyncio.get_running_loop().time() + patience
-    while (found := await build_of(client, workflow.id)) not in (build, ""):
+    while (found := await get_pinned_build(client, workflow.id)) not in (build, ""):
         if asyncio.get_running_loop().time() > deadline:
-            await move_no_more(client, workflow.id)
+            await cancel_workflow_move(client, workflow.id)
             return False
         await asyncio.sleep(0.2)
     return bool(found)
@@ -243,7 +243,7 @@ async def _change(client: Client, change: Callable[[Deployment], Awaitable[None]
                 if late or error.status not in _PASSING:
                     raise
             await asyncio.sleep(0.5)
-        while not (await describe_deployment(client)).spread:
+        while not (await describe_deployment(client)).propagated:
             if asyncio.get_running_loop().time() > deadline:
                 # Temporal may never say so (temporalio/temporal#11842). Clusters that do not know it yet find
                 # out by themselves, some minutes later.

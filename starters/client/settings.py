@@ -49,7 +49,7 @@ async def requested_policy(record: "ClusterRecord") -> "BackupPolicy":
     from starters.client.management import is_open, workflow_status
     from starters.client.session import load_config
     from starters.client.temporal import require_worker, rpc_errors_in_words
-    from wdrip.clients.temporal import connect
+    from wdrip.clients.temporal.connection import connect
 
     client = await connect(load_config())
     await require_worker(client)
@@ -67,7 +67,7 @@ async def configure(name: str, settings: "Settings") -> None:
     from starters.client.cluster import request_configure
     from starters.client.session import load_config, open_bucket, ref_of, require_running
     from starters.client.temporal import require_worker
-    from wdrip.clients.temporal import connect
+    from wdrip.clients.temporal.connection import connect
     from wdrip.models.cluster.settings import ConfigureRequest
 
     config = load_config()

@@ -10,7 +10,7 @@ from temporalio.service import RPCError, RPCStatusCode
 
 from starters.client.waiting import is_transient, preflight
 from wdrip import names
-from wdrip.clients.worker_deployment import describe_queue, live_workers
+from wdrip.clients.temporal.worker_deployment import describe_queue, live_workers
 from wdrip.errors import InvalidInput, PermanentError
 
 _WORKER_SECONDS = 15
@@ -20,7 +20,7 @@ async def takers(client: Client) -> list[str]:
     """Identities of the workers that lately asked for tasks and that are given new workflows: those of the
     current or the ramping version, or unversioned ones while there is no current version."""
     queue = await describe_queue(client)
-    return [each.identity for each in queue.workers if each.build_id in queue.takes]
+    return [each.identity for each in queue.workers if each.build_id in queue.accepting_builds]
 
 
 async def former_workers(client: Client) -> dict[str, datetime]:
@@ -28,7 +28,7 @@ async def former_workers(client: Client) -> dict[str, datetime]:
     return {
         each.identity: each.until
         for each in await live_workers(client)
-        if not each.build_id and names.is_former_worker(each.identity)
+        if not each.build_id and names.is_legacy_worker(each.identity)
     }
 
 

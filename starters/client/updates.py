@@ -18,7 +18,7 @@ from temporalio.service import RPCError, RPCStatusCode
 from starters.client import waiting
 from starters.client.temporal import no_worker
 from wdrip import names
-from wdrip.clients.workflow_service import describe_workflow
+from wdrip.clients.temporal.workflow_service import describe_workflow
 
 # A dead worker is listed for minutes, and the call's time-out does not end the SDK's own repetitions of it:
 # after some time without an answer, a query shows whether a worker is alive.

@@ -19,7 +19,7 @@ from starters.local.access import remove_access, temporal_address, write_access
 from starters.local.ports import answers, kept_ports, kept_ports_file
 from starters.local.processes import Background
 from wdrip import names
-from wdrip.clients.worker_deployment import describe_queue
+from wdrip.clients.temporal.worker_deployment import describe_queue
 from wdrip.errors import InvalidInput, PermanentError
 from wdrip.planning.rollout.plan import VersionUse, stranded_words
 

@@ -56,7 +56,7 @@ def read_backups(bucket: "Bucket", cluster: str) -> BackupIndex:
 
     log(f"oss get object from [oss://{bucket.name}/{names.backup_index_key(cluster)}]")
     store = BackupStore(bucket, cluster)
-    index, damage = store.inspected()
+    index, damage = store.inspect_index()
     if damage:
         log(f"warning: {damage}; `wdrip backup verify -n {cluster}` writes it again")
     record = None

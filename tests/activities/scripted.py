@@ -9,9 +9,9 @@ from activities.support import clock
 from tests.world.addons import addon_item
 from tests.world.cloud import MemoryApi, MemoryCloud, MemoryMachines
 from wdrip import names
-from wdrip.clients.cluster_objects import FIELD_MANAGER, node_state
 from wdrip.clients.ecs import CommandResult, Instance, InstanceType, Zone
 from wdrip.clients.errors import OutOfStockError
+from wdrip.clients.kubernetes.objects import FIELD_MANAGER, node_state
 from wdrip.errors import PermanentError, TemporaryError
 from wdrip.models.api.resources import (
     MASTER_SETS_DEFINITION,
@@ -78,7 +78,7 @@ class ScriptedApi(MemoryApi):
     denied: list[Mapping[str, str]] = field(default_factory=list)
     """Joining machines may not make requests that have all attributes of one of these."""
 
-    def reach(self) -> None:
+    def check_health(self) -> None:
         self._answer()
 
     def system_lease(self, name: str) -> Json | None:
@@ -100,7 +100,7 @@ class ScriptedApi(MemoryApi):
         self._answer()
         return list(self.node_items.values())
 
-    def list_nodes_briefly(self) -> list[Json]:
+    def list_node_summaries(self) -> list[Json]:
         def brief(node: Json) -> Json:
             state, ready = node_state(node), {"conditions": [{"type": "Ready", "status": "True"}]}
             well = state.is_ready and not state.unschedulable
@@ -157,7 +157,7 @@ class ScriptedApi(MemoryApi):
     def service(self, namespace: str, name: str) -> Json | None:
         return {"spec": {"selector": {"app": name}}}
 
-    def try_to_create(self, path: str, manifest: Json) -> None:
+    def dry_run_create(self, path: str, manifest: Json) -> None:
         self.admit(path, manifest)
 
     def system_log(self, pod: str, container: str, *, previous: bool) -> str:
@@ -182,7 +182,7 @@ class ScriptedApi(MemoryApi):
     def served_node_pools(self) -> list[Json] | None:
         return self.node_pools() if NODE_POOLS_DEFINITION in self.crds else None
 
-    def definition(self, name: str) -> Json | None:
+    def crd(self, name: str) -> Json | None:
         """Each look takes the end of a definition a step further, as the API server's controller does."""
         found = self.crds.get(name)
         if found and "deletionTimestamp" in found["metadata"]:
@@ -203,8 +203,8 @@ class ScriptedApi(MemoryApi):
         if name != NODE_POOLS_DEFINITION or not self.pools:
             del self.crds[name]
 
-    def apply_definition(self, definition: dict[str, Any]) -> None:
-        super().apply_definition(definition)
+    def apply_crd(self, definition: dict[str, Any]) -> None:
+        super().apply_crd(definition)
         name = definition["metadata"]["name"]
         self.crds.setdefault(name, crd_item(name, f"new-{len(self.definitions)}"))
         self.changes.append(("define", name))

@@ -8,11 +8,12 @@ from activities.recovery.identity import RecoveryIdentity
 from activities.tasks import SecretsTask
 from tests.activities.recovery.recoveries import Recovery
 from wdrip import names
-from wdrip.clients.key_index import update_index
-from wdrip.clients.secrets_lock import rotation_lock
+from wdrip.clients.keys.index import update_index
+from wdrip.clients.keys.secrets_lock import rotation_lock
 from wdrip.errors import TemporaryError
 from wdrip.models.keys import KeyIndex
-from wdrip.security.sealing import MasterKey, load_key, sealed_with
+from wdrip.security.encryption import load_key, read_key_id
+from wdrip.security.key_file import MasterKey
 
 
 def calls(recovery):
@@ -31,7 +32,7 @@ def test_each_writes_only_after_the_rotation_has_left_the_cluster(recovery: Reco
     for activity, argument in calls(recovery):
         before = dict(recovery.objects)
         with (
-            rotation_lock(recovery.cloud.bucket(""), recovery.record.name, "user").held(),
+            rotation_lock(recovery.cloud.bucket(""), recovery.record.name, "user").hold(),
             pytest.raises(TemporaryError, match="wdrip key rotate"),
         ):
             recovery.run(activity, argument)
@@ -43,11 +44,11 @@ def test_each_writes_only_after_the_rotation_has_left_the_cluster(recovery: Reco
 def test_they_seal_with_the_active_key_wherever_it_is_in_the_file(recovery: Recovery):
     sealing, provider, new = calls(recovery)[:3], recovery.cloud.provider(""), MasterKey.generate()
     old = load_key(provider)
-    provider.encryption_key_file.write_text(old.adding(new).text(), encoding="ascii")
+    provider.encryption_key_file.write_text(old.with_key(new).text(), encoding="ascii")
     update_index(
         recovery.cloud.bucket(""), lambda _: KeyIndex.of([old.id]).with_pending(new.id).with_active(new.id)
     )
     for activity, argument in sealing:
         recovery.run(activity, argument)
         own = (content for key, content in recovery.objects.items() if key.startswith(names.SECRETS_PREFIX))
-        assert {sealed_with(content) for content in own} == {new.id}
+        assert {read_key_id(content) for content in own} == {new.id}

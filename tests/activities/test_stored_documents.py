@@ -62,7 +62,7 @@ class Stored:
             names.backup_secrets_key(made.name, date),
         ):
             self.bucket.put(key, b"content")
-        self.store.enter(made)
+        self.store.write_entry(made)
 
     def retain(self) -> Retained:
         done: Retained = self.run(Backups(self.clients).retain_backups, self.record.key)

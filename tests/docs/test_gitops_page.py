@@ -8,7 +8,7 @@ import yaml
 
 from tests.activities.scripted import merge
 from tests.wdrip.models.test_resources import accepts, schema_of
-from wdrip.clients.cluster_objects import master_set_state, node_pool_state
+from wdrip.clients.kubernetes.objects import master_set_state, node_pool_state
 from wdrip.models.api.resources import API_VERSION, master_set_definition, node_pool_definition
 from wdrip.package import NEWEST_VERSION
 from wdrip.planning.pools.scale import deletion_hold

@@ -83,7 +83,7 @@ def apply(cluster: Kept, *objects: dict) -> None:
 def install_guard(cluster: Kept, version: str) -> None:
     """A fail-closed webhook on all kinds but Nodes and leases, which exempts only its own namespace. Its pod
     prefers a worker and tolerates a master."""
-    ca = pki.new_authority("guard")
+    ca = pki.new_ca("guard")
     pair = pki.issue_server(ca, _HOST, (_HOST,), timedelta(days=2))
     here, labels = {"name": "guard", "namespace": "guard"}, {"app": "guard"}
     container = {

@@ -62,7 +62,7 @@ class ScriptedRuntime(InMemoryRuntime):
         super().__init__()
         self.failing: dict[str, tuple[int, str]] = {}
         self.endless: set[str] = set()
-        self._certificate = pki.new_authority("machine").certificate
+        self._certificate = pki.new_ca("machine").certificate
 
     async def start_command(self, machine_id: str, command: Command) -> None:
         """Begin the command, and mostly end it."""

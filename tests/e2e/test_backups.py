@@ -16,7 +16,7 @@ from wdrip import names
 from wdrip.clients.backup_store import BackupStore
 from wdrip.clients.oss import Bucket
 from wdrip.security.bundle import SecretsBundle
-from wdrip.security.sealing import load_key, unseal
+from wdrip.security.encryption import decrypt_object, load_key
 
 pytestmark = [pytest.mark.machines, pytest.mark.timeout(600)]
 
@@ -144,7 +144,7 @@ def test_what_lies_in_the_bucket_tells_nothing(cluster: Cluster, taken: str) -> 
     provider, where = cluster.stack.provider, names.secrets_key(NAME)
     sealed = cluster.bucket.get(where)
     assert sealed is not None
-    key = SecretsBundle.from_bytes(unseal(sealed, load_key(provider), where)).backup_key
+    key = SecretsBundle.from_bytes(decrypt_object(sealed, load_key(provider), where)).backup_key
     assert key not in cluster.stack.history(names.backup_workflow_id(NAME))
     logs = [path for path in cluster.stack.state.rglob("*.log") if path.is_file()]
     assert logs

@@ -34,7 +34,7 @@ from wdrip.clients.oss import Bucket
 from wdrip.models.config.provider import Provider, WdripConfig
 from wdrip.models.package import PackageIndex
 from wdrip.planning.rollout.plan import Arrival
-from wdrip.security.sealing import make_key
+from wdrip.security.encryption import generate_key_file
 from worker import look_at_versions, running_workers
 
 _T = TypeVar("_T")
@@ -171,7 +171,7 @@ def person_at(address: str, cloud: RunningCloud, home: Path, monkeypatch: pytest
     config = home / "config"
     # Every test of a cloud uses the same bucket, and a bucket has one key.
     shared, key_file = cloud.context.state_dir / "encryption.key", home / "encryption.key"
-    make_key(shared)
+    generate_key_file(shared)
     shutil.copy(shared, key_file)
     write_access(config, "local", cloud.context.state_dir, address, key_file)
     for variable in ("WDRIP_CONTEXT", "TEMPORAL_ADDRESS", "TEMPORAL_NAMESPACE"):

@@ -53,7 +53,7 @@ def stored(person: Person, cluster: str, *entries: BackupEntry) -> None:
     """Entries with objects of the right length."""
     for each in entries:
         person.bucket.put(each.path, bytes(each.size))
-        BackupStore(person.bucket, cluster).enter(each)
+        BackupStore(person.bucket, cluster).write_entry(each)
 
 
 def rows(capsys: Output) -> tuple[list[list[str]], str]:
@@ -229,7 +229,7 @@ def test_the_list_names_what_is_wrong_with_the_bucket(
 
 def test_a_backups_page_has_the_log_of_its_drill(person: Person, cluster: str, capsys: Output) -> None:
     stored(person, cluster, *(entry(date, Quality.SOUND, name=cluster) for date in (NEWEST, OLDER)))
-    BackupStore(person.bucket, cluster).keep_drill_log(OLDER, "fetching 18 bytes\nrestored\n")
+    BackupStore(person.bucket, cluster).store_drill_log(OLDER, "fetching 18 bytes\nrestored\n")
 
     assert get.main(["backups", cluster, "--backup", OLDER, "-o", "json"]) == 0
 
@@ -321,7 +321,7 @@ def test_a_backup_that_was_lost_is_downloaded_from_its_second_copy(
     copy = SecondCopy(bucket=second.name, region="", due_since=now, copied_at=now)
     facts = {"size": len(content), "sha256": hashlib.sha256(content).hexdigest()}
     copied = entry(NEWEST, name=cluster).model_copy(update={**facts, "second_copy": copy})
-    BackupStore(person.bucket, cluster).enter(copied)
+    BackupStore(person.bucket, cluster).write_entry(copied)
     second.put(copied.path, content)
     target = person.home / "snapshot.db"
 
@@ -335,7 +335,7 @@ def test_a_backup_is_downloaded_whole_or_not_at_all(cluster: str, person: Person
     content = b"a snapshot"
     digest = hashlib.sha256(content).hexdigest()
     good = entry(NEWEST, name=cluster).model_copy(update={"size": len(content), "sha256": digest})
-    BackupStore(person.bucket, cluster).enter(good)
+    BackupStore(person.bucket, cluster).write_entry(good)
     person.bucket.put(good.path, content)
     target = person.home / "snapshot.db"
     assert backup.main(["download", cluster, "-w", str(target)]) == 0

@@ -15,7 +15,7 @@ from tests.world.world import Fault
 from wdrip import names
 from wdrip.errors import PermanentError
 from wdrip.models.config.manifests import unpacked
-from wdrip.security.sealing import load_key, unseal
+from wdrip.security.encryption import decrypt_object, load_key
 
 Output = pytest.CaptureFixture[str]
 
@@ -89,7 +89,9 @@ def test_manifests_reach_the_worker_sealed(person: Person, name: str) -> None:
     assert sealed is not None
     assert b"very-secret" not in sealed
     key = load_key(person.provider)
-    assert [each.in_words for each in unpacked(unseal(sealed, key, reference))] == ["ccm.yaml: Secret ccm"]
+    assert [each.in_words for each in unpacked(decrypt_object(sealed, key, reference))] == [
+        "ccm.yaml: Secret ccm"
+    ]
 
 
 def test_manifests_that_were_not_applied_are_named_at_the_end(

@@ -10,7 +10,7 @@ from tests.activities.recovery.recoveries import NEWEST, SNAPSHOT, secrets_of
 from tests.wdrip.backup_entries import entry
 from wdrip import names
 from wdrip.clients.backup_store import BackupStore
-from wdrip.security.sealing import load_key, seal
+from wdrip.security.encryption import encrypt_object, load_key
 
 FLAG = "--write-encryption-config"
 
@@ -20,10 +20,10 @@ def back_up(person, name):
     def store(*, encrypted=True, content=SNAPSHOT):
         facts = {"size": len(SNAPSHOT), "sha256": hashlib.sha256(SNAPSHOT).hexdigest()}
         made = entry(NEWEST, name=name).model_copy(update=facts)
-        BackupStore(person.bucket, name).enter(made)
+        BackupStore(person.bucket, name).write_entry(made)
         person.bucket.put(made.path, content)
         bundle = secrets_of("c1").for_encryption(encrypted)
-        sealed = seal(bundle.to_bytes(), load_key(person.provider), names.secrets_key(name))
+        sealed = encrypt_object(bundle.to_bytes(), load_key(person.provider), names.secrets_key(name))
         person.bucket.put(names.backup_secrets_key(name, NEWEST), sealed)
         return bundle
 

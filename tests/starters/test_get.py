@@ -27,7 +27,7 @@ from wdrip.models.reconcile.members import EtcdMember
 from wdrip.models.reconcile.memory import CertificateEnd, Memory
 from wdrip.models.reconcile.stored_memory import KeptMemory
 from wdrip.security.bundle import SecretsBundle
-from wdrip.security.sealing import load_key, seal
+from wdrip.security.encryption import encrypt_object, load_key
 
 Output = pytest.CaptureFixture[str]
 
@@ -56,7 +56,9 @@ def cluster(person: Person, name: str) -> str:
     record = _record(name, Endpoints(public="127.47.0.9", private="192.168.0.75"))
     person.bucket.put(names.cluster_key(name), record.model_dump_json(by_alias=True).encode())
     key = names.secrets_key(name)
-    person.bucket.put(key, seal(SecretsBundle.new(TOKEN).to_bytes(), load_key(person.provider), key))
+    person.bucket.put(
+        key, encrypt_object(SecretsBundle.new(TOKEN).to_bytes(), load_key(person.provider), key)
+    )
     return name
 
 

@@ -16,7 +16,7 @@ from starters.view.tables import table
 from tests.starters.conftest import Person
 from tests.starters.test_status import record
 from wdrip import names
-from wdrip.models.base.log_reference import log_id, with_log
+from wdrip.models.base.log_reference import append_log_reference, log_id
 
 NOON = datetime(2026, 1, 2, 12, tzinfo=UTC)
 
@@ -45,7 +45,7 @@ def test_logs_of_an_undone_create_are_printed_without_temporal(offline, name, ca
     store(offline, name, "init-control-plane", b"second\n", NOON + timedelta(minutes=1))
     store(offline, name, "diagnostics", b"third", NOON + timedelta(minutes=2))
     store(offline, f"{name}-b", "diagnostics", b"another cluster's", NOON + timedelta(minutes=3))
-    in_message = re.search("`wdrip logs (.*)`", with_log("it failed", first))[1].split()
+    in_message = re.search("`wdrip logs (.*)`", append_log_reference("it failed", first))[1].split()
 
     for arguments, printed in (
         ([name], "third\n"),

@@ -10,7 +10,7 @@ from starters.client.session import load_config
 from tests.starters.test_recover import NEWEST, OLDER, _error, answer, cluster
 from tests.wdrip.backup_entries import entry
 from tests.world import recovering
-from wdrip.clients.temporal import connect
+from wdrip.clients.temporal.connection import connect
 from wdrip.errors import InvalidInput
 from wdrip.models.backup.index import Quality
 from wdrip.models.backup.shared_resources import ObjectSample, SharedResources

@@ -16,7 +16,7 @@ from tests.localcloud.running import RunningCloud
 from tests.starters.conftest import Backend, Person, person_at
 from tests.world.world import Fault
 from wdrip import names
-from wdrip.clients import worker_deployment
+from wdrip.clients.temporal import worker_deployment
 from worker import WORKFLOWS
 
 Output = pytest.CaptureFixture[str]
@@ -246,7 +246,7 @@ def _without(describe: Callable[..., object], build: str) -> Callable[..., objec
     async def described(client: object) -> object:
         found = await describe(client)  # type: ignore[misc]
         workers = tuple(each for each in found.workers if each.build_id != build)
-        return type(found)(workers, found.takes)
+        return type(found)(workers, found.accepting_builds)
 
     return described
 

@@ -7,7 +7,7 @@ import pytest
 from starters import create, rollout
 from tests.starters.test_rollout import NEW, OLD, _without, kept_by, operator, running, until, versions
 from wdrip import names
-from wdrip.clients import worker_deployment
+from wdrip.clients.temporal import worker_deployment
 
 __all__ = ["operator", "running"]
 

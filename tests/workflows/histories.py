@@ -15,7 +15,7 @@ from tests.world.stage import Stage
 from tests.world.world import Fault
 from wdrip.models.backup.index import Quality
 from wdrip.models.cluster.record import Phase
-from wdrip.process_exit import leave
+from wdrip.process_exit import exit_process
 
 FOLDER = Path(__file__).parent / "histories"
 
@@ -114,4 +114,4 @@ async def main() -> None:
 
 if __name__ == "__main__":
     asyncio.run(main())
-    leave(0)
+    exit_process(0)

@@ -13,7 +13,7 @@ from activities.tasks import SizesTask, StepResult, StepTask
 from tests.wdrip.models.test_text import record
 from tests.world.stage import Stage
 from tests.world.world import Fault
-from wdrip.models.base.text import LONGEST
+from wdrip.models.base.text import MAX_TEXT_LENGTH
 from wdrip.models.cluster.operation import MOST_OPERATIONS, Operation, Operations
 from wdrip.models.cluster.record import ClusterRecord, MachineRecord, Phase, Progress, Step
 from wdrip.models.config.component_arguments import Component
@@ -204,9 +204,9 @@ async def test_a_pool_whose_joins_fail_leaves_short_words_and_a_cluster_that_can
     failed = next(each for each in await stage.operations() if each.what == "GrowPools")
     assert failed.outcome is Outcome.FAILED
     assert "characters, cut" in failed.detail
-    assert len(failed.detail) <= LONGEST
+    assert len(failed.detail) <= MAX_TEXT_LENGTH
     progress = await stage.progress()
-    assert max(len(each.detail) for each in progress.steps) <= LONGEST
+    assert max(len(each.detail) for each in progress.steps) <= MAX_TEXT_LENGTH
     events = (await stage.handle.fetch_history()).events
     assert max(len(str(MessageToDict(each))) for each in events) < 32_000
     await stage.delete()

@@ -21,7 +21,11 @@ from tests.world.stage import ENOUGH_SECONDS, Stage
 from tests.world.workers import copy_code, serving, worker_process
 from tests.world.world import Fault
 from wdrip import names
-from wdrip.clients.worker_deployment import describe_deployment, set_current_version, set_ramping_version
+from wdrip.clients.temporal.worker_deployment import (
+    describe_deployment,
+    set_current_version,
+    set_ramping_version,
+)
 from wdrip.models.backup.index import Quality
 from wdrip.models.cluster.record import Phase
 from wdrip.models.reconcile.memory import Outcome
@@ -101,7 +105,7 @@ class Versions:
     async def _spread(self) -> None:
         """Wait until every task queue knows of the change."""
         async with asyncio.timeout(ENOUGH_SECONDS):
-            while not (await describe_deployment(self.client)).spread:
+            while not (await describe_deployment(self.client)).propagated:
                 await asyncio.sleep(0.05)
 
     async def go_over(self) -> None:

@@ -13,10 +13,10 @@ from pydantic import SecretStr
 
 from activities.support.clients import Clients
 from tests.world.addons import addon_item, addon_pod_item
-from wdrip.clients.cluster_stream import ClusterStream, StreamError, Trouble
 from wdrip.clients.ecs import CommandResult, EcsClient, Image, Instance, InstanceType, Zone
 from wdrip.clients.errors import AlreadyExistsError, ImmutableError, NotFoundError, NothingToChangeError
-from wdrip.clients.kubernetes import ClusterApi
+from wdrip.clients.kubernetes.api import ClusterApi
+from wdrip.clients.kubernetes.stream import ClusterStream, StreamError, StreamProblem
 from wdrip.clients.oss import Bucket, BucketSettings, ObjectContent, ObjectInfo
 from wdrip.clients.ros import RosClient, Stack, StackResource
 from wdrip.errors import PermanentError
@@ -27,7 +27,7 @@ from wdrip.models.observation.cluster import NodeState
 from wdrip.models.reconcile.members import Health
 from wdrip.security import pki
 from wdrip.security.bundle import SecretsBundle
-from wdrip.security.sealing import make_key
+from wdrip.security.encryption import generate_key_file
 
 REGION = "cn-hangzhou"
 ZONE = "cn-hangzhou-k"
@@ -192,7 +192,7 @@ class MemoryMachines:
     machines: dict[str, Instance] = field(default_factory=dict)
     tokens: dict[str, str] = field(default_factory=dict)
     images: dict[str, Image] = field(default_factory=dict)
-    certificate: str = field(default_factory=lambda: pki.new_authority("i-1").certificate)
+    certificate: str = field(default_factory=lambda: pki.new_ca("i-1").certificate)
     """What the machine shows as its own."""
     zone: Zone = field(
         default_factory=lambda: Zone(ZONE, frozenset({"ecs.c6.xlarge"}), frozenset({"cloud_essd"}))
@@ -276,9 +276,9 @@ class MemoryApi:
     managers: set[str] = field(default_factory=set)
     """The field managers under which objects were applied."""
     server: str = ""
-    network_is_ours: bool = True
+    manages_pod_network: bool = True
 
-    def reach(self) -> None:
+    def check_health(self) -> None:
         return
 
     def node(self, name: str) -> NodeState | None:
@@ -297,7 +297,7 @@ class MemoryApi:
     def list_system_pods(self) -> list[dict[str, Any]]:
         return [addon_pod_item("kube-proxy-1", "kube-proxy", "n1")]
 
-    def apply_definition(self, definition: dict[str, Any]) -> None:
+    def apply_crd(self, definition: dict[str, Any]) -> None:
         self.definitions.append(definition["metadata"]["name"])
 
     def is_established(self, definition: str) -> bool:
@@ -337,7 +337,7 @@ class MemoryCloud:
     )
 
     def __post_init__(self) -> None:
-        make_key(self.folder / "encryption.key")
+        generate_key_file(self.folder / "encryption.key")
         self.copies = MemoryBucket("wdrip-copies")
         self.oss, self.machines, self.api = MemoryBucket(), MemoryMachines(), MemoryApi()
         self.stacks = MemoryStacks(self.outputs)
@@ -380,5 +380,5 @@ class MemoryCloud:
     @asynccontextmanager
     async def stream(self, server: str, bundle: SecretsBundle) -> AsyncIterator[ClusterStream]:
         """Nothing in memory sends events: as if the API server were away."""
-        raise StreamError(Trouble.UNREACHABLE, "the cloud in memory has no streams")
+        raise StreamError(StreamProblem.UNREACHABLE, "the cloud in memory has no streams")
         yield

@@ -6,7 +6,7 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from wdrip import names
-from wdrip.clients.errors import ThrottledError, translated
+from wdrip.clients.errors import ThrottledError, translate_errors
 from wdrip.clients.throttling import throttling
 from wdrip.models.config.provider import Provider
 
@@ -38,7 +38,7 @@ def sdk_config(provider: Provider, endpoint: str | None) -> Any:
     )
 
 
-def time_of(text: str | None) -> datetime | None:
+def parse_time(text: str | None) -> datetime | None:
     """A time as ECS (`2021-10-02T15:31Z`) or ROS (`2021-10-02T15:31:42`, UTC without a suffix) writes it."""
     return datetime.fromisoformat(text.rstrip("Z")).replace(tzinfo=UTC) if text else None
 
@@ -63,7 +63,7 @@ class CloudCalls:
             self._measure("postponed")
             raise
         try:
-            with translated(doing):
+            with translate_errors(doing):
                 return operation(request).body
         except ThrottledError as error:
             self._measure("refused")

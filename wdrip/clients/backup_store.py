@@ -43,9 +43,9 @@ class BackupStore:
 
     def index(self) -> BackupIndex:
         """The backups, newest first; from their own entries when the index is missing or damaged."""
-        return self.inspected()[0]
+        return self.inspect_index()[0]
 
-    def inspected(self) -> tuple[BackupIndex, str]:
+    def inspect_index(self) -> tuple[BackupIndex, str]:
         """`index`, and what is wrong with the one in the bucket; empty when nothing is."""
         written, problem = self._written()
         if written is None or problem:
@@ -54,11 +54,11 @@ class BackupStore:
         # This version may understand what the one that wrote it did not.
         return self._reread(written, written.entries, written.not_understood), ""
 
-    def collected(self) -> BackupIndex:
+    def scan_entries(self) -> BackupIndex:
         """The backups by their own entries, whatever the index says."""
         return self._reread(self._written()[0], (), self._entry_dates())
 
-    def unread(self) -> tuple[str, ...]:
+    def unreadable_dates(self) -> tuple[str, ...]:
         """Dates, newest first, whose own entry this version cannot read, whatever the index says."""
         return tuple(date for date in reversed(self._entry_dates()) if not self._is_read(date))
 
@@ -84,23 +84,23 @@ class BackupStore:
                 raise
             return known
 
-    def enter(self, entry: BackupEntry) -> None:
+    def write_entry(self, entry: BackupEntry) -> None:
         """Write a backup's own entry, then the index, if there is one. Its objects must be there."""
         key = names.backup_entry_key(self._cluster, entry.date)
         self._bucket.put(key, entry.model_dump_json(indent=2).encode())
         if self.indexed:
             self.rewrite_index()
 
-    def judge(self, date: str, verdict: Verdict) -> BackupEntry | None:
+    def record_verification(self, date: str, verdict: Verdict) -> BackupEntry | None:
         """Write a verdict into a backup's entry and the index; None when the backup is gone."""
         entry = self.entry(date)
         if entry is None:
             return None
         judged = entry.with_verdict(verdict)
-        self.enter(judged)
+        self.write_entry(judged)
         return judged
 
-    def keep_drill_log(self, date: str, log: str) -> None:
+    def store_drill_log(self, date: str, log: str) -> None:
         """Keep the log of the backup's latest drill beside it."""
         self._bucket.put(names.backup_drill_log_key(self._cluster, date), log.encode())
 
@@ -109,7 +109,7 @@ class BackupStore:
         self._bucket.put(names.backup_hold_key(self._cluster, date, user), b"")
 
     @contextmanager
-    def held(self, date: str, user: str = "") -> Iterator[None]:
+    def use(self, date: str, user: str = "") -> Iterator[None]:
         """While in use, the backup is protected from retention."""
         self.hold(date, user)
         try:
@@ -184,11 +184,11 @@ class BackupStore:
                 return self._claim_at(date) or found
         return found
 
-    def note(self, date: str, claim: BackupClaim) -> None:
+    def update_claim(self, date: str, claim: BackupClaim) -> None:
         """Record how far the backup of that date has got."""
         self._bucket.put(names.backup_claim_key(self._cluster, date), _text(claim))
 
-    def in_use(self, now: datetime) -> tuple[dict[str, int], set[str]]:
+    def sizes_and_busy_dates(self, now: datetime) -> tuple[dict[str, int], set[str]]:
         """Every object as `sizes` gives them, and the dates that were then being backed up (claimed recently,
         without an entry) or recently held.
 
@@ -206,9 +206,9 @@ class BackupStore:
         recent = ((each, self._date(each.key)) for each in listed if now - each.modified < IN_FLIGHT)
         return sizes, {date for note, date in recent if is_used(note, date)}
 
-    def finishing(self, now: datetime) -> list[str]:
+    def finishing_dates(self, now: datetime) -> list[str]:
         """Dates of the backups that may be copying the cluster's secrets: sent, and not entered yet."""
-        sizes, dates = self.in_use(now)
+        sizes, dates = self.sizes_and_busy_dates(now)
         open_dates = (
             date for date in sorted(dates) if names.backup_entry_key(self._cluster, date) not in sizes
         )

@@ -9,7 +9,7 @@ from datetime import datetime
 from functools import cached_property
 from typing import Any
 
-from wdrip.clients.alibaba import CloudCalls, sdk_config, time_of
+from wdrip.clients.alibaba import CloudCalls, parse_time, sdk_config
 from wdrip.clients.errors import NotFoundError, TokenUsedUpError
 from wdrip.errors import PermanentError
 from wdrip.models.config.provider import Provider
@@ -127,7 +127,7 @@ class CommandResult:
         return self.status not in _UNFINISHED
 
     @property
-    def taken_up(self) -> bool:
+    def started(self) -> bool:
         """Whether the machine has started it: a sign of life, with any result."""
         return self.status not in _UNDELIVERED and self.error_code not in _UNDELIVERED_CODES
 
@@ -448,7 +448,7 @@ def _instance(entry: Any) -> Instance:
         image_id=entry.image_id or "",
         vpc_id=getattr(vpc, "vpc_id", None) or "",
         tags={tag.tag_key: tag.tag_value or "" for tag in _inner(entry.tags, "tag")},
-        created=time_of(entry.creation_time),
+        created=parse_time(entry.creation_time),
         protected=bool(entry.deletion_protection),
     )
 

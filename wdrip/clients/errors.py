@@ -188,7 +188,7 @@ def _refused(refusal: Refusal, status: int, doing: str) -> WdripError:
     return ForbiddenError(text) if status == 403 else PermanentError(text)
 
 
-def refusal_of(error: BaseException) -> Refusal | None:
+def extract_refusal(error: BaseException) -> Refusal | None:
     """The refusal that an error of `ClusterApi` reports; None for an outage or any other failure."""
     return find_refusal(str(error))
 
@@ -235,7 +235,7 @@ def _wrong_access(code: str, message: str) -> InvalidInput | None:
 
 
 @contextmanager
-def translated(doing: str) -> Iterator[None]:
+def translate_errors(doing: str) -> Iterator[None]:
     """SDK and network exceptions inside become wdrip's errors; `doing` completes "cannot …"."""
     try:
         yield

@@ -5,7 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
 from wdrip import names
-from wdrip.clients.key_index import read_index
+from wdrip.clients.keys.index import read_index
 from wdrip.clients.oss import Bucket
 from wdrip.errors import WdripError
 from wdrip.models.api.stored_objects import KeptObjects
@@ -18,7 +18,7 @@ from wdrip.planning.rollout.features import StoredCluster
 _AT_ONCE = 10
 
 
-def stored_clusters(
+def read_stored_clusters(
     load_config: Callable[[], WdripConfig], clusters: Collection[str]
 ) -> dict[str, list[StoredCluster | str]]:
     """By name, what the buckets of all providers have of each cluster, or why that is unknown.
@@ -48,7 +48,7 @@ def stored_clusters(
 
 
 def _read(bucket: Bucket, keys: KeyIndex | None, name: str) -> StoredCluster | str:
-    record_key, objects_key = names.cluster_key(name), names.kept_objects_key(name)
+    record_key, objects_key = names.cluster_key(name), names.stored_objects_key(name)
     try:
         entry, copy = bucket.get(record_key), bucket.get(objects_key)
         if entry is None:

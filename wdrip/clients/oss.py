@@ -17,7 +17,7 @@ from wdrip.clients.errors import (
     ForbiddenError,
     ImmutableError,
     NotFoundError,
-    translated,
+    translate_errors,
 )
 from wdrip.errors import InvalidInput, PermanentError
 from wdrip.models.config.provider import Provider
@@ -90,13 +90,13 @@ class Bucket:
 
     def settings(self) -> BucketSettings:
         """The bucket's ACL and versioning. Raises NotFoundError when there is no such bucket."""
-        with translated(f"read the settings of bucket {self.name}"):
+        with translate_errors(f"read the settings of bucket {self.name}"):
             info = self._oss.get_bucket_info()
         return BucketSettings(info.acl.grant, info.versioning_status or "")
 
     def put(self, key: str, content: bytes) -> str:
         """Write an object, replacing an existing one; returns its ETag."""
-        with translated(f"write {self._name(key)}"):
+        with translate_errors(f"write {self._name(key)}"):
             etag: str = self._oss.put_object(key, content, headers=_encrypted()).etag
             return etag
 
@@ -112,7 +112,7 @@ class Bucket:
         if settings.versioning and self.head(key) is not None:
             return False
         try:
-            with translated(f"write {self._name(key)}"):
+            with translate_errors(f"write {self._name(key)}"):
                 headers = {**_encrypted(), "x-oss-forbid-overwrite": "true"}
                 version = self._oss.put_object(key, content, headers=headers).versionid
         except (AlreadyExistsError, ImmutableError):
@@ -122,7 +122,7 @@ class Bucket:
     def get(self, key: str) -> bytes | None:
         """An object's content; None when there is no such object or no such bucket."""
         try:
-            with translated(f"read {self._name(key)}"):
+            with translate_errors(f"read {self._name(key)}"):
                 content: bytes = self._oss.get_object(key).read()
                 return content
         except NotFoundError:
@@ -132,7 +132,7 @@ class Bucket:
         """What `create` wrote, even if a later writer did not live to remove its own version; None when there
         is no such object."""
         try:
-            with translated(f"read {self._name(key)}"):
+            with translate_errors(f"read {self._name(key)}"):
                 found = self._oss.get_object(key)
                 content: bytes = found.read()
                 first = self._first_version(key) if found.versionid else ""
@@ -147,7 +147,7 @@ class Bucket:
         from oss2.exceptions import NotModified
 
         try:
-            with translated(f"read {self._name(key)}"):
+            with translate_errors(f"read {self._name(key)}"):
                 try:
                     found = self._oss.get_object(
                         key, headers={"If-None-Match": f'"{known}"'} if known else {}
@@ -161,7 +161,7 @@ class Bucket:
     def head(self, key: str) -> ObjectInfo | None:
         """An object's size, time and sha256; None when there is no such object."""
         try:
-            with translated(f"read {self._name(key)}"):
+            with translate_errors(f"read {self._name(key)}"):
                 head = self._oss.head_object(key)
         except NotFoundError:
             return None
@@ -171,7 +171,7 @@ class Bucket:
     def delete(self, key: str) -> None:
         """Delete an object; a missing one counts as deleted."""
         try:
-            with translated(f"delete {self._name(key)}"):
+            with translate_errors(f"delete {self._name(key)}"):
                 self._oss.delete_object(key)
         except NotFoundError:
             return
@@ -181,7 +181,7 @@ class Bucket:
         token = ""
         while True:
             try:
-                with translated(f"list {self._name(prefix)}"):
+                with translate_errors(f"list {self._name(prefix)}"):
                     page = self._oss.list_objects_v2(prefix=prefix, continuation_token=token, max_keys=1000)
             except NotFoundError:
                 return
@@ -198,7 +198,7 @@ class Bucket:
         """
         digest = _file_sha256(path)
         headers = {**_encrypted(), _SHA256: digest}
-        with translated(f"upload {path} to {self._name(key)}"):
+        with translate_errors(f"upload {path} to {self._name(key)}"):
             if path.stat().st_size <= PART_BYTES:
                 self._oss.put_object_from_file(key, str(path), headers=headers)
             else:
@@ -210,7 +210,7 @@ class Bucket:
 
     def download(self, key: str, path: Path) -> None:
         """Write the object to a file. Raises NotFoundError when there is none."""
-        with translated(f"download {self._name(key)}"):
+        with translate_errors(f"download {self._name(key)}"):
             self._oss.get_object_to_file(key, str(path))
 
     def presigned_get(self, key: str, seconds: int, *, internal: bool = True) -> str:
@@ -219,7 +219,7 @@ class Bucket:
 
     def begin_parts(self, key: str) -> str:
         """Start a multipart upload; returns its id. Its parts are billed until it is completed or aborted."""
-        with translated(f"start an upload to {self._name(key)}"):
+        with translate_errors(f"start an upload to {self._name(key)}"):
             upload_id: str = self._oss.init_multipart_upload(key, headers=_encrypted()).upload_id
             return upload_id
 
@@ -236,13 +236,13 @@ class Bucket:
         from oss2.models import PartInfo
 
         parts = [PartInfo(number, etag.upper()) for number, etag in sorted(etags.items())]
-        with translated(f"complete the upload to {self._name(key)}"):
+        with translate_errors(f"complete the upload to {self._name(key)}"):
             self._oss.complete_multipart_upload(key, upload_id, parts)
 
     def abort_parts(self, key: str, upload_id: str) -> None:
         """Discard the parts of an upload; a missing one counts as discarded."""
         try:
-            with translated(f"abort the upload to {self._name(key)}"):
+            with translate_errors(f"abort the upload to {self._name(key)}"):
                 self._oss.abort_multipart_upload(key, upload_id)
         except NotFoundError:
             return
@@ -257,13 +257,13 @@ class Bucket:
         internal: bool = True,
     ) -> str:
         bucket = self._client(self._provider.oss_internal_endpoint) if internal else self._oss
-        with translated(f"sign a URL of {self._name(key)}"):
+        with translate_errors(f"sign a URL of {self._name(key)}"):
             url: str = bucket.sign_url(method, key, seconds, params=dict(parameters), slash_safe=True)
             return url
 
     def _kept_if_first(self, key: str, version: str) -> bool:
         """Whether it is the object's first version; otherwise it is removed."""
-        with translated(f"compare the versions of {self._name(key)}"):
+        with translate_errors(f"compare the versions of {self._name(key)}"):
             if self._first_version(key) == version:
                 return True
             self._oss.delete_object(key, params={"versionId": version})
@@ -292,7 +292,7 @@ class Bucket:
 
     def _create_bucket(self, doing: str) -> bool:
         try:
-            with translated(doing):
+            with translate_errors(doing):
                 self._oss.create_bucket("private")
         except AlreadyExistsError as error:
             raise self._foreign() from error

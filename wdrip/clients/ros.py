@@ -7,7 +7,7 @@ from datetime import datetime
 from functools import cached_property
 from typing import Any
 
-from wdrip.clients.alibaba import CloudCalls, sdk_config, time_of
+from wdrip.clients.alibaba import CloudCalls, parse_time, sdk_config
 from wdrip.clients.errors import NotFoundError
 from wdrip.models.config.provider import Provider
 
@@ -167,8 +167,8 @@ class RosClient:
                 type=entry.resource_type,
                 status=entry.status,
                 reason=entry.status_reason or "",
-                created=time_of(entry.create_time),
-                updated=time_of(entry.update_time),
+                created=parse_time(entry.create_time),
+                updated=parse_time(entry.update_time),
             )
             for entry in body.resources or []
         ]
@@ -232,5 +232,5 @@ def _event(entry: Any) -> StackEvent:
         type=entry.resource_type,
         status=entry.status,
         reason=entry.status_reason or "",
-        time=time_of(entry.create_time),
+        time=parse_time(entry.create_time),
     )

@@ -34,7 +34,7 @@ def require_second_bucket(provider: Provider, policy: BackupPolicy) -> None:
         raise InvalidInput("backup.copyTo.bucket", error.problem, error.remedy) from error
 
 
-def readable_bucket(entry: BackupEntry, first: Bucket, second: Callable[[SecondCopy], Bucket]) -> Bucket:
+def select_source_bucket(entry: BackupEntry, first: Bucket, second: Callable[[SecondCopy], Bucket]) -> Bucket:
     """The bucket to read the backup from: `first`, unless its object is missing or truncated there and whole
     in the second copy."""
     copy = entry.second_copy

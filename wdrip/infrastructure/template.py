@@ -64,7 +64,7 @@ def stack_parameters(cluster: str, master_ids: Iterable[str] = ()) -> dict[str, 
     return {"ClusterName": cluster, "MasterInstanceIds": ",".join(sorted(master_ids))}
 
 
-def outputs_of(stack_id: str, outputs: Mapping[str, Any]) -> InfrastructureOutputs:
+def parse_stack_outputs(stack_id: str, outputs: Mapping[str, Any]) -> InfrastructureOutputs:
     """The finished stack's outputs (`OutputKey` to `OutputValue`) as a model. Raises KeyError when one is
     missing."""
     return InfrastructureOutputs(

@@ -38,7 +38,7 @@ class Queue:
 
     workers: tuple[LiveWorker, ...]
     """Those that polled in the last minutes; one may have stopped since."""
-    takes: frozenset[str]
+    accepting_builds: frozenset[str]
     """Build ids that get new workflows; the empty one: unversioned workers."""
 
 
@@ -66,7 +66,7 @@ class Deployment:
     """Build id; empty: none."""
     percentage: float = 0.0
     """Share of the ramping version, 0 to 100."""
-    spread: bool = True
+    propagated: bool = True
     """Whether every task queue has the latest change: before that, a workflow does not see it."""
     token: bytes = field(default=b"", repr=False)
     """Makes a change fail if someone else has changed the deployment since."""

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Sequence
 from datetime import timedelta
 
 from wdrip.models.api.node_pool import Condition
-from wdrip.models.base.text import some
+from wdrip.models.base.text import abbreviate_list
 from wdrip.models.observation.addon import ADMISSION_BLOCKS, AddonHealth
 from wdrip.models.observation.cluster import ClusterObservation
 from wdrip.models.observation.refusal import find_refusal
@@ -87,7 +87,7 @@ def obstacle_conditions(obstacles: Iterable[Obstacle]) -> list[Condition]:
 def _terminating(nodes: Sequence[str], finalizers: Sequence[str]) -> Obstacle:
     patch = '{"metadata":{"finalizers":null}}'
     message = (
-        f"finalizer {some(finalizers)} holds the deleted Node {some(nodes, 1)}; check its controller, or run "
+        f"finalizer {abbreviate_list(finalizers)} holds the deleted Node {abbreviate_list(nodes, 1)}; check its controller, or run "
         f"`kubectl patch node {nodes[0]} --type merge -p '{patch}'`"
     )
     return Obstacle(reason=NODE_TERMINATING, message=message)

@@ -7,7 +7,7 @@ from datetime import datetime, timedelta
 from urllib.parse import urlsplit
 
 from wdrip import names
-from wdrip.models.base.text import some
+from wdrip.models.base.text import abbreviate_list
 from wdrip.models.observation.cluster import ClusterObservation, MachineState, NodeState
 from wdrip.models.reconcile.decision import Act, Target
 from wdrip.models.reconcile.members import EtcdMember, Health
@@ -163,7 +163,7 @@ def is_alive(node: NodeState, at: datetime) -> bool:
 
 def some_of(machines: Sequence[MachineState]) -> str:
     """The first few instance ids, for a sentence."""
-    return some([each.instance_id for each in machines])
+    return abbreviate_list([each.instance_id for each in machines])
 
 
 def in_words(masters: Sequence[Master]) -> str:

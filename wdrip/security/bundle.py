@@ -48,9 +48,9 @@ class SecretsBundle:
     def new(cls, kubeadm_token: str) -> Self:
         """New authorities and keys."""
         return cls(
-            cluster_ca=pki.new_authority("kubernetes"),
-            front_proxy_ca=pki.new_authority("front-proxy-ca"),
-            etcd_ca=pki.new_authority("etcd-ca"),
+            cluster_ca=pki.new_ca("kubernetes"),
+            front_proxy_ca=pki.new_ca("front-proxy-ca"),
+            etcd_ca=pki.new_ca("etcd-ca"),
             service_account_key=pki.private_pem(pki.new_private_key()),
             kubeadm_token=kubeadm_token,
         )

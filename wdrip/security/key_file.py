@@ -64,7 +64,7 @@ class MasterKey:
         keys = dict(zip(self.ids, (self.key, *self.others), strict=True))
         return type(self)(keys.pop(fingerprint), tuple(keys.values()))
 
-    def adding(self, other: Self) -> Self:
+    def with_key(self, other: Self) -> Self:
         """These keys, followed by another one."""
         return type(self)(self.key, (*self.others, other.key))
 
@@ -79,7 +79,7 @@ def read_keys(path: Path, field: str = FIELD) -> MasterKey:
         with path.open("rb") as file:
             return parse_keys(file.read(MAX_FILE_BYTES + 1), str(path), field)
     except FileNotFoundError:
-        raise missing_file(path, field=field) from None
+        raise missing_file_error(path, field=field) from None
     except OSError as error:
         remedy = "name a key file that this user can read"
         raise InvalidInput(field, f"{path} cannot be read ({error.strerror})", remedy) from error
@@ -123,7 +123,7 @@ def is_missing(path: Path) -> bool:
     return False
 
 
-def missing_file(path: Path, detail: str = "", field: str = FIELD) -> InvalidInput:
+def missing_file_error(path: Path, detail: str = "", field: str = FIELD) -> InvalidInput:
     """The error for a key file that does not exist. detail: appended to the remedy."""
     remedy = f"restore it from a copy, e.g. of the worker's machine: {LOSS}{detail}"
     return InvalidInput(field, f"{path} is missing", remedy if field == FIELD else "name the saved copy")
@@ -145,7 +145,7 @@ def create_file(path: Path, keys: MasterKey) -> bool:
 
 def replace_file(path: Path, keys: MasterKey) -> None:
     """Replace the keys of a file atomically. Its owner, mode and comments are preserved, and a symbolic link
-    stays one. The caller holds `locked`. Raises InvalidInput if the file cannot be written."""
+    stays one. The caller holds `lock_key_file`. Raises InvalidInput if the file cannot be written."""
     path = path.resolve()
     temporary = path.with_name(f"{path.name}.new")
     try:
@@ -166,7 +166,7 @@ def replace_file(path: Path, keys: MasterKey) -> None:
 
 
 @contextmanager
-def locked(path: Path) -> Iterator[None]:
+def lock_key_file(path: Path) -> Iterator[None]:
     """Exclude other writers of an existing key file. The kernel releases the lock of a killed process.
 
     Raises InvalidInput if another process holds it.

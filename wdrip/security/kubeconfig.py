@@ -10,18 +10,20 @@ import yaml
 from wdrip.errors import InvalidInput
 from wdrip.security import pki
 from wdrip.security.bundle import SecretsBundle
-from wdrip.security.holder import Holder
+from wdrip.security.kubeconfig_user import KubeconfigUser
 
 _LISTS = ("clusters", "users", "contexts")
 _FIELDS = {"apiVersion", "kind", *_LISTS, "current-context", "preferences", "extensions"}
 
 
-def signed_kubeconfig(cluster: str, server: str, bundle: SecretsBundle, holder: Holder) -> dict[str, Any]:
+def signed_kubeconfig(
+    cluster: str, server: str, bundle: SecretsBundle, holder: KubeconfigUser
+) -> dict[str, Any]:
     """A kubeconfig with a certificate that is signed now.
 
     server: URL of the API server, e.g. `https://47.96.27.46:6443`.
     """
-    user = f"{cluster}-admin" if holder.user == Holder.user else f"{cluster}-{holder.user}"
+    user = f"{cluster}-admin" if holder.user == KubeconfigUser.user else f"{cluster}-{holder.user}"
     pair = pki.issue_client(bundle.cluster_ca, holder.user, holder.groups, holder.lifetime)
     return {
         "apiVersion": "v1",
@@ -49,7 +51,7 @@ def signed_kubeconfig(cluster: str, server: str, bundle: SecretsBundle, holder: 
     }
 
 
-def merged(existing: str, kubeconfig: dict[str, Any]) -> dict[str, Any]:
+def merge_kubeconfig(existing: str, kubeconfig: dict[str, Any]) -> dict[str, Any]:
     """`kubeconfig` merged into the text of another: its entries replace those of the same name, its context
     becomes current, everything else is kept.
 
@@ -95,23 +97,23 @@ def write(path: Path, kubeconfig: dict[str, Any], *, merge: bool = False) -> Non
     if path.is_file():
         existing = _text_in(path)
         if merge:
-            kubeconfig = merged(existing, kubeconfig)
+            kubeconfig = merge_kubeconfig(existing, kubeconfig)
         else:
             _refuse_to_replace(path, existing, kubeconfig)
     if path.exists() and not path.is_file():
         # A pipe or a device such as /dev/stdout is written to; replacing it would break it.
-        path.write_text(text_of(kubeconfig), encoding="utf-8")
+        path.write_text(to_yaml(kubeconfig), encoding="utf-8")
         return
     # A person's link stays one.
     path = path.resolve()
     temporary = path.with_name(f".{path.name}.{os.getpid()}")
     descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
     with os.fdopen(descriptor, "w", encoding="utf-8") as stream:
-        stream.write(text_of(kubeconfig))
+        stream.write(to_yaml(kubeconfig))
     temporary.replace(path)
 
 
-def text_of(kubeconfig: dict[str, Any]) -> str:
+def to_yaml(kubeconfig: dict[str, Any]) -> str:
     """The kubeconfig as YAML."""
     return str(yaml.safe_dump(kubeconfig, sort_keys=False))
 
@@ -126,7 +128,7 @@ def _text_in(path: Path) -> str:
 def _refuse_to_replace(path: Path, existing: str, kubeconfig: dict[str, Any]) -> None:
     """Raise InvalidInput unless the file holds this cluster's own entries at most."""
     own = {entry["name"] for each in _LISTS for entry in kubeconfig[each]}
-    found = merged(existing, kubeconfig)
+    found = merge_kubeconfig(existing, kubeconfig)
     others = [entry["name"] for each in _LISTS for entry in found[each] if entry.get("name") not in own]
     if others:
         raise InvalidInput(

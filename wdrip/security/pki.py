@@ -68,7 +68,7 @@ def public_pem(private: str) -> str:
     )
 
 
-def new_authority(common_name: str) -> KeyPair:
+def new_ca(common_name: str) -> KeyPair:
     """A self-signed certificate authority."""
     key = new_private_key()
     subject = _subject(common_name, ())

@@ -40,7 +40,7 @@ _PATTERNS = (
 _COMPILED = tuple((re.compile(pattern, re.DOTALL), replacement) for pattern, replacement in _PATTERNS)
 
 
-def redacted(log: str) -> str:
+def redact(log: str) -> str:
     """The log with everything that looks like a secret replaced by HIDDEN."""
     for pattern, replacement in _COMPILED:
         log = pattern.sub(replacement, log)

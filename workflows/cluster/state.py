@@ -24,7 +24,7 @@ from pydantic import (
 from activities.reconcile.tasks import NOT_SEEN_YET, Forget, Looked, Pass, PassTask
 from activities.tasks import SizesTask, UnfinishedStages
 from wdrip.models.backup.health import BackupHealth
-from wdrip.models.base.workflow_state import read_carried
+from wdrip.models.base.workflow_state import read_workflow_state
 from wdrip.models.cluster.operation import MOST_OPERATIONS, Operation
 from wdrip.models.cluster.record import (
     ClusterRecord,
@@ -192,7 +192,7 @@ class ClusterState(BaseModel):
     @model_validator(mode="wrap")
     @classmethod
     def _of_another_version(cls, document: Any, validate: ModelWrapValidatorHandler[Self]) -> Self:
-        return read_carried(document, validate, memory=_MEMORY, needed=_NEEDED, notes=_NOTES)
+        return read_workflow_state(document, validate, memory=_MEMORY, needed=_NEEDED, notes=_NOTES)
 
     cluster: str
     format: int = STATE_FORMAT

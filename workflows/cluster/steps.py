@@ -17,7 +17,7 @@ with workflow.unsafe.imports_passed_through():
     from activities.masters.steps import MasterSteps
     from activities.pools.steps import PoolSteps
     from activities.tasks import BackupTask, StepResult, StepTask
-    from wdrip.models.base.text import some
+    from wdrip.models.base.text import abbreviate_list
     from wdrip.models.cluster.record import ClusterRecord
     from wdrip.models.reconcile.decision import Act
     from wdrip.models.reconcile.memory import Attempt, Outcome, pool_group
@@ -190,7 +190,7 @@ def deadline_of(step: Act, seconds: int | None) -> timedelta:
 
 def subject_of(step: Act) -> str:
     """What the step is done to, in a few words."""
-    target, machines = step.target, some(step.target.instance_ids, _NAMED)
+    target, machines = step.target, abbreviate_list(step.target.instance_ids, _NAMED)
     if step.step is StepKind.LAUNCH_MASTER:
         return ", ".join(launch.zone_id for launch in target.launches)
     pools = sorted({launch.node_pool for launch in target.launches})

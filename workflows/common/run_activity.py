@@ -79,7 +79,7 @@ async def run_activity(
 
 def task_queue(queue: Queue) -> str:
     """The task queue for activities of this kind."""
-    return queue.beside(workflow.info().task_queue)
+    return queue.task_queue(workflow.info().task_queue)
 
 
 async def to_its_end(handle: "asyncio.Task[Result]") -> Result:

@@ -5,7 +5,7 @@ import pytest
 from activities.api.admission import find_blockage, refusal_is_final
 from tests.activities.scripted import ScriptedApi, node_item
 from wdrip.errors import PermanentError, TemporaryError
-from wdrip.models.base.text import LONGEST
+from wdrip.models.base.text import MAX_TEXT_LENGTH
 
 DOWN = TemporaryError(
     'Internal error occurred: failed calling webhook "guard.example.com": failed to call webhook: '
@@ -60,7 +60,7 @@ def test_a_blockage_is_named_with_its_command(error, refused, what, command):
     assert (found.ok, found.reason) == (False, "AdmissionBlocks")
     assert what in found.message
     assert command in found.message
-    assert len(found.message) <= LONGEST
+    assert len(found.message) <= MAX_TEXT_LENGTH
 
 
 @pytest.mark.parametrize(
@@ -84,7 +84,7 @@ def test_a_webhook_that_exempts_its_pods_by_their_labels_does_not_block_them():
 def test_a_webhook_that_blocks_the_pods_of_another_network_is_named():
     api = guarded(DOWN, "/calico-system/")
     pods = {"template": {"spec": {"hostNetwork": True}}}
-    api.network_is_ours = False
+    api.manages_pod_network = False
     api.list_daemon_sets = lambda: [{"metadata": {"namespace": "calico-system"}, "spec": pods}]
     assert "blocks the pods of calico-system" in find_blockage(api).message
 

@@ -85,7 +85,7 @@ def test_the_objects_as_they_were_lie_beside_the_snapshot(
 ) -> None:
     master_set = {"metadata": {"name": "masterset"}, "spec": {"replicas": 3}}
     objects = KeptObjects.of(record.uid, datetime.now(UTC), master_set, [])
-    keeper.objects[names.kept_objects_key(record.name)] = objects.model_dump_json().encode()
+    keeper.objects[names.stored_objects_key(record.name)] = objects.model_dump_json().encode()
     date = keeper.take("first").date
     assert keeper.keys(date) == sorted([*EVERYTHING, "objects.json"])
     beside = keeper.objects[names.backup_objects_key(record.name, date)]
@@ -366,7 +366,7 @@ def test_a_backup_of_which_the_bucket_lists_only_a_part_is_not_removed(
 
 def test_the_parts_of_an_upload_that_was_given_up_go_with_it(keeper: Keeper, cloud: ScriptedCloud) -> None:
     date, claim = keeper.store.claim("given up", datetime.now(UTC))
-    keeper.store.note(date, claim.model_copy(update={"upload_id": "upload-1"}))
+    keeper.store.update_claim(date, claim.model_copy(update={"upload_id": "upload-1"}))
     assert keeper.retain() == Retained()
     assert keeper.keys(date) == ["claim.json"], "it may still go on"
     keeper.store.delete(names.backup_claim_key(keeper.record.name, date))
@@ -376,7 +376,7 @@ def test_the_parts_of_an_upload_that_was_given_up_go_with_it(keeper: Keeper, clo
 
 def test_what_is_being_verified_is_not_removed(keeper: Keeper) -> None:
     entry = keeper.take("first")
-    with keeper.store.held(entry.date):
+    with keeper.store.use(entry.date):
         for number in range(4):
             keeper.take(str(number))
         assert entry.date not in keeper.retain().removed
@@ -395,7 +395,7 @@ def test_one_that_goes_while_it_is_looked_at_does_not_come_back(
             keeper.store.delete(key)
         return judge(self, *args)
 
-    monkeypatch.setattr(BackupStore, "judge", too_late)
+    monkeypatch.setattr(BackupStore, "record_verification", too_late)
     with pytest.raises(PermanentError, match=f"backup {entry.date} of c1 was removed during the drill"):
         keeper.verify()
     assert keeper.keys(entry.date) == []
@@ -502,7 +502,7 @@ def test_a_damaged_index_is_made_of_the_entries_and_names_what_is_not_understood
     rewrite(keeper, entry_key(keeper, dates[1]), revision="many")
     key = names.backup_index_key(keeper.record.name)
     keeper.objects[key] = b"{"
-    index, problem = keeper.store.inspected()
+    index, problem = keeper.store.inspect_index()
     assert problem == f"{key} is damaged"
     assert [each.date for each in index.entries] == [dates[2], dates[0]]
     assert index.not_understood == (dates[1],)
@@ -528,7 +528,7 @@ def test_one_line_of_the_index_that_is_not_understood_loses_no_other(keeper: Kee
     rewrite(keeper, key, entries=[{"date": newest["date"]}, older])
     # Nothing but the index knows this one any more.
     keeper.objects[entry_key(keeper, dates[0])] = b"\x00"
-    index, problem = keeper.store.inspected()
+    index, problem = keeper.store.inspect_index()
     assert problem == f"{key} is damaged"
     assert [each.date for each in index.entries] == dates[::-1]
     assert keeper.retain() == Retained(not_understood=(dates[0],))
@@ -629,7 +629,7 @@ def survivors(keeper: Keeper) -> Keeper:
 
 
 def enter(keeper: Keeper, date: str, quality: Quality, **facts: Any) -> None:
-    keeper.store.enter(entry(date, quality, **{"name": "c1", "cluster_uid": "uid-1", **facts}))
+    keeper.store.write_entry(entry(date, quality, **{"name": "c1", "cluster_uid": "uid-1", **facts}))
 
 
 def test_an_earlier_clusters_backup_is_neither_drilled_nor_counted(keeper: Keeper) -> None:
@@ -691,7 +691,7 @@ def test_where_nothing_can_be_saved_the_newest_backup_outlives_the_policy(
     survivors.cloud.machines.broken = broken
     with pytest.raises(PermanentError):
         survivors.take("before", from_survivor=True)
-    assert newest in survivors.store.in_use(datetime.now(UTC))[1]
+    assert newest in survivors.store.sizes_and_busy_dates(datetime.now(UTC))[1]
 
 
 def test_with_a_quorum_it_is_a_backup_as_ever(keeper: Keeper) -> None:

@@ -23,7 +23,7 @@ from tests.activities.conftest import Run
 from wdrip import names
 from wdrip.clients.backup_store import BackupStore
 from wdrip.clients.errors import ImmutableError
-from wdrip.clients.secrets_lock import rotation_lock
+from wdrip.clients.keys.secrets_lock import rotation_lock
 from wdrip.errors import PermanentError, TemporaryError
 from wdrip.models.backup.index import BackupEntry, Quality
 from wdrip.models.backup.requests import Retained
@@ -215,7 +215,7 @@ def test_an_immutable_copy_is_written_once_and_removed_when_its_protection_ends(
 def test_secrets_are_not_copied_while_a_rotation_reseals_them(copying: Keeper) -> None:
     date = copying.take("first").date
     with (
-        rotation_lock(copying.cloud.bucket(""), copying.record.name, "user").held(),
+        rotation_lock(copying.cloud.bucket(""), copying.record.name, "user").hold(),
         pytest.raises(TemporaryError, match="wdrip key rotate"),
     ):
         copy(copying, date)

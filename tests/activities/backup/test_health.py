@@ -46,7 +46,7 @@ def enter(
 ) -> str:
     date = at.strftime(DATE_FORMAT)
     found = entry(date, quality, name=cluster, cluster_uid=uid, taken_at=at, uploaded_at=at)
-    BackupStore(cloud.bucket(""), cluster).enter(found)
+    BackupStore(cloud.bucket(""), cluster).write_entry(found)
     return date
 
 

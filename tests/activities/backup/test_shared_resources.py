@@ -7,7 +7,7 @@ from tests.activities.recovery.recoveries import secrets_of
 from wdrip import names
 from wdrip.errors import TemporaryError
 from wdrip.models.backup.shared_resources import ObjectSample
-from wdrip.security.sealing import load_key, seal
+from wdrip.security.encryption import encrypt_object, load_key
 
 __all__ = ["cloud", "keeper", "record"]
 
@@ -15,7 +15,9 @@ __all__ = ["cloud", "keeper", "record"]
 @pytest.fixture(autouse=True)
 def _secrets(keeper):
     key = names.secrets_key("c1")
-    keeper.objects[key] = seal(secrets_of("c1").to_bytes(), load_key(keeper.cloud.provider("")), key)
+    keeper.objects[key] = encrypt_object(
+        secrets_of("c1").to_bytes(), load_key(keeper.cloud.provider("")), key
+    )
 
 
 def item(name, namespace="", **spec):
@@ -51,6 +53,6 @@ def test_a_list_that_fails_is_unknown_by_itself(keeper, monkeypatch, answer):
 
 
 def test_a_backup_is_taken_without_an_api_server(keeper, monkeypatch):
-    monkeypatch.setattr(keeper.cloud.api, "reach", fail)
+    monkeypatch.setattr(keeper.cloud.api, "check_health", fail)
     taken = keeper.take("a")
     assert (taken.good, taken.shared_resources) == (True, None)

@@ -15,7 +15,7 @@ from tests.activities.scripted import ScriptedApi, node_item
 from tests.world.addons import addon_item, addon_pod_item, crashing
 from wdrip import names
 from wdrip.errors import PermanentError
-from wdrip.models.base.text import shortened
+from wdrip.models.base.text import truncate
 from wdrip.models.config.optional_addon import OPTIONAL_ADDONS
 from wdrip.models.observation.addon import AddonHealth
 from workflows.create import plans
@@ -192,7 +192,7 @@ def test_of_two_that_crash_both_pods_and_their_last_lines_are_shown(
         api.logs[pod, addon, True] = line
     with pytest.raises(PermanentError) as failed:
         wait(recovery, run_late)
-    shown = shortened(f"{plans.ADDONS.title}: {failed.value}")
+    shown = truncate(f"{plans.ADDONS.title}: {failed.value}")
     for pod, line in lines.items():
         assert f"pod {pod}: CrashLoopBackOff" in shown
         assert f"its last log line: {line[:30]}" in shown

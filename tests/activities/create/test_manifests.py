@@ -13,7 +13,7 @@ from wdrip.errors import PermanentError
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.manifests import Manifest, packed
 from wdrip.security.bundle import SecretsBundle
-from wdrip.security.sealing import load_key, seal
+from wdrip.security.encryption import encrypt_object, load_key
 
 REFERENCE = "wdrip/transit/m.sealed"
 
@@ -27,13 +27,15 @@ def manifest(kind: str, name: str) -> Manifest:
 def task(cloud: MemoryCloud, record: ClusterRecord) -> ManifestsTask:
     """Manifests wait in transit; the cluster has its secrets."""
     key, secrets = load_key(cloud.provider("alibaba.test")), names.secrets_key(record.name)
-    cloud.oss.objects[secrets] = seal(SecretsBundle.new("abcdef.0123456789abcdef").to_bytes(), key, secrets)
+    cloud.oss.objects[secrets] = encrypt_object(
+        SecretsBundle.new("abcdef.0123456789abcdef").to_bytes(), key, secrets
+    )
     found = [
         manifest("Custom", "one"),
         manifest("CustomResourceDefinition", "customs"),
         manifest("Pod", "bad"),
     ]
-    cloud.oss.objects[REFERENCE] = seal(packed(found), key, REFERENCE)
+    cloud.oss.objects[REFERENCE] = encrypt_object(packed(found), key, REFERENCE)
     return ManifestsTask(record=record, reference=REFERENCE)
 
 
@@ -57,7 +59,7 @@ def test_an_object_whose_kind_never_comes_is_named_in_time(
 ) -> None:
     monkeypatch.setattr("activities.create.manifests.PATIENCE_SECONDS", 0.0)
     key = load_key(cloud.provider("alibaba.test"))
-    cloud.oss.objects[REFERENCE] = seal(packed([manifest("Custom", "one")]), key, REFERENCE)
+    cloud.oss.objects[REFERENCE] = encrypt_object(packed([manifest("Custom", "one")]), key, REFERENCE)
     notes = run(Manifests(cloud.clients()).apply_manifests, task)
     assert notes == ["addons.manifests: addon.yaml: Custom one: no kind Custom"]
 

@@ -15,7 +15,7 @@ from tests.world.cloud import MemoryCloud
 from wdrip.errors import InvalidInput, PermanentError
 from wdrip.models.api.stored_objects import KeptObjects
 from wdrip.models.cluster.record import ClusterRecord
-from wdrip.security.sealing import load_key, seal
+from wdrip.security.encryption import encrypt_object, load_key
 
 REFERENCE = "wdrip/transit/t.sealed"
 TOKEN = "abcdef.0123456789abcdef"
@@ -25,7 +25,7 @@ TOKEN = "abcdef.0123456789abcdef"
 def task(cloud: MemoryCloud, record: ClusterRecord) -> SecretsTask:
     """A token waits in transit."""
     key = load_key(cloud.provider("alibaba.test"))
-    cloud.oss.objects[REFERENCE] = seal(TOKEN.encode(), key, REFERENCE)
+    cloud.oss.objects[REFERENCE] = encrypt_object(TOKEN.encode(), key, REFERENCE)
     return SecretsTask(record=record, token_reference=REFERENCE)
 
 

@@ -32,7 +32,7 @@ from wdrip.models.reconcile.decision import Act, Launch, Target
 from wdrip.models.reconcile.memory import Attempt, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.security.bundle import SecretsBundle
-from wdrip.security.sealing import load_key, seal
+from wdrip.security.encryption import encrypt_object, load_key
 from workflows.cluster.steps import WORK
 
 
@@ -72,7 +72,7 @@ def record(cloud: ScriptedCloud, record: ClusterRecord) -> ClusterRecord:
     """A running cluster with its stack and its secrets."""
     key = names.secrets_key(record.name)
     bundle = SecretsBundle.new("abcdef.0123456789abcdef")
-    cloud.oss.objects[key] = seal(bundle.to_bytes(), load_key(cloud.provider("")), key)
+    cloud.oss.objects[key] = encrypt_object(bundle.to_bytes(), load_key(cloud.provider("")), key)
     stack = Stack("stack-1", record.name, "CREATE_COMPLETE", "", cloud.outputs, {})
     cloud.stacks.stacks["stack-1"] = stack
     cloud.stacks.parameters["stack-1"] = {}
@@ -547,7 +547,7 @@ def kept(cloud: ScriptedCloud, record: ClusterRecord) -> KeptObjects:
 
 def restore(cloud: ScriptedCloud, run: Run, record: ClusterRecord, kept: KeptObjects | None) -> Attempt:
     if kept is not None:
-        cloud.oss.objects[names.kept_objects_key(record.name)] = kept.model_dump_json().encode()
+        cloud.oss.objects[names.stored_objects_key(record.name)] = kept.model_dump_json().encode()
     step = task(record, StepKind.RESTORE_DEFINITIONS)
     result: StepResult = run(DefinitionSteps(cloud.clients()).restore_definitions, step)
     return result.attempts[0]

@@ -14,7 +14,7 @@ from wdrip import names
 from wdrip.clients.ros import Stack
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.security.bundle import SecretsBundle
-from wdrip.security.sealing import load_key, seal
+from wdrip.security.encryption import encrypt_object, load_key
 
 AddWorker = Callable[[str], str]
 
@@ -31,7 +31,7 @@ def cloud(tmp_path: Path) -> ScriptedCloud:
 def record(cloud: ScriptedCloud, record: ClusterRecord) -> ClusterRecord:
     key = names.secrets_key(record.name)
     bundle = SecretsBundle.new("abcdef.0123456789abcdef")
-    cloud.oss.objects[key] = seal(bundle.to_bytes(), load_key(cloud.provider("")), key)
+    cloud.oss.objects[key] = encrypt_object(bundle.to_bytes(), load_key(cloud.provider("")), key)
     cloud.stacks.stacks["stack-1"] = Stack("stack-1", record.name, "CREATE_COMPLETE", "", cloud.outputs, {})
     return indexed(cloud, record.model_copy(update={"stack_id": "stack-1"}))
 

@@ -10,7 +10,7 @@ from activities.observation.join_check import join_problems
 from tests.activities.reconcile.test_idle import MASTERS, cloud, look, record  # noqa: F401 - fixtures
 from tests.activities.scripted import ScriptedApi, node_item, pod_item, pool_item
 from wdrip.clients.errors import EtcdCheckError, ForbiddenError, ThrottledError, UnreadableError
-from wdrip.clients.kubernetes import REACH_SECONDS, REQUEST_SECONDS
+from wdrip.clients.kubernetes.api import REACH_SECONDS, REQUEST_SECONDS
 from wdrip.errors import TemporaryError
 from wdrip.models.observation.cluster import LEADER_LEASES, ApiRead
 from wdrip.models.reconcile.members import Health
@@ -28,7 +28,7 @@ READS = {
     ApiRead.BUDGETS: "list_budgets",
     ApiRead.MASTER_SET: "master_set",
     ApiRead.NODE_POOLS: "served_node_pools",
-    ApiRead.DEFINITIONS: "definition",
+    ApiRead.DEFINITIONS: "crd",
     ApiRead.API_SERVERS: "list_api_server_pods",
     ApiRead.ENDPOINTS: "api_server_addresses",
     ApiRead.ADDONS: "list_system_names",
@@ -105,15 +105,15 @@ def test_server_that_loses_etcd_during_the_observation_is_unhealthy(cloud, look)
 def test_etcd_that_is_too_slow_for_the_servers_check_counts_if_it_serves_reads(
     cloud, look, reads_work, health
 ):
-    fail(cloud.api, "reach", EtcdCheckError("etcd failed: reason withheld"))
+    fail(cloud.api, "check_health", EtcdCheckError("etcd failed: reason withheld"))
     if not reads_work:
-        fail(cloud.api, "definition", TemporaryError("no answer in time"))
+        fail(cloud.api, "crd", TemporaryError("no answer in time"))
 
     assert look(Memory()).api is health
 
 
 def test_server_that_throttles_everything_is_not_down(cloud, look):
-    fail(cloud.api, "reach", ThrottledError("too many requests"))
+    fail(cloud.api, "check_health", ThrottledError("too many requests"))
 
     seen = look(Memory())
 

@@ -37,7 +37,7 @@ from wdrip.planning.masters.status import MEMORY_SUFFICES, masters_status
 from wdrip.planning.pools.scale import plan_pools
 from wdrip.planning.topology import is_well
 from wdrip.security.bundle import SecretsBundle
-from wdrip.security.sealing import load_key, seal
+from wdrip.security.encryption import encrypt_object, load_key
 from workflows.cluster.wakeup import IDLE
 
 REPORT = f"{MEMBERS}\nwdrip-certificate {4_000_000_000} {1_700_000_000} /etc/kubernetes/pki/apiserver.crt\n"
@@ -82,7 +82,7 @@ def renew(cloud: ScriptedCloud, node: str, ago: int = 0) -> None:
 def record(cloud: ScriptedCloud, record: ClusterRecord) -> ClusterRecord:
     key = names.secrets_key(record.name)
     bundle = SecretsBundle.new("abcdef.0123456789abcdef")
-    cloud.oss.objects[key] = seal(bundle.to_bytes(), load_key(cloud.provider("")), key)
+    cloud.oss.objects[key] = encrypt_object(bundle.to_bytes(), load_key(cloud.provider("")), key)
     tags = {names.TAG_CLUSTER: record.name, names.TAG_CLUSTER_UID: record.uid}
     for name in MASTERS:
         cloud.machines.add(name, tags, names.ROLE_MASTER)
@@ -301,7 +301,7 @@ def test_one_api_server_that_refuses_does_not_hide_the_others(
             raise refusals.pop()
         reach()
 
-    monkeypatch.setattr(cloud.api, "reach", refused_once)
+    monkeypatch.setattr(cloud.api, "check_health", refused_once)
     assert look(Memory()).api is Health.HEALTHY
     refusals += [PermanentError("401 Unauthorized")] * 3
     assert look(Memory()).api is Health.UNKNOWN
@@ -331,7 +331,7 @@ def test_an_answer_that_cannot_be_read_does_not_show_that_the_api_server_is_down
     def endless() -> None:
         raise UnreadableError("the answer has no end")
 
-    monkeypatch.setattr(cloud.api, "reach", endless)
+    monkeypatch.setattr(cloud.api, "check_health", endless)
     assert look(Memory()).api is Health.UNKNOWN
 
 

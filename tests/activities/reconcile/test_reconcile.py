@@ -32,7 +32,7 @@ from wdrip.planning.crds import pools_trouble
 from wdrip.planning.create.addons import not_well, well
 from wdrip.planning.healing.symptoms import refreshed
 from wdrip.security.bundle import SecretsBundle
-from wdrip.security.sealing import load_key, seal
+from wdrip.security.encryption import encrypt_object, load_key
 
 
 @pytest.fixture
@@ -55,7 +55,7 @@ def record(cloud: ScriptedCloud, record: ClusterRecord) -> ClusterRecord:
     """A running cluster of two masters."""
     key = names.secrets_key(record.name)
     bundle = SecretsBundle.new("abcdef.0123456789abcdef")
-    cloud.oss.objects[key] = seal(bundle.to_bytes(), load_key(cloud.provider("")), key)
+    cloud.oss.objects[key] = encrypt_object(bundle.to_bytes(), load_key(cloud.provider("")), key)
     parameters = {"MasterInstanceIds": "i-m1"}
     cloud.stacks.stacks["stack-1"] = Stack(
         "stack-1", "c1", "UPDATE_COMPLETE", "", cloud.outputs, {}, parameters
@@ -237,7 +237,7 @@ def test_a_definition_that_is_deleted_during_a_look_is_never_seen_well_with_its_
         return deleted_after(found) if name == NODE_POOLS_DEFINITION else found
 
     monkeypatch.setattr(api, "served_node_pools", lambda: deleted_after(pools()))
-    monkeypatch.setattr(api, "definition", read)
+    monkeypatch.setattr(api, "crd", read)
     assert "is being deleted, together with all its objects" in pools_trouble(
         plane(look(cloud, run, record).observation)
     )

@@ -18,7 +18,7 @@ from wdrip.models.cluster.record import ClusterRecord, MachineRecord
 from wdrip.models.recovery.plan import RecoveryPlan
 from wdrip.models.recovery.stages import stages_of
 from wdrip.security.bundle import SecretsBundle
-from wdrip.security.sealing import load_key, seal, unseal
+from wdrip.security.encryption import decrypt_object, encrypt_object, load_key
 
 NEWEST, OLDER = "20211002-1024", "20211002-1014"
 ATTEMPT = "attempt"
@@ -95,7 +95,7 @@ class Recovery:
         text = record.model_dump_json(by_alias=True).encode()
         self.objects[names.backup_config_key(record.name, date)] = text
         self.objects[beside] = self.sealed(secrets_of(record.name), names.secrets_key(record.name))
-        self.store(record.name).enter(made)
+        self.store(record.name).write_entry(made)
         return made
 
     def store(self, cluster: str) -> BackupStore:
@@ -122,9 +122,9 @@ class Recovery:
 
     def sealed(self, bundle: SecretsBundle, key: str) -> bytes:
         """As they lie under that key of the bucket."""
-        return seal(bundle.to_bytes(), load_key(self.cloud.provider("")), key)
+        return encrypt_object(bundle.to_bytes(), load_key(self.cloud.provider("")), key)
 
     def opened(self, key: str, sealed_for: str = "") -> SecretsBundle:
         """The secrets under that key of the bucket."""
-        plain = unseal(self.objects[key], load_key(self.cloud.provider("")), sealed_for or key)
+        plain = decrypt_object(self.objects[key], load_key(self.cloud.provider("")), sealed_for or key)
         return SecretsBundle.from_bytes(plain)

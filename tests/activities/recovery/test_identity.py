@@ -13,7 +13,7 @@ from wdrip.errors import InvalidInput, PermanentError
 
 OWN = names.secrets_key("c1")
 STAGED = names.staged_secrets_key("c1", ATTEMPT)
-FORMER = names.former_secrets_key("c1", ATTEMPT)
+FORMER = names.previous_secrets_key("c1", ATTEMPT)
 
 
 @pytest.fixture

@@ -13,14 +13,14 @@ from tests.activities.recovery.recoveries import NEWEST, OLD, OLDER, Recovery
 from tests.activities.scripted import pool_item
 from wdrip import names
 from wdrip.clients.backup_store import BackupStore
-from wdrip.clients.key_index import update_index
+from wdrip.clients.keys.index import update_index
 from wdrip.errors import InvalidInput, PermanentError
 from wdrip.models.api.stored_objects import KeptObjects
 from wdrip.models.backup.index import Quality
 from wdrip.models.cluster.record import Phase
 from wdrip.models.keys import KeyIndex
 from wdrip.models.recovery.plan import RecoverRequest, RecoveryPlan, Size, Stage
-from wdrip.security.sealing import load_key
+from wdrip.security.encryption import load_key
 
 GIB = 1024**3
 
@@ -66,7 +66,7 @@ def test_the_sizes_at_the_backup_and_now_are_shown(recovery: Recovery) -> None:
     assert (sizes.recorded, sizes.seen, sizes.masters) == (False, None, Size(at_backup=None, now=3))
     beside = names.backup_objects_key(backup.name, backup.date)
     recovery.objects[beside] = copy(1, 1).model_dump_json().encode()
-    recovery.objects[names.kept_objects_key(backup.name)] = copy(3, 5).model_dump_json().encode()
+    recovery.objects[names.stored_objects_key(backup.name)] = copy(3, 5).model_dump_json().encode()
     sizes = offered(recovery).sizes
     assert sizes is not None
     assert (sizes.recorded, sizes.masters) == (True, Size(at_backup=1, now=3))

@@ -25,7 +25,7 @@ def kept(recovery: Recovery, **pools: int) -> KeptObjects:
 def write(recovery: Recovery, objects: KeptObjects | None, *, in_place: bool = True) -> tuple[str, ...]:
     """Write the sizes; objects: the copy in the bucket."""
     if objects is not None:
-        key = names.kept_objects_key(recovery.record.name)
+        key = names.stored_objects_key(recovery.record.name)
         recovery.objects[key] = objects.model_dump_json().encode()
     task = SizesTask(cluster=indexed(recovery.cloud, recovery.record), in_place=in_place, masters=2)
     notes: tuple[str, ...] = recovery.run(RecoverySizes(recovery.cloud.clients()).write_sizes, task)

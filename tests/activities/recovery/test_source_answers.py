@@ -35,7 +35,7 @@ def test_any_answer_at_the_address_of_the_source_counts(recovery, monkeypatch, e
             raise error
 
     back_up_old(recovery)
-    monkeypatch.setattr(recovery.cloud.api, "reach", reach)
+    monkeypatch.setattr(recovery.cloud.api, "check_health", reach)
     plan = offered(recovery, OLD)
     assert (plan.source_answers, recovery.cloud.api.server) == (answers, names.api_server(ADDRESS))
     assert (plan.sharing_refusal(allowed=False) is not None) == answers, "its backup records nothing"

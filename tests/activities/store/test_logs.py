@@ -18,7 +18,7 @@ from tests.world.cloud import MemoryBucket, MemoryCloud, answer
 from wdrip import names
 from wdrip.errors import PermanentError, TemporaryError
 from wdrip.models.base.log_reference import QUOTE_BYTES, log_command
-from wdrip.models.base.text import MAX_FAILURE_BYTES, shortened
+from wdrip.models.base.text import MAX_FAILURE_BYTES, truncate
 from wdrip.models.cluster.record import ClusterRecord, Phase, Progress
 from wdrip.nodes.exit_codes import ExitCode
 from wdrip.nodes.operations import NodeOperation
@@ -61,7 +61,7 @@ def test_the_whole_log_lies_in_the_bucket_at_the_key_that_is_reported(
     assert "ERROR: no" in said
     assert "0123456789abcdef" not in said
     assert len(said) <= MAX_FAILURE_BYTES
-    assert shortened(f"{said * 3}").endswith(log_command(key))
+    assert truncate(f"{said * 3}").endswith(log_command(key))
 
 
 @pytest.mark.parametrize(

@@ -30,13 +30,13 @@ from tests.activities.scripted import pod_item
 from tests.world.api_server import StubApiServer, filled, master_set, node, node_pool
 from tests.world.cloud import MemoryCloud
 from wdrip import names
-from wdrip.clients import cluster_stream
-from wdrip.clients.cluster_stream import ClusterStream, StreamError, Trouble
-from wdrip.clients.kubernetes import MASTER_SETS, NODE_POOLS, NODES, PODS
+from wdrip.clients.kubernetes import stream as cluster_stream
+from wdrip.clients.kubernetes.api import MASTER_SETS, NODE_POOLS, NODES, PODS
+from wdrip.clients.kubernetes.stream import ClusterStream, StreamError, StreamProblem
 from wdrip.errors import TemporaryError
 from wdrip.models.cluster.record import ClusterRecord, Endpoints
 from wdrip.security import pki
-from wdrip.security.sealing import load_key, seal
+from wdrip.security.encryption import encrypt_object, load_key
 
 HOST = f"127.{50 + os.getpid() % 200}.{os.getpid() // 200 % 250}.9"
 """Of this process alone: API servers have one port, and other tests may run beside."""
@@ -102,7 +102,9 @@ def watched(tmp_path: Path, record: ClusterRecord, monkeypatch: pytest.MonkeyPat
     cloud = MemoryCloud(tmp_path)
     monkeypatch.setattr(cloud, "stream", ClusterStream.open)
     key = names.secrets_key(record.name)
-    cloud.oss.objects[key] = seal(secrets_of(record.name).to_bytes(), load_key(cloud.provider("")), key)
+    cloud.oss.objects[key] = encrypt_object(
+        secrets_of(record.name).to_bytes(), load_key(cloud.provider("")), key
+    )
     endpoints = Endpoints(public=HOST, private=HOST)
     return Watched(cloud, indexed(cloud, record.model_copy(update={"endpoints": endpoints})))
 
@@ -284,7 +286,7 @@ async def test_an_api_server_answers_while_every_thread_waits_for_something_else
         try:
             async with ClusterStream.open(names.api_server(HOST), secrets_of(cluster.record.name)) as stream:
                 async with asyncio.timeout(ENOUGH_SECONDS):
-                    await stream.reach()
+                    await stream.check_health()
         finally:
             free.set()
 
@@ -355,24 +357,24 @@ BOMB = gzip.compress(b" " * 2**23)
 @pytest.mark.parametrize(
     ("name", "trouble"),
     [
-        ("silent", Trouble.SILENT),
-        ("nonsense", Trouble.UNREADABLE),
-        ("stalling", Trouble.SILENT),
-        ("swelling", Trouble.UNREADABLE),
-        ("throttling", Trouble.THROTTLED),
-        ("refusing", Trouble.REFUSED),
-        ("another server", Trouble.UNREADABLE),
-        ("gone", Trouble.UNREADABLE),
-        ("flood", Trouble.FLOODED),
-        ("an answer without an end", Trouble.UNREADABLE),
-        ("a line without an end", Trouble.UNREADABLE),
-        ("watches of nonsense", Trouble.UNREADABLE),
-        ("watches that have expired", Trouble.EXPIRED),
-        ("watches without a word or an end", Trouble.SILENT),
+        ("silent", StreamProblem.NOT_RESPONDING),
+        ("nonsense", StreamProblem.UNREADABLE),
+        ("stalling", StreamProblem.NOT_RESPONDING),
+        ("swelling", StreamProblem.UNREADABLE),
+        ("throttling", StreamProblem.THROTTLED),
+        ("refusing", StreamProblem.REFUSED),
+        ("another server", StreamProblem.UNREADABLE),
+        ("gone", StreamProblem.UNREADABLE),
+        ("flood", StreamProblem.FLOODED),
+        ("an answer without an end", StreamProblem.UNREADABLE),
+        ("a line without an end", StreamProblem.UNREADABLE),
+        ("watches of nonsense", StreamProblem.UNREADABLE),
+        ("watches that have expired", StreamProblem.EXPIRED),
+        ("watches without a word or an end", StreamProblem.NOT_RESPONDING),
     ],
 )
 async def test_bad_servers_have_a_name_stay_small_and_heal(
-    cluster: Watched, name: str, trouble: Trouble, monkeypatch: pytest.MonkeyPatch
+    cluster: Watched, name: str, trouble: StreamProblem, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     before = await cluster.seen()
     if name in ("silent", "stalling"):
@@ -435,9 +437,11 @@ async def test_whole_objects_are_streamed_or_else_listed_for_the_rest_of_the_ses
     assert streamed == ([False, True, True] if server == "served" else [False, True, False, False])
 
 
-@pytest.mark.parametrize(("status", "trouble"), [(404, Trouble.NOT_SERVED), (429, Trouble.THROTTLED)])
+@pytest.mark.parametrize(
+    ("status", "trouble"), [(404, StreamProblem.NOT_SERVED), (429, StreamProblem.THROTTLED)]
+)
 async def test_a_busy_server_or_a_missing_kind_does_not_end_streaming_lists(
-    cluster: Watched, status: int, trouble: Trouble
+    cluster: Watched, status: int, trouble: StreamProblem
 ) -> None:
     async with ClusterStream.open(names.api_server(HOST), secrets_of(cluster.record.name)) as stream:
         cluster.server.misbehave = answering(status)
@@ -471,7 +475,7 @@ async def test_whatever_pause_a_server_asks_for_it_is_neither_flooded_nor_forgot
 
     cluster.server.misbehave = throttle
     assert await cluster.change(before, seconds=2) == Change(seen=before)
-    assert any(Trouble.THROTTLED in each for each in cluster.said)
+    assert any(StreamProblem.THROTTLED in each for each in cluster.said)
     # At most 0.3 s apart. In 20 s without an answer the server would count as down.
     assert 2 <= max(asked.values()) <= 15
     cluster.server.misbehave = None
@@ -480,9 +484,9 @@ async def test_whatever_pause_a_server_asks_for_it_is_neither_flooded_nor_forgot
 
 async def test_another_clusters_authority_has_a_name_and_heals(watched: Watched) -> None:
     async with AsyncExitStack() as other:
-        await other.enter_async_context(watched.server.serving(pki.new_authority("another"), HOST))
+        await other.enter_async_context(watched.server.serving(pki.new_ca("another"), HOST))
         waits = asyncio.create_task(watched.change("as before"))
-        await watched.until_said(Trouble.UNTRUSTED)
+        await watched.until_said(StreamProblem.UNTRUSTED)
     async with watched.server.serving(secrets_of(watched.record.name).cluster_ca, HOST):
         assert (await waits).changed
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from localcloud.network.interfaces import Interfaces
 from tests.localcloud.ros.stacks import Ros
 from tests.world.guide import guide_config
-from wdrip.infrastructure.template import outputs_of, stack_parameters, stack_template
+from wdrip.infrastructure.template import parse_stack_outputs, stack_parameters, stack_template
 
 _MACHINES = ("i-1", "i-2")
 
@@ -17,7 +17,7 @@ def test_a_cluster_s_stack_lives_and_dies(ros: Ros) -> None:
     stack = ros.made(body, stack_parameters("k1"))
 
     shown = ros.outputs(stack.stack_id)
-    outputs = outputs_of(stack.stack_id, shown)
+    outputs = parse_stack_outputs(stack.stack_id, shown)
     (balancer,) = ros.fabric.balancers.values()
     assert shown["LoadBalancerId"] == balancer.id
     assert balancer.addresses == (outputs.private_endpoint,)

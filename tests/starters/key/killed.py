@@ -8,8 +8,9 @@ import sys
 import oss2  # noqa: F401 - imported once, before the processes are forked
 
 from starters import key
-from wdrip.clients import key_rotation, temporal  # noqa: F401 - likewise
+from wdrip.clients.keys import rotation as key_rotation  # noqa: F401 - likewise
 from wdrip.clients.oss import Bucket
+from wdrip.clients.temporal import connection as temporal  # noqa: F401 - likewise
 
 
 def rotate_until_killed(config: str, writes: int) -> None:

@@ -25,7 +25,8 @@ from wdrip.clients.second_copies import second_bucket
 from wdrip.models.backup.index import SecondCopy
 from wdrip.models.cluster.record import ClusterRecord, Phase, Versions
 from wdrip.models.config.provider import Provider, WdripConfig
-from wdrip.security.sealing import MasterKey, key_from, make_key, seal, sealed_with, unseal
+from wdrip.security.encryption import decrypt_object, encrypt_object, generate_key_file, read_key_id
+from wdrip.security.key_file import MasterKey, read_keys
 
 ROOT = Path(__file__).parents[3]
 DATE = "20260101-0000"
@@ -62,7 +63,7 @@ class Team:
 
     @property
     def keys(self) -> MasterKey:
-        return key_from(self.key_file)
+        return read_keys(self.key_file)
 
     @property
     def provider(self) -> Provider:
@@ -78,17 +79,17 @@ class Team:
 
     def fill(self) -> "Team":
         """Cluster `prod` during a recovery, with a copied backup; a backup of the deleted `gone`."""
-        make_key(self.key_file)
+        generate_key_file(self.key_file)
         self.add_cluster("prod")
         self.add_backup("prod", copied=True)
         staged = names.staged_secrets_key("prod", "a1")
-        self.bucket.put(staged, seal(b"staged", self.keys, staged))
-        self.bucket.put(names.former_secrets_key("prod", "a1"), self.sealed("prod", b"former"))
+        self.bucket.put(staged, encrypt_object(b"staged", self.keys, staged))
+        self.bucket.put(names.previous_secrets_key("prod", "a1"), self.sealed("prod", b"former"))
         self.add_backup("gone")
         return self
 
     def sealed(self, cluster: str, content: bytes, key: MasterKey | None = None) -> bytes:
-        return seal(content, key or self.keys, names.secrets_key(cluster))
+        return encrypt_object(content, key or self.keys, names.secrets_key(cluster))
 
     def add_cluster(self, name: str, key: MasterKey | None = None) -> None:
         now = datetime.now(UTC)
@@ -120,8 +121,8 @@ class Team:
             self.copies.ensure()
             self.copies.put(names.backup_secrets_key(name, date), sealed)
             self.copies.put(names.backup_key(name, date), b"snapshot")
-        made = entry(date, name=name, key_id=sealed_with(sealed), second_copy=copy)
-        BackupStore(self.bucket, name).enter(made)
+        made = entry(date, name=name, key_id=read_key_id(sealed), second_copy=copy)
+        BackupStore(self.bucket, name).write_entry(made)
 
     def objects(self) -> dict[tuple[str, str], bytes]:
         """Everything in both buckets, by bucket and key."""
@@ -135,20 +136,22 @@ class Team:
         """What a refused command must leave as it is."""
         return self.objects(), {path.name: path.read_bytes() for path in self.key_file.parent.iterdir()}
 
-    def sealed_objects(self) -> dict[tuple[str, str], bytes]:
+    def list_encrypted_objects(self) -> dict[tuple[str, str], bytes]:
         return {place: content for place, content in self.objects().items() if place[1].endswith(".sealed")}
 
     def fingerprints(self) -> set[str]:
         """Of the keys that objects are sealed with."""
-        return {sealed_with(content) for content in self.sealed_objects().values()}
+        return {read_key_id(content) for content in self.list_encrypted_objects().values()}
 
     def secrets(self, keys: MasterKey | None = None) -> dict[str, bytes]:
         """What every sealed object contains, opened as the activities open it."""
         opened = {}
-        for (bucket, key), content in self.sealed_objects().items():
+        for (bucket, key), content in self.list_encrypted_objects().items():
             cluster = key.split("/")[2].removesuffix(".sealed")
             purpose = key if "staged" in key else names.secrets_key(cluster)
-            opened[bucket.removeprefix(self.bucket_name) + key] = unseal(content, keys or self.keys, purpose)
+            opened[bucket.removeprefix(self.bucket_name) + key] = decrypt_object(
+                content, keys or self.keys, purpose
+            )
         return opened
 
     @contextmanager

@@ -12,11 +12,12 @@ from starters import create, get, key, status
 from tests.starters.conftest import Person
 from tests.starters.key.team import DATE, Team, error_line
 from wdrip import names
-from wdrip.clients.key_index import key_reminders, read_index
-from wdrip.clients.master_key import first_key, require_key, sealing_key
+from wdrip.clients.keys.index import key_reminders, read_index
+from wdrip.clients.keys.master_key import ensure_key, load_active_key, require_key
 from wdrip.errors import InvalidInput
 from wdrip.models.config.provider import WdripConfig
-from wdrip.security.sealing import MasterKey, key_from, make_key
+from wdrip.security.encryption import generate_key_file
+from wdrip.security.key_file import MasterKey, read_keys
 
 OTHER = MasterKey(bytes(range(32)))
 
@@ -68,8 +69,8 @@ def test_a_lost_key_that_sealed_nothing_is_replaced_only_on_request(team: Team, 
 def test_a_first_create_that_generates_the_key_says_so(team: Team):
     team.bucket.ensure()
     said = []
-    assert first_key(team.provider, team.bucket, said.append) == team.keys
-    first_key(team.provider, team.bucket, said.append)
+    assert ensure_key(team.provider, team.bucket, said.append) == team.keys
+    ensure_key(team.provider, team.bucket, said.append)
     (notice,) = said
     assert str(team.key_file) in notice
     assert "no recovery" in notice
@@ -79,13 +80,13 @@ def test_the_image_generates_no_key_and_names_the_command_that_does(team: Team):
     team.bucket.ensure()
     provider = WdripConfig.load({"WDRIP_CONFIG": str(team.config), "WDRIP_GENERATE_KEY": "0"}).provider()
     with pytest.raises(InvalidInput, match="`wdrip key create`"):
-        first_key(provider, team.bucket)
+        ensure_key(provider, team.bucket)
     assert not team.key_file.exists()
 
 
 @pytest.mark.parametrize("bucket_of", ["this version", "0.3.0", "0.3.0 with only backups"])
 def test_a_second_key_cannot_seal_into_the_bucket(team: Team, bucket_of):
-    make_key(team.key_file)
+    generate_key_file(team.key_file)
     if bucket_of == "this version":
         assert key.main(["create"]) == 0
     elif bucket_of == "0.3.0":
@@ -93,18 +94,18 @@ def test_a_second_key_cannot_seal_into_the_bucket(team: Team, bucket_of):
     else:
         team.add_backup("gone")
     other, before = team.another_machine(), team.objects()
-    make_key(other.key_file)
+    generate_key_file(other.key_file)
     with pytest.raises(InvalidInput, match=f"sealed with key {team.keys.id}, the file has {other.keys.id}"):
-        sealing_key(other.provider, other.bucket)
+        load_active_key(other.provider, other.bucket)
     assert team.objects() == before
-    assert sealing_key(team.provider, team.bucket).id == team.keys.id
+    assert load_active_key(team.provider, team.bucket).id == team.keys.id
 
 
 @pytest.mark.parametrize("content", [b"{", b'{"keys": "of a newer version"}'])
 def test_a_recovery_does_not_depend_on_a_readable_key_index(team: Team, content):
     team.fill().bucket.put(names.key_index_key(1), content)
     assert require_key(team.provider, team.bucket) == team.keys
-    assert sealing_key(team.provider, team.bucket) == team.keys
+    assert load_active_key(team.provider, team.bucket) == team.keys
     assert team.bucket.get(names.key_index_key(1)) == content
 
 
@@ -131,7 +132,7 @@ def test_a_key_file_that_others_can_read_gets_a_warning(team: Team, capsys):
 
 
 def test_show_compares_file_and_bucket_and_writes_nothing(team: Team, capsys):
-    team.fill().key_file.write_text(team.keys.adding(OTHER).text(), encoding="ascii")
+    team.fill().key_file.write_text(team.keys.with_key(OTHER).text(), encoding="ascii")
     before = team.state()
     assert key.main(["show", "-o", "json"]) == 0
     assert json.loads(capsys.readouterr().out)["keys"] == [
@@ -150,7 +151,7 @@ def test_show_names_the_needed_key_when_the_file_is_missing(team: Team, capsys):
 
 def test_export_writes_a_private_key_file_and_overwrites_nothing(team: Team, capsys):
     saved = exported(team.fill())
-    assert (key_from(saved), saved.stat().st_mode & 0o777) == (team.keys, 0o600)
+    assert (read_keys(saved), saved.stat().st_mode & 0o777) == (team.keys, 0o600)
     saved.write_text("something else", encoding="ascii")
     assert key.main(["export", "-w", str(saved)]) == 2
     assert saved.read_text(encoding="ascii") == "something else"
@@ -167,7 +168,7 @@ def test_export_works_on_a_file_system_without_links(team: Team, monkeypatch):
     team.fill()
     monkeypatch.setattr(os, "link", refuse)
     saved = exported(team)
-    assert key_from(saved) == team.keys
+    assert read_keys(saved) == team.keys
     saved.write_text("another key", encoding="ascii")
     assert key.main(["export", str(saved)]) == 2
     assert saved.read_text(encoding="ascii") == "another key"
@@ -246,7 +247,7 @@ def test_status_reminds_and_has_the_same_exit_code(team: Team, capsys):
 
 
 def test_a_cluster_is_not_created_with_another_buckets_key_file(person: Person, name, capsys):
-    sealing_key(person.provider, person.bucket)
+    load_active_key(person.provider, person.bucket)
     person.provider.encryption_key_file.write_text(OTHER.text(), encoding="ascii")
     before = list(person.bucket.list(""))
     assert create.main(["--config", person.cluster_file(name)]) == 2

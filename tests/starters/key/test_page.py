@@ -21,7 +21,7 @@ from tests.starters.conftest import TOKEN, Backend, Person
 from tests.starters.key.team import ROOT, Team
 from tests.world.world import World
 from wdrip import names
-from wdrip.clients.key_index import key_reminders
+from wdrip.clients.keys.index import key_reminders
 from wdrip.security.bundle import SecretsBundle
 
 PAGE = (ROOT / "docs/operations/encryption-key.md").read_text(encoding="utf-8")

@@ -17,19 +17,20 @@ from tests.starters.key.team import DATE, Team, error_line
 from tests.wdrip.backup_entries import entry
 from tests.world.world import World
 from wdrip import names
-from wdrip.clients import secrets_lock
 from wdrip.clients.backup_store import BackupStore
-from wdrip.clients.key_index import key_reminders, read_index
-from wdrip.clients.key_rotation import Rotation
-from wdrip.clients.master_key import bucket_keys, sealing_key, usable_fingerprints
+from wdrip.clients.keys import secrets_lock
+from wdrip.clients.keys.index import key_reminders, read_index
+from wdrip.clients.keys.master_key import load_active_key, resolve_key_index, usable_fingerprints
+from wdrip.clients.keys.rotation import Rotation
+from wdrip.clients.keys.secrets_lock import lock_secrets, rotation_lock
 from wdrip.clients.oss import Bucket
 from wdrip.clients.owners import write_owner
 from wdrip.clients.second_copies import second_bucket
-from wdrip.clients.secrets_lock import rotation_lock, writing_secrets
 from wdrip.errors import TemporaryError
 from wdrip.models.backup.requests import Sent
 from wdrip.models.cluster.owner import Owner
-from wdrip.security.sealing import MasterKey, key_from, sealed_with
+from wdrip.security.encryption import read_key_id
+from wdrip.security.key_file import MasterKey, read_keys
 
 
 def as_released_code_reads(path):
@@ -49,7 +50,7 @@ def test_everything_is_resealed_with_the_new_key_and_has_the_same_content(team: 
     new = MasterKey(team.keys.key)
     assert team.keys.ids == [new.id, old.id]
     assert team.secrets(new) == secrets
-    assert sealing_key(team.provider, team.bucket).id == new.id
+    assert load_active_key(team.provider, team.bucket).id == new.id
     assert "6 objects resealed" in capsys.readouterr().out
     assert not [place for _, place in team.objects() if "/locks/" in place]
     (reminder,) = key_reminders(team.bucket)
@@ -85,7 +86,7 @@ def test_a_rotation_that_is_killed_after_any_write_loses_nothing_and_is_finished
             break
         assert process.exitcode == -signal.SIGKILL
         assert victim.secrets() == secrets, writes
-        assert sealing_key(victim.provider, victim.bucket).id in victim.keys.ids
+        assert load_active_key(victim.provider, victim.bucket).id in victim.keys.ids
         monkeypatch.setenv("WDRIP_CONFIG", str(victim.config))
         assert key.main(["rotate", "--timeout", "0"]) == 0, writes
         assert victim.secrets(MasterKey(victim.keys.key)) == secrets, writes
@@ -100,7 +101,7 @@ def test_nothing_is_resealed_while_a_worker_runs_that_does_not_report_its_keys(
 ):
     """As those of 0.3.0, which must still be able to read a key file that they share with the command."""
     monkeypatch.setattr(names, "TASK_QUEUE", f"wdrip-{uuid4().hex}")
-    old, sealed = team.fill().keys, team.sealed_objects()
+    old, sealed = team.fill().keys, team.list_encrypted_objects()
     with backend.worker(names.TASK_QUEUE, World()):
         config = key._open()[0]
         while not key._workers(config):
@@ -109,10 +110,10 @@ def test_nothing_is_resealed_while_a_worker_runs_that_does_not_report_its_keys(
     said = error_line(capsys.readouterr().err)
     assert "@test wdrip/" in said
     assert "run `wdrip key rotate` again" in said
-    assert team.sealed_objects() == sealed
+    assert team.list_encrypted_objects() == sealed
     assert len(team.keys.ids) == 2
     assert as_released_code_reads(team.key_file) == old
-    assert sealing_key(team.provider, team.bucket).id == old.id
+    assert load_active_key(team.provider, team.bucket).id == old.id
     assert "is not finished" in key_reminders(team.bucket)[0]
 
 
@@ -166,12 +167,12 @@ def test_a_rotation_is_continued_only_with_its_key_or_withdrawn(team: Team, monk
 
 def test_a_new_key_that_is_lost_halfway_does_not_lock_what_the_saved_key_opens(team: Team, capsys):
     saved = team.fill().key_file.read_bytes()
-    with writing_secrets(team.bucket, "prod", "recovery"):
+    with lock_secrets(team.bucket, "prod", "recovery"):
         assert key.main(["rotate", "--timeout", "0"]) == 1
     team.key_file.write_bytes(saved)
     assert key.main(["rotate"]) == 2
     assert key.main(["rotate", "--abort"]) == 0
-    assert bucket_keys(team.bucket).required == [team.keys.id]
+    assert resolve_key_index(team.bucket).required == [team.keys.id]
     capsys.readouterr()
     assert key.main(["verify", str(team.key_file)]) == 1
     lost = capsys.readouterr().err
@@ -185,10 +186,10 @@ def test_an_immutable_copy_is_named_and_opens_with_the_exported_file(team: Team,
     assert key.main(["rotate"]) == 0
     copy = names.backup_secrets_key("prod", DATE)
     assert f"oss://{team.copies.name}/{copy}: immutable" in capsys.readouterr().out
-    assert sealed_with(team.copies.get(copy)) == old
+    assert read_key_id(team.copies.get(copy)) == old
     saved = team.home / "saved.key"
     assert key.main(["export", str(saved)]) == key.main(["verify", str(saved)]) == 0
-    assert team.secrets(key_from(saved)) == secrets
+    assert team.secrets(read_keys(saved)) == secrets
     saved.write_text(MasterKey(team.keys.key).text(), encoding="ascii")
     assert key.main(["verify", str(saved)]) == 1
 
@@ -209,7 +210,7 @@ def test_a_recovery_cannot_write_between_the_read_and_the_write_of_a_rotation(te
 
     def put_after_a_recovery(bucket, place, content):
         if place == names.secrets_key("prod"):
-            with pytest.raises(TemporaryError) as error, writing_secrets(bucket, "prod", "recovery"):
+            with pytest.raises(TemporaryError) as error, lock_secrets(bucket, "prod", "recovery"):
                 pass
             refused.append(str(error.value))
         return put(bucket, place, content)
@@ -221,11 +222,11 @@ def test_a_recovery_cannot_write_between_the_read_and_the_write_of_a_rotation(te
 
 def test_a_rotation_waits_for_a_recovery_that_writes_and_reseals_other_clusters(team: Team, capsys):
     old = team.fill().keys
-    with writing_secrets(team.bucket, "prod", "recovery"):
+    with lock_secrets(team.bucket, "prod", "recovery"):
         assert key.main(["rotate", "--timeout", "0"]) == 1
         team.bucket.put(names.secrets_key("prod"), team.sealed("prod", b"adopted", old))
     assert "prod (a worker is writing" in error_line(capsys.readouterr().err)
-    assert sealed_with(team.bucket.get(names.backup_secrets_key("gone", DATE))) != old.id
+    assert read_key_id(team.bucket.get(names.backup_secrets_key("gone", DATE))) != old.id
     assert key.main(["rotate", "--abort"]) == 2
     assert key.main(["rotate"]) == 0
     assert team.secrets(MasterKey(team.keys.key))[names.secrets_key("prod")] == b"adopted"
@@ -234,10 +235,10 @@ def test_a_rotation_waits_for_a_recovery_that_writes_and_reseals_other_clusters(
 def test_the_lock_of_a_killed_rotation_expires(team: Team, monkeypatch):
     team.bucket.ensure()
     rotation_lock(team.bucket, "prod", "killed").renew()
-    with pytest.raises(TemporaryError), writing_secrets(team.bucket, "prod", "recovery"):
+    with pytest.raises(TemporaryError), lock_secrets(team.bucket, "prod", "recovery"):
         pass
     monkeypatch.setattr(secrets_lock, "LEASE", timedelta(seconds=-1))
-    with writing_secrets(team.bucket, "prod", "recovery"):
+    with lock_secrets(team.bucket, "prod", "recovery"):
         pass
 
 
@@ -245,7 +246,7 @@ def test_a_backup_that_has_read_the_old_secrets_is_waited_for(team: Team, capsys
     old, store = team.fill().keys, BackupStore(team.bucket, "prod")
     date, claim = store.claim("attempt", datetime.now(UTC))
     sent = Sent(member="m", taken_at=datetime.now(UTC), facts=entry(date), etags={})
-    store.note(date, claim.model_copy(update={"sent": sent}))
+    store.update_claim(date, claim.model_copy(update={"sent": sent}))
     assert key.main(["rotate", "--timeout", "0"]) == 1
     assert f"backup {date} is being finished" in error_line(capsys.readouterr().err)
     team.add_backup("prod", date, key=old)
@@ -269,5 +270,5 @@ def test_a_backup_that_is_removed_meanwhile_does_not_come_back(team: Team, monke
 
 
 def test_secrets_of_a_bucket_that_is_gone_need_no_lock(team: Team):
-    with writing_secrets(team.bucket, "prod", "delete"):
+    with lock_secrets(team.bucket, "prod", "delete"):
         assert team.objects() == {}

@@ -14,14 +14,15 @@ from starters import key
 from tests.starters.conftest import Backend
 from tests.starters.key.team import Team, error_line
 from wdrip import names
-from wdrip.clients.key_index import read_index
+from wdrip.clients.keys.encrypted_objects import find_record
+from wdrip.clients.keys.index import read_index
 from wdrip.clients.owners import write_owner
-from wdrip.clients.sealed_objects import find_record
-from wdrip.clients.temporal import namespace_id
-from wdrip.clients.worker_deployment import describe_deployment
+from wdrip.clients.temporal.connection import namespace_id
+from wdrip.clients.temporal.worker_deployment import describe_deployment
 from wdrip.models.backup.requests import BackupRequest
 from wdrip.models.cluster.owner import Installation, Owner
-from wdrip.security.sealing import MasterKey, make_key
+from wdrip.security.encryption import generate_key_file
+from wdrip.security.key_file import MasterKey
 
 pytestmark = pytest.mark.timeout(400)
 
@@ -87,7 +88,7 @@ def test_the_images_worker_generates_no_key_for_a_new_bucket(team: Team):
 
 def test_a_running_worker_stops_when_the_bucket_gets_another_key(team: Team):
     other = team.another_machine()
-    make_key(other.key_file)
+    generate_key_file(other.key_file)
     with other.worker() as worker:
         worker.line_with(" ready: task queue")
         assert key.main(["create"]) == 0

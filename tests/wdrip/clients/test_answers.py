@@ -12,8 +12,8 @@ from tests.temporal_server import temporal_server
 from tests.wdrip.clients.test_temporal import config
 from tests.workflows.test_carried_state import NOW, newer, state
 from wdrip import names
-from wdrip.clients.temporal import connect, connect_service
-from wdrip.clients.workflow_service import query_workflow
+from wdrip.clients.temporal.connection import connect, connect_service
+from wdrip.clients.temporal.workflow_service import query_workflow
 from wdrip.errors import PermanentError
 from wdrip.models.base.answer import read_answer
 from wdrip.models.cluster.operation import Operations

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from wdrip.clients import cluster_objects as objects
+from wdrip.clients.kubernetes import objects
 from wdrip.errors import InvalidInput
 from wdrip.models.observation.workload import (
     ATTACHED,
@@ -66,7 +66,7 @@ def test_a_node_that_waits_for_a_persons_own_network_is_healthy(message: str, re
     condition = {"type": "Ready", "status": "False", "message": message}
     node = {"metadata": {"name": "n"}, "status": {"conditions": [condition]}}
     assert not objects.node_state(node).is_ready
-    assert objects.node_state(node, network_is_ours=False).is_ready is ready
+    assert objects.node_state(node, manages_pod_network=False).is_ready is ready
 
 
 def test_a_node_as_the_scheduler_sees_it() -> None:

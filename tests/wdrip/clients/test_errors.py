@@ -19,7 +19,7 @@ from wdrip.clients.errors import (
     ThrottledError,
     TokenUsedUpError,
     classify,
-    translated,
+    translate_errors,
 )
 from wdrip.errors import InvalidInput, PermanentError, TemporaryError, UnreachableError, WdripError
 
@@ -228,18 +228,18 @@ def test_oss_answers_have_their_word(error: Exception, word: type[WdripError]) -
 def test_our_own_errors_pass_unchanged() -> None:
     mine = PermanentError("as it is")
     assert classify(mine, "anything") is mine
-    with pytest.raises(PermanentError) as raised, translated("anything"):
+    with pytest.raises(PermanentError) as raised, translate_errors("anything"):
         raise mine
     assert raised.value is mine
 
 
 def test_translation_hides_the_sdks_exception() -> None:
-    with pytest.raises(NotFoundError) as raised, translated("read"):
+    with pytest.raises(NotFoundError) as raised, translate_errors("read"):
         raise refused("InvalidInstanceId.NotFound", 404)
     assert raised.value.__cause__ is None
     assert raised.value.__suppress_context__
 
 
 def test_a_mistake_of_our_own_does_not_look_temporary() -> None:
-    with pytest.raises(KeyError), translated("read"):
+    with pytest.raises(KeyError), translate_errors("read"):
         raise KeyError("oops")

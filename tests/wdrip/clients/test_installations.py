@@ -8,7 +8,12 @@ import pytest
 
 from tests.temporal_server import temporal_server
 from tests.wdrip.clients.test_temporal import config
-from wdrip.clients.temporal import connect_service, installation, is_this_installation, namespace_id
+from wdrip.clients.temporal.connection import (
+    connect_service,
+    installation,
+    is_this_installation,
+    namespace_id,
+)
 from wdrip.errors import InvalidInput
 from wdrip.models.cluster.owner import Installation, Owner
 from wdrip.planning.ownership import epoch_to_take, require_installation

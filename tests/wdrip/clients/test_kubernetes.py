@@ -15,10 +15,16 @@ from urllib.parse import parse_qs
 
 import pytest
 
-from wdrip.clients import kubernetes
-from wdrip.clients.cluster_objects import node_state
-from wdrip.clients.errors import EtcdCheckError, ForbiddenError, NotFoundError, UnreadableError, refusal_of
-from wdrip.clients.kubernetes import ClusterApi
+from wdrip.clients.errors import (
+    EtcdCheckError,
+    ForbiddenError,
+    NotFoundError,
+    UnreadableError,
+    extract_refusal,
+)
+from wdrip.clients.kubernetes import api as kubernetes
+from wdrip.clients.kubernetes.api import ClusterApi
+from wdrip.clients.kubernetes.objects import node_state
 from wdrip.errors import PermanentError, TemporaryError
 from wdrip.models.api.resources import default_node_pool, master_set_definition
 from wdrip.security import pki
@@ -146,7 +152,7 @@ def test_a_node_is_not_ready_before_it_says_so(server: ApiServer, api: ClusterAp
 def test_a_definition_is_created(server: ApiServer, api: ClusterApi) -> None:
     definition = master_set_definition()
     server.answers[f"POST {CRD}"] = (201, definition)
-    api.apply_definition(definition)
+    api.apply_crd(definition)
     ((call, _, body),) = server.asked
     assert call == f"POST {CRD}"
     assert body == definition
@@ -156,7 +162,7 @@ def test_a_definition_that_is_there_is_brought_up_to_date(server: ApiServer, api
     definition = master_set_definition()
     server.answers[f"POST {CRD}"] = (409, {"reason": "AlreadyExists"})
     server.answers[f"PATCH {CRD}/mastersets.alibabacloud.com"] = (200, definition)
-    api.apply_definition(definition)
+    api.apply_crd(definition)
     call, kind, body = server.asked[-1]
     assert call == f"PATCH {CRD}/mastersets.alibabacloud.com"
     assert "merge-patch" in kind
@@ -222,7 +228,7 @@ def test_a_server_whose_machine_hangs_is_given_up_soon(
         url = f"https://127.0.0.1:{hung.getsockname()[1]}"
         begun = time.monotonic()
         with ClusterApi.open(url, bundle) as api, pytest.raises(TemporaryError):
-            api.reach()
+            api.check_health()
     assert time.monotonic() - begun < kubernetes.REQUEST_SECONDS / 2
 
 
@@ -291,7 +297,7 @@ def test_what_is_gone_needs_no_change(server: ApiServer, api: ClusterApi) -> Non
     assert api.node_pools() == []
     api.delete_node_pool("p")
     assert len(server.asked) == 6
-    assert (api.served_node_pools(), api.definition("nodepools.alibabacloud.com")) == (None, None)
+    assert (api.served_node_pools(), api.crd("nodepools.alibabacloud.com")) == (None, None)
 
 
 def test_a_status_is_merged_into_the_subresource(server: ApiServer, api: ClusterApi) -> None:
@@ -369,7 +375,7 @@ def test_only_a_node_that_is_not_simply_ready_is_read_whole(
 ) -> None:
     server.answers["GET /api/v1/nodes"] = table(["Name", "Status"], ["a", "Ready"], ["b", status])
     server.answers["GET /api/v1/nodes/b"] = (200, node("False", "why"))
-    brief, whole = api.list_nodes_briefly()
+    brief, whole = api.list_node_summaries()
     assert (node_state(brief).name, node_state(brief).is_ready) == ("a", True)
     assert whole == node("False", "why")
     assert len(server.asked) == 2
@@ -381,7 +387,7 @@ def test_the_whole_list_is_read_for_nodes_that_are_not_read_one_by_one(
 ) -> None:
     _, rows = table(["Name", "Status"], *([f"n{each}", "NotReady"] for each in range(unwell)))
     server.answers["GET /api/v1/nodes"] = (200, {**rows, "items": [node("False", "why")]})
-    assert api.list_nodes_briefly() == [node("False", "why")]
+    assert api.list_node_summaries() == [node("False", "why")]
     assert len(server.asked) == requests
 
 
@@ -390,7 +396,7 @@ def test_an_answer_that_is_no_table_is_not_a_cluster_without_nodes(
 ) -> None:
     server.answers["GET /api/v1/nodes"] = (200, {"items": [node("True", "")]})
     with pytest.raises(UnreadableError):
-        api.list_nodes_briefly()
+        api.list_node_summaries()
 
 
 def test_pods_are_counted_by_node(server: ApiServer, api: ClusterApi) -> None:
@@ -553,10 +559,10 @@ def test_an_answer_without_an_end_takes_neither_a_thread_for_ever_nor_all_memory
 )
 def test_a_server_is_reached_only_if_it_reads_from_etcd(server, api, status, text, error):
     server.answers["GET /readyz/etcd"] = (200, "ok")
-    api.reach()
+    api.check_health()
     server.answers["GET /readyz/etcd"] = (status, text)
     with pytest.raises(error):
-        api.reach()
+        api.check_health()
 
 
 def test_an_answer_without_items_is_not_an_empty_list(server, api):
@@ -571,4 +577,4 @@ def test_a_denied_deletion_names_the_webhook_whatever_status_it_chose(server, ap
     server.answers["DELETE /api/v1/nodes/a"] = (status, {"message": message})
     with pytest.raises((PermanentError, TemporaryError), match="nodes are protected; find it with") as raised:
         api.delete_node("a")
-    assert refusal_of(raised.value).name == "guard.example.com"
+    assert extract_refusal(raised.value).name == "guard.example.com"

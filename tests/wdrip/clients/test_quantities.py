@@ -2,7 +2,7 @@
 
 import pytest
 
-from wdrip.clients.quantities import amount
+from wdrip.clients.kubernetes.quantities import parse_amount
 
 
 @pytest.mark.parametrize(
@@ -22,10 +22,10 @@ from wdrip.clients.quantities import amount
     ],
 )
 def test_an_amount(resource: str, quantity: str, expected: int) -> None:
-    assert amount(resource, quantity) == expected
+    assert parse_amount(resource, quantity) == expected
 
 
 @pytest.mark.parametrize("quantity", ["", "many", "1Xi", "1x"])
 def test_what_is_no_quantity(quantity: str) -> None:
     with pytest.raises(ValueError, match=r"nvalid number format|unknown suffix"):
-        amount("memory", quantity)
+        parse_amount("memory", quantity)

@@ -15,7 +15,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from temporalio.service import TLSConfig
 
-from wdrip.clients.temporal import connect, connect_settings
+from wdrip.clients.temporal.connection import connect, connect_settings
 from wdrip.errors import InvalidInput
 from wdrip.models.config.provider import WdripConfig
 

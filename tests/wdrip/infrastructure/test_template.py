@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from tests.localcloud.ros.stacks import Ros, running_ros
 from tests.world.guide import guide_config
-from wdrip.infrastructure.template import outputs_of, stack_parameters, stack_template
+from wdrip.infrastructure.template import parse_stack_outputs, stack_parameters, stack_template
 from wdrip.models.config.cluster import ClusterConfig
 
 NAME = "kubernetes-id-001"
@@ -45,7 +45,7 @@ def test_ros_makes_the_stack_and_its_outputs_are_complete(ros: Ros) -> None:
     template = stack_template(CONFIG)
     ros.validate(template)
     stack = ros.made(template, stack_parameters(NAME), stack_name=NAME)
-    outputs = outputs_of(stack.stack_id, ros.outputs(stack.stack_id))
+    outputs = parse_stack_outputs(stack.stack_id, ros.outputs(stack.stack_id))
     assert outputs.stack_id == stack.stack_id
     assert set(outputs.vswitch_ids) == {"cn-hangzhou-k"}
     assert all(outputs.model_dump().values())
@@ -56,7 +56,7 @@ def test_ros_makes_the_stack_and_its_outputs_are_complete(ros: Ros) -> None:
 def test_a_stack_in_three_zones_has_a_vswitch_in_each(ros: Ros) -> None:
     config = in_zones("cn-hangzhou-h", "cn-hangzhou-i")
     stack = ros.made(stack_template(config), stack_parameters(NAME), stack_name=NAME)
-    outputs = outputs_of(stack.stack_id, ros.outputs(stack.stack_id))
+    outputs = parse_stack_outputs(stack.stack_id, ros.outputs(stack.stack_id))
     assert set(outputs.vswitch_ids) == {"cn-hangzhou-k", "cn-hangzhou-h", "cn-hangzhou-i"}
     assert len(set(outputs.vswitch_ids.values())) == 3
 
@@ -71,7 +71,7 @@ def test_masters_come_and_go_behind_the_load_balancer_by_parameter_alone(ros: Ro
     template = stack_template(CONFIG)
     stack_id = ros.made(template, stack_parameters(NAME), stack_name=NAME).stack_id
     assert "ApiBackends" not in ros.resources(stack_id)
-    outputs = outputs_of(stack_id, ros.outputs(stack_id))
+    outputs = parse_stack_outputs(stack_id, ros.outputs(stack_id))
     for number in (1, 2, 3):
         place = {"VpcId": outputs.vpc_id, "VSwitchId": outputs.vswitch_ids["cn-hangzhou-k"], "Mac": ""}
         place |= {"OwnerId": f"i-{number}", "Address": f"192.168.0.{number}"}
@@ -129,7 +129,7 @@ def test_the_order_of_masters_does_not_change_the_parameters() -> None:
 
 def test_an_output_that_is_missing_is_named() -> None:
     with pytest.raises(KeyError, match="VpcId"):
-        outputs_of("stack", {})
+        parse_stack_outputs("stack", {})
 
 
 @given(name=st.from_regex(r"[a-z]([a-z0-9-]{0,61}[a-z0-9])?", fullmatch=True))

@@ -6,7 +6,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from wdrip.models.base.cidrs import free_range, is_vpc_space, node_capacity, normalise, reserved_for
+from wdrip.models.base.cidrs import (
+    find_free_range,
+    find_reserved_use,
+    is_vpc_space,
+    node_capacity,
+    parse_cidr,
+)
 
 ADDRESSES = st.integers(0, 2**32 - 1).map(IPv4Address)
 PREFIXES = st.integers(0, 32)
@@ -14,10 +20,10 @@ PREFIXES = st.integers(0, 32)
 
 @given(address=ADDRESSES, prefix=PREFIXES)
 def test_normalising_clears_exactly_the_host_bits(address: IPv4Address, prefix: int) -> None:
-    network = normalise(f"{address}/{prefix}")
+    network = parse_cidr(f"{address}/{prefix}")
     assert address in network
     assert network.prefixlen == prefix
-    assert normalise(str(network)) == network
+    assert parse_cidr(str(network)) == network
 
 
 @pytest.mark.parametrize(
@@ -25,13 +31,13 @@ def test_normalising_clears_exactly_the_host_bits(address: IPv4Address, prefix: 
 )
 def test_what_is_no_range_is_refused(text: str) -> None:
     with pytest.raises(ValueError, match=r"."):
-        normalise(text)
+        parse_cidr(text)
 
 
 @given(text=st.text(max_size=20))
 def test_any_text_is_a_range_or_refused(text: str) -> None:
     try:
-        assert isinstance(normalise(text), IPv4Network)
+        assert isinstance(parse_cidr(text), IPv4Network)
     except ValueError:
         return
 
@@ -49,7 +55,7 @@ def test_any_text_is_a_range_or_refused(text: str) -> None:
     ],
 )
 def test_reserved_ranges_are_known(text: str, use: str | None) -> None:
-    assert reserved_for(IPv4Network(text)) == use
+    assert find_reserved_use(IPv4Network(text)) == use
 
 
 @pytest.mark.parametrize(
@@ -74,7 +80,7 @@ def test_capacity_is_the_number_of_subnets(prefix: int, mask: int) -> None:
     ),
 )
 def test_a_free_range_is_private_and_overlaps_nothing(prefix: int, taken: list[IPv4Network]) -> None:
-    found = free_range(prefix, taken)
+    found = find_free_range(prefix, taken)
     if found is not None:
         assert found.is_private
         assert found.prefixlen == prefix
@@ -99,8 +105,8 @@ def test_a_free_range_is_found_whenever_there_is_one(prefix: int, taken: list[IP
         for each in IPv4Network("172.16.0.0/12").subnets(new_prefix=prefix)
         if not any(each.overlaps(other) for other in taken)
     ]
-    assert free_range(prefix, [*taken, *elsewhere]) == (brute[0] if brute else None)
+    assert find_free_range(prefix, [*taken, *elsewhere]) == (brute[0] if brute else None)
 
 
 def test_no_free_range_is_said_so() -> None:
-    assert free_range(16, [IPv4Network("0.0.0.0/0")]) is None
+    assert find_free_range(16, [IPv4Network("0.0.0.0/0")]) is None

@@ -6,7 +6,7 @@ import pytest
 
 from wdrip import names
 from wdrip.models.base import patterns
-from wdrip.models.base.version import minor, numbers
+from wdrip.models.base.version import minor, parse_version
 from wdrip.planning.topology import address_of, instance_of
 from wdrip.security.tokens import new_token
 
@@ -23,7 +23,11 @@ def fits(pattern: str, text: str) -> bool:
             ["kubernetes-id-001", "ab", "a" * 54],
             ["a", "1a", "a-", "A1", "a" * 55],
         ),
-        (patterns.PLACE, ["cn-hangzhou", "cn-hangzhou-k", "us-west-1"], ["hangzhou", "cn-", "CN-hangzhou"]),
+        (
+            patterns.REGION_OR_ZONE,
+            ["cn-hangzhou", "cn-hangzhou-k", "us-west-1"],
+            ["hangzhou", "cn-", "CN-hangzhou"],
+        ),
         (patterns.INSTANCE_TYPE, ["ecs.c6.xlarge", "ecs.t5-lc1m1.small"], ["c6.xlarge", "ecs.", "ecs.c6."]),
         (patterns.IMAGE_OR_NONE, ["", "centos_7_9_x64_20G_alibase_20210623.vhd"], ["x", "_x", "a b"]),
         (patterns.VERSION, ["v1.20.4", "1.20.4-aliyun.1", "3.4.3"], ["1.20", "latest", "1.20.4-"]),
@@ -46,7 +50,7 @@ def fits(pattern: str, text: str) -> bool:
 def test_a_form(pattern: str, good: list[str], bad: list[str]) -> None:
     assert [each for each in good if not fits(pattern, each)] == []
     assert [each for each in bad if fits(pattern, each)] == []
-    anchored = patterns.whole(pattern)
+    anchored = patterns.anchor(pattern)
     assert [each for each in good if not re.search(anchored, each)] == []
     assert [each for each in bad if re.search(anchored, each)] == []
 
@@ -70,14 +74,14 @@ def test_a_new_token_has_the_form_of_one() -> None:
     ],
 )
 def test_the_numbers_of_a_version(version: str, expected: tuple[int, int, int]) -> None:
-    assert numbers(version) == expected
+    assert parse_version(version) == expected
     assert minor(version) == expected[:2]
 
 
 @pytest.mark.parametrize("version", ["", "latest", "1", "vv1.2"])
 def test_what_is_not_a_version(version: str) -> None:
     with pytest.raises(ValueError, match="is not a version"):
-        numbers(version)
+        parse_version(version)
 
 
 def test_a_nodes_name_is_read_as_it_is_made() -> None:

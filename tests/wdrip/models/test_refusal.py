@@ -2,7 +2,7 @@
 
 import pytest
 
-from wdrip.models.base.text import LONGEST
+from wdrip.models.base.text import MAX_TEXT_LENGTH
 from wdrip.models.observation.refusal import RefuserKind, explain, find_refusal
 
 DOWN = (
@@ -81,7 +81,7 @@ def test_outage_is_not_a_refusal(text):
 def test_long_message_gives_way_to_name_and_remedy():
     text = explain("cannot delete node a: ", f'admission webhook "guard" denied the request: {"no " * 500}')
 
-    assert len(text) == LONGEST
+    assert len(text) == MAX_TEXT_LENGTH
     assert text.startswith('cannot delete node a: admission webhook "guard" denied the request: no no')
     assert text.endswith("-o yaml`")
 

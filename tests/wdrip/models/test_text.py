@@ -11,7 +11,7 @@ from pydantic import BaseModel
 from tests.world.guide import guide_config
 from wdrip.models.api.node_pool import Condition
 from wdrip.models.backup.health import BackupHealth
-from wdrip.models.base.text import LONGEST, MAX_FAILURE_BYTES, shortened
+from wdrip.models.base.text import MAX_FAILURE_BYTES, MAX_TEXT_LENGTH, truncate
 from wdrip.models.cluster.operation import Operation
 from wdrip.models.cluster.record import MOST_NOTES, ClusterRecord, Phase, Progress, Step, Versions
 from wdrip.models.observation.cluster import ClusterObservation
@@ -28,12 +28,12 @@ LOG = "begins " + "x" * 16_000 + " log: wdrip/logs/c1/uid/20260102-000000-join-w
 
 @given(st.text(max_size=2000))
 def test_a_text_keeps_its_beginning_and_its_end(text: str) -> None:
-    short = shortened(text)
-    assert len(short) <= LONGEST
-    assert shortened(short) == short
+    short = truncate(text)
+    assert len(short) <= MAX_TEXT_LENGTH
+    assert truncate(short) == short
     assert short[:60] == text[:60]
     assert short[-180:] == text[-180:]
-    assert (short == text) == (len(text) <= LONGEST)
+    assert (short == text) == (len(text) <= MAX_TEXT_LENGTH)
     if short != text:
         assert f"({len(text)} characters, cut)" in short
 
@@ -41,10 +41,10 @@ def test_a_text_keeps_its_beginning_and_its_end(text: str) -> None:
 @given(st.text(max_size=1000), st.text(max_size=100), st.text(max_size=1000), st.integers(1, 5))
 def test_a_text_keeps_a_scripts_reason_and_its_log(before: str, reason: str, after: str, times: int) -> None:
     failure = f"{reason}; log: `wdrip logs c1 20260102-000000-join-worker-ab12`"
-    short = shortened(f"{before * 20}{failure}{after * 20}" * times)
+    short = truncate(f"{before * 20}{failure}{after * 20}" * times)
     assert failure in short
-    assert len(short) <= LONGEST or len(short.encode()) <= MAX_FAILURE_BYTES
-    assert shortened(short) == short
+    assert len(short) <= MAX_TEXT_LENGTH or len(short.encode()) <= MAX_FAILURE_BYTES
+    assert truncate(short) == short
 
 
 def attempt(detail: str = "", finished: datetime = NOW, subject: str = "i-1") -> Attempt:
@@ -104,14 +104,14 @@ def test_no_text_that_lasts_is_long(model: BaseModel, field: str) -> None:
     read = type(model).model_validate({**model.model_dump(), field: LOG})
     copied = model.model_copy(update={field: LOG})
     for shown in (getattr(read, field), read.model_dump()[field], copied.model_dump(mode="json")[field]):
-        assert len(shown) <= LONGEST
+        assert len(shown) <= MAX_TEXT_LENGTH
         assert shown.endswith("20260102-000000-join-worker-ab12.log")
 
 
 @pytest.mark.parametrize(("model", "field"), [(Progress(), "failure"), (Step(name="", title=""), "detail")])
 def test_what_is_written_into_progress_is_short_at_once(model: Any, field: str) -> None:
     setattr(model, field, LOG)
-    assert len(getattr(model, field)) <= LONGEST
+    assert len(getattr(model, field)) <= MAX_TEXT_LENGTH
 
 
 def test_an_index_entry_has_the_latest_notes_and_no_long_ones() -> None:
@@ -119,7 +119,7 @@ def test_an_index_entry_has_the_latest_notes_and_no_long_ones() -> None:
     for entry in (record(notes), record([]).model_copy(update={"notes": notes})):
         kept = ClusterRecord.model_validate_json(entry.model_dump_json(by_alias=True)).notes
         assert [each.split()[0] for each in kept] == [str(number) for number in range(50 - MOST_NOTES, 50)]
-        assert max(map(len, kept)) <= LONGEST
+        assert max(map(len, kept)) <= MAX_TEXT_LENGTH
 
 
 def test_attempts_fall_out_by_count_and_by_age() -> None:

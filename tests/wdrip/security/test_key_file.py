@@ -3,11 +3,11 @@
 import pytest
 
 from wdrip.errors import InvalidInput
-from wdrip.security.key_file import MasterKey, locked, parse_keys, read_keys, replace_file
-from wdrip.security.sealing import seal, unseal
+from wdrip.security.encryption import decrypt_object, encrypt_object
+from wdrip.security.key_file import MasterKey, lock_key_file, parse_keys, read_keys, replace_file
 
 FIRST, SECOND = MasterKey(bytes(range(32))), MasterKey(bytes(range(224, 256)))
-BOTH = FIRST.adding(SECOND)
+BOTH = FIRST.with_key(SECOND)
 TEXT = BOTH.text()
 
 
@@ -61,8 +61,8 @@ def test_a_folder_is_refused(tmp_path):
 
 
 def test_every_key_of_a_file_opens_and_the_selected_one_seals():
-    assert unseal(seal(b"x", SECOND, "a"), BOTH, "a") == b"x"
-    assert unseal(seal(b"x", BOTH.select(SECOND.id), "a"), SECOND, "a") == b"x"
+    assert decrypt_object(encrypt_object(b"x", SECOND, "a"), BOTH, "a") == b"x"
+    assert decrypt_object(encrypt_object(b"x", BOTH.select(SECOND.id), "a"), SECOND, "a") == b"x"
 
 
 def test_a_rewritten_file_has_its_link_mode_and_comments(tmp_path):
@@ -70,7 +70,7 @@ def test_a_rewritten_file_has_its_link_mode_and_comments(tmp_path):
     real.write_text(f"{FIRST.text()}# production\n", encoding="ascii")
     real.chmod(0o640)
     link.symlink_to(real)
-    with locked(link):
+    with lock_key_file(link):
         replace_file(link, BOTH)
     assert link.is_symlink()
     assert (real.read_text(encoding="ascii"), real.stat().st_mode & 0o777) == (f"{TEXT}# production\n", 0o640)

@@ -7,8 +7,8 @@ import yaml
 
 from wdrip.errors import InvalidInput
 from wdrip.security.bundle import SecretsBundle
-from wdrip.security.holder import Holder
-from wdrip.security.kubeconfig import merged, signed_kubeconfig, write
+from wdrip.security.kubeconfig import merge_kubeconfig, signed_kubeconfig, write
+from wdrip.security.kubeconfig_user import KubeconfigUser
 
 
 @pytest.fixture(scope="module")
@@ -17,18 +17,18 @@ def bundle() -> SecretsBundle:
 
 
 def test_it_names_server_user_and_context(bundle: SecretsBundle) -> None:
-    kubeconfig = signed_kubeconfig("c1", "https://47.96.27.46:6443", bundle, Holder())
+    kubeconfig = signed_kubeconfig("c1", "https://47.96.27.46:6443", bundle, KubeconfigUser())
     context = next(each for each in kubeconfig["contexts"] if each["name"] == kubeconfig["current-context"])
     assert context["context"] == {"cluster": "c1", "user": "c1-admin"}
     assert kubeconfig["clusters"][0]["cluster"]["server"] == "https://47.96.27.46:6443"
 
 
 def test_merging_keeps_the_others_and_replaces_its_own(bundle: SecretsBundle) -> None:
-    old = signed_kubeconfig("c1", "https://1.1.1.1:6443", bundle, Holder())
-    other = signed_kubeconfig("c2", "https://2.2.2.2:6443", bundle, Holder())
-    both = merged(yaml.safe_dump(old), other)
-    new = signed_kubeconfig("c1", "https://3.3.3.3:6443", bundle, Holder())
-    result = merged(yaml.safe_dump({**both, "preferences": {"colors": True}}), new)
+    old = signed_kubeconfig("c1", "https://1.1.1.1:6443", bundle, KubeconfigUser())
+    other = signed_kubeconfig("c2", "https://2.2.2.2:6443", bundle, KubeconfigUser())
+    both = merge_kubeconfig(yaml.safe_dump(old), other)
+    new = signed_kubeconfig("c1", "https://3.3.3.3:6443", bundle, KubeconfigUser())
+    result = merge_kubeconfig(yaml.safe_dump({**both, "preferences": {"colors": True}}), new)
     servers = {each["name"]: each["cluster"]["server"] for each in result["clusters"]}
     assert servers == {"c1": "https://3.3.3.3:6443", "c2": "https://2.2.2.2:6443"}
     assert [each["name"] for each in result["users"]] == ["c2-admin", "c1-admin"]
@@ -56,14 +56,14 @@ def test_a_file_that_is_no_kubeconfig_is_not_touched(
     path = tmp_path / "config"
     path.write_bytes(content)
     with pytest.raises(InvalidInput, match="--write"):
-        write(path, signed_kubeconfig("c1", "https://1.1.1.1:6443", bundle, Holder()), merge=merge)
+        write(path, signed_kubeconfig("c1", "https://1.1.1.1:6443", bundle, KubeconfigUser()), merge=merge)
     assert path.read_bytes() == content
 
 
 def test_the_file_is_its_owners_alone_even_when_it_was_not(tmp_path: Path, bundle: SecretsBundle) -> None:
     path = tmp_path / "config"
-    write(path, signed_kubeconfig("c1", "https://1.1.1.1:6443", bundle, Holder()))
+    write(path, signed_kubeconfig("c1", "https://1.1.1.1:6443", bundle, KubeconfigUser()))
     path.chmod(0o644)
-    write(path, signed_kubeconfig("c1", "https://1.1.1.1:6443", bundle, Holder()))
+    write(path, signed_kubeconfig("c1", "https://1.1.1.1:6443", bundle, KubeconfigUser()))
     assert path.stat().st_mode & 0o777 == 0o600
     assert [each.name for each in path.parent.iterdir()] == ["config"]

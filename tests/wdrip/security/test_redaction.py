@@ -4,7 +4,7 @@ from base64 import b64encode
 
 import pytest
 
-from wdrip.security.redaction import HIDDEN, redacted
+from wdrip.security.redaction import HIDDEN, redact
 
 KEY = "-----BEGIN RSA PRIVATE KEY-----\nMIIEow\nabcd\n-----END RSA PRIVATE KEY-----"
 PKCS8, EC = (KEY.replace("RSA PRIVATE", kind) for kind in ("PRIVATE", "EC PRIVATE"))
@@ -38,10 +38,10 @@ JWT = "eyJhbGciOiJSUzI1NiJ9.eyJzdWIiOiJ4In0.c2lnbmF0dXJl"
 )
 def test_a_secret_is_hidden(log: str, secret: str) -> None:
     assert secret in log
-    shown = redacted(log)
+    shown = redact(log)
     assert secret not in shown
     assert HIDDEN in shown
-    assert redacted(shown) == shown
+    assert redact(shown) == shown
 
 
 @pytest.mark.parametrize(
@@ -59,4 +59,4 @@ def test_a_secret_is_hidden(log: str, secret: str) -> None:
     ],
 )
 def test_what_explains_a_failure_stays(log: str) -> None:
-    assert redacted(log) == log
+    assert redact(log) == log

@@ -8,64 +8,65 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from tests.world.cloud import MemoryCloud
-from wdrip.clients.master_key import first_key
+from wdrip.clients.keys.master_key import ensure_key
 from wdrip.errors import PermanentError
-from wdrip.security.sealing import MasterKey, key_from, make_key, seal, unseal
+from wdrip.security.encryption import decrypt_object, encrypt_object, generate_key_file
+from wdrip.security.key_file import MasterKey, read_keys
 
 KEY = MasterKey(bytes(range(32)))
 
 
 @given(content=st.binary(max_size=2000), purpose=st.text(max_size=40))
 def test_what_was_sealed_is_unsealed(content: bytes, purpose: str) -> None:
-    assert unseal(seal(content, KEY, purpose), KEY, purpose) == content
+    assert decrypt_object(encrypt_object(content, KEY, purpose), KEY, purpose) == content
 
 
 def test_the_content_does_not_show() -> None:
-    assert b"very secret" not in seal(b"very secret", KEY, "a")
+    assert b"very secret" not in encrypt_object(b"very secret", KEY, "a")
 
 
 def test_two_sealings_of_one_content_differ() -> None:
-    assert seal(b"same", KEY, "a") != seal(b"same", KEY, "a")
+    assert encrypt_object(b"same", KEY, "a") != encrypt_object(b"same", KEY, "a")
 
 
 def test_another_key_is_named_in_the_refusal() -> None:
     other = MasterKey(bytes(32))
     with pytest.raises(PermanentError, match=f"another key \\(id {KEY.id}, this one is {other.id}\\)"):
-        unseal(seal(b"x", KEY, "a"), other, "a")
+        decrypt_object(encrypt_object(b"x", KEY, "a"), other, "a")
 
 
 def test_an_object_moved_to_another_name_is_refused() -> None:
     with pytest.raises(PermanentError, match="b is damaged, or is not the object"):
-        unseal(seal(b"x", KEY, "a"), KEY, "b")
+        decrypt_object(encrypt_object(b"x", KEY, "a"), KEY, "b")
 
 
 @pytest.mark.parametrize("part", ["dataKey", "content"])
 def test_a_flipped_bit_is_refused(part: str) -> None:
-    envelope = json.loads(seal(b"content", KEY, "a"))
+    envelope = json.loads(encrypt_object(b"content", KEY, "a"))
     first = envelope[part][0]
     envelope[part] = ("B" if first == "A" else "A") + envelope[part][1:]
     with pytest.raises(PermanentError, match="a is damaged"):
-        unseal(json.dumps(envelope).encode(), KEY, "a")
+        decrypt_object(json.dumps(envelope).encode(), KEY, "a")
 
 
 @pytest.mark.parametrize("damaged", [b"", b"{}", b"[]", b"not json", b'{"version": 1, "keyId": "x"}'])
 def test_what_is_no_sealed_object_is_refused(damaged: bytes) -> None:
     with pytest.raises(PermanentError, match="a is damaged: not a sealed object"):
-        unseal(damaged, KEY, "a")
+        decrypt_object(damaged, KEY, "a")
 
 
 def test_a_newer_format_is_refused() -> None:
-    envelope = {**json.loads(seal(b"x", KEY, "a")), "version": 2}
+    envelope = {**json.loads(encrypt_object(b"x", KEY, "a")), "version": 2}
     with pytest.raises(PermanentError, match="newer version of wdrip"):
-        unseal(json.dumps(envelope).encode(), KEY, "a")
+        decrypt_object(json.dumps(envelope).encode(), KEY, "a")
 
 
 def test_a_key_file_is_made_once_for_its_owner_alone(tmp_path: Path) -> None:
     path = tmp_path / "folder" / "encryption.key"
-    make_key(path)
-    first = key_from(path)
-    make_key(path)
-    assert key_from(path) == first
+    generate_key_file(path)
+    first = read_keys(path)
+    generate_key_file(path)
+    assert read_keys(path) == first
     assert path.stat().st_mode & 0o777 == 0o600
     assert [each.name for each in path.parent.iterdir()] == ["encryption.key"]
 
@@ -73,7 +74,7 @@ def test_a_key_file_is_made_once_for_its_owner_alone(tmp_path: Path) -> None:
 def test_a_missing_key_is_not_made_again_on_a_read(tmp_path: Path) -> None:
     path = tmp_path / "encryption.key"
     with pytest.raises(PermanentError, match=r"restore it from a copy.*no kubeconfig"):
-        key_from(path)
+        read_keys(path)
     assert not path.exists()
 
 
@@ -87,10 +88,10 @@ def test_a_key_is_made_only_when_nothing_was_sealed_before(tmp_path: Path, seale
     path.unlink()
     bucket.put(sealed, b"sealed")
     with pytest.raises(PermanentError, match=f"is missing; .*{sealed}"):
-        first_key(provider, bucket)
+        ensure_key(provider, bucket)
     assert not path.exists()
     bucket.delete(sealed)
-    assert first_key(provider, bucket) == key_from(path)
+    assert ensure_key(provider, bucket) == read_keys(path)
 
 
 @pytest.mark.parametrize("text", ["", "c2hvcnQ=\n", "no base64 ü"])
@@ -98,4 +99,4 @@ def test_a_key_file_that_holds_no_key_is_refused(tmp_path: Path, text: str) -> N
     path = tmp_path / "encryption.key"
     path.write_text(text, encoding="utf-8")
     with pytest.raises(PermanentError, match="encryptionKeyFile"):
-        key_from(path)
+        read_keys(path)

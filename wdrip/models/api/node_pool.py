@@ -13,8 +13,8 @@ from typing import Annotated, Any, Literal, Self
 from pydantic import BeforeValidator, Field, Strict, StringConstraints, model_validator
 
 from wdrip.models.base import patterns
-from wdrip.models.base.parsing import Document, read_document, refuse
-from wdrip.models.base.patterns import whole
+from wdrip.models.base.parsing import Document, field_error, read_document
+from wdrip.models.base.patterns import anchor
 from wdrip.models.base.text import Text
 from wdrip.models.config.cluster import Disk
 
@@ -59,14 +59,14 @@ _Count = Annotated[int, Strict(), Field(ge=0, le=MOST_MACHINES)]
 _NullIsEmpty = BeforeValidator(lambda value: "" if value is None else value)
 """The definition has to accept null wherever it accepts an empty text (see `wdrip/models/api/resources.py`)."""
 
-_LabelValue = Annotated[str, StringConstraints(pattern=whole(patterns.LABEL_VALUE)), _NullIsEmpty]
+_LabelValue = Annotated[str, StringConstraints(pattern=anchor(patterns.LABEL_VALUE)), _NullIsEmpty]
 _TagValue = Annotated[str, StringConstraints(max_length=TAG_VALUE_LENGTH), _NullIsEmpty]
 _ArgumentValue = Annotated[
     str,
-    StringConstraints(pattern=whole(patterns.ARGUMENT_VALUE), max_length=ARGUMENT_VALUE_LENGTH),
+    StringConstraints(pattern=anchor(patterns.ARGUMENT_VALUE), max_length=ARGUMENT_VALUE_LENGTH),
     _NullIsEmpty,
 ]
-_Zone = Annotated[str, StringConstraints(pattern=whole(patterns.PLACE))]
+_Zone = Annotated[str, StringConstraints(pattern=anchor(patterns.REGION_OR_ZONE))]
 
 
 class PoolInfrastructure(Document):
@@ -80,11 +80,11 @@ class PoolInfrastructure(Document):
     """Virtual CPUs of each machine; with `memory` it chooses the instance type."""
     memory: Annotated[int, Strict(), Field(ge=1, le=MOST_MEMORY)] | None = None
     """GiB of each machine."""
-    instance_type: Annotated[str, StringConstraints(pattern=whole(patterns.INSTANCE_TYPE))] | None = Field(
+    instance_type: Annotated[str, StringConstraints(pattern=anchor(patterns.INSTANCE_TYPE))] | None = Field(
         default=None, alias="instanceType"
     )
     """Chosen by name; cpu and memory, if given as well, must match this type."""
-    image_id: Annotated[str, StringConstraints(pattern=whole(patterns.IMAGE_OR_NONE)), _NullIsEmpty] = Field(
+    image_id: Annotated[str, StringConstraints(pattern=anchor(patterns.IMAGE_OR_NONE)), _NullIsEmpty] = Field(
         default="", alias="imageId"
     )
     """The cluster's own image when empty."""
@@ -99,7 +99,7 @@ class PoolInfrastructure(Document):
 class Taint(Document):
     """A taint that the pool's Nodes are registered with."""
 
-    key: Annotated[str, StringConstraints(pattern=whole(patterns.LABEL_KEY))]
+    key: Annotated[str, StringConstraints(pattern=anchor(patterns.LABEL_KEY))]
     value: _LabelValue = ""
     effect: Effect
 
@@ -144,7 +144,7 @@ class NodePoolSpec(Document):
     @model_validator(mode="after")
     def _require_size(self) -> Self:
         if self.infra.desired_capacity is None and self.autoscaling is None:
-            raise refuse("is missing", SIZE_REMEDY, "infra.desiredCapacity")
+            raise field_error("is missing", SIZE_REMEDY, "infra.desiredCapacity")
         return self
 
     @property

@@ -12,7 +12,7 @@ from typing import Any
 from wdrip.models.api import node_pool
 from wdrip.models.api.stored_objects import KeptObject
 from wdrip.models.base import patterns
-from wdrip.models.base.patterns import whole
+from wdrip.models.base.patterns import anchor
 from wdrip.models.config.cluster import DISK_TYPES
 
 GROUP = "alibabacloud.com"
@@ -94,7 +94,7 @@ def node_pool_definition() -> dict[str, Any]:
                 "type": "object",
                 "description": "Labels of the pool's Nodes.",
                 "maxProperties": node_pool.MOST_LABELS,
-                "additionalProperties": {**_EMPTY_TEXT, "pattern": whole(patterns.LABEL_VALUE)},
+                "additionalProperties": {**_EMPTY_TEXT, "pattern": anchor(patterns.LABEL_VALUE)},
             },
             "taints": _taints(),
             "kubeletArguments": {
@@ -104,7 +104,7 @@ def node_pool_definition() -> dict[str, Any]:
                 "maxProperties": node_pool.MOST_ARGUMENTS,
                 "additionalProperties": {
                     **_EMPTY_TEXT,
-                    "pattern": whole(patterns.ARGUMENT_VALUE),
+                    "pattern": anchor(patterns.ARGUMENT_VALUE),
                     "maxLength": node_pool.ARGUMENT_VALUE_LENGTH,
                 },
             },
@@ -205,23 +205,23 @@ def _infrastructure() -> _Schema:
             "memory": _whole("Memory of each machine, in GiB.", 1, node_pool.MOST_MEMORY),
             "instanceType": _text(
                 "The instance type by name, e.g. ecs.c6.xlarge, instead of cpu and memory.",
-                whole(patterns.INSTANCE_TYPE),
+                anchor(patterns.INSTANCE_TYPE),
             ),
             "imageId": _text(
-                "Image of the machines; the cluster's when empty.", whole(patterns.IMAGE_OR_NONE)
+                "Image of the machines; the cluster's when empty.", anchor(patterns.IMAGE_OR_NONE)
             ),
             "zones": {
                 "type": "array",
                 "description": "Zones to spread the machines over; all those of the cluster when empty.",
                 "maxItems": node_pool.MOST_ZONES,
-                "items": {"type": "string", "pattern": whole(patterns.PLACE)},
+                "items": {"type": "string", "pattern": anchor(patterns.REGION_OR_ZONE)},
             },
             "disk": {
                 "type": "object",
                 "description": "System disk; the cluster's when missing.",
                 "required": ["size", "type"],
                 "properties": {
-                    "size": _text("Size in GiB, e.g. 40G; 20G to 2048G.", whole(patterns.DISK_SIZE)),
+                    "size": _text("Size in GiB, e.g. 40G; 20G to 2048G.", anchor(patterns.DISK_SIZE)),
                     "type": {
                         "type": "string",
                         "enum": list(DISK_TYPES),
@@ -250,8 +250,8 @@ def _taints() -> _Schema:
             "type": "object",
             "required": ["key", "effect"],
             "properties": {
-                "key": {"type": "string", "pattern": whole(patterns.LABEL_KEY)},
-                "value": {**_EMPTY_TEXT, "pattern": whole(patterns.LABEL_VALUE)},
+                "key": {"type": "string", "pattern": anchor(patterns.LABEL_KEY)},
+                "value": {**_EMPTY_TEXT, "pattern": anchor(patterns.LABEL_VALUE)},
                 "effect": {"type": "string", "enum": list(node_pool.EFFECTS)},
             },
         },

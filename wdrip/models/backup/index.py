@@ -8,14 +8,14 @@ from pydantic import AwareDatetime, ConfigDict, Field, model_validator
 
 from wdrip import names
 from wdrip.models.backup.shared_resources import SharedResources
-from wdrip.models.base.patterns import whole
+from wdrip.models.base.patterns import anchor
 from wdrip.models.base.stored import Stored, StoredEnum
 from wdrip.models.base.text import Text
 
 DATE_FORMAT = "%Y%m%d-%H%M"
 """A backup's date in the bucket: UTC, to the minute, as in the guide."""
 
-Date = Annotated[str, Field(pattern=whole(names.BACKUP_DATE))]
+Date = Annotated[str, Field(pattern=anchor(names.BACKUP_DATE))]
 Sha256 = Annotated[str, Field(pattern=r"^[0-9a-f]{64}$")]
 
 

@@ -17,7 +17,7 @@ _RESERVED = {
 _VPC_SPACES = tuple(IPv4Network(text) for text in ("192.168.0.0/16", "172.16.0.0/12", "10.0.0.0/8"))
 
 
-def normalise(text: str) -> IPv4Network:
+def parse_cidr(text: str) -> IPv4Network:
     """The range that contains an address with prefix length: `172.16.0.1/16` is 172.16.0.0/16.
 
     Raises ValueError when `text` is not an IPv4 address, a slash and a prefix length.
@@ -28,7 +28,7 @@ def normalise(text: str) -> IPv4Network:
     return IPv4Network(text, strict=False)
 
 
-def reserved_for(network: IPv4Network) -> str | None:
+def find_reserved_use(network: IPv4Network) -> str | None:
     """The use of the first reserved range that `network` overlaps, e.g. `for loopback`."""
     return next((use for reserved, use in _RESERVED.items() if network.overlaps(reserved)), None)
 
@@ -51,7 +51,7 @@ def pod_addresses(node_mask: int) -> int:
     return max(1, (1 << (32 - node_mask)) - 3)
 
 
-def free_range(prefix_length: int, taken: Iterable[IPv4Network]) -> IPv4Network | None:
+def find_free_range(prefix_length: int, taken: Iterable[IPv4Network]) -> IPv4Network | None:
     """The first private range of this size that overlaps none of `taken`, looking in 172.16.0.0/12 first."""
     taken = list(taken)
     for space in (IPv4Network("172.16.0.0/12"), IPv4Network("10.0.0.0/8"), IPv4Network("192.168.0.0/16")):

@@ -7,7 +7,7 @@ from wdrip import names
 NOT_STORED = "not stored"
 
 REFERENCE = re.compile(rf"; log: (?:`wdrip logs \S{{1,80}} \S{{1,80}}`|{NOT_STORED})")
-"""Matches what `with_log` appends."""
+"""Matches what `append_log_reference` appends."""
 
 QUOTE_BYTES = 440
 """How much of a failed script's output a message quotes before the reference."""
@@ -29,6 +29,6 @@ def log_command(key: str) -> str:
     return f"`wdrip logs {cluster} {log_id(key)}`"
 
 
-def with_log(message: str, key: str) -> str:
+def append_log_reference(message: str, key: str) -> str:
     """The message with a reference to its log. key: empty if the log could not be stored."""
     return f"{message}; log: {log_command(key) if key else NOT_STORED}"

@@ -39,9 +39,6 @@ _WORDS = {
 
 Model = TypeVar("Model", bound=BaseModel)
 
-Whole = Annotated[int, Strict()]
-"""A number as YAML writes it; a number in quotes is a text and a mistake."""
-
 
 class Document(BaseModel):
     """Part of a file that a person writes: unknown keys are rejected, and errors never show the input.
@@ -112,7 +109,7 @@ class _Loader(yaml.SafeLoader):
         return super().construct_mapping(node, deep)
 
 
-def refuse(problem: str, remedy: str, field: str = "") -> PydanticCustomError:
+def field_error(problem: str, remedy: str, field: str = "") -> PydanticCustomError:
     """The error that a validator raises; `field` names a key below the one that is being validated."""
     context = {"problem": problem, "remedy": remedy, "field": field}
     return PydanticCustomError(_REFUSED, "{problem}; {remedy}", context)
@@ -141,7 +138,7 @@ def read_document(model: type[Model], document: Mapping[str, Any]) -> Model:
         raise _invalid(error, model) from None
 
 
-def as_written(model: type[BaseModel]) -> Callable[[Any], Any]:
+def validate_as_user_input(model: type[BaseModel]) -> Callable[[Any], Any]:
     """For a BeforeValidator in a request: a document in it counts as just written by a person, so that a typo
     does not become a default."""
 

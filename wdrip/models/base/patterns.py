@@ -1,7 +1,7 @@
 """The forms of what people write, each as one regular expression of the whole text.
 
 The configuration file, the specs of the custom resources and their definitions check against the same ones; a
-definition needs them with anchors (`whole`).
+definition needs them with anchors (`anchor`).
 """
 
 DNS_LABEL = r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?"
@@ -14,7 +14,7 @@ CLUSTER_NAME = r"[a-z][a-z0-9-]{0,52}[a-z0-9]"
 """A security group's name has at least 2 characters (ECS CreateSecurityGroup). Longer names would hardly fit
 into those of machines (`names.machine_name`)."""
 
-PLACE = r"[a-z]{2}(-[a-z0-9]+)+"
+REGION_OR_ZONE = r"[a-z]{2}(-[a-z0-9]+)+"
 """A region or zone, e.g. `cn-hangzhou` or `cn-hangzhou-k`."""
 
 INSTANCE_TYPE = r"ecs(\.[a-z0-9-]+)+"
@@ -49,6 +49,6 @@ SERVICE_URL = r"https?://[^/\s?#]+/?"
 """Scheme, host and port of a service."""
 
 
-def whole(pattern: str) -> str:
+def anchor(pattern: str) -> str:
     """The pattern for readers that search in a text: JSON schemas and pydantic."""
     return f"^{pattern}$"

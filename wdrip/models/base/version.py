@@ -5,7 +5,7 @@ import re
 _NUMBERS = re.compile(r"v?(\d+)\.(\d+)(?:\.(\d+))?(?![\d])")
 
 
-def numbers(version: str) -> tuple[int, int, int]:
+def parse_version(version: str) -> tuple[int, int, int]:
     """Major, minor and patch, e.g. (1, 20, 4) of `v1.20.4-aliyun.1`; a missing patch is 0.
 
     Raises ValueError when it is not a version.
@@ -17,5 +17,5 @@ def numbers(version: str) -> tuple[int, int, int]:
 
 
 def minor(version: str) -> tuple[int, int]:
-    """Major and minor, e.g. (1, 20): what compatibility depends on. Raises as `numbers`."""
-    return numbers(version)[:2]
+    """Major and minor, e.g. (1, 20): what compatibility depends on. Raises as `parse_version`."""
+    return parse_version(version)[:2]

@@ -17,13 +17,13 @@ _Loc = tuple[int | str, ...]
 _Whole = TypeVar("_Whole", bound=BaseModel)
 
 
-class Carried(BaseModel):
+class WorkflowState(BaseModel):
     """A part of that state which is read without what this version does not know."""
 
     model_config = ConfigDict(extra="ignore", frozen=True)
 
 
-def read_carried(
+def read_workflow_state(
     document: object,
     validate: Callable[[object], _Whole],
     *,

@@ -15,7 +15,7 @@ from pydantic import (
 )
 
 from wdrip import names
-from wdrip.models.base.parsing import as_written
+from wdrip.models.base.parsing import validate_as_user_input
 from wdrip.models.base.stored import Stored, StoredEnum
 from wdrip.models.base.text import Text
 from wdrip.models.cluster.reference import ClusterRef, Place
@@ -255,7 +255,9 @@ class CreateRequest(Place):
     model_config = ConfigDict(hide_input_in_errors=True)
 
     config: Annotated[
-        ClusterConfig, BeforeValidator(as_written(ClusterConfig)), PlainSerializer(_without_defaults)
+        ClusterConfig,
+        BeforeValidator(validate_as_user_input(ClusterConfig)),
+        PlainSerializer(_without_defaults),
     ]
     """The cluster's configuration without the kubeadm token."""
     provider: str

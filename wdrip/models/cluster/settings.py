@@ -4,7 +4,7 @@ from typing import Annotated
 
 from pydantic import AwareDatetime, BaseModel, BeforeValidator, ConfigDict
 
-from wdrip.models.base.parsing import as_written
+from wdrip.models.base.parsing import validate_as_user_input
 from wdrip.models.base.text import Text
 from wdrip.models.cluster.reference import ClusterRef
 from wdrip.models.config.backup_policy import BackupPolicy
@@ -16,7 +16,7 @@ class Settings(BaseModel):
 
     model_config = ConfigDict(extra="forbid")
 
-    backup: Annotated[BackupPolicy | None, BeforeValidator(as_written(BackupPolicy))] = None
+    backup: Annotated[BackupPolicy | None, BeforeValidator(validate_as_user_input(BackupPolicy))] = None
     deletion_protection: bool | None = None
     certificates_after: AwareDatetime | None = None
 

@@ -4,7 +4,7 @@ from typing import Annotated
 
 from pydantic import Field, model_validator
 
-from wdrip.models.base.parsing import OneOf, StoredDocument, refuse
+from wdrip.models.base.parsing import OneOf, StoredDocument, field_error
 
 MOST_CHARACTERS = 16_000
 """Size of a policy as JSON. It is part of the cluster's configuration, which every step gets."""
@@ -47,10 +47,10 @@ class AuditPolicy(StoredDocument):
     @model_validator(mode="after")
     def _usable(self) -> "AuditPolicy":
         if not self.rules:
-            raise refuse("is empty", "add a rule such as `- level: Metadata`", "rules")
+            raise field_error("is empty", "add a rule such as `- level: Metadata`", "rules")
         size = len(self.as_json())
         if size > MOST_CHARACTERS:
-            raise refuse(f"the policy has {size} characters", f"shorten it to {MOST_CHARACTERS}")
+            raise field_error(f"the policy has {size} characters", f"shorten it to {MOST_CHARACTERS}")
         return self
 
     def as_json(self) -> str:

@@ -3,32 +3,32 @@
 from datetime import timedelta
 from typing import Annotated, Self
 
-from pydantic import Field, Strict, model_validator
+from pydantic import Field, Strict, StrictInt, model_validator
 
 from wdrip.models.base.cron import Cron
-from wdrip.models.base.parsing import StoredDocument, Whole, refuse
-from wdrip.models.base.patterns import BUCKET, whole
+from wdrip.models.base.parsing import StoredDocument, field_error
+from wdrip.models.base.patterns import BUCKET, anchor
 
 
 class BackupTiers(StoredDocument):
     """Backups kept in addition to the newest ones: the last of each hour, day and ISO week, in UTC."""
 
-    hourly: Annotated[Whole, Field(ge=0)] = Field(0, description="For this many hours.")
-    daily: Annotated[Whole, Field(ge=0)] = Field(0, description="For this many days.")
-    weekly: Annotated[Whole, Field(ge=0)] = Field(0, description="For this many ISO weeks.")
+    hourly: Annotated[StrictInt, Field(ge=0)] = Field(0, description="For this many hours.")
+    daily: Annotated[StrictInt, Field(ge=0)] = Field(0, description="For this many days.")
+    weekly: Annotated[StrictInt, Field(ge=0)] = Field(0, description="For this many ISO weeks.")
 
 
 class CopyTarget(StoredDocument):
     """A second bucket, for a copy of each backup."""
 
     bucket: str = Field(
-        pattern=whole(BUCKET),
+        pattern=anchor(BUCKET),
         description="Its name; created, private, if missing. Must not be the provider's own.",
     )
     region: str = Field("", description="Its region, e.g. `cn-beijing`; by default the provider's.")
 
 
-_Seconds = Annotated[Whole, Field(le=366 * 86_400)]
+_Seconds = Annotated[StrictInt, Field(le=366 * 86_400)]
 """More than a year between backups is as good as none."""
 
 
@@ -42,7 +42,7 @@ class BackupPolicy(StoredDocument):
         None,
         description="Five cron fields in UTC, instead of the interval, e.g. `0 */2 * * *`.",
     )
-    keep: Whole = Field(
+    keep: StrictInt = Field(
         4, description="How many of the newest backups are kept, at least 1; bad ones do not count."
     )
     tiers: BackupTiers = Field(default_factory=BackupTiers)
@@ -73,28 +73,30 @@ class BackupPolicy(StoredDocument):
     @model_validator(mode="after")
     def _sensible(self) -> Self:
         if self.interval_seconds < 60:
-            raise refuse("is below a minute", "write 60 or more", "intervalSeconds")
+            raise field_error("is below a minute", "write 60 or more", "intervalSeconds")
         if self.cron is not None:
             try:
                 Cron(self.cron)
             except ValueError as error:
-                raise refuse(str(error), "write e.g. `0 */2 * * *` for every second hour", "cron") from None
+                raise field_error(
+                    str(error), "write e.g. `0 */2 * * *` for every second hour", "cron"
+                ) from None
         if self.keep < 1:
-            raise refuse("would keep no backup", "write 1 or more", "keep")
+            raise field_error("would keep no backup", "write 1 or more", "keep")
         if self.max_age_seconds is not None and self.max_age_seconds < 60:
-            raise refuse("is below a minute", "write 60 or more", "maxAgeSeconds")
+            raise field_error("is below a minute", "write 60 or more", "maxAgeSeconds")
         if (
             self.cron is None
             and self.max_age_seconds is not None
             and self.max_age_seconds < self.interval_seconds
         ):
-            raise refuse(
+            raise field_error(
                 "is shorter than the interval, so every backup would be too old",
                 f"write {self.interval_seconds} or more",
                 "maxAgeSeconds",
             )
         if self.drill_every_seconds < 60:
-            raise refuse("is below a minute", "write 60 or more", "drillEverySeconds")
+            raise field_error("is below a minute", "write 60 or more", "drillEverySeconds")
         return self
 
     @property

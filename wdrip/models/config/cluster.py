@@ -12,13 +12,14 @@ from pydantic import (
     PlainSerializer,
     SecretStr,
     Strict,
+    StrictInt,
     WithJsonSchema,
     field_validator,
     model_validator,
 )
 
 from wdrip.models.base import cidrs, patterns
-from wdrip.models.base.parsing import OneOf, StoredDocument, Whole, read_yaml, refuse
+from wdrip.models.base.parsing import OneOf, StoredDocument, field_error, read_yaml
 from wdrip.models.config.audit_policy import AuditPolicy
 from wdrip.models.config.backup_policy import BackupPolicy
 from wdrip.models.config.component_arguments import Component, Oidc
@@ -54,7 +55,7 @@ def _matching(pattern: str, problem: str, remedy: str) -> AfterValidator:
 
     def check(value: str) -> str:
         if not compiled.fullmatch(value):
-            raise refuse(problem, remedy)
+            raise field_error(problem, remedy)
         return value
 
     return AfterValidator(check)
@@ -65,14 +66,14 @@ def _range(value: object) -> IPv4Network:
         return value
     remedy = "write an IPv4 range such as 172.16.0.0/16"
     if not isinstance(value, str):
-        raise refuse("must be text", remedy)
+        raise field_error("must be text", remedy)
     try:
-        network = cidrs.normalise(value)
+        network = cidrs.parse_cidr(value)
     except ValueError:
-        raise refuse("is not an IPv4 range", remedy) from None
-    use = cidrs.reserved_for(network)
+        raise field_error("is not an IPv4 range", remedy) from None
+    use = cidrs.find_reserved_use(network)
     if use is not None:
-        raise refuse(f"{network} overlaps addresses that are reserved {use}", "choose a private range")
+        raise field_error(f"{network} overlaps addresses that are reserved {use}", "choose a private range")
     return network
 
 
@@ -84,13 +85,17 @@ Cidr = Annotated[
 ]
 """An IPv4 range; bits behind the prefix are cleared (`172.16.0.1/16` is read as 172.16.0.0/16)."""
 
-_Region = Annotated[str, _matching(patterns.PLACE, "is not a region id", "write one such as cn-hangzhou")]
-_Zone = Annotated[str, _matching(patterns.PLACE, "is not a zone id", "write one such as cn-hangzhou-k")]
+_Region = Annotated[
+    str, _matching(patterns.REGION_OR_ZONE, "is not a region id", "write one such as cn-hangzhou")
+]
+_Zone = Annotated[
+    str, _matching(patterns.REGION_OR_ZONE, "is not a zone id", "write one such as cn-hangzhou-k")
+]
 
 
 def _dns_name(value: str) -> str:
     if len(value) > 253 or not all(re.fullmatch(patterns.DNS_LABEL, each) for each in value.split(".")):
-        raise refuse("is not a DNS name", "use lower-case letters, digits, hyphens and dots")
+        raise field_error("is not a DNS name", "use lower-case letters, digits, hyphens and dots")
     return value
 
 
@@ -118,7 +123,7 @@ class Disk(StoredDocument):
     def _in_limits(cls, size: str) -> str:
         if _gigabytes(size) not in patterns.DISK_GIGABYTES:
             first, last = patterns.DISK_GIGABYTES[0], patterns.DISK_GIGABYTES[-1]
-            raise refuse(f"{size} is not a size that ECS offers", f"choose {first}G to {last}G")
+            raise field_error(f"{size} is not a size that ECS offers", f"choose {first}G to {last}G")
         return size
 
     @property
@@ -134,7 +139,7 @@ def _gigabytes(size: str) -> int:
 class Iaas(StoredDocument):
     """The machines and where they run."""
 
-    worker_count: Annotated[Whole, Field(ge=0, le=5000)] = Field(
+    worker_count: Annotated[StrictInt, Field(ge=0, le=5000)] = Field(
         default=0,
         alias="workerCount",
         description="Accepted for compatibility. A create makes only the master, with the empty node pool "
@@ -168,9 +173,11 @@ class Iaas(StoredDocument):
     def _fit_together(self) -> Self:
         for field, zone in (("zoneid", self.zoneid), *(("zones", each) for each in self.zones)):
             if not zone.startswith(self.region):
-                raise refuse(f"{zone} is not in region {self.region}", "choose a zone of that region", field)
+                raise field_error(
+                    f"{zone} is not in region {self.region}", "choose a zone of that region", field
+                )
         if not cidrs.is_vpc_space(self.vpccidr) or self.vpccidr.prefixlen not in _VPC_PREFIXES:
-            raise refuse(
+            raise field_error(
                 f"a VPC cannot have the range {self.vpccidr}",
                 "choose one inside 10.0.0.0/8, 172.16.0.0/12 or 192.168.0.0/16, at least a /24",
                 "vpccidr",
@@ -235,7 +242,7 @@ class Kubernetes(StoredDocument):
     @model_validator(mode="after")
     def _one_audit_policy(self) -> Self:
         if self.audit_policy is not None and self.audit_policy_file is not None:
-            raise refuse("is given beside auditPolicy", "leave one of them out", "auditPolicyFile")
+            raise field_error("is given beside auditPolicy", "leave one of them out", "auditPolicyFile")
         return self
 
     @model_validator(mode="after")
@@ -243,7 +250,7 @@ class Kubernetes(StoredDocument):
         token = self.kubeadm_token
         if token is not None and not re.fullmatch(patterns.KUBEADM_TOKEN, token.get_secret_value()):
             remedy = "make one with `wdrip token new` ([a-z0-9]{6}.[a-z0-9]{16})"
-            raise refuse("is not a bootstrap token", remedy, "kubeadmToken")
+            raise field_error("is not a bootstrap token", remedy, "kubeadmToken")
         return self
 
 
@@ -278,7 +285,9 @@ class Network(StoredDocument):
     domain: Annotated[str, AfterValidator(_dns_name)] = Field(
         description="DNS domain of the cluster, e.g. `cluster.domain`."
     )
-    net_mask: Whole = Field(alias="netMask", description="Prefix length of one node's pod range, e.g. 25.")
+    net_mask: StrictInt = Field(
+        alias="netMask", description="Prefix length of one node's pod range, e.g. 25."
+    )
 
     @property
     def is_ours(self) -> bool:
@@ -290,7 +299,7 @@ class Network(StoredDocument):
     def _holds_services(cls, svccidr: IPv4Network) -> IPv4Network:
         if svccidr.prefixlen not in _SERVICE_PREFIXES:
             remedy = f"choose /{_SERVICE_PREFIXES[0]} to /{_SERVICE_PREFIXES[-1]}"
-            raise refuse(f"a /{svccidr.prefixlen} is not a size for services", remedy)
+            raise field_error(f"a /{svccidr.prefixlen} is not a size for services", remedy)
         return svccidr
 
     @field_validator("net_mask")
@@ -298,7 +307,7 @@ class Network(StoredDocument):
     def _holds_pods(cls, net_mask: int) -> int:
         if net_mask not in _NODE_MASKS:
             remedy = f"choose {_NODE_MASKS[0]} to {_NODE_MASKS[-1]}"
-            raise refuse(f"{net_mask} is not a size for a node's pods", remedy)
+            raise field_error(f"{net_mask} is not a size for a node's pods", remedy)
         return net_mask
 
     @model_validator(mode="after")
@@ -394,7 +403,7 @@ class ClusterConfig(StoredDocument):
         if room < needed:
             mask = network.podcidr.prefixlen + (needed - 1).bit_length()
             smaller = f"{mask} or more, or " if mask in _NODE_MASKS else ""
-            raise refuse(
+            raise field_error(
                 f"pod range {network.podcidr} holds {room} nodes of /{network.net_mask}, {needed} are needed "
                 f"({MASTERS_EXPECTED} masters and the workers)",
                 f"choose {smaller}a larger podcidr",
@@ -404,6 +413,6 @@ class ClusterConfig(StoredDocument):
 
 
 def _overlap(field: str, cidr: IPv4Network, other: str, taken: tuple[IPv4Network, ...]) -> Exception:
-    free = cidrs.free_range(cidr.prefixlen, taken)
+    free = cidrs.find_free_range(cidr.prefixlen, taken)
     remedy = f"choose another range, such as {free}" if free is not None else "choose smaller ranges"
-    return refuse(f"{cidr} overlaps {other}", remedy, field)
+    return field_error(f"{cidr} overlaps {other}", remedy, field)

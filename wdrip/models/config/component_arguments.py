@@ -5,7 +5,7 @@ from typing import Annotated, Self
 
 from pydantic import BeforeValidator, Field, model_validator
 
-from wdrip.models.base.parsing import StoredDocument, refuse
+from wdrip.models.base.parsing import StoredDocument, field_error
 
 ADMISSION_PLUGINS = "enable-admission-plugins"
 """The API server's argument."""
@@ -21,7 +21,7 @@ def _as_text(value: object) -> object:
     if isinstance(value, int | float):
         return str(value)
     if not isinstance(value, str):
-        raise refuse("must be one value", "join several with commas, in quotes")
+        raise field_error("must be one value", "join several with commas, in quotes")
     return value
 
 
@@ -40,7 +40,7 @@ class Component(StoredDocument):
         for name in self.extra_args:
             if not _NAME.fullmatch(name):
                 remedy = "write it like `max-requests-inflight`, without leading hyphens"
-                raise refuse(f"{name!r} is not the name of an argument", remedy, "extraArgs")
+                raise field_error(f"{name!r} is not the name of an argument", remedy, "extraArgs")
         return self
 
 
@@ -62,9 +62,11 @@ class Oidc(StoredDocument):
     @model_validator(mode="after")
     def _usable(self) -> Self:
         if not re.fullmatch(r"https://[^\s/]+\S*", self.issuer_url):
-            raise refuse("is not an https address", "write one such as https://login.example", "issuerUrl")
+            raise field_error(
+                "is not an https address", "write one such as https://login.example", "issuerUrl"
+            )
         if not self.client_id:
-            raise refuse("is empty", "take it from the provider", "clientId")
+            raise field_error("is empty", "take it from the provider", "clientId")
         if self.ca and not _PEM.fullmatch(self.ca):
-            raise refuse("is not a certificate in PEM", "copy the whole file below `ca: |`", "ca")
+            raise field_error("is not a certificate in PEM", "copy the whole file below `ca: |`", "ca")
         return self

@@ -14,7 +14,7 @@ from pydantic import BeforeValidator, Field, SecretStr
 
 from wdrip.errors import InvalidInput
 from wdrip.models.base import patterns
-from wdrip.models.base.parsing import Document, read_yaml, refuse
+from wdrip.models.base.parsing import Document, field_error, read_yaml
 
 DEFAULT_PATH = "~/.wdrip/config"
 DEFAULT_KEY_FILE = "~/.wdrip/encryption.key"
@@ -32,13 +32,13 @@ def _credential(value: object) -> object:
     # Unquoted, the guide's `{replace-with-your-own-…}` is a YAML mapping, not text.
     text = next(iter(value), "") if isinstance(value, dict) else value
     if isinstance(text, str) and (not text or _PLACEHOLDER.match(text)):
-        raise refuse("still has the guide's placeholder", "replace it with your own access key")
+        raise field_error("still has the guide's placeholder", "replace it with your own access key")
     return value
 
 
 def _bucket(value: object) -> object:
     if isinstance(value, str) and not re.fullmatch(patterns.BUCKET, value):
-        raise refuse(
+        raise field_error(
             "is not a bucket name", "use 3 to 63 lower-case letters, digits and hyphens, no hyphen at an end"
         )
     return value
@@ -46,7 +46,9 @@ def _bucket(value: object) -> object:
 
 def _url(value: object) -> object:
     if isinstance(value, str) and not re.fullmatch(patterns.SERVICE_URL, value):
-        raise refuse("is not a service address", "write scheme, host and port such as http://127.0.0.1:18001")
+        raise field_error(
+            "is not a service address", "write scheme, host and port such as http://127.0.0.1:18001"
+        )
     return value
 
 

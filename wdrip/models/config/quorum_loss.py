@@ -2,9 +2,9 @@
 
 from typing import Annotated, Self
 
-from pydantic import Field, model_validator
+from pydantic import Field, StrictInt, model_validator
 
-from wdrip.models.base.parsing import StoredDocument, Whole, refuse
+from wdrip.models.base.parsing import StoredDocument, field_error
 
 APPROVAL_NEEDED = "ApprovalNeeded"
 """Condition of a cluster that waits for a person's consent to its recovery."""
@@ -13,7 +13,7 @@ APPROVAL_NEEDED = "ApprovalNeeded"
 class QuorumLossPolicy(StoredDocument):
     """What wdrip does when a cluster has permanently lost its quorum."""
 
-    act_after_seconds: Annotated[Whole, Field(le=366 * 86_400)] | None = Field(
+    act_after_seconds: Annotated[StrictInt, Field(le=366 * 86_400)] | None = Field(
         None,
         alias="actAfterSeconds",
         description="Recover without consent when the loss has lasted this long, at least 300; by default "
@@ -24,5 +24,5 @@ class QuorumLossPolicy(StoredDocument):
     def _sensible(self) -> Self:
         # Machines that were all restarted together come back by themselves within this time.
         if self.act_after_seconds is not None and self.act_after_seconds < 300:
-            raise refuse("is below five minutes", "write 300 or more", "actAfterSeconds")
+            raise field_error("is below five minutes", "write 300 or more", "actAfterSeconds")
         return self

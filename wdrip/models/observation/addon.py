@@ -4,7 +4,7 @@ from typing import Literal
 
 from pydantic import BaseModel, ConfigDict, Field
 
-from wdrip.models.base.text import LONGEST
+from wdrip.models.base.text import MAX_TEXT_LENGTH
 from wdrip.models.observation.workload import Selector
 
 ADMISSION_BLOCKS = "AdmissionBlocks"
@@ -74,10 +74,10 @@ def unknown(why: str) -> AddonHealth:
     return AddonHealth(
         ok=False,
         reason="AddOnsUnknown",
-        message=f"the add-ons could not be checked: {why}"[:LONGEST],
+        message=f"the add-ons could not be checked: {why}"[:MAX_TEXT_LENGTH],
     )
 
 
 def unfinished(why: str) -> AddonHealth:
     """They are healthy, but a stage of the recovery is still being retried."""
-    return AddonHealth(ok=False, reason="RecoveryUnfinished", message=why[:LONGEST])
+    return AddonHealth(ok=False, reason="RecoveryUnfinished", message=why[:MAX_TEXT_LENGTH])

@@ -14,7 +14,7 @@ from wdrip import names
 from wdrip.models.api.node_pool import NodePoolSpec
 from wdrip.models.api.stored_objects import KeptObject, KeptObjects
 from wdrip.models.base.text import Text
-from wdrip.models.base.workflow_state import Carried
+from wdrip.models.base.workflow_state import WorkflowState
 from wdrip.models.cluster.record import MachineRecord
 from wdrip.models.observation.workload import PoolOutlook
 from wdrip.models.reconcile.members import EtcdMember, Health
@@ -60,7 +60,7 @@ class Sight(StrEnum):
     Everything known about it comes from memory."""
 
 
-class MachineState(Carried):
+class MachineState(WorkflowState):
     """A machine of the cluster as it was observed; the record in the bucket has its `record`."""
 
     instance_id: str
@@ -101,7 +101,7 @@ class MachineState(Carried):
         )
 
 
-class NodeState(Carried):
+class NodeState(WorkflowState):
     """A Node of the cluster's API."""
 
     name: str
@@ -141,14 +141,14 @@ class NodeState(Carried):
         return self.ready is Health.HEALTHY
 
 
-class MasterSetState(Carried):
+class MasterSetState(WorkflowState):
     """The MasterSet as a person wrote it."""
 
     replicas: int
     generation: int = 0
 
 
-class NodePoolState(Carried):
+class NodePoolState(WorkflowState):
     """A NodePool as a person wrote it."""
 
     name: str
@@ -170,7 +170,7 @@ class NodePoolState(Carried):
         return hashlib.sha256(said.encode()).hexdigest()[:16]
 
 
-class Definition(Carried):
+class Definition(WorkflowState):
     """A CustomResourceDefinition of wdrip's own, as the API server has it."""
 
     name: str
@@ -194,7 +194,7 @@ class Definition(Carried):
         return bool(self.uid) and not self.terminating
 
 
-class ClusterObservation(Carried):
+class ClusterObservation(WorkflowState):
     """One observation of everything that decisions depend on."""
 
     at: AwareDatetime
@@ -256,7 +256,7 @@ class ClusterObservation(Carried):
     """The error of each read that failed although the API server answers, by the value of its `ApiRead`."""
 
 
-class Observed(Carried):
+class Observed(WorkflowState):
     """What the planners get from an observation; nothing longer than needed."""
 
     observation: ClusterObservation

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 
 from wdrip.models.base.log_reference import REFERENCE
-from wdrip.models.base.text import LONGEST
+from wdrip.models.base.text import MAX_TEXT_LENGTH
 
 _MIN_MESSAGE = 40
 """Characters of the refuser's message that are shown even if the text then exceeds its limit."""
@@ -83,7 +83,7 @@ class Refusal:
         """The kubectl command that shows the refuser."""
         return _REMEDIES[self.kind].format(name=self.name)
 
-    def describe(self, prefix: str = "", limit: int = LONGEST) -> str:
+    def describe(self, prefix: str = "", limit: int = MAX_TEXT_LENGTH) -> str:
         """`prefix`, the refuser, its message and the remedy. `find_refusal` recognizes the result.
 
         Only the message is shortened to fit `limit`: a `Text` would otherwise lose the refuser's name.

@@ -3,7 +3,7 @@
 from enum import StrEnum
 from typing import NamedTuple
 
-from wdrip.models.base.workflow_state import Carried
+from wdrip.models.base.workflow_state import WorkflowState
 
 
 class Health(StrEnum):
@@ -14,7 +14,7 @@ class Health(StrEnum):
     UNKNOWN = "unknown"
 
 
-class EtcdMember(Carried):
+class EtcdMember(WorkflowState):
     """A member of etcd, from a list that needs no quorum to be read (`--consistency=s`)."""
 
     id: str

@@ -8,7 +8,7 @@ from functools import lru_cache
 from pydantic import AwareDatetime, Field
 
 from wdrip.models.base.text import Text
-from wdrip.models.base.workflow_state import Carried
+from wdrip.models.base.workflow_state import WorkflowState
 from wdrip.models.reconcile.members import EtcdMember
 from wdrip.models.reconcile.step_kind import StepKind
 
@@ -26,7 +26,7 @@ MOST_ATTEMPTS = 400
 """Remembered attempts to grow pools, and as many of all other steps."""
 
 
-class CertificateEnd(Carried):
+class CertificateEnd(WorkflowState):
     """The first to expire of a master's certificates that wdrip renews."""
 
     file: str
@@ -48,7 +48,7 @@ class Outcome(StrEnum):
     FAILED = "failed"
 
 
-class Resize(Carried):
+class Resize(WorkflowState):
     """A write of a pool's `desiredCapacity` by the autoscaler."""
 
     before: int | None = None
@@ -56,7 +56,7 @@ class Resize(Carried):
     after: int
 
 
-class Attempt(Carried):
+class Attempt(WorkflowState):
     """One step that was carried out, on one subject."""
 
     subject: Text
@@ -94,7 +94,7 @@ def latest(attempts: Sequence[Attempt], most: int) -> tuple[Attempt, ...]:
     return tuple(each for each in attempts if id(each) in kept)
 
 
-class KnownMachine(Carried):
+class KnownMachine(WorkflowState):
     """What is remembered of a machine, for when ECS does not list it or its tags are missing."""
 
     role: str = ""
@@ -106,7 +106,7 @@ class KnownMachine(Carried):
     """The last observation in which it existed."""
 
 
-class PoolMemory(Carried):
+class PoolMemory(WorkflowState):
     """What is remembered of the last time that a pool could be read."""
 
     generation: int = 0
@@ -131,7 +131,7 @@ class PoolMemory(Carried):
     """See `PoolOutlook.opened`."""
 
 
-class Comparison(Carried):
+class Comparison(WorkflowState):
     """Comparisons of etcd's data that had the same result in a row."""
 
     first: AwareDatetime
@@ -140,7 +140,7 @@ class Comparison(Carried):
     """Empty: all members had the same data."""
 
 
-class Repeat(Carried):
+class Repeat(WorkflowState):
     """A step that was carried out and is still called for."""
 
     count: int
@@ -148,7 +148,7 @@ class Repeat(Carried):
     """When a pass first saw the latest of them ended."""
 
 
-class Obstacle(Carried):
+class Obstacle(WorkflowState):
     """Something in the cluster that hinders wdrip although the API server is healthy."""
 
     reason: str
@@ -158,7 +158,7 @@ class Obstacle(Carried):
     """True if it makes the cluster unhealthy; otherwise `wdrip status` shows it as a note."""
 
 
-class Memory(Carried):
+class Memory(WorkflowState):
     """What is known beyond one observation; `wdrip/planning/healing/symptoms.py` updates it before each decision."""
 
     attempts: tuple[Attempt, ...] = ()

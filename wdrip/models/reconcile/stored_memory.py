@@ -9,7 +9,7 @@ from typing import Any, Self
 from pydantic import AwareDatetime, ConfigDict, ModelWrapValidatorHandler, model_validator
 
 from wdrip.models.base.stored import Stored
-from wdrip.models.base.workflow_state import read_carried
+from wdrip.models.base.workflow_state import read_workflow_state
 from wdrip.models.reconcile.memory import Memory
 
 REWRITE_AFTER = timedelta(minutes=10)
@@ -24,7 +24,7 @@ class KeptMemory(Stored):
     @model_validator(mode="wrap")
     @classmethod
     def _of_another_version(cls, document: Any, validate: ModelWrapValidatorHandler[Self]) -> Self:
-        return read_carried(document, validate, memory=(("memory",),), needed=(), notes=("attempts",))
+        return read_workflow_state(document, validate, memory=(("memory",),), needed=(), notes=("attempts",))
 
     cluster_uid: str
     """Distinguishes clusters of the same name."""

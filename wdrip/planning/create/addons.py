@@ -10,7 +10,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from wdrip.models.base.text import LONGEST
+from wdrip.models.base.text import MAX_TEXT_LENGTH
 from wdrip.models.observation.addon import Addon, AddonContainer, AddonHealth, AddonPod
 from wdrip.planning.pools.scheduling import selects
 
@@ -58,7 +58,7 @@ class Trouble:
         words = [self.addon, f"pod {self.pod}" if self.pod else "", self.problem]
         if line:
             words.append(f"its last log line: {line}")
-        return ": ".join(filter(None, words))[:LONGEST]
+        return ": ".join(filter(None, words))[:MAX_TEXT_LENGTH]
 
 
 def troubles(
@@ -135,15 +135,15 @@ def well() -> AddonHealth:
 
 def not_well(troubles: Sequence[str]) -> AddonHealth:
     """Some are not. troubles: one text for each."""
-    return AddonHealth(ok=False, reason="AddOnsNotReady", message=_in_room(troubles, LONGEST))
+    return AddonHealth(ok=False, reason="AddOnsNotReady", message=_in_room(troubles, MAX_TEXT_LENGTH))
 
 
 def why_failed(troubles: Sequence[str], remedy: str) -> str:
     """Why a create fails, short enough to be kept whole behind the step's title: a longer text loses its
     middle, with the pods' names. troubles: one text for each."""
-    words = _in_room(troubles, LONGEST - _TITLE)
+    words = _in_room(troubles, MAX_TEXT_LENGTH - _TITLE)
     whole = f"{words}; {remedy}"
-    return whole if len(whole) <= LONGEST - _TITLE else words
+    return whole if len(whole) <= MAX_TEXT_LENGTH - _TITLE else words
 
 
 def _in_room(troubles: Sequence[str], room: int) -> str:

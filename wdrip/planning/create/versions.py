@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from typing import Literal
 
 from wdrip.errors import InvalidInput
-from wdrip.models.base.version import minor, numbers
+from wdrip.models.base.version import minor, parse_version
 from wdrip.models.cluster.record import Versions
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.package import ARCHITECTURE, PackageEntry
@@ -95,15 +95,15 @@ def _exact(config: ClusterConfig, packages: Sequence[PackageEntry]) -> list[Pack
 
 
 def _nearest(config: ClusterConfig, packages: Sequence[PackageEntry]) -> list[PackageEntry]:
-    asked = numbers(config.kubernetes.version)
-    same_minor = [each for each in packages if numbers(each.versions.kubernetes)[:2] == asked[:2]]
+    asked = parse_version(config.kubernetes.version)
+    same_minor = [each for each in packages if parse_version(each.versions.kubernetes)[:2] == asked[:2]]
     if not same_minor:
         wanted = ".".join(map(str, asked[:2]))
         build = _OLDEST_BUILT if minor(_OLDEST_BUILT) == asked[:2] else ".".join(map(str, asked))
         raise _refused("kubernetes.version", f"no package has Kubernetes {wanted}", packages, build)
 
     def distance(package: PackageEntry) -> tuple[bool, int, int]:
-        patch = numbers(package.versions.kubernetes)[2]
+        patch = parse_version(package.versions.kubernetes)[2]
         exact = _same(config.kubernetes.version, package.versions.kubernetes)
         return not exact, abs(patch - asked[2]), -patch
 
@@ -149,7 +149,7 @@ def _refused(
         return InvalidInput(field, f"{problem}: the bucket has no packages", f"build one with {command}")
     there = "; ".join(
         f"{each.versions.kubernetes} (etcd {each.versions.etcd}, {_RUNTIME} {each.versions.containerd})"
-        for each in sorted(packages, key=lambda each: (numbers(each.versions.kubernetes), each.name))
+        for each in sorted(packages, key=lambda each: (parse_version(each.versions.kubernetes), each.name))
     )
     remedy = f"ask for one of these, or build another with {command}"
     return InvalidInput(field, f"{problem}; available: {there}", remedy)

@@ -24,7 +24,7 @@ from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime, timedelta
 
 from wdrip.models.api.node_pool import NodePoolSpec
-from wdrip.models.base.text import some
+from wdrip.models.base.text import abbreviate_list
 from wdrip.models.observation.cluster import ApiRead, MachineState, NodePoolState
 from wdrip.models.observation.refusal import explain, find_refusal
 from wdrip.models.observation.workload import NodeLoad, PoolOutlook
@@ -522,7 +522,9 @@ def _autoscale(
         reason = f"{some_of(unhealthy)} is not Ready; healing handles it"
         node = plane.nodes.get(unhealthy[0].node_name)
         if node is not None and node.deleted is not None and node.is_ready:
-            reason = f"{node.name} is replaced once finalizer {some(node.finalizers)} releases its Node"
+            reason = (
+                f"{node.name} is replaced once finalizer {abbreviate_list(node.finalizers)} releases its Node"
+            )
         return Wait(reason=reason, condition="NotReady")
     return Settled()
 

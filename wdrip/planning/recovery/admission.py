@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from enum import Enum
 from typing import Any
 
-from wdrip.models.base.text import LONGEST
+from wdrip.models.base.text import MAX_TEXT_LENGTH
 from wdrip.models.observation.addon import ADMISSION_BLOCKS, AddonHealth
 from wdrip.models.observation.refusal import Refusal, RefuserKind
 
@@ -115,7 +115,7 @@ def _describe(
     )
     problem = f'webhook "{webhook.name}" is down and blocks {what}; to free it'
     message = f"{problem}: kubectl patch {webhook.kind} {webhook.configuration} -p '{patch}'"
-    if len(f"{ADMISSION_BLOCKS}: {message}") > LONGEST:
+    if len(f"{ADMISSION_BLOCKS}: {message}") > MAX_TEXT_LENGTH:
         # A command that has lost its middle frees nothing.
         message = f"{problem}, set failurePolicy: Ignore: kubectl edit {webhook.kind} {webhook.configuration}"
     return rank, message

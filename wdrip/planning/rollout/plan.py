@@ -49,7 +49,7 @@ def arrival(deployment: Deployment, workers: Iterable[LiveWorker], build: str) -
         return Arrival(f"version {build} is the current version")
     if not deployment.current:
         former = sorted(
-            each.identity for each in workers if not each.build_id and names.is_former_worker(each.identity)
+            each.identity for each in workers if not each.build_id and names.is_legacy_worker(each.identity)
         )
         if former:
             return Arrival(

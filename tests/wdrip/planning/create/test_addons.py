@@ -2,7 +2,7 @@
 
 import pytest
 
-from wdrip.models.base.text import LONGEST
+from wdrip.models.base.text import MAX_TEXT_LENGTH
 from wdrip.models.observation.addon import Addon, AddonContainer, AddonPod
 from wdrip.models.observation.workload import Requirement, Selector
 from wdrip.planning.create.addons import (
@@ -169,10 +169,10 @@ def test_the_line_that_says_why_is_found_before_the_stacks(log: str, line: str) 
 
 def test_every_name_keeps_its_place_in_a_short_message() -> None:
     told = [Trouble(f"Deployment d{number}", "x" * 400, "pod").in_words("y" * 400) for number in range(5)]
-    assert all(len(each) <= LONGEST for each in told)
+    assert all(len(each) <= MAX_TEXT_LENGTH for each in told)
     health = not_well(told)
     assert (health.ok, health.reason) == (False, "AddOnsNotReady")
-    assert len(health.message) <= LONGEST
+    assert len(health.message) <= MAX_TEXT_LENGTH
     assert all(f"Deployment d{number}: pod pod" in health.message for number in range(3))
     assert health.message.endswith("; 2 more")
 

@@ -24,7 +24,7 @@ from tests.world.machines import ZONES, Host
 from wdrip import names
 from wdrip.clients.ecs import CommandResult, Instance, InstanceType, Zone
 from wdrip.clients.errors import OutOfStockError
-from wdrip.clients.kubernetes import ClusterApi
+from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.clients.ros import Stack
 from wdrip.errors import TemporaryError
 from wdrip.models.cluster.record import ClusterRecord

@@ -15,7 +15,7 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from wdrip.errors import InvalidInput, PermanentError
 from wdrip.models.config.provider import Provider
-from wdrip.security.key_file import FIELD, KEY_BYTES, create_file, is_missing, missing_file, read_keys
+from wdrip.security.key_file import FIELD, KEY_BYTES, create_file, is_missing, missing_file_error, read_keys
 from wdrip.security.key_file import MasterKey as MasterKey  # noqa: PLC0414 - part of this module's interface
 
 _VERSION = 1
@@ -24,23 +24,23 @@ _NONCE_BYTES = 12
 
 
 def load_key(provider: Provider) -> MasterKey:
-    """The keys of the provider's file, to open objects with; `wdrip.clients.master_key.sealing_key` selects
+    """The keys of the provider's file, to open objects with; `wdrip.clients.keys.master_key.load_active_key` selects
     the one that seals. Raises InvalidInput when the file is missing, cannot be read or is damaged: a missing
     one is not generated here, since a new key opens nothing."""
-    return key_from(provider.encryption_key_file)
+    return read_keys(provider.encryption_key_file)
 
 
-def key_from(path: Path) -> MasterKey:
+def _unused(path: Path) -> MasterKey:
     """The keys in a file. Raises InvalidInput as `load_key`."""
     return read_keys(path)
 
 
 def missing_key(path: Path) -> str:
     """What is lost without the key file, and the remedy."""
-    return str(missing_file(path))
+    return str(missing_file_error(path))
 
 
-def sealed_with(sealed: bytes) -> str:
+def read_key_id(sealed: bytes) -> str:
     """Id of the key that an object was sealed with; empty when the object is damaged."""
     try:
         return str(json.loads(sealed)["keyId"])
@@ -48,7 +48,7 @@ def sealed_with(sealed: bytes) -> str:
         return ""
 
 
-def seal(content: bytes, key: MasterKey, purpose: str) -> bytes:
+def encrypt_object(content: bytes, key: MasterKey, purpose: str) -> bytes:
     """The sealed form of `content`. `purpose` (its bucket key) is bound to it: it opens only with the
     same."""
     data_key = AESGCM.generate_key(KEY_BYTES * 8)
@@ -63,7 +63,7 @@ def seal(content: bytes, key: MasterKey, purpose: str) -> bytes:
     ).encode()
 
 
-def unseal(sealed: bytes, key: MasterKey, purpose: str) -> bytes:
+def decrypt_object(sealed: bytes, key: MasterKey, purpose: str) -> bytes:
     """The content of a sealed object.
 
     Raises InvalidInput when it was sealed with none of the keys, PermanentError when it was sealed for
@@ -108,7 +108,7 @@ def _decrypt(key: bytes, sealed: bytes, bound: bytes) -> bytes:
     return AESGCM(key).decrypt(sealed[:_NONCE_BYTES], sealed[_NONCE_BYTES:], bound)
 
 
-def make_key(path: Path) -> bool:
+def generate_key_file(path: Path) -> bool:
     """Generate the key file (mode 0600) unless it exists; True if this call did. Of two concurrent callers
     one wins. Raises InvalidInput when it cannot be written."""
     if not is_missing(path):

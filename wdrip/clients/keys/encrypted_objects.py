@@ -14,7 +14,7 @@ _BACKUPS = f"{names.BACKUP_PREFIX}/"
 
 
 @dataclass(frozen=True)
-class SealedObject:
+class EncryptedObject:
     """Secrets of a cluster: its own, a backup's, or those that a recovery has set aside."""
 
     bucket: Bucket
@@ -42,13 +42,13 @@ class SealedObject:
         return self.key if self.key.endswith(".staged.sealed") else names.secrets_key(self.cluster)
 
 
-def cluster_secrets(bucket: Bucket, cluster: str = "") -> list[SealedObject]:
+def cluster_secrets(bucket: Bucket, cluster: str = "") -> list[EncryptedObject]:
     """The secrets of one cluster, or of all, including those of recoveries in progress."""
     found = _sealed(bucket, f"{names.SECRETS_PREFIX}{cluster}")
     return [sealed for sealed in found if cluster in ("", sealed.cluster)]
 
 
-def backup_secrets(bucket: Bucket, cluster: str = "") -> list[SealedObject]:
+def backup_secrets(bucket: Bucket, cluster: str = "") -> list[EncryptedObject]:
     """The secrets in the backups of one cluster, or of all, oldest first for each cluster."""
     return _sealed(bucket, names.backup_folder(cluster) if cluster else _BACKUPS)
 
@@ -80,5 +80,7 @@ def copy_locations(bucket: Bucket, cluster: str) -> Iterable[tuple[str, str]]:
     return sorted((name, region) for name, region in regions.items() if name != bucket.name)
 
 
-def _sealed(bucket: Bucket, prefix: str) -> list[SealedObject]:
-    return [SealedObject(bucket, found.key) for found in bucket.list(prefix) if found.key.endswith(".sealed")]
+def _sealed(bucket: Bucket, prefix: str) -> list[EncryptedObject]:
+    return [
+        EncryptedObject(bucket, found.key) for found in bucket.list(prefix) if found.key.endswith(".sealed")
+    ]

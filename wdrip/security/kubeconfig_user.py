@@ -10,7 +10,7 @@ LONGEST = timedelta(days=365)
 
 
 @dataclass(frozen=True)
-class Holder:
+class KubeconfigUser:
     """The user as the API server and its audit log see it."""
 
     user: str = "kubernetes-admin"

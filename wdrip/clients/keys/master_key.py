@@ -5,15 +5,15 @@ from concurrent.futures import ThreadPoolExecutor
 from logging import getLogger
 from pathlib import Path
 
-from wdrip.clients.key_index import read_index, update_index
+from wdrip.clients.keys.encrypted_objects import backup_secrets, cluster_secrets
+from wdrip.clients.keys.index import read_index, update_index
 from wdrip.clients.oss import Bucket
-from wdrip.clients.sealed_objects import backup_secrets, cluster_secrets
 from wdrip.errors import InvalidInput
 from wdrip.models.base.stored import NotUnderstoodError
 from wdrip.models.config.provider import Provider
 from wdrip.models.keys import KeyIndex, KeyState
-from wdrip.security.key_file import FIELD, LOSS, MasterKey, is_missing, missing_file
-from wdrip.security.sealing import load_key, make_key, sealed_with
+from wdrip.security.encryption import generate_key_file, load_key, read_key_id
+from wdrip.security.key_file import FIELD, LOSS, MasterKey, is_missing, missing_file_error
 
 PARALLEL_READS = 8
 
@@ -24,7 +24,7 @@ class WrongKeyError(InvalidInput):
     """A key file is intact, and lacks the key that the bucket is sealed with."""
 
 
-def bucket_keys(bucket: Bucket) -> KeyIndex | None:
+def resolve_key_index(bucket: Bucket) -> KeyIndex | None:
     """The keys that the bucket names, or else those of its sealed objects; None if it has no key yet."""
     try:
         return read_index(bucket) or derive_index(bucket)
@@ -39,7 +39,7 @@ def derive_index(bucket: Bucket) -> KeyIndex | None:
     those of each cluster's newest one."""
     newest = cluster_secrets(bucket) or {sealed.cluster: sealed for sealed in backup_secrets(bucket)}.values()
     with ThreadPoolExecutor(PARALLEL_READS) as pool:
-        found = set(pool.map(lambda sealed: sealed_with(bucket.get(sealed.key) or b""), newest)) - {""}
+        found = set(pool.map(lambda sealed: read_key_id(bucket.get(sealed.key) or b""), newest)) - {""}
     return KeyIndex.of(found) if found else None
 
 
@@ -51,7 +51,7 @@ def record_index(bucket: Bucket, index: KeyIndex) -> KeyIndex:
         return index
 
 
-def active_key(
+def require_active_key(
     keys: MasterKey, index: KeyIndex, source: Path | str, bucket: str, field: str = FIELD
 ) -> MasterKey:
     """The keys of a file, with the bucket's active one sealing. Raises InvalidInput if the file lacks it."""
@@ -77,38 +77,40 @@ def require_key(provider: Provider, bucket: Bucket) -> MasterKey:
 
     Raises InvalidInput if the file is missing or damaged, or lacks the bucket's active key.
     """
-    keys, index = load_key(provider), bucket_keys(bucket)
-    return keys if index is None else active_key(keys, index, provider.encryption_key_file, bucket.name)
+    keys, index = load_key(provider), resolve_key_index(bucket)
+    return (
+        keys if index is None else require_active_key(keys, index, provider.encryption_key_file, bucket.name)
+    )
 
 
-def sealing_key(provider: Provider, bucket: Bucket) -> MasterKey:
+def load_active_key(provider: Provider, bucket: Bucket) -> MasterKey:
     """The key with which to seal an object now. A bucket without a key takes the file's first.
 
     Raises InvalidInput as `require_key`.
     """
     keys, path = load_key(provider), provider.encryption_key_file
-    index = bucket_keys(bucket) or KeyIndex.of([keys.id])
-    active_key(keys, index, path, bucket.name)
+    index = resolve_key_index(bucket) or KeyIndex.of([keys.id])
+    require_active_key(keys, index, path, bucket.name)
     # Another writer may have recorded its own key since.
-    return active_key(keys, record_index(bucket, index), path, bucket.name)
+    return require_active_key(keys, record_index(bucket, index), path, bucket.name)
 
 
-def first_key(provider: Provider, bucket: Bucket, say: Callable[[str], None] = _log.warning) -> MasterKey:
-    """As `sealing_key`, but generates the key file if the bucket has no key yet. say: is given the notice."""
+def ensure_key(provider: Provider, bucket: Bucket, say: Callable[[str], None] = _log.warning) -> MasterKey:
+    """As `load_active_key`, but generates the key file if the bucket has no key yet. say: is given the notice."""
     path = provider.encryption_key_file
     if is_missing(path):
-        require_keyless(path, bucket)
+        require_bucket_without_key(path, bucket)
         if not provider.generates_key:
-            raise not_generated(path)
-        if make_key(path):
+            raise generation_disabled_error(path)
+        if generate_key_file(path):
             say(creation_notice(path))
-    return sealing_key(provider, bucket)
+    return load_active_key(provider, bucket)
 
 
-def require_keyless(path: Path, bucket: Bucket) -> None:
+def require_bucket_without_key(path: Path, bucket: Bucket) -> None:
     """Raise InvalidInput if the bucket has a key, so that the missing file `path` cannot be generated."""
-    require_nothing_sealed(path, bucket)
-    index = bucket_keys(bucket)
+    require_nothing_encrypted(path, bucket)
+    index = resolve_key_index(bucket)
     if index is not None:
         raise InvalidInput(
             FIELD,
@@ -118,15 +120,15 @@ def require_keyless(path: Path, bucket: Bucket) -> None:
         )
 
 
-def require_nothing_sealed(path: Path, bucket: Bucket) -> None:
+def require_nothing_encrypted(path: Path, bucket: Bucket) -> None:
     """Raise InvalidInput about the missing file `path` if the bucket has sealed secrets."""
-    sealed = sealed_objects(bucket)
+    sealed = list_encrypted_objects(bucket)
     if sealed:
         more = f" and {len(sealed) - 1} more" if len(sealed) > 1 else ""
-        raise missing_file(path, f"; bucket {bucket.name} has {sealed[0]}{more}")
+        raise missing_file_error(path, f"; bucket {bucket.name} has {sealed[0]}{more}")
 
 
-def not_generated(path: Path) -> InvalidInput:
+def generation_disabled_error(path: Path) -> InvalidInput:
     """The error of a process that must not generate the missing key."""
     return InvalidInput(
         FIELD,
@@ -147,11 +149,11 @@ def creation_notice(path: Path) -> str:
 def usable_fingerprints(provider: Provider, bucket: Bucket) -> frozenset[str]:
     """The values of `BackupEntry.key_id` that do not rule a backup out. An entry names the key of its time: a
     rotation reseals the backup's secrets and leaves the entry alone."""
-    index = bucket_keys(bucket) or KeyIndex()
+    index = resolve_key_index(bucket) or KeyIndex()
     own = frozenset(load_key(provider).ids)
     return own.union(index.fingerprints(KeyState.RETIRED)) if own.intersection(index.active) else own
 
 
-def sealed_objects(bucket: Bucket) -> list[str]:
+def list_encrypted_objects(bucket: Bucket) -> list[str]:
     """Bucket keys of the sealed secrets of clusters and of their backups."""
     return [sealed.key for sealed in (*cluster_secrets(bucket), *backup_secrets(bucket))]

@@ -39,7 +39,7 @@ class Lock:
         self._renewed = 0.0
 
     @contextmanager
-    def held(self) -> Iterator["Lock"]:
+    def hold(self) -> Iterator["Lock"]:
         """Hold the lock. Raises LockedError if another party does."""
         try:
             self._acquire()
@@ -87,10 +87,10 @@ def rotation_lock(bucket: Bucket, subject: str, holder: str) -> Lock:
 
 
 @contextmanager
-def writing_secrets(bucket: Bucket, cluster: str, activity: str) -> Iterator[None]:
+def lock_secrets(bucket: Bucket, cluster: str, activity: str) -> Iterator[None]:
     """Exclude a rotation while a worker reads and writes the cluster's sealed secrets.
 
     Raises TemporaryError while a rotation reseals them, which takes a few requests.
     """
-    with Lock(bucket, cluster, activity).held():
+    with Lock(bucket, cluster, activity).hold():
         yield

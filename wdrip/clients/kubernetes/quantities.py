@@ -6,7 +6,7 @@ from functools import lru_cache
 
 # Thousands of Nodes and pods have the same few amounts.
 @lru_cache(maxsize=1024)
-def amount(resource: str, quantity: str) -> int:
+def parse_amount(resource: str, quantity: str) -> int:
     """The whole number that `Amounts` holds for it: `cpu` in thousandths, anything else in units; rounded up.
 
     Raises ValueError when `quantity` is not a quantity.

@@ -13,14 +13,14 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 from urllib.parse import quote
 
-from wdrip.clients.cluster_objects import FIELD_MANAGER, node_state
 from wdrip.clients.errors import (
     AlreadyExistsError,
     EtcdCheckError,
     NotFoundError,
     UnreadableError,
-    translated,
+    translate_errors,
 )
+from wdrip.clients.kubernetes.objects import FIELD_MANAGER, node_state
 from wdrip.errors import UnreachableError, WdripError
 from wdrip.models.api.resources import API_VERSION, MASTER_SET_NAME, for_server
 from wdrip.models.observation.cluster import NodeState
@@ -104,7 +104,7 @@ _POLICY_V1_SINCE = 22
 class ClusterApi:
     """Typed calls to one cluster's API. Raises PermanentError and TemporaryError only."""
 
-    network_is_ours = True
+    manages_pod_network = True
     """Whether wdrip provides the pod network; otherwise a Node counts as ready without it."""
 
     def __init__(self, api: "ApiClient") -> None:
@@ -133,7 +133,7 @@ class ClusterApi:
             with ApiClient(configuration) as api:
                 yield cls(api)
 
-    def reach(self) -> None:
+    def check_health(self) -> None:
         """Return if the API server reads from etcd; without etcd it still answers from its cache.
 
         Raises TemporaryError quickly if it does not. The kernel of a machine that hangs still accepts
@@ -145,14 +145,14 @@ class ClusterApi:
 
     def nodes(self) -> list[NodeState]:
         """All Nodes, without their leases."""
-        return [node_state(each, network_is_ours=self.network_is_ours) for each in self.list_nodes()]
+        return [node_state(each, manages_pod_network=self.manages_pod_network) for each in self.list_nodes()]
 
     def node(self, name: str) -> NodeState | None:
         """The Node of that name, without its lease; None when there is none."""
         found = self._read(f"{NODES}/{name}", f"read node {name}")
-        return None if found is None else node_state(found, network_is_ours=self.network_is_ours)
+        return None if found is None else node_state(found, manages_pod_network=self.manages_pod_network)
 
-    def apply_definition(self, definition: dict[str, Any]) -> None:
+    def apply_crd(self, definition: dict[str, Any]) -> None:
         """Create a CustomResourceDefinition, or update the existing one to this state."""
         from kubernetes.client import ApiextensionsV1Api
 
@@ -161,12 +161,12 @@ class ClusterApi:
         definition = for_server(definition, lambda: self.minor_version)
         name = definition["metadata"]["name"]
         try:
-            with translated(f"create definition {name}"):
+            with translate_errors(f"create definition {name}"):
                 api.create_custom_resource_definition(
                     definition, field_manager=FIELD_MANAGER, _request_timeout=REQUEST_SECONDS
                 )
         except AlreadyExistsError:
-            with translated(f"update definition {name}"):
+            with translate_errors(f"update definition {name}"):
                 api.patch_custom_resource_definition(
                     name, definition, field_manager=FIELD_MANAGER, _request_timeout=REQUEST_SECONDS
                 )
@@ -175,14 +175,14 @@ class ClusterApi:
         """Whether the API server serves the kind of this CustomResourceDefinition yet."""
         from kubernetes.client import ApiextensionsV1Api
 
-        with translated(f"read definition {definition}"):
+        with translate_errors(f"read definition {definition}"):
             found = ApiextensionsV1Api(self._api).read_custom_resource_definition(
                 definition, _request_timeout=REQUEST_SECONDS
             )
         conditions = (found.status.conditions if found.status else None) or []
         return any(each.type == "Established" and each.status == "True" for each in conditions)
 
-    def definition(self, name: str) -> Json | None:
+    def crd(self, name: str) -> Json | None:
         """The CustomResourceDefinition of that name with only its metadata; None when there is none."""
         return self._read(f"{_DEFINITIONS}/{name}", f"read definition {name}", _METADATA)
 
@@ -192,7 +192,7 @@ class ClusterApi:
 
         group, _, version = manifest["apiVersion"].partition("/")
         try:
-            with translated(f"create {manifest['kind']} {manifest['metadata']['name']}"):
+            with translate_errors(f"create {manifest['kind']} {manifest['metadata']['name']}"):
                 CustomObjectsApi(self._api).create_cluster_custom_object(
                     group,
                     version,
@@ -228,7 +228,7 @@ class ClusterApi:
         """All Nodes, as JSON."""
         return self._list(NODES, "list the cluster's nodes")
 
-    def list_nodes_briefly(self) -> list[Json]:
+    def list_node_summaries(self) -> list[Json]:
         """As `list_nodes`, but a Node that is Ready and not cordoned may have no more than its metadata and
         the status of that condition. Most of a Node is the list of its images."""
         rows = self._rows(NODES, "list the cluster's nodes", "includeObject=Metadata")
@@ -501,7 +501,7 @@ class ClusterApi:
         """That Service, as JSON; None when there is none."""
         return self._read(f"/api/v1/namespaces/{namespace}/services/{name}", f"read Service {name}")
 
-    def try_to_create(self, path: str, manifest: Json) -> None:
+    def dry_run_create(self, path: str, manifest: Json) -> None:
         """A dry run: admission judges the object, and nothing is stored."""
         self._call("POST", f"{path}?dryRun=All", f"create a {manifest['kind']}", manifest)
 
@@ -604,7 +604,7 @@ class ClusterApi:
         kind = kind or ("application/merge-patch+json" if method == "PATCH" else _JSON)
         # Servers compress what is larger than 128 kB, to a tenth.
         headers = {"Accept": accept, "Accept-Encoding": "gzip", "Content-Type": kind}
-        with translated(doing):
+        with translate_errors(doing):
             response = self._api.call_api(
                 method,
                 self._api.configuration.host + path,

@@ -34,7 +34,7 @@ from temporalio.api.workflowservice.v1 import (
 from temporalio.service import RPCError, RPCStatusCode
 
 from wdrip import names
-from wdrip.clients.workflow_service import HasService, describe_workflow
+from wdrip.clients.temporal.workflow_service import HasService, describe_workflow
 from wdrip.models.deployment import Deployment, LiveWorker, OpenWorkflow, Queue, Version, VersionState
 
 if TYPE_CHECKING:
@@ -74,9 +74,9 @@ async def describe_queue(client: HasService) -> Queue:
         timeout=_CALL,
     )
     routing = answer.versioning_info
-    takes = {routing.current_deployment_version.build_id}
+    accepting_builds = {routing.current_deployment_version.build_id}
     if routing.ramping_version_percentage:
-        takes.add(routing.ramping_deployment_version.build_id)
+        accepting_builds.add(routing.ramping_deployment_version.build_id)
     workers = [
         LiveWorker(
             identity=each.identity,
@@ -85,7 +85,7 @@ async def describe_queue(client: HasService) -> Queue:
         )
         for each in answer.pollers
     ]
-    return Queue(tuple(workers), frozenset(takes))
+    return Queue(tuple(workers), frozenset(accepting_builds))
 
 
 async def live_workers(client: HasService) -> list[LiveWorker]:
@@ -108,12 +108,12 @@ async def describe_deployment(client: "Client") -> Deployment:
         current=routing.current_deployment_version.build_id,
         ramping=routing.ramping_deployment_version.build_id,
         percentage=routing.ramping_version_percentage,
-        spread=found.routing_config_update_state != _SPREADING,
+        propagated=found.routing_config_update_state != _SPREADING,
         token=answer.conflict_token,
     )
 
 
-async def features_of(client: "Client", build_id: str) -> frozenset[str]:
+async def get_features(client: "Client", build_id: str) -> frozenset[str]:
     """The features that a version advertises. Raises RPCError."""
     request = DescribeWorkerDeploymentVersionRequest(
         namespace=client.namespace,
@@ -131,7 +131,7 @@ async def features_of(client: "Client", build_id: str) -> frozenset[str]:
 
 async def advertise_features(client: "Client", build_id: str, features: Collection[str]) -> None:
     """Record the features of a version that Temporal knows, unless it has them. Raises RPCError."""
-    if await features_of(client, build_id) == set(features):
+    if await get_features(client, build_id) == set(features):
         return
     payload = Payload(metadata={"encoding": b"json/plain"}, data=json.dumps(sorted(features)).encode())
     request = UpdateWorkerDeploymentVersionMetadataRequest(
@@ -202,7 +202,7 @@ async def set_ramping_version(
     )
 
 
-async def move_once(client: "Client", workflow_id: str, build_id: str) -> None:
+async def move_workflow(client: "Client", workflow_id: str, build_id: str) -> None:
     """Let a pinned workflow go on, in the same run, on another version, if its code continues the history.
 
     The workflow is pinned to that version as soon as a task of it has succeeded there. Raises RPCError.
@@ -212,7 +212,7 @@ async def move_once(client: "Client", workflow_id: str, build_id: str) -> None:
     await _override(client, workflow_id, VersioningOverride(one_time=target))
 
 
-async def move_no_more(client: "Client", workflow_id: str) -> None:
+async def cancel_workflow_move(client: "Client", workflow_id: str) -> None:
     """Let it wait for a worker of its own version again. Raises RPCError."""
     await _override(client, workflow_id, None)
 
@@ -229,7 +229,7 @@ async def _override(client: "Client", workflow_id: str, wanted: VersioningOverri
     )
 
 
-async def build_of(client: "Client", workflow_id: str) -> str:
+async def get_pinned_build(client: "Client", workflow_id: str) -> str:
     """The version that a workflow is pinned to; empty when it has ended. Raises RPCError."""
     found = await describe_workflow(client, workflow_id)
     running = found and found.status == WorkflowExecutionStatus.WORKFLOW_EXECUTION_STATUS_RUNNING

@@ -8,22 +8,22 @@ from functools import cache
 from logging import getLogger
 
 from wdrip import names
-from wdrip.clients.key_index import read_index
-from wdrip.clients.master_key import (
+from wdrip.clients.keys.index import read_index
+from wdrip.clients.keys.master_key import (
     WrongKeyError,
-    active_key,
-    bucket_keys,
-    not_generated,
+    generation_disabled_error,
     record_index,
-    require_keyless,
+    require_active_key,
+    require_bucket_without_key,
+    resolve_key_index,
 )
 from wdrip.clients.oss import Bucket
 from wdrip.errors import InvalidInput, PermanentError, TemporaryError, WdripError
 from wdrip.models.base.stored import NotUnderstoodError
 from wdrip.models.config.provider import ENV_CONTEXT, Provider, WdripConfig
 from wdrip.models.keys import KeyIndex, WorkerKeys
+from wdrip.security.encryption import load_key
 from wdrip.security.key_file import FIELD, is_missing
-from wdrip.security.sealing import load_key
 
 CHECK_SECONDS = 10.0
 """Pause between checks: also how long a rotation waits for a worker's answer."""
@@ -59,7 +59,7 @@ class KeyWatch:
             and not needed[0].generates_key
             and all(is_missing(it.encryption_key_file) for it in needed)
         ):
-            raise _not_ready(needed[0].key, not_generated(needed[0].encryption_key_file))
+            raise _not_ready(needed[0].key, generation_disabled_error(needed[0].encryption_key_file))
         for key, error in (await self._problems(needed)).items():
             if not _is_refusal(error):
                 continue
@@ -137,16 +137,16 @@ class KeyWatch:
         stored = None
         with suppress(NotUnderstoodError):
             stored = read_index(bucket)
-        index = stored or bucket_keys(bucket)
+        index = stored or resolve_key_index(bucket)
         if index is None:
             return
         # The file is read after the bucket, since every writer of both changes the file first.
         if is_missing(path):
             self._report(bucket, index, [])
-            require_keyless(path, bucket)
+            require_bucket_without_key(path, bucket)
         keys = load_key(provider)
         self._report(bucket, index, keys.ids)
-        active_key(keys, index, path, bucket.name)
+        require_active_key(keys, index, path, bucket.name)
         self._confirmed.add(provider.key)
         if stored is None:
             record_index(bucket, index)

@@ -5,19 +5,20 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 
 from wdrip import names
-from wdrip.clients.master_key import PARALLEL_READS
-from wdrip.clients.oss import Bucket
-from wdrip.clients.sealed_objects import (
-    SealedObject,
+from wdrip.clients.keys.encrypted_objects import (
+    EncryptedObject,
     backup_secrets,
     cluster_names,
     cluster_secrets,
     copy_locations,
     find_record,
 )
+from wdrip.clients.keys.master_key import PARALLEL_READS
+from wdrip.clients.oss import Bucket
 from wdrip.errors import PermanentError, WdripError
 from wdrip.models.cluster.record import Phase
-from wdrip.security.sealing import MasterKey, sealed_with, unseal
+from wdrip.security.encryption import decrypt_object, read_key_id
+from wdrip.security.key_file import MasterKey
 
 OpenBucket = Callable[[str, str], Bucket]
 """A bucket of second copies, by name and region."""
@@ -30,7 +31,7 @@ class Verification:
     clusters: int = 0
     backups: int = 0
     copies: int = 0
-    unopened: list[str] = field(default_factory=list)
+    undecrypted: list[str] = field(default_factory=list)
     """Objects that need a key which was not given, and buckets that could not be read: the proof fails."""
     damaged: list[str] = field(default_factory=list)
     """Objects that are missing or that no key would open."""
@@ -41,7 +42,7 @@ def verify_keys(keys: MasterKey, bucket: Bucket, open_bucket: OpenBucket) -> Ver
     result = Verification()
     with ThreadPoolExecutor(PARALLEL_READS) as pool:
 
-        def count_opened(objects: list[SealedObject]) -> int:
+        def count_opened(objects: list[EncryptedObject]) -> int:
             contents = pool.map(lambda sealed: sealed.bucket.get(sealed.key), objects)
             return sum(_opens(keys, *pair, result) for pair in zip(objects, contents, strict=True))
 
@@ -59,22 +60,22 @@ def verify_keys(keys: MasterKey, bucket: Bucket, open_bucket: OpenBucket) -> Ver
                     second.settings()
                     result.copies += count_opened(backup_secrets(second, cluster))
                 except WdripError as error:
-                    result.unopened.append(
+                    result.undecrypted.append(
                         f"the copies of {cluster} in bucket {name} cannot be read: {error}"
                     )
     return result
 
 
-def _opens(keys: MasterKey, sealed: SealedObject, content: bytes | None, result: Verification) -> bool:
+def _opens(keys: MasterKey, sealed: EncryptedObject, content: bytes | None, result: Verification) -> bool:
     if content is None:
         # Retention or a recovery has removed it since it was listed.
         return False
-    fingerprint = sealed_with(content)
+    fingerprint = read_key_id(content)
     if fingerprint and fingerprint not in keys.ids:
-        result.unopened.append(f"{sealed.url} is sealed with key {fingerprint}, which the file lacks")
+        result.undecrypted.append(f"{sealed.url} is sealed with key {fingerprint}, which the file lacks")
         return False
     try:
-        unseal(content, keys, sealed.purpose)
+        decrypt_object(content, keys, sealed.purpose)
     except PermanentError as error:
         result.damaged.append(str(error).replace(sealed.purpose, sealed.url, 1))
         return False

@@ -17,7 +17,7 @@ from temporalio.api.workflowservice.v1 import DescribeNamespaceRequest
 from temporalio.envconfig import ClientConfig
 from temporalio.service import ConnectConfig, RPCError, RPCStatusCode, ServiceClient, TLSConfig
 
-from wdrip.clients.workflow_service import HasService, Service
+from wdrip.clients.temporal.workflow_service import HasService, Service
 from wdrip.errors import InvalidInput, TemporaryError
 from wdrip.models.cluster.owner import Owner
 from wdrip.models.config.provider import Temporal, WdripConfig
@@ -50,7 +50,7 @@ async def connect(config: WdripConfig, **more: Any) -> "Client":
     """
     from temporalio.client import Client
 
-    from wdrip.clients.answers import answers_converter
+    from wdrip.clients.temporal.data_converter import answers_converter
 
     settings = {**connect_settings(config), "data_converter": answers_converter, **more}
     return await _connected(Client.connect(**settings), settings)

@@ -1,6 +1,6 @@
 """One cluster's objects as streams: listed from the API server's cache, then watched.
 
-Asynchronous, unlike `wdrip.clients.kubernetes`: a worker follows a thousand clusters without a thread each.
+Asynchronous, unlike `wdrip.clients.kubernetes.api`: a worker follows a thousand clusters without a thread each.
 The Kubernetes package's own `Watch` opens a second client for each watch, connects again without a pause and
 does not bound what it reads, so only its client is used. Whole objects are read as a streaming list where
 the server has them, which saves it memory; the rows of a table are small, and always listed.
@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any
 from urllib.parse import urlsplit
 from urllib.request import getproxies, proxy_bypass
 
-from wdrip.clients import kubernetes
+from wdrip.clients.kubernetes import api as kubernetes
 from wdrip.errors import TemporaryError
 from wdrip.security import pki
 from wdrip.security.bundle import SecretsBundle
@@ -53,12 +53,12 @@ MOST_EVENT_BYTES = 4 * 2**20
 """Of one event: etcd takes objects of up to 1.5 MB."""
 
 
-class Trouble(StrEnum):
+class StreamProblem(StrEnum):
     """Why a stream is not current. None is final: the stream is opened again."""
 
     UNREACHABLE = "Unreachable"
     """No connection, or it broke."""
-    SILENT = "Silent"
+    NOT_RESPONDING = "Silent"
     """The server accepts connections and does not answer."""
     UNTRUSTED = "Untrusted"
     """Who answers has no certificate of the cluster's authority."""
@@ -81,9 +81,9 @@ class Trouble(StrEnum):
 class StreamError(TemporaryError):
     """A stream ended, or did not begin."""
 
-    def __init__(self, trouble: Trouble, detail: str, retry_after: float | None = None) -> None:
-        super().__init__(f"{trouble}: {detail}"[:300], retry_after)
-        self.trouble = trouble
+    def __init__(self, problem: StreamProblem, detail: str, retry_after: float | None = None) -> None:
+        super().__init__(f"{problem}: {detail}"[:300], retry_after)
+        self.problem = problem
 
 
 @dataclass(frozen=True)
@@ -108,7 +108,7 @@ UNASSIGNED_PODS = Kind(kubernetes.PODS, selector="fieldSelector=spec.nodeName%3D
 
 
 @dataclass(frozen=True)
-class Seen:
+class WatchedObject:
     """An object in a stream."""
 
     name: str
@@ -149,11 +149,11 @@ class ClusterStream:
         async with api:
             yield cls(api)
 
-    async def reach(self) -> None:
+    async def check_health(self) -> None:
         """Return if the API server reads from etcd: without etcd it still answers from its cache."""
         async with self._answer(ETCD_CHECK, REACH_SECONDS) as answer:
             text = await _text(answer)
-            with readable():
+            with reject_malformed():
                 # Whatever else listens there may answer as well, e.g. with a page that asks for a password.
                 if text != b"ok":
                     raise ValueError(ETCD_CHECK)
@@ -162,34 +162,34 @@ class ClusterStream:
         """One object. After a failure its connection is closed, so the next call may reach another master."""
         async with self._answer(path, REACH_SECONDS) as answer:
             text = await _text(answer)
-            with readable():
+            with reject_malformed():
                 return dict(json.loads(text).items())
 
-    async def read(self, kind: Kind) -> tuple[list[Seen], str]:
+    async def read(self, kind: Kind) -> tuple[list[WatchedObject], str]:
         """All objects as the server's cache has them, and the version from which to watch."""
         if self._has_streaming_lists and not kind.table:
             try:
                 return await self._stream_list(kind)
             except StreamError as error:
                 # A list would get the same answer.
-                if error.trouble in (Trouble.THROTTLED, Trouble.NOT_SERVED):
+                if error.problem in (StreamProblem.THROTTLED, StreamProblem.NOT_SERVED):
                     raise
                 self._has_streaming_lists = False
         return await self._list(kind)
 
-    async def _stream_list(self, kind: Kind) -> tuple[list[Seen], str]:
+    async def _stream_list(self, kind: Kind) -> tuple[list[WatchedObject], str]:
         """A watch that begins with all objects, and is closed at the bookmark that follows them."""
         query = (
             "watch=1&allowWatchBookmarks=true&sendInitialEvents=true&resourceVersionMatch=NotOlderThan"
             f"&timeoutSeconds={STREAMING_LIST_SECONDS}&resourceVersion=0"
         )
-        objects, size = dict[str, Seen](), 0
+        objects, size = dict[str, WatchedObject](), 0
         async with self._answer(_path(kind) + query, STREAMING_LIST_SECONDS, kind) as answer:
             async for line in _lines(answer):
                 size += len(line)
                 if size > MOST_BYTES:
                     break
-                with readable():
+                with reject_malformed():
                     change, found = _event(line)
                     metadata = found["metadata"]
                     if change != "BOOKMARK":
@@ -198,28 +198,28 @@ class ClusterStream:
                     elif metadata.get("annotations", {}).get("k8s.io/initial-events-end") == "true":
                         existing = [each for each in objects.values() if each.item is not None]
                         return existing, str(metadata["resourceVersion"])
-        raise StreamError(Trouble.UNREADABLE, "a streaming list that is not complete")
+        raise StreamError(StreamProblem.UNREADABLE, "a streaming list that is not complete")
 
-    async def _list(self, kind: Kind) -> tuple[list[Seen], str]:
+    async def _list(self, kind: Kind) -> tuple[list[WatchedObject], str]:
         async with self._answer(f"{_path(kind)}resourceVersion=0", LIST_SECONDS, kind) as answer:
             text = await _text(answer)
-            with readable():
+            with reject_malformed():
                 found = json.loads(text)
                 version = str(found["metadata"]["resourceVersion"])
                 if kind.table:
                     return [_of_row(row, version) for row in found["rows"] or ()], version
                 return [_of_object(each) for each in found["items"] or ()], version
 
-    async def watch(self, kind: Kind, version: str) -> AsyncGenerator[Seen | str, None]:
+    async def watch(self, kind: Kind, version: str) -> AsyncGenerator[WatchedObject | str, None]:
         """What changes after that version, and now and then the latest version alone; ends when the server
         ends it."""
         query = f"watch=1&allowWatchBookmarks=true&timeoutSeconds={WATCH_SECONDS}&resourceVersion={version}"
         async with self._answer(_path(kind) + query, LIST_SECONDS, kind, endless=True) as answer:
             async for line in _lines(answer):
-                with readable():
+                with reject_malformed():
                     change, found = _event(line)
                     if change == "BOOKMARK":
-                        seen: Seen | str = str(found["metadata"]["resourceVersion"])
+                        seen: WatchedObject | str = str(found["metadata"]["resourceVersion"])
                     elif kind.table:
                         (row,) = found["rows"]
                         seen = _of_row(row, str(found["metadata"]["resourceVersion"]), change == "DELETED")
@@ -279,16 +279,16 @@ def _event(line: bytes) -> tuple[str, Json]:
     return change, found
 
 
-def _of_object(item: Json, gone: bool = False) -> Seen:
+def _of_object(item: Json, gone: bool = False) -> WatchedObject:
     metadata = item["metadata"]
     name = "/".join(filter(None, (metadata.get("namespace"), metadata["name"])))
-    return Seen(name, str(metadata["resourceVersion"]), None if gone else item)
+    return WatchedObject(name, str(metadata["resourceVersion"]), None if gone else item)
 
 
-def _of_row(row: Json, version: str, gone: bool = False) -> Seen:
+def _of_row(row: Json, version: str, gone: bool = False) -> WatchedObject:
     """Name and status are the first columns of a Node in every version."""
     name, status = row["cells"][:2]
-    return Seen(str(name), version, None if gone else {"status": str(status)})
+    return WatchedObject(str(name), version, None if gone else {"status": str(status)})
 
 
 async def _text(answer: "ClientResponse") -> bytes:
@@ -296,7 +296,7 @@ async def _text(answer: "ClientResponse") -> bytes:
     async for part in answer.content.iter_any():
         size += len(part)
         if size > MOST_BYTES:
-            raise StreamError(Trouble.UNREADABLE, f"an answer of more than {MOST_BYTES} bytes")
+            raise StreamError(StreamProblem.UNREADABLE, f"an answer of more than {MOST_BYTES} bytes")
         parts.append(part)
     return b"".join(parts)
 
@@ -308,7 +308,7 @@ async def _lines(answer: "ClientResponse") -> AsyncIterator[bytes]:
         for line in filter(None, lines):
             yield line
         if len(rest) > MOST_EVENT_BYTES:
-            raise StreamError(Trouble.UNREADABLE, f"an event of more than {MOST_EVENT_BYTES} bytes")
+            raise StreamError(StreamProblem.UNREADABLE, f"an event of more than {MOST_EVENT_BYTES} bytes")
         # A server that always has more to say must not keep the others waiting.
         await asyncio.sleep(0)
 
@@ -318,27 +318,31 @@ async def _refused(answer: "ClientResponse", kind: Kind | None) -> StreamError:
     text = (await answer.content.read(300)).decode(errors="replace")
     odd = (404, 410) if kind is None else () if kind.may_be_unknown else (404,)
     if answer.status in odd:
-        return StreamError(Trouble.UNREADABLE, f"{answer.status} {text}")
+        return StreamError(StreamProblem.UNREADABLE, f"{answer.status} {text}")
     # API servers send seconds. A date, which others may send, would depend on two clocks.
     return _refusal(answer.status, text, float(pause) if pause.isdecimal() else None)
 
 
 def _refusal(status: int, text: str, pause: float | None = None) -> StreamError:
-    found = {404: Trouble.NOT_SERVED, 410: Trouble.EXPIRED, 429: Trouble.THROTTLED}.get(status)
+    found = {404: StreamProblem.NOT_SERVED, 410: StreamProblem.EXPIRED, 429: StreamProblem.THROTTLED}.get(
+        status
+    )
     return StreamError(
-        found or (Trouble.FAILING if status >= 500 else Trouble.REFUSED), f"{status} {text}", pause
+        found or (StreamProblem.FAILING if status >= 500 else StreamProblem.REFUSED),
+        f"{status} {text}",
+        pause,
     )
 
 
 @contextmanager
-def readable() -> Iterator[None]:
+def reject_malformed() -> Iterator[None]:
     """Whatever goes wrong with the content inside is the sender's fault. Nothing of it is reported: it may be
     secret."""
     try:
         yield
     except (ValueError, TypeError, LookupError, AttributeError, RecursionError) as error:
         words = f"this is not what an API server sends ({type(error).__name__})"
-        raise StreamError(Trouble.UNREADABLE, words) from None
+        raise StreamError(StreamProblem.UNREADABLE, words) from None
 
 
 @contextmanager
@@ -351,10 +355,10 @@ def _named() -> Iterator[None]:
     try:
         yield
     except (ClientConnectorCertificateError, ClientSSLError, ssl.SSLError) as error:
-        raise StreamError(Trouble.UNTRUSTED, str(error)) from None
+        raise StreamError(StreamProblem.UNTRUSTED, str(error)) from None
     except ClientResponseError as error:
-        raise StreamError(Trouble.UNREADABLE, str(error)) from None
+        raise StreamError(StreamProblem.UNREADABLE, str(error)) from None
     except TimeoutError:
-        raise StreamError(Trouble.SILENT, "no answer in time") from None
+        raise StreamError(StreamProblem.NOT_RESPONDING, "no answer in time") from None
     except (ClientError, OSError) as error:
-        raise StreamError(Trouble.UNREACHABLE, str(error) or type(error).__name__) from None
+        raise StreamError(StreamProblem.UNREACHABLE, str(error) or type(error).__name__) from None

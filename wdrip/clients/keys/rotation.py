@@ -19,26 +19,26 @@ from datetime import UTC, datetime
 from wdrip import names
 from wdrip.clients.backup_store import BackupStore
 from wdrip.clients.errors import ForbiddenError, ImmutableError
-from wdrip.clients.key_index import update_index
-from wdrip.clients.key_verification import OpenBucket
-from wdrip.clients.master_key import active_key, bucket_keys
-from wdrip.clients.oss import Bucket
-from wdrip.clients.sealed_objects import (
-    SealedObject,
+from wdrip.clients.keys.encrypted_objects import (
+    EncryptedObject,
     backup_secrets,
     cluster_names,
     cluster_secrets,
     copy_locations,
 )
-from wdrip.clients.secrets_lock import LEASE, Lock, LockedError, rotation_lock
+from wdrip.clients.keys.index import update_index
+from wdrip.clients.keys.master_key import require_active_key, resolve_key_index
+from wdrip.clients.keys.secrets_lock import LEASE, Lock, LockedError, rotation_lock
+from wdrip.clients.keys.verification import OpenBucket
+from wdrip.clients.oss import Bucket
 from wdrip.errors import InvalidInput, PermanentError, TemporaryError, WdripError
 from wdrip.models.base.stored import NotUnderstoodError, read_stored
-from wdrip.models.base.text import some
+from wdrip.models.base.text import abbreviate_list
 from wdrip.models.config.provider import Provider
 from wdrip.models.keys import KeyIndex, KeyState, WorkerKeys
 from wdrip.planning.keys import workers_without
-from wdrip.security.key_file import FIELD, MasterKey, locked, replace_file
-from wdrip.security.sealing import load_key, seal, sealed_with, unseal
+from wdrip.security.encryption import decrypt_object, encrypt_object, load_key, read_key_id
+from wdrip.security.key_file import FIELD, MasterKey, lock_key_file, replace_file
 
 PAUSE_SECONDS = 1.0
 
@@ -50,7 +50,7 @@ ListWorkers = Callable[[], dict[str, bool]]
 
 
 @dataclass
-class Resealed:
+class ReencryptionResult:
     """What a run has done to the sealed objects."""
 
     count: int = 0
@@ -80,10 +80,10 @@ class Rotation:
     def exclusive(self) -> Iterator[None]:
         """Exclude other rotations. Raises InvalidInput if one runs, or the key file is not this bucket's."""
         load_key(self.provider)
-        with locked(self._path), ExitStack() as held:
+        with lock_key_file(self._path), ExitStack() as held:
             self._require_keys()
             try:
-                held.enter_context(self._lock.held())
+                held.enter_context(self._lock.hold())
             except LockedError:
                 raise self._concurrent() from None
             yield
@@ -95,7 +95,7 @@ class Rotation:
             return before.rotating_to, False
         new = MasterKey.generate()
         # The file first: the bucket must never name a key that exists nowhere.
-        replace_file(self._path, keys.adding(new))
+        replace_file(self._path, keys.with_key(new))
 
         def with_new_key(latest: KeyIndex | None) -> KeyIndex:
             latest = latest or before
@@ -129,12 +129,12 @@ class Rotation:
         # A worker may have started between the last check and the activation.
         self._wait(f"workers to have key {fingerprint}", lacking, remedy)
 
-    def reseal(self, fingerprint: str) -> Resealed:
+    def reencrypt(self, fingerprint: str) -> ReencryptionResult:
         """Seal every object with the active key, and finish the rotation.
 
         Raises PermanentError if a cluster is still busy, or a bucket silent, when the time is up.
         """
-        keys, result = load_key(self.provider).select(fingerprint), Resealed()
+        keys, result = load_key(self.provider).select(fingerprint), ReencryptionResult()
         remaining = cluster_names(self.bucket)
 
         def busy() -> list[str]:
@@ -154,13 +154,13 @@ class Rotation:
         self._update(fingerprint, lambda index: index.model_copy(update={"resealing": False}))
         return result
 
-    def _reseal_cluster(self, cluster: str, keys: MasterKey, result: Resealed) -> None:
+    def _reseal_cluster(self, cluster: str, keys: MasterKey, result: ReencryptionResult) -> None:
         """Originals before their copies, so that no copy with the old key appears behind this run."""
-        with rotation_lock(self.bucket, cluster, self._holder).held() as lock:
+        with rotation_lock(self.bucket, cluster, self._holder).hold() as lock:
             for sealed in cluster_secrets(self.bucket, cluster):
                 self._reseal(sealed, keys, result, lock)
         # Asked before the list: a backup that reaches this point later copies the resealed original.
-        copying = BackupStore(self.bucket, cluster).finishing(datetime.now(UTC))
+        copying = BackupStore(self.bucket, cluster).finishing_dates(datetime.now(UTC))
         for sealed in backup_secrets(self.bucket, cluster):
             if sealed.date not in copying:
                 self._reseal(sealed, keys, result)
@@ -168,7 +168,7 @@ class Rotation:
             raise TemporaryError(f"backup {copying[0]} is being finished")
         for name, region in copy_locations(self.bucket, cluster):
             # Proves that no worker is between reading a backup's old secrets and writing their copy.
-            with rotation_lock(self.bucket, cluster, self._holder).held():
+            with rotation_lock(self.bucket, cluster, self._holder).hold():
                 pass
             try:
                 for sealed in backup_secrets(self.open_bucket(name, region), cluster):
@@ -177,17 +177,17 @@ class Rotation:
                 result.left[f"oss://{name}/{names.backup_folder(cluster)}"] = str(error)
 
     def _reseal(
-        self, sealed: SealedObject, keys: MasterKey, result: Resealed, lock: Lock | None = None
+        self, sealed: EncryptedObject, keys: MasterKey, result: ReencryptionResult, lock: Lock | None = None
     ) -> None:
         self._renew()
         bucket = sealed.bucket
         content = bucket.get(sealed.key)
-        if content is None or sealed_with(content) == keys.id:
+        if content is None or read_key_id(content) == keys.id:
             return
         try:
-            resealed = seal(unseal(content, keys, sealed.purpose), keys, sealed.purpose)
+            resealed = encrypt_object(decrypt_object(content, keys, sealed.purpose), keys, sealed.purpose)
         except PermanentError:
-            known = sealed_with(content) in ("", *keys.ids)
+            known = read_key_id(content) in ("", *keys.ids)
             result.left[sealed.url] = "damaged" if known else "sealed with a key that the file lacks"
             return
         if lock is not None:
@@ -206,11 +206,11 @@ class Rotation:
         result.count += 1
 
     def _require_keys(self) -> tuple[MasterKey, KeyIndex]:
-        keys, index = load_key(self.provider), bucket_keys(self.bucket)
+        keys, index = load_key(self.provider), resolve_key_index(self.bucket)
         if index is None:
             problem = f"bucket {self.bucket.name} has no key to rotate"
             raise InvalidInput("bucketName", problem, "create one with `wdrip key create`")
-        active_key(keys, index, self._path, self.bucket.name)
+        require_active_key(keys, index, self._path, self.bucket.name)
         lacking = [fingerprint for fingerprint in index.required if fingerprint not in keys.ids]
         if index.rotating_to in lacking:
             raise InvalidInput(
@@ -222,7 +222,7 @@ class Rotation:
         if lacking:
             raise InvalidInput(
                 FIELD,
-                f"clusters of bucket {self.bucket.name} are sealed with key {some(lacking)}, which "
+                f"clusters of bucket {self.bucket.name} are sealed with key {abbreviate_list(lacking)}, which "
                 f"{self._path} lacks",
                 "append the lines of that key file to this one",
             )
@@ -243,10 +243,10 @@ class Rotation:
             if time.monotonic() >= deadline:
                 raise PermanentError(
                     f"the rotation is not finished: waited {self.timeout:.0f} s for {subject}: "
-                    f"{some(found, 5)}; {remedy}; then run `wdrip key rotate` again"
+                    f"{abbreviate_list(found, 5)}; {remedy}; then run `wdrip key rotate` again"
                 )
             if found != reported:
-                self.say(f"waiting up to {self.timeout:.0f} s for {subject}: {some(found, 5)}")
+                self.say(f"waiting up to {self.timeout:.0f} s for {subject}: {abbreviate_list(found, 5)}")
                 reported = found
             time.sleep(PAUSE_SECONDS)
             self._renew()
@@ -283,7 +283,7 @@ def abort_rotation(bucket: Bucket, keys: Callable[[], MasterKey]) -> tuple[str, 
     key must not lock the clusters that the saved key still opens.
     Raises InvalidInput if there is nothing to withdraw. A rotation that still runs fails at its next step.
     """
-    index = bucket_keys(bucket)
+    index = resolve_key_index(bucket)
     fingerprint = index.rotating_to if index else ""
 
     def withdrawn(latest: KeyIndex | None) -> KeyIndex:

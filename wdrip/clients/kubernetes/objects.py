@@ -9,7 +9,7 @@ from types import MappingProxyType
 from typing import Any
 
 from wdrip import names
-from wdrip.clients.quantities import amount
+from wdrip.clients.kubernetes.quantities import parse_amount
 from wdrip.models.api.node_pool import NodePoolSpec
 from wdrip.models.observation.addon import Addon, AddonContainer, AddonPod
 from wdrip.models.observation.cluster import Definition, MasterSetState, NodePoolState, NodeState
@@ -54,15 +54,15 @@ FIELD_MANAGER = "wdrip"
 
 
 def node_state(
-    node: Json, lease_renewed: datetime | None = None, *, network_is_ours: bool = True
+    node: Json, lease_renewed: datetime | None = None, *, manages_pod_network: bool = True
 ) -> NodeState:
     """A Node. lease_renewed: when its kubelet last renewed the Node's lease; None when nobody asked.
 
-    network_is_ours: otherwise a Node that lacks nothing but its pod network counts as ready.
+    manages_pod_network: otherwise a Node that lacks nothing but its pod network counts as ready.
     """
     condition = _condition(node, "Ready")
     ready = _HEALTH.get(condition.get("status", ""), Health.UNKNOWN)
-    if not network_is_ours and _LACKS_NETWORK.match(condition.get("message") or ""):
+    if not manages_pod_network and _LACKS_NETWORK.match(condition.get("message") or ""):
         ready = Health.HEALTHY
     labels, cordon = node["metadata"].get("labels") or {}, _wdrip_cordon(node)
     return NodeState(
@@ -125,7 +125,7 @@ KUBELET_STARTED, OUT_OF_MEMORY = "Starting", "SystemOOM"
 _VICTIM = re.compile(r"victim process: ([^,]+)")
 
 
-def victims_by_node(events: Iterable[Json]) -> dict[str, tuple[str, ...]]:
+def oom_victims_by_node(events: Iterable[Json]) -> dict[str, tuple[str, ...]]:
     """The programs that machines have ended because their memory was full, by the name of the Node."""
     found: dict[str, set[str]] = {}
     for each in events:
@@ -146,7 +146,7 @@ def starts_by_node(events: Iterable[Json]) -> dict[str, list[datetime]]:
 def node_room(node: Json, pool: str, attachable: Mapping[str, int] = MappingProxyType({})) -> NodeRoom:
     """A Node as the scheduler sees it; `pool` names its node pool. attachable: see `attachable_volumes`."""
     spec, status = node.get("spec", {}), node.get("status", {})
-    allocatable = {key: amount(key, value) for key, value in status.get("allocatable", {}).items()}
+    allocatable = {key: parse_amount(key, value) for key, value in status.get("allocatable", {}).items()}
     return NodeRoom(
         name=node["metadata"]["name"],
         pool=pool,
@@ -164,7 +164,7 @@ def node_room(node: Json, pool: str, attachable: Mapping[str, int] = MappingProx
     )
 
 
-def ready_api_server(pod: Json) -> str:
+def ready_api_server_node(pod: Json) -> str:
     """The Node of this pod, if it is an API server that its kubelet finds ready; otherwise empty."""
     metadata, status = pod["metadata"], pod.get("status", {})
     labels, annotations = metadata.get("labels") or {}, metadata.get("annotations") or {}
@@ -375,7 +375,7 @@ def node_pool_state(found: Json) -> NodePoolState:
     )
 
 
-def definition_state(name: str, found: Json | None) -> Definition:
+def crd_state(name: str, found: Json | None) -> Definition:
     """A CustomResourceDefinition of that name; None when there is none."""
     metadata = (found or {}).get("metadata", {})
     return Definition(
@@ -418,13 +418,15 @@ def _requests(spec: Json) -> dict[str, int]:
         if each.get("restartPolicy") == "Always":
             sidecars = beside
     total |= sum(map(_amounts, _list(spec, "containers")), sidecars)
-    overhead = Counter({key: amount(key, value) for key, value in _path(spec, "overhead").items()})
+    overhead = Counter({key: parse_amount(key, value) for key, value in _path(spec, "overhead").items()})
     return dict(Counter({**total, **_amounts(spec)}) + overhead)
 
 
 def _amounts(item: Json) -> Counter[str]:
     """What a container, or a pod as a whole, requests."""
-    return Counter({key: amount(key, value) for key, value in _path(item, "resources", "requests").items()})
+    return Counter(
+        {key: parse_amount(key, value) for key, value in _path(item, "resources", "requests").items()}
+    )
 
 
 def _node_terms(required: Json) -> tuple[Selector, ...]:

@@ -1,10 +1,39 @@
-"""Where the records of released versions are."""
+"""Where the records of releases are: a folder for each commit, which `record.py` has written."""
 
 import subprocess
 from pathlib import Path
 
 REPOSITORY = Path(__file__).parents[2]
 RELEASED = Path(__file__).with_name("released")
+
+CLUSTER, UID, BACKUP_DATE = "prod", "uid-1", "20240102-0304"
+KEY_FILE = "test-key.txt"
+SECRETS = f"wdrip/secrets/{CLUSTER}.sealed"
+DOCUMENTS = {
+    "record": f"bucket/wdrip/clusters/{CLUSTER}.json",
+    "owner": f"bucket/wdrip/owners/{UID}/000003",
+    "memory": f"bucket/wdrip/memory/{CLUSTER}.json",
+    "objects": f"bucket/wdrip/objects/{CLUSTER}.json",
+    "backup": f"bucket/wdrip/backup/{CLUSTER}/{BACKUP_DATE}/backup.json",
+    "backup-index": f"bucket/wdrip/backup/{CLUSTER}/index.json",
+    "backup-claim": f"bucket/wdrip/backup/{CLUSTER}/{BACKUP_DATE}/claim.json",
+    "failed-drills": f"bucket/wdrip/backup/{CLUSTER}/drills.json",
+    "package-index": "bucket/wdrip/packages/index.json",
+    "package-manifest": "bucket/wdrip/packages/kubernetes.json",
+    "addon-manifest": "bucket/wdrip/packages/addon.json",
+    "key-index": "bucket/wdrip/keys/index/000001",
+    "worker-keys": "bucket/wdrip/keys/workers/0123456789abcdef",
+    "state": "temporal/state.json",
+    "schedule": "temporal/schedule.json",
+    "access": "access.yaml",
+    "cluster-config": "config.yaml",
+}
+"""The file of each kind of stored document, in the folder of a release that has that kind."""
+
+
+def releases_with(file):
+    """Return the folders of the releases that have recorded this file."""
+    return sorted(folder for folder in RELEASED.iterdir() if (folder / file).exists())
 
 
 def read_lines(file):

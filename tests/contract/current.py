@@ -1,0 +1,75 @@
+"""The internal names that the contract tests need from today's code. No other file here imports one."""
+
+from starters.client.former import former_state
+from starters.client.status_models import ClusterStatus
+from starters.local.access import write_access
+from starters.local.ports import kept_ports
+from starters.local.processes import Background
+from tests.localcloud.running import running_cloud
+from tests.temporal_server import temporal_server
+from wdrip.clients.oss import Bucket
+from wdrip.models.api.resources import master_set_definition, node_pool_definition
+from wdrip.models.api.stored_objects import KeptObjects
+from wdrip.models.backup.index import BackupEntry, BackupIndex, FailedDrills
+from wdrip.models.backup.requests import BackupClaim, BackupRequest
+from wdrip.models.cluster.owner import Owner
+from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.config.cluster import ClusterConfig
+from wdrip.models.config.provider import ConfigFile, WdripConfig
+from wdrip.models.keys import KeyIndex, WorkerKeys
+from wdrip.models.package import AddonManifest, PackageIndex, PackageManifest
+from wdrip.models.reconcile.stored_memory import KeptMemory
+from wdrip.security.bundle import SecretsBundle
+from wdrip.security.pki import KeyPair
+from wdrip.security.sealing import key_from, make_key, seal, unseal
+from worker import deployment_config
+from workflows.cluster.state import ClusterState
+
+MODELS = {
+    "record": ClusterRecord,
+    "owner": Owner,
+    "memory": KeptMemory,
+    "objects": KeptObjects,
+    "backup": BackupEntry,
+    "backup-index": BackupIndex,
+    "backup-claim": BackupClaim,
+    "failed-drills": FailedDrills,
+    "package-index": PackageIndex,
+    "package-manifest": PackageManifest,
+    "addon-manifest": AddonManifest,
+    "key-index": KeyIndex,
+    "worker-keys": WorkerKeys,
+    "state": ClusterState,
+    "schedule": BackupRequest,
+    "access": ConfigFile,
+    "cluster-config": ClusterConfig,
+}
+"""The model of each kind of `releases.DOCUMENTS`."""
+STATUS_MODEL = ClusterStatus
+CRDS = [master_set_definition(), node_pool_definition()]
+
+create_key_file = make_key
+read_key_file = key_from
+encrypt_bytes = seal
+decrypt_bytes = unseal
+Bundle = SecretsBundle
+Pair = KeyPair
+stack_ports = kept_ports
+StackProcess = Background
+migrate_state = former_state
+start_cloud = running_cloud
+start_temporal = temporal_server
+versioning = deployment_config
+
+
+def read_config_files(access, cluster):
+    """Return the models of `~/.wdrip/config` and config.yaml, read as the commands read them."""
+    return WdripConfig.load({"WDRIP_CONFIG": str(access)}).file, ClusterConfig.from_yaml(cluster.read_text())
+
+
+def configure_access(config, cloud, temporal_address, key_file):
+    """Write a configuration file for these servers, and return its bucket."""
+    write_access(config, "local", cloud.context.state_dir, temporal_address, key_file)
+    bucket = Bucket(WdripConfig.load({"WDRIP_CONFIG": str(config)}).provider())
+    bucket.ensure()
+    return bucket

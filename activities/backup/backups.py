@@ -5,7 +5,7 @@ from contextlib import suppress
 from temporalio import activity
 
 from activities.backup.shared_resources import list_shared_resources
-from activities.backup.snapshots import Snapshots, Taken
+from activities.backup.snapshots import LocalSnapshot, Snapshots
 from activities.store.index import require_own_entry
 from activities.store.memory import read_memory
 from activities.store.records import read_record
@@ -17,15 +17,21 @@ from wdrip.clients.backup_store import BackupStore
 from wdrip.clients.errors import ImmutableError
 from wdrip.clients.owners import find_owner
 from wdrip.errors import InvalidInput, PermanentError
-from wdrip.models.backup.index import BackupEntry, SecondCopy, Verdict, VerdictKind
-from wdrip.models.backup.requests import BackupClaim, BackupRequest, OwnedRef, Retained, Sent
+from wdrip.models.backup.index import BackupEntry, SecondCopy, Verification, VerificationKind
+from wdrip.models.backup.requests import (
+    BackupClaim,
+    BackupRequest,
+    OwnedRef,
+    RetentionResult,
+    UploadedSnapshot,
+)
 from wdrip.models.base.stored import read_stored
 from wdrip.models.cluster.identity import mismatch
 from wdrip.models.cluster.record import ClusterKey, ClusterRecord, Phase
 from wdrip.models.observation.cluster import MachineState
 from wdrip.models.reconcile.memory import Memory
 from wdrip.planning.backup.health import uncopied_since
-from wdrip.planning.backup.retention import retention
+from wdrip.planning.backup.retention import plan_retention
 from wdrip.planning.ownership import require_installation
 from wdrip.security.encryption import read_key_id
 
@@ -40,7 +46,7 @@ class Backups:
     def find_cluster(self, request: BackupRequest) -> OwnedRef:
         """The cluster, if it can be backed up. Raises InvalidInput when there is none, or another
         installation keeps it."""
-        record = running_cluster(self._clients, request)
+        record = read_running_cluster(self._clients, request)
         return OwnedRef(**dict(record.ref()), epoch=record.epoch)
 
     @activity.defn(no_thread_cancel_exception=True)
@@ -67,7 +73,7 @@ class Backups:
         return entry
 
     @activity.defn(no_thread_cancel_exception=True)
-    def retain_backups(self, cluster: ClusterKey) -> Retained:
+    def retain_backups(self, cluster: ClusterKey) -> RetentionResult:
         """Remove surplus backups, and objects that never became a backup; nothing that is not understood.
 
         Raises PermanentError while etcd is split: newer backups may be of the side that is given up.
@@ -77,7 +83,7 @@ class Backups:
             raise PermanentError(
                 "etcd was split, and all backups stay until the masters are one cluster again"
             )
-        return retain(self._store(record), record)
+        return apply_retention(self._store(record), record)
 
     @activity.defn(no_thread_cancel_exception=True)
     def remove_backups(self, record: ClusterRecord) -> None:
@@ -101,7 +107,7 @@ class Backups:
         if sent is None:
             claim, machine, taken = self._snapshot(snapshots, store, date, claim, beyond)
             removed = taken.has_arrived
-            sent = Sent(
+            sent = UploadedSnapshot(
                 member=machine.node_name,
                 taken_at=claim.taken_at or clock.now(),
                 facts=taken.facts,
@@ -124,7 +130,7 @@ class Backups:
 
     def _snapshot(
         self, snapshots: Snapshots, store: BackupStore, date: str, claim: BackupClaim, beyond: int | None
-    ) -> tuple[BackupClaim, MachineState, Taken]:
+    ) -> tuple[BackupClaim, MachineState, LocalSnapshot]:
         """Take the snapshot of that date, on the machine that is in the returned claim.
 
         The cloud limits the commands on machines per day. So the first try trusts what is remembered of
@@ -142,7 +148,7 @@ class Backups:
         claim = _claimed(claim, machine, date, snapshots, store)
         return claim, machine, snapshots.take(machine, date, claim.upload_id, quorum=quorum)
 
-    def _entry(self, record: ClusterRecord, date: str, sent: Sent, key_id: str) -> BackupEntry:
+    def _entry(self, record: ClusterRecord, date: str, sent: UploadedSnapshot, key_id: str) -> BackupEntry:
         now = clock.now()
         return BackupEntry(
             **sent.facts.model_dump(),
@@ -157,7 +163,7 @@ class Backups:
             key_id=key_id,
             uploaded_at=now,
             # Hash and structure were checked before the upload, and what arrived is what was sent.
-            verdicts=(Verdict(verified_at=now, kind=VerdictKind.STRUCTURE, ok=True),),
+            verdicts=(Verification(verified_at=now, kind=VerificationKind.STRUCTURE, ok=True),),
         )
 
     def _planned_copy(
@@ -186,7 +192,7 @@ class Backups:
         return read_key_id(sealed)
 
 
-def retain(store: BackupStore, record: ClusterRecord) -> Retained:
+def apply_retention(store: BackupStore, record: ClusterRecord) -> RetentionResult:
     """Remove the surplus backups of a store, and objects that never became a backup.
 
     Those that a retention policy of the bucket protects stay until it ends. Raises TemporaryError when the
@@ -198,7 +204,7 @@ def retain(store: BackupStore, record: ClusterRecord) -> Retained:
     policy = record.config.backup
     sizes, in_flight = store.sizes_and_busy_dates(clock.now())
     store.require_complete(sizes, index, in_flight)
-    chosen = retention(record.name, record.uid, index, sizes, policy, in_flight, unread)
+    chosen = plan_retention(record.name, record.uid, index, sizes, policy, in_flight, unread)
     gone: set[str] = set()
     # Entries are removed first, so that none is ever without its snapshot. The protection of the oldest ends
     # first, and that of a backup's entry last, because it was written last.
@@ -213,14 +219,14 @@ def retain(store: BackupStore, record: ClusterRecord) -> Retained:
         if names.backup_date(record.name, key) not in protected:
             with suppress(ImmutableError):
                 store.delete(key)
-    return Retained(
+    return RetentionResult(
         removed=tuple(each.date for each in chosen.removed if each.date in gone),
         lost=tuple(each.date for each in chosen.lost if each.date in gone),
         not_understood=unread,
     )
 
 
-def running_cluster(clients: Clients, request: BackupRequest) -> ClusterRecord:
+def read_running_cluster(clients: Clients, request: BackupRequest) -> ClusterRecord:
     """The record of the cluster as the index has it now. Raises InvalidInput unless it is Running, is the
     cluster that the request means, and is kept by this installation."""
     key, bucket = names.cluster_key(request.cluster), clients.bucket(request.provider)

@@ -8,7 +8,7 @@ from contextlib import suppress
 
 from temporalio import activity
 
-from activities.backup.backups import retain
+from activities.backup.backups import apply_retention
 from activities.backup.snapshots import URL_SECONDS, Snapshots
 from activities.machine.run_command import run_operation
 from activities.store.memory import read_memory
@@ -23,10 +23,10 @@ from wdrip.clients.keys.secrets_lock import lock_secrets
 from wdrip.clients.oss import Bucket
 from wdrip.errors import PermanentError
 from wdrip.models.backup.index import BackupEntry
-from wdrip.models.backup.requests import Retained
+from wdrip.models.backup.requests import RetentionResult
 from wdrip.models.cluster.record import ClusterKey, ClusterRecord
 from wdrip.models.observation.cluster import MachineState
-from wdrip.nodes.backup_operations import PARTS_AHEAD, arrived_parts, copy_snapshot, parts_left
+from wdrip.nodes.backup_operations import PARTS_AHEAD, copy_snapshot, parse_uploaded_parts, remaining_parts
 
 
 class Copies:
@@ -67,15 +67,15 @@ class Copies:
         store.write_entry(entry.model_copy(update={"second_copy": done}))
 
     @activity.defn(no_thread_cancel_exception=True)
-    def retain_copies(self, cluster: ClusterKey) -> Retained:
+    def retain_copies(self, cluster: ClusterKey) -> RetentionResult:
         """Remove surplus copies, by the same policy as the backups, but only by what the second bucket has:
         whatever happens to the first, its copies stay. All stay while etcd is split."""
         record = read_record(self._clients, cluster)
         target = record.config.backup.copy_to
         if target is None or read_memory(self._clients, cluster).memory.split:
-            return Retained()
+            return RetentionResult()
         second = self._clients.second_bucket(record.provider, target)
-        return retain(BackupStore(second, record.name, indexed=False), record)
+        return apply_retention(BackupStore(second, record.name, indexed=False), record)
 
     def _copy(self, record: ClusterRecord, entry: BackupEntry, first: Bucket, second: Bucket) -> None:
         """Everything that a recovery needs, but the entry."""
@@ -97,7 +97,7 @@ class Copies:
     ) -> None:
         ecs, etags = self._clients.ecs(record.provider), dict[int, str]()
         machine = self._machine(record, first)
-        while left := parts_left(entry.stored.size, etags):
+        while left := remaining_parts(entry.stored.size, etags):
             urls = {
                 part: second.presigned_part(entry.path, upload_id, part, URL_SECONDS)
                 for part in left[:PARTS_AHEAD]
@@ -105,7 +105,7 @@ class Copies:
             url = first.presigned_get(entry.path, URL_SECONDS)
             output = run_operation(ecs, machine.instance_id, copy_snapshot(entry, url, upload_id, urls))
             try:
-                etags |= arrived_parts(output)
+                etags |= parse_uploaded_parts(output)
             except ValueError as error:
                 raise PermanentError(
                     f"{machine.instance_id} reported nothing about what it copied: {error}"

@@ -2,7 +2,7 @@
 
 from temporalio import activity
 
-from activities.backup.backups import running_cluster
+from activities.backup.backups import read_running_cluster
 from activities.backup.snapshots import Snapshots
 from activities.store.backup_source import bucket_of
 from activities.store.records import read_record
@@ -11,10 +11,10 @@ from activities.support.clients import Clients
 from activities.tasks import VerifyTask
 from wdrip.clients.backup_store import BackupStore
 from wdrip.errors import InvalidInput, PermanentError
-from wdrip.models.backup.index import BackupEntry, BackupIndex, Quality, Verdict, VerdictKind
-from wdrip.models.backup.requests import BackupRequest, Verified
+from wdrip.models.backup.index import BackupEntry, BackupIndex, Quality, Verification, VerificationKind
+from wdrip.models.backup.requests import BackupRequest, VerifyResult
 from wdrip.models.cluster.record import ClusterRecord
-from wdrip.planning.backup.schedule import drill_is_due
+from wdrip.planning.backup.schedule import choose_backup_to_drill
 from wdrip.security.redaction import redact
 
 
@@ -27,14 +27,14 @@ class Drills:
     @activity.defn(no_thread_cancel_exception=True)
     def find_due_drill(self, request: BackupRequest) -> str:
         """The date of the backup whose drill is due by the cluster's policy; empty: none."""
-        record = running_cluster(self._clients, request)
+        record = read_running_cluster(self._clients, request)
         store = self._store(record)
         index, failed = store.index().of_cluster(record.uid), store.failed_drills(record.uid)
-        due = drill_is_due(index, record.config.backup, clock.now(), failed)
+        due = choose_backup_to_drill(index, record.config.backup, clock.now(), failed)
         return "" if due is None else due.date
 
     @activity.defn(no_thread_cancel_exception=True)
-    def verify_backup(self, task: VerifyTask) -> Verified:
+    def verify_backup(self, task: VerifyTask) -> VerifyResult:
         """Let a healthy master restore a backup, and write the verdict into its entry and the index.
 
         A bad backup is a result. A missing or damaged index is rebuilt.
@@ -60,16 +60,18 @@ class Drills:
         store.store_drill_log(entry.date, redact(log))
         if judged.quality is Quality.VERIFIED:
             store.end_drill()
-        return Verified(entry=judged, mended=damage)
+        return VerifyResult(entry=judged, mended=damage)
 
-    def _verdict(self, record: ClusterRecord, entry: BackupEntry) -> tuple[Verdict, str]:
+    def _verdict(self, record: ClusterRecord, entry: BackupEntry) -> tuple[Verification, str]:
         """The verdict, and the machine's log."""
         bucket = bucket_of(self._clients, record.provider, entry)
         found = bucket.head(entry.path)
         mismatch = entry.mismatch(None if found is None else found.size)
         if mismatch:
             now = clock.now()
-            return Verdict(verified_at=now, kind=VerdictKind.DRILL, ok=False, reason=mismatch), mismatch
+            return Verification(
+                verified_at=now, kind=VerificationKind.DRILL, ok=False, reason=mismatch
+            ), mismatch
         snapshots = Snapshots(self._clients.ecs(record.provider), bucket, record)
         machine, _ = snapshots.source()
         return snapshots.verify(machine, entry)

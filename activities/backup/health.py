@@ -14,7 +14,7 @@ from temporalio.client import (
 )
 from temporalio.exceptions import FailureError
 
-from activities.backup.schedules import find_attempt, find_schedule, is_current, is_left_paused
+from activities.backup.schedules import find_attempt, find_schedule, is_current, is_paused_by_recovery
 from activities.store.records import read_record
 from activities.support import clock
 from activities.support.clients import Clients
@@ -25,8 +25,8 @@ from wdrip.errors import WdripError
 from wdrip.models.backup.health import BackupDue, BackupHealth
 from wdrip.models.backup.index import BackupIndex
 from wdrip.models.cluster.record import ClusterKey, ClusterRecord
-from wdrip.planning.backup.buckets import exposure
-from wdrip.planning.backup.health import backup_due, backup_health
+from wdrip.planning.backup.buckets import describe_public_access
+from wdrip.planning.backup.health import evaluate_backup_health, find_due_backup
 
 _CALL = timedelta(seconds=10)
 _ENDED_BADLY = (
@@ -37,14 +37,14 @@ _ENDED_BADLY = (
 )
 
 
-class BackupHealths:
+class BackupHealthChecks:
     """Checks backups. Asynchronous, unlike other activities, because Temporal's client is."""
 
     def __init__(self, clients: Clients) -> None:
         self._clients = clients
 
-    @activity.defn
-    async def look_at_backups(self, cluster: ClusterKey) -> BackupHealth:
+    @activity.defn(name="look_at_backups")
+    async def check_backups(self, cluster: ClusterKey) -> BackupHealth:
         """Whether the cluster's backups meet its policy; also reported as metrics.
 
         Raises TemporaryError when the bucket does not answer.
@@ -56,7 +56,7 @@ class BackupHealths:
         bucket = self._clients.bucket(record.provider)
         store = BackupStore(bucket, record.name)
         index = (await asyncio.to_thread(store.index)).of_cluster(record.uid)
-        health = backup_health(
+        health = evaluate_backup_health(
             index,
             record.config.backup,
             clock.now(),
@@ -67,7 +67,7 @@ class BackupHealths:
             exposed=await asyncio.to_thread(self._exposed, record, bucket),
         ).model_copy(
             update={
-                "left_paused": schedule is not None and is_left_paused(schedule),
+                "left_paused": schedule is not None and is_paused_by_recovery(schedule),
                 "schedule_current": schedule is not None and await is_current(client, schedule, record),
                 "due": await _due(record, index, schedule, attempt),
             }
@@ -76,14 +76,14 @@ class BackupHealths:
         return health
 
     def _exposed(self, record: ClusterRecord, first: Bucket) -> str:
-        """See `exposure`; of the second bucket when the first is private."""
-        found, target = exposure(first.name, first.settings().acl), record.config.backup.copy_to
+        """See `describe_public_access`; of the second bucket when the first is private."""
+        found, target = describe_public_access(first.name, first.settings().acl), record.config.backup.copy_to
         if found or target is None:
             return found
         with suppress(WdripError):
             # One that does not answer gets no copies, which is reported as such.
             second = self._clients.second_bucket(record.provider, target)
-            return exposure(second.name, second.settings().acl)
+            return describe_public_access(second.name, second.settings().acl)
         return ""
 
 
@@ -102,7 +102,7 @@ async def _due(
     elif attempt is not None and await attempt.memo_value(names.MEMO_CLUSTER_UID, record.uid) == record.uid:
         attempted = attempt.start_time
     written = max(schedule.info.created_at, schedule.info.last_updated_at or schedule.info.created_at)
-    return backup_due(index, record.config.backup, now, written, attempted)
+    return find_due_backup(index, record.config.backup, now, written, attempted)
 
 
 async def _failure(client: Client, found: WorkflowExecutionDescription | None, index: BackupIndex) -> str:

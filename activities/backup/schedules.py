@@ -36,7 +36,7 @@ from wdrip.errors import PermanentError
 from wdrip.models.backup.requests import MEMO_FIRST_BACKUP, BackupRequest
 from wdrip.models.cluster.identity import NAMESPACE_EACH
 from wdrip.models.cluster.record import ClusterKey, ClusterRecord
-from wdrip.planning.backup.schedule import backup_spec
+from wdrip.planning.backup.schedule import build_backup_spec
 
 WORKFLOW = "ScheduledBackup"
 """The workflow that a schedule starts; addressed by name, since workflows are a layer above activities."""
@@ -78,7 +78,7 @@ class BackupSchedules:
 
             def updated(found: ScheduleUpdateInput) -> ScheduleUpdate:
                 before = found.description.schedule.state
-                if before.paused and not is_left_paused(found.description):
+                if before.paused and not is_paused_by_recovery(found.description):
                     schedule.state.paused, schedule.state.note = True, before.note
                 return ScheduleUpdate(schedule)
 
@@ -145,7 +145,7 @@ class BackupSchedules:
         state = found.schedule.state
         if state.paused and state.note == _recovery_note(task):
             record = await asyncio.to_thread(read_record, self._clients, task.cluster)
-            note = backup_spec(record.name, record.config.backup).note
+            note = build_backup_spec(record.name, record.config.backup).note
             await activity.client().get_schedule_handle(found.id).unpause(note=note, rpc_timeout=_CALL)
 
     @activity.defn
@@ -209,7 +209,7 @@ async def find_schedule(client: Client, cluster: ClusterKey) -> ScheduleDescript
     return found if provider == cluster.provider else None
 
 
-def is_left_paused(found: ScheduleDescription) -> bool:
+def is_paused_by_recovery(found: ScheduleDescription) -> bool:
     """Whether a recovery paused the schedule; after its end nobody else resumes it."""
     state = found.schedule.state
     return state.paused and (state.note or "").startswith(_BY_RECOVERY)
@@ -220,7 +220,7 @@ async def is_current(client: Client, found: ScheduleDescription, record: Cluster
     request, and the policy may have changed."""
     summary = getattr(found.schedule.action, "static_summary", None)
     said = await client.data_converter.decode([summary], [str]) if isinstance(summary, Payload) else [summary]
-    if said != [backup_spec(record.name, record.config.backup).note]:
+    if said != [build_backup_spec(record.name, record.config.backup).note]:
         return False
     return await _asked(client, found) == _request(record).model_dump(mode="json")
 
@@ -244,7 +244,7 @@ def _recovery_note(task: RecoverTask) -> str:
 
 
 def _schedule(record: ClusterRecord, task_queue: str) -> Schedule:
-    spec = backup_spec(record.name, record.config.backup)
+    spec = build_backup_spec(record.name, record.config.backup)
     intervals = [ScheduleIntervalSpec(every=spec.interval, offset=spec.offset)] if spec.interval else []
     return Schedule(
         action=ScheduleActionStartWorkflow(

@@ -13,7 +13,7 @@ from wdrip.clients.ecs import EcsClient
 from wdrip.clients.errors import NotFoundError
 from wdrip.clients.oss import Bucket
 from wdrip.errors import PermanentError, TemporaryError
-from wdrip.models.backup.index import BackupEntry, ObjectFacts, SnapshotFacts, Verdict
+from wdrip.models.backup.index import BackupEntry, ObjectFacts, SnapshotFacts, Verification
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import MachineState
 from wdrip.models.reconcile.members import Health
@@ -21,17 +21,17 @@ from wdrip.models.reconcile.memory import Memory
 from wdrip.nodes.backup_operations import (
     PARTS_AHEAD,
     PARTS_PER_COMMAND,
-    arrived_parts,
     discard_snapshot,
-    encrypted,
-    parts_left,
+    parse_ciphertext_facts,
+    parse_snapshot_facts,
+    parse_uploaded_parts,
+    parse_verification,
+    remaining_parts,
     take_snapshot,
-    taken,
     upload_parts,
-    verdict_of,
     verify_snapshot,
 )
-from wdrip.planning.backup.source import backup_source, surviving_source
+from wdrip.planning.backup.source import choose_backup_member, choose_surviving_member
 from wdrip.planning.etcd.quorum import has_quorum
 
 URL_SECONDS = 3600
@@ -39,7 +39,7 @@ URL_SECONDS = 3600
 
 
 @dataclass(frozen=True)
-class Taken:
+class LocalSnapshot:
     """A snapshot on its machine."""
 
     facts: SnapshotFacts
@@ -56,7 +56,7 @@ class Taken:
     @property
     def has_arrived(self) -> bool:
         """Whether everything was sent; then the machine has removed its copy."""
-        return not parts_left(self.stored.size, self.arrived)
+        return not remaining_parts(self.stored.size, self.arrived)
 
 
 @dataclass(frozen=True)
@@ -76,7 +76,7 @@ class Snapshots:
         here = [
             each if each.name in running else each.model_copy(update=missing) for each in memory.last_members
         ]
-        chosen = backup_source(here, memory.different_members) if has_quorum(here) else None
+        chosen = choose_backup_member(here, memory.different_members) if has_quorum(here) else None
         return running[chosen.name] if chosen else None
 
     def source(
@@ -86,7 +86,7 @@ class Snapshots:
         its member is healthy.
 
         beyond: without a quorum, the answering member with the highest revision is used, if that is above
-        this revision. different: see `backup_source`. Raises TemporaryError when no member is suitable,
+        this revision. different: see `choose_backup_member`. Raises TemporaryError when no member is suitable,
         PermanentError when none has a higher revision.
         """
         machines = machines_in_service(self.ecs, self.record)
@@ -99,8 +99,8 @@ class Snapshots:
         fit = [each for each in members if each.name in on]
         before = [each for each in fit if on[each.name].instance_id == chosen]
         if beyond is not None and not has_quorum(members):
-            return on[surviving_source(before or fit, beyond, different).name], False
-        return on[backup_source(before or fit, different).name], True
+            return on[choose_surviving_member(before or fit, beyond, different).name], False
+        return on[choose_backup_member(before or fit, different).name], True
 
     def begin(self, date: str) -> str:
         """Begin the upload; its id."""
@@ -110,7 +110,7 @@ class Snapshots:
         """Discard the parts of an upload that have arrived."""
         self.bucket.abort_parts(self._key(date), upload_id)
 
-    def take(self, machine: MachineState, date: str, upload_id: str, *, quorum: bool) -> Taken:
+    def take(self, machine: MachineState, date: str, upload_id: str, *, quorum: bool) -> LocalSnapshot:
         """Take the snapshot, or read the facts of the one already taken for this date."""
         encrypt = self.record.config.backup.encrypt
         operation = take_snapshot(
@@ -124,21 +124,27 @@ class Snapshots:
         )
         output = run_operation(self.ecs, machine.instance_id, operation)
         try:
-            return Taken(taken(output), encrypted(output) if encrypt else None, arrived_parts(output))
+            return LocalSnapshot(
+                parse_snapshot_facts(output),
+                parse_ciphertext_facts(output) if encrypt else None,
+                parse_uploaded_parts(output),
+            )
         except ValueError as error:
             raise PermanentError(
                 f"{machine.instance_id} reported nothing about its snapshot: {error}"
             ) from error
 
-    def send(self, machine: MachineState, date: str, upload_id: str, snapshot: Taken) -> dict[int, str]:
+    def send(
+        self, machine: MachineState, date: str, upload_id: str, snapshot: LocalSnapshot
+    ) -> dict[int, str]:
         """Send the parts that have not arrived from the machine; returns the ETags of all."""
         size, etags = snapshot.stored.size, dict(snapshot.arrived)
-        while left := parts_left(size, etags):
+        while left := remaining_parts(size, etags):
             urls = self._urls(date, upload_id, left[:PARTS_PER_COMMAND])
             operation = upload_parts(date, upload_id, urls, size, encrypted=snapshot.ciphertext is not None)
             output = run_operation(self.ecs, machine.instance_id, operation)
             try:
-                etags |= arrived_parts(output)
+                etags |= parse_uploaded_parts(output)
             except ValueError as error:
                 raise PermanentError(
                     f"{machine.instance_id} reported nothing about what it uploaded: {error}"
@@ -158,12 +164,12 @@ class Snapshots:
         if found is None or found.size != size:
             raise PermanentError(f"{key} did not arrive complete in the bucket; take another backup")
 
-    def verify(self, machine: MachineState, entry: BackupEntry) -> tuple[Verdict, str]:
+    def verify(self, machine: MachineState, entry: BackupEntry) -> tuple[Verification, str]:
         """Fetch the backup on the machine and verify that it restores; also returns the log of that."""
         url = self.bucket.presigned_get(entry.path, URL_SECONDS)
         output = run_operation(self.ecs, machine.instance_id, verify_snapshot(entry, url))
         try:
-            return verdict_of(output, clock.now()), output
+            return parse_verification(output, clock.now()), output
         except ValueError as error:
             raise PermanentError(f"{machine.instance_id} gave no verdict: {error}") from error
 

@@ -25,7 +25,7 @@ from wdrip.models.config.optional_addon import NETWORK_POLICY, OptionalAddon, wi
 from wdrip.models.observation.addon import AddonHealth, unknown
 from wdrip.nodes import operations
 from wdrip.planning.create import addons as planning
-from wdrip.planning.create.addons import DNS, PROXY, Trouble
+from wdrip.planning.create.addons import DNS, PROXY, AddonProblem
 from wdrip.planning.create.optional_addons import METRICS_SERVER_HOST, metrics_server, network_policy
 from wdrip.security import pki
 from wdrip.security.redaction import redact
@@ -44,7 +44,7 @@ _REMEDY = "create it with --keep-on-failure to inspect it"
 class _Seen:
     """One observation: what is not healthy, and the containers' present runs."""
 
-    troubles: tuple[Trouble, ...]
+    troubles: tuple[AddonProblem, ...]
     runs: frozenset[str]
     patience: float
     dns: bool
@@ -93,7 +93,7 @@ class Addons:
                     _described(api, replace(each, addon="") if short and each.pod else each)
                     for each in watch.troubles
                 ]
-                raise PermanentError(planning.why_failed(troubles, _REMEDY)) from error
+                raise PermanentError(planning.describe_create_failure(troubles, _REMEDY)) from error
             return _proxy_note(api, record)
 
     @activity.defn(no_thread_cancel_exception=True)
@@ -102,9 +102,9 @@ class Addons:
         with cluster_api(self._clients, record) as api:
             return _proxy_note(api, record)
 
-    @activity.defn(no_thread_cancel_exception=True)
-    def look_at_addons(self, task: AddonsTask) -> AddonHealth:
-        """Whether all in kube-system are healthy and Services work, after at most `task.patience` seconds.
+    @activity.defn(name="look_at_addons", no_thread_cancel_exception=True)
+    def check_addons(self, task: AddonsTask) -> AddonHealth:
+        """Whether all in kube-system are healthy and Services work, after at most `task.required_steady_seconds` seconds.
         An admission rule from which the cluster cannot free itself is reported first."""
         end = time.monotonic() + task.patience
         record = read_record(self._clients, task.cluster).with_network(task.network)
@@ -118,11 +118,11 @@ class Addons:
             if blocked := find_blockage(api):
                 return blocked
             if not isinstance(seen, Look):
-                return planning.well()
+                return planning.report_healthy()
             if watch.troubles:
-                logs = [_described(api, each) for each in watch.troubles[: planning.MOST_NAMED]]
-                rest = [each.in_words() for each in watch.troubles[planning.MOST_NAMED :]]
-                return planning.not_well([*logs, *rest])
+                logs = [_described(api, each) for each in watch.troubles[: planning.MAX_LISTED_ADDONS]]
+                rest = [each.in_words() for each in watch.troubles[planning.MAX_LISTED_ADDONS :]]
+                return planning.report_unhealthy([*logs, *rest])
             return unknown(seen.seen)
 
     def _services(self, record: ClusterRecord) -> str:
@@ -137,7 +137,7 @@ class Addons:
         if found.output is None:
             return f"{master.instance_id} did not try them within {_TRY_SECONDS} s"
         try:
-            verdict = operations.services_verdict(found.output)
+            verdict = operations.parse_services_result(found.output)
         except ValueError as error:
             return f"{master.instance_id}: {error}"
         return "" if verdict == "ok" or verdict.startswith("none") else verdict
@@ -156,7 +156,7 @@ class _Watch:
         self._required = required
         self._runs: frozenset[str] | None = None
         self._since = 0.0
-        self.troubles: tuple[Trouble, ...] = ()
+        self.troubles: tuple[AddonProblem, ...] = ()
 
     def look(self) -> bool | Look:
         """True once they are healthy."""
@@ -168,7 +168,9 @@ class _Watch:
         self.troubles, now = seen.troubles, time.monotonic()
         if seen.troubles:
             self._runs = None
-            return Look(seen="; ".join(each.in_words() for each in seen.troubles[: planning.MOST_NAMED]))
+            return Look(
+                seen="; ".join(each.in_words() for each in seen.troubles[: planning.MAX_LISTED_ADDONS])
+            )
         if seen.runs != self._runs:
             self._runs, self._since = seen.runs, now
         if now - self._since >= seen.patience:
@@ -179,7 +181,7 @@ class _Watch:
         problem = self._services()
         if not problem:
             return True
-        self.troubles = (Trouble("Services", problem),)
+        self.troubles = (AddonProblem("Services", problem),)
         return Look(seen=problem)
 
     def _seen(self) -> _Seen:
@@ -191,11 +193,11 @@ class _Watch:
         pods = [objects.addon_pod(each) for each in api.list_system_pods()]
         nodes = api.nodes()
         ready = {node.name for node in nodes if node.is_ready}
-        addons, pods = planning.without_nodes(addons, pods, {node.name for node in nodes if node.deleted})
+        addons, pods = planning.exclude_nodes(addons, pods, {node.name for node in nodes if node.deleted})
         return _Seen(
-            planning.troubles(addons, pods, ready, self._required),
-            planning.runs(addons, pods),
-            planning.patience(addons, pods),
+            planning.find_problems(addons, pods, ready, self._required),
+            planning.list_container_runs(addons, pods),
+            planning.required_steady_seconds(addons, pods),
             any(each.name == DNS for each in addons),
         )
 
@@ -203,10 +205,10 @@ class _Watch:
 def _proxy_note(api: ClusterApi, record: ClusterRecord) -> list[str]:
     found = api.system_object("configmaps", PROXY) or {}
     config = found.get("data", {}).get(_PROXY_CONFIG, "")
-    return planning.proxy_note(record.config.network.mode, config) if config else []
+    return planning.describe_proxy_fallback(record.config.network.mode, config) if config else []
 
 
-def _described(api: ClusterApi, trouble: Trouble) -> str:
+def _described(api: ClusterApi, trouble: AddonProblem) -> str:
     """The trouble, with the container's last log line or why that cannot be read."""
     if not trouble.container:
         return trouble.in_words()
@@ -214,4 +216,4 @@ def _described(api: ClusterApi, trouble: Trouble) -> str:
         log = api.system_log(trouble.pod, trouble.container, previous=trouble.previous)
     except WdripError as error:
         return trouble.in_words(f"unknown, {error}")
-    return trouble.in_words(planning.decisive_line(redact(log)) or "it wrote none")
+    return trouble.in_words(planning.find_exit_reason(redact(log)) or "it wrote none")

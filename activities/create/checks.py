@@ -15,7 +15,7 @@ from wdrip.models.config.provider import Provider
 from wdrip.models.package import PackageEntry
 from wdrip.planning.create import arguments, offers
 from wdrip.planning.create.optional_addons import require_addons
-from wdrip.planning.create.versions import Choice, choose_package
+from wdrip.planning.create.versions import PackageChoice, choose_package
 
 
 def require_offered(config: ClusterConfig, provider: Provider, ecs: EcsClient) -> None:
@@ -42,7 +42,7 @@ def require_new(cluster: str, bucket: Bucket) -> None:
         )
 
 
-def require_software(config: ClusterConfig, provider: Provider, bucket: Bucket) -> Choice:
+def require_software(config: ClusterConfig, provider: Provider, bucket: Bucket) -> PackageChoice:
     """The package for the requested versions. Raises InvalidInput when none fits, its programs lack a
     requested argument, or an add-on's package is missing."""
     index = read_index(bucket)

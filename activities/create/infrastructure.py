@@ -41,7 +41,7 @@ class Infrastructure:
             )
         except AlreadyExistsError:
             # Possibly an earlier attempt's, whose token the service has forgotten.
-            found = own_stack(ros, record)
+            found = find_own_stack(ros, record)
             if found:
                 return found.stack_id
             raise PermanentError(
@@ -82,7 +82,7 @@ class Infrastructure:
             if stack.created:
                 return stack
             if not stack.in_progress:
-                raise PermanentError(f"stack {stack.name}: {why_failed(ros, stack)}")
+                raise PermanentError(f"stack {stack.name}: {describe_stack_failure(ros, stack)}")
             resources = ros.resources(stack_id)
             done = sum(resource.status.endswith("_COMPLETE") for resource in resources)
             return Look(seen=f"{stack.status}, {done} of {len(resources)} resources complete")
@@ -90,7 +90,7 @@ class Infrastructure:
         return wait_for(f"stack {stack_id} to be complete", complete, _LOOK_AT_STACK)
 
 
-def own_stack(ros: RosClient, record: ClusterRecord) -> Stack | None:
+def find_own_stack(ros: RosClient, record: ClusterRecord) -> Stack | None:
     """The stack that was made for this very cluster, not for another of the same name."""
     stack_id = record.stack_id or ros.find_stack(names.stack_name(record.name))
     stack = ros.stack(stack_id) if stack_id else None
@@ -99,7 +99,7 @@ def own_stack(ros: RosClient, record: ClusterRecord) -> Stack | None:
     return stack
 
 
-def why_failed(ros: RosClient, stack: Stack) -> str:
+def describe_stack_failure(ros: RosClient, stack: Stack) -> str:
     """The status of a failed stack, with its own reasons and the remedy."""
     failures = ros.failures(stack.stack_id)
     return f"{stack.status}: {'; '.join(failures) or stack.reason}; {_LOOK_AT_STACK}"

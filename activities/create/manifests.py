@@ -15,7 +15,7 @@ from wdrip.errors import PermanentError, TemporaryError
 from wdrip.models.config.manifests import Manifest, unpacked
 from wdrip.security.encryption import decrypt_object, load_key
 
-PATIENCE_SECONDS = 60.0
+MAX_STALL_SECONDS = 60.0
 """How long an object may lack its kind, its namespace or a webhook while no other one succeeds."""
 _MANAGER = "wdrip-manifests"
 """Not wdrip's own field manager: a manifest that changes one field of an add-on would remove the others."""
@@ -67,7 +67,7 @@ def _applied(api: ClusterApi, manifests: list[Manifest]) -> list[str]:
         now = time.monotonic()
         if len(left) < len(waiting):
             progress = now
-        if left and (now - progress > PATIENCE_SECONDS or datetime.now(UTC) >= deadline()):
+        if left and (now - progress > MAX_STALL_SECONDS or datetime.now(UTC) >= deadline()):
             return [*rejected, *(f"{each.in_words}: {why}" for each, why in left)]
         waiting = left
         if waiting:

@@ -23,16 +23,16 @@ class Kubernetes:
         with cluster_api(self._clients, task.record) as api:
             await_node(api, task.machine.node_name)
 
-    @activity.defn(no_thread_cancel_exception=True)
-    def define_objects(self, record: ClusterRecord) -> None:
+    @activity.defn(name="define_objects", no_thread_cancel_exception=True)
+    def create_default_objects(self, record: ClusterRecord) -> None:
         """Define MasterSet and NodePool and create the default objects; a person's changes stay."""
         with cluster_api(self._clients, record) as api:
-            define_kinds(api)
+            install_crds(api)
             api.create_if_missing("mastersets", resources.master_set())
             api.create_if_missing("nodepools", resources.default_node_pool())
 
 
-def define_kinds(api: ClusterApi) -> None:
+def install_crds(api: ClusterApi) -> None:
     """Define MasterSet and NodePool, or update their definitions to this version; wait until they are
     served."""
     definitions = (resources.master_set_definition(), resources.node_pool_definition())

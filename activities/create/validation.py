@@ -20,10 +20,10 @@ from wdrip.nodes.kubeadm import init_config
 from wdrip.nodes.operations import launch
 from wdrip.nodes.recovery_operations import prepare_restored
 
-PATIENCE = timedelta(seconds=5)
+UNREACHABLE_TIMEOUT = timedelta(seconds=5)
 """How long an unreachable cloud is retried: a person waits, and nothing has been created yet."""
 
-MOST_CHARACTERS = 30_000
+MAX_CONFIG_CHARACTERS = 30_000
 """Size of a configuration as JSON: it is part of the workflow's state, which also needs room for attempts
 (`workflows.cluster.state.MOST_BYTES`)."""
 
@@ -43,7 +43,7 @@ class Validation:
         try:
             return self._validated(request)
         except UnreachableError as error:
-            if datetime.now(UTC) - activity.info().scheduled_time < PATIENCE:
+            if datetime.now(UTC) - activity.info().scheduled_time < UNREACHABLE_TIMEOUT:
                 raise
             raise error.refusal() from error
 
@@ -85,10 +85,10 @@ def _require_same_place(request: CreateRequest, provider: Provider) -> None:
 
 def _require_size(config: ClusterConfig) -> None:
     size = len(config.model_dump_json())
-    if size > MOST_CHARACTERS:
+    if size > MAX_CONFIG_CHARACTERS:
         raise InvalidInput(
             "config",
-            f"has {size} characters, and at most {MOST_CHARACTERS} are accepted",
+            f"has {size} characters, and at most {MAX_CONFIG_CHARACTERS} are accepted",
             "shorten its longest texts, e.g. `kubernetes.oidc.ca` to the one certificate that is needed",
         )
 

@@ -4,7 +4,7 @@ from contextlib import suppress
 
 from temporalio import activity
 
-from activities.create.infrastructure import own_stack, why_failed
+from activities.create.infrastructure import describe_stack_failure, find_own_stack
 from activities.machine.lookup import instances_of
 from activities.store.index import reject_former_owner
 from activities.store.records import read_record
@@ -45,7 +45,7 @@ class CloudResources:
         """Delete the cluster's stack and wait until it is gone; a missing stack counts as deleted."""
         reject_former_owner(self._clients.bucket(record.provider), record)
         ros = self._clients.ros(record.provider)
-        stack = own_stack(ros, record)
+        stack = find_own_stack(ros, record)
         if stack is None:
             return
 
@@ -54,7 +54,7 @@ class CloudResources:
             if now is None or now.deleted:
                 return True
             if now.status == "DELETE_FAILED":
-                raise PermanentError(f"stack {now.name}: {why_failed(ros, now)}")
+                raise PermanentError(f"stack {now.name}: {describe_stack_failure(ros, now)}")
             return Look(seen=now.status)
 
         ros.delete_stack(stack.stack_id)

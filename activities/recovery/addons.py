@@ -3,12 +3,12 @@
 from activities.api.admission import refusal_is_final
 from activities.api.session import cluster_api
 from activities.machine.bootstrap import image_repository
-from activities.recovery.offers import record_at
+from activities.recovery.offers import read_backup_record
 from activities.runtime.stage_activity import StageCall, stage_activity
 from activities.store.packages import read_index
 from activities.support.clients import Clients
 from wdrip.models.cluster.record import ClusterRecord
-from wdrip.planning.create.addons import DNS, PROXY, with_images
+from wdrip.planning.create.addons import DNS, PROXY, replace_images
 
 
 class RecoveryAddons:
@@ -21,7 +21,7 @@ class RecoveryAddons:
     def bind_addons(self, task: StageCall) -> tuple[str, ...]:
         """Replace an image of the backup's package that this cluster's machines do not have by the one that
         they have; returns what was changed. Everything else stays as users left it."""
-        source = record_at(self._clients, task.record.provider, task.backup)
+        source = read_backup_record(self._clients, task.record.provider, task.backup)
         brought = self._brought(task.record.provider, source)
         repositories = {image_repository(source.config), image_repository(task.record.config)}
         changed: list[str] = []
@@ -32,7 +32,7 @@ class RecoveryAddons:
                 if found is None:
                     continue
                 containers = found["spec"]["template"]["spec"]["containers"]
-                wanted = with_images(containers, brought, repositories, carried)
+                wanted = replace_images(containers, brought, repositories, carried)
                 if wanted is not None:
                     spec = {"template": {"spec": {"containers": wanted}}}
                     api.change_system_object(plural, found, {"spec": spec})

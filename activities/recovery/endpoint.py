@@ -2,15 +2,15 @@
 
 from activities.api.admission import refusal_is_final
 from activities.api.session import cluster_api
-from activities.recovery.offers import record_at
-from activities.recovery.old_machines import former_masters
+from activities.recovery.offers import read_backup_record
+from activities.recovery.old_machines import list_previous_masters
 from activities.runtime.stage_activity import StageCall, stage_activity
 from activities.support.clients import Clients
 from activities.support.load_balancer import put_behind
 from activities.support.waiting import Look, wait_for
 from wdrip import names
 from wdrip.errors import TemporaryError
-from wdrip.planning.recovery.plan import rebound
+from wdrip.planning.recovery.plan import plan_pool_rebinding
 
 
 class RecoveryEndpoint:
@@ -49,18 +49,21 @@ class RecoveryEndpoint:
         master."""
         ecs = self._clients.ecs(task.record.provider)
         ecs.tag_instances([task.node.machine.instance_id], {names.TAG_ROLE: names.ROLE_COMING})
-        former = [each.instance_id for each in former_masters(ecs, task)]
+        former = [each.instance_id for each in list_previous_masters(ecs, task)]
         ros = self._clients.ros(task.record.provider)
         put_behind(ros, task.record, former, f"recovery/{task.attempt_id}/back")
 
     @stage_activity
     def bind_pools(self, task: StageCall) -> tuple[str, ...]:
         """Remove the other cluster's cloud settings from the restored NodePools; returns their names."""
-        source = record_at(self._clients, task.record.provider, task.backup)
+        source = read_backup_record(self._clients, task.record.provider, task.backup)
         changed = []
         with refusal_is_final(), cluster_api(self._clients, task.record) as api:
             for pool in api.node_pools():
-                name, changes = pool["metadata"]["name"], rebound(pool["spec"], source, task.record)
+                name, changes = (
+                    pool["metadata"]["name"],
+                    plan_pool_rebinding(pool["spec"], source, task.record),
+                )
                 if changes:
                     api.change_node_pool(name, {"spec": {"infra": changes}})
                     changed.append(name)

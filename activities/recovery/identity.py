@@ -4,7 +4,7 @@ from dataclasses import replace
 
 from temporalio import activity
 
-from activities.recovery.offers import record_at
+from activities.recovery.offers import read_backup_record
 from activities.runtime.stage_activity import StageCall, stage_activity
 from activities.support.clients import Clients
 from activities.tasks import RetireTask
@@ -49,7 +49,9 @@ class RecoveryIdentity:
         with lock_secrets(bucket, record.name, _HOLDER):
             # On a repetition it must not replace secrets that a machine may already have.
             bucket.create(staged, encrypt_object(bundle.to_bytes(), require_key(provider, bucket), staged))
-        return with_network_of(record, record_at(self._clients, record.provider, backup)).config.network
+        return with_network_of(
+            record, read_backup_record(self._clients, record.provider, backup)
+        ).config.network
 
     @stage_activity
     def adopt_identity(self, task: StageCall) -> None:
@@ -68,8 +70,8 @@ class RecoveryIdentity:
                 bucket.create(names.previous_secrets_key(name, attempt_id), former)
             bucket.put(own, encrypt_object(decrypt_object(sealed, key, staged), key, own))
 
-    @activity.defn(no_thread_cancel_exception=True)
-    def forget_former(self, task: RetireTask) -> None:
+    @activity.defn(name="forget_former", no_thread_cancel_exception=True)
+    def delete_previous_secrets(self, task: RetireTask) -> None:
         """Delete the recovery's copy of the former secrets, and the staged ones."""
         name, bucket = task.cluster.name, self._clients.bucket(task.cluster.provider)
         with lock_secrets(bucket, name, _HOLDER):

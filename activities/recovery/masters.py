@@ -22,9 +22,9 @@ from wdrip.clients.backup_store import BackupStore
 from wdrip.clients.ecs import EcsClient, Instance
 from wdrip.clients.errors import OutOfStockError
 from wdrip.errors import PermanentError
-from wdrip.models.backup.index import Verdict, VerdictKind
+from wdrip.models.backup.index import Verification, VerificationKind
 from wdrip.models.cluster.record import MachineRecord
-from wdrip.models.recovery.plan import Restored
+from wdrip.models.recovery.plan import RestoredEtcd
 from wdrip.nodes import backup_operations as backups
 from wdrip.nodes import operations
 from wdrip.nodes import recovery_operations as recovery
@@ -58,7 +58,7 @@ class RecoveryMasters:
         return machine
 
     @stage_activity
-    def prove_backup(self, task: StageCall) -> Verdict:
+    def prove_backup(self, task: StageCall) -> Verification:
         """Restore the backup into a separate etcd on the new machine and read it; the verdict is written
         beside it."""
         entry, bucket = task.backup, self._clients.bucket(task.record.provider)
@@ -68,14 +68,16 @@ class RecoveryMasters:
             mismatch = entry.mismatch(None if found is None else found.size)
             if mismatch:
                 now = clock.now()
-                verdict = Verdict(verified_at=now, kind=VerdictKind.DRILL, ok=False, reason=mismatch)
+                verdict = Verification(
+                    verified_at=now, kind=VerificationKind.DRILL, ok=False, reason=mismatch
+                )
             else:
                 verdict = self._drilled(task)
             store.record_verification(entry.date, verdict)
         return verdict
 
     @stage_activity
-    def restore_backup(self, task: StageCall) -> Restored:
+    def restore_backup(self, task: StageCall) -> RestoredEtcd:
         """Start etcd as a new cluster of one from the backup, and compare what it holds.
 
         Raises PermanentError when it is not what was backed up.
@@ -85,7 +87,7 @@ class RecoveryMasters:
         name = task.node.machine.node_name
         output = self._run(task, backups.restore_etcd(entry, url, name, machine.private_ip, task.attempt_id))
         try:
-            return backups.restored(output)
+            return backups.parse_restored_etcd(output)
         except ValueError as error:
             raise PermanentError(f"{machine.instance_id} did not report what it restored: {error}") from error
 
@@ -111,7 +113,7 @@ class RecoveryMasters:
         if not task.plan.in_place:
             self._run(task, clean(all_others=True))
             return ()
-        nodes = operations.names_in(self._run(task, operations.list_nodes()))
+        nodes = operations.parse_node_names(self._run(task, operations.list_nodes()))
         living = {machine.instance_id: machine.private_ip} | self._in_service(task, nodes)
         gone = sorted(each for each in nodes if is_orphaned(each, living))
         for start in range(0, max(len(gone), 1), _NODES_AT_ONCE):
@@ -143,12 +145,12 @@ class RecoveryMasters:
 
         wait_for("the recovery's machine to be gone", gone, "delete it in the ECS console")
 
-    def _drilled(self, task: StageCall) -> Verdict:
+    def _drilled(self, task: StageCall) -> Verification:
         entry = task.backup
         url = bucket_of(self._clients, task.record.provider, entry).presigned_get(entry.path, URL_SECONDS)
         output = self._run(task, backups.verify_snapshot(entry, url, keep=True))
         try:
-            return backups.verdict_of(output, clock.now())
+            return backups.parse_verification(output, clock.now())
         except ValueError as error:
             raise PermanentError(f"{task.node.machine.instance_id} gave no verdict: {error}") from error
 

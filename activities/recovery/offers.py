@@ -23,15 +23,15 @@ from wdrip.models.base.stored import NotUnderstoodError, read_stored
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.reconcile.decision import Wait
 from wdrip.models.recovery.plan import RecoveryPlan
-from wdrip.planning.recovery.consent import consent
+from wdrip.planning.recovery.consent import decide_auto_approval
 from wdrip.planning.recovery.plan import (
     RecoveryTarget,
     plan_recovery,
-    reject_transfer,
-    source_of,
+    require_transfer_target,
+    resolve_source,
     with_network_of,
 )
-from wdrip.planning.recovery.settings import differences, recovered_settings
+from wdrip.planning.recovery.settings import list_differences, merge_settings
 from wdrip.planning.recovery.sizes import compare_sizes
 from wdrip.security.bundle import SecretsBundle
 from wdrip.security.encryption import decrypt_object, load_key
@@ -61,7 +61,9 @@ class RecoveryOffers:
         bucket = self._clients.bucket(record.provider)
         store = BackupStore(bucket, source)
         versions, index = record.actual or record.asked, store.index()
-        meant = source_of(task.request, task.cluster, index, self._uid(task, source), self._key_id(record))
+        meant = resolve_source(
+            task.request, task.cluster, index, self._uid(task, source), self._key_id(record)
+        )
         key_ids = usable_fingerprints(self._clients.provider(record.provider), bucket)
         plan = plan_recovery(
             replace(meant, usable_key_ids=key_ids),
@@ -77,7 +79,7 @@ class RecoveryOffers:
         if not plan.in_place:
             self._refuse_transfer(record, plan.backup)
         now = kept_objects(self._clients, record)
-        at_backup = objects_at(self._clients, record.provider, plan.backup)
+        at_backup = read_backup_objects(self._clients, record.provider, plan.backup)
         sizes = compare_sizes(task.request.sizes, at_backup, now, task.wanted_masters)
         # Scheduled backups go on until somebody consents, and must not push out the one that was shown.
         store.hold(plan.backup.date, "offer")
@@ -89,7 +91,7 @@ class RecoveryOffers:
         Settings may differ in place too: the backup may be from before another cluster was recovered here.
         """
         try:
-            source = record_at(self._clients, record.provider, plan.backup)
+            source = read_backup_record(self._clients, record.provider, plan.backup)
             secrets = self._secrets_at(record.provider, plan.backup)
         except (PermanentError, InvalidInput):
             # Staging the identity reads both again, and reports the problem before anything is built.
@@ -98,11 +100,11 @@ class RecoveryOffers:
         packages: list[str] = []
         if set(source.addon_packages) - set(record.addon_packages):
             packages = [each.name for each in read_index(self._clients.bucket(record.provider)).addons]
-        settings = recovered_settings(record, source, encrypted=encrypted, packages=packages)
+        settings = merge_settings(record, source, encrypted=encrypted, packages=packages)
         return plan.model_copy(
             update={
                 "settings": None if settings.applied_to(record) == record else settings,
-                "differences": differences(record, source, settings, encrypted=encrypted),
+                "differences": list_differences(record, source, settings, encrypted=encrypted),
                 "source_answers": not plan.in_place and not plan.earlier and self._answers(source, secrets),
             }
         )
@@ -140,10 +142,10 @@ class RecoveryOffers:
                 sizes |= {} if copy is None else {entry.path: copy.size}
         return sizes
 
-    @activity.defn(no_thread_cancel_exception=True)
-    def judge_consent(self, task: ConsentTask) -> ConsentFound:
+    @activity.defn(name="judge_consent", no_thread_cancel_exception=True)
+    def check_auto_approval(self, task: ConsentTask) -> ConsentFound:
         """Whether the cluster's policy allows the offered recovery to begin now."""
-        found = consent(
+        found = decide_auto_approval(
             read_record(self._clients, task.cluster).config.quorum_loss,
             task.lost,
             task.since,
@@ -165,11 +167,11 @@ class RecoveryOffers:
 
     def _refuse_transfer(self, record: ClusterRecord, backup: BackupEntry) -> None:
         free = max(0, record.config.iaas.disk.gigabytes - SYSTEM_GIGABYTES) * 1024**3
-        reject_transfer(record.name, str(record.phase), free_bytes=free, snapshot_bytes=backup.size)
-        with_network_of(record, record_at(self._clients, record.provider, backup))
+        require_transfer_target(record.name, str(record.phase), free_bytes=free, snapshot_bytes=backup.size)
+        with_network_of(record, read_backup_record(self._clients, record.provider, backup))
 
 
-def record_at(clients: Clients, provider: str, backup: BackupEntry) -> ClusterRecord:
+def read_backup_record(clients: Clients, provider: str, backup: BackupEntry) -> ClusterRecord:
     """The cluster's record beside the backup. Raises PermanentError when it is missing or not understood."""
     key = names.backup_config_key(backup.name, backup.date)
     found = clients.bucket(provider).get(key)
@@ -181,7 +183,7 @@ def record_at(clients: Clients, provider: str, backup: BackupEntry) -> ClusterRe
         raise PermanentError(f"{error}; choose another backup with --backup") from error
 
 
-def objects_at(clients: Clients, provider: str, backup: BackupEntry) -> KeptObjects | None:
+def read_backup_objects(clients: Clients, provider: str, backup: BackupEntry) -> KeptObjects | None:
     """MasterSet and NodePools beside the backup; None when they were not recorded, or are damaged."""
     key = names.backup_objects_key(backup.name, backup.date)
     found = clients.bucket(provider).get(key)

@@ -3,7 +3,7 @@
 from temporalio import activity
 
 from activities.machine.lookup import cluster_tags, instances_of
-from activities.recovery.preflight import require_loss
+from activities.recovery.preflight import require_quorum_lost
 from activities.runtime.stage_activity import StageCall, stage_activity
 from activities.store.records import read_record
 from activities.support.clients import Clients
@@ -41,7 +41,7 @@ class OldMachines:
         ids = [each.instance_id for each in old]
         # The previous stage has checked this as well, but the worker may have been down since.
         if task.plan.only_while_lost and not any(_is_aside(each, task.attempt_id) for each in old):
-            require_loss(self._clients, record)
+            require_quorum_lost(self._clients, record)
         if not ids:
             return ()
         roles = {each.tags.get(names.TAG_ROLE, "") for each in old}
@@ -112,7 +112,7 @@ class OldMachines:
         return self._clients.ecs(record.provider)
 
 
-def former_masters(ecs: EcsClient, task: StageCall) -> list[Instance]:
+def list_previous_masters(ecs: EcsClient, task: StageCall) -> list[Instance]:
     """The masters that served before this recovery, whether or not it has set them aside."""
     return [
         each

@@ -7,10 +7,10 @@ from activities.runtime.stage_activity import StageCall, stage_activity
 from activities.support.clients import Clients
 from wdrip.errors import QuorumBackError
 from wdrip.models.cluster.record import ClusterRecord
-from wdrip.planning.recovery.consent import end_of_loss
+from wdrip.planning.recovery.consent import describe_quorum_return
 
 
-class LastLook:
+class RecoveryPreflight:
     """Checks whether the reason for the recovery has ended."""
 
     def __init__(self, clients: Clients) -> None:
@@ -20,14 +20,14 @@ class LastLook:
     def look_again(self, task: StageCall) -> None:
         """Raises QuorumBackError when etcd has its quorum again, TemporaryError when ECS does not list the
         machines: then nothing can be judged."""
-        require_loss(self._clients, task.record)
+        require_quorum_lost(self._clients, task.record)
 
 
-def require_loss(clients: Clients, record: ClusterRecord) -> None:
+def require_quorum_lost(clients: Clients, record: ClusterRecord) -> None:
     """Raise as `LastLook.look_again` does, unless the quorum is still lost."""
     ecs = clients.ecs(record.provider)
     members = read_members(ecs, machines_in_service(ecs, record))
     api = look_at_api(clients, record).health
-    back = end_of_loss(api, members)
+    back = describe_quorum_return(api, members)
     if back:
         raise QuorumBackError(f"{back}, and nothing was disturbed yet: the recovery ends")

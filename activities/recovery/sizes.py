@@ -7,7 +7,7 @@ from temporalio import activity
 
 from activities.api.admission import refusal_is_final
 from activities.api.session import cluster_api
-from activities.create.objects import define_kinds
+from activities.create.objects import install_crds
 from activities.healing.crds import await_definitions, release
 from activities.machine.lookup import cluster_tags
 from activities.observation.workload import read_definitions
@@ -63,7 +63,7 @@ def _define_unless_refused(api: ClusterApi) -> None:
     """The restored definitions serve as well. Without sizes no machine is added, and the webhook that refuses
     may be waiting for one."""
     try:
-        define_kinds(api)
+        install_crds(api)
     except WdripError as error:
         if not extract_refusal(error) or not all(definition.is_well for definition in read_definitions(api)):
             raise

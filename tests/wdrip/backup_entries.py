@@ -3,16 +3,16 @@
 from datetime import UTC, datetime
 
 from wdrip import names
-from wdrip.models.backup.index import DATE_FORMAT, BackupEntry, Quality, Verdict, VerdictKind
+from wdrip.models.backup.index import DATE_FORMAT, BackupEntry, Quality, Verification, VerificationKind
 
 CLUSTER = "kubernetes-id-001"
 UID = "uid"
 
 _VERDICTS = {
-    Quality.BAD: [(VerdictKind.DRILL, False)],
+    Quality.BAD: [(VerificationKind.DRILL, False)],
     Quality.UNVERIFIED: [],
-    Quality.SOUND: [(VerdictKind.STRUCTURE, True)],
-    Quality.VERIFIED: [(VerdictKind.STRUCTURE, True), (VerdictKind.DRILL, True)],
+    Quality.SOUND: [(VerificationKind.STRUCTURE, True)],
+    Quality.VERIFIED: [(VerificationKind.STRUCTURE, True), (VerificationKind.DRILL, True)],
 }
 
 
@@ -25,7 +25,7 @@ def entry(date: str, quality: Quality = Quality.SOUND, **changes: object) -> Bac
     """A backup of CLUSTER; `quality` decides its verdicts."""
     name = str(changes.get("name", CLUSTER))
     verdicts = [
-        Verdict(verified_at=moment(date), kind=kind, ok=ok, reason="" if ok else "it does not restore")
+        Verification(verified_at=moment(date), kind=kind, ok=ok, reason="" if ok else "it does not restore")
         for kind, ok in _VERDICTS[quality]
     ]
     return BackupEntry.model_validate(

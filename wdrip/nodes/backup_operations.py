@@ -1,8 +1,8 @@
 """What is done on a machine for backups and recovery: see `operations` for what an operation is.
 
 A snapshot never passes through the worker: the machine takes it, uploads it by pre-signed URLs, and fetches
-it again. Operations with a result print it as a line of JSON; `taken`, `arrived_parts`, `verdict_of` and
-`restored` read it.
+it again. Operations with a result print it as a line of JSON; `parse_snapshot_facts`, `parse_uploaded_parts`, `parse_verification` and
+`parse_restored_etcd` read it.
 """
 
 import re
@@ -13,8 +13,8 @@ from types import MappingProxyType
 
 from pydantic import BaseModel, ConfigDict, TypeAdapter
 
-from wdrip.models.backup.index import BackupEntry, ObjectFacts, SnapshotFacts, Verdict, VerdictKind
-from wdrip.models.recovery.plan import Restored
+from wdrip.models.backup.index import BackupEntry, ObjectFacts, SnapshotFacts, Verification, VerificationKind
+from wdrip.models.recovery.plan import RestoredEtcd
 from wdrip.nodes.operations import NodeOperation, curl_config, render
 
 MARKER_KEY = "/wdrip/backup-marker"
@@ -67,7 +67,7 @@ def take_snapshot(
     its end are ignored. Parts are sent while the snapshot is written, those of an encrypted one afterwards. A
     part that does not arrive is not a failure: `upload_parts` sends it again. Once all have arrived, the
     machine removes the snapshot; until then it stays for `upload_parts`, and `discard_snapshot` removes it.
-    Read the output with `taken`, `encrypted` and `arrived_parts`. Fails with NOT_IN_TIME, NO_SPACE,
+    Read the output with `parse_snapshot_facts`, `parse_ciphertext_facts` and `parse_uploaded_parts`. Fails with NOT_IN_TIME, NO_SPACE,
     SNAPSHOT_CORRUPTED, or WRONG_KEY when there is no key.
     """
     return render(
@@ -98,7 +98,7 @@ def upload_parts(
     """Upload parts of a snapshot of `size` bytes, by pre-signed URL each; at most PARTS_PER_COMMAND of them.
 
     encrypted: the encrypted form of it. A part that has arrived is not sent again, so a restarted
-    machine or worker continues where it was. Read the output with `arrived_parts`. Fails with UPLOAD_FAILED,
+    machine or worker continues where it was. Read the output with `parse_uploaded_parts`. Fails with UPLOAD_FAILED,
     or SNAPSHOT_CORRUPTED when the machine has no such file.
     """
     return render(
@@ -143,7 +143,7 @@ def copy_snapshot(
     )
 
 
-def parts_left(size: int, arrived: Collection[int], part_bytes: int = PART_BYTES) -> list[int]:
+def remaining_parts(size: int, arrived: Collection[int], part_bytes: int = PART_BYTES) -> list[int]:
     """The numbers of the parts of a snapshot of `size` bytes, except those that have arrived."""
     return [number for number in range(1, ceil(size / part_bytes) + 1) if number not in arrived]
 
@@ -155,7 +155,7 @@ def discard_snapshot(date: str) -> NodeOperation:
 
 def verify_snapshot(entry: BackupEntry, url: str, *, keep: bool = False) -> NodeOperation:
     """Fetch a backup and verify that it restores, on any machine with the software installed; see
-    `verdict_of`.
+    `parse_verification`.
 
     Compares size, both hashes, the database's structure and revision; then restores it into a separate etcd
     that only root can reach, and compares revision, number of keys and marker. keep: leave a good one for
@@ -178,7 +178,7 @@ def verify_snapshot(entry: BackupEntry, url: str, *, keep: bool = False) -> Node
 def restore_etcd(
     entry: BackupEntry, url: str, member_name: str, ip: str, cluster_token: str
 ) -> NodeOperation:
-    """Start etcd as a new cluster of one from a backup; read the output with `restored`.
+    """Start etcd as a new cluster of one from a backup; read the output with `parse_restored_etcd`.
 
     cluster_token: a new one, so that no old member treats this cluster as its own. Needs `install_package`
     and `receive_secrets`. Other etcd data of the machine are never replaced (DATA_IN_THE_WAY). The revision
@@ -199,30 +199,30 @@ def restore_etcd(
     )
 
 
-def taken(output: str) -> SnapshotFacts:
+def parse_snapshot_facts(output: str) -> SnapshotFacts:
     """The facts in the output of `take_snapshot`. Raises ValueError when there are none."""
     return SnapshotFacts.model_validate_json(_result(output))
 
 
-def encrypted(output: str) -> ObjectFacts:
+def parse_ciphertext_facts(output: str) -> ObjectFacts:
     """The encrypted form in the output of `take_snapshot`. Raises ValueError when there is none."""
     return ObjectFacts.model_validate_json(_last(_ENCRYPTED, output))
 
 
-def arrived_parts(output: str) -> dict[int, str]:
+def parse_uploaded_parts(output: str) -> dict[int, str]:
     """ETag (MD5, hex) by number of the parts that have arrived. Raises ValueError when it does not say."""
     return _ETAGS.validate_json(_last(_PARTS, output))
 
 
-def verdict_of(output: str, at: datetime) -> Verdict:
+def parse_verification(output: str, at: datetime) -> Verification:
     """The verdict in the output of `verify_snapshot`. Raises ValueError when there is none."""
     finding = _Finding.model_validate_json(_result(output))
-    return Verdict(verified_at=at, kind=VerdictKind.DRILL, ok=finding.ok, reason=finding.reason)
+    return Verification(verified_at=at, kind=VerificationKind.DRILL, ok=finding.ok, reason=finding.reason)
 
 
-def restored(output: str) -> Restored:
+def parse_restored_etcd(output: str) -> RestoredEtcd:
     """What `restore_etcd` found. Raises ValueError when its output has no result."""
-    return Restored.model_validate_json(_result(output))
+    return RestoredEtcd.model_validate_json(_result(output))
 
 
 def _claims(entry: BackupEntry) -> dict[str, str]:

@@ -15,7 +15,7 @@ _RENEWED = re.compile(
 are valid for ten years."""
 
 
-def first_to_end(output: str, now: datetime) -> CertificateEnd | None:
+def parse_earliest_expiry(output: str, now: datetime) -> CertificateEnd | None:
     """The certificate that expires first of those that wdrip renews, with the expiry of each.
 
     None when the output, of `now`, names none.

@@ -40,13 +40,13 @@ def compare_etcd_data(endpoints: Sequence[str]) -> NodeOperation:
     )
 
 
-def look_at_etcd_data() -> NodeOperation:
+def check_etcd_data() -> NodeOperation:
     """Print, for `data_is_gone`, whether the machine has the data of a member that has run."""
     return render("look-at-etcd-data", {}, keeps_success=False)
 
 
 def data_is_gone(output: str) -> bool:
-    """Whether `look_at_etcd_data` found nothing; False for anything that is not its output."""
+    """Whether `check_etcd_data` found nothing; False for anything that is not its output."""
     return "etcd data: gone" in output.splitlines()
 
 
@@ -119,7 +119,7 @@ def defragment_etcd_member(ip: str) -> NodeOperation:
     )
 
 
-def added_member(output: str) -> str:
+def parse_added_member(output: str) -> str:
     """The id (hex) in the output of `add_etcd_learner`. Raises ValueError when there is none."""
     for line in reversed(output.splitlines()):
         label, _, member_id = line.partition("member: ")

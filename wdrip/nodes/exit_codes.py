@@ -8,7 +8,7 @@ from enum import IntEnum, unique
 class ExitCode(IntEnum):
     """Why a script failed. Numbers of sysexits.h where one fits; any other code is an unexpected failure.
 
-    A script uses the name as a variable, e.g. `fail "$NOT_IN_TIME" "…"`; `assignments` defines it.
+    A script uses the name as a variable, e.g. `fail "$NOT_IN_TIME" "…"`; `render_exit_codes` defines it.
     """
 
     PACKAGE_CORRUPTED = 65
@@ -43,7 +43,7 @@ class ExitCode(IntEnum):
     is not evidence against the backup."""
 
 
-def assignments(script: str) -> str:
+def render_exit_codes(script: str) -> str:
     """Shell lines that define the exit codes that `script` uses; RunCommand's content is small."""
     used = set(re.findall(r"\$\{?(\w+)", script))
     return "".join(f"{code.name}={code.value}\n" for code in ExitCode if code.name in used)

@@ -18,7 +18,7 @@ from functools import cache
 from importlib import resources
 from types import MappingProxyType
 
-from wdrip.nodes.exit_codes import assignments
+from wdrip.nodes.exit_codes import render_exit_codes
 
 MAX_COMMAND_BYTES = 24 * 1024
 """Limit of a RunCommand's content after base64 (Cloud Assistant's RunCommand reference)."""
@@ -143,9 +143,7 @@ def launch(operation: NodeOperation, wait_seconds: int) -> str:
     )
     # Unlike the operations, it contains no text whose indentation matters.
     launcher = re.sub(r"(?m)^ +", "", _without_comments(_body("launcher")))
-    head = (
-        f"#!/bin/bash\n{settings}{assignments(launcher)}{launcher}\nwrite_private() {{\n    :\n{private}}}\n"
-    )
+    head = f"#!/bin/bash\n{settings}{render_exit_codes(launcher)}{launcher}\nwrite_private() {{\n    :\n{private}}}\n"
 
     def carrying(text: str, reader: str = "") -> str:
         body = f"cat <<'{_END_OF_SCRIPT}'{reader}\n{text}{_END_OF_SCRIPT}"
@@ -167,7 +165,7 @@ def _command_bytes(content: str) -> int:
     return len(base64.b64encode(content.encode()))
 
 
-def certificate_in(output: str) -> str:
+def parse_certificate(output: str) -> str:
     """The PEM certificate in the output of `prepare_identity`. Raises ValueError when there is none."""
     match = re.search(r"-----BEGIN CERTIFICATE-----\n[A-Za-z0-9+/=\n]+-----END CERTIFICATE-----", output)
     if match is None:
@@ -325,14 +323,14 @@ def wait_node_ready(node_name: str, deadline_seconds: int) -> NodeOperation:
 
 
 def try_services(domain: str) -> NodeOperation:
-    """On a master: resolve a Service's name by the cluster's DNS and reach it; `services_verdict` reads it.
+    """On a master: resolve a Service's name by the cluster's DNS and reach it; `parse_services_result` reads it.
 
     domain: the cluster's DNS domain.
     """
     return render("try-services", {"DOMAIN": domain}, keeps_success=False)
 
 
-def services_verdict(output: str) -> str:
+def parse_services_result(output: str) -> str:
     """`ok`, or what does not work, in the output of `try_services`; begins with `none` without cluster DNS.
 
     Raises ValueError when the output says nothing of it.
@@ -344,11 +342,11 @@ def services_verdict(output: str) -> str:
 
 
 def list_nodes() -> NodeOperation:
-    """Print the names of all Nodes, on a master; `names_in` reads them."""
+    """Print the names of all Nodes, on a master; `parse_node_names` reads them."""
     return render("list-nodes", {}, keeps_success=False)
 
 
-def names_in(output: str) -> tuple[str, ...]:
+def parse_node_names(output: str) -> tuple[str, ...]:
     """The Nodes' names in the output of `list_nodes`."""
     return tuple(re.findall(r"^wdrip-node (\S+)$", output, re.MULTILINE))
 
@@ -428,7 +426,7 @@ def render(
     bodies = "".join(_without_comments(_body(part)) for part in ("common", *parts, script or name))
     return NodeOperation(
         name=name,
-        script=f"#!/bin/bash\n{_assignments(parameters)}{assignments(bodies)}{bodies}",
+        script=f"#!/bin/bash\n{_assignments(parameters)}{render_exit_codes(bodies)}{bodies}",
         private=MappingProxyType({**private, **({} if url is None else {"url": curl_config(url)})}),
         keeps_success=keeps_success,
     )

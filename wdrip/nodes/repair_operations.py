@@ -12,18 +12,18 @@ _UNVERSIONED_KUBELET_CONFIG = (1, 24)
 _ADMIN_GROUP_SINCE = (1, 29)
 
 
-def kubelet_config(version: str) -> str:
+def kubelet_config_map_name(version: str) -> str:
     """The name of the ConfigMap with the kubelets' settings. version: of Kubernetes, e.g. `v1.37.3`."""
     found = minor(version)
     return "kubelet-config" if found >= _UNVERSIONED_KUBELET_CONFIG else f"kubelet-config-1.{found[1]}"
 
 
 def find_unelected() -> NodeOperation:
-    """Print the programs that run without their usual leader lease; `unelected_in` reads them."""
+    """Print the programs that run without their usual leader lease; `parse_unelected` reads them."""
     return render("find-unelected", {}, keeps_success=False)
 
 
-def unelected_in(output: str) -> frozenset[str]:
+def parse_unelected(output: str) -> frozenset[str]:
     """The programs in the output of `find_unelected`."""
     return frozenset(re.findall(r"^wdrip-unelected (\S+)$", output, re.MULTILINE))
 
@@ -47,12 +47,12 @@ def repair_joins(kubeadm_yaml: str, version: str, ip: str, damaged: Sequence[str
         "KUBEADM_YAML": kubeadm_yaml,
         "IP": ip,
         "DAMAGED": " ".join(damaged),
-        "KUBELET_CONFIG": kubelet_config(version),
+        "KUBELET_CONFIG": kubelet_config_map_name(version),
         "ADMIN_GROUP": "kubeadm:cluster-admins" if minor(version) >= _ADMIN_GROUP_SINCE else "",
     }
     return render("repair-joins", parameters, parts=("kubeadm",), keeps_success=False)
 
 
-def replaced_in(output: str) -> tuple[str, ...]:
+def parse_replaced_paths(output: str) -> tuple[str, ...]:
     """The paths at which `restart_controllers` or `repair_joins` saved what they replaced."""
     return tuple(re.findall(r"^wdrip-replaced (\S+)$", output, re.MULTILINE))

@@ -20,7 +20,7 @@ from wdrip import names
 from wdrip.clients.backup_store import BackupStore
 from wdrip.clients.ecs import CommandResult
 from wdrip.models.backup.index import BackupEntry
-from wdrip.models.backup.requests import BackupRequest, Retained, Verified
+from wdrip.models.backup.requests import BackupRequest, RetentionResult, VerifyResult
 from wdrip.models.cluster.record import ClusterKey, ClusterRecord, Phase
 from wdrip.models.config.backup_policy import BackupPolicy
 from wdrip.models.reconcile.members import EtcdMember, Health
@@ -158,13 +158,13 @@ class Keeper:
         entry: BackupEntry = self.run(Backups(self.cloud.clients()).take_backup, task)
         return entry
 
-    def retain(self) -> Retained:
-        retained: Retained = self.run(Backups(self.cloud.clients()).retain_backups, self.key)
+    def retain(self) -> RetentionResult:
+        retained: RetentionResult = self.run(Backups(self.cloud.clients()).retain_backups, self.key)
         return retained
 
-    def verify(self, date: str = "") -> Verified:
+    def verify(self, date: str = "") -> VerifyResult:
         task = VerifyTask(cluster=self.key, date=date)
-        verified: Verified = self.run(Drills(self.cloud.clients()).verify_backup, task)
+        verified: VerifyResult = self.run(Drills(self.cloud.clients()).verify_backup, task)
         return verified
 
     def due(self) -> str:

@@ -37,7 +37,7 @@ from wdrip.clients.oss import ObjectInfo
 from wdrip.errors import InvalidInput, PermanentError, TemporaryError
 from wdrip.models.api.stored_objects import KeptObjects
 from wdrip.models.backup.index import DATE_FORMAT, BackupEntry, BackupIndex, Quality
-from wdrip.models.backup.requests import BackupRequest, Retained
+from wdrip.models.backup.requests import BackupRequest, RetentionResult
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.backup_policy import BackupPolicy
 from wdrip.nodes.exit_codes import ExitCode
@@ -239,7 +239,7 @@ def test_one_that_is_to_be_encrypted_never_lies_in_clear_in_the_bucket(keeper: K
 
 def test_as_many_stay_as_the_policy_keeps(keeper: Keeper) -> None:
     dates = [keeper.take(str(number)).date for number in range(5)]
-    assert keeper.retain() == Retained(removed=(dates[2], dates[1], dates[0]))
+    assert keeper.retain() == RetentionResult(removed=(dates[2], dates[1], dates[0]))
     assert [each.date for each in keeper.store.index().entries] == [dates[4], dates[3]]
     assert [keeper.keys(date) for date in dates] == [[], [], [], EVERYTHING, EVERYTHING]
 
@@ -341,7 +341,7 @@ def test_a_drill_mends_an_entry_that_is_damaged_from_the_index(keeper: Keeper) -
 def test_one_whose_snapshot_is_gone_leaves_the_index_and_is_reported(keeper: Keeper) -> None:
     dates = [keeper.take(str(number)).date for number in range(2)]
     del keeper.objects[names.backup_key(keeper.record.name, dates[0])]
-    assert keeper.retain() == Retained(lost=(dates[0],))
+    assert keeper.retain() == RetentionResult(lost=(dates[0],))
     assert [each.date for each in keeper.store.index().entries] == [dates[1]]
     assert keeper.keys(dates[0]) == []
 
@@ -367,7 +367,7 @@ def test_a_backup_of_which_the_bucket_lists_only_a_part_is_not_removed(
 def test_the_parts_of_an_upload_that_was_given_up_go_with_it(keeper: Keeper, cloud: ScriptedCloud) -> None:
     date, claim = keeper.store.claim("given up", datetime.now(UTC))
     keeper.store.update_claim(date, claim.model_copy(update={"upload_id": "upload-1"}))
-    assert keeper.retain() == Retained()
+    assert keeper.retain() == RetentionResult()
     assert keeper.keys(date) == ["claim.json"], "it may still go on"
     keeper.store.delete(names.backup_claim_key(keeper.record.name, date))
     assert cloud.oss.aborted == [(names.backup_key(keeper.record.name, date), "upload-1")]
@@ -444,10 +444,10 @@ def test_unknown_fields_in_entries_and_index_cost_no_backup_and_stay(keeper: Kee
         rewrite(keeper, entry_key(keeper, date), future=1)
     entries = [{**each, "future": 1} for each in index_of(keeper)["entries"]]
     rewrite(keeper, index_key, entries=entries, future=2)
-    assert keeper.retain() == Retained()
+    assert keeper.retain() == RetentionResult()
     assert keeper.verify().mended == ""
     newest = keeper.take("third").date
-    assert keeper.retain() == Retained(removed=(dates[0],))
+    assert keeper.retain() == RetentionResult(removed=(dates[0],))
     written = index_of(keeper)
     assert written["future"] == 2
     assert [(each["date"], each.get("future")) for each in written["entries"]] == [
@@ -478,7 +478,7 @@ def test_a_backup_that_is_not_understood_is_left_alone_and_named(
     assert {each: keeper.objects[each] for each in before} == before
     assert index_of(keeper)["not_understood"] == [foreign]
     assert [each.date for each in keeper.store.index().entries] == others[:1:-1]
-    assert keeper.retain() == Retained(not_understood=(foreign,)), "round after round"
+    assert keeper.retain() == RetentionResult(not_understood=(foreign,)), "round after round"
 
 
 @pytest.mark.parametrize("snapshot", ["there", "gone"])
@@ -491,10 +491,10 @@ def test_a_date_with_a_truncated_entry_is_never_removed_though_the_index_knows_i
     if snapshot == "gone":
         del keeper.objects[names.backup_key(keeper.record.name, cut)]
     before = {each: keeper.objects[each] for each in keeper.objects if f"/{cut}/" in each}
-    assert keeper.retain() == Retained(removed=(others[0],), not_understood=(cut,))
+    assert keeper.retain() == RetentionResult(removed=(others[0],), not_understood=(cut,))
     assert {each: keeper.objects[each] for each in before} == before
     assert [each.date for each in keeper.store.index().entries] == [*others[:0:-1], cut]
-    assert keeper.retain() == Retained(not_understood=(cut,)), "round after round"
+    assert keeper.retain() == RetentionResult(not_understood=(cut,)), "round after round"
 
 
 def test_a_damaged_index_is_made_of_the_entries_and_names_what_is_not_understood(keeper: Keeper) -> None:
@@ -531,7 +531,7 @@ def test_one_line_of_the_index_that_is_not_understood_loses_no_other(keeper: Kee
     index, problem = keeper.store.inspect_index()
     assert problem == f"{key} is damaged"
     assert [each.date for each in index.entries] == dates[::-1]
-    assert keeper.retain() == Retained(not_understood=(dates[0],))
+    assert keeper.retain() == RetentionResult(not_understood=(dates[0],))
 
 
 def test_the_index_of_another_cluster_dooms_nothing_here(keeper: Keeper) -> None:
@@ -539,7 +539,7 @@ def test_the_index_of_another_cluster_dooms_nothing_here(keeper: Keeper) -> None
     key = names.backup_index_key(keeper.record.name)
     other = [entry(date, name="other") for date in reversed(dates)]
     keeper.objects[key] = BackupIndex.of(other).model_dump_json().encode()
-    assert keeper.retain() == Retained()
+    assert keeper.retain() == RetentionResult()
     assert [each.name for each in keeper.store.index().entries] == ["c1", "c1"]
     assert [keeper.keys(date) for date in dates] == [EVERYTHING, EVERYTHING]
 
@@ -557,7 +557,7 @@ def test_a_backup_that_the_index_does_not_have_yet_is_no_garbage(
         keeper.take("second")
     monkeypatch.undo()
     second = keeper.take("second")
-    assert keeper.retain() == Retained()
+    assert keeper.retain() == RetentionResult()
     assert keeper.store.index().entries == (second, first)
     assert keeper.keys(second.date) == EVERYTHING
 

@@ -26,7 +26,7 @@ from wdrip.clients.errors import ImmutableError
 from wdrip.clients.keys.secrets_lock import rotation_lock
 from wdrip.errors import PermanentError, TemporaryError
 from wdrip.models.backup.index import BackupEntry, Quality
-from wdrip.models.backup.requests import Retained
+from wdrip.models.backup.requests import RetentionResult
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.backup_policy import BackupPolicy, CopyTarget
 
@@ -141,10 +141,10 @@ def test_no_backup_and_no_copy_is_removed_while_etcd_is_split(copying: Keeper) -
     retain_copies = Copies(copying.cloud.clients()).retain_copies
     with pytest.raises(PermanentError, match="split"):
         copying.retain()
-    assert copying.run(retain_copies, copying.key) == Retained()
+    assert copying.run(retain_copies, copying.key) == RetentionResult()
     assert copying.keys(before) == copied_keys(copying, before) == EVERYTHING
     remember(copying, False, True)
-    assert copying.retain() == copying.run(retain_copies, copying.key) == Retained(removed=(before,))
+    assert copying.retain() == copying.run(retain_copies, copying.key) == RetentionResult(removed=(before,))
 
 
 def test_a_backup_that_the_first_bucket_lost_is_kept_and_read_from_its_copy(copying: Keeper) -> None:
@@ -200,7 +200,7 @@ def test_an_immutable_copy_is_written_once_and_removed_when_its_protection_ends(
         copy(copying, dates[-1])
 
     def retain() -> tuple[str, ...]:
-        retained: Retained = copying.run(Copies(copying.cloud.clients()).retain_copies, copying.key)
+        retained: RetentionResult = copying.run(Copies(copying.cloud.clients()).retain_copies, copying.key)
         return retained.removed
 
     before = dict(copies.objects)

@@ -11,7 +11,7 @@ from temporalio.runtime import MetricBuffer, Runtime, TelemetryConfig
 from temporalio.testing import ActivityEnvironment
 from temporalio.worker import Worker
 
-from activities.backup.health import BackupHealths
+from activities.backup.health import BackupHealthChecks
 from tests.activities.backup.test_schedules import schedule
 from tests.activities.masters.test_steps import indexed
 from tests.temporal_server import temporal_server
@@ -38,7 +38,7 @@ async def look(
     if runtime is not None:
         environment.metric_meter = runtime.metric_meter
     indexed(cloud, record)
-    return await environment.run(BackupHealths(cloud.clients()).look_at_backups, record.key)
+    return await environment.run(BackupHealthChecks(cloud.clients()).look_at_backups, record.key)
 
 
 def enter(

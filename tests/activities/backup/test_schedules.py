@@ -14,7 +14,7 @@ from temporalio.client import (
 from temporalio.service import RPCError
 from temporalio.testing import ActivityEnvironment
 
-from activities.backup.schedules import BackupSchedules, find_schedule, is_current, is_left_paused
+from activities.backup.schedules import BackupSchedules, find_schedule, is_current, is_paused_by_recovery
 from activities.tasks import RecoverTask
 from tests.activities.kept import kept
 from tests.temporal_server import temporal_server
@@ -100,7 +100,7 @@ async def _b7_a_pause_that_a_recovery_left_ends(
     task = recovery_of(record)
     await ActivityEnvironment(client=client).run(BackupSchedules(cloud.clients()).pause_backups, task)
     found = await find_schedule(client, record.key)
-    assert found and is_left_paused(found)
+    assert found and is_paused_by_recovery(found)
     await schedule(client, cloud, record)
     found = await find_schedule(client, record.key)
     assert found and not found.schedule.state.paused

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 from temporalio.testing import ActivityEnvironment
 
-from activities.create.validation import PATIENCE, Validation
+from activities.create.validation import UNREACHABLE_TIMEOUT, Validation
 from tests.activities.conftest import Run
 from tests.world.cloud import MemoryCloud
 from tests.world.guide import ACCESS, guide_config
@@ -158,20 +158,20 @@ def test_a_missing_package_of_an_add_on_is_refused(cloud: MemoryCloud, run: Run)
 def test_a_cloud_that_cannot_be_reached_is_tried_again_at_first(cloud: MemoryCloud) -> None:
     cloud.machines.zones = raising(UnreachableError("nobody there"))  # type: ignore[method-assign]
     with pytest.raises(UnreachableError):
-        waited(PATIENCE / 2)(Validation(cloud.clients()).validate_cluster, REQUEST)
+        waited(UNREACHABLE_TIMEOUT / 2)(Validation(cloud.clients()).validate_cluster, REQUEST)
 
 
 def test_a_cloud_that_cannot_be_reached_is_bad_input_after_some_seconds(cloud: MemoryCloud) -> None:
     cloud.machines.zones = raising(UnreachableError("nobody there"))  # type: ignore[method-assign]
     with pytest.raises(InvalidInput, match="nobody there; check the network") as refused:
-        waited(PATIENCE)(Validation(cloud.clients()).validate_cluster, REQUEST)
+        waited(UNREACHABLE_TIMEOUT)(Validation(cloud.clients()).validate_cluster, REQUEST)
     assert refused.value.field == "endpoints"
 
 
 def test_a_busy_cloud_is_never_bad_input(cloud: MemoryCloud) -> None:
     cloud.machines.zones = raising(TemporaryError("Throttling"))  # type: ignore[method-assign]
     with pytest.raises(TemporaryError):
-        waited(PATIENCE * 10)(Validation(cloud.clients()).validate_cluster, REQUEST)
+        waited(UNREACHABLE_TIMEOUT * 10)(Validation(cloud.clients()).validate_cluster, REQUEST)
 
 
 def test_a_damaged_package_index_is_reported_with_the_remedy(cloud: MemoryCloud, run: Run) -> None:

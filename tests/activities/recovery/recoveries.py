@@ -16,7 +16,7 @@ from wdrip.clients.ecs import Instance
 from wdrip.models.backup.index import BackupEntry, Quality
 from wdrip.models.cluster.record import ClusterRecord, MachineRecord
 from wdrip.models.recovery.plan import RecoveryPlan
-from wdrip.models.recovery.stages import stages_of
+from wdrip.models.recovery.stages import list_stages
 from wdrip.security.bundle import SecretsBundle
 from wdrip.security.encryption import decrypt_object, encrypt_object, load_key
 
@@ -116,7 +116,7 @@ class Recovery:
             backup=backup,
             loss="something",
             wanted_masters=1,
-            steps=stages_of(in_place=backup.name == self.record.name),
+            steps=list_stages(in_place=backup.name == self.record.name),
         )
         return RecoverTask(cluster=kept(self.cloud, self.record), plan=plan, attempt_id=ATTEMPT, machine=new)
 

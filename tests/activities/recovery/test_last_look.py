@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from activities.recovery.preflight import LastLook
+from activities.recovery.preflight import RecoveryPreflight
 from tests.activities.masters.test_steps import REPORT
 from tests.activities.recovery.recoveries import ATTEMPT, Recovery
 from wdrip import names
@@ -24,7 +24,9 @@ def look(recovery: Recovery) -> str:
     """What ends the recovery; empty while nothing does."""
     new = recovery.add("i-new", names.ROLE_COMING, recovery=ATTEMPT)
     try:
-        recovery.run(LastLook(recovery.cloud.clients()).look_again, recovery.task(recovery.back_up(), new))
+        recovery.run(
+            RecoveryPreflight(recovery.cloud.clients()).look_again, recovery.task(recovery.back_up(), new)
+        )
     except QuorumBackError as error:
         return str(error).partition(", and nothing was disturbed yet")[0]
     return ""

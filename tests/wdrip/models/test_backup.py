@@ -6,15 +6,15 @@ from pydantic import ValidationError
 from tests.wdrip.backup_entries import CLUSTER, entry, moment
 from wdrip import names
 from wdrip.errors import InvalidInput
-from wdrip.models.backup.index import BackupEntry, BackupIndex, Quality, Verdict, VerdictKind
+from wdrip.models.backup.index import BackupEntry, BackupIndex, Quality, Verification, VerificationKind
 from wdrip.models.base.parsing import read_document
 from wdrip.models.config.backup_policy import BackupPolicy
 
 LATE, EARLY = "20211002-1024", "20211002-1014"
 
 
-def verdict(kind: VerdictKind, ok: bool) -> Verdict:
-    return Verdict(verified_at=moment(LATE), kind=kind, ok=ok, reason="" if ok else "broken")
+def verdict(kind: VerificationKind, ok: bool) -> Verification:
+    return Verification(verified_at=moment(LATE), kind=kind, ok=ok, reason="" if ok else "broken")
 
 
 def test_the_guides_places() -> None:
@@ -62,7 +62,7 @@ def test_writing_an_entry_again_replaces_it() -> None:
     assert [each.quality for each in index.entries] == [Quality.VERIFIED]
 
 
-DRILL, STRUCTURE = VerdictKind.DRILL, VerdictKind.STRUCTURE
+DRILL, STRUCTURE = VerificationKind.DRILL, VerificationKind.STRUCTURE
 
 
 @pytest.mark.parametrize(
@@ -80,7 +80,7 @@ DRILL, STRUCTURE = VerdictKind.DRILL, VerdictKind.STRUCTURE
     ],
 )
 def test_standing_is_what_the_newest_verdict_of_each_kind_says(
-    verdicts: list[tuple[VerdictKind, bool]], quality: Quality
+    verdicts: list[tuple[VerificationKind, bool]], quality: Quality
 ) -> None:
     index = BackupIndex.of([entry(LATE, Quality.UNVERIFIED)])
     for kind, ok in verdicts:

@@ -5,7 +5,7 @@ from pathlib import Path
 
 from tests.wdrip.nodes.etcd_machine import EtcdMachine
 from wdrip import names
-from wdrip.models.backup.index import BackupEntry, SnapshotFacts, Verdict
+from wdrip.models.backup.index import BackupEntry, SnapshotFacts, Verification
 from wdrip.nodes import backup_operations as backups
 
 DATE = "20211002-1024"
@@ -35,7 +35,7 @@ def served(folder: Path, content: bytes) -> str:
     return f"file://{path}"
 
 
-def looked_at(machine: EtcdMachine, content: bytes, claims: BackupEntry) -> Verdict:
+def looked_at(machine: EtcdMachine, content: bytes, claims: BackupEntry) -> Verification:
     result = machine.launch(backups.verify_snapshot(claims, served(machine.folder, content)))
     assert result.code == 0, result.output
-    return backups.verdict_of(result.output, NOW)
+    return backups.parse_verification(result.output, NOW)

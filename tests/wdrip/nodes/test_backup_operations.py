@@ -74,18 +74,20 @@ def test_another_upload_of_the_same_parts_is_another_operation() -> None:
 
 @given(size=st.integers(1, 10_000), part=st.integers(1, 700), arrived=st.sets(st.integers(1, 20)))
 def test_parts_cover_what_is_missing_and_nothing_else(size: int, part: int, arrived: set[int]) -> None:
-    everything = backups.parts_left(size, (), part)
+    everything = backups.remaining_parts(size, (), part)
     assert everything == list(range(1, len(everything) + 1))
     assert (len(everything) - 1) * part < size <= len(everything) * part
-    assert backups.parts_left(size, arrived, part) == [each for each in everything if each not in arrived]
+    assert backups.remaining_parts(size, arrived, part) == [
+        each for each in everything if each not in arrived
+    ]
 
 
 def test_results_are_read_from_the_end_of_a_log() -> None:
     log = '10:24:00 verifying\nwdrip-result {"ok":false,"reason":"it has 0 bytes, not 20512"}\n'
-    found = backups.verdict_of(log, moment(DATE))
+    found = backups.parse_verification(log, moment(DATE))
     assert (found.ok, found.reason) == (False, "it has 0 bytes, not 20512")
     with pytest.raises(ValueError, match="no result"):
-        backups.taken("10:24:00 taking a snapshot")
+        backups.parse_snapshot_facts("10:24:00 taking a snapshot")
 
 
 @pytest.fixture
@@ -121,7 +123,7 @@ def test_an_upload_arrives_whole_with_no_header_that_was_not_signed(
     result = uploaded(machine, server)
     assert result.code == 0
     assert server.objects == {"/object": CONTENT}
-    assert backups.arrived_parts(result.output) == {1: hashlib.md5(CONTENT).hexdigest()}
+    assert backups.parse_uploaded_parts(result.output) == {1: hashlib.md5(CONTENT).hexdigest()}
     # These would have to be part of the signature.
     sent = {name for name in server.headers[0] if name.startswith(("content-", "x-oss-", "transfer-"))}
     assert sent == {"content-length"}
@@ -161,13 +163,13 @@ def test_a_snapshot_that_is_gone_is_reported(sandbox: Sandbox, server: PutServer
 
 
 def test_parts_make_the_whole_and_leave_no_copies(machine: Sandbox, server: PutServer) -> None:
-    numbers = backups.parts_left(len(CONTENT), (), MEBIBYTE)
+    numbers = backups.remaining_parts(len(CONTENT), (), MEBIBYTE)
     for batch in (numbers[:3], numbers[3:]):
         urls = {number: server.url(f"/part-{number}") for number in batch}
         operation = backups.upload_parts(DATE, "upload-1", urls, len(CONTENT), part_bytes=MEBIBYTE)
         result = machine.launch(operation)
         assert result.code == 0, result.output
-    assert list(backups.arrived_parts(result.output)) == numbers == [1, 2, 3, 4]
+    assert list(backups.parse_uploaded_parts(result.output)) == numbers == [1, 2, 3, 4]
     assert b"".join(server.objects[f"/part-{number}"] for number in numbers) == CONTENT
     left = {
         path.name: path.stat().st_size for path in machine.path(f"/var/lib/wdrip/snapshots/{DATE}").iterdir()

@@ -2,7 +2,7 @@
 
 from datetime import UTC, datetime
 
-from wdrip.nodes.certificate_report import first_to_end
+from wdrip.nodes.certificate_report import parse_earliest_expiry
 
 NOW = datetime(2026, 12, 21, tzinfo=UTC)
 
@@ -19,8 +19,8 @@ def test_only_those_that_kubeadm_renews_are_waited_for_and_all_are_listed() -> N
         "/etc/kubernetes/pki/apiserver.crt": 40,
         "/etc/kubernetes/scheduler.conf": 30,
     }
-    found = first_to_end("\n".join(line(days, path) for path, days in paths.items()), NOW)
+    found = parse_earliest_expiry("\n".join(line(days, path) for path, days in paths.items()), NOW)
     assert found is not None
     assert (found.file, (found.ends - NOW).days, found.written) == ("/etc/kubernetes/scheduler.conf", 30, NOW)
     assert {path: (ends - NOW).days for path, ends in found.every.items()} == paths
-    assert first_to_end("no certificate", NOW) is None
+    assert parse_earliest_expiry("no certificate", NOW) is None

@@ -7,7 +7,7 @@ import tarfile
 from datetime import UTC, datetime, timedelta
 
 from tests.wdrip.nodes.sandbox import Sandbox
-from wdrip.nodes.certificate_report import first_to_end
+from wdrip.nodes.certificate_report import parse_earliest_expiry
 from wdrip.nodes.etcd_operations import list_etcd_members
 from wdrip.nodes.operations import lacks_kubelet_certificate, renew_certificates, restart_services
 from wdrip.security import pki
@@ -71,7 +71,7 @@ def test_a_master_lists_every_certificate_that_a_cluster_depends_on(
     sandbox.program(
         "ps", f'#!/bin/bash\n[[ $* == *kube-apiserver* ]] || exec /bin/ps "$@"\necho {340 * 86_400}\n'
     )
-    found = first_to_end(sandbox.launch(list_etcd_members()).output, datetime.now(UTC))
+    found = parse_earliest_expiry(sandbox.launch(list_etcd_members()).output, datetime.now(UTC))
     assert found is not None
     assert (found.file, (found.ends - datetime.now(UTC)).days) == ("kube-apiserver", 24)
     assert {path.removeprefix("/etc/") for path in found.every} == {
@@ -90,7 +90,7 @@ def test_certificates_are_read_again_only_when_one_has_changed(
     sandbox: Sandbox, bundle: SecretsBundle
 ) -> None:
     def days_left() -> int:
-        found = first_to_end(sandbox.launch(list_etcd_members()).output, datetime.now(UTC))
+        found = parse_earliest_expiry(sandbox.launch(list_etcd_members()).output, datetime.now(UTC))
         assert found is not None
         return (found.ends - datetime.now(UTC)).days
 

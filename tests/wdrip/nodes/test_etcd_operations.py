@@ -115,7 +115,7 @@ def test_a_learner_that_is_there_is_reported_again(sandbox: Sandbox, line: str) 
     etcd_with(sandbox, FIRST, line)
     result = sandbox.launch(etcd_operations.add_etcd_learner("n2", "192.168.0.78"))
     assert result.code == 0, result.output
-    assert etcd_operations.added_member(result.output) == "f8e37c629f168165"
+    assert etcd_operations.parse_added_member(result.output) == "f8e37c629f168165"
 
 
 def test_a_refusal_to_add_is_reported_in_etcds_words(sandbox: Sandbox) -> None:
@@ -160,7 +160,7 @@ def test_members_that_cannot_be_read_are_reported_as_such(sandbox: Sandbox) -> N
 
 def test_whether_the_data_are_there_is_reported(sandbox: Sandbox) -> None:
     def gone() -> bool:
-        return etcd_operations.data_is_gone(sandbox.launch(etcd_operations.look_at_etcd_data()).output)
+        return etcd_operations.data_is_gone(sandbox.launch(etcd_operations.check_etcd_data()).output)
 
     assert gone()
     log = sandbox.path("/var/lib/etcd/member-data/member/wal/0000000000000000-0000000000000000.wal")

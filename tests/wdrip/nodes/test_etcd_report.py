@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from wdrip.models.reconcile.members import EtcdMember, Health
-from wdrip.nodes.etcd_operations import added_member
+from wdrip.nodes.etcd_operations import parse_added_member
 from wdrip.nodes.etcd_report import read_report
 
 FIRST, SECOND = 882411718160172653, 17934112402063393125
@@ -129,6 +129,6 @@ def test_an_output_without_a_report_is_reported() -> None:
 
 
 def test_the_added_member_is_the_last_one_named() -> None:
-    assert added_member("12:00:00 adding\nmember: f8e37c629f168165\n \n") == "f8e37c629f168165"
+    assert parse_added_member("12:00:00 adding\nmember: f8e37c629f168165\n \n") == "f8e37c629f168165"
     with pytest.raises(ValueError, match="named no member"):
-        added_member("ERROR: etcd: refused\n")
+        parse_added_member("ERROR: etcd: refused\n")

@@ -44,7 +44,7 @@ def test_a_full_etcd_is_backed_up_and_the_restored_one_takes_writes(
 ) -> None:
     result = full.launch(backups.take_snapshot(DATE, full.ip, "uid"))
     assert result.code == 0, result.output
-    facts = backups.taken(result.output)
+    facts = backups.parse_snapshot_facts(result.output)
     assert facts.marker == ""
     content = full.path(f"/var/lib/wdrip/snapshots/{DATE}/snapshot.db").read_bytes()
     with closing(EtcdMachine(tmp_path, programs, bundle)) as fresh:

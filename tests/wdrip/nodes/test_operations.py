@@ -114,13 +114,13 @@ def test_first_range_is_the_first_of_the_asked_size() -> None:
 
 def test_no_certificate_in_an_output_is_reported() -> None:
     with pytest.raises(ValueError, match="no certificate"):
-        operations.certificate_in("ERROR: no openssl")
+        operations.parse_certificate("ERROR: no openssl")
 
 
 @pytest.fixture
 def certificate(sandbox: Sandbox) -> str:
     """The certificate of the sandbox's own identity."""
-    return operations.certificate_in(sandbox.launch(operations.prepare_identity("m1")).output)
+    return operations.parse_certificate(sandbox.launch(operations.prepare_identity("m1")).output)
 
 
 def file_url(path: Path) -> str:
@@ -129,7 +129,7 @@ def file_url(path: Path) -> str:
 
 def test_identity_is_made_once_and_kept_to_root(sandbox: Sandbox, certificate: str) -> None:
     again = sandbox.launch(operations.prepare_identity("another name, so that it runs again"))
-    assert operations.certificate_in(again.output) == certificate
+    assert operations.parse_certificate(again.output) == certificate
     assert sandbox.path("/var/lib/wdrip/identity.key").stat().st_mode & 0o777 == 0o600
 
 
@@ -172,7 +172,7 @@ def test_no_secret_is_left_in_transit_or_in_the_log(sandbox: Sandbox, certificat
 
 def test_secrets_for_another_machine_are_refused(sandbox: Sandbox, certificate: str, tmp_path: Path) -> None:
     with closing(Sandbox(tmp_path)) as other:
-        foreign = operations.certificate_in(other.launch(operations.prepare_identity("m2")).output)
+        foreign = operations.parse_certificate(other.launch(operations.prepare_identity("m2")).output)
     result = sandbox.launch(sent(sandbox, tar_of({"etc/wdrip/bootstrap-token": b"x"}), foreign))
     assert result.code == ExitCode.SECRETS_CORRUPTED
     assert "not encrypted to this machine" in result.output
@@ -249,13 +249,13 @@ def test_nodes_are_listed_and_read_out_of_a_log(sandbox: Sandbox) -> None:
     sandbox.program("kubectl", f"#!/bin/bash\necho node/{NODE}\necho node/{other}\n")
     result = sandbox.launch(operations.list_nodes())
     assert result.code == 0, result.output
-    assert operations.names_in(f"10:24:00 a line before\n{result.output}") == (NODE, other)
+    assert operations.parse_node_names(f"10:24:00 a line before\n{result.output}") == (NODE, other)
 
 
 def test_a_cluster_without_nodes_has_none(sandbox: Sandbox) -> None:
     sandbox.program("kubectl", "#!/bin/bash\n")
     result = sandbox.launch(operations.list_nodes())
-    assert (result.code, operations.names_in(result.output)) == (0, ())
+    assert (result.code, operations.parse_node_names(result.output)) == (0, ())
 
 
 def test_an_api_server_that_does_not_answer_is_not_a_cluster_without_nodes(sandbox: Sandbox) -> None:

@@ -96,7 +96,7 @@ class Master(Sandbox):
         machine = MachineRecord(instance_id="i-1", private_ip=IP, zone_id="cn-hangzhou-k", role="master")
         self.config = init_config(kubeadm_input(guide_config("c1"), self.version, machine, ()))
         self.path("/etc/kubeadm.yaml").write_text(self.config, encoding="utf-8")
-        self.kubelet_config = repairs.kubelet_config(self.version)
+        self.kubelet_config = repairs.kubelet_config_map_name(self.version)
 
     def close(self) -> None:
         super().close()
@@ -203,7 +203,7 @@ def test_a_damaged_config_map_is_saved_and_written_again_and_the_other_one_stays
     assert result.code == 0, result.output
     assert master.config_map("kubeadm-config")["ClusterConfiguration"] == intact
     assert changed(before, master.versions()) == {"ConfigMap kubeadm-config"}
-    (saved,) = repairs.replaced_in(result.output)
+    (saved,) = repairs.parse_replaced_paths(result.output)
     assert "kind: ClusterConfiguration" not in master.path(saved).read_text(encoding="utf-8")
 
 
@@ -283,7 +283,7 @@ def test_a_manifest_is_replaced_only_if_its_program_does_not_start(running: Mast
     running.sh(f"echo '# edited' >>{MANIFESTS}/kube-controller-manager.yaml")
     result = running.restart()
     assert result.code == 0, result.output
-    (saved,) = repairs.replaced_in(result.output)
+    (saved,) = repairs.parse_replaced_paths(result.output)
     assert "no-such-flag" in running.sh(f"cat {saved}")
     assert "no-such-flag" not in running.sh(f"cat {MANIFESTS}/kube-scheduler.yaml")
     assert "edited" in running.sh(f"cat {MANIFESTS}/kube-controller-manager.yaml")
@@ -302,7 +302,7 @@ def test_a_program_that_gets_no_lease_is_restarted_and_its_reason_is_reported(ru
     assert result.code == ExitCode.NOT_IN_TIME
     assert find_refusal(result.output.strip().splitlines()[-1]).name == "guard.example.com"
     assert set(running.sh("cat /run/killed").split()) == set(LEADER_LEASES)
-    assert not repairs.replaced_in(result.output)
+    assert not repairs.parse_replaced_paths(result.output)
 
 
 @pytest.mark.parametrize(
@@ -325,7 +325,7 @@ def test_a_program_without_the_usual_lease_is_recognized(
     sandbox.path(f"{MANIFESTS}/kube-scheduler.yaml").write_text(text, encoding="utf-8")
     result = sandbox.launch(repairs.find_unelected())
     assert result.code == 0, result.output
-    assert repairs.unelected_in(result.output) == ({"kube-scheduler"} if unelected else set())
+    assert repairs.parse_unelected(result.output) == ({"kube-scheduler"} if unelected else set())
 
 
 @pytest.mark.parametrize(
@@ -337,4 +337,4 @@ def test_a_scheduler_whose_file_turns_election_off_is_found(sandbox, setting, fo
         "    - --config=/etc/scheduler.yaml\n"
     )
     sandbox.path("/etc/scheduler.yaml").write_text(f"leaderElection:\n  {setting}\n")
-    assert repairs.unelected_in(sandbox.launch(repairs.find_unelected()).output) == found
+    assert repairs.parse_unelected(sandbox.launch(repairs.find_unelected()).output) == found

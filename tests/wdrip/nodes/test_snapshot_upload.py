@@ -52,10 +52,10 @@ def test_parts_make_the_object_and_go_on_where_they_were(machine: Sandbox, bucke
         assert result.code == 0, result.output
         return result.output
 
-    assert backups.arrived_parts(send([1, 2])).keys() == {1, 2}
+    assert backups.parse_uploaded_parts(send([1, 2])).keys() == {1, 2}
     said = send([2, 3, 4])
     assert "sending part 2" not in said
-    etags = backups.arrived_parts(said)
+    etags = backups.parse_uploaded_parts(said)
     arrived = bucket.list_parts(KEY, upload).parts
     assert {number: etag.upper() for number, etag in etags.items()} == {
         each.part_number: each.etag for each in arrived
@@ -96,7 +96,7 @@ def test_a_copy_is_fetched_once_and_leaves_nothing_behind(sandbox: Sandbox, buck
         operation = backups.copy_snapshot(claims, f"file://{source}", upload, urls, part_bytes=MEBIBYTE)
         result = sandbox.launch(operation)
         assert result.code == 0, result.output
-        return backups.arrived_parts(result.output)
+        return backups.parse_uploaded_parts(result.output)
 
     copy([1, 2])
     source.unlink()

@@ -12,7 +12,7 @@ from tests.wdrip.nodes.etcd_machine import LEADERS_LEASE, EtcdMachine
 from tests.wdrip.nodes.put_server import PutServer, put_server
 from tests.wdrip.nodes.sandbox import Result
 from tests.wdrip.nodes.snapshot_claims import DATE, NOW, entry, looked_at, served
-from wdrip.models.backup.index import BackupEntry, SnapshotFacts, Verdict, VerdictKind
+from wdrip.models.backup.index import BackupEntry, SnapshotFacts, Verification, VerificationKind
 from wdrip.nodes import backup_operations as backups
 from wdrip.nodes.exit_codes import ExitCode
 from wdrip.nodes.operations import launch
@@ -39,7 +39,7 @@ def snapshot(master: EtcdMachine) -> tuple[bytes, SnapshotFacts]:
     """A good snapshot and what the machine said of it."""
     result = master.launch(backups.take_snapshot(DATE, master.ip, "uid"))
     assert result.code == 0, result.output
-    facts = backups.taken(result.output)
+    facts = backups.parse_snapshot_facts(result.output)
     return master.path(f"/var/lib/wdrip/snapshots/{DATE}/snapshot.db").read_bytes(), facts
 
 
@@ -75,13 +75,13 @@ def test_a_lost_reply_gives_the_same_snapshot(
     master: EtcdMachine, snapshot: tuple[bytes, SnapshotFacts]
 ) -> None:
     again = master.launch(backups.take_snapshot(DATE, master.ip, "uid"))
-    assert backups.taken(again.output) == snapshot[1]
+    assert backups.parse_snapshot_facts(again.output) == snapshot[1]
 
 
 def test_a_survivor_gives_a_snapshot_without_writing(master: EtcdMachine) -> None:
     before = master.etcdctl("get", backups.MARKER_KEY, "--print-value-only")
     result = master.launch(backups.take_snapshot("20211002-1100", master.ip, "uid", quorum=False))
-    facts = backups.taken(result.output)
+    facts = backups.parse_snapshot_facts(result.output)
     assert (facts.marker, facts.live_keys) == ("", None)
     assert master.etcdctl("get", backups.MARKER_KEY, "--print-value-only") == before
 
@@ -130,9 +130,12 @@ def test_parts_are_sent_while_it_is_written_and_no_copy_stays(master: EtcdMachin
     assert result.code == 0, result.output
     parts = {number: server.objects[f"/{number}"] for number in range(1, len(server.objects) + 1)}
     assert len(parts) > 2
-    assert backups.taken(result.output).sha256 == hashlib.sha256(b"".join(parts.values())).hexdigest()
+    assert (
+        backups.parse_snapshot_facts(result.output).sha256
+        == hashlib.sha256(b"".join(parts.values())).hexdigest()
+    )
     md5 = {number: hashlib.md5(part).hexdigest() for number, part in parts.items()}
-    assert backups.arrived_parts(result.output) == md5
+    assert backups.parse_uploaded_parts(result.output) == md5
     assert not master.path("/var/lib/wdrip/snapshots/20211002-1400").exists()
 
 
@@ -141,8 +144,8 @@ def test_a_bucket_that_refuses_does_not_hinder_it(master: EtcdMachine) -> None:
         server.statuses = [403] * 9
         result = taken_in_parts(master, server, "20211002-1410")
     assert result.code == 0, result.output
-    assert backups.arrived_parts(result.output) == {}
-    size = backups.taken(result.output).size
+    assert backups.parse_uploaded_parts(result.output) == {}
+    size = backups.parse_snapshot_facts(result.output).size
     # Until `upload_parts` has sent it.
     assert master.path("/var/lib/wdrip/snapshots/20211002-1410/snapshot.db").stat().st_size == size
 
@@ -193,7 +196,7 @@ def test_discarded_means_gone(master: EtcdMachine) -> None:
 
 def test_a_good_backup_passes(fresh: EtcdMachine, snapshot: tuple[bytes, SnapshotFacts]) -> None:
     content, facts = snapshot
-    expected = Verdict(verified_at=NOW, kind=VerdictKind.DRILL, ok=True)
+    expected = Verification(verified_at=NOW, kind=VerificationKind.DRILL, ok=True)
     assert looked_at(fresh, content, entry(facts)) == expected
 
 
@@ -293,7 +296,7 @@ def test_restored_is_a_new_cluster_with_the_old_keys(
     operation = backups.restore_etcd(entry(facts), url, fresh.name, fresh.ip, "token-2")
     result = fresh.launch(operation)
     assert result.code == 0, result.output
-    found = backups.restored(result.output)
+    found = backups.parse_restored_etcd(result.output)
     assert found.revision >= facts.revision
     raises = (programs / "etcdutl").exists()
     assert found.live_keys == 6
@@ -371,7 +374,10 @@ def encrypted(master: EtcdMachine, snapshot: tuple[bytes, SnapshotFacts]) -> tup
         result = master.launch(operation)
     assert result.code == 0, result.output
     assert not master.path(f"/var/lib/wdrip/snapshots/{ENCRYPTED}").exists()
-    facts, ciphertext = backups.taken(result.output), backups.encrypted(result.output)
+    facts, ciphertext = (
+        backups.parse_snapshot_facts(result.output),
+        backups.parse_ciphertext_facts(result.output),
+    )
     return server.objects["/1"], entry(facts, ciphertext=ciphertext)
 
 

@@ -12,7 +12,7 @@ import dns.rrset
 import pytest
 
 from tests.wdrip.nodes.sandbox import Sandbox
-from wdrip.nodes.operations import services_verdict, try_services
+from wdrip.nodes.operations import parse_services_result, try_services
 
 DNS, API = "127.91.0.10", "172.19.0.1"
 NAME = "kubernetes.default.svc.cluster.domain."
@@ -78,7 +78,7 @@ def master(sandbox: Sandbox) -> Sandbox:
 def verdict(master: Sandbox) -> str:
     result = master.launch(try_services("cluster.domain"))
     assert result.code == 0, result.output
-    return services_verdict(result.output)
+    return parse_services_result(result.output)
 
 
 def test_a_name_that_resolves_to_a_service_that_answers_is_well(master: Sandbox) -> None:
@@ -115,4 +115,4 @@ def test_a_cluster_without_dns_has_none(master: Sandbox) -> None:
 
 def test_an_output_without_a_verdict_is_none() -> None:
     with pytest.raises(ValueError, match="did not say"):
-        services_verdict("something else")
+        parse_services_result("something else")

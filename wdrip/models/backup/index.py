@@ -23,7 +23,7 @@ class _Model(Stored):
     model_config = ConfigDict(frozen=True)
 
 
-class VerdictKind(StoredEnum):
+class VerificationKind(StoredEnum):
     """How thoroughly a backup was checked."""
 
     STRUCTURE = "structure"
@@ -43,11 +43,11 @@ class Quality(StrEnum):
     """It was restored."""
 
 
-class Verdict(_Model):
+class Verification(_Model):
     """The result of one check of a backup."""
 
     verified_at: AwareDatetime
-    kind: VerdictKind
+    kind: VerificationKind
     ok: bool
     reason: Text = ""
     """Why not; empty when ok."""
@@ -109,7 +109,7 @@ class BackupEntry(SnapshotFacts):
     key_id: str = ""
     """Fingerprint of the key that the cluster's secrets were sealed with; empty when unknown."""
     uploaded_at: AwareDatetime
-    verdicts: tuple[Verdict, ...] = ()
+    verdicts: tuple[Verification, ...] = ()
     """The latest of each kind, in chronological order. A drill also checks the structure, so a later one
     replaces both."""
     second_copy: SecondCopy | None = Field(None, exclude_if=lambda copy: copy is None)
@@ -130,18 +130,22 @@ class BackupEntry(SnapshotFacts):
         newest = {verdict.kind: verdict.ok for verdict in self.verdicts}
         if not all(newest.values()):
             return Quality.BAD
-        if VerdictKind.DRILL in newest:
+        if VerificationKind.DRILL in newest:
             return Quality.VERIFIED
-        return Quality.SOUND if VerdictKind.STRUCTURE in newest else Quality.UNVERIFIED
+        return Quality.SOUND if VerificationKind.STRUCTURE in newest else Quality.UNVERIFIED
 
     @property
     def good(self) -> bool:
         """Whether it was checked and no verdict is bad."""
         return self.quality in (Quality.SOUND, Quality.VERIFIED)
 
-    def with_verdict(self, verdict: Verdict) -> "BackupEntry":
+    def with_verdict(self, verdict: Verification) -> "BackupEntry":
         """This backup with one more verdict, which replaces those that it supersedes."""
-        void = {verdict.kind, VerdictKind.STRUCTURE} if verdict.kind is VerdictKind.DRILL else {verdict.kind}
+        void = (
+            {verdict.kind, VerificationKind.STRUCTURE}
+            if verdict.kind is VerificationKind.DRILL
+            else {verdict.kind}
+        )
         others = tuple(each for each in self.verdicts if each.kind not in void)
         return self.model_copy(update={"verdicts": (*others, verdict)})
 
@@ -229,7 +233,10 @@ class BackupIndex(_Model):
         left = (entry for entry in self.entries if entry.date not in dates)
         return self.with_entries(left, self.not_understood)
 
-    def with_verdict(self, date: str, verdict: Verdict) -> "BackupIndex":
+    def with_verdict(self, date: str, verdict: Verification) -> "BackupIndex":
         """This index with one more verdict on a backup; unchanged when the backup is gone."""
         entry = self.dated(date)
         return self if entry is None else self.with_entry(entry.with_verdict(verdict))
+
+
+Verdict, VerdictKind = Verification, VerificationKind  # Their names in 0.3.0.

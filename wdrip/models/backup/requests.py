@@ -54,7 +54,7 @@ class CopyRequest(BackupRequest):
     """Which backup."""
 
 
-class Verified(BaseModel):
+class VerifyResult(BaseModel):
     """A backup after it was restored as a drill."""
 
     model_config = ConfigDict(extra="forbid", frozen=True)
@@ -65,7 +65,7 @@ class Verified(BaseModel):
     """What was wrong with the index, which was rebuilt; empty when nothing was."""
 
 
-class Retained(BaseModel):
+class RetentionResult(BaseModel):
     """What retention removed from the index: dates of backups."""
 
     model_config = ConfigDict(extra="forbid", frozen=True)
@@ -78,7 +78,7 @@ class Retained(BaseModel):
     """This version cannot read their entries; they were left alone."""
 
 
-class Sent(Stored):
+class UploadedSnapshot(Stored):
     """A snapshot whose parts have all arrived in the bucket."""
 
     model_config = ConfigDict(frozen=True)
@@ -111,5 +111,8 @@ class BackupClaim(Stored):
     """When that machine was first asked for the snapshot, which is not older."""
     upload_id: str = ""
     """The upload that was begun for that machine's snapshot."""
-    sent: Sent | None = None
+    sent: UploadedSnapshot | None = None
     """Once set, the machine is no longer needed."""
+
+
+Verified, Retained, Sent = VerifyResult, RetentionResult, UploadedSnapshot  # Their names in 0.3.0.

@@ -226,7 +226,7 @@ class Offer(_Model):
     """Who consented; empty: nobody yet."""
 
 
-class Offered(_Model, ClusterRef):
+class OfferResponse(_Model, ClusterRef):
     """Answer of the `recover` update and of the query `offer`."""
 
     offer: Offer | None = None
@@ -234,7 +234,7 @@ class Offered(_Model, ClusterRef):
     notes: tuple[Text, ...] = ()
 
 
-class Restored(_Model):
+class RestoredEtcd(_Model):
     """What the machine reports about the etcd that it restored and started."""
 
     # Running workflows have a former field in their history.
@@ -242,3 +242,6 @@ class Restored(_Model):
 
     revision: int = Field(ge=1)
     live_keys: int = Field(ge=0)
+
+
+Offered, Restored = OfferResponse, RestoredEtcd  # Their names in 0.3.0.

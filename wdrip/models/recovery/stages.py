@@ -58,7 +58,7 @@ TRAITS: Mapping[Stage, StageTraits] = {
 }
 
 
-def stages_of(
+def list_stages(
     *, in_place: bool, sizes: SizesChoice = SizesChoice.NOW, only_while_lost: bool = False
 ) -> tuple[Stage, ...]:
     """The stages of a recovery in their order: build beside the old machines, verify, switch, then clean up.
@@ -102,6 +102,6 @@ def stages_of(
     return tuple(chosen)
 
 
-def missing_before(stage: Stage, done: Collection[Stage]) -> frozenset[Stage]:
+def missing_prerequisites(stage: Stage, done: Collection[Stage]) -> frozenset[Stage]:
     """What must have been done before `stage` and was not. The workflow asks this before every stage."""
     return TRAITS[stage].needs - set(done)

@@ -1,7 +1,7 @@
 """What is wrong with the settings of a bucket that has backups."""
 
 
-def exposure(bucket: str, acl: str) -> str:
+def describe_public_access(bucket: str, acl: str) -> str:
     """Who else may read the bucket, with the remedy; empty when it is private."""
     if acl == "private":
         return ""
@@ -12,7 +12,7 @@ def exposure(bucket: str, acl: str) -> str:
     )
 
 
-def hidden_costs(bucket: str, versioning: str) -> str:
+def describe_versioning_costs(bucket: str, versioning: str) -> str:
     """What versioning makes of deleted backups, with the remedy; empty without versioning."""
     if not versioning:
         return ""

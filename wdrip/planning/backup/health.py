@@ -4,7 +4,7 @@ from datetime import datetime, timedelta
 from itertools import takewhile
 
 from wdrip.models.backup.health import BackupDue, BackupHealth
-from wdrip.models.backup.index import DATE_FORMAT, BackupEntry, BackupIndex, VerdictKind
+from wdrip.models.backup.index import DATE_FORMAT, BackupEntry, BackupIndex, VerificationKind
 from wdrip.models.base.cron import Cron
 from wdrip.models.config.backup_policy import BackupPolicy
 
@@ -12,7 +12,7 @@ _GRACE = timedelta(minutes=5)
 """How long taking, uploading and verifying a backup may take before it counts as late."""
 
 
-def backup_health(
+def evaluate_backup_health(
     index: BackupIndex,
     policy: BackupPolicy,
     now: datetime,
@@ -77,7 +77,7 @@ def backup_health(
     )
 
 
-def backup_due(
+def find_due_backup(
     index: BackupIndex, policy: BackupPolicy, now: datetime, since: datetime, attempted: datetime | None
 ) -> BackupDue | None:
     """Whether to start a backup without waiting for an active schedule.
@@ -116,7 +116,7 @@ def _known(good: BackupEntry | None) -> str:
 def _last_drill(index: BackupIndex, since: datetime, now: datetime) -> datetime:
     """When a drill last succeeded; the start of backups when none did."""
     verdicts = (each for entry in index.entries for each in entry.verdicts)
-    drills = (each.verified_at for each in verdicts if each.kind is VerdictKind.DRILL and each.ok)
+    drills = (each.verified_at for each in verdicts if each.kind is VerificationKind.DRILL and each.ok)
     return max((each for each in drills if each <= now + _GRACE), default=since)
 
 

@@ -10,7 +10,7 @@ from wdrip.models.config.backup_policy import BackupPolicy
 
 
 @dataclass(frozen=True)
-class Retention:
+class RetentionPlan:
     """What one round does: first the index is written, then objects are deleted.
 
     In this order, a crash leaves objects without an entry, which the next round finds, and never the reverse.
@@ -26,7 +26,7 @@ class Retention:
     """Objects to delete, in the keys' order: those of `removed` and `lost`, and garbage."""
 
 
-def retention(
+def plan_retention(
     cluster: str,
     cluster_uid: str,
     index: BackupIndex,
@@ -34,7 +34,7 @@ def retention(
     policy: BackupPolicy,
     in_flight: Collection[str] = (),
     unread: Collection[str] = (),
-) -> Retention:
+) -> RetentionPlan:
     """Decide a round.
 
     keys: every object below the cluster's backup folder, listed *after* the index was read, so that a backup
@@ -63,7 +63,7 @@ def retention(
     entered = {date for date in dates if names.backup_entry_key(cluster, date) in keys}
     stay = {each.date for each in left.entries} | set(in_flight) | (entered - going)
     to_delete = sorted(key for key in keys if names.backup_date(cluster, key) in dates - stay)
-    return Retention(left, removed, lost, tuple(to_delete))
+    return RetentionPlan(left, removed, lost, tuple(to_delete))
 
 
 def _kept(entries: list[BackupEntry], policy: BackupPolicy) -> set[str]:

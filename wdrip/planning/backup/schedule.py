@@ -11,7 +11,7 @@ from wdrip.models.backup.index import (
     BackupIndex,
     FailedDrills,
     Quality,
-    VerdictKind,
+    VerificationKind,
 )
 from wdrip.models.base.cron import Cron
 from wdrip.models.config.backup_policy import BackupPolicy
@@ -34,7 +34,7 @@ class BackupSpec:
     """What the Web UI shows beside the schedule."""
 
 
-def backup_spec(cluster: str, policy: BackupPolicy) -> BackupSpec:
+def build_backup_spec(cluster: str, policy: BackupPolicy) -> BackupSpec:
     """The schedule of a cluster, shifted by an amount of its own so that many clusters do not start at once.
 
     An interval is shifted by any part of itself; a cron expression names a minute, and is shifted within it.
@@ -49,7 +49,7 @@ def backup_spec(cluster: str, policy: BackupPolicy) -> BackupSpec:
             None, crons, timedelta(), CATCH_UP, f"Backs up {cluster} at `{policy.cron}`; {kept}"
         )
     offset = timedelta(seconds=shift % policy.interval_seconds)
-    note = f"Backs up {cluster} every {in_words(policy.interval)}; {kept}"
+    note = f"Backs up {cluster} every {format_duration(policy.interval)}; {kept}"
     return BackupSpec(policy.interval, (), offset, CATCH_UP, note)
 
 
@@ -66,7 +66,7 @@ def next_date(now: datetime, taken: Collection[str]) -> str:
     return date.strftime(DATE_FORMAT)
 
 
-def drill_is_due(
+def choose_backup_to_drill(
     index: BackupIndex, policy: BackupPolicy, now: datetime, failed: FailedDrills | None = None
 ) -> BackupEntry | None:
     """The newest backup, when the last successful drill is longer ago than the policy allows.
@@ -81,7 +81,7 @@ def drill_is_due(
         verdict.verified_at
         for entry in index.entries
         for verdict in entry.verdicts
-        if verdict.kind is VerdictKind.DRILL and verdict.ok
+        if verdict.kind is VerificationKind.DRILL and verdict.ok
     ]
     every = timedelta(seconds=policy.drill_every_seconds)
     recent = any(timedelta() <= now - at < every for at in drills)
@@ -95,7 +95,7 @@ def _pause_after(failures: int, policy: BackupPolicy) -> timedelta:
     return min(timedelta(hours=4 ** min(failures - 2, 6)), timedelta(seconds=policy.drill_every_seconds))
 
 
-def in_words(duration: timedelta) -> str:
+def format_duration(duration: timedelta) -> str:
     """`90 s`, `10 min`, `3 h 20 min`, `2 d 4 h`: the two largest units that matter."""
     seconds = max(0, int(duration.total_seconds()))
     if seconds < 120:

@@ -6,7 +6,7 @@ from wdrip.errors import PermanentError, TemporaryError
 from wdrip.models.reconcile.members import EtcdMember, Health
 
 
-def backup_source(members: Sequence[EtcdMember], different: Collection[str] = ()) -> EtcdMember:
+def choose_backup_member(members: Sequence[EtcdMember], different: Collection[str] = ()) -> EtcdMember:
     """The healthy voter to take a snapshot from: when there is a choice, not one whose data differs from that
     of most, then not the leader, then the one with the newest data.
 
@@ -24,12 +24,12 @@ def backup_source(members: Sequence[EtcdMember], different: Collection[str] = ()
     return min(fit, key=lambda each: (each.id in different, each.leader, -(each.revision or 0), each.name))
 
 
-def surviving_source(
+def choose_surviving_member(
     members: Sequence[EtcdMember], beyond: int, different: Collection[str] = ()
 ) -> EtcdMember:
     """The voter to take a snapshot from when etcd has lost its quorum: the one with the highest revision.
 
-    different: see `backup_source`. Such a member is used only when no other has anything newer to save.
+    different: see `choose_backup_member`. Such a member is used only when no other has anything newer to save.
     Raises PermanentError when none that answers has a later revision than `beyond`, or all that have one
     report the alarm CORRUPT: their snapshot would be the newest backup, and restore the alarm.
     """

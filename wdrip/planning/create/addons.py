@@ -23,7 +23,7 @@ configuration does so within a second."""
 STEADY_AFTER_RESTART_SECONDS = 10.0
 """The same when one was restarted: as long as the kubelet's own first pause before a restart."""
 
-MOST_NAMED = 3
+MAX_LISTED_ADDONS = 3
 """Add-ons that a message names with their reasons."""
 
 _TITLE = len("Wait until the add-ons are Ready: ")
@@ -38,7 +38,7 @@ _MODE = re.compile(r"(?m)^mode: *[\"']?(\w+)")
 
 
 @dataclass(frozen=True)
-class Trouble:
+class AddonProblem:
     """An add-on that is not healthy."""
 
     addon: str
@@ -61,17 +61,17 @@ class Trouble:
         return ": ".join(filter(None, words))[:MAX_TEXT_LENGTH]
 
 
-def troubles(
+def find_problems(
     addons: Iterable[Addon],
     pods: Sequence[AddonPod],
     ready_nodes: Collection[str],
     required: Mapping[str, str] | None = None,
-) -> tuple[Trouble, ...]:
+) -> tuple[AddonProblem, ...]:
     """The add-ons that are not healthy. required: kind by name of those that must exist, with a pod."""
     there = list(addons)
     wanted = required or {}
     missing = [
-        Trouble(f"{kind} {name}", "does not exist")
+        AddonProblem(f"{kind} {name}", "does not exist")
         for name, kind in wanted.items()
         if not any((each.kind, each.name) == (kind, name) for each in there)
     ]
@@ -79,7 +79,7 @@ def troubles(
     return (*missing, *(each for each in found if each is not None))
 
 
-def without_nodes(
+def exclude_nodes(
     addons: Iterable[Addon], pods: Sequence[AddonPod], terminating: Collection[str]
 ) -> tuple[list[Addon], list[AddonPod]]:
     """The add-ons and pods as if these Nodes were gone: a DaemonSet wants a pod on a Node that a finalizer
@@ -93,7 +93,7 @@ def without_nodes(
     return [reduced(addon) for addon in addons], [pod for pod in pods if pod.node not in terminating]
 
 
-def runs(addons: Iterable[Addon], pods: Iterable[AddonPod]) -> frozenset[str]:
+def list_container_runs(addons: Iterable[Addon], pods: Iterable[AddonPod]) -> frozenset[str]:
     """The present runs of the add-ons' containers: equal sets show that none was restarted in between."""
     return frozenset(
         f"{pod.name}/{container.name}/{container.run}"
@@ -102,7 +102,7 @@ def runs(addons: Iterable[Addon], pods: Iterable[AddonPod]) -> frozenset[str]:
     )
 
 
-def patience(addons: Iterable[Addon], pods: Iterable[AddonPod]) -> float:
+def required_steady_seconds(addons: Iterable[Addon], pods: Iterable[AddonPod]) -> float:
     """Seconds for which the same runs must be observed before the add-ons count as healthy."""
     there = list(addons)
     if any(each.restarts for pod in _of(there, pods) for each in pod.containers):
@@ -111,7 +111,7 @@ def patience(addons: Iterable[Addon], pods: Iterable[AddonPod]) -> float:
     return 0 if {each.name for each in there} == {PROXY, DNS} else STEADY_SECONDS
 
 
-def pod_to_move(addon: Addon, pods: Iterable[AddonPod], free_nodes: Collection[str]) -> str:
+def choose_pod_to_move(addon: Addon, pods: Iterable[AddonPod], free_nodes: Collection[str]) -> str:
     """Name of a pod to evict, so that the add-on does not depend on a single Node; empty when it does not,
     when not all of its pods serve, or when there is no other free Node."""
     mine = _of([addon], pods)
@@ -120,7 +120,7 @@ def pod_to_move(addon: Addon, pods: Iterable[AddonPod], free_nodes: Collection[s
     return min(each.name for each in mine) if movable and set(free_nodes) - nodes else ""
 
 
-def decisive_line(log: str) -> str:
+def find_exit_reason(log: str) -> str:
     """The line of a log that says why a program ended, without its time: the last fatal line, else the last
     line; empty when there is none."""
     lines = [line.strip() for line in log.splitlines() if line.strip()]
@@ -128,17 +128,17 @@ def decisive_line(log: str) -> str:
     return _KLOG.sub("", line, count=1)
 
 
-def well() -> AddonHealth:
+def report_healthy() -> AddonHealth:
     """All are."""
     return AddonHealth(ok=True, reason="AddOnsReady", message="the add-ons in kube-system are Ready")
 
 
-def not_well(troubles: Sequence[str]) -> AddonHealth:
+def report_unhealthy(troubles: Sequence[str]) -> AddonHealth:
     """Some are not. troubles: one text for each."""
     return AddonHealth(ok=False, reason="AddOnsNotReady", message=_in_room(troubles, MAX_TEXT_LENGTH))
 
 
-def why_failed(troubles: Sequence[str], remedy: str) -> str:
+def describe_create_failure(troubles: Sequence[str], remedy: str) -> str:
     """Why a create fails, short enough to be kept whole behind the step's title: a longer text loses its
     middle, with the pods' names. troubles: one text for each."""
     words = _in_room(troubles, MAX_TEXT_LENGTH - _TITLE)
@@ -147,14 +147,14 @@ def why_failed(troubles: Sequence[str], remedy: str) -> str:
 
 
 def _in_room(troubles: Sequence[str], room: int) -> str:
-    named = troubles[:MOST_NAMED]
+    named = troubles[:MAX_LISTED_ADDONS]
     more = f"; {len(troubles) - len(named)} more" if len(troubles) > len(named) else ""
     # Each gets an equal share, so that a long reason does not hide another add-on's name.
     share = (room - len(more)) // len(named) - len("; ")
     return "; ".join(each[:share] for each in named) + more
 
 
-def proxy_note(asked: str, config: str) -> list[str]:
+def describe_proxy_fallback(asked: str, config: str) -> list[str]:
     """A sentence when kube-proxy works in another mode than the one asked for; none when it does not.
 
     config: its configuration, as it is in the cluster. A mode that is not set is iptables.
@@ -166,7 +166,7 @@ def proxy_note(asked: str, config: str) -> list[str]:
     return [f"network mode: {asked} was requested, {actual} runs: version or kernel lack {asked}"]
 
 
-def with_images(
+def replace_images(
     containers: Sequence[Mapping[str, Any]],
     brought: Mapping[str, str],
     repositories: Collection[str],
@@ -211,25 +211,25 @@ def _of(addons: Iterable[Addon], pods: Iterable[AddonPod]) -> list[AddonPod]:
 
 def _trouble(
     addon: Addon, pods: Sequence[AddonPod], ready_nodes: Collection[str], least: int
-) -> Trouble | None:
+) -> AddonProblem | None:
     if not addon.observed:
-        return Trouble(addon.title, "its controller has not observed it yet")
+        return AddonProblem(addon.title, "its controller has not observed it yet")
     mine = _of([addon], pods)
     ill = [each for each in mine if not each.ready or each.node not in ready_nodes]
     wanted = max(addon.wanted, least)
     if len(mine) - len(ill) >= wanted:
         return None
     if not ill:
-        return Trouble(addon.title, f"has {len(mine)} of {wanted} pods")
+        return AddonProblem(addon.title, f"has {len(mine)} of {wanted} pods")
     # A pod with a reason of its own explains more than one whose node is down.
     return _pods_trouble(addon, min(ill, key=lambda each: (each.ready, each.name)), ready_nodes)
 
 
-def _pods_trouble(addon: Addon, pod: AddonPod, ready_nodes: Collection[str]) -> Trouble:
+def _pods_trouble(addon: Addon, pod: AddonPod, ready_nodes: Collection[str]) -> AddonProblem:
     if not pod.node:
-        return Trouble(addon.title, pod.unscheduled or "has no node yet", pod.name)
+        return AddonProblem(addon.title, pod.unscheduled or "has no node yet", pod.name)
     if pod.ready or (not pod.containers and pod.node not in ready_nodes):
-        return Trouble(addon.title, f"its node {pod.node} is not Ready", pod.name)
+        return AddonProblem(addon.title, f"its node {pod.node} is not Ready", pod.name)
     container = next((each for each in pod.containers if not each.ready), AddonContainer(name=""))
     problem = container.waiting or container.ended or "has not started yet"
     if container.run:
@@ -239,7 +239,7 @@ def _pods_trouble(addon: Addon, pod: AddonPod, ready_nodes: Collection[str]) -> 
         problem = f"{_CRASHES} after {container.ended}"
     # While it waits for its next run, its last output belongs to the previous run.
     has_log = bool(container.run or container.ended)
-    return Trouble(
+    return AddonProblem(
         addon.title,
         problem,
         pod.name,

@@ -65,21 +65,21 @@ _KUBELETS_OWN: Mapping[str, str] = MappingProxyType(
 
 _TYPES: Mapping[str, type | tuple[type, ...]] = MappingProxyType(
     {
-        kinds.SWITCH: bool,
-        kinds.WHOLE: int,
+        kinds.BOOLEAN: bool,
+        kinds.INTEGER: int,
         kinds.NUMBER: (int, float),
-        kinds.TEXT: str,
+        kinds.STRING: str,
         kinds.LIST: (list, tuple),
         kinds.MAPPING: dict,
-        kinds.TEXTS: dict,
-        kinds.SWITCHES: dict,
+        kinds.STRING_MAP: dict,
+        kinds.BOOLEAN_MAP: dict,
     }
 )
 
 _VALUES: Mapping[str, tuple[type, str, str]] = MappingProxyType(
     {
-        kinds.TEXTS: (str, "text", "write it in quotes"),
-        kinds.SWITCHES: (bool, "true or false", "write it without quotes"),
+        kinds.STRING_MAP: (str, "text", "write it in quotes"),
+        kinds.BOOLEAN_MAP: (bool, "true or false", "write it without quotes"),
     }
 )
 """What the values of a mapping must be, in words, and the remedy."""
@@ -151,7 +151,7 @@ def require_kubelet_fields(config: ClusterConfig, version: str) -> None:
             raise InvalidInput(field, problem, _near(name, known))
         _require_duration(name, value)
         kind = known[name]
-        if not isinstance(value, _TYPES[kind]) or (isinstance(value, bool) and kind != kinds.SWITCH):
+        if not isinstance(value, _TYPES[kind]) or (isinstance(value, bool) and kind != kinds.BOOLEAN):
             raise InvalidInput(field, f"must be {kind}", "see the reference of KubeletConfiguration")
         if isinstance(value, dict):
             _require_values(field, kind, value)
@@ -175,12 +175,12 @@ def _require_values(field: str, kind: str, value: Mapping[str, object]) -> None:
 
 def _require_parts(path: str, value: object) -> None:
     """kubeadm also refuses it for one unknown name, at whatever depth."""
-    if path in kinds.PARTS:
+    if path in kinds.NESTED_FIELDS:
         _require_duration(path, value)
         return
     if not isinstance(value, dict):
         problem = "there is no such part of KubeletConfiguration"
-        raise InvalidInput(f"kubernetes.kubelet.{path}", problem, _near(path, kinds.PARTS))
+        raise InvalidInput(f"kubernetes.kubelet.{path}", problem, _near(path, kinds.NESTED_FIELDS))
     for name, each in value.items():
         _require_parts(f"{path}.{name}", each)
 

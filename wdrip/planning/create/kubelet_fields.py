@@ -8,7 +8,7 @@ minor version that a package can have. No field was removed.
 from collections.abc import Mapping
 from types import MappingProxyType
 
-SWITCH, WHOLE, NUMBER, TEXT, LIST, MAPPING, TEXTS, SWITCHES = (
+BOOLEAN, INTEGER, NUMBER, STRING, LIST, MAPPING, STRING_MAP, BOOLEAN_MAP = (
     "true or false",
     "a whole number",
     "a number",
@@ -23,17 +23,17 @@ SWITCH, WHOLE, NUMBER, TEXT, LIST, MAPPING, TEXTS, SWITCHES = (
 _SINCE: Mapping[int, Mapping[str, str]] = MappingProxyType(
     {
         20: {
-            SWITCH: """
+            BOOLEAN: """
                 cgroupsPerQOS cpuCFSQuota enableContentionProfiling enableControllerAttachDetach
                 enableDebuggingHandlers enableServer enableSystemLogHandler failSwapOn kernelMemcgNotification
                 makeIPTablesUtilChains protectKernelDefaults rotateCertificates runOnce serializeImagePulls
                 serverTLSBootstrap""",
-            WHOLE: """
+            INTEGER: """
                 containerLogMaxFiles eventBurst eventRecordQPS evictionMaxPodGracePeriod healthzPort
                 imageGCHighThresholdPercent imageGCLowThresholdPercent iptablesDropBit iptablesMasqueradeBit
                 kubeAPIBurst kubeAPIQPS maxOpenFiles maxPods nodeLeaseDurationSeconds nodeStatusMaxImages
                 oomScoreAdj podPidsLimit podsPerCore port readOnlyPort registryBurst registryPullQPS""",
-            TEXT: """
+            STRING: """
                 address cgroupDriver cgroupRoot clusterDomain configMapAndSecretChangeDetectionStrategy
                 containerLogMaxSize contentType cpuCFSQuotaPeriod cpuManagerPolicy cpuManagerReconcilePeriod
                 evictionPressureTransitionPeriod fileCheckFrequency hairpinMode healthzBindAddress
@@ -45,35 +45,35 @@ _SINCE: Mapping[int, Mapping[str, str]] = MappingProxyType(
                 topologyManagerPolicy topologyManagerScope volumePluginDir volumeStatsAggPeriod""",
             LIST: "allowedUnsafeSysctls clusterDNS enforceNodeAllocatable tlsCipherSuites",
             MAPPING: "authentication authorization logging staticPodURLHeader",
-            TEXTS: """
+            STRING_MAP: """
                 evictionHard evictionMinimumReclaim evictionSoft evictionSoftGracePeriod kubeReserved
                 qosReserved systemReserved""",
-            SWITCHES: "featureGates",
+            BOOLEAN_MAP: "featureGates",
         },
         34: {
-            SWITCH: """
+            BOOLEAN: """
                 enableDebugFlagsHandler enableProfilingHandler enableSystemLogQuery failCgroupV1
                 localStorageCapacityIsolation mergeDefaultEvictionSettings registerNode seccompDefault
                 singleProcessOOMKill""",
-            WHOLE: "containerLogMaxWorkers maxParallelImagePulls",
+            INTEGER: "containerLogMaxWorkers maxParallelImagePulls",
             NUMBER: "memoryThrottlingFactor",
-            TEXT: """
+            STRING: """
                 containerLogMonitorInterval containerRuntimeEndpoint imageMaximumGCAge
                 imagePullCredentialsVerificationPolicy imageServiceEndpoint memoryManagerPolicy podLogsDir""",
             LIST: """
                 preloadedImagesVerificationAllowlist registerWithTaints reservedMemory
                 shutdownGracePeriodByPodPriority""",
             MAPPING: "crashLoopBackOff memorySwap tracing userNamespaces",
-            TEXTS: "cpuManagerPolicyOptions topologyManagerPolicyOptions",
+            STRING_MAP: "cpuManagerPolicyOptions topologyManagerPolicyOptions",
         },
-        36: {TEXT: "memoryReservationPolicy", LIST: "tlsCurvePreferences"},
-        37: {TEXTS: "defaultPodSysctls"},
+        36: {STRING: "memoryReservationPolicy", LIST: "tlsCurvePreferences"},
+        37: {STRING_MAP: "defaultPodSysctls"},
     }
 )
 """By the first of those minor versions that has them."""
 
 
-PARTS = frozenset(
+NESTED_FIELDS = frozenset(
     (
         *("authentication.anonymous.enabled", "authentication.x509.clientCAFile"),
         *("authentication.webhook.cacheTTL", "authentication.webhook.enabled", "authorization.mode"),

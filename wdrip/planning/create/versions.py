@@ -23,7 +23,7 @@ BUILT_MINORS = ("1.20", "1.34", "1.35", "1.36", "1.37")
 
 
 @dataclass(frozen=True)
-class Choice:
+class PackageChoice:
     """The package that a cluster's machines will run, and where it differs from the request."""
 
     package: PackageEntry
@@ -33,7 +33,7 @@ class Choice:
     """A sentence for each version that differs from the request, and one when the package has no DNS."""
 
 
-def choose_package(config: ClusterConfig, packages: Sequence[PackageEntry], policy: Policy) -> Choice:
+def choose_package(config: ClusterConfig, packages: Sequence[PackageEntry], policy: Policy) -> PackageChoice:
     """The package for `config`.
 
     `exact`: Kubernetes, etcd and the runtime must all have the requested versions. `nearest`: Kubernetes of
@@ -54,11 +54,11 @@ def choose_package(config: ClusterConfig, packages: Sequence[PackageEntry], poli
         ),
     )
     _require_same_etcd(config.etcd.version, best)
-    asked, actual = asked_versions(config), _versions_of(best)
-    return Choice(best, asked, actual, _notes(asked, actual, best))
+    asked, actual = requested_versions(config), _versions_of(best)
+    return PackageChoice(best, asked, actual, _notes(asked, actual, best))
 
 
-def asked_versions(config: ClusterConfig) -> Versions:
+def requested_versions(config: ClusterConfig) -> Versions:
     """The versions as the configuration writes them."""
     return Versions(
         kubernetes=config.kubernetes.version,

@@ -6,7 +6,7 @@ from ipaddress import IPv4Network
 VSWITCH_PREFIX = 20
 """A vSwitch of 4,093 machines where the VPC has room for it."""
 
-MOST_ZONES = 8
+MAX_ZONES = 8
 """Room is reserved for this many zones, so that adding a zone later never moves an existing vSwitch."""
 
 
@@ -15,7 +15,7 @@ def vswitch_ranges(vpc: IPv4Network, zones: Sequence[str]) -> dict[str, IPv4Netw
 
     Raises ValueError for more than MOST_ZONES zones.
     """
-    if len(zones) > MOST_ZONES:
-        raise ValueError(f"{len(zones)} zones; at most {MOST_ZONES} have room in a VPC")
-    prefix = max(VSWITCH_PREFIX, vpc.prefixlen + (MOST_ZONES - 1).bit_length())
+    if len(zones) > MAX_ZONES:
+        raise ValueError(f"{len(zones)} zones; at most {MAX_ZONES} have room in a VPC")
+    prefix = max(VSWITCH_PREFIX, vpc.prefixlen + (MAX_ZONES - 1).bit_length())
     return dict(zip(zones, vpc.subnets(new_prefix=prefix), strict=False))

@@ -11,7 +11,7 @@ from wdrip.models.observation.addon import ADMISSION_BLOCKS, AddonHealth
 from wdrip.models.observation.refusal import Refusal, RefuserKind
 
 
-class Blocked(Enum):
+class BlockedKind(Enum):
     """What was refused in a dry run."""
 
     POD = "pod"
@@ -35,16 +35,16 @@ class Webhook:
 
 
 @dataclass(frozen=True)
-class Finding:
+class RefusedDryRun:
     """A dry run that was refused."""
 
-    blocked: Blocked
+    blocked: BlockedKind
     refusal: Refusal
     namespace: str = ""
     """Of a pod."""
 
 
-def webhooks_of(kind: str, configurations: Iterable[Mapping[str, Any]]) -> list[Webhook]:
+def list_webhooks(kind: str, configurations: Iterable[Mapping[str, Any]]) -> list[Webhook]:
     """The webhooks in configurations (JSON) of that kind."""
     found = []
     for configuration in configurations:
@@ -56,8 +56,8 @@ def webhooks_of(kind: str, configurations: Iterable[Mapping[str, Any]]) -> list[
     return found
 
 
-def blockage(
-    webhooks: Sequence[Webhook], findings: Iterable[Finding], essential: Collection[str]
+def find_worst_blockage(
+    webhooks: Sequence[Webhook], findings: Iterable[RefusedDryRun], essential: Collection[str]
 ) -> AddonHealth | None:
     """The worst finding with its remedy; None when the cluster can help itself.
 
@@ -69,7 +69,7 @@ def blockage(
     waits_for = {
         finding.namespace: webhook.namespace
         for finding, webhook in refused
-        if webhook and finding.blocked is Blocked.POD and finding.refusal.unreachable
+        if webhook and finding.blocked is BlockedKind.POD and finding.refusal.unreachable
     }
     described = [_describe(finding, webhook, waits_for, essential) for finding, webhook in refused]
     worst = min(filter(None, described), default=None)
@@ -87,20 +87,20 @@ def _waits_for_itself(namespace: str, waits_for: Mapping[str, str]) -> bool:
 
 
 def _describe(
-    finding: Finding, webhook: Webhook | None, waits_for: Mapping[str, str], essential: Collection[str]
+    finding: RefusedDryRun, webhook: Webhook | None, waits_for: Mapping[str, str], essential: Collection[str]
 ) -> tuple[int, str] | None:
     """Its rank and its message. A rule may deny the made-up pod or CSINode and admit real ones."""
     refusal = finding.refusal
     if webhook is None or refusal.kind is not RefuserKind.WEBHOOK:
         policy = refusal.kind in (RefuserKind.VALIDATING_POLICY, RefuserKind.MUTATING_POLICY)
-        if finding.blocked is Blocked.NODE and policy:
+        if finding.blocked is BlockedKind.NODE and policy:
             return 1, f"{refusal.refuser} blocks every new Node; {refusal.remedy}"
         return None
     if not refusal.unreachable:
         command = f"kubectl delete {webhook.kind} {webhook.configuration}"
         message = f'webhook "{webhook.name}" denies every new Node; to free it: {command}'
-        return (1, message) if finding.blocked is Blocked.NODE else None
-    if finding.blocked is not Blocked.POD:
+        return (1, message) if finding.blocked is BlockedKind.NODE else None
+    if finding.blocked is not BlockedKind.POD:
         rank, what = 1, "every new Node"
     elif finding.namespace == webhook.namespace:
         rank, what = 0, "its own pods"

@@ -9,7 +9,7 @@ from wdrip.models.config.quorum_loss import APPROVAL_NEEDED, QuorumLossPolicy
 from wdrip.models.reconcile.decision import QuorumLost, Wait
 from wdrip.models.reconcile.members import EtcdMember, Health
 from wdrip.models.recovery.plan import RecoveryPlan
-from wdrip.planning.backup.schedule import in_words
+from wdrip.planning.backup.schedule import format_duration
 from wdrip.planning.etcd.quorum import has_quorum, quorum_in_words
 
 _ONCE_IN = timedelta(hours=24)
@@ -17,14 +17,14 @@ _ONCE_IN = timedelta(hours=24)
 
 
 @dataclass(frozen=True)
-class Consent:
+class AutoApproval:
     """The recovery may begin, without a person's consent."""
 
     by: str
     """The policy, in words."""
 
 
-def end_of_loss(api: Health, members: Sequence[EtcdMember] | None) -> str:
+def describe_quorum_return(api: Health, members: Sequence[EtcdMember] | None) -> str:
     """How an observation shows that etcd has its quorum, in words; empty when it does not.
 
     members: as read in this very observation; None: no master could be queried. Silence does not end a loss.
@@ -36,7 +36,7 @@ def end_of_loss(api: Health, members: Sequence[EtcdMember] | None) -> str:
     return ""
 
 
-def consent(
+def decide_auto_approval(
     policy: QuorumLossPolicy,
     lost: QuorumLost,
     since: datetime,
@@ -44,7 +44,7 @@ def consent(
     now: datetime,
     *,
     last_automatic: datetime | None = None,
-) -> Consent | Wait:
+) -> AutoApproval | Wait:
     """Whether to recover now without anybody's consent.
 
     since: when this loss was first observed; an observation that finds a quorum resets it. plan: what was
@@ -62,7 +62,7 @@ def consent(
             condition=APPROVAL_NEEDED,
         )
     if last_automatic is not None and now - last_automatic < _ONCE_IN:
-        ago = in_words(now - last_automatic)
+        ago = format_duration(now - last_automatic)
         return Wait(
             reason=f"{said}; wdrip recovered it automatically {ago} ago and does not do so again this soon",
             condition=APPROVAL_NEEDED,
@@ -70,8 +70,8 @@ def consent(
     due = since + timedelta(seconds=policy.act_after_seconds)
     if now < due:
         return Wait(
-            reason=f"{said}, or wdrip recovers it automatically in {in_words(due - now)}",
+            reason=f"{said}, or wdrip recovers it automatically in {format_duration(due - now)}",
             until=due,
             condition=APPROVAL_NEEDED,
         )
-    return Consent(f"policy: quorum lost for {in_words(now - since)}")
+    return AutoApproval(f"policy: quorum lost for {format_duration(now - since)}")

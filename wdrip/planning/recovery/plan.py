@@ -17,10 +17,10 @@ from wdrip.models.base.version import minor
 from wdrip.models.cluster.record import ClusterKey, ClusterRecord
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.recovery.plan import RecoverRequest, RecoveryPlan, SizesChoice
-from wdrip.models.recovery.stages import stages_of
-from wdrip.planning.backup.schedule import in_words
+from wdrip.models.recovery.stages import list_stages
+from wdrip.planning.backup.schedule import format_duration
 
-MOST_NAMED = 5
+MAX_LISTED_BACKUPS = 5
 """How many other backups a plan names, the newest: each stage of the recovery gets the plan."""
 
 
@@ -52,7 +52,7 @@ class RecoverySource:
     """Other fingerprints that do not rule a backup out: its entry names the key from before a rotation."""
 
 
-def source_of(
+def resolve_source(
     request: RecoverRequest, target: ClusterKey, index: BackupIndex, uid: str, key_id: str
 ) -> RecoverySource:
     """The cluster that a request means. uid: of the one that has the source's name now; empty when unknown.
@@ -101,7 +101,7 @@ def plan_recovery(
     if source.earlier:
         # Those of the cluster that has the name now are no alternative.
         index = index.of_cluster(source.uid)
-    rejections = {each.date: rejection(each, source, target, sizes) for each in index.entries}
+    rejections = {each.date: describe_unusable(each, source, target, sizes) for each in index.entries}
     usable = [each for each in index.entries if not rejections[each.date] and each.good]
     chosen = _named(date, source, index, rejections, usable) if date else next(iter(usable), None)
     if chosen is None:
@@ -119,22 +119,22 @@ def plan_recovery(
         source=source.name,
         earlier=source.earlier,
         backup=chosen,
-        fallbacks=tuple(each.date for each in usable if each.date < chosen.date)[:MOST_NAMED],
+        fallbacks=tuple(each.date for each in usable if each.date < chosen.date)[:MAX_LISTED_BACKUPS],
         refused=(
             *(
                 f"backup {other} is not used: {rejections.get(other, _NOT_UNDERSTOOD) or _UNSEEN}"
-                for other in unused[:MOST_NAMED]
+                for other in unused[:MAX_LISTED_BACKUPS]
             ),
-            *_more(len(unused) - MOST_NAMED),
+            *_more(len(unused) - MAX_LISTED_BACKUPS),
         ),
-        loss=loss(chosen, now, last_revision),
+        loss=describe_loss(chosen, now, last_revision),
         wanted_masters=target.masters,
         only_while_lost=only_while_lost,
-        steps=stages_of(in_place=in_place, sizes=sizes_choice, only_while_lost=only_while_lost),
+        steps=list_stages(in_place=in_place, sizes=sizes_choice, only_while_lost=only_while_lost),
     )
 
 
-def rejection(
+def describe_unusable(
     entry: BackupEntry, source: RecoverySource, target: RecoveryTarget, sizes: Mapping[str, int]
 ) -> str:
     """Why a backup cannot be used; empty when it can."""
@@ -165,7 +165,7 @@ def rejection(
     return next((words for found, words in problems if found), "")
 
 
-def reject_transfer(target: str, phase: str, *, free_bytes: int, snapshot_bytes: int) -> None:
+def require_transfer_target(target: str, phase: str, *, free_bytes: int, snapshot_bytes: int) -> None:
     """Raise InvalidInput when the target of `recover -n target -f source` cannot take over another cluster.
 
     phase: of the target; empty when there is no such cluster. free_bytes: on the disk of a new master of the
@@ -203,7 +203,7 @@ def with_network_of(target: ClusterRecord, source: ClusterRecord) -> ClusterReco
     return target.model_copy(update={"config": config})
 
 
-def rebound(
+def plan_pool_rebinding(
     pool: Mapping[str, Any], source: ClusterRecord, target: ClusterRecord
 ) -> dict[str, list[str] | None]:
     """What must change in a restored NodePool's `infra` on the target: null removes a field.
@@ -226,13 +226,13 @@ def disk_needed(snapshot_bytes: int) -> int:
     return 3 * snapshot_bytes + 2 * 64 * 1024 * 1024
 
 
-def loss(kept: BackupEntry, now: datetime, last_revision: int | None) -> str:
+def describe_loss(kept: BackupEntry, now: datetime, last_revision: int | None) -> str:
     """What is lost when `kept` is restored, worded so that a person can decide."""
     behind = ""
     if last_revision is not None and last_revision > kept.revision:
         count = last_revision - kept.revision
         behind = f" ({count} revisions up to {last_revision}, the last one seen)"
-    age = in_words(now - kept.taken_at)
+    age = format_duration(now - kept.taken_at)
     return (
         f"every change after {kept.taken_at:%Y-%m-%d %H:%M} UTC, {age} ago, that is after revision "
         f"{kept.revision}{behind}"
@@ -286,7 +286,7 @@ def _nothing(
             f"{source.name} has no backups: there is nothing to recover from. If a master's disk still "
             "exists, its etcd data under /var/lib/etcd may be copied from there"
         )
-    dates = sorted([*rejections, *index.not_understood], reverse=True)[:MOST_NAMED]
+    dates = sorted([*rejections, *index.not_understood], reverse=True)[:MAX_LISTED_BACKUPS]
     reasons = "; ".join(f"{each}: {rejections.get(each, _NOT_UNDERSTOOD) or _UNSEEN}" for each in dates)
     unseen = next((each.date for each in index.entries if not rejections[each.date]), None)
     remedy = (

@@ -55,7 +55,7 @@ _FROM_BACKUP: Mapping[str, tuple[str, ...]] = {
 _NOT_SET = "not set"
 
 
-def recovered_settings(
+def merge_settings(
     target: ClusterRecord, source: ClusterRecord, *, encrypted: bool, packages: Collection[str]
 ) -> RecoveredSettings:
     """The settings of `target` once the backup of `source` is restored onto it.
@@ -91,7 +91,7 @@ def recovered_settings(
     )
 
 
-def differences(
+def list_differences(
     target: ClusterRecord, source: ClusterRecord, settings: RecoveredSettings, *, encrypted: bool
 ) -> tuple[Difference, ...]:
     """Each setting in which the backup and the target differ, and whose value applies."""

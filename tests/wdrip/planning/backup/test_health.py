@@ -13,11 +13,11 @@ from wdrip.models.backup.index import (
     BackupIndex,
     Quality,
     SecondCopy,
-    Verdict,
-    VerdictKind,
+    Verification,
+    VerificationKind,
 )
 from wdrip.models.config.backup_policy import BackupPolicy, CopyTarget
-from wdrip.planning.backup.health import backup_due, backup_health
+from wdrip.planning.backup.health import evaluate_backup_health, find_due_backup
 
 MINUTE = timedelta(minutes=1)
 NOW = datetime(2021, 10, 2, 10, 24, 30, tzinfo=UTC)
@@ -38,7 +38,7 @@ def health(
 ) -> tuple[str, int]:
     """Reason and missed count with backups of those ages (minutes) and a schedule of age `since`."""
     index = BackupIndex.of(entry(dated(NOW - age * MINUTE), quality) for age in ages)
-    found = backup_health(index, policy or BackupPolicy(), NOW, NOW - since * MINUTE)
+    found = evaluate_backup_health(index, policy or BackupPolicy(), NOW, NOW - since * MINUTE)
     assert found.ok is (found.reason in ("BackupRecent", "BackupExpected"))
     return found.reason, missed(found)
 
@@ -79,14 +79,14 @@ def test_only_good_ones_count_for_the_age() -> None:
     index = BackupIndex.of(
         [entry(dated(NOW - 3 * MINUTE), Quality.UNVERIFIED), entry(dated(NOW - 40 * MINUTE))]
     )
-    found = backup_health(index, BackupPolicy(), NOW, NOW - 1000 * MINUTE)
+    found = evaluate_backup_health(index, BackupPolicy(), NOW, NOW - 1000 * MINUTE)
     assert (found.reason, missed(found)) == ("BackupTooOld", 0)
     assert found.message == "no good one was taken in time; the last good backup is 20211002-0944"
 
 
 def test_a_bad_newest_is_reported_with_its_reason() -> None:
     index = BackupIndex.of([entry(dated(NOW - 3 * MINUTE), Quality.BAD), entry(dated(NOW - 13 * MINUTE))])
-    found = backup_health(index, BackupPolicy(), NOW, NOW - 1000 * MINUTE)
+    found = evaluate_backup_health(index, BackupPolicy(), NOW, NOW - 1000 * MINUTE)
     assert found.reason == "BackupBad"
     assert "it does not restore" in found.message
     assert found.last_good == index.entries[1].taken_at
@@ -95,9 +95,9 @@ def test_a_bad_newest_is_reported_with_its_reason() -> None:
 def test_paused_and_failed_are_reported_with_the_last_good_one() -> None:
     index = BackupIndex.of([entry(dated(NOW - 3 * MINUTE))])
     since = NOW - 1000 * MINUTE
-    paused = backup_health(index, BackupPolicy(), NOW, since, paused=True)
-    gone = backup_health(index, BackupPolicy(), NOW, since, scheduled=False)
-    failed = backup_health(index, BackupPolicy(), NOW, since, failure="the bucket refuses")
+    paused = evaluate_backup_health(index, BackupPolicy(), NOW, since, paused=True)
+    gone = evaluate_backup_health(index, BackupPolicy(), NOW, since, scheduled=False)
+    failed = evaluate_backup_health(index, BackupPolicy(), NOW, since, failure="the bucket refuses")
     found = (paused, gone, failed)
     assert [each.reason for each in found] == ["BackupsPaused", "BackupsUnscheduled", "BackupFailed"]
     assert "the bucket refuses" in failed.message
@@ -106,7 +106,9 @@ def test_paused_and_failed_are_reported_with_the_last_good_one() -> None:
 
 def test_one_that_is_too_old_tells_why_none_comes() -> None:
     index = BackupIndex.of([entry(dated(NOW - 60 * MINUTE))])
-    found = backup_health(index, BackupPolicy(), NOW, NOW - 1000 * MINUTE, failure="the bucket refuses")
+    found = evaluate_backup_health(
+        index, BackupPolicy(), NOW, NOW - 1000 * MINUTE, failure="the bucket refuses"
+    )
     assert found.message == (
         "5 missed; the latest attempt failed: the bucket refuses; the last good backup is 20211002-0924"
     )
@@ -127,7 +129,7 @@ def test_that_none_was_restored_for_long_is_reported(drilled: int, interval: int
     restored = entry(dated(NOW - drilled * MINUTE), Quality.VERIFIED)
     index = BackupIndex.of([restored, entry(dated(NOW - 3 * MINUTE))])
     policy = BackupPolicy(interval_seconds=interval)
-    health = backup_health(index, policy, NOW, NOW - 100_000 * MINUTE)
+    health = evaluate_backup_health(index, policy, NOW, NOW - 100_000 * MINUTE)
     assert health.reason == found
     assert health.ok or f"none was restored as a drill since {restored.date}" in health.message
 
@@ -135,28 +137,29 @@ def test_that_none_was_restored_for_long_is_reported(drilled: int, interval: int
 def test_all_is_said_in_the_same_words_as_long_as_nothing_changes() -> None:
     index = BackupIndex.of([entry(dated(NOW - 3 * MINUTE))])
     looks = (
-        backup_health(index, BackupPolicy(), NOW + each * MINUTE, NOW - 1000 * MINUTE) for each in (0, 9)
+        evaluate_backup_health(index, BackupPolicy(), NOW + each * MINUTE, NOW - 1000 * MINUTE)
+        for each in (0, 9)
     )
     assert len(set(looks)) == 1
 
 
 def test_a_drill_of_the_future_hides_no_miss() -> None:
-    ahead = Verdict(verified_at=NOW + 100_000 * MINUTE, kind=VerdictKind.DRILL, ok=True)
+    ahead = Verification(verified_at=NOW + 100_000 * MINUTE, kind=VerificationKind.DRILL, ok=True)
     index = BackupIndex.of([entry(dated(NOW))]).with_verdict(dated(NOW), ahead)
-    assert backup_health(index, BackupPolicy(), NOW, NOW - 49 * 60 * MINUTE).reason == "DrillMissed"
+    assert evaluate_backup_health(index, BackupPolicy(), NOW, NOW - 49 * 60 * MINUTE).reason == "DrillMissed"
 
 
 def test_a_backup_of_the_future_hides_no_miss() -> None:
     # Taken by a clock that was a day ahead; the schedule has been running for an hour since.
     index = BackupIndex.of([entry(dated(NOW + 1440 * MINUTE))])
-    found = backup_health(index, BackupPolicy(), NOW + 60 * MINUTE, NOW)
+    found = evaluate_backup_health(index, BackupPolicy(), NOW + 60 * MINUTE, NOW)
     assert (found.reason, missed(found)) == ("BackupTooOld", 5)
 
 
 def test_backups_that_are_not_understood_are_reported_while_the_others_come() -> None:
     index = BackupIndex.of([entry(dated(NOW - 3 * MINUTE))])
     index = index.with_entries(index.entries, ["20211001-0000", "20211002-0000"])
-    found = backup_health(index, BackupPolicy(), NOW, NOW - 1000 * MINUTE)
+    found = evaluate_backup_health(index, BackupPolicy(), NOW, NOW - 1000 * MINUTE)
     assert (found.ok, found.reason) == (False, "BackupsNotUnderstood")
     assert found.message == (
         "2 cannot be read by this version of wdrip and are never removed, 20211002-0000, 20211001-0000; the "
@@ -165,7 +168,9 @@ def test_backups_that_are_not_understood_are_reported_while_the_others_come() ->
 
 
 def test_backups_that_anyone_may_read_are_reported_before_all_else() -> None:
-    found = backup_health(BackupIndex(), BackupPolicy(), NOW, NOW - 2000 * MINUTE, exposed="anyone may read")
+    found = evaluate_backup_health(
+        BackupIndex(), BackupPolicy(), NOW, NOW - 2000 * MINUTE, exposed="anyone may read"
+    )
     assert (found.ok, found.reason) == (False, "BackupsPublic")
     assert found.message.startswith("anyone may read; ")
 
@@ -197,8 +202,8 @@ def copied(age: int, *, done: bool, due: int | None = None) -> BackupEntry:
 def test_backups_without_a_second_copy_are_reported(entries: list[BackupEntry], reason: str) -> None:
     index = BackupIndex.of(entries)
     policy = BackupPolicy(copy_to=CopyTarget(bucket="copies"))
-    assert backup_health(index, policy, NOW, NOW - 60 * MINUTE).reason == reason
-    assert backup_health(index, BackupPolicy(), NOW, NOW - 60 * MINUTE).reason == "BackupRecent"
+    assert evaluate_backup_health(index, policy, NOW, NOW - 60 * MINUTE).reason == reason
+    assert evaluate_backup_health(index, BackupPolicy(), NOW, NOW - 60 * MINUTE).reason == "BackupRecent"
 
 
 @pytest.mark.parametrize(
@@ -221,4 +226,4 @@ def test_backups_without_a_second_copy_are_reported(entries: list[BackupEntry], 
 def test_a_backup_is_due_when_nothing_attempted_one_in_time(ages, since, attempted, due) -> None:
     index = BackupIndex.of(entry(dated(NOW - age * MINUTE)) for age in ages)
     attempt = None if attempted is None else NOW - attempted * MINUTE
-    assert backup_due(index, BackupPolicy(), NOW, NOW - since * MINUTE, attempt) is due
+    assert find_due_backup(index, BackupPolicy(), NOW, NOW - since * MINUTE, attempt) is due

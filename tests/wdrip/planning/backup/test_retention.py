@@ -12,7 +12,7 @@ from tests.wdrip.backup_entries import CLUSTER, UID, entry
 from wdrip import names
 from wdrip.models.backup.index import DATE_FORMAT, BackupEntry, BackupIndex, Quality
 from wdrip.models.config.backup_policy import BackupPolicy, BackupTiers
-from wdrip.planning.backup.retention import Retention, retention
+from wdrip.planning.backup.retention import RetentionPlan, plan_retention
 
 BEGIN = datetime(2021, 10, 1, tzinfo=UTC)
 
@@ -29,9 +29,9 @@ def objects(entries: Iterable[BackupEntry]) -> set[str]:
     return keys
 
 
-def check(index: BackupIndex, keys: set[str], policy: BackupPolicy, in_flight: set[str]) -> Retention:
+def check(index: BackupIndex, keys: set[str], policy: BackupPolicy, in_flight: set[str]) -> RetentionPlan:
     """A round, with everything that must hold of any."""
-    done = retention(CLUSTER, UID, index, keys, policy, in_flight)
+    done = plan_retention(CLUSTER, UID, index, keys, policy, in_flight)
     left, doomed = done.index.entries, set(done.keys_to_delete)
     # Every entry keeps its object, and every object that stays has an entry or is being worked on.
     assert all(each.path in keys - doomed for each in left)
@@ -53,7 +53,7 @@ def check(index: BackupIndex, keys: set[str], policy: BackupPolicy, in_flight: s
     usable = [each for each in there if each.quality is not Quality.BAD]
     assert set(usable[: policy.keep]) <= set(left)
     # A second round finds nothing to do.
-    again = retention(CLUSTER, UID, done.index, keys - doomed, policy, in_flight)
+    again = plan_retention(CLUSTER, UID, done.index, keys - doomed, policy, in_flight)
     assert (again.index, again.removed, again.lost, again.keys_to_delete) == (done.index, (), (), ())
     return done
 
@@ -135,7 +135,7 @@ def test_an_upload_that_never_got_its_entry_is_garbage_and_one_under_way_is_not(
 
 def test_other_clusters_objects_are_nobodys_garbage() -> None:
     others = {"wdrip/backup/kubernetes-id-0011/20211001-0000/snapshot.db", "wdrip/clusters/a.json"}
-    assert retention(CLUSTER, UID, BackupIndex(), others, BackupPolicy()).keys_to_delete == ()
+    assert plan_retention(CLUSTER, UID, BackupIndex(), others, BackupPolicy()).keys_to_delete == ()
 
 
 def test_a_date_with_an_entry_that_is_not_understood_is_never_garbage() -> None:
@@ -148,7 +148,7 @@ def test_a_date_with_an_entry_that_is_not_understood_is_never_garbage() -> None:
 
 def test_with_nothing_understood_no_backup_goes() -> None:
     keys = objects(entry(date(10 * n)) for n in range(4))
-    assert retention(CLUSTER, UID, BackupIndex(), keys, BackupPolicy(keep=1)).keys_to_delete == ()
+    assert plan_retention(CLUSTER, UID, BackupIndex(), keys, BackupPolicy(keep=1)).keys_to_delete == ()
 
 
 @pytest.mark.parametrize(
@@ -156,7 +156,7 @@ def test_with_nothing_understood_no_backup_goes() -> None:
 )
 def test_what_lies_under_no_date_is_not_ours_to_remove(rest: str) -> None:
     key = names.backup_folder(CLUSTER) + rest
-    assert retention(CLUSTER, UID, BackupIndex(), {key}, BackupPolicy()).keys_to_delete == ()
+    assert plan_retention(CLUSTER, UID, BackupIndex(), {key}, BackupPolicy()).keys_to_delete == ()
 
 
 @pytest.mark.parametrize("policy", [{"tiers": {"monthly": 12}}, {"keepForDays": 90}])
@@ -192,7 +192,7 @@ def test_a_month_of_rounds_leaves_the_last_of_each_hour_day_and_week() -> None:
     index = BackupIndex()
     for number in range(0, 31 * 24 * 6, 3):
         index = index.with_entry(entry(date(10 * number)))
-        index = retention(CLUSTER, UID, index, objects(index.entries), policy).index
+        index = plan_retention(CLUSTER, UID, index, objects(index.entries), policy).index
     assert [each.date for each in index.entries] == [
         # The newest four, of which three are the last of their hours.
         "20211031-2330",

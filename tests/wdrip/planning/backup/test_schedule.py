@@ -8,9 +8,21 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from tests.wdrip.backup_entries import CLUSTER, entry, moment
-from wdrip.models.backup.index import DATE_FORMAT, BackupIndex, FailedDrills, Quality, Verdict, VerdictKind
+from wdrip.models.backup.index import (
+    DATE_FORMAT,
+    BackupIndex,
+    FailedDrills,
+    Quality,
+    Verification,
+    VerificationKind,
+)
 from wdrip.models.config.backup_policy import BackupPolicy
-from wdrip.planning.backup.schedule import backup_spec, drill_is_due, in_words, next_date
+from wdrip.planning.backup.schedule import (
+    build_backup_spec,
+    choose_backup_to_drill,
+    format_duration,
+    next_date,
+)
 
 MINUTE = timedelta(minutes=1)
 NOW = datetime(2021, 10, 2, 10, 24, 30, tzinfo=UTC)
@@ -21,25 +33,25 @@ def dated(at: datetime) -> str:
 
 
 def test_the_guides_schedule() -> None:
-    spec = backup_spec(CLUSTER, BackupPolicy())
+    spec = build_backup_spec(CLUSTER, BackupPolicy())
     assert (spec.interval, spec.crons) == (10 * MINUTE, ())
     assert "every 10 min" in spec.note
     assert "keeps 4" in spec.note
 
 
 def test_a_fleet_is_spread_over_the_interval() -> None:
-    offsets = [backup_spec(f"cluster-{number}", BackupPolicy()).offset for number in range(600)]
+    offsets = [build_backup_spec(f"cluster-{number}", BackupPolicy()).offset for number in range(600)]
     assert all(timedelta() <= offset < 10 * MINUTE for offset in offsets)
     # No minute has more than twice its share.
     assert max(sum(offset // MINUTE == minute for offset in offsets) for minute in range(10)) < 120
 
 
 def test_a_clusters_place_stays_the_same() -> None:
-    assert backup_spec("a", BackupPolicy()) == backup_spec("a", BackupPolicy())
+    assert build_backup_spec("a", BackupPolicy()) == build_backup_spec("a", BackupPolicy())
 
 
 def test_cron_is_spread_within_its_minute() -> None:
-    crons = {backup_spec(f"cluster-{n}", BackupPolicy(cron="0 */2 * * *")).crons[0] for n in range(300)}
+    crons = {build_backup_spec(f"cluster-{n}", BackupPolicy(cron="0 */2 * * *")).crons[0] for n in range(300)}
     assert all(cron.endswith(" 0 */2 * * * *") for cron in crons)
     assert all(0 <= int(cron.split()[0]) < 60 for cron in crons)
     assert len(crons) > 50
@@ -60,24 +72,24 @@ def test_dates_only_ever_rise(now: datetime, taken: set[int]) -> None:
 
 def test_a_drill_is_due_a_day_after_the_last() -> None:
     drilled = BackupIndex.of([entry("20211001-0900", Quality.VERIFIED), entry("20211002-1000")])
-    assert drill_is_due(drilled, BackupPolicy(), moment("20211002-0859")) is None
-    assert drill_is_due(drilled, BackupPolicy(), moment("20211002-0900")) == drilled.entries[0]
+    assert choose_backup_to_drill(drilled, BackupPolicy(), moment("20211002-0859")) is None
+    assert choose_backup_to_drill(drilled, BackupPolicy(), moment("20211002-0900")) == drilled.entries[0]
 
 
 def test_a_drill_of_the_future_puts_off_no_other() -> None:
-    ahead = Verdict(verified_at=NOW + timedelta(days=300), kind=VerdictKind.DRILL, ok=True)
+    ahead = Verification(verified_at=NOW + timedelta(days=300), kind=VerificationKind.DRILL, ok=True)
     index = BackupIndex.of([entry("20211002-1000")]).with_verdict("20211002-1000", ahead)
-    assert drill_is_due(index, BackupPolicy(), NOW) is not None
+    assert choose_backup_to_drill(index, BackupPolicy(), NOW) is not None
     failed = FailedDrills(cluster_uid="uid", count=9, last=ahead.verified_at)
-    assert drill_is_due(index, BackupPolicy(), NOW, failed) is not None
+    assert choose_backup_to_drill(index, BackupPolicy(), NOW, failed) is not None
 
 
 def test_after_a_failed_drill_the_next_backup_is_due_and_the_bad_one_is_not() -> None:
-    bad = Verdict(verified_at=NOW, kind=VerdictKind.DRILL, ok=False, reason="no")
+    bad = Verification(verified_at=NOW, kind=VerificationKind.DRILL, ok=False, reason="no")
     index = BackupIndex.of([entry("20211002-1000")]).with_verdict("20211002-1000", bad)
-    assert drill_is_due(index, BackupPolicy(), NOW) is None
+    assert choose_backup_to_drill(index, BackupPolicy(), NOW) is None
     later = entry("20211002-1010")
-    assert drill_is_due(index.with_entry(later), BackupPolicy(), NOW) == later
+    assert choose_backup_to_drill(index.with_entry(later), BackupPolicy(), NOW) == later
 
 
 def test_drills_that_keep_failing_are_few() -> None:
@@ -86,7 +98,7 @@ def test_drills_that_keep_failing_are_few() -> None:
     failed = None
     for number in range(72 * 6):
         now = NOW + 10 * number * MINUTE
-        if drill_is_due(BackupIndex.of([entry(dated(now))]), BackupPolicy(), now, failed):
+        if choose_backup_to_drill(BackupIndex.of([entry(dated(now))]), BackupPolicy(), now, failed):
             drills.append(now)
             failed = FailedDrills(cluster_uid="uid", count=len(drills), last=now)
     pauses = [(after - before) / MINUTE for before, after in pairwise(drills)]
@@ -94,7 +106,7 @@ def test_drills_that_keep_failing_are_few() -> None:
 
 
 def test_no_drill_is_due_without_backups() -> None:
-    assert drill_is_due(BackupIndex(), BackupPolicy(), NOW) is None
+    assert choose_backup_to_drill(BackupIndex(), BackupPolicy(), NOW) is None
 
 
 @pytest.mark.parametrize(
@@ -102,4 +114,4 @@ def test_no_drill_is_due_without_backups() -> None:
     [(-5, "0 s"), (90, "90 s"), (120, "2 min"), (3600, "1 h"), (12_345, "3 h 25 min"), (190_000, "2 d 4 h")],
 )
 def test_durations_in_words(seconds: int, words: str) -> None:
-    assert in_words(timedelta(seconds=seconds)) == words
+    assert format_duration(timedelta(seconds=seconds)) == words

@@ -6,7 +6,7 @@ import pytest
 
 from wdrip.errors import PermanentError, TemporaryError
 from wdrip.models.reconcile.members import EtcdMember, Health
-from wdrip.planning.backup.source import backup_source, surviving_source
+from wdrip.planning.backup.source import choose_backup_member, choose_surviving_member
 
 
 def member(name: str, **changes: object) -> EtcdMember:
@@ -33,13 +33,13 @@ UNFIT = [
     ],
 )
 def test_the_choice_does_not_hang_on_the_lists_order(members: list[EtcdMember], chosen: str) -> None:
-    assert {backup_source(order).name for order in permutations(members)} == {chosen}
+    assert {choose_backup_member(order).name for order in permutations(members)} == {chosen}
 
 
 @pytest.mark.parametrize("members", [[], UNFIT])
 def test_with_nobody_fit_it_is_tried_again_later(members: list[EtcdMember]) -> None:
     with pytest.raises(TemporaryError, match="no etcd member is healthy"):
-        backup_source(members)
+        choose_backup_member(members)
 
 
 SURVIVORS = [
@@ -52,15 +52,15 @@ SURVIVORS = [
 
 
 def test_without_a_quorum_the_voter_that_holds_most_is_chosen() -> None:
-    assert {surviving_source(order, 8).name for order in permutations(SURVIVORS)} == {"most"}
+    assert {choose_surviving_member(order, 8).name for order in permutations(SURVIVORS)} == {"most"}
 
 
 @pytest.mark.parametrize("members", [[], SURVIVORS])
 def test_a_survivor_that_holds_no_more_than_a_backup_is_of_no_use(members: list[EtcdMember]) -> None:
     with pytest.raises(PermanentError, match="no etcd member that answers has a revision above 9"):
-        surviving_source(members, 9)
+        choose_surviving_member(members, 9)
 
 
 @pytest.mark.parametrize(("beyond", "chosen"), [(6, "little"), (8, "most")])
 def test_a_survivor_with_other_data_is_the_last_choice(beyond: int, chosen: str) -> None:
-    assert surviving_source(SURVIVORS, beyond, [SURVIVORS[1].id]).name == chosen
+    assert choose_surviving_member(SURVIVORS, beyond, [SURVIVORS[1].id]).name == chosen

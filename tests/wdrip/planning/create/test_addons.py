@@ -8,15 +8,15 @@ from wdrip.models.observation.workload import Requirement, Selector
 from wdrip.planning.create.addons import (
     STEADY_AFTER_RESTART_SECONDS,
     STEADY_SECONDS,
-    Trouble,
-    decisive_line,
-    not_well,
-    patience,
-    pod_to_move,
-    runs,
-    troubles,
-    with_images,
-    without_nodes,
+    AddonProblem,
+    choose_pod_to_move,
+    exclude_nodes,
+    find_exit_reason,
+    find_problems,
+    list_container_runs,
+    replace_images,
+    report_unhealthy,
+    required_steady_seconds,
 )
 
 SOURCE, TARGET = "registry-vpc.cn-beijing.aliyuncs.com/acs", "registry-vpc.cn-hangzhou.aliyuncs.com/acs"
@@ -63,7 +63,7 @@ def crashing(name: str, addon: str = "kube-proxy") -> AddonPod:
 
 def test_add_ons_with_all_their_pods_are_no_trouble() -> None:
     pods = [pod("p"), pod("a", "coredns"), pod("b", "coredns", node="n2")]
-    assert troubles([PROXY, DNS], pods, {"n1", "n2"}) == ()
+    assert find_problems([PROXY, DNS], pods, {"n1", "n2"}) == ()
 
 
 @pytest.mark.parametrize("deleting", [False, True])
@@ -71,17 +71,17 @@ def test_a_daemon_set_needs_no_pod_on_a_node_that_a_finalizer_holds(deleting):
     addons = [PROXY.model_copy(update={"wanted": 2}), DNS]
     pods = [pod("p"), pod("q", ready=False, node="held", deleting=deleting)]
     pods += [pod("a", "coredns"), pod("b", "coredns", node="held")]
-    (found,) = troubles(*without_nodes(addons, pods, {"held"}), {"n1"})
+    (found,) = find_problems(*exclude_nodes(addons, pods, {"held"}), {"n1"})
     assert found.addon == "Deployment coredns"
 
 
 def test_one_that_must_be_there_and_is_not_is_named() -> None:
-    (found,) = troubles([DNS.model_copy(update={"wanted": 0})], [], {"n1"}, {"kube-proxy": "DaemonSet"})
+    (found,) = find_problems([DNS.model_copy(update={"wanted": 0})], [], {"n1"}, {"kube-proxy": "DaemonSet"})
     assert found.in_words() == "DaemonSet kube-proxy: does not exist"
     # Its controller has counted no Node yet: that is not "no Node wants it".
     none = PROXY.model_copy(update={"wanted": 0})
-    assert troubles([none], [], {"n1"}) == ()
-    (found,) = troubles([none], [], {"n1"}, {"kube-proxy": "DaemonSet"})
+    assert find_problems([none], [], {"n1"}) == ()
+    (found,) = find_problems([none], [], {"n1"}, {"kube-proxy": "DaemonSet"})
     assert found.in_words() == "DaemonSet kube-proxy: has 0 of 1 pods"
 
 
@@ -118,34 +118,41 @@ def test_one_that_must_be_there_and_is_not_is_named() -> None:
 def test_the_pod_its_reason_and_the_log_that_says_more_are_named(
     ill: AddonPod, told: str, log: tuple[str, bool]
 ) -> None:
-    (found,) = troubles([PROXY], [ill], {"n1"})
+    (found,) = find_problems([PROXY], [ill], {"n1"})
     assert found.in_words() == f"DaemonSet kube-proxy: {told}"
     assert (found.container, found.previous) == log
 
 
 def test_a_pod_with_a_reason_of_its_own_is_named_before_one_whose_node_is_away() -> None:
     away, crashes = pod("a", "coredns", node="n9"), crashing("b", "coredns")
-    (found,) = troubles([DNS], [away, crashes], {"n1"})
+    (found,) = find_problems([DNS], [away, crashes], {"n1"})
     assert found.pod == "b"
 
 
 def test_a_workload_that_its_controller_has_not_seen_is_not_well_yet() -> None:
-    (found,) = troubles([PROXY.model_copy(update={"observed": False})], [pod("p")], {"n1"})
+    (found,) = find_problems([PROXY.model_copy(update={"observed": False})], [pod("p")], {"n1"})
     assert "has not observed it" in found.problem
 
 
 def test_a_restart_is_another_run_and_asks_for_more_patience() -> None:
     before, after = pod("p"), pod("p", run="later/1", restarts=1)
-    assert runs([PROXY], [before]) != runs([PROXY], [after])
-    assert runs([PROXY], [before]) == runs([PROXY], [before, pod("x", "other")])
-    assert patience([PROXY], [before]) == STEADY_SECONDS
-    assert patience([PROXY], [after]) == patience([PROXY, DNS], [after]) == STEADY_AFTER_RESTART_SECONDS
+    assert list_container_runs([PROXY], [before]) != list_container_runs([PROXY], [after])
+    assert list_container_runs([PROXY], [before]) == list_container_runs([PROXY], [before, pod("x", "other")])
+    assert required_steady_seconds([PROXY], [before]) == STEADY_SECONDS
+    assert (
+        required_steady_seconds([PROXY], [after])
+        == required_steady_seconds([PROXY, DNS], [after])
+        == STEADY_AFTER_RESTART_SECONDS
+    )
 
 
 def test_what_a_resolved_name_proves_needs_no_time_as_well() -> None:
     well = [pod("p"), pod("d", "coredns")]
-    assert patience([PROXY, DNS], well) == 0
-    assert patience([PROXY, DNS, PROXY.model_copy(update={"name": "kube-router"})], well) == STEADY_SECONDS
+    assert required_steady_seconds([PROXY, DNS], well) == 0
+    assert (
+        required_steady_seconds([PROXY, DNS, PROXY.model_copy(update={"name": "kube-router"})], well)
+        == STEADY_SECONDS
+    )
 
 
 @pytest.mark.parametrize(
@@ -163,14 +170,16 @@ def test_what_a_resolved_name_proves_needs_no_time_as_well() -> None:
     ],
 )
 def test_the_line_that_says_why_is_found_before_the_stacks(log: str, line: str) -> None:
-    assert decisive_line(log).startswith(line)
-    assert bool(decisive_line(log)) == bool(line)
+    assert find_exit_reason(log).startswith(line)
+    assert bool(find_exit_reason(log)) == bool(line)
 
 
 def test_every_name_keeps_its_place_in_a_short_message() -> None:
-    told = [Trouble(f"Deployment d{number}", "x" * 400, "pod").in_words("y" * 400) for number in range(5)]
+    told = [
+        AddonProblem(f"Deployment d{number}", "x" * 400, "pod").in_words("y" * 400) for number in range(5)
+    ]
     assert all(len(each) <= MAX_TEXT_LENGTH for each in told)
-    health = not_well(told)
+    health = report_unhealthy(told)
     assert (health.ok, health.reason) == (False, "AddOnsNotReady")
     assert len(health.message) <= MAX_TEXT_LENGTH
     assert all(f"Deployment d{number}: pod pod" in health.message for number in range(3))
@@ -206,7 +215,7 @@ def test_an_image_that_the_machines_do_not_carry_becomes_the_one_that_they_do(
     }
     brought = {"kube-proxy": "1.20.2", "coredns": "1.8.0", "etcd": "3.4.13"}
     containers = [{"name": "main", "image": image, "args": ["--v=2"]}]
-    found = with_images(containers, brought, {SOURCE, TARGET}, carried)
+    found = replace_images(containers, brought, {SOURCE, TARGET}, carried)
     assert found == (None if becomes is None else [{"name": "main", "image": becomes, "args": ["--v=2"]}])
 
 
@@ -214,9 +223,9 @@ def test_of_several_versions_the_newest_is_taken_and_nothing_when_nothing_is_kno
     containers = [{"name": "main", "image": f"{TARGET}/kube-proxy:v1.37.0"}]
     carried = {f"{TARGET}/kube-proxy:v1.37.{patch}" for patch in (2, 9, 10)}
     brought = {"kube-proxy": "1.37.0"}
-    (found,) = with_images(containers, brought, {TARGET}, carried) or []
+    (found,) = replace_images(containers, brought, {TARGET}, carried) or []
     assert found["image"] == f"{TARGET}/kube-proxy:v1.37.10"
-    assert with_images(containers, brought, {TARGET}, set()) is None
+    assert replace_images(containers, brought, {TARGET}, set()) is None
 
 
 A, B = pod("a", "coredns"), pod("b", "coredns")
@@ -236,4 +245,4 @@ A, B = pod("a", "coredns"), pod("b", "coredns")
 def test_dns_moves_a_pod_only_off_a_node_that_has_them_all(
     pods: list[AddonPod], free: set[str], moved: str
 ) -> None:
-    assert pod_to_move(DNS, pods, free) == moved
+    assert choose_pod_to_move(DNS, pods, free) == moved

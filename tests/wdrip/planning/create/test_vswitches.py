@@ -7,12 +7,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from wdrip.planning.create.vswitches import MOST_ZONES, vswitch_ranges
+from wdrip.planning.create.vswitches import MAX_ZONES, vswitch_ranges
 
 ZONES = [f"cn-hangzhou-{letter}" for letter in "abcdefgh"]
 
 
-@given(prefix=st.integers(8, 24), count=st.integers(1, MOST_ZONES))
+@given(prefix=st.integers(8, 24), count=st.integers(1, MAX_ZONES))
 def test_ranges_lie_apart_inside_the_vpc(prefix: int, count: int) -> None:
     vpc = IPv4Network(("10.0.0.0", prefix))
     ranges = vswitch_ranges(vpc, ZONES[:count])
@@ -21,7 +21,7 @@ def test_ranges_lie_apart_inside_the_vpc(prefix: int, count: int) -> None:
     assert not any(one.overlaps(other) for one, other in combinations(ranges.values(), 2))
 
 
-@given(prefix=st.integers(8, 24), count=st.integers(1, MOST_ZONES - 1))
+@given(prefix=st.integers(8, 24), count=st.integers(1, MAX_ZONES - 1))
 def test_a_zone_added_later_moves_none(prefix: int, count: int) -> None:
     vpc = IPv4Network(("10.0.0.0", prefix))
     before, after = vswitch_ranges(vpc, ZONES[:count]), vswitch_ranges(vpc, ZONES[: count + 1])

@@ -11,7 +11,7 @@ from wdrip.models.config.quorum_loss import QuorumLossPolicy
 from wdrip.models.reconcile.decision import QuorumLost, Wait
 from wdrip.models.reconcile.members import EtcdMember, Health
 from wdrip.models.recovery.plan import RecoveryPlan
-from wdrip.planning.recovery.consent import Consent, consent, end_of_loss
+from wdrip.planning.recovery.consent import AutoApproval, decide_auto_approval, describe_quorum_return
 
 SINCE = datetime(2021, 10, 2, 10, 0, tzinfo=UTC)
 LOST = QuorumLost(reason="2 of 3 etcd members are permanently gone", evidence=("a: released", "b: released"))
@@ -32,7 +32,7 @@ def after(minutes: float) -> datetime:
 
 
 def test_by_default_a_person_decides_however_long_it_takes() -> None:
-    held = consent(OFF, LOST, SINCE, PLAN, after(60 * 24 * 30))
+    held = decide_auto_approval(OFF, LOST, SINCE, PLAN, after(60 * 24 * 30))
     assert isinstance(held, Wait)
     assert (held.until, held.condition) == (None, "ApprovalNeeded")
     assert "2 of 3 etcd members" in held.reason
@@ -41,16 +41,20 @@ def test_by_default_a_person_decides_however_long_it_takes() -> None:
 
 
 def test_a_policy_waits_and_then_acts() -> None:
-    held = consent(TEN_MINUTES, LOST, SINCE, PLAN, after(9.99))
+    held = decide_auto_approval(TEN_MINUTES, LOST, SINCE, PLAN, after(9.99))
     assert isinstance(held, Wait)
     assert held.until == after(10)
-    assert isinstance(consent(TEN_MINUTES, LOST, SINCE, PLAN, after(10)), Consent)
+    assert isinstance(decide_auto_approval(TEN_MINUTES, LOST, SINCE, PLAN, after(10)), AutoApproval)
 
 
 def test_a_policy_does_not_act_twice_a_day() -> None:
     last = after(-60 * 23)
-    assert isinstance(consent(TEN_MINUTES, LOST, SINCE, PLAN, after(20), last_automatic=last), Wait)
-    assert isinstance(consent(TEN_MINUTES, LOST, SINCE, PLAN, after(60), last_automatic=last), Consent)
+    assert isinstance(
+        decide_auto_approval(TEN_MINUTES, LOST, SINCE, PLAN, after(20), last_automatic=last), Wait
+    )
+    assert isinstance(
+        decide_auto_approval(TEN_MINUTES, LOST, SINCE, PLAN, after(60), last_automatic=last), AutoApproval
+    )
 
 
 def test_acting_at_once_on_a_lost_quorum_is_refused() -> None:
@@ -83,4 +87,4 @@ def test_only_a_quorum_that_is_seen_ends_a_loss(api: Health, healths: str | None
     members = None
     if healths is not None:
         members = tuple(member(f"m{number}", known[each]) for number, each in enumerate(healths))
-    assert end_of_loss(api, members) == words
+    assert describe_quorum_return(api, members) == words

@@ -12,14 +12,14 @@ from wdrip.errors import InvalidInput, PermanentError
 from wdrip.models.backup.index import BackupEntry, BackupIndex, Quality
 from wdrip.models.cluster.record import ClusterKey
 from wdrip.models.recovery.plan import RecoverRequest, RecoveryPlan, SizesChoice, Stage
-from wdrip.models.recovery.stages import TRAITS, missing_before, stages_of
+from wdrip.models.recovery.stages import TRAITS, list_stages, missing_prerequisites
 from wdrip.planning.recovery.plan import (
     RecoverySource,
     RecoveryTarget,
+    describe_unusable,
     plan_recovery,
-    reject_transfer,
-    rejection,
-    source_of,
+    require_transfer_target,
+    resolve_source,
 )
 from workflows.cluster.state import Retiring
 
@@ -155,13 +155,13 @@ def test_no_verified_backup_offers_one_to_be_looked_at() -> None:
 )
 def test_what_speaks_against_a_backup(changes: dict[str, object], words: str) -> None:
     one = entry(NEWEST, Quality.SOUND, **changes)
-    found = rejection(one, SOURCE, TARGET, {one.path: one.size})
+    found = describe_unusable(one, SOURCE, TARGET, {one.path: one.size})
     assert found == "" if not words else words in found
 
 
 def test_a_source_whose_record_is_gone_is_known_by_its_name() -> None:
     one = entry(NEWEST, key_id="key-2")
-    assert rejection(one, RecoverySource(CLUSTER, "", ""), NEW, {one.path: one.size}) == ""
+    assert describe_unusable(one, RecoverySource(CLUSTER, "", ""), NEW, {one.path: one.size}) == ""
 
 
 def test_the_loss_is_reported_in_age_and_revisions() -> None:
@@ -180,7 +180,7 @@ def test_nothing_is_counted_as_lost_that_the_backup_holds(last_revision: int | N
 DESTRUCTIVE = {stage for stage, traits in TRAITS.items() if traits.destructive}
 DISRUPTIVE = {stage for stage, traits in TRAITS.items() if traits.disruptive}
 EVERY_WAY = [
-    stages_of(in_place=here, sizes=sizes, only_while_lost=lost)
+    list_stages(in_place=here, sizes=sizes, only_while_lost=lost)
     for here, sizes, lost in product((True, False), SizesChoice, (True, False))
 ]
 
@@ -197,7 +197,7 @@ def test_nothing_is_destroyed_before_it_is_proven_wherever_it_stops(steps: tuple
         if Stage.SWITCH_ENDPOINT in prefix:
             assert {Stage.CLEAN_STALE, Stage.CHECK_API} <= prefix
         if length < len(steps):
-            assert not missing_before(steps[length], steps[:length])
+            assert not missing_prerequisites(steps[length], steps[:length])
 
 
 @given(st.permutations(list(Stage)))
@@ -206,7 +206,7 @@ def test_any_other_order_is_stopped_before_it_destroys(order: list[Stage]) -> No
     done: list[Stage] = []
     # As often as it takes for every step to come.
     for step in order * len(order):
-        if step not in done and not missing_before(step, done):
+        if step not in done and not missing_prerequisites(step, done):
             done.append(step)
     assert set(done) == set(order)
     for step in DESTRUCTIVE:
@@ -216,21 +216,21 @@ def test_any_other_order_is_stopped_before_it_destroys(order: list[Stage]) -> No
 
 @pytest.mark.parametrize("in_place", [True, False])
 def test_the_last_thing_before_what_runs_is_disturbed_is_a_look(in_place: bool) -> None:
-    steps = stages_of(in_place=in_place, only_while_lost=True)
+    steps = list_stages(in_place=in_place, only_while_lost=True)
     first = next(place for place, step in enumerate(steps) if step in DISRUPTIVE)
     assert steps[first - 1] is Stage.LOOK_AGAIN
-    assert Stage.LOOK_AGAIN not in stages_of(in_place=in_place)
+    assert Stage.LOOK_AGAIN not in list_stages(in_place=in_place)
 
 
 @pytest.mark.parametrize("in_place", [True, False])
 def test_sizes_are_written_before_the_cluster_is_kept_again(in_place: bool) -> None:
-    steps = stages_of(in_place=in_place)
+    steps = list_stages(in_place=in_place)
     assert steps.index(Stage.SWITCH_ENDPOINT) < steps.index(Stage.WRITE_SIZES)
     assert steps.index(Stage.WRITE_SIZES) < steps.index(Stage.RESUME_AUTOMATION)
     if not in_place:
         # What the target wants of its own cloud must not be bound to it as if it were the source's.
         assert steps.index(Stage.BIND_TO_TARGET) < steps.index(Stage.WRITE_SIZES)
-    assert Stage.WRITE_SIZES not in stages_of(in_place=in_place, sizes=SizesChoice.BACKUP)
+    assert Stage.WRITE_SIZES not in list_stages(in_place=in_place, sizes=SizesChoice.BACKUP)
 
 
 @pytest.mark.parametrize("steps", EVERY_WAY)
@@ -246,16 +246,18 @@ def test_every_stage_is_described() -> None:
 
 
 def test_in_place_the_old_masters_rest_before_the_new_one_acts() -> None:
-    steps = stages_of(in_place=True)
+    steps = list_stages(in_place=True)
     assert steps.index(Stage.SET_OLD_ASIDE) < steps.index(Stage.START_CONTROL_PLANE)
-    other = stages_of(in_place=False)
+    other = list_stages(in_place=False)
     assert other.index(Stage.CHECK_API) < other.index(Stage.SET_OLD_ASIDE)
 
 
 @pytest.mark.parametrize("steps", EVERY_WAY)
 def test_nothing_old_is_in_service_after_the_switch(steps: tuple[Stage, ...]) -> None:
     assert steps.index(Stage.SET_OLD_ASIDE) < steps.index(Stage.SWITCH_ENDPOINT)
-    assert missing_before(Stage.SWITCH_ENDPOINT, set(Stage) - {Stage.SET_OLD_ASIDE}) == {Stage.SET_OLD_ASIDE}
+    assert missing_prerequisites(Stage.SWITCH_ENDPOINT, set(Stage) - {Stage.SET_OLD_ASIDE}) == {
+        Stage.SET_OLD_ASIDE
+    }
 
 
 def test_onto_another_cluster_its_own_state_is_saved_before_anything() -> None:
@@ -281,13 +283,13 @@ def with_earlier() -> BackupIndex:
 def test_an_earlier_cluster_of_the_name_comes_back_by_its_own_name_and_a_date() -> None:
     index = with_earlier()
     sizes = {each.path: each.size for each in index.entries}
-    source = source_of(EARLIER.model_copy(update={"date": MIDDLE}), HERE, index, "uid", "key-1")
+    source = resolve_source(EARLIER.model_copy(update={"date": MIDDLE}), HERE, index, "uid", "key-1")
     found = plan_recovery(source, TARGET, index, sizes, NOW, date=MIDDLE)
     assert (found.backup.date, found.fallbacks, found.refused) == (MIDDLE, (OLDEST,), ())
     # Its machines and secrets are not those of this cluster.
     assert found.earlier
     assert not found.in_place
-    assert found.steps == stages_of(in_place=False)
+    assert found.steps == list_stages(in_place=False)
 
 
 def test_without_its_name_an_earlier_cluster_is_refused_and_the_way_is_named() -> None:
@@ -300,14 +302,14 @@ def test_without_its_name_an_earlier_cluster_is_refused_and_the_way_is_named() -
 def test_the_clusters_own_name_stands_only_for_an_earlier_one(date: str | None) -> None:
     request = RecoverRequest(source=CLUSTER, date=date)
     with pytest.raises(InvalidInput, match=f"--from: is {CLUSTER} itself"):
-        source_of(request, HERE, with_earlier(), "uid", "")
+        resolve_source(request, HERE, with_earlier(), "uid", "")
 
 
 def test_a_date_decides_which_cluster_of_anothers_name_is_meant() -> None:
     onto = ClusterKey(name=NEW.name, uid="new", provider="")
-    former = source_of(EARLIER, onto, with_earlier(), "uid", "")
+    former = resolve_source(EARLIER, onto, with_earlier(), "uid", "")
     assert (former.uid, former.earlier) == ("former", True)
-    latest = source_of(EARLIER.model_copy(update={"date": NEWEST}), onto, with_earlier(), "uid", "")
+    latest = resolve_source(EARLIER.model_copy(update={"date": NEWEST}), onto, with_earlier(), "uid", "")
     assert (latest.uid, latest.earlier) == ("uid", False)
 
 
@@ -332,12 +334,12 @@ GIB = 1024**3
 )
 def test_a_transfer_that_makes_no_sense_is_refused(phase: str, free: int, words: str) -> None:
     with pytest.raises(InvalidInput) as refused:
-        reject_transfer(NEW.name, phase, free_bytes=free, snapshot_bytes=GIB)
+        require_transfer_target(NEW.name, phase, free_bytes=free, snapshot_bytes=GIB)
     assert words in str(refused.value)
 
 
 def test_a_transfer_that_makes_sense_is_not() -> None:
-    reject_transfer(NEW.name, "Running", free_bytes=4 * GIB, snapshot_bytes=GIB)
+    require_transfer_target(NEW.name, "Running", free_bytes=4 * GIB, snapshot_bytes=GIB)
 
 
 @given(st.lists(st.sampled_from(Quality), max_size=6))

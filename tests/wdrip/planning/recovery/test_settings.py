@@ -5,7 +5,7 @@ import pytest
 from tests.activities.recovery.test_settings import with_kubernetes
 from tests.wdrip.planning.test_features import cluster
 from wdrip.nodes.api_server import api_server_arguments, api_server_files
-from wdrip.planning.recovery.settings import differences, recovered_settings
+from wdrip.planning.recovery.settings import list_differences, merge_settings
 
 PLAIN = cluster().record
 
@@ -16,8 +16,8 @@ def policy(level):
 
 def recovered(old, new):
     source, target = with_kubernetes(PLAIN, **old), with_kubernetes(PLAIN, **new)
-    settings = recovered_settings(target, source, encrypted=False, packages=())
-    found = differences(target, source, settings, encrypted=False)
+    settings = merge_settings(target, source, encrypted=False, packages=())
+    found = list_differences(target, source, settings, encrypted=False)
     return settings.kubernetes, {each.setting: each.from_backup for each in found}
 
 
@@ -75,5 +75,5 @@ def test_the_first_master_has_the_kubelet_settings_that_later_nodes_read_from_th
 
 def test_machines_get_the_images_of_the_restored_add_ons_that_the_bucket_has():
     source = PLAIN.model_copy(update={"addon_packages": ["metrics", "gone"]})
-    settings = recovered_settings(PLAIN, source, encrypted=False, packages=["metrics", "other"])
+    settings = merge_settings(PLAIN, source, encrypted=False, packages=["metrics", "other"])
     assert settings.applied_to(PLAIN).addon_packages == ["metrics"]

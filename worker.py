@@ -29,7 +29,7 @@ from temporalio.worker import UnsandboxedWorkflowRunner, Worker, WorkerDeploymen
 from activities.backup.backups import Backups
 from activities.backup.copies import Copies
 from activities.backup.drills import Drills
-from activities.backup.health import BackupHealths
+from activities.backup.health import BackupHealthChecks
 from activities.backup.schedules import BackupSchedules
 from activities.create.addons import Addons
 from activities.create.first_master import Bootstrap
@@ -53,7 +53,7 @@ from activities.recovery.identity import RecoveryIdentity
 from activities.recovery.masters import RecoveryMasters
 from activities.recovery.offers import RecoveryOffers
 from activities.recovery.old_machines import OldMachines
-from activities.recovery.preflight import LastLook
+from activities.recovery.preflight import RecoveryPreflight
 from activities.recovery.sizes import RecoverySizes
 from activities.recovery.workers import RecoveryWorkers
 from activities.runtime.interceptor import ActivityInterceptor
@@ -149,7 +149,7 @@ def activities(clients: Clients) -> list[Callable[..., Any]]:
         Drills(clients),
         Copies(clients),
         BackupSchedules(clients),
-        BackupHealths(clients),
+        BackupHealthChecks(clients),
         MasterSteps(clients),
         MachineSteps(clients),
         PoolSteps(clients),
@@ -161,7 +161,7 @@ def activities(clients: Clients) -> list[Callable[..., Any]]:
         RecoveryAddons(clients),
         RecoveryWorkers(clients),
         RecoverySizes(clients),
-        LastLook(clients),
+        RecoveryPreflight(clients),
         OldMachines(clients),
     )
     return [

@@ -52,7 +52,7 @@ from wdrip import names
 from wdrip.clients.kubernetes.api import MASTER_SETS, NODE_POOLS, NODES
 from wdrip.clients.kubernetes.stream import ClusterStream
 from wdrip.models.cluster.record import ClusterKey, ClusterRecord, Phase
-from wdrip.planning.backup.schedule import backup_spec
+from wdrip.planning.backup.schedule import build_backup_spec
 from wdrip.process_exit import exit_process
 from wdrip.security import pki
 from wdrip.security.bundle import SecretsBundle
@@ -164,7 +164,7 @@ def _list_due_backups(stages: Sequence[Stage], since: datetime, until: datetime)
     """Return the cluster and time of each backup that is due in that period."""
     found = set()
     for stage in stages:
-        spec = backup_spec(stage.name, stage.world.index[stage.name].config.backup)
+        spec = build_backup_spec(stage.name, stage.world.index[stage.name].config.backup)
         assert spec.interval
         epoch = datetime.fromtimestamp(0, UTC) + spec.offset
         at = since + (epoch - since) % spec.interval

@@ -9,7 +9,13 @@ from wdrip.clients.errors import extract_refusal
 from wdrip.clients.kubernetes.api import NODES, SYSTEM, ClusterApi, Json
 from wdrip.errors import PermanentError, TemporaryError, WdripError
 from wdrip.models.observation.addon import AddonHealth
-from wdrip.planning.recovery.admission import Blocked, Finding, Webhook, blockage, webhooks_of
+from wdrip.planning.recovery.admission import (
+    BlockedKind,
+    RefusedDryRun,
+    Webhook,
+    find_worst_blockage,
+    list_webhooks,
+)
 
 _PROBE = "wdrip-dry-run"
 _WEBHOOK_KINDS = ("mutatingwebhookconfiguration", "validatingwebhookconfiguration")
@@ -35,7 +41,7 @@ def find_blockage(api: ClusterApi) -> AddonHealth | None:
     Raises what the client raises when the rules cannot be listed.
     """
     webhooks = [
-        hook for kind in _WEBHOOK_KINDS for hook in webhooks_of(kind, api.list_admission_rules(f"{kind}s"))
+        hook for kind in _WEBHOOK_KINDS for hook in list_webhooks(kind, api.list_admission_rules(f"{kind}s"))
     ]
     if not webhooks and not api.list_admission_rules("validatingadmissionpolicybindings"):
         return None
@@ -52,12 +58,12 @@ def find_blockage(api: ClusterApi) -> AddonHealth | None:
     # Until another pod network's pods run, the API server reaches no webhook.
     essential = {SYSTEM} if api.manages_pod_network else {SYSTEM, *_host_network_namespaces(api)}
     probes = [
-        partial(_probe, api, Blocked.NODE, NODES, node),
-        partial(_probe, api, Blocked.CSI_NODE, "/apis/storage.k8s.io/v1/csinodes", csi_node),
+        partial(_probe, api, BlockedKind.NODE, NODES, node),
+        partial(_probe, api, BlockedKind.CSI_NODE, "/apis/storage.k8s.io/v1/csinodes", csi_node),
         *(partial(_probe_pod, api, namespace, {}) for namespace in sorted(essential)[:_MAX_SERVICES]),
         *(partial(_probe_own_pod, api, hook) for hook in list(served.values())[:_MAX_SERVICES]),
     ]
-    return blockage(webhooks, filter(None, side_by_side(probes, len(probes))), essential)
+    return find_worst_blockage(webhooks, filter(None, side_by_side(probes, len(probes))), essential)
 
 
 def refuses_pods_of(api: ClusterApi, daemon_set: str) -> bool:
@@ -83,24 +89,24 @@ def _host_network_namespaces(api: ClusterApi) -> set[str]:
     }
 
 
-def _probe_own_pod(api: ClusterApi, webhook: Webhook) -> Finding | None:
+def _probe_own_pod(api: ClusterApi, webhook: Webhook) -> RefusedDryRun | None:
     # A webhook may exempt its pods by their labels.
     service = api.service(webhook.namespace, webhook.service) or {}
     return _probe_pod(api, webhook.namespace, service.get("spec", {}).get("selector") or {})
 
 
-def _probe_pod(api: ClusterApi, namespace: str, labels: Mapping[str, str]) -> Finding | None:
-    return _probe(api, Blocked.POD, *_pod(namespace, labels), namespace)
+def _probe_pod(api: ClusterApi, namespace: str, labels: Mapping[str, str]) -> RefusedDryRun | None:
+    return _probe(api, BlockedKind.POD, *_pod(namespace, labels), namespace)
 
 
 def _probe(
-    api: ClusterApi, blocked: Blocked, path: str, manifest: Json, namespace: str = ""
-) -> Finding | None:
+    api: ClusterApi, blocked: BlockedKind, path: str, manifest: Json, namespace: str = ""
+) -> RefusedDryRun | None:
     try:
         api.dry_run_create(path, manifest)
     except WdripError as error:
         refusal = extract_refusal(error)
-        return Finding(blocked, refusal, namespace) if refusal else None
+        return RefusedDryRun(blocked, refusal, namespace) if refusal else None
     return None
 
 

@@ -13,23 +13,23 @@ from wdrip.errors import InvalidInput
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.config.provider import Provider
 from wdrip.models.package import PackageEntry
-from wdrip.planning.create import arguments, offers
+from wdrip.planning.create import arguments, availability
 from wdrip.planning.create.optional_addons import require_addons
 from wdrip.planning.create.versions import PackageChoice, choose_package
 
 
 def require_offered(config: ClusterConfig, provider: Provider, ecs: EcsClient) -> None:
     """Raise InvalidInput unless ECS sells the machine that is asked for, where it is asked for."""
-    offers.require_region(config, provider.region)
+    availability.require_region(config, provider.region)
     try:
         zones = ecs.zones()
     except NotFoundError:
         raise InvalidInput(
             "iaas.region", f"there is no region {config.iaas.region}", "write one such as cn-hangzhou"
         ) from None
-    offers.require_instance_type(config, ecs.instance_type(config.iaas.instance), zones)
-    offers.require_zones(config, zones)
-    offers.require_image(config, ecs.image(config.iaas.image))
+    availability.require_instance_type(config, ecs.instance_type(config.iaas.instance), zones)
+    availability.require_zones(config, zones)
+    availability.require_image(config, ecs.image(config.iaas.image))
 
 
 def require_new(cluster: str, bucket: Bucket) -> None:

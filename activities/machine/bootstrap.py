@@ -34,7 +34,7 @@ def prepare_identity(clients: Clients, task: NodeTask) -> str:
     """The machine's certificate (PEM), of a key that never leaves it."""
     output = run(clients, task, operations.prepare_identity(task.machine.node_name))
     try:
-        return operations.certificate_in(output)
+        return operations.parse_certificate(output)
     except ValueError as error:
         raise PermanentError(
             f"{task.machine.instance_id} printed no certificate: {last_words(output)}"

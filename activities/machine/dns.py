@@ -8,7 +8,7 @@ from wdrip.clients.kubernetes import objects
 from wdrip.clients.kubernetes.api import SYSTEM
 from wdrip.errors import WdripError
 from wdrip.models.cluster.record import ClusterRecord
-from wdrip.planning.create.addons import DNS, pod_to_move
+from wdrip.planning.create.addons import DNS, choose_pod_to_move
 
 
 def spread_dns(clients: Clients, record: ClusterRecord) -> None:
@@ -20,6 +20,6 @@ def spread_dns(clients: Clients, record: ClusterRecord) -> None:
             return
         pods = [objects.addon_pod(each) for each in api.list_system_pods()]
         free = {each.name for each in api.nodes() if each.is_ready and not each.unschedulable}
-        pod = pod_to_move(objects.deployment_addon(found), pods, free)
+        pod = choose_pod_to_move(objects.deployment_addon(found), pods, free)
         if pod:
             api.evict(SYSTEM, pod)

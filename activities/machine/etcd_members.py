@@ -13,12 +13,12 @@ from wdrip.errors import PermanentError, TemporaryError
 from wdrip.models.observation.cluster import MachineState
 from wdrip.models.reconcile.members import EtcdMember, Health
 from wdrip.models.reconcile.memory import CertificateEnd
-from wdrip.nodes.certificate_report import first_to_end
+from wdrip.nodes.certificate_report import parse_earliest_expiry
 from wdrip.nodes.etcd_operations import (
+    check_etcd_data,
     compare_etcd_data,
     data_is_gone,
     list_etcd_members,
-    look_at_etcd_data,
 )
 from wdrip.nodes.etcd_report import has_several_leaders, read_hashes, read_report
 from wdrip.nodes.operations import NodeOperation
@@ -121,7 +121,7 @@ def hear_masters(
             refusals.append(found.refused)
         if found.output is None:
             return None
-        if certificate := first_to_end(found.output, clock.now()):
+        if certificate := parse_earliest_expiry(found.output, clock.now()):
             certificates[machine.instance_id] = certificate
         several_leaders.append(has_several_leaders(found.output))
         return read_report(found.output)
@@ -183,7 +183,7 @@ def _with_losses(
         machine = next((each for each in masters if belongs(member, each)), None)
         if not member.started or member.health is Health.HEALTHY or machine is None:
             return member
-        output = looked_at(ecs, machine.instance_id, look_at_etcd_data(), LOOK_SECONDS).output
+        output = looked_at(ecs, machine.instance_id, check_etcd_data(), LOOK_SECONDS).output
         return member.model_copy(update={"data_missing": output is not None and data_is_gone(output)})
 
     return tuple(side_by_side([partial(looked, each) for each in members], len(members)))

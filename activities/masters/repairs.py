@@ -33,7 +33,7 @@ def restart_controllers(clients: Clients, task: StepCall) -> StepResult:
     ecs, masters = clients.ecs(task.record.provider), task.act.target.instance_ids
     asked = [partial(looked_at, ecs, master, operations.find_unelected(), LOOK_SECONDS) for master in masters]
     outputs = [answer.output or "" for answer in side_by_side(asked, MOST_ASKED_AT_ONCE)]
-    unelected = operations.unelected_in("\n".join(outputs))
+    unelected = operations.parse_unelected("\n".join(outputs))
     programs = [name for name in LEADER_LEASES if name not in unelected]
     notes = [f"{name} {NOT_ELECTED}" for name in sorted(unelected)]
 
@@ -82,5 +82,5 @@ def _kubeadm_config(record: ClusterRecord, machine: MachineRecord) -> str:
 
 
 def _describe_replaced(output: str) -> list[str]:
-    paths = operations.replaced_in(output)
+    paths = operations.parse_replaced_paths(output)
     return [f"what was replaced is saved on the machine as {', '.join(paths)}"] if paths else []

@@ -164,7 +164,7 @@ class MasterSteps:
         ip = node.machine.private_ip
         member_id = own.id if own else ""
         if not member_id:
-            member_id = etcd.added_member(on_a_member(ecs, members, etcd.add_etcd_learner(name, ip)))
+            member_id = etcd.parse_added_member(on_a_member(ecs, members, etcd.add_etcd_learner(name, ip)))
         endpoints = [member.client_url for _, member in members.healthy_voters(besides) if member.client_url]
         operation = etcd.start_joining_etcd(name, ip, task.record.uid, member_id, endpoints)
         self._joining.run(node, operation)

@@ -53,7 +53,7 @@ from wdrip.planning.obstacles import (
 from wdrip.planning.pacing import after_step, released_by_waits, without_finished
 from wdrip.planning.pools.turns import gives_way
 from wdrip.planning.preemption import preempts
-from wdrip.planning.recovery.consent import end_of_loss
+from wdrip.planning.recovery.approval import describe_quorum_return
 
 WATCH_SECONDS = (20, 20)
 """Pause between the first observations during a step; afterwards it is `LATER_SECONDS`."""
@@ -380,7 +380,7 @@ def _result(
         looked=Looked(
             at=observation.at,
             api=observation.api,
-            quorum=bool(end_of_loss(observation.api, observation.members)),
+            quorum=bool(describe_quorum_return(observation.api, observation.members)),
             replicas=observation.master_set.replicas if observation.master_set else kept,
             last_revision=max(revisions, default=None),
         ),

@@ -23,7 +23,7 @@ from wdrip.models.base.stored import NotUnderstoodError, read_stored
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.reconcile.decision import Wait
 from wdrip.models.recovery.plan import RecoveryPlan
-from wdrip.planning.recovery.consent import decide_auto_approval
+from wdrip.planning.recovery.approval import decide_auto_approval
 from wdrip.planning.recovery.plan import (
     RecoveryTarget,
     plan_recovery,

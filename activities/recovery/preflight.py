@@ -7,7 +7,7 @@ from activities.runtime.stage_activity import StageCall, stage_activity
 from activities.support.clients import Clients
 from wdrip.errors import QuorumBackError
 from wdrip.models.cluster.record import ClusterRecord
-from wdrip.planning.recovery.consent import describe_quorum_return
+from wdrip.planning.recovery.approval import describe_quorum_return
 
 
 class RecoveryPreflight:

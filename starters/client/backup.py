@@ -19,9 +19,9 @@ from starters.client.waiting import PAUSE_SECONDS, patiently
 from wdrip import failures, names
 from wdrip.errors import InvalidInput, PermanentError, WdripError
 from wdrip.models.backup.index import BackupEntry
-from wdrip.models.backup.requests import MEMO_FIRST_BACKUP, BackupRequest, Verified, VerifyRequest
+from wdrip.models.backup.requests import MEMO_FIRST_BACKUP, BackupRequest, VerifyRequest, VerifyResult
 from wdrip.models.cluster.identity import NAMESPACE_EACH
-from wdrip.planning.backup.schedule import in_words
+from wdrip.planning.backup.schedule import format_duration
 
 WORKFLOW = "Backup"
 VERIFY_WORKFLOW = "VerifyBackup"
@@ -30,7 +30,7 @@ _DEADLINES = {WORKFLOW: timedelta(hours=1), VERIFY_WORKFLOW: timedelta(hours=2)}
 """Longer than the workflows' own, which do not end them while no worker runs."""
 _POLL_SECONDS = 60.0
 
-_Result = TypeVar("_Result", BackupEntry, Verified)
+_Result = TypeVar("_Result", BackupEntry, VerifyResult)
 
 
 async def request_backup(client: Client, request: BackupRequest) -> BackupEntry:
@@ -44,7 +44,7 @@ async def request_backup(client: Client, request: BackupRequest) -> BackupEntry:
     return await _outcome(client, WORKFLOW, request, workflow_id, summary, BackupEntry)
 
 
-async def request_verify(client: Client, request: VerifyRequest) -> Verified:
+async def request_verify(client: Client, request: VerifyRequest) -> VerifyResult:
     """Restore a backup as a drill, or wait for the running drill when it is with this backup.
 
     A bad backup is a result. Raises InvalidInput when there is no such backup or the cluster does not run,
@@ -53,7 +53,7 @@ async def request_verify(client: Client, request: VerifyRequest) -> Verified:
     workflow_id = names.verify_workflow_id(request.cluster)
     summary = f"Drill with a backup of {request.cluster}"
     while True:
-        found = await _outcome(client, VERIFY_WORKFLOW, request, workflow_id, summary, Verified)
+        found = await _outcome(client, VERIFY_WORKFLOW, request, workflow_id, summary, VerifyResult)
         if request.date in ("", found.entry.date):
             return found
         # That was another backup's drill, which was under way; this one's turn may be now.
@@ -84,7 +84,7 @@ async def _outcome(
         except WorkflowFailureError as error:
             raise _in_words(error) from error
         if not ours:
-            entry = found.entry if isinstance(found, Verified) else found
+            entry = found.entry if isinstance(found, VerifyResult) else found
             _require_uid(entry.cluster_uid, handle.id, request)
         return found
 
@@ -141,7 +141,7 @@ async def _result(handle: WorkflowHandle[object, _Result], workflow: str, cluste
         if (await patiently(handle.describe, advice)).status is not WorkflowExecutionStatus.RUNNING:
             return await patiently(handle.result, advice)
         if clock() > deadline:
-            raise PermanentError(f"{handle.id} has not ended after {in_words(limit)}; {advice}")
+            raise PermanentError(f"{handle.id} has not ended after {format_duration(limit)}; {advice}")
         await asyncio.sleep(PAUSE_SECONDS)
 
 

@@ -43,7 +43,7 @@ from wdrip.models.cluster.record import (
 from wdrip.models.cluster.reference import ClusterRef, Place
 from wdrip.models.cluster.settings import ConfigureRequest
 from wdrip.models.config.provider import Provider
-from wdrip.models.recovery.plan import ApproveRequest, Offered, RecoverRequest, WithdrawRequest
+from wdrip.models.recovery.plan import ApproveRequest, OfferResponse, RecoverRequest, WithdrawRequest
 from workflows.cluster.state import ClusterState
 
 Answer = TypeVar("Answer", bound=BaseModel)
@@ -113,7 +113,7 @@ async def request_configure(client: Client, request: ConfigureRequest, record: C
     return await _update_kept(client, CONFIGURE, request, record, Accepted)
 
 
-async def request_recover(client: Client, request: RecoverRequest, record: ClusterRecord) -> Offered:
+async def request_recover(client: Client, request: RecoverRequest, record: ClusterRecord) -> OfferResponse:
     """Request the plan of a recovery, which begins at once if the request consents.
 
     record: the index entry of the cluster whose infrastructure is used; with it the cluster need not have a
@@ -122,7 +122,7 @@ async def request_recover(client: Client, request: RecoverRequest, record: Clust
     Raises InvalidInput or PermanentError when there is nothing to recover from, or the cluster's phase does
     not allow it.
     """
-    return await _update_kept(client, RECOVER, request, record, Offered)
+    return await _update_kept(client, RECOVER, request, record, OfferResponse)
 
 
 async def request_approve(client: Client, name: str, request: ApproveRequest) -> Accepted:
@@ -183,10 +183,10 @@ def _not_ours(name: str, meant: Place, kept: ClusterRef) -> InvalidInput:
     )
 
 
-async def query_offer(client: Client, name: str) -> Offered:
+async def query_offer(client: Client, name: str) -> OfferResponse:
     """The recovery that is offered. Raises RPCError when Temporal or the worker does not answer."""
-    offered: Offered = await preflight(
-        lambda: _handle(client, name).query(names.QUERY_OFFER, result_type=Offered, rpc_timeout=_QUERY)
+    offered: OfferResponse = await preflight(
+        lambda: _handle(client, name).query(names.QUERY_OFFER, result_type=OfferResponse, rpc_timeout=_QUERY)
     )
     return offered
 

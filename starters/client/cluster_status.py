@@ -28,9 +28,9 @@ from wdrip.models.config.provider import Provider, WdripConfig
 from wdrip.models.config.quorum_loss import APPROVAL_NEEDED
 from wdrip.models.reconcile.members import EtcdMember, Health
 from wdrip.models.reconcile.memory import CertificateEnd, KnownMachine, Memory
-from wdrip.models.recovery.plan import Offer, Offered
-from wdrip.planning.backup.health import backup_health
-from wdrip.planning.backup.schedule import in_words
+from wdrip.models.recovery.plan import Offer, OfferResponse
+from wdrip.planning.backup.health import evaluate_backup_health
+from wdrip.planning.backup.schedule import format_duration
 from wdrip.planning.certificates import end_in_words
 from wdrip.planning.etcd.consistency import alarm_in_words, difference_in_words
 from wdrip.planning.etcd.space import is_nearly_full, size_in_words
@@ -180,7 +180,7 @@ def _wrong(facts: Facts, keeping: Keeping | None, phase: Phase, now: datetime) -
     if any(each.ends <= now for each in facts.certificates.values()):
         found.append(f"certificates have expired: {end_in_words(facts.certificates, now)}")
     if phase is Phase.RUNNING and facts.backups is not None:
-        health = backup_health(facts.backups, record.config.backup, now, record.created)
+        health = evaluate_backup_health(facts.backups, record.config.backup, now, record.created)
         if not health.ok:
             found.append(f"{health.reason}: {health.message}")
     return found
@@ -190,7 +190,7 @@ def _outages(facts: Facts, seen: LastSeen, now: datetime) -> list[str]:
     """What is down or blocks wdrip, or why wdrip cannot tell."""
     found = []
     if seen.api_down_since and not seen.stale:
-        found.append(f"the API server has been down for {in_words(now - seen.api_down_since)}")
+        found.append(f"the API server has been down for {format_duration(now - seen.api_down_since)}")
     elif seen.api_down_since:
         found.append("the API server was down when the cluster was last observed")
     found += [
@@ -202,7 +202,7 @@ def _outages(facts: Facts, seen: LastSeen, now: datetime) -> list[str]:
     if facts.progress and facts.progress.condition == _NOT_SEEN:
         found.append(facts.progress.waits)
     elif facts.looked and now - facts.looked > STALE_AFTER and not _operation(facts.progress):
-        found.append(f"the latest stored observation is {in_words(now - facts.looked)} old")
+        found.append(f"the latest stored observation is {format_duration(now - facts.looked)} old")
     return found
 
 
@@ -423,7 +423,7 @@ async def _ask(client: Service | str, facts: Facts) -> None:
     try:
         progress, offered = await asyncio.gather(
             query_workflow(client, workflow_id, names.QUERY_PROGRESS, Progress, _PATIENCE),
-            query_workflow(client, workflow_id, names.QUERY_OFFER, Offered, _PATIENCE),
+            query_workflow(client, workflow_id, names.QUERY_OFFER, OfferResponse, _PATIENCE),
         )
     except RPCError as error:
         facts.unanswered = error.message

@@ -2,9 +2,9 @@
 
 from datetime import datetime
 
-from wdrip.planning.backup.schedule import in_words
+from wdrip.planning.backup.schedule import format_duration
 
 
 def remembered(seen: datetime | None, now: datetime) -> str:
     """E.g. `remembered from 12 min ago`."""
-    return f"remembered from {in_words(now - seen)} ago" if seen else "remembered from an unknown time"
+    return f"remembered from {format_duration(now - seen)} ago" if seen else "remembered from an unknown time"

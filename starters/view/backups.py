@@ -11,13 +11,13 @@ from starters.log import log
 from starters.view.tables import table
 from wdrip import names
 from wdrip.errors import InvalidInput, WdripError
-from wdrip.models.backup.index import BackupEntry, BackupIndex, Quality, Verdict, VerdictKind
+from wdrip.models.backup.index import BackupEntry, BackupIndex, Quality, Verification, VerificationKind
 from wdrip.models.base.stored import NotUnderstoodError
 from wdrip.models.cluster.record import ClusterRecord, Phase
 from wdrip.models.config.backup_policy import BackupPolicy
-from wdrip.planning.backup.buckets import exposure, hidden_costs
-from wdrip.planning.backup.health import backup_health
-from wdrip.planning.backup.schedule import in_words
+from wdrip.planning.backup.buckets import describe_public_access, describe_versioning_costs
+from wdrip.planning.backup.health import evaluate_backup_health
+from wdrip.planning.backup.schedule import format_duration
 
 if TYPE_CHECKING:
     from wdrip.clients.oss import Bucket
@@ -118,7 +118,9 @@ def _seen(entry: BackupEntry, size: int | None) -> BackupEntry:
         log(f"warning: backup {entry.date}: {mismatch}; its second copy is used")
         return entry
     return entry.with_verdict(
-        Verdict(verified_at=datetime.now(UTC), kind=VerdictKind.STRUCTURE, ok=False, reason=mismatch)
+        Verification(
+            verified_at=datetime.now(UTC), kind=VerificationKind.STRUCTURE, ok=False, reason=mismatch
+        )
     )
 
 
@@ -128,8 +130,8 @@ def warn_of_settings(bucket: "Bucket") -> None:
         # Only its owner may ask; whoever may read backups can still list them.
         settings = bucket.settings()
         for problem in (
-            exposure(bucket.name, settings.acl),
-            hidden_costs(bucket.name, settings.versioning),
+            describe_public_access(bucket.name, settings.acl),
+            describe_versioning_costs(bucket.name, settings.versioning),
         ):
             if problem:
                 log(f"warning: {problem}")
@@ -147,9 +149,9 @@ def _warn(index: BackupIndex, record: ClusterRecord | None) -> None:
     if earlier:
         log(f"backups up to {earlier[0]} belong to an earlier cluster named {name}; replace the present one "
             f"by it with command:  [ wdrip recover -n {name} -f {name} --backup DATE ]")  # fmt: skip
-    health = backup_health(index.of_cluster(record.uid), record.config.backup, now, record.created)
+    health = evaluate_backup_health(index.of_cluster(record.uid), record.config.backup, now, record.created)
     if not health.ok:
-        age = f", {in_words(now - health.last_good)} old" if health.last_good else ""
+        age = f", {format_duration(now - health.last_good)} old" if health.last_good else ""
         log(f"warning: {health.reason}: {health.message}{age}")
 
 

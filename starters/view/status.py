@@ -19,7 +19,7 @@ from starters.terminal import printable
 from starters.view.ages import remembered
 from wdrip.models.cluster.record import wait_in_words
 from wdrip.models.reconcile.members import Health
-from wdrip.planning.backup.schedule import in_words
+from wdrip.planning.backup.schedule import format_duration
 
 _MARKS = {
     ClusterHealth.HEALTHY: ("✓", "green"),
@@ -103,7 +103,7 @@ def _add_masters(root: Tree, status: ClusterStatus, now: datetime, *, wide: bool
     elif status.members_remembered:
         seen = f"; etcd's members are {remembered(status.members_seen, now)}"
     elif status.members_seen and (wide or (now - status.members_seen).total_seconds() > 900):
-        seen = f"; members as of {in_words(now - status.members_seen)} ago"
+        seen = f"; members as of {format_duration(now - status.members_seen)} ago"
     branch = root.add(f"masters: {sum(each.machine != GONE for each in status.masters)}{asked}{seen}")
     for master in status.masters:
         branch.add(_master(master, known=known, current=not status.members_remembered))
@@ -141,7 +141,7 @@ def _pool(pool: PoolStatus) -> str:
 
 
 def _backup(found: BackupStatus | None, now: datetime) -> str:
-    return f"{found.date}, {in_words(now - found.taken_at)} old" if found else "none"
+    return f"{found.date}, {format_duration(now - found.taken_at)} old" if found else "none"
 
 
 def _add_versions(branch: Tree, status: ClusterStatus) -> None:

@@ -7,7 +7,7 @@ from starters.client.last_seen import GONE
 from starters.client.status_models import ClusterStatus
 from starters.view.ages import remembered
 from starters.view.tables import table
-from wdrip.planning.backup.schedule import in_words
+from wdrip.planning.backup.schedule import format_duration
 
 
 def status_table(found: Overview, output: str) -> str:
@@ -20,7 +20,7 @@ def status_table(found: Overview, output: str) -> str:
         masters = sum(master.machine != GONE for master in each.masters)
         workers = sum(pool.machines or 0 for pool in each.pools)
         asked = sum(pool.desired or 0 for pool in each.pools)
-        age = in_words(now - each.last_backup.taken_at) if each.last_backup else "none"
+        age = format_duration(now - each.last_backup.taken_at) if each.last_backup else "none"
         why = [*each.reasons, *each.warnings]
         rows.append(
             (

@@ -21,7 +21,7 @@ from wdrip import names
 from wdrip.clients.backup_store import BackupStore
 from wdrip.clients.oss import Bucket
 from wdrip.models.backup.index import DATE_FORMAT
-from wdrip.models.backup.requests import Retained
+from wdrip.models.backup.requests import RetentionResult
 from wdrip.models.cluster.record import ClusterRecord, Phase
 from wdrip.models.config.backup_policy import BackupPolicy
 
@@ -64,8 +64,8 @@ class Stored:
             self.bucket.put(key, b"content")
         self.store.write_entry(made)
 
-    def retain(self) -> Retained:
-        done: Retained = self.run(Backups(self.clients).retain_backups, self.record.key)
+    def retain(self) -> RetentionResult:
+        done: RetentionResult = self.run(Backups(self.clients).retain_backups, self.record.key)
         return done
 
     def read(self, key: str) -> dict[str, Any]:
@@ -112,11 +112,11 @@ def test_a_field_that_a_newer_version_wrote_costs_no_backup(stored: Stored) -> N
     stored.write(stored.index_key, {**index, "entries": entries, "future": 1})
     before = {date: stored.objects(date) for date in DATES}
 
-    assert stored.retain() == Retained()
+    assert stored.retain() == RetentionResult()
     assert {date: stored.objects(date) for date in DATES} == before
 
     stored.take("20211002-1100")
-    assert stored.retain() == Retained(removed=DATES[:1])
+    assert stored.retain() == RetentionResult(removed=DATES[:1])
     assert stored.objects(DATES[0]) == {}
     written = stored.read(stored.index_key)
     assert written["future"] == 1
@@ -155,7 +155,7 @@ def test_a_snapshot_that_a_newer_version_keeps_elsewhere_is_not_lost(stored: Sto
         stored.bucket.delete(entry_of["path"])
     before = {date: stored.objects(date) for date in DATES}
 
-    assert stored.retain() == Retained(not_understood=DATES[::-1])
+    assert stored.retain() == RetentionResult(not_understood=DATES[::-1])
 
     assert {date: stored.objects(date) for date in DATES} == before
 
@@ -176,10 +176,10 @@ def test_a_record_keeps_what_a_newer_version_wrote_when_this_one_writes_it_back(
 def test_claims_without_a_backup_remain_garbage(stored: Stored, monkeypatch: pytest.MonkeyPatch) -> None:
     date, _ = stored.store.claim("given up", datetime.now(UTC))
     stored.bucket.put(names.backup_key(stored.record.name, date), b"half of it")
-    assert stored.retain() == Retained()
+    assert stored.retain() == RetentionResult()
     assert len(stored.objects(date)) == 2, "it may still go on"
     monkeypatch.setattr("wdrip.clients.backup_store.IN_FLIGHT", timedelta(0))
-    assert stored.retain() == Retained()
+    assert stored.retain() == RetentionResult()
     assert stored.objects(date) == {}
 
 

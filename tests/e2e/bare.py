@@ -116,7 +116,9 @@ def initialising(machine: BareMachine, package: BuiltPackage) -> NodeOperation:
 
 
 def hand_over(machine: BareMachine, archive: bytes) -> None:
-    certificate = operations.certificate_in(machine.succeed(operations.prepare_identity(machine.node.name)))
+    certificate = operations.parse_certificate(
+        machine.succeed(operations.prepare_identity(machine.node.name))
+    )
     url = machine.hand_over("secrets.cms", encrypt_for_machine(archive, certificate))
     machine.succeed(operations.receive_secrets(url, hashlib.sha256(archive).hexdigest()))
 
@@ -156,7 +158,7 @@ def join(machine: BareMachine, joining: NodeOperation) -> None:
 def add_voter(first: BareMachine, second: BareMachine) -> str:
     """Give `second` a member with a vote; its id."""
     added = first.succeed(etcd_operations.add_etcd_learner(second.node.name, second.ip))
-    member = etcd_operations.added_member(added)
+    member = etcd_operations.parse_added_member(added)
     endpoints = [f"https://{first.ip}:2379"]
     starting = etcd_operations.start_joining_etcd(second.node.name, second.ip, "uid", member, endpoints)
     second.succeed(starting)

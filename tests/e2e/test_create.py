@@ -104,7 +104,7 @@ def look_at_addons(stack: Stack) -> AddonHealth:
     found = Bucket(stack.provider).get(names.cluster_key(NAME))
     assert found is not None
     task = AddonsTask(cluster=ClusterRecord.model_validate_json(found).key, patience=15)
-    health: AddonHealth = ActivityEnvironment().run(Addons(clients).look_at_addons, task)
+    health: AddonHealth = ActivityEnvironment().run(Addons(clients).check_addons, task)
     return health
 
 

@@ -141,7 +141,7 @@ def test_diagnostics_tell_of_every_part(machine: BareMachine) -> None:
 def test_a_dead_learner_gets_no_vote(machines: tuple[BareMachine, ...], package: BuiltPackage) -> None:
     first = machines[0]
     added = first.succeed(etcd_operations.add_etcd_learner("never-there", "192.168.0.99"))
-    member = etcd_operations.added_member(added)
+    member = etcd_operations.parse_added_member(added)
     refused = first.launch(etcd_operations.promote_etcd_member(member, deadline_seconds=2))
     assert refused.returncode == ExitCode.NOT_IN_TIME
     assert "has not started yet" in refused.stdout

@@ -19,7 +19,14 @@ from wdrip import names
 from wdrip.clients.backup_store import BackupStore
 from wdrip.clients.oss import Bucket, BucketSettings
 from wdrip.clients.second_copies import second_bucket
-from wdrip.models.backup.index import DATE_FORMAT, BackupEntry, Quality, SecondCopy, Verdict, VerdictKind
+from wdrip.models.backup.index import (
+    DATE_FORMAT,
+    BackupEntry,
+    Quality,
+    SecondCopy,
+    Verification,
+    VerificationKind,
+)
 from wdrip.models.cluster.record import ClusterRecord, Phase, Versions
 
 Output = pytest.CaptureFixture[str]
@@ -187,7 +194,7 @@ def test_the_list_says_how_to_restore_an_earlier_cluster_of_the_name(
 
 def test_nothing_is_said_while_backups_come(person: Person, cluster: str, capsys: Output) -> None:
     now = datetime.now(UTC)
-    restored = Verdict(verified_at=now, kind=VerdictKind.DRILL, ok=True)
+    restored = Verification(verified_at=now, kind=VerificationKind.DRILL, ok=True)
     stored(
         person,
         cluster,

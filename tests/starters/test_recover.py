@@ -16,7 +16,7 @@ from tests.world.world import Fault
 from wdrip.models.backup.index import Quality
 from wdrip.models.observation.addon import AddonHealth
 from wdrip.models.recovery.plan import RecoveryPlan, Size, Sizes, SizesChoice
-from wdrip.models.recovery.stages import stages_of
+from wdrip.models.recovery.stages import list_stages
 
 Output = pytest.CaptureFixture[str]
 
@@ -230,7 +230,7 @@ def test_onto_another_cluster_it_is_said_what_is_replaced() -> None:
         refused=(f"backup {NEWEST} is not used: it is bad",),
         loss="every change after 10:14",
         wanted_masters=3,
-        steps=stages_of(in_place=False),
+        steps=list_stages(in_place=False),
     )
     assert describe(plan).splitlines() == [
         f"new becomes old: it is recovered from backup {OLDER} of old (20512 bytes, revision 100, "

@@ -16,7 +16,7 @@ from wdrip import names
 from wdrip.failures import INVALID_INPUT, PERMANENT
 from wdrip.models.backup.health import BackupDue, BackupHealth
 from wdrip.models.backup.index import BackupEntry, Quality
-from wdrip.models.backup.requests import BackupRequest, Verified, VerifyRequest
+from wdrip.models.backup.requests import BackupRequest, VerifyRequest, VerifyResult
 from wdrip.models.cluster.record import Phase
 from workflows.backup.verify import VerifyBackup
 from workflows.backup.workflow import Backup, ScheduledBackup
@@ -195,17 +195,17 @@ async def scheduled(stage: Stage) -> str:
     )
 
 
-async def verified(stage: Stage, date: str = "") -> Verified:
+async def verified(stage: Stage, date: str = "") -> VerifyResult:
     wanted = VerifyRequest(date=date, **dict(await request(stage)))
     return await stage.client.execute_workflow(
         VerifyBackup.run, wanted, id=names.verify_workflow_id(stage.name), task_queue=stage.name
     )
 
 
-async def drilled(stage: Stage) -> Verified:
+async def drilled(stage: Stage) -> VerifyResult:
     """The outcome of the drill that was begun last."""
-    handle: WorkflowHandle[VerifyBackup, Verified] = stage.client.get_workflow_handle(
-        names.verify_workflow_id(stage.name), result_type=Verified
+    handle: WorkflowHandle[VerifyBackup, VerifyResult] = stage.client.get_workflow_handle(
+        names.verify_workflow_id(stage.name), result_type=VerifyResult
     )
     return await handle.result()
 

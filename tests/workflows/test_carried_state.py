@@ -13,7 +13,7 @@ from temporalio.contrib.pydantic import pydantic_data_converter
 from activities.reconcile.tasks import Looked
 from activities.tasks import SizesTask
 from tests.wdrip.models.test_text import record
-from tests.wdrip.planning.recovery.test_consent import PLAN
+from tests.wdrip.planning.recovery.test_approval import PLAN
 from wdrip.models.backup.health import BackupHealth
 from wdrip.models.backup.requests import BackupRequest
 from wdrip.models.base.stored import read_stored

@@ -22,8 +22,8 @@ from wdrip.models.config.quorum_loss import QuorumLossPolicy
 from wdrip.models.reconcile.decision import Wait
 from wdrip.models.reconcile.memory import Outcome
 from wdrip.models.recovery.plan import ApproveRequest, Offer, SizesChoice, WithdrawRequest
-from wdrip.planning.create.addons import not_well, well
-from wdrip.planning.recovery.consent import Consent
+from wdrip.planning.create.addons import report_healthy, report_unhealthy
+from wdrip.planning.recovery.approval import AutoApproval
 from workflows.cluster.state import ClusterState
 from workflows.cluster.workflow import Cluster
 
@@ -330,7 +330,7 @@ async def test_the_policy_consents_to_nothing_that_a_person_left_unanswered(
     await running_by_policy(stage, masters=1)
     stage.world.store.append(entry(OLDER, Quality.SOUND, name=stage.name))
     await stage.recover(date=OLDER)
-    monkeypatch.setattr(recovering, "consent", lambda *_, **__: Consent("policy"))
+    monkeypatch.setattr(recovering, "consent", lambda *_, **__: AutoApproval("policy"))
     stage.world.cluster.hurry(600)
     lose_masters(stage)
     await stage.until_seen("recovered", lambda: "switch_endpoint" in stage.world.calls, 90)
@@ -344,8 +344,8 @@ async def test_a_recovery_by_policy_that_failed_does_not_use_up_the_one_a_day(
 ) -> None:
     """Its cause may be over in minutes, such as a zone without stock."""
 
-    def once(*_: object, last_automatic: datetime | None) -> Consent | Wait:
-        return Consent("policy") if last_automatic is None else Wait(reason="a person")
+    def once(*_: object, last_automatic: datetime | None) -> AutoApproval | Wait:
+        return AutoApproval("policy") if last_automatic is None else Wait(reason="a person")
 
     await running_by_policy(stage, masters=1)
     monkeypatch.setattr(recovering, "consent", once)
@@ -496,7 +496,7 @@ async def test_the_loop_resumes_backups_that_a_recovery_left_paused(stage: Stage
 async def test_add_ons_that_are_not_well_are_named_and_nothing_is_undone(stage: Stage) -> None:
     await running(stage)
     words = "DaemonSet kube-proxy: pod p: CrashLoopBackOff after Error, exit code 1"
-    stage.world.addon_health = not_well([words])
+    stage.world.addon_health = report_unhealthy([words])
     await stage.recover(consented=True)
     progress = await ended(stage)
     assert progress.failure == ""
@@ -510,10 +510,10 @@ async def test_add_ons_that_are_not_well_are_named_and_nothing_is_undone(stage: 
 
 async def test_add_ons_are_looked_at_again_until_they_are_well(stage: Stage) -> None:
     await running(stage)
-    stage.world.addon_looks = [not_well(["Deployment coredns: pod p: has not started yet"])]
+    stage.world.addon_looks = [report_unhealthy(["Deployment coredns: pod p: has not started yet"])]
     await stage.recover(consented=True)
     await ended(stage)
-    await stage.until_seen("well", lambda: stage.world.statuses[-1].addons == well())
+    await stage.until_seen("well", lambda: stage.world.statuses[-1].addons == report_healthy())
     assert stage.world.looks.count("look_at_addons") == 2
 
 
@@ -1084,7 +1084,7 @@ async def test_the_policy_consents_to_its_own_old_offer_only_after_it_is_planned
     assert offer
     await stage.handle.terminate("another run goes on")
     stage.world.store.append(entry(LATER, Quality.SOUND, name=stage.name))
-    monkeypatch.setattr(recovering, "consent", lambda *_, **__: Consent("policy"))
+    monkeypatch.setattr(recovering, "consent", lambda *_, **__: AutoApproval("policy"))
     then = offer.at - timedelta(hours=5)
     state = ClusterState(
         cluster=stage.name,

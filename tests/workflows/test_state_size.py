@@ -7,7 +7,7 @@ from google.protobuf.json_format import MessageToDict
 from pydantic import BaseModel
 from temporalio.contrib.pydantic import pydantic_data_converter
 
-from activities.create.validation import MOST_CHARACTERS
+from activities.create.validation import MAX_CONFIG_CHARACTERS
 from activities.reconcile.tasks import Looked, Pass, PassTask
 from activities.tasks import SizesTask, StepResult, StepTask
 from tests.wdrip.models.test_text import record
@@ -47,7 +47,7 @@ def large_record() -> ClusterRecord:
         for number in range(NODES)
     ]
     small = record([])
-    room = MOST_CHARACTERS - len(small.config.model_dump_json()) - len('"profiling":""')
+    room = MAX_CONFIG_CHARACTERS - len(small.config.model_dump_json()) - len('"profiling":""')
     arguments = Component.model_validate({"extraArgs": {"profiling": "x" * room}})
     kubernetes = small.config.kubernetes.model_copy(update={"api_server": arguments})
     config = small.config.model_copy(update={"kubernetes": kubernetes})

@@ -8,7 +8,7 @@ from tests.world.keeping import KeepingActivities
 from wdrip.errors import InvalidInput
 from wdrip.models.backup.health import BackupHealth
 from wdrip.models.backup.index import Quality
-from wdrip.models.backup.requests import BackupRequest, OwnedRef, Retained, Verified
+from wdrip.models.backup.requests import BackupRequest, OwnedRef, RetentionResult, VerifyResult
 from wdrip.models.cluster.record import ClusterKey, ClusterRecord
 
 
@@ -24,11 +24,11 @@ class BackingActivities(KeepingActivities):
             return OwnedRef(**dict(record.ref()), epoch=record.epoch)
 
     @activity.defn(no_thread_cancel_exception=True)
-    def retain_backups(self, cluster: ClusterKey) -> Retained:
+    def retain_backups(self, cluster: ClusterKey) -> RetentionResult:
         with self._world.call("retain_backups"):
             gone = ("20211001-1024",) if self._cluster.backups > 4 else ()
             self._cluster.backups = min(self._cluster.backups, 4)
-            return Retained(removed=gone, lost=tuple(sorted(self._world.lost_backups)))
+            return RetentionResult(removed=gone, lost=tuple(sorted(self._world.lost_backups)))
 
     @activity.defn(no_thread_cancel_exception=True)
     def find_due_drill(self, request: BackupRequest) -> str:
@@ -36,12 +36,12 @@ class BackingActivities(KeepingActivities):
             return self._world.due_drill
 
     @activity.defn(no_thread_cancel_exception=True)
-    def verify_backup(self, task: VerifyTask) -> Verified:
+    def verify_backup(self, task: VerifyTask) -> VerifyResult:
         with self._world.call("verify_backup"):
             date = task.date or "20211002-1024"
             bad = date in self._world.bad_backups
             quality = Quality.BAD if bad else Quality.VERIFIED
-            return Verified(entry=entry(date, quality, name=task.cluster.name))
+            return VerifyResult(entry=entry(date, quality, name=task.cluster.name))
 
     @activity.defn(no_thread_cancel_exception=True)
     def copy_backup(self, task: CopyTask) -> None:
@@ -49,9 +49,9 @@ class BackingActivities(KeepingActivities):
             pass
 
     @activity.defn(no_thread_cancel_exception=True)
-    def retain_copies(self, cluster: ClusterKey) -> Retained:
+    def retain_copies(self, cluster: ClusterKey) -> RetentionResult:
         with self._world.call("retain_copies"):
-            return Retained()
+            return RetentionResult()
 
     @activity.defn(no_thread_cancel_exception=True)
     def remove_backups(self, record: ClusterRecord) -> None:

@@ -20,15 +20,15 @@ from tests.world.world import World
 from wdrip import names
 from wdrip.errors import QuorumBackError
 from wdrip.models.api.stored_objects import KeptObjects
-from wdrip.models.backup.index import BackupIndex, Verdict, VerdictKind
+from wdrip.models.backup.index import BackupIndex, Verification, VerificationKind
 from wdrip.models.cluster.record import ClusterKey, ClusterRecord, MachineRecord
 from wdrip.models.config.cluster import Network
 from wdrip.models.observation.addon import AddonHealth
 from wdrip.models.reconcile.decision import Wait
 from wdrip.models.reconcile.memory import Memory
-from wdrip.models.recovery.plan import RecoveryPlan, Restored
-from wdrip.planning.recovery.consent import consent, end_of_loss
-from wdrip.planning.recovery.plan import RecoveryTarget, plan_recovery, source_of
+from wdrip.models.recovery.plan import RecoveryPlan, RestoredEtcd
+from wdrip.planning.recovery.approval import decide_auto_approval, describe_quorum_return
+from wdrip.planning.recovery.plan import RecoveryTarget, plan_recovery, resolve_source
 from wdrip.planning.recovery.sizes import compare_sizes, plan_sizes
 
 _VERSIONS = ("v1.20.2", "3.4.23")
@@ -48,7 +48,7 @@ class RecoveringActivities(BackingActivities):
             source = task.request.source or task.cluster.name
             index = BackupIndex.of(each for each in self._world.store if each.name == source)
             plan = plan_recovery(
-                source_of(task.request, task.cluster, index, "", ""),
+                resolve_source(task.request, task.cluster, index, "", ""),
                 RecoveryTarget(task.cluster.name, *_VERSIONS, task.wanted_masters),
                 index,
                 {each.path: each.size for each in index.entries},
@@ -66,7 +66,7 @@ class RecoveringActivities(BackingActivities):
         with self._world.look("judge_consent"):
             policy, now = self._record(task.cluster).config.quorum_loss, datetime.now(UTC)
             last = task.last_automatic
-            found = consent(policy, task.lost, task.since, task.plan, now, last_automatic=last)
+            found = decide_auto_approval(policy, task.lost, task.since, task.plan, now, last_automatic=last)
             return ConsentFound(wait=found) if isinstance(found, Wait) else ConsentFound(by=found.by)
 
     def _at_backup(self) -> KeptObjects | None:
@@ -133,13 +133,13 @@ class RecoveringActivities(BackingActivities):
             return host.record.model_copy(update={"role": names.ROLE_MASTER})
 
     @activity.defn(no_thread_cancel_exception=True)
-    def prove_backup(self, task: RecoverTask) -> Verdict:
+    def prove_backup(self, task: RecoverTask) -> Verification:
         with self._world.call("prove_backup"):
             entry = task.backup
             ok = entry.date not in self._world.bad_backups
-            verdict = Verdict(
+            verdict = Verification(
                 verified_at=datetime.now(UTC),
-                kind=VerdictKind.DRILL,
+                kind=VerificationKind.DRILL,
                 ok=ok,
                 reason="" if ok else "its sha256 is not the one of the index",
             )
@@ -150,10 +150,10 @@ class RecoveringActivities(BackingActivities):
             return verdict
 
     @activity.defn(no_thread_cancel_exception=True)
-    def restore_backup(self, task: RecoverTask) -> Restored:
+    def restore_backup(self, task: RecoverTask) -> RestoredEtcd:
         with self._world.call("restore_backup"):
             self._must(task.backup.date in self._world.proven, "a backup is proven before it is restored")
-        return Restored(revision=100, live_keys=10)
+        return RestoredEtcd(revision=100, live_keys=10)
 
     @activity.defn(no_thread_cancel_exception=True)
     def start_restored_control_plane(self, task: RecoverTask) -> None:
@@ -186,7 +186,7 @@ class RecoveringActivities(BackingActivities):
 
     def _require_loss(self, record: ClusterRecord) -> None:
         seen = self._cluster.observed(record, Memory()).observation
-        back = end_of_loss(seen.api, seen.members)
+        back = describe_quorum_return(seen.api, seen.members)
         if back:
             raise QuorumBackError(f"{back}, and nothing was disturbed yet: the recovery ends")
 

@@ -28,7 +28,7 @@ from wdrip.models.cluster.record import (
 )
 from wdrip.models.cluster.reference import ClusterRef
 from wdrip.models.cluster.settings import ConfigureRequest, Settings
-from wdrip.models.recovery.plan import ApproveRequest, Offered, RecoverRequest, SizesChoice
+from wdrip.models.recovery.plan import ApproveRequest, OfferResponse, RecoverRequest, SizesChoice
 from worker import GRACE, running_workers
 from workflows.cluster.state import ClusterState
 from workflows.cluster.workflow import Cluster
@@ -151,9 +151,9 @@ class Stage:
         consented: bool = False,
         record: ClusterRecord | None = None,
         sizes: SizesChoice = SizesChoice.NOW,
-    ) -> Offered:
+    ) -> OfferResponse:
         """Have a recovery worked out, and with consent carried out."""
-        offered: Offered = await self.client.execute_update_with_start_workflow(
+        offered: OfferResponse = await self.client.execute_update_with_start_workflow(
             "recover",
             RecoverRequest(
                 source=source,
@@ -164,7 +164,7 @@ class Stage:
                 **dict(await self.ref(record)),
             ),
             start_workflow_operation=self._start(ClusterState(cluster=self.name, record=record)),
-            result_type=Offered,
+            result_type=OfferResponse,
         )
         return offered
 

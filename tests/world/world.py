@@ -21,7 +21,7 @@ from wdrip.models.cluster.record import ClusterRecord, MachineRecord
 from wdrip.models.config.backup_policy import BackupPolicy
 from wdrip.models.observation.addon import AddonHealth
 from wdrip.models.reconcile.stored_memory import KeptMemory
-from wdrip.planning.create.addons import well
+from wdrip.planning.create.addons import report_healthy
 
 
 class Fault(Enum):
@@ -95,7 +95,7 @@ class World:
         default_factory=lambda: BackupHealth(ok=True, reason="BackupRecent", message="")
     )
     """What a look at the backups finds; whether they are scheduled is seen in `schedules`."""
-    addon_health: AddonHealth = field(default_factory=well)
+    addon_health: AddonHealth = field(default_factory=report_healthy)
     """What a look at the add-ons finds after a recovery, once `addon_looks` are used up."""
     addon_looks: list[AddonHealth] = field(default_factory=list)
     """What the next looks find."""

@@ -17,7 +17,7 @@ from pydantic import ValidationError
 from wdrip import names
 from wdrip.clients.oss import Bucket, ObjectInfo
 from wdrip.errors import PermanentError, TemporaryError
-from wdrip.models.backup.index import BackupEntry, BackupIndex, FailedDrills, Verdict
+from wdrip.models.backup.index import BackupEntry, BackupIndex, FailedDrills, Verification
 from wdrip.models.backup.requests import BackupClaim
 from wdrip.models.base.stored import NotUnderstoodError, is_json, read_stored
 from wdrip.planning.backup.schedule import next_date
@@ -91,7 +91,7 @@ class BackupStore:
         if self.indexed:
             self.rewrite_index()
 
-    def record_verification(self, date: str, verdict: Verdict) -> BackupEntry | None:
+    def record_verification(self, date: str, verdict: Verification) -> BackupEntry | None:
         """Write a verdict into a backup's entry and the index; None when the backup is gone."""
         entry = self.entry(date)
         if entry is None:

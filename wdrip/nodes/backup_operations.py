@@ -150,7 +150,7 @@ def remaining_parts(size: int, arrived: Collection[int], part_bytes: int = PART_
 
 def discard_snapshot(date: str) -> NodeOperation:
     """Remove this machine's copy of a snapshot; one that is not there counts as removed."""
-    return render("discard-snapshot", {"DATE": date}, parts=("snapshot",), keeps_success=False)
+    return render("discard-snapshot", {"DATE": date}, parts=("snapshot",), caches_success=False)
 
 
 def verify_snapshot(entry: BackupEntry, url: str, *, keep: bool = False) -> NodeOperation:
@@ -171,7 +171,7 @@ def verify_snapshot(entry: BackupEntry, url: str, *, keep: bool = False) -> Node
         },
         parts=("fetch", "snapshot"),
         url=url,
-        keeps_success=False,
+        caches_success=False,
     )
 
 

@@ -26,7 +26,7 @@ def list_etcd_members(endpoints: Sequence[str] = ()) -> NodeOperation:
         "list-etcd-members",
         {"ENDPOINTS": ",".join((LOCAL_ETCD, *endpoints))},
         parts=("etcd",),
-        keeps_success=False,
+        caches_success=False,
     )
 
 
@@ -36,13 +36,13 @@ def compare_etcd_data(endpoints: Sequence[str]) -> NodeOperation:
     endpoints: client URLs of healthy members.
     """
     return render(
-        "compare-etcd-data", {"ENDPOINTS": ",".join(endpoints)}, parts=("etcd",), keeps_success=False
+        "compare-etcd-data", {"ENDPOINTS": ",".join(endpoints)}, parts=("etcd",), caches_success=False
     )
 
 
 def check_etcd_data() -> NodeOperation:
     """Print, for `data_is_gone`, whether the machine has the data of a member that has run."""
-    return render("look-at-etcd-data", {}, keeps_success=False)
+    return render("look-at-etcd-data", {}, caches_success=False)
 
 
 def data_is_gone(output: str) -> bool:
@@ -78,7 +78,7 @@ def start_joining_etcd(
             "ENDPOINTS": ",".join(endpoints),
         },
         parts=("etcd",),
-        keeps_success=False,
+        caches_success=False,
     )
 
 
@@ -115,7 +115,7 @@ def defragment_etcd_member(ip: str) -> NodeOperation:
         "defragment-etcd-member",
         {"IP": ip, "DEADLINE": "1500"},
         parts=("etcd", "etcd-space"),
-        keeps_success=False,
+        caches_success=False,
     )
 
 
@@ -130,4 +130,4 @@ def parse_added_member(output: str) -> str:
 
 def _change(name: str, parameters: dict[str, str]) -> NodeOperation:
     # Never answered by a kept result: the same change may be due again, after the opposite one.
-    return render(name, parameters, parts=("etcd", "etcd-members"), keeps_success=False)
+    return render(name, parameters, parts=("etcd", "etcd-members"), caches_success=False)

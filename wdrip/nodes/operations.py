@@ -109,7 +109,7 @@ class NodeOperation:
     private: Mapping[str, str] = field(default_factory=lambda: MappingProxyType({}))
     """File name -> content of what differs from one launch to the next (a pre-signed URL). Written 0600 under
     /run, outside the digest: a command renewed with a fresh URL is still the same operation."""
-    keeps_success: bool = True
+    caches_success: bool = True
     """Whether a success with the same digest answers later launches. False for read-only operations, which
     run again."""
 
@@ -134,7 +134,7 @@ def launch(operation: NodeOperation, wait_seconds: int) -> str:
             "NAME": operation.name,
             "DIGEST": operation.digest,
             "WAIT": str(wait_seconds),
-            "KEEPS_SUCCESS": "yes" if operation.keeps_success else "no",
+            "KEEPS_SUCCESS": "yes" if operation.caches_success else "no",
         }
     )
     private = "".join(
@@ -318,7 +318,7 @@ def configure_pod_network(
 def wait_node_ready(node_name: str, deadline_seconds: int) -> NodeOperation:
     """Wait until the Node is Ready; on NOT_IN_TIME the output has its conditions and the kubelet's log."""
     return render(
-        "wait-node-ready", {"NODE_NAME": node_name, "DEADLINE": str(deadline_seconds)}, keeps_success=False
+        "wait-node-ready", {"NODE_NAME": node_name, "DEADLINE": str(deadline_seconds)}, caches_success=False
     )
 
 
@@ -327,7 +327,7 @@ def try_services(domain: str) -> NodeOperation:
 
     domain: the cluster's DNS domain.
     """
-    return render("try-services", {"DOMAIN": domain}, keeps_success=False)
+    return render("try-services", {"DOMAIN": domain}, caches_success=False)
 
 
 def parse_services_result(output: str) -> str:
@@ -343,7 +343,7 @@ def parse_services_result(output: str) -> str:
 
 def list_nodes() -> NodeOperation:
     """Print the names of all Nodes, on a master; `parse_node_names` reads them."""
-    return render("list-nodes", {}, keeps_success=False)
+    return render("list-nodes", {}, caches_success=False)
 
 
 def parse_node_names(output: str) -> tuple[str, ...]:
@@ -353,7 +353,7 @@ def parse_node_names(output: str) -> tuple[str, ...]:
 
 def collect_diagnostics() -> NodeOperation:
     """Print the ends of the logs of kubelet, containerd, etcd and static pods, with every unit's state."""
-    return render("collect-diagnostics", {}, keeps_success=False)
+    return render("collect-diagnostics", {}, caches_success=False)
 
 
 def restart_services() -> NodeOperation:
@@ -364,7 +364,7 @@ def restart_services() -> NodeOperation:
     Fails with NOT_IN_TIME.
     """
     parts = ("containers", "kubelet-certificate")
-    return render("restart-services", {}, parts=parts, keeps_success=False)
+    return render("restart-services", {}, parts=parts, caches_success=False)
 
 
 def renew_certificates() -> NodeOperation:
@@ -373,7 +373,7 @@ def renew_certificates() -> NodeOperation:
     Restarts nothing when `lacks_kubelet_certificate`. Fails with NOT_IN_TIME.
     """
     parts = ("containers", "kubelet-certificate")
-    return render("renew-certificates", {}, parts=parts, keeps_success=False)
+    return render("renew-certificates", {}, parts=parts, caches_success=False)
 
 
 def lacks_kubelet_certificate(output: str) -> bool:
@@ -388,7 +388,7 @@ def leave_cluster() -> NodeOperation:
 
     Its etcd member must be removed before. Nothing on the machine starts again at a reboot.
     """
-    return render("leave-cluster", {}, parts=("containers",), keeps_success=False)
+    return render("leave-cluster", {}, parts=("containers",), caches_success=False)
 
 
 def _join(
@@ -417,7 +417,7 @@ def render(
     parts: Sequence[str] = (),
     url: str | None = None,
     private: Mapping[str, str] = MappingProxyType({}),
-    keeps_success: bool = True,
+    caches_success: bool = True,
 ) -> NodeOperation:
     """The operation `name` of scripts/*/<script or name>.sh, with shared `parts` and WDRIP_* parameters.
 
@@ -428,7 +428,7 @@ def render(
         name=name,
         script=f"#!/bin/bash\n{_assignments(parameters)}{render_exit_codes(bodies)}{bodies}",
         private=MappingProxyType({**private, **({} if url is None else {"url": curl_config(url)})}),
-        keeps_success=keeps_success,
+        caches_success=caches_success,
     )
 
 

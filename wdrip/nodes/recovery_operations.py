@@ -22,7 +22,7 @@ def prepare_restored(kubeadm_yaml: str, node_name: str, endpoint_name: str) -> N
         "prepare-restored",
         {"KUBEADM_YAML": kubeadm_yaml, "NODE_NAME": node_name, "ENDPOINT_NAME": endpoint_name},
         parts=(*_PRIVATE_API, "kubeadm", "init-config", "endpoint", "kubelet-certificate"),
-        keeps_success=False,
+        caches_success=False,
     )
 
 
@@ -52,7 +52,7 @@ def clean_after_restore(
             "ALL_OTHERS": "yes" if all_others else "no",
         },
         parts=_PRIVATE_API,
-        keeps_success=False,
+        caches_success=False,
     )
 
 
@@ -78,4 +78,4 @@ def start_restored(node_name: str, endpoint_name: str, ip: str, *, own_network: 
 def restart_watchers(programs: Sequence[str]) -> NodeOperation:
     """On a worker: restart the containers of these names, which needs no write to the API."""
     settings = {"PROGRAMS": " ".join(programs)}
-    return render("restart-watchers", settings, parts=("containers",), keeps_success=False)
+    return render("restart-watchers", settings, parts=("containers",), caches_success=False)

@@ -20,7 +20,7 @@ def kubelet_config_map_name(version: str) -> str:
 
 def find_unelected() -> NodeOperation:
     """Print the programs that run without their usual leader lease; `parse_unelected` reads them."""
-    return render("find-unelected", {}, keeps_success=False)
+    return render("find-unelected", {}, caches_success=False)
 
 
 def parse_unelected(output: str) -> frozenset[str]:
@@ -35,7 +35,7 @@ def restart_controllers(kubeadm_yaml: str, programs: Sequence[str]) -> NodeOpera
     own reason.
     """
     parameters = {"KUBEADM_YAML": kubeadm_yaml, "PROGRAMS": " ".join(programs)}
-    return render("restart-controllers", parameters, parts=("containers", "kubeadm"), keeps_success=False)
+    return render("restart-controllers", parameters, parts=("containers", "kubeadm"), caches_success=False)
 
 
 def repair_joins(kubeadm_yaml: str, version: str, ip: str, damaged: Sequence[str]) -> NodeOperation:
@@ -50,7 +50,7 @@ def repair_joins(kubeadm_yaml: str, version: str, ip: str, damaged: Sequence[str
         "KUBELET_CONFIG": kubelet_config_map_name(version),
         "ADMIN_GROUP": "kubeadm:cluster-admins" if minor(version) >= _ADMIN_GROUP_SINCE else "",
     }
-    return render("repair-joins", parameters, parts=("kubeadm",), keeps_success=False)
+    return render("repair-joins", parameters, parts=("kubeadm",), caches_success=False)
 
 
 def parse_replaced_paths(output: str) -> tuple[str, ...]:

@@ -9,7 +9,7 @@ with workflow.unsafe.imports_passed_through():
     from activities.backup.backups import Backups
     from activities.backup.drills import Drills
     from activities.tasks import VerifyTask
-    from wdrip.models.backup.requests import BackupRequest, Verified, VerifyRequest
+    from wdrip.models.backup.requests import BackupRequest, VerifyRequest, VerifyResult
     from wdrip.names import Queue
 from workflows.common.failures import plain, reason
 from workflows.common.rejections import invalid_request, reject_incomplete
@@ -30,7 +30,7 @@ class VerifyBackup:
     """Restores one backup into a separate etcd on a master, and stores the verdict beside it."""
 
     @workflow.run
-    async def run(self, request: VerifyRequest) -> Verified:
+    async def run(self, request: VerifyRequest) -> VerifyResult:
         """The backup with its new verdict, good or bad.
 
         Fails with ApplicationError (InvalidInput: no such cluster or backup, the cluster does not run, or the
@@ -52,7 +52,7 @@ class VerifyBackup:
         )
         return verified
 
-    async def _verify(self, request: VerifyRequest) -> Verified:
+    async def _verify(self, request: VerifyRequest) -> VerifyResult:
         reject_incomplete(request.cluster, request)
         if request.model_extra:
             known = ", ".join(VerifyRequest.model_fields)

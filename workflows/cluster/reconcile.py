@@ -13,7 +13,7 @@ from temporalio.exceptions import ApplicationError, FailureError
 from temporalio.workflow import ActivityCancellationType
 
 with workflow.unsafe.imports_passed_through():
-    from activities.backup.health import BackupHealths
+    from activities.backup.health import BackupHealthChecks
     from activities.backup.schedules import BackupSchedules
     from activities.create.addons import Addons
     from activities.masters.master_set import MasterSets
@@ -184,7 +184,7 @@ class Reconciler:
             return
         try:
             state.backups = await run_activity(
-                BackupHealths.look_at_backups,
+                BackupHealthChecks.check_backups,
                 self._record.key,
                 summary=f"Check the backups of {self._record.name}",
                 deadline=_LOOK,
@@ -214,7 +214,7 @@ class Reconciler:
         left = await self._recoveries.finish_stages()
         try:
             state.addons = await run_activity(
-                Addons.look_at_addons,
+                Addons.check_addons,
                 AddonsTask(cluster=self._record.key, patience=_ADDONS_SECONDS),
                 summary=f"Check the add-ons of {self._record.name}",
                 deadline=2 * _LOOK,

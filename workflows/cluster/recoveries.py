@@ -46,7 +46,7 @@ with workflow.unsafe.imports_passed_through():
         RECOVERED_FROM,
         ApproveRequest,
         Offer,
-        Offered,
+        OfferResponse,
         RecoverRequest,
         Stage,
         WithdrawRequest,
@@ -105,7 +105,7 @@ class Recoveries:
 
     async def offer(
         self, request: RecoverRequest, *, only_while_lost: bool = False, again: Offer | None = None
-    ) -> Offered:
+    ) -> OfferResponse:
         """Plan a recovery; nothing is touched. In place, what etcd holds now is backed up first if possible.
         only_while_lost: no person requested it, a lost quorum is the only reason. This also holds for a
         recovery in place that a person requests during a loss, unless they name the backup that they want.
@@ -127,7 +127,7 @@ class Recoveries:
         if request.consented:
             require_sharing_consent(offer, allowed=request.allow_shared_resources)
         self._lay_before(offer)
-        return Offered(offer=self._state.offer, notes=notes)
+        return OfferResponse(offer=self._state.offer, notes=notes)
 
     async def _worked_out(self, request: RecoverRequest, *, only_while_lost: bool) -> Offer:
         plan = await self._act_on_record(
@@ -214,7 +214,7 @@ class Recoveries:
             return Wait(reason=f"a recovery to begin, by {offer.approved_by}", condition="QuorumLost")
         try:
             found = await run_activity(
-                RecoveryOffers.judge_consent,
+                RecoveryOffers.check_auto_approval,
                 ConsentTask(
                     cluster=self._record.key,
                     lost=decision,
@@ -344,7 +344,7 @@ class Recoveries:
         said = f"{RECOVERED_FROM} {offer.plan.backup.date} of {offer.plan.source}"
         state = self._state.reconcile
         scale, notes = state.scale, recovered.notes
-        state.forget_former(in_place=offer.plan.in_place)
+        state.delete_previous_secrets(in_place=offer.plan.in_place)
         if offer.plan.in_place and Stage.WRITE_SIZES in offer.plan.steps:
             state.scale = scale
         elif scale is not None:
@@ -519,7 +519,7 @@ class Recoveries:
                 deadline=RETIRE_OLD_MACHINES.deadline,
             )
             await run_activity(
-                RecoveryIdentity.forget_former,
+                RecoveryIdentity.delete_previous_secrets,
                 task,
                 summary="Delete the secrets that the recovery replaced",
                 deadline=_SAVE,

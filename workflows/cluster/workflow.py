@@ -49,7 +49,7 @@ with workflow.unsafe.imports_passed_through():
     from wdrip.models.cluster.settings import ConfigureRequest
     from wdrip.models.config.optional_addon import chosen
     from wdrip.models.reconcile.masters_target import judge_target
-    from wdrip.models.recovery.plan import ApproveRequest, Offered, RecoverRequest, WithdrawRequest
+    from wdrip.models.recovery.plan import ApproveRequest, OfferResponse, RecoverRequest, WithdrawRequest
 from workflows.cluster.new_run import begin_new_run, is_new_run_due
 from workflows.cluster.reconcile import OPERATION, Reconciler
 from workflows.cluster.recoveries import Recoveries, require_sharing_consent
@@ -330,7 +330,7 @@ class Cluster:
             raise self._refusal from error
 
     @workflow.update(description="Plan a recovery from a backup; it begins when it is approved")
-    async def recover(self, request: RecoverRequest) -> Offered:
+    async def recover(self, request: RecoverRequest) -> OfferResponse:
         """What would be restored and lost. Nothing is touched before `approve`, unless the request consents.
 
         Fails with ApplicationError of type InvalidInput or PermanentError when nothing can be recovered.
@@ -411,9 +411,9 @@ class Cluster:
         self._require_meant(request or ClusterRef())
 
     @workflow.query(description="The recovery that waits for approval or for its turn")
-    def offer(self) -> Offered:
+    def offer(self) -> OfferResponse:
         """None when there is none."""
-        return Offered(offer=self._state.offer, **dict(self._ref()))
+        return OfferResponse(offer=self._state.offer, **dict(self._ref()))
 
     @workflow.query(description="What was done to the cluster, when and why")
     def operations(self) -> Operations:
@@ -718,7 +718,7 @@ class Cluster:
     async def _define_objects(self) -> None:
         async with self._tracker.step(plans.OBJECTS):
             await run_activity(
-                Kubernetes.define_objects,
+                Kubernetes.create_default_objects,
                 self._record,
                 summary="Define MasterSet and NodePool, and create the default objects",
                 deadline=plans.OBJECTS.deadline,

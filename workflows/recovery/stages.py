@@ -21,7 +21,7 @@ with workflow.unsafe.imports_passed_through():
     from activities.recovery.identity import RecoveryIdentity
     from activities.recovery.masters import RecoveryMasters
     from activities.recovery.old_machines import OldMachines
-    from activities.recovery.preflight import LastLook
+    from activities.recovery.preflight import RecoveryPreflight
     from activities.recovery.sizes import RecoverySizes
     from activities.recovery.workers import RecoveryWorkers
     from activities.tasks import AddonsTask, BackupTask, RecoverTask, SizesTask
@@ -164,7 +164,7 @@ WORK: Mapping[Stage, StageWork] = {
         minutes=60,
     ),
     Stage.LOOK_AGAIN: StageWork(
-        LastLook.look_again,
+        RecoveryPreflight.look_again,
         "Check that the quorum is still lost",
         "a last check of etcd's members and the API server",
         "Check whether etcd still has no quorum",
@@ -272,7 +272,7 @@ WORK: Mapping[Stage, StageWork] = {
         left_out=True,
     ),
     Stage.SEE_ADDONS: StageWork(
-        Addons.look_at_addons,
+        Addons.check_addons,
         "Check the add-ons",
         "the add-ons in kube-system to be Ready",
         "Check whether the restored add-ons are Ready",

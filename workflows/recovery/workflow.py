@@ -23,7 +23,7 @@ with workflow.unsafe.imports_passed_through():
     from wdrip.models.observation.addon import AddonHealth
     from wdrip.models.observation.refusal import explain
     from wdrip.models.recovery.plan import Stage
-    from wdrip.models.recovery.stages import TRAITS, missing_before
+    from wdrip.models.recovery.stages import TRAITS, missing_prerequisites
 from workflows.common.child_progress import ReportingTracker
 from workflows.common.failures import failure_type, reason
 from workflows.common.run_activity import run_activity, through_cancellations
@@ -112,7 +112,7 @@ class Recover:
                 self._notes.append(f"{WORK[stage].title}: cancelled")
 
     async def _run_stage(self, stage: Stage) -> None:
-        missing = missing_before(stage, self._done)
+        missing = missing_prerequisites(stage, self._done)
         if missing:
             raise ApplicationError(
                 f"{stage} must not come before {', '.join(sorted(missing))}",

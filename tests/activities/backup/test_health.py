@@ -38,7 +38,7 @@ async def look(
     if runtime is not None:
         environment.metric_meter = runtime.metric_meter
     indexed(cloud, record)
-    return await environment.run(BackupHealthChecks(cloud.clients()).look_at_backups, record.key)
+    return await environment.run(BackupHealthChecks(cloud.clients()).check_backups, record.key)
 
 
 def enter(

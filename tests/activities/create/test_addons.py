@@ -67,7 +67,7 @@ def api(recovery: Recovery, clock: Clock) -> ScriptedApi:
 
 def look(recovery: Recovery, patience: float = 18.0) -> AddonHealth:
     task = AddonsTask(cluster=kept(recovery.cloud, recovery.record), patience=patience)
-    health: AddonHealth = recovery.run(Addons(recovery.cloud.clients()).look_at_addons, task)
+    health: AddonHealth = recovery.run(Addons(recovery.cloud.clients()).check_addons, task)
     return health
 
 

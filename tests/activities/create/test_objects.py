@@ -65,7 +65,7 @@ def test_an_endpoint_that_is_not_there_yet_is_looked_at_again(
 def test_the_default_objects_come_after_both_kinds_are_served(
     cloud: MemoryCloud, run: Run, kubernetes: Kubernetes, task: NodeTask
 ) -> None:
-    run(kubernetes.define_objects, task.record)
+    run(kubernetes.create_default_objects, task.record)
     assert len(cloud.api.definitions) == 2
     assert cloud.api.objects == [("mastersets", "masterset"), ("nodepools", "default-nodepool")]
 
@@ -75,7 +75,7 @@ def test_kinds_that_are_never_served_are_named_and_no_object_is_made(
 ) -> None:
     cloud.api.is_established = lambda definition: False  # type: ignore[method-assign]
     with pytest.raises(PermanentError, match=r"not served yet: mastersets\.\S+, nodepools\."):
-        run_late(kubernetes.define_objects, task.record)
+        run_late(kubernetes.create_default_objects, task.record)
     assert cloud.api.objects == []
 
 

@@ -29,7 +29,7 @@ from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import MASTERS, Attempt, Memory, Outcome, pool_group
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.crds import pools_trouble
-from wdrip.planning.create.addons import not_well, well
+from wdrip.planning.create.addons import report_healthy, report_unhealthy
 from wdrip.planning.healing.symptoms import refreshed
 from wdrip.security.bundle import SecretsBundle
 from wdrip.security.encryption import encrypt_object, load_key
@@ -349,7 +349,10 @@ def test_the_status_names_the_add_ons_that_a_recovery_left_unhealthy(
 ) -> None:
     seen = look(cloud, run, record)
     task = StatusTask(record=record, observed=seen, memory=Memory(), masters=Settled())
-    for health, status in ((not_well(["DaemonSet kube-proxy: does not exist"]), "False"), (well(), "True")):
+    for health, status in (
+        (report_unhealthy(["DaemonSet kube-proxy: does not exist"]), "False"),
+        (report_healthy(), "True"),
+    ):
         run(partial(write_status, cloud.clients(), replace(task, addons=health)))
         assert cloud.api.masters is not None
         conditions = {each["type"]: each for each in cloud.api.masters["status"]["conditions"]}

@@ -120,6 +120,6 @@ def test_in_the_end_only_the_clusters_own_are_left(
         cluster=kept(recovery.cloud, recovery.record), instance_ids=("i-old",), attempt_id=ATTEMPT
     )
     for _ in range(2):
-        recovery.run(identity.forget_former, task)
+        recovery.run(identity.delete_previous_secrets, task)
     assert recovery.objects[OWN] == adopted
     assert not {STAGED, FORMER} & set(recovery.objects)

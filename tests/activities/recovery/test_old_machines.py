@@ -10,7 +10,7 @@ from activities.tasks import RecoverTask, RetireTask
 from tests.activities.kept import kept
 from tests.activities.masters.test_steps import REPORT
 from tests.activities.recovery.recoveries import ATTEMPT, Recovery
-from tests.activities.recovery.test_last_look import SICK
+from tests.activities.recovery.test_preflight import SICK
 from wdrip import names
 from wdrip.clients.oss import ObjectContent
 from wdrip.errors import PermanentError, QuorumBackError, TemporaryError

@@ -27,7 +27,7 @@ from wdrip.clients.oss import Bucket
 from wdrip.clients.owners import write_owner
 from wdrip.clients.second_copies import second_bucket
 from wdrip.errors import TemporaryError
-from wdrip.models.backup.requests import Sent
+from wdrip.models.backup.requests import UploadedSnapshot
 from wdrip.models.cluster.owner import Owner
 from wdrip.security.encryption import read_key_id
 from wdrip.security.key_file import MasterKey, read_keys
@@ -245,7 +245,7 @@ def test_the_lock_of_a_killed_rotation_expires(team: Team, monkeypatch):
 def test_a_backup_that_has_read_the_old_secrets_is_waited_for(team: Team, capsys):
     old, store = team.fill().keys, BackupStore(team.bucket, "prod")
     date, claim = store.claim("attempt", datetime.now(UTC))
-    sent = Sent(member="m", taken_at=datetime.now(UTC), facts=entry(date), etags={})
+    sent = UploadedSnapshot(member="m", taken_at=datetime.now(UTC), facts=entry(date), etags={})
     store.update_claim(date, claim.model_copy(update={"sent": sent}))
     assert key.main(["rotate", "--timeout", "0"]) == 1
     assert f"backup {date} is being finished" in error_line(capsys.readouterr().err)

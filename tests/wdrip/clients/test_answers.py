@@ -19,7 +19,7 @@ from wdrip.models.base.answer import read_answer
 from wdrip.models.cluster.operation import Operations
 from wdrip.models.cluster.record import Accepted, Progress
 from wdrip.models.cluster.reference import ClusterRef
-from wdrip.models.recovery.plan import ApproveRequest, Offered, WithdrawRequest
+from wdrip.models.recovery.plan import ApproveRequest, OfferResponse, WithdrawRequest
 
 
 @workflow.defn(name="Cluster", sandboxed=False)
@@ -36,7 +36,7 @@ class NewerCluster:
 
     @workflow.query
     def offer(self) -> object:
-        return newer(Offered())
+        return newer(OfferResponse())
 
     @workflow.update
     async def withdraw(self, request: WithdrawRequest) -> object:
@@ -86,7 +86,7 @@ async def test_answers_of_a_newer_worker_are_read_without_its_new_fields(tmp_pat
         ):
             await client.start_workflow("Cluster", id="c1", task_queue="newer")
             assert await query_progress(client, "c1") == state().progress
-            assert await query_offer(client, "c1") == Offered()
+            assert await query_offer(client, "c1") == OfferResponse()
             assert (await request_withdraw(client, "c1", WithdrawRequest())).operation == "recover"
             service = await connect_service(where)
             found = await query_workflow(service, "c1", names.QUERY_PROGRESS, Progress, timedelta(seconds=10))

@@ -23,10 +23,10 @@ from wdrip.models.backup.index import (
     ObjectFacts,
     Quality,
     SnapshotFacts,
-    Verdict,
-    VerdictKind,
+    Verification,
+    VerificationKind,
 )
-from wdrip.models.backup.requests import BackupClaim, Sent
+from wdrip.models.backup.requests import BackupClaim, UploadedSnapshot
 from wdrip.models.base.stored import NotUnderstoodError, Stored, StoredEnum, read_stored
 from wdrip.models.cluster.record import (
     ClusterRecord,
@@ -76,7 +76,7 @@ def record(name: str = "c1") -> ClusterRecord:
 def claim() -> BackupClaim:
     facts = SnapshotFacts(sha256="0" * 64, size=1, revision=1, total_keys=1, etcd_version="3.4.23")
     ciphertext = ObjectFacts(sha256="0" * 64, size=2)
-    sent = Sent(member="m", taken_at=NOW, facts=facts, ciphertext=ciphertext, etags={1: "e"})
+    sent = UploadedSnapshot(member="m", taken_at=NOW, facts=facts, ciphertext=ciphertext, etags={1: "e"})
     return BackupClaim(attempt_id="a", taken_at=NOW, sent=sent)
 
 
@@ -207,10 +207,12 @@ def test_what_is_kept_survives_the_workflow_and_a_recovery_from_another_cluster(
 
 
 def test_a_verdict_of_an_unknown_kind_stays_and_speaks() -> None:
-    newer = Verdict.model_validate({"verified_at": moment(DATE), "kind": "live", "ok": True, "future": 1})
+    newer = Verification.model_validate(
+        {"verified_at": moment(DATE), "kind": "live", "ok": True, "future": 1}
+    )
     judged = entry(DATE, Quality.UNVERIFIED).with_verdict(newer)
     assert (judged.quality, judged.good) == (Quality.UNVERIFIED, False)
-    drill = Verdict(verified_at=moment(DATE), kind=VerdictKind.DRILL, ok=True)
+    drill = Verification(verified_at=moment(DATE), kind=VerificationKind.DRILL, ok=True)
     drilled = judged.with_verdict(drill)
     assert (drilled.verdicts, drilled.quality) == ((newer, drill), Quality.VERIFIED)
     worse = drilled.with_verdict(newer.model_copy(update={"ok": False, "reason": "it does not serve"}))

@@ -46,7 +46,7 @@ def test_a_failure_is_reported_once_and_then_tried_again(sandbox: Sandbox) -> No
 
 
 def test_a_look_runs_every_time(sandbox: Sandbox) -> None:
-    look = operation("echo seen", keeps_success=False)
+    look = operation("echo seen", caches_success=False)
     assert [sandbox.launch(look).code for _ in range(2)] == [0, 0]
     assert sandbox.starts(look) == 2
 
@@ -66,7 +66,7 @@ def test_a_long_run_is_found_again(sandbox: Sandbox) -> None:
 def test_a_look_that_nobody_waited_for_does_not_answer_the_next_one_much_later(sandbox: Sandbox) -> None:
     """What it saw has changed since, and a remedy would be on record without having been tried again."""
     look = operation(
-        f"echo x >>{sandbox.folder}/count; sleep 2; wc -l <{sandbox.folder}/count", keeps_success=False
+        f"echo x >>{sandbox.folder}/count; sleep 2; wc -l <{sandbox.folder}/count", caches_success=False
     )
     assert sandbox.launch(look, wait_seconds=1).code == ExitCode.STILL_RUNNING
     ended = "/var/lib/wdrip/operations/test/exit-code"

@@ -8,7 +8,7 @@ from wdrip.errors import PermanentError
 from wdrip.models.observation.cluster import ClusterObservation, Observed
 from wdrip.models.reconcile.decision import Act, Wait
 from wdrip.models.reconcile.members import Health
-from wdrip.planning.backup.source import surviving_source
+from wdrip.planning.backup.source import choose_surviving_member
 from wdrip.planning.decide import decide
 from wdrip.planning.healing.symptoms import refreshed
 
@@ -68,4 +68,4 @@ def test_a_member_that_missed_the_end_of_the_alarm_is_healed() -> None:
 
 def test_a_recovery_does_not_restore_the_alarm() -> None:
     with pytest.raises(PermanentError, match="CORRUPT"):
-        surviving_source(plane(Alarmed.of(3).look()).members, 0)
+        choose_surviving_member(plane(Alarmed.of(3).look()).members, 0)

@@ -8,7 +8,7 @@ from tests.world.planes import plane
 from tests.world.planned import PlannedCluster
 from wdrip.models.reconcile.decision import Act
 from wdrip.models.reconcile.members import DataHash, Health
-from wdrip.planning.backup.source import backup_source
+from wdrip.planning.backup.source import choose_backup_member
 from wdrip.planning.etcd.consistency import COMPARE_EVERY, difference_in_words, differing, needs_comparison
 from wdrip.planning.healing.symptoms import UNREADY, refreshed, symptom
 from wdrip.planning.masters.scale import plan_masters
@@ -54,8 +54,8 @@ def test_a_member_with_other_data_is_named_gives_no_backup_and_leaves_first() ->
     seen = cluster.look()
     members = seen.members or ()
     # The newest of those that do not lead would be the source.
-    wrong = backup_source(members)
-    assert backup_source(members, [wrong.id]) not in (wrong, None)
+    wrong = choose_backup_member(members)
+    assert choose_backup_member(members, [wrong.id]) not in (wrong, None)
     words = difference_in_words(members, [wrong.id])
     assert f"kubectl delete node {wrong.name}" in words
     assert difference_in_words(members, []) == ""
@@ -91,7 +91,7 @@ def test_a_member_that_was_down_is_compared_when_it_is_back() -> None:
 
 def test_without_a_majority_the_backup_is_the_leaders() -> None:
     members = PlannedCluster.of(2).look().members or ()
-    assert backup_source(members, [each.id for each in members]).leader
+    assert choose_backup_member(members, [each.id for each in members]).leader
 
 
 def test_only_the_latest_results_are_remembered() -> None:

@@ -20,7 +20,7 @@ from wdrip.models.reconcile.memory import Attempt, Memory, Outcome
 from wdrip.models.recovery.plan import RecoveryPlan
 from wdrip.planning.healing.symptoms import refreshed
 from wdrip.planning.masters.outage import COMMANDS_REFUSED, plan_control_plane
-from wdrip.planning.recovery.consent import Consent, consent
+from wdrip.planning.recovery.approval import AutoApproval, decide_auto_approval
 
 Decision = Act | Wait | Settled | QuorumLost
 
@@ -105,14 +105,14 @@ def test_an_only_master_that_stays_silent_after_its_reboot_is_lost_by_what_is_on
     assert "after RestartServices (failed), Reboot; the Cloud Assistant of" in lost.evidence[0]
     # A person may approve what is offered for it. It may still serve where wdrip cannot see it.
     later = cluster.now() + timedelta(days=5)
-    held = consent(AUTOMATIC, lost, cluster.now(), plan(), later)
+    held = decide_auto_approval(AUTOMATIC, lost, cluster.now(), plan(), later)
     assert isinstance(held, Wait)
     assert f"neither the API server nor Cloud Assistant of {machine.id} answers" in held.reason
     # It is heard of, and its etcd is dead.
     cluster.assistant_up = True
     seen = cluster.decide()
     assert isinstance(seen, QuorumLost)
-    assert isinstance(consent(AUTOMATIC, seen, cluster.now(), plan(), later), Consent)
+    assert isinstance(decide_auto_approval(AUTOMATIC, seen, cluster.now(), plan(), later), AutoApproval)
 
 
 def test_an_only_master_is_not_touched_because_the_cloud_refuses_to_ask_it() -> None:

@@ -9,7 +9,7 @@ from tests.world.guide import guide_config
 from wdrip.errors import InvalidInput
 from wdrip.models.cluster.record import ClusterRecord, Phase, Versions
 from wdrip.models.config.cluster import ClusterConfig
-from wdrip.planning.recovery.plan import rebound, with_network_of
+from wdrip.planning.recovery.plan import plan_pool_rebinding, with_network_of
 
 ZONES = ["cn-hangzhou-h", "cn-hangzhou-k"]
 
@@ -79,4 +79,4 @@ def test_a_network_that_touches_the_targets_own_is_refused(taken: str) -> None:
 def test_a_pool_loses_only_what_the_target_does_not_have(
     infra: dict[str, Any] | None, region: str, changes: dict[str, Any]
 ) -> None:
-    assert rebound({"infra": infra}, cluster("old", region), TARGET) == changes
+    assert plan_pool_rebinding({"infra": infra}, cluster("old", region), TARGET) == changes

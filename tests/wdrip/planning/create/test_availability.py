@@ -6,7 +6,12 @@ import pytest
 
 from tests.world.guide import guide_config
 from wdrip.errors import InvalidInput
-from wdrip.planning.create.offers import require_image, require_instance_type, require_region, require_zones
+from wdrip.planning.create.availability import (
+    require_image,
+    require_instance_type,
+    require_region,
+    require_zones,
+)
 
 CONFIG = guide_config("c1")
 TYPES = frozenset({"ecs.c6.xlarge", "ecs.c6.large", "ecs.g6.large"})

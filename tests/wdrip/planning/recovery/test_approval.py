@@ -11,7 +11,7 @@ from wdrip.models.config.quorum_loss import QuorumLossPolicy
 from wdrip.models.reconcile.decision import QuorumLost, Wait
 from wdrip.models.reconcile.members import EtcdMember, Health
 from wdrip.models.recovery.plan import RecoveryPlan
-from wdrip.planning.recovery.consent import AutoApproval, decide_auto_approval, describe_quorum_return
+from wdrip.planning.recovery.approval import AutoApproval, decide_auto_approval, describe_quorum_return
 
 SINCE = datetime(2021, 10, 2, 10, 0, tzinfo=UTC)
 LOST = QuorumLost(reason="2 of 3 etcd members are permanently gone", evidence=("a: released", "b: released"))

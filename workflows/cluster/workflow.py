@@ -148,7 +148,7 @@ class Cluster:
             if misplaced(request, kept):
                 raise invalid_request(
                     "clusterid",
-                    f"cluster {name} already exists with {kept.in_words()}",
+                    f"cluster {name} already exists with {kept.describe()}",
                     f"choose another name; {NAMESPACE_EACH}",
                 )
             raise invalid_request(

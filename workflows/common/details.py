@@ -23,7 +23,7 @@ def render(progress: Progress, headline: str = "") -> str:
         until = progress.waiting_until
         end = f"until {_clock(until)}" if until else "until something changes"
         lines += [
-            f"W{progress.waits[1:]}, since {_clock(progress.waiting_since)}, {end}; then {progress.then}.",
+            f"W{progress.wait_message[1:]}, since {_clock(progress.waiting_since)}, {end}; then {progress.then}.",
             "",
         ]
     if progress.failure:

@@ -6,18 +6,18 @@ from temporalio.exceptions import ApplicationError
 with workflow.unsafe.imports_passed_through():
     from wdrip.errors import InvalidInput
     from wdrip.failures import INVALID_INPUT
-    from wdrip.models.cluster.identity import incomplete, rejection
+    from wdrip.models.cluster.identity import find_mismatch, find_missing_field
     from wdrip.models.cluster.reference import ClusterRef
 
 
 def reject_another(name: str, asked: ClusterRef, kept: ClusterRef) -> None:
     """Reject a request that is not, or does not say that it is, for the cluster kept here."""
-    _raise(rejection(name, asked, kept))
+    _raise(find_missing_field(name, asked) or find_mismatch(name, asked, kept))
 
 
 def reject_incomplete(name: str, asked: ClusterRef) -> None:
     """Reject a request that does not say which cluster `name` it means."""
-    _raise(incomplete(name, asked))
+    _raise(find_missing_field(name, asked))
 
 
 def _raise(found: InvalidInput | None) -> None:

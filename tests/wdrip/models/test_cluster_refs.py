@@ -1,60 +1,61 @@
-"""Whether a request or an answer is about the cluster that is meant."""
+"""Checks that a request or a response refers to the intended cluster."""
 
 import itertools
 
 import pytest
 
-from wdrip.models.cluster.identity import is_another, mismatch, misplaced, rejection
-from wdrip.models.cluster.reference import ClusterRef, Place
+from wdrip.models.cluster.identity import (
+    find_mismatch,
+    find_missing_field,
+    is_other_cluster,
+    is_other_context,
+)
+from wdrip.models.cluster.reference import ClusterContext, ClusterRef
 
-KEPT = ClusterRef(uid="u1", provider="alibaba.prod", region="cn-hangzhou", bucket="prod")
+MANAGED = ClusterRef(uid="u1", provider="alibaba.prod", region="cn-hangzhou", bucket="prod")
 FIELDS = ("uid", "provider", "region", "bucket")
 
 
-def test_what_names_the_cluster_passes() -> None:
-    for known in itertools.product((True, False), repeat=2):
-        place = {field: getattr(KEPT, field) for field, said in zip(FIELDS[2:], known, strict=True) if said}
-        assert rejection("k8s", ClusterRef(uid="u1", provider="alibaba.prod", **place), KEPT) is None
+def test_region_and_bucket_are_optional() -> None:
+    for region, bucket in itertools.product((MANAGED.region, ""), (MANAGED.bucket, "")):
+        request = ClusterRef(uid="u1", provider="alibaba.prod", region=region, bucket=bucket)
+        assert find_missing_field("k8s", request) is None
+        assert find_mismatch("k8s", request, MANAGED) is None
 
 
 @pytest.mark.parametrize("field", FIELDS[:2])
-def test_uid_and_provider_are_required_and_the_way_to_read_them_is_named(field: str) -> None:
-    found = rejection("k8s", KEPT.model_copy(update={field: ""}), KEPT)
-    assert found is not None
-    assert (found.field, found.problem) == (
-        field,
-        "is missing, and the name k8s alone does not say which cluster is meant",
-    )
-    assert "`wdrip get -n k8s -o json`" in found.remedy
-    assert "ask the workflow k8s with the query `record`" in found.remedy
+def test_uid_and_provider_are_required_and_the_error_says_where_to_find_them(field: str) -> None:
+    error = find_missing_field("k8s", MANAGED.model_copy(update={field: ""}))
+    assert error is not None
+    assert error.field == field
+    assert "`wdrip get -n k8s -o json`" in error.remedy
+    assert "the query `record`" in error.remedy
 
 
 @pytest.mark.parametrize("field", FIELDS)
-def test_each_difference_is_refused_by_its_field(field: str) -> None:
-    found = rejection("k8s", KEPT.model_copy(update={field: "another"}), KEPT)
-    assert found is not None
-    assert (found.field, found.problem) == (
-        field,
-        "another is not that of the cluster k8s that is kept here, which has "
-        "provider alibaba.prod, region cn-hangzhou, bucket prod, uid u1",
-    )
-    assert "the query `record`" in found.remedy
+def test_mismatch_names_the_field_and_the_managed_cluster(field: str) -> None:
+    error = find_mismatch("k8s", MANAGED.model_copy(update={field: "another"}), MANAGED)
+    assert error is not None
+    assert error.field == field
+    assert error.problem.startswith("another ")
+    assert error.problem.endswith("provider alibaba.prod, region cn-hangzhou, bucket prod, uid u1")
+    assert "the query `record`" in error.remedy
 
 
 @pytest.mark.parametrize("field", FIELDS[2:])
-def test_what_a_workflow_of_before_does_not_know_is_not_compared(field: str) -> None:
-    assert mismatch("k8s", KEPT, KEPT.model_copy(update={field: ""})) is None
+def test_field_that_an_older_workflow_lacks_is_not_compared(field: str) -> None:
+    assert find_mismatch("k8s", MANAGED, MANAGED.model_copy(update={field: ""})) is None
 
 
 @pytest.mark.parametrize("field", FIELDS[1:])
-def test_an_answer_is_known_by_its_uid_and_by_its_place_only_without(field: str) -> None:
-    elsewhere = KEPT.model_copy(update={field: "another"})
-    assert not is_another(KEPT, elsewhere)
-    assert is_another(KEPT.model_copy(update={"uid": ""}), elsewhere)
-    assert is_another(KEPT, elsewhere.model_copy(update={"uid": "u2"}))
-    assert misplaced(KEPT, elsewhere)
+def test_uid_decides_and_context_is_compared_only_without_a_uid(field: str) -> None:
+    elsewhere = MANAGED.model_copy(update={field: "another"})
+    assert not is_other_cluster(MANAGED, elsewhere)
+    assert is_other_cluster(MANAGED.model_copy(update={"uid": ""}), elsewhere)
+    assert is_other_cluster(MANAGED, elsewhere.model_copy(update={"uid": "u2"}))
+    assert is_other_context(MANAGED, elsewhere)
 
 
-def test_an_answer_that_says_nothing_is_not_another_clusters() -> None:
-    assert not is_another(KEPT, ClusterRef())
-    assert not misplaced(Place(), KEPT)
+def test_empty_reference_is_not_another_cluster() -> None:
+    assert not is_other_cluster(MANAGED, ClusterRef())
+    assert not is_other_context(ClusterContext(), MANAGED)

@@ -1,69 +1,55 @@
-"""Whether a request or an answer is about the cluster that is meant."""
+"""Checks that a request or a response refers to the intended cluster, not to another of the same name."""
 
 from wdrip.errors import InvalidInput
-from wdrip.models.cluster.reference import ClusterRef, Place
+from wdrip.models.cluster.reference import ClusterContext, ClusterRef
 
-_FIELDS = ("uid", "provider", "region", "bucket")
-_REQUIRED = ("uid", "provider")
-NAMESPACE_EACH = "clusters of one name in two contexts need a Temporal namespace each (`temporal.namespace`)"
+NAMESPACE_HINT = "clusters of one name in two contexts need a Temporal namespace each (`temporal.namespace`)"
 
 
-def how_to_read_uid(name: str) -> str:
-    """Where a person and another system find what a request must carry."""
-    return (
-        f"`wdrip get -n {name} -o json` shows uid and provider in that cluster's context; "
-        f"other systems ask the workflow {name} with the query `record`"
-    )
-
-
-def rejection(name: str, asked: ClusterRef, kept: ClusterRef) -> InvalidInput | None:
-    """Why a request is not for the cluster `name` that is kept here; None when it is.
-
-    The request must say uid and provider. Region and bucket are compared where both sides say them.
-    """
-    return incomplete(name, asked) or mismatch(name, asked, kept)
-
-
-def incomplete(name: str, asked: ClusterRef) -> InvalidInput | None:
-    """Why a request does not say which cluster of that name it means; None when it does."""
-    for field in _REQUIRED:
-        if not getattr(asked, field):
+def find_missing_field(name: str, requested: ClusterRef) -> InvalidInput | None:
+    """Return the error for a request that lacks the cluster's uid or provider."""
+    for field in ("uid", "provider"):
+        if not getattr(requested, field):
             problem = f"is missing, and the name {name} alone does not say which cluster is meant"
-            return InvalidInput(field, problem, f"send it with the request: {how_to_read_uid(name)}")
+            return InvalidInput(field, problem, f"send it with the request: {_explain_uid_lookup(name)}")
     return None
 
 
-def mismatch(name: str, asked: ClusterRef, kept: ClusterRef) -> InvalidInput | None:
-    """In what a request is not for the cluster that is kept; what one side does not say is not compared."""
-    field = _first_difference(asked, kept)
+def find_mismatch(name: str, requested: ClusterRef, managed: ClusterRef) -> InvalidInput | None:
+    """Return the error for a request that is for another cluster. Empty fields are not compared."""
+    field = _find_different_field(requested, managed)
     if not field:
         return None
     return InvalidInput(
         field,
-        f"{getattr(asked, field)} is not that of the cluster {name} that is kept here, which has "
-        f"{kept.in_words()}",
-        f"{how_to_read_uid(name)}; {NAMESPACE_EACH}",
+        f"{getattr(requested, field)} does not match the cluster {name} that is managed here, which has "
+        f"{managed.describe()}",
+        f"{_explain_uid_lookup(name)}; {NAMESPACE_HINT}",
     )
 
 
-def misplaced(asked: Place, kept: Place) -> bool:
-    """Whether two places are known to be different ones."""
-    return bool(_first_difference(asked, kept))
+def is_other_context(one: ClusterContext, other: ClusterContext) -> bool:
+    """True if a field that both have differs."""
+    return bool(_find_different_field(one, other))
 
 
-def is_another(meant: ClusterRef, answered: ClusterRef) -> bool:
-    """Whether an answer is known to be about another cluster than the one that is meant.
-
-    The uid decides; only while it is not known, the place does.
-    """
-    if meant.uid and answered.uid:
-        return meant.uid != answered.uid
-    return misplaced(meant, answered)
+def is_other_cluster(intended: ClusterRef, actual: ClusterRef) -> bool:
+    """True if the two are known to be different clusters: by uid or, if one lacks it, by context."""
+    if intended.uid and actual.uid:
+        return intended.uid != actual.uid
+    return is_other_context(intended, actual)
 
 
-def _first_difference(one: Place, other: Place) -> str:
-    for field in _FIELDS:
+def _find_different_field(one: ClusterContext, other: ClusterContext) -> str:
+    for field in ("uid", "provider", "region", "bucket"):
         here, there = getattr(one, field, ""), getattr(other, field, "")
         if here and there and here != there:
             return field
     return ""
+
+
+def _explain_uid_lookup(name: str) -> str:
+    return (
+        f"`wdrip get -n {name} -o json` shows uid and provider in that cluster's context; "
+        f"other systems ask the workflow {name} with the query `record`"
+    )

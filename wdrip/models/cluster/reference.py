@@ -1,29 +1,37 @@
-"""References to clusters. A name is not enough: every bucket can have a cluster of that name, and one that
-is deleted and created again is another cluster."""
+"""References to clusters.
+
+A name is not enough: every bucket can have a cluster of that name, and a cluster that is deleted and created
+again is a different one.
+"""
 
 from pydantic import BaseModel, ConfigDict
 
 
-class Place(BaseModel):
-    """Where a cluster is kept. An empty field means unknown."""
+class ClusterContext(BaseModel):
+    """Where a cluster is managed. An empty field means unknown."""
 
     model_config = ConfigDict(extra="forbid")
 
     provider: str = ""
-    """Provider key in the worker's own configuration, e.g. `alibaba.dev`."""
+    """Provider key in the worker's configuration, e.g. `alibaba.dev`."""
     region: str = ""
-    """Of the bucket and the cluster, e.g. `cn-hangzhou`."""
+    """The region of the bucket and the cluster, e.g. `cn-hangzhou`."""
     bucket: str = ""
-    """The bucket whose index has the cluster. Its name is unique over all accounts, unlike a provider key."""
+    """The bucket whose index lists the cluster. Unlike a provider key, it is unique across all accounts."""
 
-    def in_words(self) -> str:
-        """What is known, e.g. `provider alibaba.dev, region cn-hangzhou`."""
-        known = {each: getattr(self, each, "") for each in ("provider", "region", "bucket", "uid")}
-        return ", ".join(f"{name} {value}" for name, value in known.items() if value)
+    def describe(self) -> str:
+        """Return the known fields, e.g. `provider alibaba.dev, region cn-hangzhou`."""
+        fields = {name: getattr(self, name, "") for name in ("provider", "region", "bucket", "uid")}
+        return ", ".join(f"{name} {value}" for name, value in fields.items() if value)
+
+    in_words = describe  # released name
 
 
-class ClusterRef(Place):
-    """One cluster. Part of requests and of the answers to queries, so that the caller can compare."""
+Place = ClusterContext  # released name
+
+
+class ClusterRef(ClusterContext):
+    """One cluster. Requests and query results include it, so that both sides can check which is meant."""
 
     uid: str = ""
     """Identifies the cluster, even if others have the same name."""

@@ -1,0 +1,87 @@
+"""The progress of a cluster's current operation, as `wdrip watch` and the Web UI show it."""
+
+from datetime import datetime
+from enum import StrEnum
+
+from pydantic import BaseModel, ConfigDict, Field
+
+from wdrip.models.base.text import Text
+from wdrip.models.cluster.record import Phase
+from wdrip.models.cluster.reference import ClusterRef
+from wdrip.models.config.quorum_loss import APPROVAL_NEEDED
+from wdrip.models.reconcile.decision import NO_MASTER_SET, REFUSED, REPLICAS_REFUSED, STRAY_MACHINES
+
+_REASONS_THAT_NEED_A_USER = frozenset(
+    {APPROVAL_NEEDED, NO_MASTER_SET, REFUSED, REPLICAS_REFUSED, STRAY_MACHINES, "DeletionProtected"}
+)
+
+
+class StepStatus(StrEnum):
+    """The state of one step of an operation."""
+
+    PENDING = "Pending"
+    RUNNING = "Running"
+    DONE = "Done"
+    FAILED = "Failed"
+    SKIPPED = "Skipped"
+
+
+class Step(BaseModel):
+    """One step of an operation."""
+
+    model_config = ConfigDict(extra="forbid", validate_assignment=True)
+
+    name: str
+    """A short, stable identifier, e.g. `etcd`."""
+    title: Text
+    """What the step does, e.g. `Start etcd with TLS`."""
+    status: StepStatus = StepStatus.PENDING
+    started: datetime | None = None
+    finished: datetime | None = None
+    detail: Text = ""
+    """What the step is waiting for, or why it failed."""
+
+
+def describe_wait(waiting_for: str, *, of_step: bool) -> str:
+    """Return a wait as a phrase. A step names what it needs (`etcd to be healthy`); any other wait gives its
+    cause (`i-1 is stopped`)."""
+    return f"waits for {waiting_for}" if of_step else f"waits: {waiting_for}"
+
+
+class Progress(ClusterRef):
+    """Result of the `progress` query: the state of the current operation."""
+
+    model_config = ConfigDict(validate_assignment=True)
+
+    operation: str = "create"
+    phase: Phase = Phase.PENDING
+    """Can be ahead of `ClusterRecord.phase`: a delete or a recovery changes it as soon as it is accepted,
+    before the index entry is written. Pending until this workflow manages the cluster."""
+    steps: list[Step] = Field(default_factory=list)
+    waiting_for: Text = ""
+    """Empty if the operation is not waiting."""
+    waiting_since: datetime | None = None
+    waiting_until: datetime | None = None
+    then: Text = ""
+    """What happens when the deadline passes."""
+    condition: Text = ""
+    """The reason code of the wait, e.g. `ApprovalNeeded`; empty if there is none."""
+    settled: datetime | None = None
+    """When a reconcile pass last found nothing to do and nothing to wait for. None while there is work, and
+    before the first pass."""
+    failure: Text = ""
+    """Why the operation failed; empty if it has not."""
+    stack_id: str = ""
+
+    @property
+    def wait_message(self) -> str:
+        """What the operation is waiting for, as a phrase."""
+        running = any(step.status is StepStatus.RUNNING for step in self.steps)
+        return describe_wait(self.waiting_for, of_step=running)
+
+    @property
+    def needs_user(self) -> bool:
+        """True if nothing happens until a user does what `waiting_for` says."""
+        return self.condition in _REASONS_THAT_NEED_A_USER and self.waiting_until is None
+
+    waits, needs_person = wait_message, needs_user  # released names

@@ -1,0 +1,75 @@
+"""Inputs and results of the `Cluster` workflow's updates. They carry references, never secrets."""
+
+from typing import Annotated
+
+from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, PlainSerializer
+
+from wdrip.models.base.parsing import validate_as_user_input
+from wdrip.models.base.text import Text
+from wdrip.models.cluster.record import Notes
+from wdrip.models.cluster.reference import ClusterContext, ClusterRef
+from wdrip.models.config.cluster import ClusterConfig
+
+
+def _dump_without_defaults(config: ClusterConfig) -> dict[str, object]:
+    """Return only what the user wrote: an older worker rejects options that it does not know."""
+    return config.model_dump(mode="json", exclude_unset=True)
+
+
+class CreateRequest(ClusterContext):
+    """Input of the `create` update."""
+
+    model_config = ConfigDict(hide_input_in_errors=True)
+
+    config: Annotated[
+        ClusterConfig,
+        BeforeValidator(validate_as_user_input(ClusterConfig)),
+        PlainSerializer(_dump_without_defaults),
+    ]
+    """The cluster's configuration without the kubeadm token."""
+    provider: str
+    """A provider key, e.g. `alibaba.dev`. The worker's configuration must give it the same region and
+    bucket."""
+    token_reference: str | None = None
+    """Bucket key of the encrypted kubeadm token. If None, the worker generates a token."""
+    manifests_reference: str | None = Field(default=None, exclude_if=lambda value: value is None)
+    """Bucket key of the user's encrypted manifests. Omitted if None, because older workers reject it."""
+    keep_on_failure: bool = False
+    """Preserve the resources of a failed or cancelled create for inspection. They continue to cost money."""
+    requested_by: Text = ""
+
+
+class DeleteRequest(ClusterRef):
+    """Input of the `delete` update."""
+
+    force: bool = False
+    """Delete the cluster even if its API server is unreachable or it is still being created."""
+    delete_backups: bool = False
+    """By default the backups are retained, because nothing else can bring the cluster back."""
+    requested_by: Text = ""
+
+
+class ScaleRequest(ClusterRef):
+    """Input of the `scale` update."""
+
+    target: int
+    """The desired number of masters."""
+    requested_by: Text = ""
+
+
+class AdoptRequest(ClusterRef):
+    """Input of the `adopt` update, which starts to manage an unmanaged cluster."""
+
+    take_over: bool = False
+    """Adopt the cluster even if another installation of wdrip manages it."""
+    requested_by: Text = ""
+
+
+class Accepted(BaseModel):
+    """Result of an accepted update."""
+
+    model_config = ConfigDict(extra="forbid")
+
+    cluster: str
+    operation: str
+    notes: Notes = Field(default_factory=list)

@@ -294,7 +294,7 @@ async def watch_versions(client: Client, build: str) -> None:
     said = set[str]()
     while True:
         try:
-            found, problems = await look_at_versions(client, build)
+            found, problems = await check_versions(client, build)
         except RPCError as error:
             found = Arrival("", settled=False)
             problems = [f"the versions of wdrip's workers cannot be read: {error.message}"]
@@ -307,7 +307,7 @@ async def watch_versions(client: Client, build: str) -> None:
         await asyncio.sleep(_VERSION_SECONDS[found.settled])
 
 
-async def look_at_versions(client: Client, build: str) -> tuple[Arrival, list[str]]:
+async def check_versions(client: Client, build: str) -> tuple[Arrival, list[str]]:
     """What a worker of this build may take, and which versions lack a worker; makes this version the current
     one if there is none. Raises RPCError."""
     deployment, workers = await describe_deployment(client), await live_workers(client)

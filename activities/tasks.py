@@ -28,7 +28,7 @@ class _Task(BaseModel):
     model_config = ConfigDict(extra="forbid")
 
 
-class Validated(_Task):
+class ValidationResult(_Task):
     """What the cloud-side checks found for an acceptable configuration."""
 
     asked: Versions
@@ -41,7 +41,7 @@ class Validated(_Task):
     """What the person should know, e.g. that the provided version differs from the requested one."""
 
 
-class TakeTask(_Task):
+class OwnershipTask(_Task):
     """Keep a cluster whose workflow is gone, or that another installation keeps."""
 
     cluster: ClusterKey
@@ -282,7 +282,7 @@ class Change(_Task):
     """Whether it differs from before; False when the time was up."""
 
 
-class ConsentTask(_Task):
+class PolicyApprovalTask(_Task):
     """Decide whether a lost quorum may be recovered now without a person's consent."""
 
     cluster: ClusterKey
@@ -295,7 +295,7 @@ class ConsentTask(_Task):
     """When wdrip last recovered the cluster by itself."""
 
 
-class ConsentFound(_Task):
+class PolicyApproval(_Task):
     """The policy's answer."""
 
     by: Text = ""

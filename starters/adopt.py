@@ -91,7 +91,8 @@ async def _keep(client: "Client", provider: "Provider", record: "ClusterRecord",
     """The result, in words. Raises WdripError when the cluster is not kept now."""
     from starters.client.cluster import request_adopt
     from starters.client.session import ref_of
-    from wdrip.models.cluster.record import AdoptRequest, Phase
+    from wdrip.models.cluster.record import Phase
+    from wdrip.models.cluster.requests import AdoptRequest
 
     ref = ref_of(provider, record)
     request = AdoptRequest(take_over=take_over, requested_by=getpass.getuser(), **dict(ref))

@@ -62,8 +62,8 @@ async def _create(
     from starters.view.follow import follow
     from starters.view.stack_resources import StackResources
     from wdrip.clients.temporal.connection import connect
-    from wdrip.models.cluster.record import CreateRequest
     from wdrip.models.cluster.reference import ClusterRef
+    from wdrip.models.cluster.requests import CreateRequest
 
     client = await connect(config)
     await require_worker(client)

@@ -35,7 +35,7 @@ def command(name: str, force: bool, delete_backups: bool, wait: bool, yes: bool)
 def _confirm(name: str, ref: "ClusterRef", *, delete_backups: bool) -> None:
     from starters.terminal import folded
 
-    question = f"This permanently deletes cluster {name} ({ref.in_words()})"
+    question = f"This permanently deletes cluster {name} ({ref.describe()})"
     question += (
         f", and every backup under the name {name}, also of earlier clusters."
         if delete_backups
@@ -55,7 +55,7 @@ async def _delete(name: str, force: bool, delete_backups: bool, wait: bool, yes:
     from starters.view.follow import follow
     from starters.view.stack_resources import StackResources
     from wdrip.clients.temporal.connection import connect
-    from wdrip.models.cluster.record import DeleteRequest
+    from wdrip.models.cluster.requests import DeleteRequest
 
     config = load_config()
     provider = config.provider()
@@ -63,7 +63,7 @@ async def _delete(name: str, force: bool, delete_backups: bool, wait: bool, yes:
     await require_worker(client)
     record, ref = await find_cluster(client, provider, name)
     if yes:
-        log(f"delete cluster [{name}]: {ref.in_words()}")
+        log(f"delete cluster [{name}]: {ref.describe()}")
     else:
         _confirm(name, ref, delete_backups=delete_backups)
     request = DeleteRequest(

@@ -293,9 +293,9 @@ def _show_etcd(config: WdripConfig, provider: Provider, name: str | None, output
 def _show_packages(provider: Provider, name: str | None, output: str) -> None:
     if name is not None:
         raise InvalidInput("--name", "packages belong to no cluster", "leave it out")
-    from activities.store.packages import read_index
+    from activities.store.packages import read_package_index
 
-    index = read_index(open_bucket(provider))
+    index = read_package_index(open_bucket(provider))
     if output in TABLES:
         print(_package_table(index, output))
         if index.addons:

@@ -47,7 +47,7 @@ async def _scale(name: str, target: int, wait: bool) -> int:
     from starters.view.follow import follow
     from starters.view.stack_resources import StackResources
     from wdrip.clients.temporal.connection import connect
-    from wdrip.models.cluster.record import ScaleRequest
+    from wdrip.models.cluster.requests import ScaleRequest
 
     config = load_config()
     provider = config.provider()

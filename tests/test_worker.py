@@ -42,8 +42,8 @@ from wdrip.security.encryption import encrypt_object, load_key
 from worker import (
     METRICS_ADDRESS,
     activities,
+    check_versions,
     connect,
-    look_at_versions,
     require_search_attributes,
     running_workers,
 )
@@ -75,7 +75,7 @@ async def stage(cloud: MemoryCloud) -> AsyncIterator[Stage]:
 async def becomes_current(client: Client) -> None:
     """Wait until the worker has made its version the current one, as it does in a fresh namespace."""
     async with asyncio.timeout(10):
-        while not (await look_at_versions(client, BUILD))[0].settled:
+        while not (await check_versions(client, BUILD))[0].settled:
             await asyncio.sleep(0.05)
 
 

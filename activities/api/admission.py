@@ -4,7 +4,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from functools import partial
 
-from activities.support.parallel import side_by_side
+from activities.support.parallel import run_parallel
 from wdrip.clients.errors import extract_refusal
 from wdrip.clients.kubernetes.api import NODES, SYSTEM, ClusterApi, Json
 from wdrip.errors import PermanentError, TemporaryError, WdripError
@@ -24,7 +24,7 @@ _MAX_SERVICES = 20
 
 
 @contextmanager
-def refusal_is_final() -> Iterator[None]:
+def fail_on_refusal() -> Iterator[None]:
     """Fail the activity when a webhook cannot be called. Temporal would retry it until the deadline, and
     delay the steps that bring the webhook back."""
     try:
@@ -35,7 +35,7 @@ def refusal_is_final() -> Iterator[None]:
         raise
 
 
-def find_blockage(api: ClusterApi) -> AddonHealth | None:
+def find_blocking_rule(api: ClusterApi) -> AddonHealth | None:
     """A rule that refuses every new Node, a webhook's own pods or those of kube-system, if there is one.
 
     Raises what the client raises when the rules cannot be listed.
@@ -63,10 +63,10 @@ def find_blockage(api: ClusterApi) -> AddonHealth | None:
         *(partial(_probe_pod, api, namespace, {}) for namespace in sorted(essential)[:_MAX_SERVICES]),
         *(partial(_probe_own_pod, api, hook) for hook in list(served.values())[:_MAX_SERVICES]),
     ]
-    return find_worst_blockage(webhooks, filter(None, side_by_side(probes, len(probes))), essential)
+    return find_worst_blockage(webhooks, filter(None, run_parallel(probes, len(probes))), essential)
 
 
-def refuses_pods_of(api: ClusterApi, daemon_set: str) -> bool:
+def would_refuse_pods(api: ClusterApi, daemon_set: str) -> bool:
     """Whether a pod of that DaemonSet of kube-system that is deleted now might not come back."""
     path, pod = _pod(SYSTEM, {})
     try:

@@ -3,9 +3,9 @@
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from activities.store.secrets import session_bundle
+from activities.store.secrets import read_session_bundle
 from activities.support.clients import Clients
-from activities.support.waiting import Look, wait_for
+from activities.support.waiting import Pending, wait_for
 from wdrip import names
 from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.errors import TemporaryError
@@ -15,7 +15,9 @@ from wdrip.models.cluster.record import ClusterRecord
 @contextmanager
 def cluster_api(clients: Clients, record: ClusterRecord) -> Iterator[ClusterApi]:
     """The API of the cluster, as its administrator."""
-    with clients.cluster(names.api_server(record.endpoints.public), session_bundle(clients, record)) as api:
+    with clients.cluster(
+        names.api_server(record.endpoints.public), read_session_bundle(clients, record)
+    ) as api:
         api.manages_pod_network = record.config.network.is_ours
         yield api
 
@@ -23,14 +25,14 @@ def cluster_api(clients: Clients, record: ClusterRecord) -> Iterator[ClusterApi]
 def await_node(api: ClusterApi, name: str) -> None:
     """Wait until the Node of that name is Ready. Raises PermanentError at the deadline."""
 
-    def ready() -> bool | Look:
+    def ready() -> bool | Pending:
         try:
             node = api.node(name)
         except TemporaryError as error:
             # The load balancer may not have found the API server healthy yet.
-            return Look(seen=str(error))
+            return Pending(seen=str(error))
         if node is None:
-            return Look(seen="not registered yet")
-        return node.is_ready or Look(seen=node.not_ready or "no Ready condition yet")
+            return Pending(seen="not registered yet")
+        return node.is_ready or Pending(seen=node.not_ready or "no Ready condition yet")
 
     wait_for(f"node {name} to be Ready", ready, "check the machine's logs")

@@ -26,7 +26,7 @@ from wdrip.models.backup.requests import (
     UploadedSnapshot,
 )
 from wdrip.models.base.stored import read_stored
-from wdrip.models.cluster.identity import mismatch
+from wdrip.models.cluster.matching import find_mismatch
 from wdrip.models.cluster.record import ClusterKey, ClusterRecord, Phase
 from wdrip.models.observation.cluster import MachineState
 from wdrip.models.reconcile.memory import Memory
@@ -234,7 +234,7 @@ def read_running_cluster(clients: Clients, request: BackupRequest) -> ClusterRec
     if found is None:
         raise InvalidInput("name", f"there is no cluster {request.cluster}", "see `wdrip get`")
     record = read_stored(ClusterRecord, found, key)
-    another = mismatch(request.cluster, request, record.ref(clients.provider(request.provider).bucket))
+    another = find_mismatch(request.cluster, request, record.ref(clients.provider(request.provider).bucket))
     if another is not None:
         raise another
     if record.phase is not Phase.RUNNING:

@@ -4,7 +4,7 @@ from temporalio import activity
 
 from activities.backup.backups import read_running_cluster
 from activities.backup.snapshots import Snapshots
-from activities.store.backup_source import bucket_of
+from activities.store.backup_source import find_backup_bucket
 from activities.store.records import read_record
 from activities.support import clock
 from activities.support.clients import Clients
@@ -64,7 +64,7 @@ class Drills:
 
     def _verdict(self, record: ClusterRecord, entry: BackupEntry) -> tuple[Verification, str]:
         """The verdict, and the machine's log."""
-        bucket = bucket_of(self._clients, record.provider, entry)
+        bucket = find_backup_bucket(self._clients, record.provider, entry)
         found = bucket.head(entry.path)
         mismatch = entry.mismatch(None if found is None else found.size)
         if mismatch:

@@ -34,7 +34,7 @@ from activities.tasks import RecoverTask
 from wdrip import names
 from wdrip.errors import PermanentError
 from wdrip.models.backup.requests import MEMO_FIRST_BACKUP, BackupRequest
-from wdrip.models.cluster.identity import NAMESPACE_EACH
+from wdrip.models.cluster.matching import NAMESPACE_HINT
 from wdrip.models.cluster.record import ClusterKey, ClusterRecord
 from wdrip.planning.backup.schedule import build_backup_spec
 
@@ -73,7 +73,7 @@ class BackupSchedules:
         except ScheduleAlreadyRunningError:
             if await find_schedule(client, cluster) is None:
                 raise PermanentError(
-                    f"schedule {schedule_id} backs up another provider's cluster; {NAMESPACE_EACH}"
+                    f"schedule {schedule_id} backs up another provider's cluster; {NAMESPACE_HINT}"
                 ) from None
 
             def updated(found: ScheduleUpdateInput) -> ScheduleUpdate:

@@ -6,7 +6,7 @@ from functools import partial
 
 from activities.api.session import cluster_api
 from activities.support.clients import Clients
-from activities.support.parallel import side_by_side
+from activities.support.parallel import run_parallel
 from wdrip.clients.kubernetes.api import Json
 from wdrip.errors import WdripError
 from wdrip.models.backup.shared_resources import ObjectSample, SharedResources
@@ -28,7 +28,7 @@ def list_shared_resources(clients: Clients, record: ClusterRecord) -> SharedReso
                 (api.list_volumes, _is_cloud_volume),
                 (api.list_cron_jobs, _is_scheduled),
             )
-            found = side_by_side([partial(_sample, record.name, *kind) for kind in kinds], len(kinds))
+            found = run_parallel([partial(_sample, record.name, *kind) for kind in kinds], len(kinds))
     except _UNREADABLE as error:
         _warn(record.name, error)
         return None

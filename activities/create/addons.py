@@ -7,14 +7,14 @@ from typing import Any
 
 from temporalio import activity
 
-from activities.api.admission import find_blockage
+from activities.api.admission import find_blocking_rule
 from activities.api.session import cluster_api
 from activities.machine.lookup import machines_in_service
 from activities.machine.run_command import looked_at
 from activities.store.records import read_record
 from activities.store.secrets import read_bundle
 from activities.support.clients import Clients
-from activities.support.waiting import Look, pause, wait_for
+from activities.support.waiting import Pending, pause, wait_for
 from activities.tasks import AddonsTask
 from wdrip import names
 from wdrip.clients.kubernetes import objects
@@ -111,13 +111,13 @@ class Addons:
         with cluster_api(self._clients, record) as api:
             watch = _Watch(api, lambda: self._services(record))
             seen = watch.look()
-            while isinstance(seen, Look) and time.monotonic() < end:
+            while isinstance(seen, Pending) and time.monotonic() < end:
                 activity.heartbeat(seen)
                 pause(_BETWEEN)
                 seen = watch.look()
-            if blocked := find_blockage(api):
+            if blocked := find_blocking_rule(api):
                 return blocked
-            if not isinstance(seen, Look):
+            if not isinstance(seen, Pending):
                 return planning.report_healthy()
             if watch.troubles:
                 logs = [_described(api, each) for each in watch.troubles[: planning.MAX_LISTED_ADDONS]]
@@ -158,31 +158,31 @@ class _Watch:
         self._since = 0.0
         self.troubles: tuple[AddonProblem, ...] = ()
 
-    def look(self) -> bool | Look:
+    def look(self) -> bool | Pending:
         """True once they are healthy."""
         try:
             seen = self._seen()
         except TemporaryError as error:
             self._runs = None
-            return Look(seen=str(error))
+            return Pending(seen=str(error))
         self.troubles, now = seen.troubles, time.monotonic()
         if seen.troubles:
             self._runs = None
-            return Look(
+            return Pending(
                 seen="; ".join(each.in_words() for each in seen.troubles[: planning.MAX_LISTED_ADDONS])
             )
         if seen.runs != self._runs:
             self._runs, self._since = seen.runs, now
         if now - self._since >= seen.patience:
             return not seen.dns or self._services_work()
-        return Look(seen=f"all are Ready, for less than {seen.patience:.0f} s")
+        return Pending(seen=f"all are Ready, for less than {seen.patience:.0f} s")
 
-    def _services_work(self) -> bool | Look:
+    def _services_work(self) -> bool | Pending:
         problem = self._services()
         if not problem:
             return True
         self.troubles = (AddonProblem("Services", problem),)
-        return Look(seen=problem)
+        return Pending(seen=problem)
 
     def _seen(self) -> _Seen:
         api = self._api

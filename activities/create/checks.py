@@ -4,7 +4,7 @@ A person's own command asks first, so that a typo starts no workflow; the worker
 its own access.
 """
 
-from activities.store.packages import read_index, read_manifest
+from activities.store.packages import read_manifest, read_package_index
 from wdrip import names
 from wdrip.clients.ecs import EcsClient
 from wdrip.clients.errors import NotFoundError
@@ -45,7 +45,7 @@ def require_new(cluster: str, bucket: Bucket) -> None:
 def require_software(config: ClusterConfig, provider: Provider, bucket: Bucket) -> PackageChoice:
     """The package for the requested versions. Raises InvalidInput when none fits, its programs lack a
     requested argument, or an add-on's package is missing."""
-    index = read_index(bucket)
+    index = read_package_index(bucket)
     choice = choose_package(config, index.packages, provider.version_policy)
     require_addons(config, choice.package.versions.kubernetes, [each.name for each in index.addons])
     _require_arguments(config, bucket, choice.package)

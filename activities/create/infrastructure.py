@@ -5,7 +5,7 @@ import hashlib
 from temporalio import activity
 
 from activities.support.clients import Clients
-from activities.support.waiting import Look, wait_for
+from activities.support.waiting import Pending, wait_for
 from activities.tasks import BackendsTask
 from wdrip import names
 from wdrip.clients.errors import AlreadyExistsError, NothingToChangeError
@@ -73,7 +73,7 @@ class Infrastructure:
         self._await(ros, task.stack_id)
 
     def _await(self, ros: RosClient, stack_id: str) -> Stack:
-        def complete() -> Stack | Look:
+        def complete() -> Stack | Pending:
             stack = ros.stack(stack_id)
             if stack is None:
                 raise PermanentError(
@@ -85,7 +85,7 @@ class Infrastructure:
                 raise PermanentError(f"stack {stack.name}: {describe_stack_failure(ros, stack)}")
             resources = ros.resources(stack_id)
             done = sum(resource.status.endswith("_COMPLETE") for resource in resources)
-            return Look(seen=f"{stack.status}, {done} of {len(resources)} resources complete")
+            return Pending(seen=f"{stack.status}, {done} of {len(resources)} resources complete")
 
         return wait_for(f"stack {stack_id} to be complete", complete, _LOOK_AT_STACK)
 

@@ -7,7 +7,7 @@ from temporalio import activity
 
 from activities.api.session import cluster_api
 from activities.support.clients import Clients
-from activities.support.waiting import Look, deadline, pause
+from activities.support.waiting import Pending, deadline, pause
 from activities.tasks import ManifestsTask
 from wdrip.clients.errors import NotFoundError
 from wdrip.clients.kubernetes.api import ClusterApi
@@ -72,6 +72,6 @@ def _applied(api: ClusterApi, manifests: list[Manifest]) -> list[str]:
         waiting = left
         if waiting:
             manifest, why = waiting[0]
-            activity.heartbeat(Look(seen=f"{len(waiting)} objects wait, first {manifest.in_words}: {why}"))
+            activity.heartbeat(Pending(seen=f"{len(waiting)} objects wait, first {manifest.in_words}: {why}"))
             pause(_BETWEEN)
     return rejected

@@ -4,7 +4,7 @@ from temporalio import activity
 
 from activities.api.session import await_node, cluster_api
 from activities.support.clients import Clients
-from activities.support.waiting import Look, wait_for
+from activities.support.waiting import Pending, wait_for
 from activities.tasks import NodeTask
 from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.models.api import resources
@@ -39,8 +39,8 @@ def install_crds(api: ClusterApi) -> None:
     for definition in definitions:
         api.apply_crd(definition)
 
-    def established() -> bool | Look:
+    def established() -> bool | Pending:
         missing = [name for each in definitions if not api.is_established(name := each["metadata"]["name"])]
-        return not missing or Look(seen=f"not served yet: {', '.join(missing)}")
+        return not missing or Pending(seen=f"not served yet: {', '.join(missing)}")
 
     wait_for("MasterSet and NodePool to be served", established, "check the API server's log")

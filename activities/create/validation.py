@@ -8,12 +8,13 @@ from activities.create.checks import require_new, require_offered, require_softw
 from activities.create.first_master import kubeadm_input
 from activities.machine.run_command import LAUNCHER_SECONDS
 from activities.support.clients import Clients
-from activities.tasks import Validated
+from activities.tasks import ValidationResult
 from wdrip import names
 from wdrip.clients.ros import RosClient
 from wdrip.clients.second_copies import require_second_bucket
 from wdrip.errors import InvalidInput, UnreachableError
-from wdrip.models.cluster.record import CreateRequest, MachineRecord
+from wdrip.models.cluster.record import MachineRecord
+from wdrip.models.cluster.requests import CreateRequest
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.config.provider import Provider
 from wdrip.nodes.kubeadm import init_config
@@ -35,7 +36,7 @@ class Validation:
         self._clients = clients
 
     @activity.defn(no_thread_cancel_exception=True)
-    def validate_cluster(self, request: CreateRequest) -> Validated:
+    def validate_cluster(self, request: CreateRequest) -> ValidationResult:
         """Check credentials, place, image, machine and disk type, bucket, name and package.
 
         Creates the bucket, private, when there is none. Raises InvalidInput with field, problem and remedy.
@@ -47,7 +48,7 @@ class Validation:
                 raise
             raise error.refusal() from error
 
-    def _validated(self, request: CreateRequest) -> Validated:
+    def _validated(self, request: CreateRequest) -> ValidationResult:
         config, provider = request.config, self._clients.provider(request.provider)
         _require_same_place(request, provider)
         _require_size(config)
@@ -59,7 +60,7 @@ class Validation:
         _require_no_stack(config.clusterid, self._clients.ros(request.provider))
         choice = require_software(config, provider, bucket)
         _require_room(config, choice.package.versions.kubernetes)
-        return Validated(
+        return ValidationResult(
             asked=choice.asked,
             actual=choice.actual,
             package=choice.package.name,

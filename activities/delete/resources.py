@@ -9,7 +9,7 @@ from activities.machine.lookup import instances_of
 from activities.store.index import reject_former_owner
 from activities.store.records import read_record
 from activities.support.clients import Clients
-from activities.support.waiting import Look, wait_for
+from activities.support.waiting import Pending, wait_for
 from wdrip import names
 from wdrip.clients.ecs import Instance
 from wdrip.errors import PermanentError, TemporaryError
@@ -32,11 +32,11 @@ class CloudResources:
         with suppress(TemporaryError):
             whole = self._with_workers(record)
 
-        def gone() -> bool | Look:
+        def gone() -> bool | Pending:
             left = instances_of(ecs, whole)
             for instance in left:
                 ecs.delete_instance(instance.instance_id)
-            return not left or Look(seen=_listed(left))
+            return not left or Pending(seen=_listed(left))
 
         wait_for(f"the machines of {record.name} to be gone", gone, "delete them in the ECS console")
 
@@ -49,13 +49,13 @@ class CloudResources:
         if stack is None:
             return
 
-        def gone() -> bool | Look:
+        def gone() -> bool | Pending:
             now = ros.stack(stack.stack_id)
             if now is None or now.deleted:
                 return True
             if now.status == "DELETE_FAILED":
                 raise PermanentError(f"stack {now.name}: {describe_stack_failure(ros, now)}")
-            return Look(seen=now.status)
+            return Pending(seen=now.status)
 
         ros.delete_stack(stack.stack_id)
         wait_for(f"stack {stack.name} to be gone", gone, "check the stack's events in the ROS console")

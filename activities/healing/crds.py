@@ -6,11 +6,11 @@ from typing import Any
 
 from activities.api.session import cluster_api
 from activities.observation.workload import ended_before, read_definitions
-from activities.runtime.attempts import attempted
+from activities.runtime.attempts import run_attempt
 from activities.runtime.step_activity import StepCall, step_activity
-from activities.store.index import kept_objects
+from activities.store.index import read_stored_objects
 from activities.support.clients import Clients
-from activities.support.waiting import Look, wait_for
+from activities.support.waiting import Pending, wait_for
 from activities.tasks import StepResult
 from wdrip.clients.errors import extract_refusal
 from wdrip.clients.kubernetes.api import ClusterApi
@@ -33,13 +33,13 @@ class DefinitionSteps:
         objects stay unchanged."""
 
         def work() -> None:
-            kept = kept_objects(self._clients, task.record)
+            kept = read_stored_objects(self._clients, task.record)
             with cluster_api(self._clients, task.record) as api:
                 await_definitions(api, kept)
                 if kept is not None:
                     _make_objects(api, kept)
 
-        return attempted(task, work)
+        return run_attempt(task, work)
 
 
 def await_definitions(api: ClusterApi, kept: KeptObjects | None) -> None:
@@ -53,7 +53,7 @@ def await_definitions(api: ClusterApi, kept: KeptObjects | None) -> None:
     wait_for("MasterSet and NodePool to be served", lambda: _served(api), "check the API server's log")
 
 
-def _ended(api: ClusterApi, kept: KeptObjects | None) -> bool | Look:
+def _ended(api: ClusterApi, kept: KeptObjects | None) -> bool | Pending:
     """Remove wdrip's finalizer from objects that are deleted with their definition; returns what else blocks
     that."""
     terminating = [each for each in read_definitions(api) if each.terminating]
@@ -72,27 +72,27 @@ def _ended(api: ClusterApi, kept: KeptObjects | None) -> bool | Look:
         if others:
             held.append(f"NodePool {metadata['name']} with {', '.join(others)}")
     names = " and ".join(each.name for each in terminating)
-    return Look(seen=f"{names}, blocked by {'; '.join(held)}" if held else f"{names} is being deleted")
+    return Pending(seen=f"{names}, blocked by {'; '.join(held)}" if held else f"{names} is being deleted")
 
 
 def _are_pools(definitions: list[Definition]) -> bool:
     return any(each.name == resources.NODE_POOLS_DEFINITION for each in definitions)
 
 
-def _served(api: ClusterApi) -> bool | Look:
+def _served(api: ClusterApi) -> bool | Pending:
     definitions = [resources.master_set_definition(), resources.node_pool_definition()]
     there = {each.name for each in read_definitions(api) if each.uid}
     for each in definitions:
         if each["metadata"]["name"] not in there:
             api.apply_crd(each)
     missing = [name for each in definitions if not api.is_established(name := each["metadata"]["name"])]
-    return not missing or Look(seen=f"not served yet: {', '.join(missing)}")
+    return not missing or Pending(seen=f"not served yet: {', '.join(missing)}")
 
 
 def release(api: ClusterApi, name: str) -> None:
     """Release a NodePool that is being deleted, and wait until it is gone."""
 
-    def gone() -> bool | Look:
+    def gone() -> bool | Pending:
         found = api.node_pool(name)
         if found is None or "deletionTimestamp" not in found["metadata"]:
             return True
@@ -100,7 +100,7 @@ def release(api: ClusterApi, name: str) -> None:
             each for each in found["metadata"].get("finalizers") or [] if each != resources.POOL_FINALIZER
         ]
         api.set_finalizers(found, left)
-        return Look(seen=f"it is still blocked by {', '.join(left)}" if left else "it is being deleted")
+        return Pending(seen=f"it is still blocked by {', '.join(left)}" if left else "it is being deleted")
 
     wait_for(f"node pool {name} to be gone", gone, "remove the finalizers with kubectl")
 

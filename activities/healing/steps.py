@@ -18,7 +18,7 @@ from activities.machine.lookup import (
     require_machine,
 )
 from activities.machine.run_command import DELIVERY, run_operation
-from activities.runtime.attempts import attempt, attempted, attempted_on
+from activities.runtime.attempts import make_attempt, run_attempt, run_attempt_on
 from activities.runtime.step_activity import StepCall, step_activity
 from activities.support.clients import Clients
 from activities.tasks import NodeTask, StepResult
@@ -58,7 +58,7 @@ class MachineSteps:
         """Cordon, and evict what can be evicted until the deadline; what is left is reported."""
         name = self._node_name(task)
         if not name:
-            return StepResult(attempts=(attempt(task, Outcome.DONE, "it has no Node"),))
+            return StepResult(attempts=(make_attempt(task, Outcome.DONE, "it has no Node"),))
         with cluster_api(self._clients, task.record) as api:
             machine = self._found(task)
             pool = api.node_pool(machine.node_pool) if machine and machine.node_pool else None
@@ -71,13 +71,13 @@ class MachineSteps:
                 if extract_refusal(error) is None:
                     raise
                 # Temporal would retry a webhook that is down until the deadline, and all else would wait.
-                return StepResult(attempts=(attempt(task, Outcome.FAILED, str(error)),))
+                return StepResult(attempts=(make_attempt(task, Outcome.FAILED, str(error)),))
         outcome = Outcome.DONE if last.outcome is DrainOutcome.EMPTY else Outcome.FAILED
         blocked_by = last.blocked[0].budget if last.blocked else ""
         # The pool's advice for a refused eviction does not apply: after this drain the machine goes anyway.
         refusal = find_refusal(last.message)
         detail = refusal.describe("pods were left on the Node: ") if refusal else last.message
-        return StepResult(attempts=(attempt(task, outcome, detail, blocked_by=blocked_by),))
+        return StepResult(attempts=(make_attempt(task, outcome, detail, blocked_by=blocked_by),))
 
     @step_activity("uncordon")
     def uncordon(self, task: StepCall) -> StepResult:
@@ -87,7 +87,7 @@ class MachineSteps:
             with cluster_api(self._clients, task.record) as api:
                 api.set_unschedulable(self._node_name(task), False)
 
-        return attempted(task, work)
+        return run_attempt(task, work)
 
     @step_activity("start_machine")
     def start_machine(self, task: StepCall) -> StepResult:
@@ -100,7 +100,7 @@ class MachineSteps:
                 ecs.start_instance(instance_id)
             await_running(ecs, instance_id)
 
-        return attempted(task, work)
+        return run_attempt(task, work)
 
     @step_activity("restart_services")
     def restart_services(self, task: StepCall) -> StepResult:
@@ -116,7 +116,7 @@ class MachineSteps:
             if lacks_kubelet_certificate(output):
                 replace_kubelet_certificate(self._clients, _node(task, machine))
 
-        return attempted(task, work)
+        return run_attempt(task, work)
 
     @step_activity("renew_certificates")
     def renew_certificates(self, task: StepCall) -> StepResult:
@@ -129,7 +129,7 @@ class MachineSteps:
                 replace_kubelet_certificate(self._clients, _node(task, machine))
                 run_operation(ecs, machine.instance_id, renew_certificates())
 
-        return attempted(task, work)
+        return run_attempt(task, work)
 
     @step_activity("reboot")
     def reboot(self, task: StepCall) -> StepResult:
@@ -148,12 +148,12 @@ class MachineSteps:
             answers = answers_once_up(ecs, instance_id, ANSWER_SECONDS)
             return "" if answers else "it runs again, but its Cloud Assistant does not answer"
 
-        return attempted(task, work)
+        return run_attempt(task, work)
 
     @step_activity("replace_system_disk")
     def replace_system_disk(self, task: StepCall) -> StepResult:
         """Replace the system disk by a fresh one, until the Cloud Assistant answers."""
-        return attempted(task, lambda: self._replace_disk(task))
+        return run_attempt(task, lambda: self._replace_disk(task))
 
     @step_activity("join_worker")
     def join_worker(self, task: StepCall) -> StepResult:
@@ -167,7 +167,7 @@ class MachineSteps:
                 raise PermanentError(f"there is no node pool {machine.node_pool}")
             self.join_and_await(task, machine.instance_id, machine.node_pool, node_pool_state(pool).spec)
 
-        return attempted(task, work)
+        return run_attempt(task, work)
 
     @step_activity("delete_machine")
     def delete_machine(self, task: StepCall) -> StepResult:
@@ -176,7 +176,7 @@ class MachineSteps:
         def work() -> None:
             delete_and_await(self._ecs(task), task.record, task.act.target.instance_id)
 
-        return attempted(task, work)
+        return run_attempt(task, work)
 
     @step_activity("delete_node")
     def delete_node(self, task: StepCall) -> StepResult:
@@ -189,14 +189,14 @@ class MachineSteps:
             with cluster_api(self._clients, task.record) as api:
                 api.delete_node(target.node_name)
 
-        return attempted(task, work)
+        return run_attempt(task, work)
 
     @step_activity("tag_machines")
     def tag_machines(self, task: StepCall) -> StepResult:
         """Restore missing tags of machines: those of the cluster, of their role and of their pool."""
         return StepResult(
             attempts=tuple(
-                attempted_on(task, instance_id, partial(self._tag, task, instance_id))
+                run_attempt_on(task, instance_id, partial(self._tag, task, instance_id))
                 for instance_id in task.act.target.instance_ids
             )
         )

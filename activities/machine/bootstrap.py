@@ -8,7 +8,7 @@ import hashlib
 from uuid import uuid4
 
 from activities.machine.run_command import last_words, run_operation
-from activities.store.packages import package_of, read_index
+from activities.store.packages import find_package, read_package_index
 from activities.store.secrets import read_bundle
 from activities.support.clients import Clients
 from activities.tasks import HandoverTask, NodeTask
@@ -44,7 +44,7 @@ def prepare_identity(clients: Clients, task: NodeTask) -> str:
 def install_package(clients: Clients, task: NodeTask) -> None:
     """Fetch, verify and install the cluster's software package, and the images of its optional add-ons."""
     bucket = clients.bucket(task.record.provider)
-    package = package_of(task.record, bucket)
+    package = find_package(task.record, bucket)
     operation = operations.install_package(
         bucket.presigned_get(package.key, URL_SECONDS),
         package.sha256,
@@ -53,7 +53,7 @@ def install_package(clients: Clients, task: NodeTask) -> None:
         control_plane=task.machine.role != names.ROLE_WORKER,
     )
     run(clients, task, operation)
-    for addon in map(read_index(bucket).addon, task.record.addon_packages):
+    for addon in map(read_package_index(bucket).addon, task.record.addon_packages):
         url = bucket.presigned_get(addon.key, URL_SECONDS)
         run(clients, task, operations.install_addon(url, addon.sha256, addon.image))
 

@@ -7,7 +7,7 @@ from datetime import UTC, datetime, timedelta
 
 from temporalio import activity
 
-from activities.support.waiting import Waiting, pause
+from activities.support.waiting import WaitHeartbeat, pause
 from wdrip.clients.kubernetes import objects
 from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.errors import UnreachableError, WdripError
@@ -59,7 +59,9 @@ def drain(
             return replace(found, attached=attached) if attached else found
         if found.outcome is not DrainOutcome.GOES_ON or (interrupted is not None and interrupted()):
             return found
-        waiting = Waiting(waiting_for=f"{node} to be empty", since=since, until=until, seen=found.message)
+        waiting = WaitHeartbeat(
+            waiting_for=f"{node} to be empty", since=since, until=until, seen=found.message
+        )
         rejected = {}
         for pod in found.evict:
             # One eviction may take as long as an admission webhook that does not answer.
@@ -115,7 +117,9 @@ def _await_detach(api: ClusterApi, node: str) -> str:
         if datetime.now(UTC) >= until:
             return f"{DETACH_DEADLINE.total_seconds():g} s after the drain, volumes were {seen}"
         activity.heartbeat(
-            Waiting(waiting_for=f"the volumes of {node} to be detached", since=since, until=until, seen=seen)
+            WaitHeartbeat(
+                waiting_for=f"the volumes of {node} to be detached", since=since, until=until, seen=seen
+            )
         )
         pause(ROUND_SECONDS)
     return ""

@@ -6,7 +6,7 @@ from functools import partial
 
 from activities.machine.run_command import looked_at, run_operation
 from activities.support import clock
-from activities.support.parallel import side_by_side
+from activities.support.parallel import run_parallel
 from wdrip import names
 from wdrip.clients.ecs import EcsClient
 from wdrip.errors import PermanentError, TemporaryError
@@ -127,14 +127,14 @@ def hear_masters(
         return read_report(found.output)
 
     first = masters if at_once else masters[:1]
-    lists = side_by_side([partial(asked, machine) for machine in first], MOST_ASKED_AT_ONCE)
+    lists = run_parallel([partial(asked, machine) for machine in first], MOST_ASKED_AT_ONCE)
     quorate = any(each and has_quorum(each) for each in lists)
     listed = [member for each in lists for member in each or ()]
     former = [each for each in masters if each.instance_id in joined]
     unlisted = [each for each in former if not any(belongs(member, each) for member in listed)]
     doubted = not quorate or len(unlisted) > 1 or any(several_leaders)
     others = [each for each in masters[len(first) :] if doubted or each.instance_id in also]
-    lists += side_by_side([partial(asked, each) for each in others], MOST_ASKED_AT_ONCE)
+    lists += run_parallel([partial(asked, each) for each in others], MOST_ASKED_AT_ONCE)
     reports = dict(zip((each.instance_id for each in (*first, *others)), lists, strict=True))
     heard, refused = tuple(sorted(answering)), next(iter(refusals), "")
     if split := split_in_words(reports):
@@ -186,7 +186,7 @@ def _with_losses(
         output = looked_at(ecs, machine.instance_id, check_etcd_data(), LOOK_SECONDS).output
         return member.model_copy(update={"data_missing": output is not None and data_is_gone(output)})
 
-    return tuple(side_by_side([partial(looked, each) for each in members], len(members)))
+    return tuple(run_parallel([partial(looked, each) for each in members], len(members)))
 
 
 def membership(ecs: EcsClient, machines: Sequence[MachineState]) -> Membership:

@@ -4,7 +4,7 @@ from functools import partial
 
 from activities.machine import bootstrap
 from activities.support.clients import Clients
-from activities.support.parallel import both, side_by_side
+from activities.support.parallel import run_both, run_parallel
 from activities.tasks import HandoverTask, NodeTask
 from wdrip import names
 from wdrip.models.api.node_pool import NodePoolSpec
@@ -23,7 +23,7 @@ class Joining:
     def prepare(self, node: NodeTask, secrets_key: str = "") -> None:
         """Install the software, and put the keys of its role on the machine: the cluster's own, or those
         under another key of the bucket."""
-        both(
+        run_both(
             partial(bootstrap.install_package, self._clients, node),
             partial(self._hand_over, node, secrets_key),
         )
@@ -84,7 +84,7 @@ class Joining:
         later: so the network is prepared in parallel."""
         name, pod_cidr = node.machine.node_name, str(node.record.config.network.podcidr)
         prepared = operations.configure_pod_network(name, pod_cidr, deadline_seconds=0)
-        side_by_side([partial(self.run, node, join), partial(self.run, node, prepared)], 2)
+        run_parallel([partial(self.run, node, join), partial(self.run, node, prepared)], 2)
         self.run(node, operations.configure_pod_network(name, pod_cidr))
 
 

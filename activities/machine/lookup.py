@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from time import monotonic
 
-from activities.support.waiting import Look, wait_for
+from activities.support.waiting import Pending, wait_for
 from wdrip import names
 from wdrip.clients.ecs import EcsClient, Instance
 from wdrip.errors import PermanentError, WdripError
@@ -97,8 +97,8 @@ def await_running(ecs: EcsClient, instance_id: str) -> Instance:
     """
     instance = _await_up(ecs, instance_id)
 
-    def answers() -> bool | Look:
-        return ecs.assistant_ready(instance_id) or Look(seen="no answer yet")
+    def answers() -> bool | Pending:
+        return ecs.assistant_ready(instance_id) or Pending(seen="no answer yet")
 
     wait_for(f"the Cloud Assistant of {instance_id}", answers, _LOOK_AT_MACHINE)
     return instance
@@ -113,10 +113,10 @@ def answers_once_up(ecs: EcsClient, instance_id: str, seconds: float) -> bool:
     _await_up(ecs, instance_id)
     up = monotonic()
 
-    def answers() -> bool | Look:
+    def answers() -> bool | Pending:
         if ecs.assistant_ready(instance_id):
             return True
-        return False if monotonic() - up > seconds else Look(seen="no answer yet")
+        return False if monotonic() - up > seconds else Pending(seen="no answer yet")
 
     return wait_for(f"the Cloud Assistant of {instance_id}", answers, _LOOK_AT_MACHINE)
 
@@ -125,14 +125,14 @@ def _await_up(ecs: EcsClient, instance_id: str) -> Instance:
     """Wait until the machine runs and has its address. Raises PermanentError when it stays stopped."""
     begun = monotonic()
 
-    def runs() -> Instance | Look:
+    def runs() -> Instance | Pending:
         instance = ecs.instance(instance_id)
         if instance is None:
-            return Look(seen="not listed yet")
+            return Pending(seen="not listed yet")
         if instance.status == "Stopped" and monotonic() - begun > STOPPED_SECONDS:
             raise PermanentError(f"machine {instance_id} stays stopped; {_LOOK_AT_MACHINE}")
         if instance.status != "Running" or not instance.private_ip:
-            return Look(seen=instance.status)
+            return Pending(seen=instance.status)
         return instance
 
     return wait_for(f"{instance_id} to run", runs, _LOOK_AT_MACHINE)
@@ -141,11 +141,11 @@ def _await_up(ecs: EcsClient, instance_id: str) -> Instance:
 def await_status(ecs: EcsClient, instance_id: str, status: str) -> None:
     """Wait until ECS reports this status of the machine. Raises PermanentError when it is gone."""
 
-    def reached() -> bool | Look:
+    def reached() -> bool | Pending:
         instance = ecs.instance(instance_id)
         if instance is None:
             raise PermanentError(f"machine {instance_id} is gone")
-        return instance.status == status or Look(seen=instance.status)
+        return instance.status == status or Pending(seen=instance.status)
 
     wait_for(f"{instance_id} to be {status}", reached, _LOOK_AT_MACHINE)
 
@@ -157,7 +157,7 @@ def delete_and_await(ecs: EcsClient, record: ClusterRecord, instance_id: str) ->
     """
     asked = False
 
-    def gone() -> bool | Look:
+    def gone() -> bool | Pending:
         nonlocal asked
         found = find_machine(ecs, record, instance_id)
         if found is None:
@@ -166,7 +166,7 @@ def delete_and_await(ecs: EcsClient, record: ClusterRecord, instance_id: str) ->
             raise PermanentError(f"machine {instance_id} has lost its tags and is not deleted")
         ecs.delete_instance(instance_id)
         asked = True
-        return Look(seen=found.status)
+        return Pending(seen=found.status)
 
     wait_for(f"{instance_id} to be gone", gone, "delete it in the ECS console")
 

@@ -10,8 +10,8 @@ from uuid import uuid4
 
 from temporalio import activity
 
-from activities.store.logs import keep_log
-from activities.support.waiting import FIRST_INTERVAL, Look, check_deadline, pause, wait_for
+from activities.store.logs import store_log
+from activities.support.waiting import FIRST_INTERVAL, Pending, check_deadline, pause, wait_for
 from wdrip.clients.ecs import CommandResult, EcsClient
 from wdrip.clients.errors import ForbiddenError, QuotaExceededError, ThrottledError
 from wdrip.errors import PermanentError, TemporaryError, WdripError
@@ -171,7 +171,7 @@ def _once(ecs: EcsClient, instance_id: str, operation: NodeOperation, silence: _
     """Launch, or attach, and wait for the launcher's report."""
     invocation = _command(ecs, instance_id, operation, LAUNCHER_SECONDS, COMMAND_SECONDS)
 
-    def finished() -> CommandResult | Look:
+    def finished() -> CommandResult | Pending:
         result = ecs.command_result(invocation, instance_id)
         if result is not None and result.started:
             silence.broken()
@@ -179,7 +179,7 @@ def _once(ecs: EcsClient, instance_id: str, operation: NodeOperation, silence: _
             return result
         seen = "not delivered yet" if result is None else f"{result.status}: {_last_line(result.output)}"
         silence.check(seen)
-        return Look(seen=seen)
+        return Pending(seen=seen)
 
     return wait_for(f"{operation.name} on {instance_id}", finished, _LOOK)
 
@@ -216,7 +216,7 @@ def explained(words: str, subject: str, log: str) -> str:
 
 def located(words: str, subject: str, log: str) -> str:
     """Store the log; returns the message with the command that prints it."""
-    return append_log_reference(words, keep_log(subject, log)) if log.strip() else words
+    return append_log_reference(words, store_log(subject, log)) if log.strip() else words
 
 
 def failure_reason(log: str) -> str:

@@ -8,10 +8,10 @@ from activities.machine.etcd_members import LOOK_SECONDS, MOST_ASKED_AT_ONCE
 from activities.machine.lookup import require_machine
 from activities.machine.run_command import DELIVERY, looked_at, run_operation
 from activities.observation.join_check import join_problems
-from activities.runtime.attempts import attempted_on
+from activities.runtime.attempts import run_attempt_on
 from activities.runtime.step_activity import StepCall
 from activities.support.clients import Clients
-from activities.support.parallel import side_by_side
+from activities.support.parallel import run_parallel
 from activities.tasks import StepResult
 from wdrip.clients.kubernetes.api import SYSTEM
 from wdrip.errors import PermanentError
@@ -32,7 +32,7 @@ def restart_controllers(clients: Clients, task: StepCall) -> StepResult:
     """
     ecs, masters = clients.ecs(task.record.provider), task.act.target.instance_ids
     asked = [partial(looked_at, ecs, master, operations.find_unelected(), LOOK_SECONDS) for master in masters]
-    outputs = [answer.output or "" for answer in side_by_side(asked, MOST_ASKED_AT_ONCE)]
+    outputs = [answer.output or "" for answer in run_parallel(asked, MOST_ASKED_AT_ONCE)]
     unelected = operations.parse_unelected("\n".join(outputs))
     programs = [name for name in LEADER_LEASES if name not in unelected]
     notes = [f"{name} {NOT_ELECTED}" for name in sorted(unelected)]
@@ -48,8 +48,8 @@ def restart_controllers(clients: Clients, task: StepCall) -> StepResult:
             raise PermanentError("; ".join([*notes, str(error)])) from error
         return "; ".join([*notes, *_describe_replaced(output)])
 
-    calls = [partial(attempted_on, task, master, partial(restart, master)) for master in masters]
-    return StepResult(attempts=tuple(side_by_side(calls, MOST_ASKED_AT_ONCE)))
+    calls = [partial(run_attempt_on, task, master, partial(restart, master)) for master in masters]
+    return StepResult(attempts=tuple(run_parallel(calls, MOST_ASKED_AT_ONCE)))
 
 
 def repair_joins(clients: Clients, task: StepCall) -> StepResult:
@@ -73,7 +73,7 @@ def repair_joins(clients: Clients, task: StepCall) -> StepResult:
         output = run_operation(ecs, instance_id, operation, taken_up_within=DELIVERY)
         return "; ".join([f"repaired {', '.join(found)}", *_describe_replaced(output)])
 
-    return StepResult(attempts=(attempted_on(task, instance_id, repair),))
+    return StepResult(attempts=(run_attempt_on(task, instance_id, repair),))
 
 
 def _kubeadm_config(record: ClusterRecord, machine: MachineRecord) -> str:

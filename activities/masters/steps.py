@@ -11,11 +11,11 @@ from activities.machine.launch import read_outputs, run_master
 from activities.machine.lookup import await_running, machines_in_service, require_machine
 from activities.machine.run_command import looked_at, run_operation
 from activities.masters import repairs
-from activities.runtime.attempts import attempted, attempted_on
+from activities.runtime.attempts import run_attempt, run_attempt_on
 from activities.runtime.step_activity import StepCall, step_activity
 from activities.support.clients import Clients
-from activities.support.load_balancer import put_behind
-from activities.support.parallel import side_by_side
+from activities.support.load_balancer import update_backends
+from activities.support.parallel import run_parallel
 from activities.tasks import NodeTask, StepResult
 from wdrip import names
 from wdrip.clients.ecs import EcsClient
@@ -46,7 +46,7 @@ class MasterSteps:
         when the zone did not provide all requested machines."""
         launches = task.act.target.launches
         attempts: dict[str, Attempt] = {}
-        for each in side_by_side(
+        for each in run_parallel(
             [partial(self._launched, task, number, each.zone_id) for number, each in enumerate(launches)],
             MOST_AT_ONCE,
         ):
@@ -57,7 +57,7 @@ class MasterSteps:
     @step_activity("join_etcd")
     def join_etcd(self, task: StepCall) -> StepResult:
         """Install, hand over secrets, announce the machine as a learner, start its etcd."""
-        return attempted(task, lambda: self._join_etcd(task))
+        return run_attempt(task, lambda: self._join_etcd(task))
 
     @step_activity("promote_member")
     def promote_member(self, task: StepCall) -> StepResult:
@@ -69,7 +69,7 @@ class MasterSteps:
             operation = etcd.promote_etcd_member(member_id, _PROMOTION_SECONDS)
             on_a_member(ecs, members, operation, besides=(member_id,))
 
-        return attempted(task, work)
+        return run_attempt(task, work)
 
     @step_activity("join_control_plane")
     def join_control_plane(self, task: StepCall) -> StepResult:
@@ -77,10 +77,10 @@ class MasterSteps:
 
         def joined(instance_id: str) -> Attempt:
             join = self._joining.join_control_plane
-            return attempted_on(task, instance_id, lambda: join(self._node(task, instance_id)))
+            return run_attempt_on(task, instance_id, lambda: join(self._node(task, instance_id)))
 
         calls = [partial(joined, instance_id) for instance_id in task.act.target.instance_ids]
-        return StepResult(attempts=tuple(side_by_side(calls, MOST_AT_ONCE)))
+        return StepResult(attempts=tuple(run_parallel(calls, MOST_AT_ONCE)))
 
     # The create already has an activity `set_backends`.
     @step_activity("set_master_backends")
@@ -90,11 +90,11 @@ class MasterSteps:
 
         def work() -> None:
             ros, ids = self._clients.ros(task.record.provider), task.act.target.instance_ids
-            put_behind(ros, task.record, ids, task.attempt_id)
+            update_backends(ros, task.record, ids, task.attempt_id)
             if len(ids) > 1:
                 spread_dns(self._clients, task.record)
 
-        return attempted(task, work)
+        return run_attempt(task, work)
 
     @step_activity("move_leader")
     def move_leader(self, task: StepCall) -> StepResult:
@@ -104,7 +104,7 @@ class MasterSteps:
             ecs, members = self._etcd(task)
             on_a_member(ecs, members, etcd.move_etcd_leader(task.act.target.to_member_id))
 
-        return attempted(task, work)
+        return run_attempt(task, work)
 
     @step_activity("defragment")
     def defragment(self, task: StepCall) -> StepResult:
@@ -122,12 +122,12 @@ class MasterSteps:
             machine = require_machine(ecs, task.record, task.act.target.instance_id)
             run_operation(ecs, machine.instance_id, etcd.defragment_etcd_member(machine.private_ip))
 
-        return attempted(task, work)
+        return run_attempt(task, work)
 
     @step_activity("remove_member")
     def remove_member(self, task: StepCall) -> StepResult:
         """Remove the member from etcd, then stop what runs on its machine, if that still answers."""
-        return attempted(task, lambda: self._remove_member(task))
+        return run_attempt(task, lambda: self._remove_member(task))
 
     @step_activity("restart_controllers")
     def restart_controllers(self, task: StepCall) -> StepResult:
@@ -152,7 +152,7 @@ class MasterSteps:
                 install_package(self._clients, self._node(task, instance_id))
             return instance_id
 
-        return attempted_on(task, zone_id, launch)
+        return run_attempt_on(task, zone_id, launch)
 
     def _join_etcd(self, task: StepCall) -> None:
         node = self._node(task, task.act.target.instance_id)

@@ -14,8 +14,8 @@ from activities.observation.pools import outlooks
 from activities.observation.workload import ApiView, read_api
 from activities.support import clock
 from activities.support.clients import Clients
-from activities.support.load_balancer import backends_of, incomplete_update
-from activities.support.parallel import both, side_by_side
+from activities.support.load_balancer import find_incomplete_update, get_backends
+from activities.support.parallel import run_both, run_parallel
 from wdrip.clients.errors import EtcdCheckError, ThrottledError, UnreadableError
 from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.clients.ros import Stack
@@ -69,7 +69,7 @@ def observe(clients: Clients, record: ClusterRecord, memory: Memory) -> Observed
     hear = partial(hear_masters, ecs, machines, also, memory.joined)
     if needs_masters(memory, clock.now()):
         # Each may wait for an answer that never comes.
-        ((api, view, failure, _), at), heard = both(lambda: _api(clients, record, machines, memory), hear)
+        ((api, view, failure, _), at), heard = run_both(lambda: _api(clients, record, machines, memory), hear)
         confirmed = None
     else:
         (api, view, failure, _), at = _api(clients, record, machines, memory)
@@ -109,8 +109,8 @@ def observe(clients: Clients, record: ClusterRecord, memory: Memory) -> Observed
         api_servers=view.api_servers if view else None,
         join_problem=view.join_problem if view else "",
         unreadable=dict(view.unreadable) if view else {},
-        backends=backends_of(stack) if stack else None,
-        stack_failed=incomplete_update(stack) if stack else "",
+        backends=get_backends(stack) if stack else None,
+        stack_failed=find_incomplete_update(stack) if stack else "",
     )
     return Observed(
         objects=view.objects if view else None,
@@ -123,7 +123,7 @@ def observe(clients: Clients, record: ClusterRecord, memory: Memory) -> Observed
 
 def _misses_backend(view: ApiView | None, stack: Stack | None, machines: Sequence[MachineState]) -> bool:
     """True if the API server of a master behind the load balancer has left the Service `kubernetes`."""
-    listed, behind = view.api_servers if view else None, backends_of(stack) if stack else None
+    listed, behind = view.api_servers if view else None, get_backends(stack) if stack else None
     if not listed or not behind:
         return False
     return any(machine.instance_id in behind and machine.private_ip not in listed for machine in machines)
@@ -171,7 +171,7 @@ def look_at_api(
     found = [attempt()]
     if found[0].health is not Health.HEALTHY:
         # A server that hangs uses the whole timeout at each try.
-        found += side_by_side([attempt] * (API_TRIES - 1), API_TRIES)
+        found += run_parallel([attempt] * (API_TRIES - 1), API_TRIES)
     if all(look.health is Health.UNHEALTHY for look in found) and any(look.etcd_fails for look in found):
         found.append(attempt(slow=True))
     # One server may refuse what the others accept, e.g. because its clock is wrong.

@@ -19,13 +19,13 @@ from activities.machine.lookup import (
 )
 from activities.observation.pools import choices_for
 from activities.observation.workload import read_api
-from activities.runtime.attempts import attempt, attempted, attempted_on
+from activities.runtime.attempts import make_attempt, run_attempt, run_attempt_on
 from activities.runtime.step_activity import StepCall, step_activity
 from activities.store.memory import read_memory
 from activities.store.records import read_record
 from activities.support import clock
 from activities.support.clients import Clients
-from activities.support.parallel import side_by_side
+from activities.support.parallel import run_parallel
 from activities.tasks import StepResult
 from wdrip import names
 from wdrip.clients.ecs import EcsClient
@@ -76,7 +76,7 @@ class PoolSteps:
             # A pool that was deleted meanwhile needs no more machines.
             if (pool := pools.get(launch.node_pool)) is not None and not pool.deleting
         ]
-        return StepResult(attempts=tuple(side_by_side(calls, MOST_LAUNCHES)))
+        return StepResult(attempts=tuple(run_parallel(calls, MOST_LAUNCHES)))
 
     @step_activity("shrink_pool")
     def shrink_pool(self, task: StepCall) -> StepResult:
@@ -109,7 +109,7 @@ class PoolSteps:
             return result
 
         calls: list[Callable[[], Attempt | None]] = [partial(remove, each) for each in target.instance_ids]
-        attempts = [result for result in side_by_side(calls, MOST_REMOVALS) if result is not None]
+        attempts = [result for result in run_parallel(calls, MOST_REMOVALS) if result is not None]
         staying = sum(each.outcome is Outcome.FAILED for each in attempts)
         if resize is not None and staying:
             resize = self._take_back(task, resize, resize.after + staying)
@@ -121,7 +121,7 @@ class PoolSteps:
         """Write the pool's desiredCapacity."""
         target = task.act.target
         if target.desired is None:
-            return StepResult(attempts=(attempt(task, Outcome.FAILED, "no number was given"),))
+            return StepResult(attempts=(make_attempt(task, Outcome.FAILED, "no number was given"),))
         pool = self._pools(task, {target.node_pool}).get(target.node_pool)
         before = pool.spec.infra.desired_capacity if pool else None
         return StepResult(attempts=(self._write_number(task, before, target.desired),))
@@ -131,7 +131,7 @@ class PoolSteps:
             with cluster_api(self._clients, task.record) as api:
                 api.set_desired_capacity(task.act.target.node_pool, after)
 
-        written = attempted_on(task, "", work)
+        written = run_attempt_on(task, "", work)
         if written.outcome is Outcome.FAILED:
             return written
         return written.model_copy(update={"resize": Resize(before=before, after=after)})
@@ -153,7 +153,7 @@ class PoolSteps:
                 if found is not None and POOL_FINALIZER in finalizers:
                     api.set_finalizers(found, [each for each in finalizers if each != POOL_FINALIZER])
 
-        return attempted(task, work)
+        return run_attempt(task, work)
 
     # --- growing --------------------------------------------------------------------------------
 
@@ -172,7 +172,7 @@ class PoolSteps:
             self._machines.join_and_await(task, subject, pool.name, pool.spec)
         except PermanentError as error:
             only_in = launch.zone_id if launch.only_here and subject == launch.zone_id else ""
-            return attempt(
+            return make_attempt(
                 task,
                 Outcome.FAILED,
                 str(error),
@@ -181,7 +181,7 @@ class PoolSteps:
                 over_quota=isinstance(error, QuotaExceededError),
                 only_in=only_in,
             )
-        return attempt(task, Outcome.DONE, subject=subject, group=group)
+        return make_attempt(task, Outcome.DONE, subject=subject, group=group)
 
     def _launched(
         self,
@@ -250,12 +250,12 @@ class PoolSteps:
         ecs, record = self._ecs(task), task.record
         machine = find_machine(ecs, record, instance_id)
         if machine is None:
-            return attempt(task, Outcome.DONE, "it is gone", subject=instance_id)
+            return make_attempt(task, Outcome.DONE, "it is gone", subject=instance_id)
         if not machine.sure:
             lost = "it has lost its tags and stays"
-            return attempt(task, Outcome.FAILED, lost, subject=instance_id)
+            return make_attempt(task, Outcome.FAILED, lost, subject=instance_id)
         if _is_protected(ecs, instance_id):
-            return attempt(task, Outcome.FAILED, PROTECTED, subject=instance_id, not_deletable=True)
+            return make_attempt(task, Outcome.FAILED, PROTECTED, subject=instance_id, not_deletable=True)
         try:
             if pool is None:
                 raise PermanentError(f"there is no node pool {machine.node_pool}")
@@ -267,7 +267,7 @@ class PoolSteps:
             # A webhook that cannot be called is a TemporaryError, whose retries would delay all other steps.
             if not isinstance(error, PermanentError) and extract_refusal(error) is None:
                 raise
-            return attempt(task, Outcome.FAILED, str(error), subject=instance_id, not_deletable=True)
+            return make_attempt(task, Outcome.FAILED, str(error), subject=instance_id, not_deletable=True)
 
     def _remove(
         self,
@@ -281,7 +281,7 @@ class PoolSteps:
 
         def stays(outcome: Outcome, why: str, blocked_by: str = "") -> Attempt:
             _uncordon(api, machine)
-            return attempt(task, outcome, why, subject=machine.instance_id, blocked_by=blocked_by)
+            return make_attempt(task, outcome, why, subject=machine.instance_id, blocked_by=blocked_by)
 
         last = DrainRound(DrainOutcome.EMPTY)
         if machine.private_ip and api.node(machine.node_name) is not None:
@@ -295,7 +295,7 @@ class PoolSteps:
         if machine.instance_id not in self._still_to_go(task, api):
             return stays(Outcome.DONE, "it is kept: it no longer has to be removed")
         self._delete(task, api, machine)
-        return attempt(task, Outcome.DONE, last.attached, subject=machine.instance_id)
+        return make_attempt(task, Outcome.DONE, last.attached, subject=machine.instance_id)
 
     def _delete(self, task: StepCall, api: ClusterApi, machine: MachineState) -> None:
         """Delete the machine and its Node. One that ECS keeps takes pods again."""
@@ -323,7 +323,7 @@ class PoolSteps:
 
     def _still_to_go(self, task: StepCall, api: ClusterApi) -> tuple[str, ...]:
         # Another workflow may have taken the cluster over during the drain.
-        read_record(self._clients, task.cluster, now=True)
+        read_record(self._clients, task.cluster, fresh=True)
         view = read_api(api, task.record.uid)
         observation = ClusterObservation(
             at=clock.now(),

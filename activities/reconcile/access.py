@@ -7,8 +7,8 @@ from temporalio.exceptions import CancelledError
 
 from activities.observation.cluster import observe
 from activities.reconcile.status import StatusTask, write_status
-from activities.store.index import kept_objects
-from activities.store.memory import Remembered, read_memory, write_memory
+from activities.store.index import read_stored_objects
+from activities.store.memory import LoadedMemory, read_memory, write_memory
 from activities.store.records import DOCUMENTS, read_record
 from activities.support.clients import Clients
 from wdrip import names
@@ -29,7 +29,7 @@ class Access(Protocol):
     def save_record(self, record: ClusterRecord, before: ClusterRecord) -> None:
         """Write the record, if it is still as it was `before`."""
 
-    def memory(self, cluster: ClusterKey) -> Remembered:
+    def memory(self, cluster: ClusterKey) -> LoadedMemory:
         """What is remembered of the cluster."""
 
     def save_memory(self, cluster: ClusterKey, memory: KeptMemory) -> None:
@@ -67,7 +67,7 @@ class CloudAccess:
         # What could not be written is observed again: nobody must take it for written.
         self._write(record.provider, names.cluster_key(record.name), text, keep=False)
 
-    def memory(self, cluster: ClusterKey) -> Remembered:
+    def memory(self, cluster: ClusterKey) -> LoadedMemory:
         """From this worker's copy while the bucket does not answer."""
         return read_memory(self._clients, cluster)
 
@@ -78,7 +78,7 @@ class CloudAccess:
 
     def objects(self, record: ClusterRecord) -> tuple[KeptObjects | None, bool]:
         """By this worker's copy while the bucket is silent."""
-        kept = kept_objects(self._clients, record)
+        kept = read_stored_objects(self._clients, record)
         key = names.stored_objects_key(record.name)
         return kept, DOCUMENTS.is_stored(self._clients.bucket(record.provider), key)
 
@@ -97,7 +97,7 @@ class CloudAccess:
         write_status(self._clients, task)
 
     def _write(self, provider: str, key: str, text: str, *, keep: bool = True) -> None:
-        DOCUMENTS.write(self._clients.bucket(provider), key, text.encode(), keep=keep)
+        DOCUMENTS.write(self._clients.bucket(provider), key, text.encode(), cache_on_failure=keep)
 
 
 def _require_wanted() -> None:

@@ -26,9 +26,9 @@ from activities.reconcile.tasks import (
     StepWatchTask,
 )
 from activities.reconcile.writes import IncompleteStatusError
-from activities.store.memory import Remembered
+from activities.store.memory import LoadedMemory
 from activities.support.clients import Clients
-from activities.support.waiting import Waiting, pause
+from activities.support.waiting import WaitHeartbeat, pause
 from wdrip import names
 from wdrip.errors import TakenOverError, TemporaryError, WdripError
 from wdrip.models.api.stored_objects import KeptObjects
@@ -145,7 +145,7 @@ class _Look:
     """One observation, and the memory with it."""
 
     record: ClusterRecord
-    remembered: Remembered
+    remembered: LoadedMemory
     """As it was read before the observation."""
     observed: Observed
     memory: Memory
@@ -175,9 +175,9 @@ def _look(access: Access, record: ClusterRecord, task: PassTask | StepWatchTask)
     return _Look(record, remembered, observed, memory, objects, copied, notes)
 
 
-def _memory(remembered: Remembered, task: PassTask | StepWatchTask, notes: list[str]) -> Memory:
+def _memory(remembered: LoadedMemory, task: PassTask | StepWatchTask, notes: list[str]) -> Memory:
     """The memory from which the pass starts."""
-    kept = remembered.kept
+    kept = remembered.document
     memory = kept.memory if kept else task.seed or Memory()
     if kept is None and task.memory_version:
         notes.append("the cluster's memory is gone from the bucket; waiting times start again")
@@ -352,7 +352,7 @@ def _report(
 
 def _remember(access: Access, look: _Look, task: PassTask | StepWatchTask) -> int | None:
     """Write the memory when it has changed; its version, or None when the bucket does not have it."""
-    kept, at = look.remembered.kept, look.observed.observation.at
+    kept, at = look.remembered.document, look.observed.observation.at
     if kept is not None and look.remembered.stored and not kept.is_due(look.memory, at):
         return kept.version
     version = max(kept.version if kept else 0, task.memory_version) + 1
@@ -407,5 +407,5 @@ def _wait(seconds: float) -> None:
         raise TemporaryError("the worker is stopping; another worker continues the watch", retry_after=0.1)
     now = datetime.now(UTC)
     until = now + timedelta(seconds=seconds)
-    activity.heartbeat(Waiting(waiting_for="the end of the step", since=now, until=until))
+    activity.heartbeat(WaitHeartbeat(waiting_for="the end of the step", since=now, until=until))
     pause(seconds)

@@ -1,11 +1,11 @@
 """The restored add-ons: their settings are those of the backup, except what depends on this cluster."""
 
-from activities.api.admission import refusal_is_final
+from activities.api.admission import fail_on_refusal
 from activities.api.session import cluster_api
 from activities.machine.bootstrap import image_repository
 from activities.recovery.offers import read_backup_record
 from activities.runtime.stage_activity import StageCall, stage_activity
-from activities.store.packages import read_index
+from activities.store.packages import read_package_index
 from activities.support.clients import Clients
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.planning.create.addons import DNS, PROXY, replace_images
@@ -25,7 +25,7 @@ class RecoveryAddons:
         brought = self._brought(task.record.provider, source)
         repositories = {image_repository(source.config), image_repository(task.record.config)}
         changed: list[str] = []
-        with refusal_is_final(), cluster_api(self._clients, task.record) as api:
+        with fail_on_refusal(), cluster_api(self._clients, task.record) as api:
             carried = api.node_images(task.node.machine.node_name)
             for plural, name in (("daemonsets", PROXY), ("deployments", DNS)):
                 found = api.system_object(plural, name)
@@ -44,7 +44,7 @@ class RecoveryAddons:
         that of kube-proxy is known."""
         package = source.software
         if package is None:
-            packages = read_index(self._clients.bucket(provider)).packages
+            packages = read_package_index(self._clients.bucket(provider)).packages
             package = next((each for each in packages if each.name == source.package), None)
         if package is None:
             return {PROXY: (source.actual or source.asked).kubernetes}

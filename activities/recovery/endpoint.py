@@ -1,13 +1,13 @@
 """The switch: from here on the load balancer leads to the recovered control plane."""
 
-from activities.api.admission import refusal_is_final
+from activities.api.admission import fail_on_refusal
 from activities.api.session import cluster_api
 from activities.recovery.offers import read_backup_record
 from activities.recovery.old_machines import list_previous_masters
 from activities.runtime.stage_activity import StageCall, stage_activity
 from activities.support.clients import Clients
-from activities.support.load_balancer import put_behind
-from activities.support.waiting import Look, wait_for
+from activities.support.load_balancer import update_backends
+from activities.support.waiting import Pending, wait_for
 from wdrip import names
 from wdrip.errors import TemporaryError
 from wdrip.planning.recovery.plan import plan_pool_rebinding
@@ -25,19 +25,19 @@ class RecoveryEndpoint:
         it as a master."""
         record, machine = task.record, task.node.machine
         ecs = self._clients.ecs(record.provider)
-        put_behind(
+        update_backends(
             self._clients.ros(record.provider), record, [machine.instance_id], f"recovery/{task.attempt_id}"
         )
         name = task.node.machine.node_name
 
-        def served() -> bool | Look:
+        def served() -> bool | Pending:
             try:
                 node = api.node(name)
             except TemporaryError as error:
                 # The load balancer may not know yet which backends are healthy.
-                return Look(seen=str(error))
+                return Pending(seen=str(error))
             # It was Ready before admission came into force, which may refuse its kubelet since.
-            return node is not None or Look(seen="no such Node")
+            return node is not None or Pending(seen="no such Node")
 
         with cluster_api(self._clients, record) as api:
             wait_for(f"node {name} through the load balancer", served, "check the stack's load balancer")
@@ -51,14 +51,14 @@ class RecoveryEndpoint:
         ecs.tag_instances([task.node.machine.instance_id], {names.TAG_ROLE: names.ROLE_COMING})
         former = [each.instance_id for each in list_previous_masters(ecs, task)]
         ros = self._clients.ros(task.record.provider)
-        put_behind(ros, task.record, former, f"recovery/{task.attempt_id}/back")
+        update_backends(ros, task.record, former, f"recovery/{task.attempt_id}/back")
 
     @stage_activity
     def bind_pools(self, task: StageCall) -> tuple[str, ...]:
         """Remove the other cluster's cloud settings from the restored NodePools; returns their names."""
         source = read_backup_record(self._clients, task.record.provider, task.backup)
         changed = []
-        with refusal_is_final(), cluster_api(self._clients, task.record) as api:
+        with fail_on_refusal(), cluster_api(self._clients, task.record) as api:
             for pool in api.node_pools():
                 name, changes = (
                     pool["metadata"]["name"],

@@ -12,10 +12,10 @@ from activities.machine.launch import read_outputs, run_master
 from activities.machine.lookup import await_running, cluster_tags, look_up, recorded
 from activities.machine.run_command import run_operation
 from activities.runtime.stage_activity import StageCall, stage_activity
-from activities.store.backup_source import bucket_of
+from activities.store.backup_source import find_backup_bucket
 from activities.support import clock
 from activities.support.clients import Clients
-from activities.support.waiting import Look, wait_for
+from activities.support.waiting import Pending, wait_for
 from activities.tasks import InitTask, NodeTask
 from wdrip import names
 from wdrip.clients.backup_store import BackupStore
@@ -64,7 +64,7 @@ class RecoveryMasters:
         entry, bucket = task.backup, self._clients.bucket(task.record.provider)
         store = BackupStore(bucket, entry.name)
         with store.use(entry.date):
-            found = bucket_of(self._clients, task.record.provider, entry).head(entry.path)
+            found = find_backup_bucket(self._clients, task.record.provider, entry).head(entry.path)
             mismatch = entry.mismatch(None if found is None else found.size)
             if mismatch:
                 now = clock.now()
@@ -83,7 +83,9 @@ class RecoveryMasters:
         Raises PermanentError when it is not what was backed up.
         """
         entry, machine = task.backup, task.node.machine
-        url = bucket_of(self._clients, task.record.provider, entry).presigned_get(entry.path, URL_SECONDS)
+        url = find_backup_bucket(self._clients, task.record.provider, entry).presigned_get(
+            entry.path, URL_SECONDS
+        )
         name = task.node.machine.node_name
         output = self._run(task, backups.restore_etcd(entry, url, name, machine.private_ip, task.attempt_id))
         try:
@@ -137,17 +139,19 @@ class RecoveryMasters:
         """Undo: delete the machine that this recovery built, and wait until it is gone."""
         ecs = self._ecs(task)
 
-        def gone() -> bool | Look:
+        def gone() -> bool | Pending:
             left = [each for each in self._instances(task) if _is_coming(each, task.attempt_id)]
             for each in left:
                 ecs.delete_instance(each.instance_id)
-            return not left or Look(seen=", ".join(f"{each.instance_id} {each.status}" for each in left))
+            return not left or Pending(seen=", ".join(f"{each.instance_id} {each.status}" for each in left))
 
         wait_for("the recovery's machine to be gone", gone, "delete it in the ECS console")
 
     def _drilled(self, task: StageCall) -> Verification:
         entry = task.backup
-        url = bucket_of(self._clients, task.record.provider, entry).presigned_get(entry.path, URL_SECONDS)
+        url = find_backup_bucket(self._clients, task.record.provider, entry).presigned_get(
+            entry.path, URL_SECONDS
+        )
         output = self._run(task, backups.verify_snapshot(entry, url, keep=True))
         try:
             return backups.parse_verification(output, clock.now())

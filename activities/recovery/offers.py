@@ -4,14 +4,14 @@ from dataclasses import replace
 
 from temporalio import activity
 
-from activities.store.backup_source import bucket_of
-from activities.store.index import kept_objects, uid_of
-from activities.store.packages import read_index
+from activities.store.backup_source import find_backup_bucket
+from activities.store.index import parse_uid, read_stored_objects
+from activities.store.packages import read_package_index
 from activities.store.records import read_record
 from activities.support import clock
 from activities.support.clients import Clients
-from activities.support.parallel import side_by_side
-from activities.tasks import ConsentFound, ConsentTask, OfferTask
+from activities.support.parallel import run_parallel
+from activities.tasks import OfferTask, PolicyApproval, PolicyApprovalTask
 from wdrip import names
 from wdrip.clients.backup_store import BackupStore
 from wdrip.clients.errors import EtcdCheckError, ThrottledError
@@ -78,7 +78,7 @@ class RecoveryOffers:
         )
         if not plan.in_place:
             self._refuse_transfer(record, plan.backup)
-        now = kept_objects(self._clients, record)
+        now = read_stored_objects(self._clients, record)
         at_backup = read_backup_objects(self._clients, record.provider, plan.backup)
         sizes = compare_sizes(task.request.sizes, at_backup, now, task.wanted_masters)
         # Scheduled backups go on until somebody consents, and must not push out the one that was shown.
@@ -99,7 +99,9 @@ class RecoveryOffers:
         encrypted = bool(secrets.secretbox_key)
         packages: list[str] = []
         if set(source.addon_packages) - set(record.addon_packages):
-            packages = [each.name for each in read_index(self._clients.bucket(record.provider)).addons]
+            packages = [
+                each.name for each in read_package_index(self._clients.bucket(record.provider)).addons
+            ]
         settings = merge_settings(record, source, encrypted=encrypted, packages=packages)
         return plan.model_copy(
             update={
@@ -123,7 +125,7 @@ class RecoveryOffers:
                 return False
             return True
 
-        return bool(source.endpoints.public) and any(side_by_side([answers] * _PROBES, _PROBES))
+        return bool(source.endpoints.public) and any(run_parallel([answers] * _PROBES, _PROBES))
 
     def _secrets_at(self, provider: str, backup: BackupEntry) -> SecretsBundle:
         key = names.backup_secrets_key(backup.name, backup.date)
@@ -138,12 +140,12 @@ class RecoveryOffers:
         sizes = store.sizes()
         for entry in index.entries:
             if entry.is_copied and entry.mismatch(sizes.get(entry.path)):
-                copy = bucket_of(self._clients, provider, entry).head(entry.path)
+                copy = find_backup_bucket(self._clients, provider, entry).head(entry.path)
                 sizes |= {} if copy is None else {entry.path: copy.size}
         return sizes
 
     @activity.defn(name="judge_consent", no_thread_cancel_exception=True)
-    def check_auto_approval(self, task: ConsentTask) -> ConsentFound:
+    def check_auto_approval(self, task: PolicyApprovalTask) -> PolicyApproval:
         """Whether the cluster's policy allows the offered recovery to begin now."""
         found = decide_auto_approval(
             read_record(self._clients, task.cluster).config.quorum_loss,
@@ -153,14 +155,14 @@ class RecoveryOffers:
             clock.now(),
             last_automatic=task.last_automatic,
         )
-        return ConsentFound(wait=found) if isinstance(found, Wait) else ConsentFound(by=found.by)
+        return PolicyApproval(wait=found) if isinstance(found, Wait) else PolicyApproval(by=found.by)
 
     def _uid(self, task: OfferTask, source: str) -> str:
         """Of the source, from the bucket's index; empty when its entry is gone or damaged."""
         if source == task.cluster.name:
             return task.cluster.uid
         found = self._clients.bucket(task.cluster.provider).get(names.cluster_key(source))
-        return "" if found is None else uid_of(found)
+        return "" if found is None else parse_uid(found)
 
     def _key_id(self, record: ClusterRecord) -> str:
         return load_key(self._clients.provider(record.provider)).id

@@ -7,7 +7,7 @@ from activities.recovery.preflight import require_quorum_lost
 from activities.runtime.stage_activity import StageCall, stage_activity
 from activities.store.records import read_record
 from activities.support.clients import Clients
-from activities.support.waiting import Look, wait_for
+from activities.support.waiting import Pending, wait_for
 from activities.tasks import RetireTask
 from wdrip import names
 from wdrip.clients.ecs import EcsClient, Instance
@@ -35,7 +35,7 @@ class OldMachines:
         TakenOverError when another workflow keeps the cluster by now.
         """
         # The stages after this one need the bucket as well: until it answers, what serves keeps serving.
-        read_record(self._clients, task.record.key.any_copy, now=True)
+        read_record(self._clients, task.record.key.any_copy, fresh=True)
         ecs, record = self._ecs(task.record), task.record
         old = [each for each in _others(ecs, task) if not task.plan.in_place or _is_replaced(each)]
         ids = [each.instance_id for each in old]
@@ -52,13 +52,13 @@ class OldMachines:
         # Missing tags are restored here; otherwise the machine would neither be stopped nor deleted later.
         ecs.tag_instances(ids, {**cluster_tags(record), names.TAG_ROLE: names.ROLE_RETIRED})
 
-        def stopped() -> bool | Look:
+        def stopped() -> bool | Pending:
             left = _awake(ecs, record, ids)
             for each in left:
                 if each.status == "Running":
                     # Otherwise an undo might find its processors and memory sold.
                     ecs.stop_instance(each.instance_id, force=True, keep_capacity=True)
-            return not left or Look(seen=_listed(left))
+            return not left or Pending(seen=_listed(left))
 
         wait_for("the old machines to be stopped", stopped, _LOOK_AT_MACHINE)
         return tuple(ids)
@@ -78,7 +78,7 @@ class OldMachines:
                 ecs.tag_instances([each.instance_id], {names.TAG_ROLE: role})
         ids, refused = [each.instance_id for each in ours], dict[str, str]()
 
-        def started() -> bool | Look:
+        def started() -> bool | Pending:
             left = [each for each in ecs.instances(ids=ids, tags=cluster_tags(record)) if not _runs(each)]
             for each in left:
                 if each.status == "Stopped" and each.instance_id not in refused:
@@ -87,7 +87,7 @@ class OldMachines:
                     except PermanentError as error:
                         refused[each.instance_id] = str(error)
             left = [each for each in left if each.instance_id not in refused]
-            return not left or Look(seen=_listed(left))
+            return not left or Pending(seen=_listed(left))
 
         wait_for("the old machines to run again", started, _LOOK_AT_MACHINE)
         if refused:
@@ -96,15 +96,15 @@ class OldMachines:
     @activity.defn(no_thread_cancel_exception=True)
     def retire_old_machines(self, task: RetireTask) -> None:
         """Delete the machines that were set aside and still are, and wait until they are gone."""
-        record = read_record(self._clients, task.cluster, now=True)
+        record = read_record(self._clients, task.cluster, fresh=True)
         ecs = self._ecs(record)
         wanted = {**cluster_tags(record), names.TAG_ROLE: names.ROLE_RETIRED}
 
-        def gone() -> bool | Look:
+        def gone() -> bool | Pending:
             left = ecs.instances(ids=task.instance_ids, tags=wanted)
             for each in left:
                 ecs.delete_instance(each.instance_id)
-            return not left or Look(seen=_listed(left))
+            return not left or Pending(seen=_listed(left))
 
         wait_for("the retired machines to be gone", gone, "delete them in the ECS console")
 

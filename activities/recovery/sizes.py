@@ -5,13 +5,13 @@ from collections import Counter
 
 from temporalio import activity
 
-from activities.api.admission import refusal_is_final
+from activities.api.admission import fail_on_refusal
 from activities.api.session import cluster_api
 from activities.create.objects import install_crds
 from activities.healing.crds import await_definitions, release
 from activities.machine.lookup import cluster_tags
 from activities.observation.workload import read_definitions
-from activities.store.index import kept_objects
+from activities.store.index import read_stored_objects
 from activities.store.records import read_record
 from activities.support.clients import Clients
 from activities.tasks import SizesTask
@@ -36,9 +36,9 @@ class RecoverySizes:
         """Write the last requested sizes of masters and workers over those of the backup; returns what a
         person should know about it. Repeated, it changes nothing more."""
         record = read_record(self._clients, task.cluster)
-        kept = kept_objects(self._clients, record)
+        kept = read_stored_objects(self._clients, record)
         machines = self._workers(record)
-        with refusal_is_final(), cluster_api(self._clients, record) as api:
+        with fail_on_refusal(), cluster_api(self._clients, record) as api:
             # One that was being deleted at the backup would lose everything that is written.
             await_definitions(api, kept and kept.completed(_only_restored(api, kept)))
             _define_unless_refused(api)

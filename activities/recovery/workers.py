@@ -6,14 +6,14 @@ from functools import partial
 
 from temporalio import activity
 
-from activities.api.admission import refuses_pods_of
+from activities.api.admission import would_refuse_pods
 from activities.api.session import cluster_api
 from activities.machine.lookup import machines_in_service
 from activities.machine.run_command import DELIVERY, run_operation
 from activities.runtime.stage_activity import StageCall, stage_activity
 from activities.support.clients import Clients
-from activities.support.parallel import side_by_side
-from activities.support.waiting import Look, wait_for
+from activities.support.parallel import run_parallel
+from activities.support.waiting import Pending, wait_for
 from wdrip import names
 from wdrip.clients.errors import extract_refusal
 from wdrip.clients.kubernetes.api import SYSTEM, ClusterApi
@@ -64,7 +64,7 @@ class RecoveryWorkers:
     def _replace_pods(self, task: StageCall) -> bool:
         """Replace the pods of kube-proxy and CoreDNS; False if admission refuses that or the new pods."""
         with cluster_api(self._clients, task.record) as api:
-            if refuses_pods_of(api, PROXY):
+            if would_refuse_pods(api, PROXY):
                 return False
             try:
                 if not _raises_revisions(task.record):
@@ -92,12 +92,12 @@ class RecoveryWorkers:
             leases = {each["metadata"]["name"]: lease_renewal(each) for each in api.list_node_leases()}
             return {name for name in ready if (renewed := leases.get(name)) is not None and renewed > since}
 
-        def ready() -> bool | Look:
+        def ready() -> bool | Pending:
             try:
                 late = wanted - back()
             except TemporaryError as error:
-                return Look(seen=str(error))
-            return not late or Look(seen=f"not back: {abbreviate_list(sorted(late))}")
+                return Pending(seen=str(error))
+            return not late or Pending(seen=f"not back: {abbreviate_list(sorted(late))}")
 
         with cluster_api(self._clients, task.record) as api:
             try:
@@ -125,7 +125,7 @@ class RecoveryWorkers:
                 return instance_id, str(error)
             return instance_id, ""
 
-        results = side_by_side([partial(run, worker.instance_id) for worker in workers], _AT_ONCE)
+        results = run_parallel([partial(run, worker.instance_id) for worker in workers], _AT_ONCE)
         return {instance_id: why for instance_id, why in results if why}
 
 

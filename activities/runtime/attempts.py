@@ -12,16 +12,16 @@ from wdrip.errors import PermanentError, WdripError
 from wdrip.models.reconcile.memory import Attempt, Outcome
 
 
-def attempted(task: StepCall, work: Callable[[], str | None]) -> StepResult:
+def run_attempt(task: StepCall, work: Callable[[], str | None]) -> StepResult:
     """Do `work` and return the attempt; the result of `work` is the attempt's detail.
 
     A PermanentError is an outcome that the next decision considers. So is a refusal by a webhook that cannot
     be called: all other work would wait while Temporal retries it. Anything else is raised.
     """
-    return StepResult(attempts=(attempted_on(task, task.act.target.subject, work),))
+    return StepResult(attempts=(run_attempt_on(task, task.act.target.subject, work),))
 
 
-def attempted_on(task: StepCall, subject: str, work: Callable[[], str | None]) -> Attempt:
+def run_attempt_on(task: StepCall, subject: str, work: Callable[[], str | None]) -> Attempt:
     """The same for one of a step's subjects."""
     try:
         detail = work() or ""
@@ -29,11 +29,11 @@ def attempted_on(task: StepCall, subject: str, work: Callable[[], str | None]) -
         if not isinstance(error, PermanentError) and extract_refusal(error) is None:
             raise
         over_quota = isinstance(error, QuotaExceededError)
-        return attempt(task, Outcome.FAILED, str(error), subject=subject, over_quota=over_quota)
-    return attempt(task, Outcome.DONE, detail, subject=subject)
+        return make_attempt(task, Outcome.FAILED, str(error), subject=subject, over_quota=over_quota)
+    return make_attempt(task, Outcome.DONE, detail, subject=subject)
 
 
-def attempt(
+def make_attempt(
     task: StepCall,
     outcome: Outcome,
     detail: str = "",

@@ -21,7 +21,7 @@ from temporalio.worker import (
     Interceptor,
 )
 
-from activities.store.logs import logs_kept
+from activities.store.logs import log_destination
 from activities.support import clock
 from activities.support.clients import Clients
 from wdrip.errors import (
@@ -87,10 +87,10 @@ class _Inbound(ActivityInboundInterceptor):
         super().init(self._outbound)
 
     async def execute_activity(self, input: ExecuteActivityInput) -> Any:  # noqa: A002
-        clock.set_right(activity.info().started_time)
+        clock.synchronize(activity.info().started_time)
         beating = asyncio.create_task(self._beat())
         try:
-            with logs_kept(self._clients, _cluster_of(input.args)):
+            with log_destination(self._clients, _cluster_of(input.args)):
                 result = await super().execute_activity(input)
         except WdripError as error:
             failure = translate(error)

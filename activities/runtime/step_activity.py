@@ -26,7 +26,7 @@ class StepCall:
     """See `StepTask`."""
 
 
-DECIDED_LATELY = timedelta(minutes=2)
+MAX_DECISION_AGE = timedelta(minutes=2)
 """How old the observation may be on which something is destroyed."""
 
 
@@ -47,7 +47,7 @@ def step_activity(
         def carried_out(self: Owner, task: StepTask) -> StepResult:
             if task.act.step.traits.destructive:
                 _require_recent_decision()
-            record = read_record(self._clients, task.cluster, now=task.act.step.traits.needs_bucket)
+            record = read_record(self._clients, task.cluster, fresh=task.act.step.traits.needs_bucket)
             return method(self, StepCall(task.cluster, record, task.act, task.attempt_id))
 
         carried_out.__doc__ = method.__doc__
@@ -63,7 +63,7 @@ def _require_recent_decision() -> None:
     workers or the cloud were down, and what justified it may be over. StalledError: when it was tried."""
     info = activity.info()
     age = info.started_time - info.scheduled_time
-    if age <= DECIDED_LATELY or info.heartbeat_details:
+    if age <= MAX_DECISION_AGE or info.heartbeat_details:
         return
     if info.attempt > 1:
         raise StalledError(f"no try succeeded in {age.total_seconds():.0f} s; the worker's log says why")

@@ -9,7 +9,7 @@ from threading import Lock
 from wdrip.clients.oss import Bucket
 from wdrip.errors import WdripError
 
-MOST_DOCUMENTS = 8000
+MAX_DOCUMENTS = 8000
 """Copies that a worker keeps; the least recently read is dropped first. A cluster has four."""
 
 _log = getLogger(__name__)
@@ -66,7 +66,7 @@ class Documents:
         copy = self._copy((bucket.name, key))
         return copy is None or copy.stored
 
-    def write(self, bucket: Bucket, key: str, content: bytes, *, keep: bool = True) -> None:
+    def write(self, bucket: Bucket, key: str, content: bytes, *, cache_on_failure: bool = True) -> None:
         """Write the document. Even when that fails, this worker reads this content from now on, unless
         somebody else writes the document.
 
@@ -74,7 +74,7 @@ class Documents:
         """
         place = (bucket.name, key)
         copy = self._copy(place)
-        if keep:
+        if cache_on_failure:
             self._keep(place, Document(copy.etag if copy else "", content, stored=False))
         etag = bucket.put(key, content)
         self._keep(place, Document(etag, content))
@@ -101,6 +101,6 @@ class Documents:
         with self._lock:
             self._copies[place] = copy
             self._copies.move_to_end(place)
-            while len(self._copies) > MOST_DOCUMENTS:
+            while len(self._copies) > MAX_DOCUMENTS:
                 self._copies.popitem(last=False)
         return copy

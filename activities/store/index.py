@@ -110,7 +110,7 @@ def reject_former_owner(bucket: Bucket, record: ClusterRecord) -> None:
         return
 
 
-def uid_of(entry: bytes) -> str:
+def parse_uid(entry: bytes) -> str:
     """The uid in an index entry, whatever else it contains; empty when it has none or is damaged."""
     owned = _owned(entry)
     return owned.uid if owned else ""
@@ -130,7 +130,7 @@ class _Owned(Stored):
     epoch: int = 1
 
 
-def kept_objects(clients: Clients, record: ClusterRecord) -> KeptObjects | None:
+def read_stored_objects(clients: Clients, record: ClusterRecord) -> KeptObjects | None:
     """The copy in the bucket of the cluster's MasterSet and NodePools; None when there is none of this very
     cluster, or it is damaged.
 

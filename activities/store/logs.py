@@ -17,10 +17,10 @@ from wdrip.clients.oss import Bucket
 from wdrip.models.cluster.record import ClusterKey
 from wdrip.security.redaction import redact
 
-MOST_LOGS = 200
+MAX_LOGS = 200
 """Logs kept per cluster, some 16 KB each; the oldest are removed first."""
 
-LONGEST_SECONDS = 5.0
+MAX_WRITE_SECONDS = 5.0
 """How long a failure waits for its log to be written."""
 
 _log = getLogger(__name__)
@@ -32,8 +32,8 @@ _destination: ContextVar[tuple[Clients, ClusterKey] | None] = ContextVar(
 
 
 @contextmanager
-def logs_kept(clients: Clients | None, cluster: ClusterKey | None) -> Iterator[None]:
-    """Within, also in threads that copy the context, `keep_log` writes to this cluster's folder."""
+def log_destination(clients: Clients | None, cluster: ClusterKey | None) -> Iterator[None]:
+    """Within, also in threads that copy the context, `store_log` writes to this cluster's folder."""
     token = _destination.set(None if clients is None or cluster is None else (clients, cluster))
     try:
         yield
@@ -41,7 +41,7 @@ def logs_kept(clients: Clients | None, cluster: ClusterKey | None) -> Iterator[N
         _destination.reset(token)
 
 
-def keep_log(subject: str, log: str) -> str:
+def store_log(subject: str, log: str) -> str:
     """Write a log, without secrets, and return its key; empty when it could not be written.
 
     Never fails: the failure on the machine must be reported, not that its log could not be kept.
@@ -59,7 +59,7 @@ def keep_log(subject: str, log: str) -> str:
             bucket = clients.bucket(cluster.provider)
             bucket.put(key, redact(log).encode())
             written.set()
-            for each in sorted(each.key for each in bucket.list(folder))[:-MOST_LOGS]:
+            for each in sorted(each.key for each in bucket.list(folder))[:-MAX_LOGS]:
                 bucket.delete(each)
         except Exception as error:  # noqa: BLE001
             _log.warning("the log of %s could not be kept: %s", subject, error)
@@ -67,7 +67,7 @@ def keep_log(subject: str, log: str) -> str:
     # A bucket that hangs must not take the time in which the failure itself is reported.
     writing = Thread(target=write, name="keep-log", daemon=True)
     writing.start()
-    writing.join(LONGEST_SECONDS)
+    writing.join(MAX_WRITE_SECONDS)
     return key if written.is_set() else ""
 
 

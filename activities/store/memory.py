@@ -12,10 +12,10 @@ from wdrip.models.reconcile.stored_memory import KeptMemory
 
 
 @dataclass(frozen=True)
-class Remembered:
+class LoadedMemory:
     """The memory as it was read."""
 
-    kept: KeptMemory | None
+    document: KeptMemory | None
     """None: nothing is remembered."""
     stored: bool = True
     """Whether the bucket has it; otherwise writing it has failed."""
@@ -25,10 +25,10 @@ class Remembered:
     @property
     def memory(self) -> Memory:
         """An empty one when nothing is remembered."""
-        return self.kept.memory if self.kept else Memory()
+        return self.document.memory if self.document else Memory()
 
 
-def read_memory(clients: Clients, cluster: ClusterKey) -> Remembered:
+def read_memory(clients: Clients, cluster: ClusterKey) -> LoadedMemory:
     """What is remembered of this very cluster; nothing when the document is damaged.
 
     Raises TemporaryError when the bucket does not answer, PermanentError when it is not understood.
@@ -37,9 +37,9 @@ def read_memory(clients: Clients, cluster: ClusterKey) -> Remembered:
     found = DOCUMENTS.read(clients.bucket(cluster.provider), key)
     if found.content is None or not is_json(found.content):
         # Half a document is none; what a newer version wrote is not touched.
-        return Remembered(None, found.stored, found.fresh)
+        return LoadedMemory(None, found.stored, found.fresh)
     kept = read_stored(KeptMemory, found.content, key)
-    return Remembered(kept if kept.cluster_uid == cluster.uid else None, found.stored, found.fresh)
+    return LoadedMemory(kept if kept.cluster_uid == cluster.uid else None, found.stored, found.fresh)
 
 
 def write_memory(clients: Clients, cluster: ClusterKey, memory: KeptMemory) -> None:

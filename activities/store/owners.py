@@ -7,12 +7,12 @@ from temporalio import activity
 from activities.store.index import store_record
 from activities.store.records import read_record
 from activities.support.clients import Clients
-from activities.tasks import TakeTask
+from activities.tasks import OwnershipTask
 from wdrip.clients.owners import find_owner, write_owner
 from wdrip.errors import TemporaryError
 from wdrip.models.cluster.owner import Owner
 from wdrip.models.cluster.record import ClusterRecord
-from wdrip.planning.ownership import epoch_to_take
+from wdrip.planning.ownership import choose_epoch
 
 
 class Owners:
@@ -22,7 +22,7 @@ class Owners:
         self._clients = clients
 
     @activity.defn(no_thread_cancel_exception=True)
-    def take_cluster(self, task: TakeTask) -> ClusterRecord:
+    def take_cluster(self, task: OwnershipTask) -> ClusterRecord:
         """The cluster's record, without the workers and with the epoch that its new owner has from now on. A
         former owner is refused at its next step.
 
@@ -30,10 +30,10 @@ class Owners:
         """
         any_owners = task.cluster.model_copy(update={"epoch": 0, "as_of": None})
         # An old copy would be written, and what was set since would be lost.
-        record = read_record(self._clients, any_owners, now=True)
+        record = read_record(self._clients, any_owners, fresh=True)
         bucket, now = self._clients.bucket(record.provider), datetime.now(UTC)
         owner, installation = find_owner(bucket, record.uid), self._clients.installation()
-        epoch = epoch_to_take(
+        epoch = choose_epoch(
             record.name,
             record.epoch,
             owner,
@@ -51,7 +51,7 @@ class Owners:
         return record.without_workers
 
     @activity.defn(no_thread_cancel_exception=True)
-    def name_owner(self, task: TakeTask) -> None:
+    def name_owner(self, task: OwnershipTask) -> None:
         """Name the workflow as the owner of a cluster that has none, because an earlier version made it:
         otherwise any installation could take it unasked."""
         record = read_record(self._clients, task.cluster)

@@ -8,7 +8,7 @@ from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.package import PackageEntry, PackageIndex, PackageManifest
 
 
-def read_index(bucket: Bucket) -> PackageIndex:
+def read_package_index(bucket: Bucket) -> PackageIndex:
     """Every package in the bucket; none when there is no index. Raises PermanentError when it is damaged."""
     content = bucket.get(names.PACKAGE_INDEX_KEY)
     if content is None:
@@ -20,7 +20,7 @@ def read_index(bucket: Bucket) -> PackageIndex:
         raise PermanentError(f"{error}; {remedy}") from error
 
 
-def package_of(record: ClusterRecord, bucket: Bucket) -> PackageEntry:
+def find_package(record: ClusterRecord, bucket: Bucket) -> PackageEntry:
     """The software for a cluster's machines: the package of its create, whatever was uploaded under that name
     since, since its add-ons name the images in it. Another one only when that is no longer in the bucket.
 
@@ -29,7 +29,7 @@ def package_of(record: ClusterRecord, bucket: Bucket) -> PackageEntry:
     own = record.software
     if own is not None and bucket.head(own.key) is not None:
         return own
-    return read_index(bucket).named(record.package)
+    return read_package_index(bucket).named(record.package)
 
 
 def read_manifest(bucket: Bucket, package: PackageEntry) -> PackageManifest:

@@ -11,7 +11,7 @@ DOCUMENTS = Documents()
 """This worker's documents, shared by all activities."""
 
 
-def read_record(clients: Clients, cluster: ClusterKey, *, now: bool = False) -> ClusterRecord:
+def read_record(clients: Clients, cluster: ClusterKey, *, fresh: bool = False) -> ClusterRecord:
     """The cluster's record. now: only as the bucket has it now, since another workflow may have taken the
     cluster over.
 
@@ -24,7 +24,7 @@ def read_record(clients: Clients, cluster: ClusterKey, *, now: bool = False) -> 
     key = names.cluster_key(cluster.name)
     found = DOCUMENTS.read(bucket, key)
     record = None if found.content is None else read_stored(ClusterRecord, found.content, key)
-    if not found.fresh and (now or record is None or record.uid != cluster.uid):
+    if not found.fresh and (fresh or record is None or record.uid != cluster.uid):
         # The copy is of another time; the index may have the record by now.
         raise TemporaryError(f"oss://{bucket.name}/{key} cannot be read now")
     if record is None:

@@ -16,17 +16,17 @@ def read_bundle(clients: Clients, record: ClusterRecord, key: str = "") -> Secre
     return _opened(clients, record, key, clients.bucket(record.provider).get(key))
 
 
-def session_bundle(clients: Clients, record: ClusterRecord) -> SecretsBundle:
+def read_session_bundle(clients: Clients, record: ClusterRecord) -> SecretsBundle:
     """The cluster's opened secrets, to sign in to its API server: while the bucket does not answer, those
     that this worker read last. Not for machines, since a recovery may have replaced them.
 
     Raises PermanentError when there are none, UnreadableError when neither bucket nor worker has them now.
     """
-    return _opened(clients, record, names.secrets_key(record.name), sealed_for_session(clients, record))
+    return _opened(clients, record, names.secrets_key(record.name), read_encrypted_bundle(clients, record))
 
 
-def sealed_for_session(clients: Clients, record: ClusterRecord) -> bytes | None:
-    """What `session_bundle` opens; None when the bucket has none."""
+def read_encrypted_bundle(clients: Clients, record: ClusterRecord) -> bytes | None:
+    """What `read_session_bundle` opens; None when the bucket has none."""
     key = names.secrets_key(record.name)
     try:
         return DOCUMENTS.read(clients.bucket(record.provider), key).content

@@ -18,7 +18,7 @@ def now() -> datetime:
     return datetime.now(UTC) - _ahead.get()
 
 
-def set_right(started: datetime) -> None:
+def synchronize(started: datetime) -> None:
     """Compare this worker's clock with Temporal's, for the activity that begins. started: by Temporal."""
     ahead = datetime.now(UTC) - started
     _ahead.set(ahead if abs(ahead) > TOLERANCE else timedelta())

@@ -9,7 +9,7 @@ Result = TypeVar("Result")
 Other = TypeVar("Other")
 
 
-def both(first: Callable[[], Result], second: Callable[[], Other]) -> tuple[Result, Other]:
+def run_both(first: Callable[[], Result], second: Callable[[], Other]) -> tuple[Result, Other]:
     """The results of two parallel calls; an exception is raised once both have ended."""
     with ThreadPoolExecutor(max_workers=1, thread_name_prefix="part") as executor:
         future = executor.submit(contextvars.copy_context().run, second)
@@ -17,7 +17,7 @@ def both(first: Callable[[], Result], second: Callable[[], Other]) -> tuple[Resu
     return found, future.result()
 
 
-def side_by_side(calls: Sequence[Callable[[], Result]], most: int) -> list[Result]:
+def run_parallel(calls: Sequence[Callable[[], Result]], most: int) -> list[Result]:
     """The calls' results in order, with a limited number running at a time.
 
     A call that raises does not end the others; the first exception is raised once all have ended.

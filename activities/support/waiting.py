@@ -11,7 +11,7 @@ from temporalio.exceptions import CancelledError
 from wdrip.errors import PermanentError
 
 FIRST_INTERVAL = 0.3
-LONGEST_INTERVAL = 5.0
+MAX_INTERVAL = 5.0
 SHARE_OF_ELAPSED = 0.05
 """Probe again after a twentieth of the time already waited: a quick change is noticed at once, a slow one at
 most a twentieth late, and a long wait costs few calls."""
@@ -21,7 +21,7 @@ MARGIN = timedelta(seconds=10)
 Found = TypeVar("Found")
 
 
-class Waiting(BaseModel):
+class WaitHeartbeat(BaseModel):
     """Heartbeat details of a waiting activity: what the Web UI shows for it."""
 
     waiting_for: str
@@ -31,7 +31,7 @@ class Waiting(BaseModel):
     """What the last probe returned."""
 
 
-class Look(BaseModel):
+class Pending(BaseModel):
     """What a probe observed that has not succeeded yet."""
 
     seen: str
@@ -52,8 +52,8 @@ def check_deadline(what: str, seen: str, remedy: str) -> None:
         raise PermanentError(f"waited {waited} for {what}; last seen: {seen}; {remedy}")
 
 
-def wait_for(what: str, probe: Callable[[], Found | Look], remedy: str) -> Found:
-    """Call `probe` until it returns something other than a `Look`, and return that.
+def wait_for(what: str, probe: Callable[[], Found | Pending], remedy: str) -> Found:
+    """Call `probe` until it returns something other than a `Pending`, and return that.
 
     `what` completes "waits for …"; `remedy` completes the error when the deadline passes and says what the
     person can do.
@@ -64,12 +64,12 @@ def wait_for(what: str, probe: Callable[[], Found | Look], remedy: str) -> Found
     since = datetime.now(UTC)
     while True:
         found = probe()
-        if not isinstance(found, Look):
+        if not isinstance(found, Pending):
             return found
         check_deadline(what, found.seen, remedy)
-        activity.heartbeat(Waiting(waiting_for=what, since=since, until=deadline(), seen=found.seen))
+        activity.heartbeat(WaitHeartbeat(waiting_for=what, since=since, until=deadline(), seen=found.seen))
         elapsed = (datetime.now(UTC) - since).total_seconds()
-        pause(min(LONGEST_INTERVAL, max(FIRST_INTERVAL, elapsed * SHARE_OF_ELAPSED)))
+        pause(min(MAX_INTERVAL, max(FIRST_INTERVAL, elapsed * SHARE_OF_ELAPSED)))
 
 
 def pause(seconds: float) -> None:

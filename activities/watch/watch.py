@@ -8,9 +8,9 @@ from functools import partial
 from temporalio import activity
 
 from activities.store.records import read_record
-from activities.store.secrets import session_bundle
+from activities.store.secrets import read_session_bundle
 from activities.support.clients import Clients
-from activities.support.waiting import Waiting, deadline
+from activities.support.waiting import WaitHeartbeat, deadline
 from activities.tasks import Change, WatchTask
 from activities.watch.rate_limit import Pace
 from activities.watch.stream_cache import KeptStreams
@@ -52,7 +52,7 @@ class Watch:
         Asynchronous: a worker has thousands of these, and a thread for none.
         """
         record = await asyncio.to_thread(read_record, self._clients, task.cluster)
-        bundle = await asyncio.to_thread(session_bundle, self._clients, record)
+        bundle = await asyncio.to_thread(read_session_bundle, self._clients, record)
         server = names.api_server(record.endpoints.public)
         connect = partial(self._clients.stream, server, bundle)
         async with self._streams.follow(server, bundle, connect) as cluster:
@@ -95,7 +95,7 @@ async def _change(cluster: Following, task: WatchTask) -> Change:
         words = cluster.trouble or ("no change" if found else "the first lists are being read")
         if words != said:
             said = words
-            activity.heartbeat(Waiting(waiting_for="a change", since=since, until=until, seen=words))
+            activity.heartbeat(WaitHeartbeat(waiting_for="a change", since=since, until=until, seen=words))
         moments = (until, away, rested, cluster.watched.next_pod(now))
         left = [(each - now).total_seconds() for each in moments if each is not None and each > now]
         await cluster.change(min(left, default=AWAY_SECONDS))

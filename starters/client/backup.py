@@ -20,7 +20,7 @@ from wdrip import failures, names
 from wdrip.errors import InvalidInput, PermanentError, WdripError
 from wdrip.models.backup.index import BackupEntry
 from wdrip.models.backup.requests import MEMO_FIRST_BACKUP, BackupRequest, VerifyRequest, VerifyResult
-from wdrip.models.cluster.identity import NAMESPACE_EACH
+from wdrip.models.cluster.matching import NAMESPACE_HINT
 from wdrip.planning.backup.schedule import format_duration
 
 WORKFLOW = "Backup"
@@ -159,7 +159,7 @@ def _require_uid(uid: str, workflow_id: str, request: BackupRequest) -> None:
             "--name",
             f"the running workflow {workflow_id} is about another cluster {request.cluster} (uid {uid}, not "
             f"{request.uid})",
-            f"try again when it has ended; {NAMESPACE_EACH}",
+            f"try again when it has ended; {NAMESPACE_HINT}",
         )
 
 

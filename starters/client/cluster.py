@@ -29,18 +29,11 @@ from starters.log import log
 from wdrip import failures, names
 from wdrip.errors import InvalidInput, PermanentError, WdripError
 from wdrip.models.base.stored import NotUnderstoodError
-from wdrip.models.cluster.identity import NAMESPACE_EACH, is_another
-from wdrip.models.cluster.record import (
-    Accepted,
-    AdoptRequest,
-    ClusterRecord,
-    CreateRequest,
-    DeleteRequest,
-    Phase,
-    Progress,
-    ScaleRequest,
-)
-from wdrip.models.cluster.reference import ClusterRef, Place
+from wdrip.models.cluster.matching import NAMESPACE_HINT, is_other_cluster
+from wdrip.models.cluster.progress import Progress
+from wdrip.models.cluster.record import ClusterRecord, Phase
+from wdrip.models.cluster.reference import ClusterContext, ClusterRef
+from wdrip.models.cluster.requests import Accepted, AdoptRequest, CreateRequest, DeleteRequest, ScaleRequest
 from wdrip.models.cluster.settings import ConfigureRequest
 from wdrip.models.config.provider import Provider
 from wdrip.models.recovery.plan import ApproveRequest, OfferResponse, RecoverRequest, WithdrawRequest
@@ -58,7 +51,7 @@ WITHDRAW = "withdraw"
 ADOPT = "adopt"
 CONFIGURE = "configure"
 
-# The worker's check against the cloud has three minutes: workflows.create.plans.VALIDATE.
+# The worker's check against the cloud has three minutes: workflows.create.steps.VALIDATE.
 _ACCEPT = timedelta(minutes=4)
 _QUERY = timedelta(seconds=10)
 
@@ -151,7 +144,7 @@ async def find_cluster(
     if not kept.uid or kept.phase is Phase.DELETED:
         raise no_such_cluster(name)
     ours = place(provider)
-    if Place(**kept.model_dump(include=set(Place.model_fields))) != ours:
+    if ClusterContext(**kept.model_dump(include=set(ClusterContext.model_fields))) != ours:
         raise _not_ours(name, ours, kept)
     return None, ClusterRef(uid=kept.uid, **dict(ours))
 
@@ -170,16 +163,16 @@ async def expected(provider: Provider, name: str) -> ClusterRef:
 
 def require_same(name: str, meant: ClusterRef, answered: ClusterRef) -> None:
     """Raise InvalidInput when the workflow that answered keeps another cluster of that name."""
-    if is_another(meant, answered):
+    if is_other_cluster(meant, answered):
         raise _not_ours(name, meant, answered)
 
 
-def _not_ours(name: str, meant: Place, kept: ClusterRef) -> InvalidInput:
+def _not_ours(name: str, meant: ClusterContext, kept: ClusterRef) -> InvalidInput:
     return InvalidInput(
         "--name",
-        f"the workflow {name} keeps another cluster ({kept.in_words()}) than this context's "
-        f"({meant.in_words()})",
-        f"use the intended context; {NAMESPACE_EACH}",
+        f"the workflow {name} keeps another cluster ({kept.describe()}) than this context's "
+        f"({meant.describe()})",
+        f"use the intended context; {NAMESPACE_HINT}",
     )
 
 

@@ -23,7 +23,8 @@ from wdrip.errors import PermanentError, WdripError
 from wdrip.models.api.stored_objects import KeptObjects
 from wdrip.models.backup.index import BackupEntry, BackupIndex, Quality
 from wdrip.models.base.stored import read_stored
-from wdrip.models.cluster.record import ClusterRecord, Phase, Progress, StepStatus
+from wdrip.models.cluster.progress import Progress, StepStatus
+from wdrip.models.cluster.record import ClusterRecord, Phase
 from wdrip.models.config.provider import Provider, WdripConfig
 from wdrip.models.config.quorum_loss import APPROVAL_NEEDED
 from wdrip.models.reconcile.members import EtcdMember, Health
@@ -167,8 +168,8 @@ def _wrong(facts: Facts, keeping: Keeping | None, phase: Phase, now: datetime) -
         found.append((progress.failure if progress else "") or "it failed; see the notes")
     if progress and progress.condition == APPROVAL_NEEDED:
         found.append(f"a recovery waits for consent: wdrip approve -n {record.name}")
-    elif progress and (progress.needs_person or progress.condition == _REQUEST_REFUSED):
-        found.append(progress.waits)
+    elif progress and (progress.needs_user or progress.condition == _REQUEST_REFUSED):
+        found.append(progress.wait_message)
     if alarm := alarm_in_words(facts.members):
         found.append(alarm)
     sick = [each for each in facts.members if each.health is Health.UNHEALTHY]
@@ -200,7 +201,7 @@ def _outages(facts: Facts, seen: LastSeen, now: datetime) -> list[str]:
     ]
     found += [each.message for each in facts.memory.obstacles if each.serious]
     if facts.progress and facts.progress.condition == _NOT_SEEN:
-        found.append(facts.progress.waits)
+        found.append(facts.progress.wait_message)
     elif facts.looked and now - facts.looked > STALE_AFTER and not _operation(facts.progress):
         found.append(f"the latest stored observation is {format_duration(now - facts.looked)} old")
     return found
@@ -210,7 +211,7 @@ def _under_way(facts: Facts, phase: Phase) -> list[str]:
     progress = facts.progress
     found = [] if phase in (Phase.RUNNING, Phase.DELETED, Phase.FAILED) else [f"it is {phase}"]
     if progress and progress.waiting_for:
-        found.append(progress.waits)
+        found.append(progress.wait_message)
     elif operation := _operation(progress):
         found.append(operation)
     desired = _desired_masters(facts)

@@ -14,7 +14,9 @@ from temporalio.api.common.v1 import Payloads
 from temporalio.api.history.v1 import HistoryEvent
 
 from wdrip.models.cluster.operation import Operation
-from wdrip.models.cluster.record import ClusterRecord, DeleteRequest, Phase, Progress, ScaleRequest
+from wdrip.models.cluster.progress import Progress
+from wdrip.models.cluster.record import ClusterRecord, Phase
+from wdrip.models.cluster.requests import DeleteRequest, ScaleRequest
 from wdrip.models.reconcile.memory import Memory, Outcome, latest
 from workflows.cluster.state import MOST_ATTEMPTS, ClusterState, ReconcileState, Retiring
 

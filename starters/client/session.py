@@ -11,7 +11,7 @@ from wdrip import names
 from wdrip.errors import InvalidInput
 from wdrip.models.base.stored import NotUnderstoodError, read_stored
 from wdrip.models.cluster.record import ClusterRecord, Phase
-from wdrip.models.cluster.reference import ClusterRef, Place
+from wdrip.models.cluster.reference import ClusterContext, ClusterRef
 from wdrip.models.config.provider import Provider, WdripConfig
 
 if TYPE_CHECKING:
@@ -25,9 +25,9 @@ NO_CLUSTERS = "there is no cluster yet; create one with `wdrip create --config F
 """What an empty list of clusters says."""
 
 
-def place(provider: Provider) -> Place:
+def place(provider: Provider) -> ClusterContext:
     """Where the current context keeps its clusters."""
-    return Place(provider=provider.key, region=provider.region, bucket=provider.bucket)
+    return ClusterContext(provider=provider.key, region=provider.region, bucket=provider.bucket)
 
 
 def ref_of(provider: Provider, record: ClusterRecord) -> ClusterRef:

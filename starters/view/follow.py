@@ -23,7 +23,8 @@ from starters.view.documents import one_line
 from starters.view.progress import KEEP, STEP, Row, changed_lines, step_rows, summary, table
 from wdrip import names
 from wdrip.errors import PermanentError
-from wdrip.models.cluster.record import Phase, Progress, StepStatus
+from wdrip.models.cluster.progress import Progress, StepStatus
+from wdrip.models.cluster.record import Phase
 from wdrip.models.cluster.reference import ClusterRef
 from wdrip.models.recovery.plan import RECOVERED_FROM
 
@@ -92,7 +93,7 @@ def is_over(progress: Progress) -> bool:
         return False
     if any(step.status is StepStatus.RUNNING for step in progress.steps):
         return False
-    return progress.operation != KEEP or progress.settled is not None or progress.needs_person
+    return progress.operation != KEEP or progress.settled is not None or progress.needs_user
 
 
 class _Display(Protocol):
@@ -228,7 +229,7 @@ def _outcome(cluster: str, progress: Progress, watched: str) -> int:
     log(f"StackName: {names.stack_name(cluster)}")
     if progress.stack_id:
         log(f"  StackId: {progress.stack_id}")
-    if progress.needs_person:
+    if progress.needs_user:
         say(f"{cluster} waits for a person: {progress.waiting_for}")
         return FAILED
     if progress.phase in (Phase.RUNNING, Phase.DELETED) and not progress.failure:

@@ -154,5 +154,5 @@ def require_terminal(yes: bool) -> None:
 
 def consents(offer: Offer, ref: ClusterRef) -> bool:
     """Ask the person at the terminal. ref: the cluster whose infrastructure is used."""
-    question = f"Recover {offer.plan.target} ({ref.in_words()})?"
+    question = f"Recover {offer.plan.target} ({ref.describe()})?"
     return click.confirm(folded(question, sys.stderr, len(" [y/N]: y")), err=True)

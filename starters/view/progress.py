@@ -9,7 +9,8 @@ from rich.table import Table
 from rich.text import Text
 
 from starters.terminal import printable
-from wdrip.models.cluster.record import Phase, Progress, StepStatus
+from wdrip.models.cluster.progress import Progress, StepStatus
+from wdrip.models.cluster.record import Phase
 
 _MARKS = {"done": ("✓", "green"), "running": ("…", "cyan"), "failed": ("✗", "red"), "pending": ("·", "dim")}
 _STEP_STATES = {
@@ -167,7 +168,7 @@ def summary(progress: Progress, now: datetime) -> str:
     if progress.operation != KEEP:
         text = f"{progress.operation}: {text}" + (f", {_seconds(end - min(started))}" if started else "")
     if progress.waiting_for:
-        text += f"; {progress.waits}"
+        text += f"; {progress.wait_message}"
         if progress.waiting_since:
             text += f" since {_clock(progress.waiting_since, zone=True)}"
         if progress.waiting_until:

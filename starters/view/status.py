@@ -17,7 +17,7 @@ from starters.client.status_models import (
 )
 from starters.terminal import printable
 from starters.view.ages import remembered
-from wdrip.models.cluster.record import wait_in_words
+from wdrip.models.cluster.progress import describe_wait
 from wdrip.models.reconcile.members import Health
 from wdrip.planning.backup.schedule import format_duration
 
@@ -50,7 +50,7 @@ def tree(status: ClusterStatus, output: str = "table") -> Tree:
             (f"{mark} ", style), (status.name, "bold"), f"  {status.phase}, ", (status.health, style)
         )
     )
-    waits = wait_in_words(status.waiting_for, of_step=bool(status.operation))
+    waits = describe_wait(status.waiting_for, of_step=bool(status.operation))
     below = (status.operation, waits)
     for reason in status.reasons:
         if reason not in below:

@@ -14,7 +14,7 @@ from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.config.kubelet_arguments import POOL_ARGUMENTS
 from wdrip.models.config.provider import ConfigFile
 from wdrip.package import NEWEST_VERSION
-from workflows.create.plans import CREATE_STEPS
+from workflows.create.steps import CREATE_STEPS
 
 _ROOT = Path(__file__).parents[2]
 _DOCUMENTS = sorted([*_ROOT.glob("*.md"), *(_ROOT / "docs").rglob("*.md")])

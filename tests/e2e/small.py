@@ -45,7 +45,7 @@ from wdrip.clients.throttling import throttling
 from wdrip.models.config.provider import Provider, WdripConfig
 from wdrip.models.package import PackageIndex
 from wdrip.security import pki
-from worker import activities, look_at_versions, running_workers
+from worker import activities, check_versions, running_workers
 
 _BUILD = "0.3.0-small"
 
@@ -110,7 +110,7 @@ class ProductBackend(Backend):
 
     async def _becomes_current(self) -> None:
         assert self._client is not None
-        while not (await look_at_versions(self._client, _BUILD))[0].settled:
+        while not (await check_versions(self._client, _BUILD))[0].settled:
             await asyncio.sleep(0.05)
 
 

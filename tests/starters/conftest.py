@@ -35,7 +35,7 @@ from wdrip.models.config.provider import Provider, WdripConfig
 from wdrip.models.package import PackageIndex
 from wdrip.planning.rollout.plan import Arrival
 from wdrip.security.encryption import generate_key_file
-from worker import look_at_versions, running_workers
+from worker import check_versions, running_workers
 
 _T = TypeVar("_T")
 
@@ -84,10 +84,10 @@ class Backend:
             world.lift_faults()
             self._await(workers.__aexit__(None, None, None))
 
-    def look_at_versions(self, build: str) -> tuple[Arrival, list[str]]:
+    def check_versions(self, build: str) -> tuple[Arrival, list[str]]:
         """What a worker of this version does some time after its start, and then once a minute."""
         assert self._client is not None
-        return self._await(look_at_versions(self._client, build))
+        return self._await(check_versions(self._client, build))
 
     def _await(self, call: Coroutine[Any, Any, _T]) -> _T:
         return asyncio.run_coroutine_threadsafe(call, self._loop).result(_START_SECONDS)

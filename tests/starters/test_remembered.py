@@ -12,7 +12,8 @@ from starters.view.status import tree
 from starters.view.status_table import status_table
 from tests.starters.test_status import KEPT, cluster, facts, member, rendered  # noqa: F401
 from wdrip import names
-from wdrip.models.cluster.record import Phase, Progress
+from wdrip.models.cluster.progress import Progress
+from wdrip.models.cluster.record import Phase
 from wdrip.models.observation.cluster import ClusterObservation, MachineState
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import KnownMachine, Memory

@@ -42,7 +42,7 @@ def running(backend: Backend, operator: Person) -> Running:
     @contextmanager
     def start(build: str) -> Iterator[None]:
         with backend.worker(names.TASK_QUEUE, operator.world, build):
-            until(lambda: backend.look_at_versions(build)[0].settled)
+            until(lambda: backend.check_versions(build)[0].settled)
             yield
 
     return start
@@ -86,7 +86,7 @@ def test_a_first_worker_of_a_fresh_namespace_takes_what_is_asked(
 ) -> None:
     with running(OLD):
         make(operator, name, capsys)
-        found, problems = backend.look_at_versions(OLD)
+        found, problems = backend.check_versions(OLD)
         assert found.words == f"version {OLD} is the current version"
         assert problems == []
         until(lambda: kept_by(capsys, OLD) == [name])
@@ -99,7 +99,7 @@ def test_a_version_is_ramped_promoted_and_taken_back(
     with running(OLD):
         make(operator, name, capsys)
         with running(NEW):
-            assert f"{OLD} is current; move clusters to it" in backend.look_at_versions(NEW)[0].words
+            assert f"{OLD} is current; move clusters to it" in backend.check_versions(NEW)[0].words
             assert line(capsys, NEW).endswith("waits for `wdrip rollout ramp` or `promote`")
 
             assert rollout.main(["ramp", "100"]) == 0
@@ -171,7 +171,7 @@ def test_clusters_of_a_version_without_a_worker_are_named_everywhere(
         now = _without(worker_deployment.describe_queue, OLD)
         monkeypatch.setattr(worker_deployment, "describe_queue", now)
         words = f"no worker of version {OLD} runs, and 1 cluster ({name}) depends on it"
-        assert any(words in each for each in backend.look_at_versions(NEW)[1])
+        assert any(words in each for each in backend.check_versions(NEW)[1])
         assert "START A WORKER of it" in line(capsys, OLD)
         assert get.main([]) == 0
         captured = capsys.readouterr()

@@ -24,15 +24,8 @@ from tests.world.world import Fault
 from wdrip import names
 from wdrip.models.api.stored_objects import KeptObject, KeptObjects
 from wdrip.models.backup.index import BackupEntry, BackupIndex, Quality
-from wdrip.models.cluster.record import (
-    ClusterRecord,
-    MachineRecord,
-    Phase,
-    Progress,
-    Step,
-    StepStatus,
-    Versions,
-)
+from wdrip.models.cluster.progress import Progress, Step, StepStatus
+from wdrip.models.cluster.record import ClusterRecord, MachineRecord, Phase, Versions
 from wdrip.models.reconcile.members import EtcdMember, Health
 from wdrip.models.reconcile.memory import KnownMachine, Memory, Obstacle
 from wdrip.models.reconcile.stored_memory import KeptMemory

@@ -15,8 +15,9 @@ from tests.starters.conftest import Person
 from tests.starters.terminal import in_terminal
 from tests.world.world import Fault
 from wdrip import names
-from wdrip.models.cluster.record import Phase, Progress, Step, StepStatus
-from workflows.create.plans import CREATE_STEPS, MANIFESTS, OPTIONAL_ADDONS
+from wdrip.models.cluster.progress import Progress, Step, StepStatus
+from wdrip.models.cluster.record import Phase
+from workflows.create.steps import CREATE_STEPS, MANIFESTS, OPTIONAL_ADDONS
 
 Output = pytest.CaptureFixture[str]
 

@@ -11,7 +11,8 @@ from tests.world.stage import Stage
 from tests.world.world import Fault
 from wdrip import names
 from wdrip.models.backup.index import Quality
-from wdrip.models.cluster.record import Phase, Progress
+from wdrip.models.cluster.progress import Progress
+from wdrip.models.cluster.record import Phase
 from wdrip.models.reconcile.memory import Outcome
 
 BACKUP = "20211002-1024"

@@ -18,7 +18,9 @@ from wdrip.models.backup.health import BackupHealth
 from wdrip.models.backup.requests import BackupRequest
 from wdrip.models.base.stored import read_stored
 from wdrip.models.cluster.operation import Operation
-from wdrip.models.cluster.record import Phase, Progress, ScaleRequest, Step
+from wdrip.models.cluster.progress import Progress, Step
+from wdrip.models.cluster.record import Phase
+from wdrip.models.cluster.requests import ScaleRequest
 from wdrip.models.reconcile.members import EtcdMember, Health
 from wdrip.models.reconcile.memory import Attempt, KnownMachine, Memory, Outcome
 from wdrip.models.reconcile.step_kind import StepKind

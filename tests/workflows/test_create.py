@@ -11,7 +11,8 @@ from tests.world.stage import Stage
 from tests.world.stocked import PACKAGE
 from tests.world.world import Fault
 from wdrip.failures import CREATE_FAILED, INVALID_INPUT
-from wdrip.models.cluster.record import Phase, StepStatus
+from wdrip.models.cluster.progress import StepStatus
+from wdrip.models.cluster.record import Phase
 from wdrip.models.config.manifests import Addons
 from wdrip.models.config.optional_addon import METRICS_SERVER
 

@@ -7,7 +7,8 @@ from temporalio.exceptions import ApplicationError
 from tests.world.stage import Stage
 from tests.world.world import Fault
 from wdrip.failures import DELETE_FAILED, INVALID_INPUT
-from wdrip.models.cluster.record import Phase, StepStatus
+from wdrip.models.cluster.progress import StepStatus
+from wdrip.models.cluster.record import Phase
 
 ACTIVITIES_OF_A_DELETE = (
     "save_record",

@@ -27,7 +27,8 @@ from wdrip import names
 from wdrip.failures import INVALID_INPUT
 from wdrip.models.api.resources import MASTER_SETS_DEFINITION, NODE_POOLS_DEFINITION
 from wdrip.models.backup.health import BackupHealth
-from wdrip.models.cluster.record import Phase, Progress
+from wdrip.models.cluster.progress import Progress
+from wdrip.models.cluster.record import Phase
 from wdrip.models.cluster.settings import Settings
 from wdrip.models.observation.cluster import Definition
 from wdrip.models.reconcile.decision import Act

@@ -8,7 +8,7 @@ from wdrip import names
 from wdrip.models.cluster.record import ClusterRecord, Phase
 from wdrip.models.reconcile.decision import Act, Target
 from wdrip.models.reconcile.step_kind import StepKind
-from workflows.cluster.steps import plan_of
+from workflows.cluster.steps import describe_step
 
 
 async def test_the_web_ui_says_where_the_cluster_is_and_that_nothing_runs(stage: Stage) -> None:
@@ -37,7 +37,7 @@ async def test_the_web_ui_says_where_the_cluster_is_and_that_nothing_runs(stage:
 def test_a_step_on_many_machines_names_a_few_of_them() -> None:
     machines = tuple(f"i-{number}" for number in range(30))
     put = Act(step=StepKind.SET_BACKENDS, target=Target(instance_ids=machines), reason="a test")
-    assert plan_of(put, None, "a").title.endswith(": i-0, i-1, i-2, i-3, i-4 and 25 more")
+    assert describe_step(put, None, "a").title.endswith(": i-0, i-1, i-2, i-3, i-4 and 25 more")
 
 
 async def attributes(stage: Stage) -> dict[str, str | None]:

@@ -4,7 +4,8 @@ import pytest
 from temporalio.client import WorkflowUpdateFailedError
 
 from tests.world.stage import Stage
-from wdrip.models.cluster.record import Phase, Progress
+from wdrip.models.cluster.progress import Progress
+from wdrip.models.cluster.record import Phase
 from workflows.cluster.state import ClusterState
 from workflows.cluster.workflow import Cluster
 

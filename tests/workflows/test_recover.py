@@ -16,7 +16,8 @@ from tests.world.world import Fault
 from wdrip import names
 from wdrip.failures import INVALID_INPUT
 from wdrip.models.backup.index import Quality
-from wdrip.models.cluster.record import Phase, Progress, StepStatus
+from wdrip.models.cluster.progress import Progress, StepStatus
+from wdrip.models.cluster.record import Phase
 from wdrip.models.cluster.settings import Settings
 from wdrip.models.config.quorum_loss import QuorumLossPolicy
 from wdrip.models.reconcile.decision import Wait

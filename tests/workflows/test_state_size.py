@@ -14,8 +14,9 @@ from tests.wdrip.models.test_text import record
 from tests.world.stage import Stage
 from tests.world.world import Fault
 from wdrip.models.base.text import MAX_TEXT_LENGTH
-from wdrip.models.cluster.operation import MOST_OPERATIONS, Operation, Operations
-from wdrip.models.cluster.record import ClusterRecord, MachineRecord, Phase, Progress, Step
+from wdrip.models.cluster.operation import MAX_OPERATIONS, Operation, Operations
+from wdrip.models.cluster.progress import Progress, Step
+from wdrip.models.cluster.record import ClusterRecord, MachineRecord, Phase
 from wdrip.models.config.component_arguments import Component
 from wdrip.models.reconcile.decision import Act, Wait
 from wdrip.models.reconcile.members import Health
@@ -151,8 +152,8 @@ def test_a_state_that_is_too_large_loses_its_oldest_operations_first() -> None:
     state.reconcile.last_step = "kept"
     trimmed = state.trimmed()
     operations, unreported = trimmed.reconcile.operations, trimmed.reconcile.unreported
-    assert operations == state.reconcile.operations[MOST_OPERATIONS - len(operations) :]
-    assert len(operations) < MOST_OPERATIONS
+    assert operations == state.reconcile.operations[MAX_OPERATIONS - len(operations) :]
+    assert len(operations) < MAX_OPERATIONS
     assert unreported == state.reconcile.unreported[len(state.reconcile.unreported) - len(unreported) :]
     assert trimmed.reconcile.attempts == state.reconcile.attempts
     assert (trimmed.reconcile.last_step, trimmed.record) == ("kept", state.record)

@@ -1,7 +1,7 @@
 """The simulated world behind the face that a pass reads and writes."""
 
 from activities.reconcile.status import StatusTask
-from activities.store.memory import Remembered
+from activities.store.memory import LoadedMemory
 from activities.store.records import require_owner
 from tests.world.world import World
 from wdrip.errors import PermanentError, RecordGoneError, TemporaryError
@@ -35,10 +35,10 @@ class SimulatedAccess:
                 raise TemporaryError("it was changed meanwhile")
             self._world.index[record.name] = record
 
-    def memory(self, cluster: ClusterKey) -> Remembered:
+    def memory(self, cluster: ClusterKey) -> LoadedMemory:
         with self._world.look("read_memory"):
             kept = self._world.memories.get(cluster.name)
-        return Remembered(kept if kept and kept.cluster_uid == cluster.uid else None)
+        return LoadedMemory(kept if kept and kept.cluster_uid == cluster.uid else None)
 
     def save_memory(self, cluster: ClusterKey, memory: KeptMemory) -> None:
         with self._world.look("write_memory"):

@@ -14,11 +14,11 @@ from activities.tasks import (
     MachineTask,
     ManifestsTask,
     NodeTask,
+    OwnershipTask,
     SecretsTask,
     StartedMachine,
-    TakeTask,
     TransitObject,
-    Validated,
+    ValidationResult,
 )
 from tests.world.recovering import RecoveringActivities
 from tests.world.steps import step_activities
@@ -26,14 +26,9 @@ from tests.world.stocked import PACKAGE
 from tests.world.world import World
 from wdrip.errors import InvalidInput, PermanentError
 from wdrip.models.cluster.owner import Owner
-from wdrip.models.cluster.record import (
-    ClusterRecord,
-    CreateRequest,
-    InfrastructureOutputs,
-    MachineRecord,
-    Versions,
-)
-from wdrip.planning.ownership import epoch_to_take
+from wdrip.models.cluster.record import ClusterRecord, InfrastructureOutputs, MachineRecord, Versions
+from wdrip.models.cluster.requests import CreateRequest
+from wdrip.planning.ownership import choose_epoch
 
 CERTIFICATE = "-----BEGIN CERTIFICATE-----\nsimulated\n-----END CERTIFICATE-----"
 VERSIONS = Versions(kubernetes="1.20.2", etcd="3.4.23", runtime="containerd 1.6.20")
@@ -58,11 +53,11 @@ class SimulatedActivities(RecoveringActivities):
     # validation
 
     @activity.defn(no_thread_cancel_exception=True)
-    def validate_cluster(self, request: CreateRequest) -> Validated:
+    def validate_cluster(self, request: CreateRequest) -> ValidationResult:
         with self._world.call("validate_cluster"):
             if request.config.iaas.region == "cn-nowhere":
                 raise InvalidInput("iaas.region", "there is no region cn-nowhere", "use cn-hangzhou")
-        return Validated(
+        return ValidationResult(
             asked=VERSIONS, actual=VERSIONS, package=PACKAGE.name, software=PACKAGE, notes=["a note"]
         )
 
@@ -79,11 +74,11 @@ class SimulatedActivities(RecoveringActivities):
             self._own(record, activity.info().workflow_run_id or "")
 
     @activity.defn(no_thread_cancel_exception=True)
-    def take_cluster(self, task: TakeTask) -> ClusterRecord:
+    def take_cluster(self, task: OwnershipTask) -> ClusterRecord:
         with self._world.call("take_cluster"):
             record, owner = self._world.index[task.cluster.name], self._world.owners.get(task.cluster.uid)
             here = self._world.installation
-            epoch = epoch_to_take(
+            epoch = choose_epoch(
                 record.name, record.epoch, owner, run=task.run, installation=here, take_over=task.take_over
             )
             record = record.model_copy(update={"epoch": epoch, "updated": datetime.now(UTC)})
@@ -92,7 +87,7 @@ class SimulatedActivities(RecoveringActivities):
         return record.without_workers
 
     @activity.defn(no_thread_cancel_exception=True)
-    def name_owner(self, task: TakeTask) -> None:
+    def name_owner(self, task: OwnershipTask) -> None:
         with self._world.call("name_owner"):
             if task.cluster.uid not in self._world.owners:
                 self._own(self._world.index[task.cluster.name], task.run)

@@ -16,7 +16,7 @@ from wdrip.models.reconcile.memory import Attempt, Memory, Outcome
 from wdrip.planning.decide import plan_healing
 from wdrip.planning.healing.symptoms import refreshed
 from wdrip.planning.masters.scale import plan_masters
-from workflows.cluster.steps import failed_attempts
+from workflows.cluster.steps import make_failed_attempts
 
 NOW = datetime(2026, 3, 1, 12, 0, tzinfo=UTC)
 RECORD = record(NOW - timedelta(days=1))
@@ -99,7 +99,7 @@ class PlannedCluster(SimulatedCluster):
         self.advance(STEP_TAKES)
         if self.failing.get(act.step, 0):
             self.failing[act.step] -= 1
-            attempts = failed_attempts(act, started, self.now(), "broken on purpose")
+            attempts = make_failed_attempts(act, started, self.now(), "broken on purpose")
         else:
             attempts = self._effect(act, started)
         for attempt in attempts:

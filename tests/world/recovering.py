@@ -7,9 +7,9 @@ from temporalio import activity
 
 from activities.tasks import (
     AddonsTask,
-    ConsentFound,
-    ConsentTask,
     OfferTask,
+    PolicyApproval,
+    PolicyApprovalTask,
     RecoverTask,
     RetireTask,
     SizesTask,
@@ -62,12 +62,12 @@ class RecoveringActivities(BackingActivities):
             return plan.model_copy(update={"sizes": sizes})
 
     @activity.defn(no_thread_cancel_exception=True)
-    def judge_consent(self, task: ConsentTask) -> ConsentFound:
+    def judge_consent(self, task: PolicyApprovalTask) -> PolicyApproval:
         with self._world.look("judge_consent"):
             policy, now = self._record(task.cluster).config.quorum_loss, datetime.now(UTC)
             last = task.last_automatic
             found = decide_auto_approval(policy, task.lost, task.since, task.plan, now, last_automatic=last)
-            return ConsentFound(wait=found) if isinstance(found, Wait) else ConsentFound(by=found.by)
+            return PolicyApproval(wait=found) if isinstance(found, Wait) else PolicyApproval(by=found.by)
 
     def _at_backup(self) -> KeptObjects | None:
         """What every backup holds, if the world says so."""

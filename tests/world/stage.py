@@ -16,17 +16,10 @@ from tests.world.guide import guide_config
 from tests.world.sandbox import sandbox
 from tests.world.world import World
 from wdrip.models.cluster.operation import Operation
-from wdrip.models.cluster.record import (
-    Accepted,
-    AdoptRequest,
-    ClusterRecord,
-    CreateRequest,
-    DeleteRequest,
-    Phase,
-    Progress,
-    ScaleRequest,
-)
+from wdrip.models.cluster.progress import Progress
+from wdrip.models.cluster.record import ClusterRecord, Phase
 from wdrip.models.cluster.reference import ClusterRef
+from wdrip.models.cluster.requests import Accepted, AdoptRequest, CreateRequest, DeleteRequest, ScaleRequest
 from wdrip.models.cluster.settings import ConfigureRequest, Settings
 from wdrip.models.recovery.plan import ApproveRequest, OfferResponse, RecoverRequest, SizesChoice
 from worker import GRACE, running_workers

@@ -9,12 +9,12 @@ from temporalio import activity
 from activities.tasks import StepResult, StepTask
 from tests.world.effects import Effects, attempts_of
 from tests.world.world import World
-from workflows.cluster.steps import WORK
+from workflows.cluster.steps import STEP_SPECS
 
 
 def step_activities(world: World) -> list[Callable[[StepTask], StepResult]]:
     """Under the names by which the workflow calls them."""
-    return [_activity(world, _name(each.activity)) for each in WORK.values() if each.activity]
+    return [_activity(world, _name(each.activity)) for each in STEP_SPECS.values() if each.activity]
 
 
 def _name(work: Any) -> str:

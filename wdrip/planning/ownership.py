@@ -3,12 +3,12 @@
 import re
 
 from wdrip.errors import InvalidInput
-from wdrip.models.cluster.owner import Owner, namespace_id_of
+from wdrip.models.cluster.owner import Owner, get_namespace_id
 
 _LOOPBACK = re.compile(r" at (localhost|127\.0\.0\.1):")
 
 
-def epoch_to_take(
+def choose_epoch(
     name: str, epoch: int, owner: Owner | None, *, run: str, installation: str, take_over: bool
 ) -> int:
     """The epoch with which the workflow whose first run is `run` keeps the cluster `name`: the present one if
@@ -31,8 +31,8 @@ def epoch_to_take(
 def is_installation(owner: Owner, installation: str) -> bool:
     """True if the owner's workflow runs in that installation: by the namespace's id if both have one,
     otherwise by its address."""
-    if owner.namespace_id and namespace_id_of(installation):
-        return owner.namespace_id == namespace_id_of(installation)
+    if owner.namespace_id and get_namespace_id(installation):
+        return owner.namespace_id == get_namespace_id(installation)
     return has_address(owner, installation)
 
 

@@ -19,7 +19,7 @@ from workflows.backup.copy import CopyBackup
 from workflows.backup.verify import VerifyBackup
 from workflows.common.failures import plain, reason
 from workflows.common.rejections import reject_incomplete
-from workflows.common.run_activity import run_activity, to_its_end
+from workflows.common.run_activity import run_activity, wait_for_completion
 from workflows.common.visibility import show_details, show_region
 
 OPERATION = "backup"
@@ -160,7 +160,7 @@ class ScheduledBackup:
             )
         except WorkflowAlreadyStartedError:
             return "a backup is already running"
-        entry: BackupEntry = await to_its_end(handle)
+        entry: BackupEntry = await wait_for_completion(handle)
         await self._drill(request)
         return entry.date
 

@@ -20,11 +20,12 @@ with workflow.unsafe.imports_passed_through():
     from activities.reconcile.reconcile import Reconcile
     from activities.reconcile.tasks import LastStep, Pass, PassTask, StepWatchTask
     from activities.store.owners import Owners
-    from activities.tasks import AddonsTask, ScaleTask, TakeTask
+    from activities.tasks import AddonsTask, OwnershipTask, ScaleTask
     from wdrip.failures import PERMANENT, RECORD_GONE, STALLED, TAKEN_OVER
     from wdrip.models.backup.health import BackupDue, BackupHealth
     from wdrip.models.cluster.operation import Operation
-    from wdrip.models.cluster.record import ClusterRecord, StepStatus
+    from wdrip.models.cluster.progress import StepStatus
+    from wdrip.models.cluster.record import ClusterRecord
     from wdrip.models.config.quorum_loss import APPROVAL_NEEDED
     from wdrip.models.observation.addon import unfinished, unknown
     from wdrip.models.observation.refusal import find_refusal
@@ -36,11 +37,18 @@ with workflow.unsafe.imports_passed_through():
 from workflows.cluster.preemption import Preempted, RunningStep
 from workflows.cluster.recoveries import Recoveries
 from workflows.cluster.state import ClusterState, ReconcileState
-from workflows.cluster.steps import WORK, CarriedOut, failed_attempts, perform, plan_of, subject_of
+from workflows.cluster.steps import (
+    STEP_SPECS,
+    DecidedStep,
+    describe_step,
+    make_failed_attempts,
+    perform,
+    subject_of,
+)
 from workflows.cluster.wakeup import Wakeup
 from workflows.common.failures import failure_type, never_began, reason
 from workflows.common.progress import ProgressTracker
-from workflows.common.run_activity import HEARTBEAT, RETRY, run_activity, together
+from workflows.common.run_activity import HEARTBEAT, RETRY, run_activity, run_parallel
 
 OPERATION = "keep"
 """`Progress.operation` of a cluster that has been created."""
@@ -165,7 +173,7 @@ class Reconciler:
         try:
             await run_activity(
                 Owners.name_owner,
-                TakeTask(cluster=self._record.key, run=workflow.info().first_execution_run_id),
+                OwnershipTask(cluster=self._record.key, run=workflow.info().first_execution_run_id),
                 summary=f"Name the owner of {self._record.name}",
                 deadline=_LOOK,
                 queue=Queue.PASSES,
@@ -268,15 +276,15 @@ class Reconciler:
         self._state.begin(OPERATION)
         self._tracker.keep_last(_SHOWN - 1)
         running = RunningStep()
-        plan = plan_of(step, found.step_seconds if found else None, workflow.uuid4().hex[:12])
+        plan = describe_step(step, found.step_seconds if found else None, workflow.uuid4().hex[:12])
         attempts = tuple(self._state.reconcile.attempts)
         if found and found.memory_version is not None:
             attempts = latest(attempts, _WATCH_ATTEMPTS)
-        await together(
+        await run_parallel(
             self._watch(step, plan, running, attempts, unwritten), self._to_the_end(step, plan, running)
         )
 
-    async def _to_the_end(self, step: Act, plan: CarriedOut, running: RunningStep) -> None:
+    async def _to_the_end(self, step: Act, plan: DecidedStep, running: RunningStep) -> None:
         """Wait for the step to end, and remember its result."""
         started, state = workflow.now(), self._state.reconcile
         try:
@@ -292,7 +300,7 @@ class Reconciler:
             self.look_at_new_backup()
         self.remember(step.step.value, subject_of(step), step.reason, started, _failures(attempts))
 
-    async def _attempts(self, step: Act, plan: CarriedOut, running: RunningStep) -> tuple[Attempt, ...]:
+    async def _attempts(self, step: Act, plan: DecidedStep, running: RunningStep) -> tuple[Attempt, ...]:
         """The step's attempts; a failure of any kind becomes a failed attempt."""
         started, stalls = workflow.now(), self._stalls.pop(step.key, 0) + 1
         try:
@@ -305,20 +313,25 @@ class Reconciler:
             if failure_type(error) == STALLED and stalls < _MOST_STALLS:
                 self._stalls[step.key] = stalls
                 raise Preempted(reason(error)) from error
-            return failed_attempts(step, started, workflow.now(), reason(error))
+            return make_failed_attempts(step, started, workflow.now(), reason(error))
         failed = _failures(result.attempts)
         if failed:
             shown.status, shown.detail = StepStatus.FAILED, failed
         return result.attempts
 
     async def _watch(
-        self, step: Act, plan: CarriedOut, running: RunningStep, attempts: tuple[Attempt, ...], unwritten: str
+        self,
+        step: Act,
+        plan: DecidedStep,
+        running: RunningStep,
+        attempts: tuple[Attempt, ...],
+        unwritten: str,
     ) -> None:
         """Preempt the step for what cannot wait; report the progress of a step on whole pools.
 
         attempts, unwritten: see `PassTask`.
         """
-        reported = WORK[step.step].reported
+        reported = STEP_SPECS[step.step].reported
         try:
             await workflow.wait_condition(
                 lambda: running.ended,

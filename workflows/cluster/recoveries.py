@@ -16,8 +16,8 @@ with workflow.unsafe.imports_passed_through():
     from activities.store.index import Index
     from activities.tasks import (
         BackupTask,
-        ConsentTask,
         OfferTask,
+        PolicyApprovalTask,
         Recovered,
         RecoverTask,
         RetireTask,
@@ -55,8 +55,14 @@ from workflows.cluster.state import ClusterState, Retiring
 from workflows.common.failures import failure_type, plain, reason
 from workflows.common.progress import ProgressTracker
 from workflows.common.rejections import invalid_request
-from workflows.common.run_activity import Given, Result, run_activity, to_its_end
-from workflows.recovery.stages import BACK_UP_RESULT, RETIRE_OLD_MACHINES, WORK, may_succeed_later, plans_of
+from workflows.common.run_activity import Given, Result, run_activity, wait_for_completion
+from workflows.recovery.stages import (
+    BACK_UP_RESULT,
+    RETIRE_OLD_MACHINES,
+    STAGE_SPECS,
+    may_succeed_later,
+    plans_of,
+)
 from workflows.recovery.workflow import Recover
 
 OPERATION = "recover"
@@ -215,7 +221,7 @@ class Recoveries:
         try:
             found = await run_activity(
                 RecoveryOffers.check_auto_approval,
-                ConsentTask(
+                PolicyApprovalTask(
                     cluster=self._record.key,
                     lost=decision,
                     since=since,
@@ -323,7 +329,7 @@ class Recoveries:
             # terminated reports neither.
             self._state.unwritten = task.sizes
         try:
-            recovered: Recovered = await to_its_end(
+            recovered: Recovered = await wait_for_completion(
                 await workflow.start_child_workflow(
                     Recover.run,
                     task,
@@ -353,7 +359,7 @@ class Recoveries:
         state.addons = recovered.addons or unknown(_NOT_IN_TIME)
         if recovered.unfinished is not None:
             state.unfinished = recovered.unfinished
-            titles = ", ".join(WORK[stage].title for stage in recovered.unfinished.stages)
+            titles = ", ".join(STAGE_SPECS[stage].title for stage in recovered.unfinished.stages)
             state.addons = unfinished(titles) if state.addons.ok else state.addons
         self._state.unwritten = recovered.unwritten
         if recovered.old:
@@ -427,7 +433,7 @@ class Recoveries:
             notes = await run_activity(
                 RecoverySizes.write_sizes,
                 task,
-                summary=WORK[Stage.WRITE_SIZES].summary,
+                summary=STAGE_SPECS[Stage.WRITE_SIZES].summary,
                 deadline=_OFFER,
             )
         except FailureError as error:
@@ -453,7 +459,7 @@ class Recoveries:
             return ""
         task, left = state.unfinished.task, dict[Stage, str]()
         for stage in state.unfinished.stages:
-            work, started, failure = WORK[stage], workflow.now(), ""
+            work, started, failure = STAGE_SPECS[stage], workflow.now(), ""
             try:
                 await run_activity(work.activity, task, summary=work.title, deadline=_OFFER)
             except FailureError as error:

@@ -25,15 +25,10 @@ from activities.reconcile.tasks import NOT_SEEN_YET, Forget, Looked, Pass, PassT
 from activities.tasks import SizesTask, UnfinishedStages
 from wdrip.models.backup.health import BackupHealth
 from wdrip.models.base.workflow_state import read_workflow_state
-from wdrip.models.cluster.operation import MOST_OPERATIONS, Operation
-from wdrip.models.cluster.record import (
-    ClusterRecord,
-    CreateRequest,
-    DeleteRequest,
-    Phase,
-    Progress,
-    ScaleRequest,
-)
+from wdrip.models.cluster.operation import MAX_OPERATIONS, Operation
+from wdrip.models.cluster.progress import Progress
+from wdrip.models.cluster.record import ClusterRecord, Phase
+from wdrip.models.cluster.requests import CreateRequest, DeleteRequest, ScaleRequest
 from wdrip.models.observation.addon import AddonHealth
 from wdrip.models.reconcile.decision import Act, Wait
 from wdrip.models.reconcile.memory import Attempt, Memory, latest
@@ -131,7 +126,7 @@ class ReconcileState(BaseModel):
 
     def remember(self, operation: Operation) -> None:
         """Add an operation; the oldest are dropped."""
-        self.operations = [*self.operations, operation][-MOST_OPERATIONS:]
+        self.operations = [*self.operations, operation][-MAX_OPERATIONS:]
 
     def remember_attempts(self, attempts: Iterable[Attempt], now: datetime) -> None:
         """Add a step's attempts; the oldest are dropped."""

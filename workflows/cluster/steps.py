@@ -46,7 +46,7 @@ def _machines(step: Act) -> Subjects:
 
 
 @dataclass(frozen=True)
-class StepWork:
+class StepSpec:
     """What the workflow must know of a kind of step."""
 
     activity: Callable[[Any, StepTask], StepResult] | None
@@ -63,59 +63,59 @@ class StepWork:
 
 
 # The longest leave room for a slow installation and a database of several GiB; a minute is usual.
-WORK: Mapping[StepKind, StepWork] = {
-    StepKind.LAUNCH_MASTER: StepWork(
+STEP_SPECS: Mapping[StepKind, StepSpec] = {
+    StepKind.LAUNCH_MASTER: StepSpec(
         MasterSteps.launch_master, "Start masters' machines in {subject}", minutes=30, subjects=_zones
     ),
-    StepKind.JOIN_ETCD: StepWork(MasterSteps.join_etcd, "Let {subject} join etcd as a learner", minutes=30),
-    StepKind.PROMOTE_MEMBER: StepWork(MasterSteps.promote_member, "Let {subject} vote in etcd"),
-    StepKind.JOIN_CONTROL_PLANE: StepWork(
+    StepKind.JOIN_ETCD: StepSpec(MasterSteps.join_etcd, "Let {subject} join etcd as a learner", minutes=30),
+    StepKind.PROMOTE_MEMBER: StepSpec(MasterSteps.promote_member, "Let {subject} vote in etcd"),
+    StepKind.JOIN_CONTROL_PLANE: StepSpec(
         MasterSteps.join_control_plane, "Start the control plane on {subject}", minutes=20, subjects=_machines
     ),
-    StepKind.SET_BACKENDS: StepWork(
+    StepKind.SET_BACKENDS: StepSpec(
         MasterSteps.set_backends, "Put exactly these masters behind the load balancer: {subject}"
     ),
-    StepKind.MOVE_LEADER: StepWork(MasterSteps.move_leader, "Move etcd's leadership away from {subject}"),
-    StepKind.DEFRAGMENT: StepWork(
+    StepKind.MOVE_LEADER: StepSpec(MasterSteps.move_leader, "Move etcd's leadership away from {subject}"),
+    StepKind.DEFRAGMENT: StepSpec(
         MasterSteps.defragment, "Defragment the etcd member of {subject}", minutes=30
     ),
-    StepKind.REMOVE_MEMBER: StepWork(MasterSteps.remove_member, "Remove {subject} from etcd"),
-    StepKind.BACK_UP: StepWork(None, "Take a backup", minutes=30),
-    StepKind.RESTART_CONTROLLERS: StepWork(
+    StepKind.REMOVE_MEMBER: StepSpec(MasterSteps.remove_member, "Remove {subject} from etcd"),
+    StepKind.BACK_UP: StepSpec(None, "Take a backup", minutes=30),
+    StepKind.RESTART_CONTROLLERS: StepSpec(
         MasterSteps.restart_controllers,
         "Restart controller manager and scheduler on {subject}",
         minutes=5,
         subjects=_machines,
     ),
-    StepKind.REPAIR_JOINS: StepWork(
+    StepKind.REPAIR_JOINS: StepSpec(
         MasterSteps.repair_joins, "Repair what joins need, from {subject}", minutes=5, subjects=_machines
     ),
-    StepKind.DRAIN: StepWork(MachineSteps.drain, "Drain {subject}", minutes=20),
-    StepKind.UNCORDON: StepWork(MachineSteps.uncordon, "Uncordon {subject}"),
-    StepKind.START_MACHINE: StepWork(MachineSteps.start_machine, "Start {subject}"),
-    StepKind.RESTART_SERVICES: StepWork(MachineSteps.restart_services, "Restart the services on {subject}"),
-    StepKind.RENEW_CERTIFICATES: StepWork(
+    StepKind.DRAIN: StepSpec(MachineSteps.drain, "Drain {subject}", minutes=20),
+    StepKind.UNCORDON: StepSpec(MachineSteps.uncordon, "Uncordon {subject}"),
+    StepKind.START_MACHINE: StepSpec(MachineSteps.start_machine, "Start {subject}"),
+    StepKind.RESTART_SERVICES: StepSpec(MachineSteps.restart_services, "Restart the services on {subject}"),
+    StepKind.RENEW_CERTIFICATES: StepSpec(
         MachineSteps.renew_certificates, "Renew the certificates of {subject}"
     ),
-    StepKind.REBOOT: StepWork(MachineSteps.reboot, "Reboot {subject}"),
-    StepKind.REPLACE_SYSTEM_DISK: StepWork(
+    StepKind.REBOOT: StepSpec(MachineSteps.reboot, "Reboot {subject}"),
+    StepKind.REPLACE_SYSTEM_DISK: StepSpec(
         MachineSteps.replace_system_disk, "Give {subject} a fresh system disk", minutes=20
     ),
-    StepKind.JOIN_WORKER: StepWork(MachineSteps.join_worker, "Let {subject} join as a worker", minutes=20),
-    StepKind.DELETE_MACHINE: StepWork(MachineSteps.delete_machine, "Delete {subject}"),
-    StepKind.DELETE_NODE: StepWork(MachineSteps.delete_node, "Delete the Node of {subject}"),
-    StepKind.TAG_MACHINES: StepWork(
+    StepKind.JOIN_WORKER: StepSpec(MachineSteps.join_worker, "Let {subject} join as a worker", minutes=20),
+    StepKind.DELETE_MACHINE: StepSpec(MachineSteps.delete_machine, "Delete {subject}"),
+    StepKind.DELETE_NODE: StepSpec(MachineSteps.delete_node, "Delete the Node of {subject}"),
+    StepKind.TAG_MACHINES: StepSpec(
         MachineSteps.tag_machines, "Restore the tags of machines: {subject}", subjects=_machines
     ),
-    StepKind.GROW_POOLS: StepWork(
+    StepKind.GROW_POOLS: StepSpec(
         PoolSteps.grow_pools, "Grow {subject}", minutes=20, subjects=_pools, reported=True
     ),
-    StepKind.SHRINK_POOL: StepWork(
+    StepKind.SHRINK_POOL: StepSpec(
         PoolSteps.shrink_pool, "Remove machines from {subject}", minutes=15, subjects=_machines, reported=True
     ),
-    StepKind.SET_DESIRED: StepWork(PoolSteps.set_desired, "Set the desired number of {subject}"),
-    StepKind.RELEASE_POOL: StepWork(PoolSteps.release_pool, "Release the deleted pool {subject}"),
-    StepKind.RESTORE_DEFINITIONS: StepWork(
+    StepKind.SET_DESIRED: StepSpec(PoolSteps.set_desired, "Set the desired number of {subject}"),
+    StepKind.RELEASE_POOL: StepSpec(PoolSteps.release_pool, "Release the deleted pool {subject}"),
+    StepKind.RESTORE_DEFINITIONS: StepSpec(
         DefinitionSteps.restore_definitions,
         "Recreate the definitions of MasterSet and NodePool, with their objects",
         minutes=2,
@@ -130,15 +130,15 @@ _NAMED = 5
 
 
 @dataclass(frozen=True)
-class CarriedOut(StepInfo):
+class DecidedStep(StepInfo):
     """A step of a decision as progress shows it."""
 
     attempt_id: str = ""
 
 
-async def perform(record: ClusterRecord, step: Act, plan: CarriedOut) -> StepResult:
+async def perform(record: ClusterRecord, step: Act, plan: DecidedStep) -> StepResult:
     """Carry the step out. Raises ActivityError when it failed as a whole."""
-    activity = WORK[step.step].activity
+    activity = STEP_SPECS[step.step].activity
     if activity is None:
         return await _back_up(record, step, plan)
     return await run_activity(
@@ -149,7 +149,7 @@ async def perform(record: ClusterRecord, step: Act, plan: CarriedOut) -> StepRes
     )
 
 
-async def _back_up(record: ClusterRecord, step: Act, plan: CarriedOut) -> StepResult:
+async def _back_up(record: ClusterRecord, step: Act, plan: DecidedStep) -> StepResult:
     started = workflow.now()
     await run_activity(
         Backups.take_backup,
@@ -168,24 +168,24 @@ async def _back_up(record: ClusterRecord, step: Act, plan: CarriedOut) -> StepRe
     return StepResult(attempts=(done,))
 
 
-def plan_of(step: Act, seconds: int | None, attempt_id: str) -> CarriedOut:
+def describe_step(step: Act, seconds: int | None, attempt_id: str) -> DecidedStep:
     """The step as progress shows it. seconds: how long its pool lets a drain take."""
-    title = WORK[step.step].title.format(subject=subject_of(step))
-    return CarriedOut(
+    title = STEP_SPECS[step.step].title.format(subject=subject_of(step))
+    return DecidedStep(
         f"{step.step.value}-{attempt_id}",
         title,
         f"a step to end ({title}), because {step.reason}",
-        deadline_of(step, seconds),
+        get_deadline(step, seconds),
         "the step counts as failed, and the next pass decides what to do instead",
         attempt_id=attempt_id,
     )
 
 
-def deadline_of(step: Act, seconds: int | None) -> timedelta:
+def get_deadline(step: Act, seconds: int | None) -> timedelta:
     """How long the step may take in total, including repetitions after lost replies."""
     if step.seconds is not None:
         return timedelta(seconds=step.seconds)
-    return timedelta(seconds=seconds or 0, minutes=WORK[step.step].minutes)
+    return timedelta(seconds=seconds or 0, minutes=STEP_SPECS[step.step].minutes)
 
 
 def subject_of(step: Act) -> str:
@@ -201,7 +201,9 @@ def subject_of(step: Act) -> str:
     return target.subject or machines or "the cluster"
 
 
-def failed_attempts(step: Act, started: datetime, finished: datetime, detail: str) -> tuple[Attempt, ...]:
+def make_failed_attempts(
+    step: Act, started: datetime, finished: datetime, detail: str
+) -> tuple[Attempt, ...]:
     """What is remembered of a step that failed as a whole: an attempt on each of its subjects."""
     return tuple(
         Attempt(
@@ -213,5 +215,5 @@ def failed_attempts(step: Act, started: datetime, finished: datetime, detail: st
             outcome=Outcome.FAILED,
             detail=detail,
         )
-        for subject, group in WORK[step.step].subjects(step)
+        for subject, group in STEP_SPECS[step.step].subjects(step)
     )

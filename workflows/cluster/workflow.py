@@ -23,29 +23,31 @@ with workflow.unsafe.imports_passed_through():
         MachineTask,
         ManifestsTask,
         NodeTask,
+        OwnershipTask,
         SecretsTask,
-        TakeTask,
         TransitObject,
-        Validated,
+        ValidationResult,
     )
     from wdrip import names
     from wdrip.failures import CREATE_CANCELLED, CREATE_FAILED, DELETE_FAILED, PERMANENT
-    from wdrip.models.cluster.identity import NAMESPACE_EACH, misplaced
+    from wdrip.models.cluster.matching import NAMESPACE_HINT, is_other_context
     from wdrip.models.cluster.operation import Operations
+    from wdrip.models.cluster.progress import Progress
     from wdrip.models.cluster.record import (
-        Accepted,
-        AdoptRequest,
         ClusterRecord,
-        CreateRequest,
-        DeleteRequest,
         Endpoints,
         InfrastructureOutputs,
         MachineRecord,
         Phase,
-        Progress,
-        ScaleRequest,
     )
     from wdrip.models.cluster.reference import ClusterRef
+    from wdrip.models.cluster.requests import (
+        Accepted,
+        AdoptRequest,
+        CreateRequest,
+        DeleteRequest,
+        ScaleRequest,
+    )
     from wdrip.models.cluster.settings import ConfigureRequest
     from wdrip.models.config.optional_addon import chosen
     from wdrip.models.reconcile.masters_target import judge_target
@@ -58,8 +60,8 @@ from workflows.common.details import render
 from workflows.common.failures import failure_type, plain, reason
 from workflows.common.progress import ProgressTracker
 from workflows.common.rejections import invalid_request, reject_another
-from workflows.common.run_activity import run_activity, through_cancellations, to_its_end, together
-from workflows.create import plans
+from workflows.common.run_activity import run_activity, run_parallel, run_shielded, wait_for_completion
+from workflows.create import steps as plans
 from workflows.create.first_master import BootstrapFirstMaster
 from workflows.create.infrastructure import CreateInfrastructure
 from workflows.delete import teardown
@@ -145,11 +147,11 @@ class Cluster:
             )
         if self._validating or self._state.create or self._state.record:
             name, kept = self._state.cluster, self._ref()
-            if misplaced(request, kept):
+            if is_other_context(request, kept):
                 raise invalid_request(
                     "clusterid",
                     f"cluster {name} already exists with {kept.describe()}",
-                    f"choose another name; {NAMESPACE_EACH}",
+                    f"choose another name; {NAMESPACE_HINT}",
                 )
             raise invalid_request(
                 "clusterid",
@@ -318,7 +320,7 @@ class Cluster:
             self._state.reach(Phase.RUNNING)
 
     async def _take(self, *, take_over: bool) -> ClusterRecord:
-        task = TakeTask(
+        task = OwnershipTask(
             cluster=self._record.key, run=workflow.info().first_execution_run_id, take_over=take_over
         )
         try:
@@ -452,7 +454,7 @@ class Cluster:
 
         When cancelled, it undoes a create. An existing cluster is still kept: nothing else would keep it.
         """
-        return await through_cancellations(self._live(), self._on_cancellation)
+        return await run_shielded(self._live(), self._on_cancellation)
 
     def _on_cancellation(self) -> None:
         reason = workflow.cancellation_reason()
@@ -601,7 +603,7 @@ class Cluster:
 
     # --- create ---------------------------------------------------------------------------------
 
-    def _new_record(self, request: CreateRequest, found: Validated) -> ClusterRecord:
+    def _new_record(self, request: CreateRequest, found: ValidationResult) -> ClusterRecord:
         return ClusterRecord(
             name=self._state.cluster,
             uid=workflow.uuid4().hex,
@@ -640,10 +642,10 @@ class Cluster:
             )
         self._state.has_owner = True
         self._made += [teardown.CONFIRM, teardown.SECRETS, teardown.STACK]
-        await together(self._issue_secrets(request), self._create_infrastructure())
+        await run_parallel(self._issue_secrets(request), self._create_infrastructure())
         self._made.append(teardown.MACHINES)
         outputs = self._outputs
-        machine: MachineRecord = await to_its_end(
+        machine: MachineRecord = await wait_for_completion(
             await workflow.start_child_workflow(
                 BootstrapFirstMaster.run,
                 MachineTask(record=self._record, outputs=outputs),
@@ -654,10 +656,10 @@ class Cluster:
         self._amend(machines=[machine])
         if self._record.config.network.is_ours:
             await self._see_ready(machine)
-            await together(self._see_addons(), *self._make_objects(request))
+            await run_parallel(self._see_addons(), *self._make_objects(request))
         else:
             # Nothing starts on the node before the person's own network does.
-            await together(self._note_proxy_mode(), *self._make_objects(request))
+            await run_parallel(self._note_proxy_mode(), *self._make_objects(request))
         async with self._tracker.step(plans.RECORD):
             self._amend(phase=Phase.RUNNING)
             await self._save("Record endpoints and machines in the index")
@@ -743,7 +745,7 @@ class Cluster:
             )
 
     async def _create_infrastructure(self) -> None:
-        outputs: InfrastructureOutputs = await to_its_end(
+        outputs: InfrastructureOutputs = await wait_for_completion(
             await workflow.start_child_workflow(
                 CreateInfrastructure.run,
                 self._record,

@@ -8,7 +8,7 @@ from temporalio import workflow
 from temporalio.exceptions import ApplicationError
 
 with workflow.unsafe.imports_passed_through():
-    from wdrip.models.cluster.record import Progress
+    from wdrip.models.cluster.progress import Progress
 from workflows.common.details import render
 from workflows.common.progress import ProgressTracker, StepInfo
 

@@ -5,7 +5,7 @@ from datetime import datetime
 from temporalio import workflow
 
 with workflow.unsafe.imports_passed_through():
-    from wdrip.models.cluster.record import Progress, Step, StepStatus
+    from wdrip.models.cluster.progress import Progress, Step, StepStatus
 
 _MARKS = {
     StepStatus.PENDING: "·",

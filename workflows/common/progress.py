@@ -9,7 +9,7 @@ from datetime import datetime, timedelta
 from temporalio import workflow
 
 with workflow.unsafe.imports_passed_through():
-    from wdrip.models.cluster.record import Progress, Step, StepStatus
+    from wdrip.models.cluster.progress import Progress, Step, StepStatus
 from workflows.common.failures import reason
 
 

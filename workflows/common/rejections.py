@@ -6,7 +6,7 @@ from temporalio.exceptions import ApplicationError
 with workflow.unsafe.imports_passed_through():
     from wdrip.errors import InvalidInput
     from wdrip.failures import INVALID_INPUT
-    from wdrip.models.cluster.identity import find_mismatch, find_missing_field
+    from wdrip.models.cluster.matching import find_mismatch, find_missing_field
     from wdrip.models.cluster.reference import ClusterRef
 
 

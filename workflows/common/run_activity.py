@@ -60,7 +60,7 @@ async def run_activity(
 
     Raises ActivityError when the activity failed permanently or its deadline passed.
     """
-    return await to_its_end(
+    return await wait_for_completion(
         workflow.start_activity_method(
             method,
             given,
@@ -82,7 +82,7 @@ def task_queue(queue: Queue) -> str:
     return queue.task_queue(workflow.info().task_queue)
 
 
-async def to_its_end(handle: "asyncio.Task[Result]") -> Result:
+async def wait_for_completion(handle: "asyncio.Task[Result]") -> Result:
     """Await an activity or child; when the caller is cancelled, cancel it, wait for its end, and stay
     cancelled.
 
@@ -97,7 +97,7 @@ async def to_its_end(handle: "asyncio.Task[Result]") -> Result:
         raise
 
 
-async def through_cancellations(work: Coroutine[Any, Any, Result], requested: Callable[[], None]) -> Result:
+async def run_shielded(work: Coroutine[Any, Any, Result], requested: Callable[[], None]) -> Result:
     """Run a workflow's whole work, shielded from a request to cancel the workflow.
 
     requested: called when there is such a request; it cancels whatever the request should cancel.
@@ -111,7 +111,7 @@ async def through_cancellations(work: Coroutine[Any, Any, Result], requested: Ca
     return task.result()
 
 
-async def together(*jobs: Coroutine[Any, Any, Any]) -> None:
+async def run_parallel(*jobs: Coroutine[Any, Any, Any]) -> None:
     """Run jobs in parallel until all are done.
 
     When one fails, or when the caller is cancelled, the others are cancelled and awaited before the failure

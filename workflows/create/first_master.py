@@ -16,8 +16,8 @@ with workflow.unsafe.imports_passed_through():
     )
     from wdrip.models.cluster.record import MachineRecord
 from workflows.common.child_progress import ReportingTracker
-from workflows.common.run_activity import run_activity, together
-from workflows.create import plans
+from workflows.common.run_activity import run_activity, run_parallel
+from workflows.create import steps as plans
 
 
 @workflow.defn(name="BootstrapFirstMaster")
@@ -37,7 +37,7 @@ class BootstrapFirstMaster:
             machine = await self._start_machine()
             node = NodeTask(record=self._record, machine=machine)
             # The load balancer checks health itself, so the machine may be behind it before it serves.
-            await together(self._put_behind_load_balancer(machine), self._make_control_plane(node))
+            await run_parallel(self._put_behind_load_balancer(machine), self._make_control_plane(node))
             return machine
 
     async def _start_machine(self) -> MachineRecord:
@@ -70,7 +70,7 @@ class BootstrapFirstMaster:
 
     async def _make_control_plane(self, node: NodeTask) -> None:
         # Fetching the software and making the key do not depend on each other.
-        await together(self._install_package(node), self._hand_over_secrets(node))
+        await run_parallel(self._install_package(node), self._hand_over_secrets(node))
         where = node.machine.instance_id
         async with self._tracker.step(plans.ETCD):
             await run_activity(

@@ -7,7 +7,7 @@ with workflow.unsafe.imports_passed_through():
     from wdrip.models.cluster.record import ClusterRecord, InfrastructureOutputs
 from workflows.common.child_progress import ReportingTracker
 from workflows.common.run_activity import run_activity
-from workflows.create import plans
+from workflows.create import steps as plans
 
 
 @workflow.defn(name="CreateInfrastructure")

@@ -16,7 +16,7 @@ with workflow.unsafe.imports_passed_through():
 from workflows.common.failures import reason
 from workflows.common.progress import ProgressTracker, StepInfo
 from workflows.common.run_activity import run_activity
-from workflows.create import plans
+from workflows.create import steps as plans
 
 
 @dataclass(frozen=True)

@@ -75,7 +75,7 @@ def _addons(task: RecoverTask) -> AddonsTask:
 
 
 @dataclass(frozen=True)
-class StageWork:
+class StageSpec:
     """What the workflow must know of a stage."""
 
     activity: Callable[..., Any]
@@ -97,8 +97,8 @@ class StageWork:
     """After the recovery it is retried for as long as `may_succeed_later` holds for its failure."""
 
 
-WORK: Mapping[Stage, StageWork] = {
-    Stage.PAUSE_AUTOMATION: StageWork(
+STAGE_SPECS: Mapping[Stage, StageSpec] = {
+    Stage.PAUSE_AUTOMATION: StageSpec(
         BackupSchedules.pause_backups,
         "Pause the scheduled backups",
         "Temporal to pause the schedule",
@@ -112,7 +112,7 @@ WORK: Mapping[Stage, StageWork] = {
             minutes=5,
         ),
     ),
-    Stage.BACK_UP_TARGET: StageWork(
+    Stage.BACK_UP_TARGET: StageSpec(
         Backups.take_backup,
         "Back up the present state",
         "a backup of the target's own state",
@@ -120,7 +120,7 @@ WORK: Mapping[Stage, StageWork] = {
         minutes=30,
         task=_backup_of_target,
     ),
-    Stage.STAGE_IDENTITY: StageWork(
+    Stage.STAGE_IDENTITY: StageSpec(
         RecoveryIdentity.stage_identity,
         "Stage the cluster's identity",
         "the bucket's sealed secrets",
@@ -135,7 +135,7 @@ WORK: Mapping[Stage, StageWork] = {
             minutes=60,
         ),
     ),
-    Stage.BUILD_MASTER: StageWork(
+    Stage.BUILD_MASTER: StageSpec(
         RecoveryMasters.build_recovery_master,
         "Build a master beside the present machines",
         "the machine to run, and the software and keys on it",
@@ -149,28 +149,28 @@ WORK: Mapping[Stage, StageWork] = {
             minutes=15,
         ),
     ),
-    Stage.PROVE_BACKUP: StageWork(
+    Stage.PROVE_BACKUP: StageSpec(
         RecoveryMasters.prove_backup,
         "Verify that the backup restores",
         "the backup to be restored into a separate etcd, and read",
         "Restore backup {date} to verify it",
         minutes=60,
     ),
-    Stage.RESTORE_ETCD: StageWork(
+    Stage.RESTORE_ETCD: StageSpec(
         RecoveryMasters.restore_backup,
         "Restore etcd",
         "the restored etcd to be healthy and complete",
         "Start etcd as a new cluster from backup {date}",
         minutes=60,
     ),
-    Stage.LOOK_AGAIN: StageWork(
+    Stage.LOOK_AGAIN: StageSpec(
         RecoveryPreflight.look_again,
         "Check that the quorum is still lost",
         "a last check of etcd's members and the API server",
         "Check whether etcd still has no quorum",
         minutes=10,
     ),
-    Stage.SET_OLD_ASIDE: StageWork(
+    Stage.SET_OLD_ASIDE: StageSpec(
         OldMachines.set_old_aside,
         "Set the old machines aside",
         "the old machines to be stopped",
@@ -185,35 +185,35 @@ WORK: Mapping[Stage, StageWork] = {
             minutes=60,
         ),
     ),
-    Stage.START_CONTROL_PLANE: StageWork(
+    Stage.START_CONTROL_PLANE: StageSpec(
         RecoveryMasters.start_restored_control_plane,
         "Start a private API server",
         "an API server without admission on the restored etcd, and the new master's Node",
         "Start an API server that no client reaches, and register the new master",
         minutes=20,
     ),
-    Stage.CLEAN_STALE: StageWork(
+    Stage.CLEAN_STALE: StageSpec(
         RecoveryMasters.clean_stale,
         "Remove stale objects",
         "Nodes and leases of machines that are gone to be removed",
         "Remove Nodes, leases and tokens of machines that no longer exist",
         minutes=30,
     ),
-    Stage.CHECK_API: StageWork(
+    Stage.CHECK_API: StageSpec(
         RecoveryMasters.check_restored_node,
         "Start the control plane",
         "the new master's Node to be Ready, and then its API server with admission in force",
         "Replace the private API server by the control plane",
         minutes=20,
     ),
-    Stage.ADOPT_IDENTITY: StageWork(
+    Stage.ADOPT_IDENTITY: StageSpec(
         RecoveryIdentity.adopt_identity,
         "Adopt the identity",
         "the bucket to accept the secrets",
         "Make the staged secrets the cluster's own",
         minutes=5,
     ),
-    Stage.SWITCH_ENDPOINT: StageWork(
+    Stage.SWITCH_ENDPOINT: StageSpec(
         RecoveryEndpoint.switch_endpoint,
         "Switch the load balancer to the new master",
         "the ROS stack to take it over and the API server to answer through the load balancer",
@@ -227,7 +227,7 @@ WORK: Mapping[Stage, StageWork] = {
             minutes=15,
         ),
     ),
-    Stage.BIND_ADDONS: StageWork(
+    Stage.BIND_ADDONS: StageSpec(
         RecoveryAddons.bind_addons,
         "Adapt the add-ons to this cluster",
         "the API server to accept the images of this cluster's package",
@@ -236,7 +236,7 @@ WORK: Mapping[Stage, StageWork] = {
         then=_GOES_ON,
         retried=True,
     ),
-    Stage.BIND_TO_TARGET: StageWork(
+    Stage.BIND_TO_TARGET: StageSpec(
         RecoveryEndpoint.bind_pools,
         "Bind the node pools to this cloud",
         "the API server to accept the changed NodePools",
@@ -245,7 +245,7 @@ WORK: Mapping[Stage, StageWork] = {
         then=_GOES_ON,
         retried=True,
     ),
-    Stage.WRITE_SIZES: StageWork(
+    Stage.WRITE_SIZES: StageSpec(
         RecoverySizes.write_sizes,
         "Write the present sizes",
         "the API server to accept the MasterSet and NodePools with the sizes that were last requested",
@@ -254,7 +254,7 @@ WORK: Mapping[Stage, StageWork] = {
         then="the recovery continues, and nothing acts on MasterSet and NodePools before they are written",
         task=_sizes,
     ),
-    Stage.RENEW_WATCHERS: StageWork(
+    Stage.RENEW_WATCHERS: StageSpec(
         RecoveryWorkers.renew_workers,
         "Restart the services on the workers",
         "kubelet and kube-proxy to be restarted on each worker",
@@ -262,7 +262,7 @@ WORK: Mapping[Stage, StageWork] = {
         minutes=15,
         then=_GOES_ON,
     ),
-    Stage.AWAIT_WORKERS: StageWork(
+    Stage.AWAIT_WORKERS: StageSpec(
         RecoveryWorkers.await_workers,
         "Wait for the workers",
         "every running worker to be Ready",
@@ -271,7 +271,7 @@ WORK: Mapping[Stage, StageWork] = {
         then=_GOES_ON,
         left_out=True,
     ),
-    Stage.SEE_ADDONS: StageWork(
+    Stage.SEE_ADDONS: StageSpec(
         Addons.check_addons,
         "Check the add-ons",
         "the add-ons in kube-system to be Ready",
@@ -281,7 +281,7 @@ WORK: Mapping[Stage, StageWork] = {
         task=_addons,
         left_out=True,
     ),
-    Stage.RESUME_AUTOMATION: StageWork(
+    Stage.RESUME_AUTOMATION: StageSpec(
         BackupSchedules.resume_backups,
         "Resume the scheduled backups",
         "Temporal to resume them",
@@ -316,7 +316,7 @@ def may_succeed_later(error: FailureError) -> bool:
 
 def plan_of(stage: Stage) -> StepInfo:
     """The stage as it is shown."""
-    work = WORK[stage]
+    work = STAGE_SPECS[stage]
     deadline = timedelta(minutes=work.minutes)
     return StepInfo(stage.value, work.title, work.waiting_for, deadline, work.then)
 

@@ -19,15 +19,15 @@ with workflow.unsafe.imports_passed_through():
         RECOVER_FAILED,
         RECOVER_NOT_UNDONE,
     )
-    from wdrip.models.cluster.record import StepStatus
+    from wdrip.models.cluster.progress import StepStatus
     from wdrip.models.observation.addon import AddonHealth
     from wdrip.models.observation.refusal import explain
     from wdrip.models.recovery.plan import Stage
     from wdrip.models.recovery.stages import TRAITS, missing_prerequisites
 from workflows.common.child_progress import ReportingTracker
 from workflows.common.failures import failure_type, reason
-from workflows.common.run_activity import run_activity, through_cancellations
-from workflows.recovery.stages import WORK, Undo, may_succeed_later, plan_of, plans_of
+from workflows.common.run_activity import run_activity, run_shielded
+from workflows.recovery.stages import STAGE_SPECS, Undo, may_succeed_later, plan_of, plans_of
 
 
 @workflow.defn(name="Recover")
@@ -59,7 +59,7 @@ class Recover:
             try:
                 await self._until_the_switch()
             except (FailureError, asyncio.CancelledError) as error:
-                problems = await through_cancellations(self._take_back(), lambda: None)
+                problems = await run_shielded(self._take_back(), lambda: None)
                 why = "it was cancelled" if isinstance(error, asyncio.CancelledError) else reason(error)
                 raise ApplicationError(
                     _words(why, problems), type=_kind(error, problems), non_retryable=True
@@ -96,20 +96,20 @@ class Recover:
         for stage in steps[steps.index(Stage.SWITCH_ENDPOINT) + 1 :]:
             if TRAITS[stage].later:
                 return
-            if cancelled and WORK[stage].left_out:
-                self._notes.append(f"{WORK[stage].title}: skipped because the recovery was cancelled")
+            if cancelled and STAGE_SPECS[stage].left_out:
+                self._notes.append(f"{STAGE_SPECS[stage].title}: skipped because the recovery was cancelled")
                 continue
             try:
                 await self._run_stage(stage)
             except FailureError as error:
-                later = WORK[stage].retried and may_succeed_later(error)
+                later = STAGE_SPECS[stage].retried and may_succeed_later(error)
                 self._unfinished += [stage] if later else []
                 self._notes.append(
-                    explain(f"{WORK[stage].title}{' (is retried)' if later else ''}: ", reason(error))
+                    explain(f"{STAGE_SPECS[stage].title}{' (is retried)' if later else ''}: ", reason(error))
                 )
             except asyncio.CancelledError:
                 cancelled = True
-                self._notes.append(f"{WORK[stage].title}: cancelled")
+                self._notes.append(f"{STAGE_SPECS[stage].title}: cancelled")
 
     async def _run_stage(self, stage: Stage) -> None:
         missing = missing_prerequisites(stage, self._done)
@@ -119,7 +119,7 @@ class Recover:
                 type=PERMANENT,
                 non_retryable=True,
             )
-        undo = WORK[stage].undo
+        undo = STAGE_SPECS[stage].undo
         if undo is not None and Stage.SWITCH_ENDPOINT not in self._done:
             self._undos.append(undo)
         async with self._tracker.step(plan_of(stage)) as shown:
@@ -148,7 +148,7 @@ class Recover:
     # --- the stages --------------------------------------------------------------------------------
 
     async def _work(self, stage: Stage) -> None:
-        work, plan = WORK[stage], self._task.plan
+        work, plan = STAGE_SPECS[stage], self._task.plan
         summary = work.summary.format(source=plan.source, target=plan.target, date=plan.backup.date)
         given = work.task(self._task)
         self._take_over(

@@ -2,7 +2,7 @@
 
 import pytest
 
-from activities.api.admission import find_blockage, refusal_is_final
+from activities.api.admission import fail_on_refusal, find_blocking_rule
 from tests.activities.scripted import ScriptedApi, node_item
 from wdrip.errors import PermanentError, TemporaryError
 from wdrip.models.base.text import MAX_TEXT_LENGTH
@@ -56,7 +56,7 @@ def guarded(error: Exception, *refused: str) -> ScriptedApi:
     ],
 )
 def test_a_blockage_is_named_with_its_command(error, refused, what, command):
-    found = find_blockage(guarded(error, *refused))
+    found = find_blocking_rule(guarded(error, *refused))
     assert (found.ok, found.reason) == (False, "AdmissionBlocks")
     assert what in found.message
     assert command in found.message
@@ -67,7 +67,7 @@ def test_a_blockage_is_named_with_its_command(error, refused, what, command):
     "api", [guarded(DOWN), guarded(DENIED, "/pods"), guarded(TemporaryError("slow"), "/")]
 )
 def test_a_webhook_that_answers_or_only_dislikes_the_made_up_pod_is_no_blockage(api):
-    assert find_blockage(api) is None
+    assert find_blocking_rule(api) is None
 
 
 def test_a_webhook_that_exempts_its_pods_by_their_labels_does_not_block_them():
@@ -78,7 +78,7 @@ def test_a_webhook_that_exempts_its_pods_by_their_labels_does_not_block_them():
             raise DOWN
 
     api.admit = admit
-    assert find_blockage(api) is None
+    assert find_blocking_rule(api) is None
 
 
 def test_a_webhook_that_blocks_the_pods_of_another_network_is_named():
@@ -86,7 +86,7 @@ def test_a_webhook_that_blocks_the_pods_of_another_network_is_named():
     pods = {"template": {"spec": {"hostNetwork": True}}}
     api.manages_pod_network = False
     api.list_daemon_sets = lambda: [{"metadata": {"namespace": "calico-system"}, "spec": pods}]
-    assert "blocks the pods of calico-system" in find_blockage(api).message
+    assert "blocks the pods of calico-system" in find_blocking_rule(api).message
 
 
 def test_a_rule_that_requires_the_labels_of_real_nodes_is_no_blockage():
@@ -97,13 +97,13 @@ def test_a_rule_that_requires_the_labels_of_real_nodes_is_no_blockage():
     api = guarded(DENIED)
     api.admit, api.node_items["n"] = admit, node_item("n")
     api.node_items["n"]["metadata"]["labels"] = {"kubernetes.io/hostname": "n"}
-    assert find_blockage(api) is None
+    assert find_blocking_rule(api) is None
 
 
 def test_a_webhook_that_is_down_fails_the_activity_and_an_outage_does_not():
-    with pytest.raises(PermanentError, match=r"guard\.example\.com"), refusal_is_final():
+    with pytest.raises(PermanentError, match=r"guard\.example\.com"), fail_on_refusal():
         raise DOWN
-    with pytest.raises(TemporaryError), refusal_is_final():
+    with pytest.raises(TemporaryError), fail_on_refusal():
         raise TemporaryError("connection refused")
 
 
@@ -127,10 +127,10 @@ def neighbours(blocked_by: dict[str, str]) -> ScriptedApi:
 
 
 def test_webhooks_that_block_each_others_pods_are_named():
-    found = find_blockage(neighbours({"guard": "mesh", "mesh": "guard"}))
+    found = find_blocking_rule(neighbours({"guard": "mesh", "mesh": "guard"}))
     assert 'webhook "guard" is down and blocks the pods of mesh, which it waits for' in found.message
     assert "kubectl patch validatingwebhookconfiguration guard" in found.message
 
 
 def test_a_webhook_that_waits_for_one_that_can_start_is_no_blockage():
-    assert find_blockage(neighbours({"guard": "mesh"})) is None
+    assert find_blocking_rule(neighbours({"guard": "mesh"})) is None

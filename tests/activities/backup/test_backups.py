@@ -97,7 +97,7 @@ def test_a_backup_has_temporals_time_whatever_its_worker_s_clock_says(keeper: Ke
     temporals = datetime.now(UTC) - timedelta(minutes=14)
 
     def take() -> BackupEntry:
-        clock.set_right(temporals)
+        clock.synchronize(temporals)
         return keeper.take("first")
 
     entry = copy_context().run(take)

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from activities.backup.copies import Copies
-from activities.store.backup_source import bucket_of
+from activities.store.backup_source import find_backup_bucket
 from activities.tasks import CopyTask
 from tests.activities.backup.keeper import (
     EVERYTHING,
@@ -151,11 +151,11 @@ def test_a_backup_that_the_first_bucket_lost_is_kept_and_read_from_its_copy(copy
     date = copying.take("first").date
     entry = copy(copying, date)
     clients = copying.cloud.clients()
-    assert bucket_of(clients, "", entry).name == "wdrip-index"
+    assert find_backup_bucket(clients, "", entry).name == "wdrip-index"
 
     del copying.objects[entry.path]
 
-    assert bucket_of(clients, "", entry).name == "wdrip-copies"
+    assert find_backup_bucket(clients, "", entry).name == "wdrip-copies"
     assert copying.retain().lost == ()
     assert copying.verify(date).entry.quality is Quality.VERIFIED
     assert "drill.log" in copying.keys(date)

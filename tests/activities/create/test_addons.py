@@ -18,7 +18,7 @@ from wdrip.errors import PermanentError
 from wdrip.models.base.text import truncate
 from wdrip.models.config.optional_addon import OPTIONAL_ADDONS
 from wdrip.models.observation.addon import AddonHealth
-from workflows.create import plans
+from workflows.create import steps as plans
 
 _REAL_PAUSE = waiting.pause
 

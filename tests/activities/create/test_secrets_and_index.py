@@ -7,7 +7,7 @@ import pytest
 from activities.create.secrets import Secrets
 from activities.delete.bucket import BucketObjects
 from activities.reconcile.access import CloudAccess
-from activities.store.index import Index, kept_objects
+from activities.store.index import Index, read_stored_objects
 from activities.store.secrets import read_bundle
 from activities.tasks import SecretsTask
 from tests.activities.conftest import Run
@@ -122,12 +122,12 @@ def test_the_copy_of_the_objects_is_the_cluster_s_own_and_goes_with_its_entry(
 ) -> None:
     index, clients = Index(cloud.clients()), cloud.clients()
     run(index.claim_name, record)
-    assert kept_objects(clients, record) is None
+    assert read_stored_objects(clients, record) is None
     master_set = {"metadata": {"name": "masterset"}, "spec": {"replicas": 3}}
     kept = KeptObjects.of(record.uid, record.updated, master_set, [])
     CloudAccess(clients).save_objects(record, kept)
-    assert kept_objects(clients, record) == kept
-    assert kept_objects(clients, record.model_copy(update={"uid": "another"})) is None
+    assert read_stored_objects(clients, record) == kept
+    assert read_stored_objects(clients, record.model_copy(update={"uid": "another"})) is None
 
     run(BucketObjects(cloud.clients()).remove_record, record)
     assert not [key for key in cloud.oss.objects if "c1" in key and "transit" not in key]

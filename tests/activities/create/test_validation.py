@@ -18,7 +18,7 @@ from tests.world.stocked import PACKAGE
 from wdrip import names
 from wdrip.clients.errors import NotFoundError
 from wdrip.errors import InvalidInput, PermanentError, TemporaryError, UnreachableError
-from wdrip.models.cluster.record import CreateRequest
+from wdrip.models.cluster.requests import CreateRequest
 from wdrip.models.config.component_arguments import Component
 from wdrip.models.config.manifests import Addons
 from wdrip.models.config.provider import WdripConfig

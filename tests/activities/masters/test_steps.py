@@ -14,7 +14,7 @@ from activities.healing.crds import DefinitionSteps
 from activities.healing.steps import MachineSteps
 from activities.masters.steps import MasterSteps
 from activities.pools.steps import PoolSteps
-from activities.support.load_balancer import backends_of
+from activities.support.load_balancer import get_backends
 from activities.tasks import StepResult, StepTask
 from tests.activities.conftest import Run
 from tests.activities.scripted import DEFINITIONS, ScriptedCloud, budget_item, node_item, pod_item, pool_item
@@ -33,7 +33,7 @@ from wdrip.models.reconcile.memory import Attempt, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.security.bundle import SecretsBundle
 from wdrip.security.encryption import encrypt_object, load_key
-from workflows.cluster.steps import WORK
+from workflows.cluster.steps import STEP_SPECS
 
 
 def report(masters: int, *, full: bool = False) -> str:
@@ -287,7 +287,7 @@ def test_nothing_is_destroyed_on_an_observation_of_long_ago(
 ) -> None:
     """All workers were away, or the cloud: the machine may be well again."""
     cloud.machines.add("i-m1", tags(record), names.ROLE_MASTER)
-    carry_out = WORK[kind].activity
+    carry_out = STEP_SPECS[kind].activity
     assert carry_out is not None
     owners = MachineSteps, MasterSteps, PoolSteps
     steps = next(each(cloud.clients()) for each in owners if carry_out in vars(each).values())
@@ -362,7 +362,7 @@ def test_dns_leaves_the_first_masters_machine_when_there_is_another(
 def test_what_is_changing_is_unknown(
     status: str, parameters: dict[str, str], expected: tuple[str, ...] | None
 ) -> None:
-    assert backends_of(Stack("s", "n", status, "", {}, {}, parameters)) == expected
+    assert get_backends(Stack("s", "n", status, "", {}, {}, parameters)) == expected
 
 
 # --- pools ----------------------------------------------------------------------------------------

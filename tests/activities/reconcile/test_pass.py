@@ -7,7 +7,7 @@ import pytest
 
 from activities.reconcile.reconcile import reconcile, watch
 from activities.reconcile.tasks import NOT_SEEN_YET, Forget, LastStep, Pass, PassTask, StepWatchTask
-from activities.store.memory import Remembered
+from activities.store.memory import LoadedMemory
 from tests.activities.test_metrics import reported
 from tests.world.access import SimulatedAccess
 from tests.world.world import World
@@ -227,7 +227,7 @@ def test_an_old_copy_of_a_silent_bucket_s_memory_is_not_acted_on(
     access: Access, world: World, record: ClusterRecord, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     settled(access, record)
-    old = Remembered(world.memories[record.name], fresh=False)
+    old = LoadedMemory(world.memories[record.name], fresh=False)
     monkeypatch.setattr(access, "memory", lambda _: old)
     with pytest.raises(TemporaryError, match="an old copy"):
         one(access, record, memory_version=world.memories[record.name].version + 1)

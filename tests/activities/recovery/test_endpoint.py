@@ -3,7 +3,7 @@
 import pytest
 
 from activities.recovery.endpoint import RecoveryEndpoint
-from activities.support.load_balancer import PARAMETER
+from activities.support.load_balancer import BACKENDS_PARAMETER
 from activities.tasks import RecoverTask
 from tests.activities.conftest import Run
 from tests.activities.recovery.recoveries import ATTEMPT, Recovery
@@ -16,7 +16,7 @@ from wdrip.errors import PermanentError
 def endpoint(recovery: Recovery) -> RecoveryEndpoint:
     """One master behind the load balancer."""
     recovery.add("i-m1", names.ROLE_MASTER)
-    recovery.cloud.stacks.parameters["stack-1"] = {PARAMETER: "i-m1"}
+    recovery.cloud.stacks.parameters["stack-1"] = {BACKENDS_PARAMETER: "i-m1"}
     return RecoveryEndpoint(recovery.cloud.clients())
 
 
@@ -28,7 +28,7 @@ def here(recovery: Recovery, endpoint: RecoveryEndpoint) -> RecoverTask:
 
 
 def behind(recovery: Recovery) -> str:
-    return recovery.cloud.stacks.parameters["stack-1"][PARAMETER]
+    return recovery.cloud.stacks.parameters["stack-1"][BACKENDS_PARAMETER]
 
 
 def becomes_ready(recovery: Recovery, ready: str = "True") -> None:

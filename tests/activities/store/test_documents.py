@@ -101,7 +101,7 @@ def test_what_must_not_be_taken_for_written_is_not_kept(bucket: SickBucket) -> N
     content(documents, bucket)
     bucket.failure = TemporaryError("silent")
     with pytest.raises(TemporaryError):
-        documents.write(bucket, KEY, b"two", keep=False)  # type: ignore[arg-type]
+        documents.write(bucket, KEY, b"two", cache_on_failure=False)  # type: ignore[arg-type]
     assert content(documents, bucket) == b"one"
 
 
@@ -116,7 +116,7 @@ def test_what_another_worker_wrote_since_counts(bucket: SickBucket) -> None:
 
 
 def test_the_copies_are_bounded(bucket: SickBucket, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("activities.store.documents.MOST_DOCUMENTS", 2)
+    monkeypatch.setattr("activities.store.documents.MAX_DOCUMENTS", 2)
     documents = Documents()
     for number in range(5):
         documents.write(bucket, f"{number}", b"x")  # type: ignore[arg-type]

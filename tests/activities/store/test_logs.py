@@ -10,16 +10,17 @@ from activities.delete.bucket import BucketObjects
 from activities.machine.run_command import LAST_WORDS, failure_reason, last_words, run_operation
 from activities.runtime.interceptor import translate
 from activities.store.index import Index
-from activities.store.logs import MOST_LOGS, logs_kept
+from activities.store.logs import MAX_LOGS, log_destination
 from activities.support import clock
-from activities.support.parallel import side_by_side
+from activities.support.parallel import run_parallel
 from tests.activities.conftest import Run
 from tests.world.cloud import MemoryBucket, MemoryCloud, answer
 from wdrip import names
 from wdrip.errors import PermanentError, TemporaryError
 from wdrip.models.base.log_reference import QUOTE_BYTES, log_command
 from wdrip.models.base.text import MAX_FAILURE_BYTES, truncate
-from wdrip.models.cluster.record import ClusterRecord, Phase, Progress
+from wdrip.models.cluster.progress import Progress
+from wdrip.models.cluster.record import ClusterRecord, Phase
 from wdrip.nodes.exit_codes import ExitCode
 from wdrip.nodes.operations import NodeOperation
 
@@ -34,7 +35,7 @@ def fail(cloud: MemoryCloud, record: ClusterRecord, run: Run, output: str = LOG,
     cloud.machines.answers = [answer(code, output)]
 
     def work() -> None:
-        with logs_kept(cloud.clients(), record.key):
+        with log_destination(cloud.clients(), record.key):
             run_operation(cloud.ecs("alibaba.test"), "i-1", OPERATION)
 
     with pytest.raises(PermanentError) as failed:
@@ -87,7 +88,7 @@ def test_an_operation_that_does_not_end_leaves_its_log_too(
     cloud.machines.answers = [answer(ExitCode.STILL_RUNNING, LOG)] * 10**4
 
     def work() -> None:
-        with logs_kept(cloud.clients(), record.key):
+        with log_destination(cloud.clients(), record.key):
             run_operation(cloud.ecs("alibaba.test"), "i-1", OPERATION)
 
     with pytest.raises(PermanentError) as failed:
@@ -121,8 +122,8 @@ def test_steps_side_by_side_keep_their_logs(cloud: MemoryCloud, record: ClusterR
             return str(error)
 
     def together() -> list[str]:
-        with logs_kept(cloud.clients(), record.key):
-            return side_by_side([work] * 10, 10)
+        with log_destination(cloud.clients(), record.key):
+            return run_parallel([work] * 10, 10)
 
     said = run(together)
     assert {each.rpartition("log: ")[2] for each in said} == set(map(log_command, logs(cloud)))
@@ -138,9 +139,9 @@ def test_a_log_has_the_time_of_its_operation_whatever_the_workers_clock_says(
     began = datetime.now(UTC) - timedelta(minutes=minutes)
 
     def work() -> None:
-        clock.set_right(began)
-        with logs_kept(cloud.clients(), record.key), suppress(PermanentError):
-            side_by_side([lambda: run_operation(cloud.ecs("alibaba.test"), "i-1", OPERATION)], 1)
+        clock.synchronize(began)
+        with log_destination(cloud.clients(), record.key), suppress(PermanentError):
+            run_parallel([lambda: run_operation(cloud.ecs("alibaba.test"), "i-1", OPERATION)], 1)
 
     copy_context().run(run, work)
     written = names.log_time(next(iter(logs(cloud))))
@@ -150,11 +151,11 @@ def test_a_log_has_the_time_of_its_operation_whatever_the_workers_clock_says(
 
 def test_the_oldest_logs_go(cloud: MemoryCloud, record: ClusterRecord, run: Run) -> None:
     folder = names.logs_folder(record.name, record.uid)
-    old = [f"{folder}20200101-{number:06}-join-worker-ab12.log" for number in range(MOST_LOGS + 5)]
+    old = [f"{folder}20200101-{number:06}-join-worker-ab12.log" for number in range(MAX_LOGS + 5)]
     cloud.oss.objects |= dict.fromkeys(old, b"old")
     fail(cloud, record, run)
 
-    assert len(logs(cloud)) == MOST_LOGS
+    assert len(logs(cloud)) == MAX_LOGS
     assert set(old[:6]).isdisjoint(logs(cloud))
 
 

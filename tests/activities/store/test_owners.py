@@ -8,7 +8,7 @@ from activities.delete.resources import CloudResources
 from activities.store.index import Index
 from activities.store.owners import Owners
 from activities.store.records import read_record
-from activities.tasks import TakeTask
+from activities.tasks import OwnershipTask
 from tests.activities.conftest import Run
 from tests.world.cloud import MemoryCloud
 from wdrip import names
@@ -30,7 +30,7 @@ def kept(cloud: MemoryCloud, run: Run, record: ClusterRecord) -> ClusterRecord:
 def take(
     cloud: MemoryCloud, run: Run, record: ClusterRecord, by: str, take_over: bool = False
 ) -> ClusterRecord:
-    task = TakeTask(cluster=record.key, run=by, take_over=take_over)
+    task = OwnershipTask(cluster=record.key, run=by, take_over=take_over)
     found: ClusterRecord = run(Owners(cloud.clients()).take_cluster, task)
     return found
 
@@ -136,7 +136,7 @@ def test_a_cluster_of_an_earlier_version_gets_an_owner_and_is_not_taken_unasked(
     for each in list(cloud.oss.list(names.owners_prefix(kept.uid))):
         cloud.oss.delete(each.key)
     for by in ("run-1", "run-2"):
-        run(Owners(cloud.clients()).name_owner, TakeTask(cluster=kept.key, run=by))
+        run(Owners(cloud.clients()).name_owner, OwnershipTask(cluster=kept.key, run=by))
     owner = find_owner(cloud.clients().bucket(kept.provider), kept.uid)
     assert owner is not None and (owner.epoch, owner.run) == (kept.epoch, "run-1")
     monkeypatch.setattr(cloud, "installation", lambda: "default at other.test:7233")

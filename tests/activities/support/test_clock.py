@@ -14,7 +14,7 @@ LATENCY = timedelta(seconds=1)
 def test_a_workers_wrong_clock_does_not_show(minutes: int) -> None:
     def begins() -> datetime:
         # Temporal says when the activity began: minutes before or after the worker's own time.
-        clock.set_right(datetime.now(UTC) - timedelta(minutes=minutes))
+        clock.synchronize(datetime.now(UTC) - timedelta(minutes=minutes))
         return clock.now()
 
     found = copy_context().run(begins)
@@ -23,7 +23,7 @@ def test_a_workers_wrong_clock_does_not_show(minutes: int) -> None:
 
 def test_the_time_that_a_delivery_takes_is_no_difference_of_clocks() -> None:
     def begins() -> datetime:
-        clock.set_right(datetime.now(UTC) - timedelta(seconds=3))
+        clock.synchronize(datetime.now(UTC) - timedelta(seconds=3))
         return clock.now()
 
     assert abs(datetime.now(UTC) - copy_context().run(begins)) < LATENCY

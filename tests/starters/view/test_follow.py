@@ -6,7 +6,8 @@ from io import StringIO
 
 from starters.view.follow import Documents
 from starters.view.progress import Row, step_rows
-from wdrip.models.cluster.record import Phase, Progress, Step, StepStatus
+from wdrip.models.cluster.progress import Progress, Step, StepStatus
+from wdrip.models.cluster.record import Phase
 
 NOW = datetime(2026, 1, 2, tzinfo=UTC)
 

@@ -11,7 +11,8 @@ from rich.console import Console
 from starters.view.progress import Row, changed_lines, line, step_rows, summary, table
 from tests.world.guide import guide_config
 from wdrip.infrastructure.template import stack_template
-from wdrip.models.cluster.record import Phase, Progress, Step, StepStatus
+from wdrip.models.cluster.progress import Progress, Step, StepStatus
+from wdrip.models.cluster.record import Phase
 
 _BEGIN = datetime(2026, 1, 2, 3, 4, 5, tzinfo=UTC)
 

@@ -17,8 +17,9 @@ from wdrip.clients.temporal.workflow_service import query_workflow
 from wdrip.errors import PermanentError
 from wdrip.models.base.answer import read_answer
 from wdrip.models.cluster.operation import Operations
-from wdrip.models.cluster.record import Accepted, Progress
+from wdrip.models.cluster.progress import Progress
 from wdrip.models.cluster.reference import ClusterRef
+from wdrip.models.cluster.requests import Accepted
 from wdrip.models.recovery.plan import ApproveRequest, OfferResponse, WithdrawRequest
 
 

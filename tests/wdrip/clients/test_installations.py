@@ -16,7 +16,7 @@ from wdrip.clients.temporal.connection import (
 )
 from wdrip.errors import InvalidInput
 from wdrip.models.cluster.owner import Installation, Owner
-from wdrip.planning.ownership import epoch_to_take, require_installation
+from wdrip.planning.ownership import choose_epoch, require_installation
 
 ADDRESS = "default at 127.0.0.1:7233 on host-1"
 
@@ -56,8 +56,7 @@ def test_who_may_back_up_and_who_may_adopt(owner_id, asking, same, adopts):
 
     assert allowed(lambda: require_installation("c1", owner, asking)) is same
     assert (
-        allowed(lambda: epoch_to_take("c1", 1, owner, run="2", installation=asking, take_over=False))
-        is adopts
+        allowed(lambda: choose_epoch("c1", 1, owner, run="2", installation=asking, take_over=False)) is adopts
     )
 
 

@@ -4,7 +4,7 @@ import itertools
 
 import pytest
 
-from wdrip.models.cluster.identity import (
+from wdrip.models.cluster.matching import (
     find_mismatch,
     find_missing_field,
     is_other_cluster,

@@ -28,14 +28,8 @@ from wdrip.models.backup.index import (
 )
 from wdrip.models.backup.requests import BackupClaim, UploadedSnapshot
 from wdrip.models.base.stored import NotUnderstoodError, Stored, StoredEnum, read_stored
-from wdrip.models.cluster.record import (
-    ClusterRecord,
-    CreateRequest,
-    Endpoints,
-    MachineRecord,
-    Phase,
-    Versions,
-)
+from wdrip.models.cluster.record import ClusterRecord, Endpoints, MachineRecord, Phase, Versions
+from wdrip.models.cluster.requests import CreateRequest
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.package import (
     AddonEntry,

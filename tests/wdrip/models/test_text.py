@@ -13,7 +13,8 @@ from wdrip.models.api.node_pool import Condition
 from wdrip.models.backup.health import BackupHealth
 from wdrip.models.base.text import MAX_FAILURE_BYTES, MAX_TEXT_LENGTH, truncate
 from wdrip.models.cluster.operation import Operation
-from wdrip.models.cluster.record import MOST_NOTES, ClusterRecord, Phase, Progress, Step, Versions
+from wdrip.models.cluster.progress import Progress, Step
+from wdrip.models.cluster.record import MAX_NOTES, ClusterRecord, Phase, Versions
 from wdrip.models.observation.cluster import ClusterObservation
 from wdrip.models.observation.workload import PoolOutlook
 from wdrip.models.reconcile.decision import Act, QuorumLost, Wait
@@ -118,7 +119,7 @@ def test_an_index_entry_has_the_latest_notes_and_no_long_ones() -> None:
     notes = [f"{number} {LOG}" for number in range(50)]
     for entry in (record(notes), record([]).model_copy(update={"notes": notes})):
         kept = ClusterRecord.model_validate_json(entry.model_dump_json(by_alias=True)).notes
-        assert [each.split()[0] for each in kept] == [str(number) for number in range(50 - MOST_NOTES, 50)]
+        assert [each.split()[0] for each in kept] == [str(number) for number in range(50 - MAX_NOTES, 50)]
         assert max(map(len, kept)) <= MAX_TEXT_LENGTH
 
 

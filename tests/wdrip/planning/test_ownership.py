@@ -6,7 +6,7 @@ import pytest
 
 from wdrip.errors import InvalidInput
 from wdrip.models.cluster.owner import Owner
-from wdrip.planning.ownership import epoch_to_take
+from wdrip.planning.ownership import choose_epoch
 
 HERE, THERE = "default at temporal.test:7233", "default at other.test:7233"
 
@@ -39,12 +39,12 @@ def owner(epoch: int = 3, installation: str = HERE) -> Owner:
     ],
 )
 def test_the_epoch_of_a_workflow(owned: Owner | None, run: str, take_over: bool, epoch: int) -> None:
-    assert epoch_to_take("c1", 3, owned, run=run, installation=HERE, take_over=take_over) == epoch
+    assert choose_epoch("c1", 3, owned, run=run, installation=HERE, take_over=take_over) == epoch
 
 
 def test_another_installation_s_cluster_is_refused_with_who_since_when_and_the_way() -> None:
     with pytest.raises(InvalidInput) as refused:
-        epoch_to_take("c1", 3, owner(installation=THERE), run="run-2", installation=HERE, take_over=False)
+        choose_epoch("c1", 3, owner(installation=THERE), run="run-2", installation=HERE, take_over=False)
     assert str(refused.value) == (
         "name: c1 has been kept by another installation of wdrip since 2026-12-01 08:30 UTC: "
         f"{THERE}; if it no longer runs or should stop, take the cluster over: `wdrip adopt c1 --take-over`"

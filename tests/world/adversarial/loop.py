@@ -12,8 +12,8 @@ from activities.reconcile.access import CloudAccess
 from activities.reconcile.reconcile import reconcile, watch
 from activities.reconcile.status import StatusTask
 from activities.reconcile.tasks import LastStep, Pass, PassTask, StepWatchTask
-from activities.runtime.step_activity import DECIDED_LATELY
-from activities.store.secrets import sealed_for_session
+from activities.runtime.step_activity import MAX_DECISION_AGE
+from activities.store.secrets import read_encrypted_bundle
 from activities.support.clients import Clients
 from tests.world.adversarial.rules import Judge
 from tests.world.adversarial.sources import HostileBucket, HostileCluster, Word
@@ -31,7 +31,7 @@ from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.pools.scale import still_to_go
 from workflows.cluster.state import ReconcileState
-from workflows.cluster.steps import WORK, deadline_of, failed_attempts
+from workflows.cluster.steps import STEP_SPECS, get_deadline, make_failed_attempts
 
 PACES = (2, 10, 60)
 """Seconds until the next pass during a wait; the product's are finer and end the same."""
@@ -70,7 +70,9 @@ class HostileAccess(CloudAccess):
     def observe(self, record: ClusterRecord, memory: Memory) -> Observed:
         """See `Access`. The secrets with which wdrip signs in to the API server are in the bucket."""
         try:
-            self._cluster.locked_out = None if sealed_for_session(self._clients, record) else Health.UNKNOWN
+            self._cluster.locked_out = (
+                None if read_encrypted_bundle(self._clients, record) else Health.UNKNOWN
+            )
         except TemporaryError as error:
             unreadable = isinstance(error, UnreadableError)
             self._cluster.locked_out = Health.UNKNOWN if unreadable else Health.UNHEALTHY
@@ -165,7 +167,7 @@ class Loop:
     def _carry_out(self, act: Act, seconds: int | None) -> None:
         self._steps += 1
         state = self.state
-        attempts = self._attempts(act, deadline_of(act, seconds))
+        attempts = self._attempts(act, get_deadline(act, seconds))
         if attempts is None:
             state.last_step, state.repeated, state.quiet = "", 0, 0
             return
@@ -178,7 +180,7 @@ class Loop:
         started = self._cluster.now()
         mishap = self.mishaps.pop(0) if self.mishaps else None
         if mishap is Mishap.LATE:
-            self._pass_time(2 * DECIDED_LATELY.total_seconds())
+            self._pass_time(2 * MAX_DECISION_AGE.total_seconds())
             if act.step.traits.destructive:
                 return None
         if mishap is not Mishap.HANGS:
@@ -192,7 +194,7 @@ class Loop:
 
         if self._is_preempted(act, hang):
             return None
-        return failed_attempts(act, started, self._cluster.now(), "it did not end in time")
+        return make_failed_attempts(act, started, self._cluster.now(), "it did not end in time")
 
     def _ended(self, act: Act, token: str, started: datetime, mishap: Mishap | None) -> tuple[Attempt, ...]:
         self._pass_time(_LASTS.get(act.step, 10))
@@ -203,9 +205,9 @@ class Loop:
                 self._pass_time(60)
                 failures = self.judge.carry_out(act, lambda: self._effects.of(act, token))
         except PermanentError as error:
-            return failed_attempts(act, started, self._cluster.now(), str(error))
+            return make_failed_attempts(act, started, self._cluster.now(), str(error))
         if mishap is Mishap.BREAKS:
-            return failed_attempts(act, started, self._cluster.now(), "it broke after its effect")
+            return make_failed_attempts(act, started, self._cluster.now(), "it broke after its effect")
         return attempts_of(act, failures, started, self._cluster.now() + self._cluster.skew)
 
     def _is_preempted(self, act: Act, goes_on: Callable[[float], bool]) -> bool:
@@ -224,7 +226,7 @@ class Loop:
             attempts=tuple(state.attempts),
             memory_version=state.memory_version,
             step=act,
-            report=WORK[act.step].reported,
+            report=STEP_SPECS[act.step].reported,
         )
         try:
             watch(self._access, task, wait)

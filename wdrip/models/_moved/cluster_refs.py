@@ -1,1 +1,1 @@
-from wdrip.models.cluster.identity import *
+from wdrip.models.cluster.matching import *

@@ -6,7 +6,7 @@ from wdrip.models.base.text import Text
 from wdrip.models.cluster.reference import ClusterRef
 from wdrip.models.reconcile.memory import Outcome
 
-MOST_OPERATIONS = 100
+MAX_OPERATIONS = 100
 """How many are kept; the workflow's state carries them when it continues as new, some 100 KB."""
 
 

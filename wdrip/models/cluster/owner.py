@@ -24,7 +24,7 @@ class Installation(str):
         return installation
 
 
-def namespace_id_of(installation: str) -> str:
+def get_namespace_id(installation: str) -> str:
     """The id of the installation's Temporal namespace; empty if only its address is known."""
     return installation.namespace_id if isinstance(installation, Installation) else ""
 
@@ -46,7 +46,7 @@ class Owner(Stored):
     @classmethod
     def of(cls, installation: str, *, epoch: int, run: str, since: datetime) -> Self:
         """A workflow of that installation."""
-        namespace_id = namespace_id_of(installation)
+        namespace_id = get_namespace_id(installation)
         return cls(
             epoch=epoch, installation=str(installation), namespace_id=namespace_id, run=run, since=since
         )

@@ -9,7 +9,7 @@ from wdrip.models.reconcile.decision import Act, Settled, StepKind
 from wdrip.models.reconcile.memory import Attempt, Outcome
 from wdrip.planning.healing.leases import NOT_ELECTED
 from wdrip.planning.healing.problems import CONTROLLERS_RUNNING, JOINABLE, find_problems
-from workflows.cluster.steps import failed_attempts
+from workflows.cluster.steps import make_failed_attempts
 
 DENIED = 'admission webhook "guard.example.com" denied the request: not today'
 DAMAGE = "ConfigMap kube-system/kubeadm-config is missing"
@@ -21,7 +21,7 @@ def refuse(cluster: LeasedCluster, step: StepKind, monkeypatch: pytest.MonkeyPat
 
     def refusing(act: Act, started: datetime) -> tuple[Attempt, ...]:
         if act.step is step:
-            return failed_attempts(act, started, cluster.now(), f"it failed: {DENIED}")
+            return make_failed_attempts(act, started, cluster.now(), f"it failed: {DENIED}")
         return effect(act, started)
 
     monkeypatch.setattr(cluster, "_effect", refusing)

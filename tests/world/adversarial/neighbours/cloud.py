@@ -13,8 +13,8 @@ from activities.api import session as cluster_api
 from activities.machine import bootstrap, run_command
 from activities.machine.etcd_members import Heard
 from activities.observation import cluster as observe
-from activities.store.secrets import sealed_for_session
-from activities.support.load_balancer import PARAMETER
+from activities.store.secrets import read_encrypted_bundle
+from activities.support.load_balancer import BACKENDS_PARAMETER
 from tests.world.adversarial.neighbours.api import ApiServer
 from tests.world.adversarial.neighbours.cluster import TYPE, Registration, SharedCluster
 from tests.world.adversarial.neighbours.objects import CPU
@@ -247,7 +247,7 @@ class SimulatedClients:
     def install(self, patch: pytest.MonkeyPatch) -> None:
         """Stand in for what has no bearing on the API: software, keys, and etcd's own reports."""
         patch.setattr(run_command, "launch", lambda operation, _seconds: operation.script)
-        patch.setattr(cluster_api, "session_bundle", sealed_for_session)
+        patch.setattr(cluster_api, "read_session_bundle", read_encrypted_bundle)
         patch.setattr(bootstrap, "install_package", lambda *_: self._sleep(40))
         patch.setattr(bootstrap, "prepare_identity", lambda *_: "simulated")
         patch.setattr(bootstrap, "hand_over_secrets", lambda *_: None)
@@ -267,7 +267,9 @@ class SimulatedClients:
         backends = self._cluster._seen_backends()
         if backends is None:
             raise TemporaryError("ROS does not answer")
-        return Stack(stack_id, "c1", "UPDATE_COMPLETE", "", _OUTPUTS, {}, {PARAMETER: ",".join(backends)})
+        return Stack(
+            stack_id, "c1", "UPDATE_COMPLETE", "", _OUTPUTS, {}, {BACKENDS_PARAMETER: ",".join(backends)}
+        )
 
     @contextmanager
     def cluster(self, _server: str, _bundle: object) -> Iterator[ClusterApi]:

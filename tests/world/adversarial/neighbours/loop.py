@@ -82,14 +82,14 @@ class SharedLoop(Loop):
             except CancelledError:
                 attempts = None
             except WdripError as error:
-                attempts = steps.failed_attempts(act, started, self._cluster.now(), str(error))
+                attempts = steps.make_failed_attempts(act, started, self._cluster.now(), str(error))
             attempts = None if self._timeline.cancelled else attempts
         self.judge.log_failures(attempts)
         return attempts
 
     def _with_retries(self, act: Act, deadline: datetime) -> StepResult:
         """Run the step's activity as Temporal does."""
-        method = steps.WORK[act.step].activity
+        method = steps.STEP_SPECS[act.step].activity
         assert method
         owner = next(
             kind for kind in vars(steps).values() if isinstance(kind, type) and method in vars(kind).values()

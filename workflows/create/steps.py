@@ -9,7 +9,7 @@ from datetime import timedelta
 from temporalio import workflow
 
 with workflow.unsafe.imports_passed_through():
-    from wdrip.models.cluster.record import CreateRequest
+    from wdrip.models.cluster.requests import CreateRequest
     from wdrip.models.config.cluster import ClusterConfig
     from wdrip.models.config.optional_addon import chosen
 from workflows.common.progress import StepInfo

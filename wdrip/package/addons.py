@@ -87,7 +87,7 @@ def _project(program: str, module: str, version: str, variable: str) -> Project:
         module=module,
         version=version,
         programs={program: f"{module}/cmd/{program}"},
-        asks={program: ("--version",)},
+        version_arguments={program: ("--version",)},
         variables={variable: f"v{version}"},
     )
 

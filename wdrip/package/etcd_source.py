@@ -1,7 +1,7 @@
 """etcd 3.4 built from the distribution's source.
 
-The guide's configuration asks for that minor version, which was never published as a module. Debian's own
-programs need glibc 2.34, and the guide's CentOS 7 has 2.17.
+Kubernetes 1.20 uses that minor version, which was never published as a module. Debian's own binaries need
+glibc 2.34, and CentOS 7 has 2.17.
 """
 
 import tempfile
@@ -20,7 +20,7 @@ _PROGRAMS = {"etcd": "go.etcd.io/etcd", "etcdctl": "go.etcd.io/etcd/etcdctl"}
 
 
 def build_etcd(cache: Path, report: Report) -> dict[str, Path]:
-    """etcd's static programs by name; built now unless the cache has them. Raises PermanentError."""
+    """Return etcd's static binaries by name; build them unless they are cached. Raises PermanentError."""
     install_tools(("golang-1.19-go", SOURCE), report)
     version = installed_version(SOURCE)
 

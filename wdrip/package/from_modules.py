@@ -112,7 +112,7 @@ def kubernetes(version: str) -> Project:
         module="k8s.io/kubernetes",
         version=version,
         programs={name: f"k8s.io/kubernetes/cmd/{name}" for name in names},
-        asks={name: questions.get(name, ("--version",)) for name in names},
+        version_arguments={name: questions.get(name, ("--version",)) for name in names},
         variables=variables,
         staging=True,
     )
@@ -129,7 +129,7 @@ def etcd(version: str) -> Project:
             "etcdctl": "go.etcd.io/etcd/etcdctl/v3",
             "etcdutl": "go.etcd.io/etcd/etcdutl/v3",
         },
-        asks={"etcd": ("--version",), "etcdctl": ("version",), "etcdutl": ("version",)},
+        version_arguments={"etcd": ("--version",), "etcdctl": ("version",), "etcdutl": ("version",)},
         imports=("go.etcd.io/etcd/server/v3/etcdmain",),
         mains={"etcd": _ETCD_MAIN},
     )
@@ -143,7 +143,7 @@ def containerd(version: str) -> Project:
         module=module,
         version=version,
         programs={name: f"{module}/cmd/{name}" for name in RUNTIME_PROGRAMS},
-        asks={
+        version_arguments={
             "containerd": ("--version",),
             "containerd-shim-runc-v2": ("-v",),
             "ctr": ("--version",),
@@ -160,7 +160,7 @@ def runc(version: str) -> Project:
         module="github.com/opencontainers/runc",
         version=version,
         programs={"runc": "github.com/opencontainers/runc"},
-        asks={"runc": ("--version",)},
+        version_arguments={"runc": ("--version",)},
         tags=("seccomp", "netgo", "osusergo"),
         external_linker=True,
     )
@@ -175,7 +175,7 @@ def cni_plugins(version: str) -> Project:
         module=module,
         version=version,
         programs={name: f"{module}/plugins/{folders[name]}/{name}" for name in PLUGINS},
-        asks=dict.fromkeys(PLUGINS, ()),
+        version_arguments=dict.fromkeys(PLUGINS, ()),
         variables={f"{module}/pkg/utils/buildversion.BuildVersion": f"v{version}"},
     )
 
@@ -187,7 +187,7 @@ def crictl(version: str) -> Project:
         module="sigs.k8s.io/cri-tools",
         version=version,
         programs={"crictl": "sigs.k8s.io/cri-tools/cmd/crictl"},
-        asks={"crictl": ("--version",)},
+        version_arguments={"crictl": ("--version",)},
         variables={"sigs.k8s.io/cri-tools/pkg/version.Version": f"v{version}"},
     )
 
@@ -203,7 +203,7 @@ def coredns(version: str) -> Project:
         module=_DNS,
         version=version,
         programs={"coredns": "./coredns"},
-        asks={"coredns": ("-version",)},
+        version_arguments={"coredns": ("-version",)},
         imports=(f"{_DNS}/coremain", *plugins),
         mains={"coredns": _DNS_MAIN.format(plugins="\n".join(f'\t_ "{path}"' for path in paths))},
         newer=_JSON_WITH_TODAYS_GO if is_old else (),

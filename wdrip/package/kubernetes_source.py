@@ -1,7 +1,7 @@
 """Kubernetes built from the distribution's source package.
 
-Debian ships kubectl only, but its source package has all of Kubernetes with its dependencies. It brings one
-version; whoever wants another needs the official downloads.
+Debian ships kubectl only, but its source package has all of Kubernetes with its dependencies. It provides one
+version; any other needs the official downloads.
 """
 
 import os
@@ -48,14 +48,14 @@ Report = Callable[[str], None]
 
 
 def estimate_minutes() -> int:
-    """Minutes that a build takes here, two of them for fetching and linking, which use one core."""
+    """Estimate a build's duration. Fetching and linking take two minutes, on one core."""
     return round(_CPU_MINUTES / (os.cpu_count() or 1)) + 2
 
 
 def build_kubernetes(target: Path, work: Path, archive: DebianArchive, report: Report) -> None:
-    """Builds `PROGRAMS`, static and stripped, into `target`.
+    """Build `PROGRAMS`, static and stripped, into `target`.
 
-    `work` is a scratch directory that keeps Go's cache: a build that was killed goes on from there. It is
+    `work` is a scratch directory for Go's cache: an interrupted build resumes from there. It is
     removed when the build is done. Raises PermanentError.
     """
     install_tools(TOOLS, report)
@@ -81,13 +81,13 @@ def build_kubernetes(target: Path, work: Path, archive: DebianArchive, report: R
 
 
 def check_version(kubeadm: Path) -> None:
-    """Runs the built kubeadm: a wrong build environment shows in its version. Raises PermanentError."""
+    """Raise PermanentError unless kubeadm reports VERSION, which a wrong build environment prevents."""
     done = subprocess.run(
         [kubeadm, "version", "-o", "short"], capture_output=True, text=True, timeout=60, check=False
     )
     if done.returncode != 0 or done.stdout.strip() != f"v{VERSION}":
-        said = (done.stdout + done.stderr).strip()[-500:]
-        raise PermanentError(f"the built kubeadm does not say v{VERSION} but: {said}")
+        output = (done.stdout + done.stderr).strip()[-500:]
+        raise PermanentError(f"the built kubeadm does not report version v{VERSION}: {output}")
 
 
 def _replace_reflect2(source: Path, work: Path, archive: DebianArchive) -> None:
@@ -156,19 +156,19 @@ def _wait(process: "subprocess.Popen[bytes]", report: Report) -> int:
     finished = threading.Event()
     estimate = estimate_minutes()
 
-    def tell() -> None:
+    def report_progress() -> None:
         while not finished.wait(_HEARTBEAT):
             minutes = (time.monotonic() - started) / 60
             report(
                 f"compiling Kubernetes for {minutes:.1f} minutes (about {estimate} when nothing else runs)"
             )
 
-    teller = threading.Thread(target=tell, daemon=True)
-    teller.start()
+    reporter = threading.Thread(target=report_progress, daemon=True)
+    reporter.start()
     try:
         return process.wait(timeout=_DEADLINE)
-    except subprocess.TimeoutExpired as late:
-        raise PermanentError(f"building Kubernetes took more than {_DEADLINE // 60} minutes") from late
+    except subprocess.TimeoutExpired as error:
+        raise PermanentError(f"building Kubernetes took more than {_DEADLINE // 60} minutes") from error
     finally:
         finished.set()
-        teller.join()
+        reporter.join()

@@ -95,7 +95,7 @@ def kubeadm() -> Project:
         module="k8s.io/kubernetes",
         version="1.37.3",
         programs={"kubeadm": "k8s.io/kubernetes/cmd/kubeadm"},
-        asks={"kubeadm": ("version",)},
+        version_arguments={"kubeadm": ("version",)},
         variables={"x.version": "v1.37.3"},
         staging=True,
     )
@@ -177,7 +177,7 @@ def test_a_program_that_says_another_version_is_refused(
     go: FakeGo, kubeadm: Project, tmp_path: Path, said: list[str]
 ) -> None:
     go.program_says("v1.37.31", "-static")
-    with pytest.raises(PermanentError, match=r"kubeadm does not say 1\.37\.3 but: v1\.37\.31"):
+    with pytest.raises(PermanentError, match=r"kubeadm does not report version 1\.37\.3: v1\.37\.31"):
         build(go, kubeadm, tmp_path, said)
 
 
@@ -218,8 +218,8 @@ def test_progress_is_packages_compiled_of_how_many(monkeypatch: pytest.MonkeyPat
     progress = Progress("kubernetes 1.37.3", 2873, said.append)
     for package in ("go: downloading x v1", "internal/abi", "k8s.io/api/core/v1", "gopkg.in/yaml.v3"):
         clock[0] += 10
-        progress.heard(package)
-    progress.heard("# k8s.io/api: too bad")
+        progress.read_line(package)
+    progress.read_line("# k8s.io/api: too bad")
     assert said == ["kubernetes 1.37.3: 1 of at most 2873 packages compiled, 0.3 minutes",
                     "kubernetes 1.37.3: 3 of at most 2873 packages compiled, 0.7 minutes"]  # fmt: skip
     assert list(progress.last) == ["# k8s.io/api: too bad"]
@@ -240,7 +240,7 @@ def test_everything_that_a_package_needs_is_built_in_the_versions_of_the_table(m
     }
     programs = [program for each in built.values() for program in each.programs]
     assert len(programs) == len(set(programs))
-    assert all(set(each.asks) == set(each.programs) for each in built.values())
+    assert all(set(each.version_arguments) == set(each.programs) for each in built.values())
 
 
 def test_modules_have_every_minor_of_the_table_but_the_guides() -> None:

@@ -106,6 +106,10 @@ class Looked(_Task):
     """The highest revision of etcd that is remembered."""
 
 
+FORMER_NAME = Looked
+"""The name in 0.3.0: see docs/compatibility.md."""
+
+
 class Pass(_Task):
     """The result of one pass."""
 

@@ -28,7 +28,7 @@ from temporalio import activity
 from activities.reconcile.reconcile import Reconcile
 from activities.reconcile.tasks import Pass, PassTask
 from activities.tasks import StepResult, StepTask
-from activities.watch.streams import Following
+from activities.watch.streams import ClusterStreams
 from benchmarks.kubelets import LEASE_SECONDS, Crowd
 from tests.activities.masters.test_steps import report
 from tests.activities.scripted import ScriptedCloud
@@ -239,9 +239,9 @@ async def _measure_worker(
 async def _list(cloud: _Cloud, bundle: SecretsBundle, used: Callable[[], Usage]) -> Usage:
     """What a new watch uses until it has listed everything."""
     before = used()
-    async with asyncio.timeout(_START_SECONDS), Following(lambda: cloud.stream("", bundle)) as cluster:
-        while not cluster.watched.digest(datetime.now(UTC)):
-            await cluster.change(_START_SECONDS)
+    async with asyncio.timeout(_START_SECONDS), ClusterStreams(lambda: cloud.stream("", bundle)) as cluster:
+        while not cluster.fingerprint.digest(datetime.now(UTC)):
+            await cluster.wait(_START_SECONDS)
         return used().since(before)
 
 

@@ -37,10 +37,10 @@ from temporalio.runtime import PrometheusConfig, Runtime, TelemetryConfig
 
 from activities.backup.schedules import BackupSchedules
 from activities.tasks import Change, WatchTask
-from activities.watch.rate_limit import Pace
-from activities.watch.stream_cache import KeptStreams
-from activities.watch.streams import Following
-from activities.watch.watch import next_change
+from activities.watch.rate_limit import RateLimiter
+from activities.watch.stream_cache import StreamCache
+from activities.watch.streams import ClusterStreams
+from activities.watch.watch import wait_for_change
 from tests.activities.kept import kept
 from tests.temporal_server import temporal_server
 from tests.world.activities import VERSIONS, SimulatedActivities
@@ -230,15 +230,15 @@ class _Activities:
     def __init__(self, stages: Sequence[Stage], cas: dict[str, list[str]], cloud: MemoryCloud) -> None:
         self._stages = {stage.name: stage for stage in stages}
         self._worlds = {stage.name: SimulatedActivities(stage.world) for stage in stages}
-        self._cloud, self._streams = cloud, KeptStreams()
-        self._pace = Pace()
+        self._cloud, self._streams = cloud, StreamCache()
+        self._pace = RateLimiter()
         self.backups = dict[tuple[str, datetime], float]()
         """By cluster and time: how many seconds late the backup finished."""
         self.begun = Counter[str]()
         """Activities of the clusters' own workflows, by name."""
         self.launched = dict[str, float]()
         """By cluster: when its first step began, on the monotonic clock."""
-        self.followed = list[Following]()
+        self.followed = list[ClusterStreams]()
         """One for each running watch."""
         secrets = SecretsBundle.new("abcdef.0123456789abcdef")
         self._secrets = {name: replace(secrets, cluster_ca=pki.KeyPair(*pair)) for name, pair in cas.items()}
@@ -260,7 +260,7 @@ class _Activities:
         ) as cluster:
             self.followed.append(cluster)
             try:
-                return await next_change(cluster, task, self._pace)
+                return await wait_for_change(cluster, task, self._pace)
             finally:
                 self.followed.remove(cluster)
 

@@ -117,7 +117,7 @@ def _time_decision(stage: Stage) -> tuple[float, float]:
     memory = stored.memory if stored else Memory()
     observed = stage.world.cluster.observed(record, memory)
     began = time.process_time()
-    memory = refreshed(memory, observed.observation, observed.outlooks)
+    memory = refreshed(memory, observed.observation, observed.pools)
     decide(observed, memory, record.config, stage.world.kept_objects.get(stage.name))
     deciding = time.process_time() - began
     text, began = observed.observation.model_dump_json(), time.process_time()

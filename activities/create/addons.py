@@ -22,7 +22,7 @@ from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.errors import PermanentError, TemporaryError, WdripError
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.optional_addon import NETWORK_POLICY, OptionalAddon, with_packages
-from wdrip.models.observation.addon import AddonHealth, unknown
+from wdrip.models.observation.addon import AddonHealth, addons_unknown
 from wdrip.nodes import operations
 from wdrip.planning.create import addons as planning
 from wdrip.planning.create.addons import DNS, PROXY, AddonProblem
@@ -123,7 +123,7 @@ class Addons:
                 logs = [_described(api, each) for each in watch.troubles[: planning.MAX_LISTED_ADDONS]]
                 rest = [each.in_words() for each in watch.troubles[planning.MAX_LISTED_ADDONS :]]
                 return planning.report_unhealthy([*logs, *rest])
-            return unknown(seen.seen)
+            return addons_unknown(seen.seen)
 
     def _services(self, record: ClusterRecord) -> str:
         """What a master finds wrong with names and Services; empty when they work, or there is no DNS."""

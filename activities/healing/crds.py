@@ -5,7 +5,7 @@ from contextlib import contextmanager
 from typing import Any
 
 from activities.api.session import cluster_api
-from activities.observation.workload import ended_before, read_definitions
+from activities.observation.workload import read_crds, was_deleted_with_earlier_crd
 from activities.runtime.attempts import run_attempt
 from activities.runtime.step_activity import StepCall, step_activity
 from activities.store.index import read_stored_objects
@@ -17,7 +17,7 @@ from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.errors import PermanentError, WdripError
 from wdrip.models.api import resources
 from wdrip.models.api.stored_objects import KeptObjects
-from wdrip.models.observation.cluster import Definition
+from wdrip.models.observation.cluster import CrdState
 
 
 class DefinitionSteps:
@@ -56,7 +56,7 @@ def await_definitions(api: ClusterApi, kept: KeptObjects | None) -> None:
 def _ended(api: ClusterApi, kept: KeptObjects | None) -> bool | Pending:
     """Remove wdrip's finalizer from objects that are deleted with their definition; returns what else blocks
     that."""
-    terminating = [each for each in read_definitions(api) if each.terminating]
+    terminating = [each for each in read_crds(api) if each.terminating]
     if not terminating:
         return True
     held = []
@@ -75,13 +75,13 @@ def _ended(api: ClusterApi, kept: KeptObjects | None) -> bool | Pending:
     return Pending(seen=f"{names}, blocked by {'; '.join(held)}" if held else f"{names} is being deleted")
 
 
-def _are_pools(definitions: list[Definition]) -> bool:
+def _are_pools(definitions: list[CrdState]) -> bool:
     return any(each.name == resources.NODE_POOLS_DEFINITION for each in definitions)
 
 
 def _served(api: ClusterApi) -> bool | Pending:
     definitions = [resources.master_set_definition(), resources.node_pool_definition()]
-    there = {each.name for each in read_definitions(api) if each.uid}
+    there = {each.name for each in read_crds(api) if each.uid}
     for each in definitions:
         if each["metadata"]["name"] not in there:
             api.apply_crd(each)
@@ -110,8 +110,12 @@ def _make_objects(api: ClusterApi, kept: KeptObjects) -> None:
     refusals: list[str] = []
     with _noting_refusal(refusals):
         api.create_if_missing("mastersets", resources.written_again("MasterSet", kept.master_set))
-    definitions = read_definitions(api)
-    ended = {each["metadata"]["name"] for each in api.node_pools() if ended_before(definitions, each)}
+    definitions = read_crds(api)
+    ended = {
+        each["metadata"]["name"]
+        for each in api.node_pools()
+        if was_deleted_with_earlier_crd(definitions, each)
+    }
     without = sorted(name for name in ended if kept.pool(name) is None)
     # One blocked by somebody else's finalizer does not prevent others from being recreated.
     for each in sorted(kept.node_pools, key=lambda pool: _is_held(api, pool.name)):

@@ -19,8 +19,8 @@ from wdrip.planning.pools.drain import (
     DETACH_DEADLINE,
     DrainOutcome,
     DrainRound,
-    awaited_volumes,
-    drain_start,
+    count_attached_volumes,
+    drain_start_time,
     plan_drain,
 )
 
@@ -46,7 +46,7 @@ def drain(
     """
     since = activity.info().scheduled_time
     if interrupted is not None:
-        since = drain_start(api.node(node), policy, since)
+        since = drain_start_time(api.node(node), policy, since)
     until = since + timedelta(seconds=policy.timeout_seconds)
     if not api.set_unschedulable(node, True):
         return DrainRound(DrainOutcome.EMPTY, message=f"there is no Node {node}")
@@ -57,7 +57,7 @@ def drain(
         if found.outcome is DrainOutcome.EMPTY:
             attached = _await_detach(api, node)
             return replace(found, attached=attached) if attached else found
-        if found.outcome is not DrainOutcome.GOES_ON or (interrupted is not None and interrupted()):
+        if found.outcome is not DrainOutcome.IN_PROGRESS or (interrupted is not None and interrupted()):
             return found
         waiting = WaitHeartbeat(
             waiting_for=f"{node} to be empty", since=since, until=until, seen=found.message
@@ -111,7 +111,7 @@ def _await_detach(api: ClusterApi, node: str) -> str:
     until = since + DETACH_DEADLINE
     while (state := api.node(node)) is not None and state.volumes_attached:
         pods = read_pods(api, node, cached=True)
-        if not awaited_volumes(state, () if isinstance(pods, str) else pods):
+        if not count_attached_volumes(state, () if isinstance(pods, str) else pods):
             break
         seen = f"still attached: {abbreviate_list(state.volumes_attached, _NAMED)}"
         if datetime.now(UTC) >= until:

@@ -9,7 +9,7 @@ from wdrip import names
 from wdrip.clients.ecs import EcsClient, Instance
 from wdrip.errors import PermanentError, WdripError
 from wdrip.models.cluster.record import ClusterRecord, MachineRecord
-from wdrip.models.observation.cluster import MachineState, Sight
+from wdrip.models.observation.cluster import Discovery, MachineState
 from wdrip.planning.evidence import LookUp
 
 STOPPED_SECONDS = 60
@@ -162,7 +162,7 @@ def delete_and_await(ecs: EcsClient, record: ClusterRecord, instance_id: str) ->
         found = find_machine(ecs, record, instance_id)
         if found is None:
             return True
-        if not (found.sure or asked):
+        if not (found.is_confirmed or asked):
             raise PermanentError(f"machine {instance_id} has lost its tags and is not deleted")
         ecs.delete_instance(instance_id)
         asked = True
@@ -203,7 +203,7 @@ def _state(instance: Instance, record: ClusterRecord) -> MachineState:
         created=instance.created or record.created,
         instance_type=instance.type_id,
         image_id=instance.image_id,
-        sight=Sight.LISTED if complete else Sight.BY_ID,
+        discovery=Discovery.LISTED if complete else Discovery.BY_ID,
     )
 
 

@@ -7,7 +7,7 @@ from activities.create.first_master import kubeadm_input
 from activities.machine.etcd_members import LOOK_SECONDS, MOST_ASKED_AT_ONCE
 from activities.machine.lookup import require_machine
 from activities.machine.run_command import DELIVERY, looked_at, run_operation
-from activities.observation.join_check import join_problems
+from activities.observation.join_check import find_join_problems
 from activities.runtime.attempts import run_attempt_on
 from activities.runtime.step_activity import StepCall
 from activities.support.clients import Clients
@@ -58,7 +58,7 @@ def repair_joins(clients: Clients, task: StepCall) -> StepResult:
 
     def problems() -> dict[str, str]:
         with cluster_api(clients, record) as api:
-            return join_problems(api)
+            return find_join_problems(api)
 
     def repair() -> str:
         found = problems()

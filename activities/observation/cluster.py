@@ -39,7 +39,7 @@ balancer fails every third, and waits for Nodes would start over each time."""
 _log = getLogger(__name__)
 
 
-class ApiLook(NamedTuple):
+class ApiObservation(NamedTuple):
     """What a query of the API server has shown."""
 
     health: Health
@@ -96,14 +96,14 @@ def observe(clients: Clients, record: ClusterRecord, memory: Memory) -> Observed
         different_members=different,
         comparison_failed=compare and different is None,
         certificates=dict(heard.certificates),
-        heard=heard.machines,
+        responding_masters=heard.machines,
         disagreement=heard.disagreement,
         split=heard.split,
         commands_refused=heard.refused,
         lookup_failure="; ".join(sorted(set(looked_up.silent.values())))[:300],
         master_set=view.master_set if view else None,
         node_pools=view.node_pools if view else None,
-        definitions=view.definitions if view else None,
+        crds=view.crds if view else None,
         addons=view.addons if view else None,
         leaders=dict(view.leaders) if view and view.leaders is not None else None,
         api_servers=view.api_servers if view else None,
@@ -114,9 +114,9 @@ def observe(clients: Clients, record: ClusterRecord, memory: Memory) -> Observed
     )
     return Observed(
         objects=view.objects if view else None,
-        ending=view.ending if view else (),
+        terminating_pools=view.terminating_pools if view else (),
         observation=observation,
-        outlooks=outlooks(ecs, record, memory, observation, view) if view and nodes is not None else {},
+        pools=outlooks(ecs, record, memory, observation, view) if view and nodes is not None else {},
         vswitch_ids=parse_stack_outputs(stack.stack_id, stack.outputs).vswitch_ids if stack else {},
     )
 
@@ -138,10 +138,10 @@ def _confirmed(
 
 def _api(
     clients: Clients, record: ClusterRecord, machines: Sequence[MachineState], memory: Memory
-) -> tuple[ApiLook, datetime]:
+) -> tuple[ApiObservation, datetime]:
     # Like etcd's members: each hour, and whenever anything is wrong.
     check_joins = bool(memory.first_seen) or needs_masters(memory, clock.now())
-    return look_at_api(
+    return observe_api(
         clients, record, machines, failed_removals(memory), check_joins=check_joins
     ), clock.now()
 
@@ -154,14 +154,14 @@ def _stack(clients: Clients, record: ClusterRecord) -> Stack | None:
     return None if stack is None or stack.deleted or not stack.outputs else stack
 
 
-def look_at_api(
+def observe_api(
     clients: Clients,
     record: ClusterRecord,
     machines: Sequence[MachineState] | None = None,
     stuck: Collection[str] = (),
     *,
     check_joins: bool = False,
-) -> ApiLook:
+) -> ApiObservation:
     """The API server's health, and what it returned. For the last three arguments, see `read_api`."""
 
     def read(api: ClusterApi) -> ApiView:
@@ -180,7 +180,7 @@ def look_at_api(
 
 def _try_api(
     clients: Clients, record: ClusterRecord, read: Callable[[ClusterApi], ApiView], *, slow: bool = False
-) -> ApiLook:
+) -> ApiObservation:
     """One try, over a separate connection.
 
     slow: test etcd by an ordinary read. The server's own check allows it only two seconds, and restarting
@@ -192,12 +192,12 @@ def _try_api(
                 api.crd(MASTER_SETS_DEFINITION)
             else:
                 api.check_health()
-            return ApiLook(Health.HEALTHY, read(api))
+            return ApiObservation(Health.HEALTHY, read(api))
     except (PermanentError, UnreadableError, ThrottledError) as error:
         # It answers, but rejects the request, or the secrets are gone: that says nothing about its health.
-        return ApiLook(Health.UNKNOWN, failure=str(error))
+        return ApiObservation(Health.UNKNOWN, failure=str(error))
     except TemporaryError as error:
-        return ApiLook(Health.UNHEALTHY, etcd_fails=isinstance(error, EtcdCheckError))
+        return ApiObservation(Health.UNHEALTHY, etcd_fails=isinstance(error, EtcdCheckError))
     except (ValueError, TypeError, LookupError, AttributeError):
         _log.exception("what the API server of %s answers cannot be understood", record.name)
-        return ApiLook(Health.UNKNOWN, failure="its answer is not understood; see the worker's log")
+        return ApiObservation(Health.UNKNOWN, failure="its answer is not understood; see the worker's log")

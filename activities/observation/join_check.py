@@ -20,7 +20,7 @@ _ADMINS, _ADMINS_SINCE = "kubeadm:cluster-admins", 29
 _CSR = {"group": "certificates.k8s.io", "resource": "certificatesigningrequests", "verb": "create"}
 
 
-def join_problems(api: ClusterApi) -> dict[str, str]:
+def find_join_problems(api: ClusterApi) -> dict[str, str]:
     """What is wrong, by object, such as `ConfigMap kube-system/kubeadm-config`: `is missing`.
 
     Raises what the client raises: a failed read is not a problem with the object.

@@ -7,9 +7,9 @@ from wdrip.clients.kubernetes.objects import pod_state
 from wdrip.models.observation.cluster import MachineState, NodePoolState, NodeState
 from wdrip.models.observation.workload import NodeLoad
 from wdrip.planning.pools.drain import loads, node_load
-from wdrip.planning.pools.scale import MOST_REMOVALS
+from wdrip.planning.pools.scale import MAX_REMOVALS
 
-EXAMINED = 2 * MOST_REMOVALS
+EXAMINED = 2 * MAX_REMOVALS
 """Ordinary Nodes of a pool whose pods are read: more than a step removes, since some may have bare pods."""
 
 
@@ -34,7 +34,7 @@ def read_loads(
     # Their machines are looked up later, and may belong to any pool.
     unknown = sorted(named - running)
     ordinary = {each.name for each in nodes if each.is_ready and not each.unschedulable}
-    ordinary &= {each.node_name for each in machines if each.sure and each.instance_id not in stuck}
+    ordinary &= {each.node_name for each in machines if each.is_confirmed and each.instance_id not in stuck}
     newest_first = sorted(machines, key=lambda each: each.created, reverse=True)
     shrinking, special = list[list[str]](), set[str]()
     for pool in pools:
@@ -50,7 +50,7 @@ def read_loads(
         own.sort(key=lambda node: counts.get(node, 0))
         lightest, others = own[:EXAMINED], own[EXAMINED:]
         found |= {each: _read_load(api, each) for each in lightest}
-        if others and sum(not found[each].bare for each in lightest) < MOST_REMOVALS:
+        if others and sum(not found[each].bare for each in lightest) < MAX_REMOVALS:
             return loads(map(pod_state, api.list_pods()))
         found |= {each: NodeLoad(pods=counts.get(each, 1), bare=counts.get(each, 1)) for each in others}
     return found

@@ -15,19 +15,31 @@ from wdrip.models.api.node_pool import AutoscalingBounds, AutoscalingMemory
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.observation.cluster import ApiRead, ClusterObservation, NodePoolState
-from wdrip.models.observation.workload import INSTANCE_TYPE, REGION, ZONE, NodeRoom, PoolOutlook, ScaleVerdict
+from wdrip.models.observation.workload import (
+    INSTANCE_TYPE,
+    REGION,
+    ZONE,
+    NodeCapacity,
+    PoolObservation,
+    ScalingDecision,
+)
 from wdrip.models.reconcile.memory import Memory, Outcome, PoolMemory, pool_group
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.control_plane import ControlPlane
-from wdrip.planning.pools.autoscale import ScaledPool, decide_scale, estimated_room, template_of
-from wdrip.planning.pools.gpus import FIRST_ALONE, measured_room, with_expected
+from wdrip.planning.pools.autoscale import ScaledPool, build_template, decide_scaling, estimate_allocatable
+from wdrip.planning.pools.gpus import AWAITING_FIRST_GPU, measure_allocatable, with_expected_gpus
 from wdrip.planning.pools.instance_types import TypeChoice, choose_types
 from wdrip.planning.pools.machines import pool_machines
-from wdrip.planning.pools.pauses import left_alone, why_closed, why_not_coming, why_unavailable
+from wdrip.planning.pools.pauses import (
+    left_alone,
+    why_unavailable,
+    why_zonal_launch_failed,
+    why_zone_is_unavailable,
+)
 from wdrip.planning.pools.scale import zones_for
 from wdrip.planning.pools.scheduling import PODS
 from wdrip.planning.pools.size import bounds_in_force, sized
-from wdrip.planning.pools.startup import is_starting, last_opened, stuck_node
+from wdrip.planning.pools.startup import find_stuck_node, is_starting, last_opened
 
 _FOR_REMOVALS = frozenset((ApiRead.VOLUMES.value, ApiRead.BUDGETS.value))
 """Without one of these reads the autoscaler would guess whether pods can move."""
@@ -35,7 +47,7 @@ _FOR_REMOVALS = frozenset((ApiRead.VOLUMES.value, ApiRead.BUDGETS.value))
 
 def outlooks(
     ecs: EcsClient, record: ClusterRecord, memory: Memory, observation: ClusterObservation, view: ApiView
-) -> dict[str, PoolOutlook]:
+) -> dict[str, PoolObservation]:
     """The outlook of each pool that can be read, by its name."""
     rooms = view.rooms({each.node_name: each.node_pool for each in observation.machines if each.node_pool})
     types = {each.node_name: each.instance_type for each in observation.machines}
@@ -44,12 +56,14 @@ def outlooks(
         own = {each.node_name for each in observation.machines if each.node_pool == pool.name}
         type_id, gpus, refusal = _instance_type(ecs, record, memory, observation, pool)
         like = [each for each in rooms if each.name in own and each.ready and types[each.name] == type_id]
-        found[pool.name] = PoolOutlook(
+        found[pool.name] = PoolObservation(
             loads={name: load for name, load in view.loads.items() if name in own},
             refusal=refusal,
             instance_type=type_id,
             gpus=gpus,
-            measured=measured_room(like, gpus or 0, _measured_before(memory, pool, type_id), observation.at),
+            measured=measure_allocatable(
+                like, gpus or 0, _measured_before(memory, pool, type_id), observation.at
+            ),
             changed=_changed(memory, pool, observation.at),
             opened=_opened(memory, pool, rooms, observation.at),
         )
@@ -70,17 +84,21 @@ def choices_for(ecs: EcsClient, config: ClusterConfig, pool: NodePoolState) -> t
 
 def _measured_before(memory: Memory, pool: NodePoolState, type_id: str) -> dict[str, int]:
     before = (memory.pools or {}).get(pool.name, PoolMemory())
-    same = (before.shape, before.instance_type) == (pool.shape, type_id)
+    same = (before.shape, before.instance_type) == (pool.spec_digest, type_id)
     return before.measured if same else {}
 
 
-def _opened(memory: Memory, pool: NodePoolState, rooms: Sequence[NodeRoom], now: datetime) -> datetime | None:
-    """See `PoolOutlook.opened`. Machines of another spec may come without the taint, so that starts over."""
+def _opened(
+    memory: Memory, pool: NodePoolState, rooms: Sequence[NodeCapacity], now: datetime
+) -> datetime | None:
+    """See `PoolObservation.opened`. Machines of another spec may come without the taint, so that starts over."""
     if pool.spec.autoscaling is None:
         return None
     before = (memory.pools or {}).get(pool.name, PoolMemory())
     own = [room for room in rooms if room.pool == pool.name]
-    return last_opened(own, pool.spec.taints, before.opened if before.shape == pool.shape else None, now)
+    return last_opened(
+        own, pool.spec.taints, before.opened if before.shape == pool.spec_digest else None, now
+    )
 
 
 def _changed(memory: Memory, pool: NodePoolState, now: datetime) -> datetime | None:
@@ -91,7 +109,7 @@ def _changed(memory: Memory, pool: NodePoolState, now: datetime) -> datetime | N
     before = memory.pools.get(pool.name)
     if before is None:
         return now
-    same = before.shape == pool.shape if before.shape else before.generation == pool.generation
+    same = before.shape == pool.spec_digest if before.shape else before.generation == pool.generation
     if not same:
         return now
     # Of a clock that was ahead: until that time, no launch would count as failed.
@@ -128,9 +146,9 @@ def _verdicts(
     memory: Memory,
     observation: ClusterObservation,
     view: ApiView,
-    rooms: Sequence[NodeRoom],
-    found: Mapping[str, PoolOutlook],
-) -> dict[str, ScaleVerdict]:
+    rooms: Sequence[NodeCapacity],
+    found: Mapping[str, PoolObservation],
+) -> dict[str, ScalingDecision]:
     """The autoscaler's verdict on each pool that has bounds and whose machines' size is known."""
     plane = ControlPlane(observation, memory, record.config)
     templates = _Templates(ecs, record, observation, view, rooms)
@@ -148,7 +166,7 @@ def _verdicts(
             coming = [
                 each.zone_id for each in plane.machines_of.get(pool.name, ()) if each.node_name in starting
             ]
-            stuck = stuck_node(of_pool, taints, outlook.opened, plane.at)
+            stuck = find_stuck_node(of_pool, taints, outlook.opened, plane.at)
             scaled.append(replace(seen, coming=(*seen.coming, *coming), stuck=stuck))
     if not scaled:
         return {}
@@ -159,16 +177,16 @@ def _verdicts(
     }
     # To the autoscaler a Node that waits for its start-up taint to go is one that is not Ready yet.
     rooms = [room.model_copy(update={"ready": False}) if room.name in starting else room for room in rooms]
-    nodes = with_expected(rooms, gpus, observation.at)
-    return decide_scale(scaled, nodes, view.pods, view.budgets, observation.at)
+    nodes = with_expected_gpus(rooms, gpus, observation.at)
+    return decide_scaling(scaled, nodes, view.pods, view.budgets, observation.at)
 
 
 def _scaled(
     plane: ControlPlane,
     pool: NodePoolState,
     bounds: AutoscalingBounds,
-    outlook: PoolOutlook,
-    template: NodeRoom,
+    outlook: PoolObservation,
+    template: NodeCapacity,
     zone_labels: tuple[str, ...],
 ) -> ScaledPool:
     """The pool as the autoscaler sees it."""
@@ -176,7 +194,7 @@ def _scaled(
     healing = [each for each in machines.unhealthy if each.zone_id not in plane.disrupted_zones]
     count = Counter(each.zone_id for each in machines.there)
     zones = zones_for(pool.spec, plane.config.iaas.all_zones)
-    closed = {zone: why for zone in zones if (why := why_closed(plane, pool, outlook, zone))}
+    closed = {zone: why for zone in zones if (why := why_zone_is_unavailable(plane, pool, outlook, zone))}
     kept = {each.node_name: left_alone(plane, each, outlook) for each in machines.there}
     return ScaledPool(
         name=pool.name,
@@ -190,10 +208,10 @@ def _scaled(
         refused=tuple(machine.node_name for machine in machines.refused),
         zones={zone: count[zone] for zone in zones},
         closed=closed,
-        not_coming=why_not_coming(plane, pool),
+        not_coming=why_zonal_launch_failed(plane, pool),
         zone_labels=zone_labels,
         unavailable=why_unavailable(plane, pool, outlook),
-        first_alone=FIRST_ALONE if outlook.gpus and not outlook.measured else "",
+        first_alone=AWAITING_FIRST_GPU if outlook.gpus and not outlook.measured else "",
         kept={name: why[1] or "its drain was given up" for name, why in kept.items() if why is not None},
     )
 
@@ -206,9 +224,9 @@ class _Templates:
     record: ClusterRecord
     observation: ClusterObservation
     view: ApiView
-    rooms: Sequence[NodeRoom]
+    rooms: Sequence[NodeCapacity]
 
-    def of(self, pool: NodePoolState, outlook: PoolOutlook) -> NodeRoom | None:
+    def of(self, pool: NodePoolState, outlook: PoolObservation) -> NodeCapacity | None:
         """As measured on a Node of the same type, else by the type's size, else as on any Node of the pool.
 
         None when nothing is known, as while there is no Node at all."""
@@ -224,7 +242,7 @@ class _Templates:
         beside = like or (own or self.rooms)[0]
         daemons = [each for each in self.view.pods if each.node == beside.name and each.owner == "DaemonSet"]
         labels = {**self._labels, names.TAG_NODE_POOL: pool.name, INSTANCE_TYPE: type_id}
-        return template_of(pool.spec, labels, room, daemons)
+        return build_template(pool.spec, labels, room, daemons)
 
     def _estimated(self, pool: NodePoolState, type_id: str) -> dict[str, int] | None:
         if not type_id or not self.rooms:
@@ -237,7 +255,7 @@ class _Templates:
             return None
         disk = pool.spec.infra.disk or self.record.config.iaas.disk
         most_pods = self.rooms[0].allocatable.get(PODS, 0)
-        return estimated_room(pool.spec, offer.cpu, offer.memory, disk.gigabytes, most_pods, offer.gpus)
+        return estimate_allocatable(pool.spec, offer.cpu, offer.memory, disk.gigabytes, most_pods, offer.gpus)
 
     @cached_property
     def zone_labels(self) -> tuple[str, ...]:
@@ -277,7 +295,7 @@ def _past(memory: Memory, pool: NodePoolState) -> AutoscalingMemory:
         {
             "under_used_since": before.under_used_since,
             # Another kind of machine may help.
-            "in_vain": before.in_vain if before.shape == pool.shape else (),
+            "in_vain": before.in_vain if before.shape == pool.spec_digest else (),
             "grew": last(StepKind.GROW_POOLS),
             "shrank": last(StepKind.SHRINK_POOL),
         }

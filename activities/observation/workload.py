@@ -6,7 +6,7 @@ from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from typing import Any
 
-from activities.observation.join_check import describe_problems, join_problems
+from activities.observation.join_check import describe_problems, find_join_problems
 from activities.observation.loads import read_loads
 from activities.observation.reads import ApiReads
 from wdrip import names
@@ -19,13 +19,13 @@ from wdrip.models.config.optional_addon import ADDONS
 from wdrip.models.observation.cluster import (
     LEADER_LEASES,
     ApiRead,
-    Definition,
+    CrdState,
     MachineState,
     MasterSetState,
     NodePoolState,
     NodeState,
 )
-from wdrip.models.observation.workload import BudgetState, NodeLoad, NodeRoom, PodState
+from wdrip.models.observation.workload import BudgetState, NodeCapacity, NodeLoad, PodState
 from wdrip.planning.pools.drain import loads
 
 
@@ -40,14 +40,14 @@ class ApiView:
     master_set: MasterSetState | None
     node_pools: tuple[NodePoolState, ...] | None
     """Those whose spec this wdrip understands; None when the kind is not served."""
-    definitions: tuple[Definition, ...] | None
+    crds: tuple[CrdState, ...] | None
     objects: KeptObjects | None
     """MasterSet and NodePools, to be kept; None while one of the definitions is not established, since
     objects deleted with their definition were not deleted by a person."""
-    ending: tuple[KeptObject, ...]
+    terminating_pools: tuple[KeptObject, ...]
     """The NodePools that are being deleted with their definition, or with an earlier one."""
     loads: Mapping[str, NodeLoad]
-    """See `PoolOutlook.loads`."""
+    """See `PoolObservation.loads`."""
     raw_nodes: tuple[dict[str, Any], ...]
     pods: tuple[PodState, ...]
     """Empty, as are `raw_nodes` and the budgets, unless a pool is scaled automatically."""
@@ -64,7 +64,7 @@ class ApiView:
     unreadable: Mapping[str, str] = field(default_factory=dict)
     """For these four, see `ClusterObservation`."""
 
-    def rooms(self, pools: Mapping[str, str]) -> tuple[NodeRoom, ...]:
+    def rooms(self, pools: Mapping[str, str]) -> tuple[NodeCapacity, ...]:
         """The Nodes as the scheduler sees them; `pools`: name of a Node to its pool."""
         named = [(each["metadata"]["name"], each) for each in self.raw_nodes]
         return tuple(
@@ -91,7 +91,7 @@ def read_api(
         masters = reads.get(ApiRead.MASTER_SET, lambda: _master_set(api))
         pools = reads.get(ApiRead.NODE_POOLS, lambda: _node_pools(api))
         # After the objects: those deleted with their definition were deleted after it was.
-        definitions = reads.get(ApiRead.DEFINITIONS, lambda: read_definitions(api))
+        crds = reads.get(ApiRead.CRDS, lambda: read_crds(api))
         master_set, understood = masters[1] if masters else None, pools[1] if pools else None
         autoscaled = machines is not None and any(pool.spec.autoscaling for pool in understood or ())
         starts, victims = reads.get(ApiRead.EVENTS, lambda: _kubelet_reports(api)) or ({}, {})
@@ -101,9 +101,9 @@ def read_api(
             nodes=nodes,
             master_set=master_set,
             node_pools=understood,
-            definitions=definitions,
+            crds=crds,
             objects=None,
-            ending=(),
+            terminating_pools=(),
             loads={},
             raw_nodes=raw_nodes if autoscaled else (),
             pods=(),
@@ -112,9 +112,9 @@ def read_api(
             addons=reads.get(ApiRead.ADDONS, lambda: _addons(api)),
             attachable={},
         )
-        if definitions is not None and pools is not None:
-            stored = _objects(cluster_uid, definitions, masters[0] if masters else None, pools[0])
-            view = replace(view, objects=stored, ending=_ending(definitions, pools[0]))
+        if crds is not None and pools is not None:
+            stored = _objects(cluster_uid, crds, masters[0] if masters else None, pools[0])
+            view = replace(view, objects=stored, terminating_pools=_ending(crds, pools[0]))
         if machines is not None:
             view = (
                 _with_pods(api, reads, view) if autoscaled else _with_loads(api, reads, view, machines, stuck)
@@ -161,7 +161,7 @@ def _completed(
 ) -> NodeState:
     """The Node with what its kubelet's lease and Events show."""
     renewed = leases.get(node.name)
-    changes: Json = {"lease_renewed": renewed, "victims": victims.get(node.name, ())}
+    changes: Json = {"lease_renewed": renewed, "oom_killed": victims.get(node.name, ())}
     if objects.is_crashing(starts.get(node.name, ()), renewed):
         changes |= {"crashing": True, "not_ready": "its kubelet keeps restarting"}
     return node.model_copy(update=changes)
@@ -194,7 +194,7 @@ def _with_control_plane(
 ) -> ApiView:
     problems, addresses = None, None
     if check_joins or _may_need_joins(view, machines):
-        problems = reads.get(ApiRead.JOIN, lambda: join_problems(api))
+        problems = reads.get(ApiRead.JOIN, lambda: find_join_problems(api))
     if sum(machine.role == names.ROLE_MASTER for machine in machines) > 1:
         addresses = reads.get(ApiRead.ENDPOINTS, lambda: tuple(api.api_server_addresses()))
     leaders = reads.get(ApiRead.LEADERS, lambda: {name: _leader(api, name) for name in LEADER_LEASES})
@@ -236,38 +236,40 @@ def _with_volumes(
     return objects.with_volumes(pods, *volumes), attachable
 
 
-def read_definitions(api: ClusterApi) -> tuple[Definition, ...]:
+def read_crds(api: ClusterApi) -> tuple[CrdState, ...]:
     """The state of the definitions of MasterSet and NodePool."""
     return tuple(_definition(api, name) for name in (MASTER_SETS_DEFINITION, NODE_POOLS_DEFINITION))
 
 
-def _definition(api: ClusterApi, name: str) -> Definition:
+def _definition(api: ClusterApi, name: str) -> CrdState:
     return objects.crd_state(name, api.crd(name))
 
 
-def ended_before(definitions: Sequence[Definition], pool: Mapping[str, Any]) -> bool:
+def was_deleted_with_earlier_crd(crds: Sequence[CrdState], pool: Mapping[str, Any]) -> bool:
     """Whether a NodePool (JSON) is still being deleted because an earlier definition ended."""
     deleted = objects.deleted_at(dict(pool))
-    return any(each.name == NODE_POOLS_DEFINITION and each.is_younger_than(deleted) for each in definitions)
+    return any(each.name == NODE_POOLS_DEFINITION and each.was_created_after(deleted) for each in crds)
 
 
 def _objects(
     cluster_uid: str,
-    definitions: Sequence[Definition],
+    crds: Sequence[CrdState],
     master_set: dict[str, Any] | None,
     pools: Sequence[dict[str, Any]] | None,
 ) -> KeptObjects | None:
-    if master_set is None or pools is None or not all(each.is_well for each in definitions):
+    if master_set is None or pools is None or not all(each.is_usable for each in crds):
         return None
-    ended = [each["metadata"]["name"] for each in pools if ended_before(definitions, each)]
+    ended = [each["metadata"]["name"] for each in pools if was_deleted_with_earlier_crd(crds, each)]
     unfinished = {NODE_POOLS_DEFINITION} if ended else ()
-    uids = {each.name: "" if each.name in unfinished else each.uid for each in definitions}
+    uids = {each.name: "" if each.name in unfinished else each.uid for each in crds}
     return KeptObjects.of(cluster_uid, datetime.now(UTC), master_set, pools, uids, ended)
 
 
-def _ending(definitions: Sequence[Definition], pools: Sequence[dict[str, Any]]) -> tuple[KeptObject, ...]:
-    terminating = any(each.name == NODE_POOLS_DEFINITION and each.terminating for each in definitions)
-    return tuple(KeptObject.of(each) for each in pools if terminating or ended_before(definitions, each))
+def _ending(crds: Sequence[CrdState], pools: Sequence[dict[str, Any]]) -> tuple[KeptObject, ...]:
+    terminating = any(each.name == NODE_POOLS_DEFINITION and each.terminating for each in crds)
+    return tuple(
+        KeptObject.of(each) for each in pools if terminating or was_deleted_with_earlier_crd(crds, each)
+    )
 
 
 def _understood(found: Sequence[dict[str, Any]]) -> tuple[NodePoolState, ...]:

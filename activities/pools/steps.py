@@ -45,14 +45,14 @@ from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.pools.autoscale import why_bound
 from wdrip.planning.pools.drain import DrainOutcome, DrainRound
 from wdrip.planning.pools.instance_types import TypeChoice
-from wdrip.planning.pools.scale import MOST_LAUNCHES, MOST_REMOVALS, still_to_go
+from wdrip.planning.pools.scale import MAX_LAUNCHES, MAX_REMOVALS, confirm_removals
 
 PROTECTED = (
     "its deletion protection is on, so it was not drained; turn that off in the ECS console, or raise the "
     "pool's number"
 )
 
-SHARED_DRAIN = timedelta(minutes=1)
+SHARED_DRAIN_TIMEOUT = timedelta(minutes=1)
 """How long finished removals wait for the other drains of their step."""
 
 
@@ -76,7 +76,7 @@ class PoolSteps:
             # A pool that was deleted meanwhile needs no more machines.
             if (pool := pools.get(launch.node_pool)) is not None and not pool.deleting
         ]
-        return StepResult(attempts=tuple(run_parallel(calls, MOST_LAUNCHES)))
+        return StepResult(attempts=tuple(run_parallel(calls, MAX_LAUNCHES)))
 
     @step_activity("shrink_pool")
     def shrink_pool(self, task: StepCall) -> StepResult:
@@ -101,7 +101,7 @@ class PoolSteps:
         finished = list[Attempt]()
 
         def interrupted() -> bool:
-            return bool(finished) and clock.now() >= activity.info().scheduled_time + SHARED_DRAIN
+            return bool(finished) and clock.now() >= activity.info().scheduled_time + SHARED_DRAIN_TIMEOUT
 
         def remove(instance_id: str) -> Attempt | None:
             result = self._shrink_by_one(task, instance_id, pool, interrupted)
@@ -109,7 +109,7 @@ class PoolSteps:
             return result
 
         calls: list[Callable[[], Attempt | None]] = [partial(remove, each) for each in target.instance_ids]
-        attempts = [result for result in run_parallel(calls, MOST_REMOVALS) if result is not None]
+        attempts = [result for result in run_parallel(calls, MAX_REMOVALS) if result is not None]
         staying = sum(each.outcome is Outcome.FAILED for each in attempts)
         if resize is not None and staying:
             resize = self._take_back(task, resize, resize.after + staying)
@@ -251,7 +251,7 @@ class PoolSteps:
         machine = find_machine(ecs, record, instance_id)
         if machine is None:
             return make_attempt(task, Outcome.DONE, "it is gone", subject=instance_id)
-        if not machine.sure:
+        if not machine.is_confirmed:
             lost = "it has lost its tags and stays"
             return make_attempt(task, Outcome.FAILED, lost, subject=instance_id)
         if _is_protected(ecs, instance_id):
@@ -288,7 +288,7 @@ class PoolSteps:
             if task.act.target.desired is not None and (bound := _bound(api, machine.node_name)):
                 return stays(Outcome.FAILED, f"it is kept: {bound}")
             last = drain(api, machine.node_name, pool.spec.drain, interrupted)
-        if last.outcome is DrainOutcome.GOES_ON:
+        if last.outcome is DrainOutcome.IN_PROGRESS:
             return None
         if last.outcome is DrainOutcome.GAVE_UP:
             return stays(Outcome.FAILED, last.message, last.blocked[0].budget if last.blocked else "")
@@ -331,12 +331,12 @@ class PoolSteps:
             machines=machines_in_service(self._ecs(task), task.record),
             nodes=view.nodes,
             node_pools=view.node_pools,
-            definitions=view.definitions,
+            crds=view.crds,
         )
         target = task.act.target
         memory = read_memory(self._clients, task.cluster).memory
         plane = ControlPlane(observation, memory, task.record.config)
-        return still_to_go(plane, target.node_pool, target.instance_ids)
+        return confirm_removals(plane, target.node_pool, target.instance_ids)
 
     # --------------------------------------------------------------------------------------------
 

@@ -4,7 +4,7 @@ from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.models.api import resources
 
 
-def upgrade_definitions(api: ClusterApi) -> None:
+def upgrade_crds(api: ClusterApi) -> None:
     """Apply each CRD whose revision is lower than this version's. Raises what the client raises.
 
     A newer one stays, since an older schema would drop fields that users have set. One that is missing or

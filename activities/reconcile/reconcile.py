@@ -18,7 +18,7 @@ from activities.reconcile.metrics import measure_etcd
 from activities.reconcile.status import StatusTask, digest
 from activities.reconcile.tasks import (
     Forget,
-    Looked,
+    ObservationSummary,
     Pass,
     PassTask,
     RecordChange,
@@ -40,7 +40,7 @@ from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.models.reconcile.stored_memory import KeptMemory
 from wdrip.planning.control_plane import ControlPlane
-from wdrip.planning.decide import Verdict, decide
+from wdrip.planning.decide import Plan, decide
 from wdrip.planning.healing.problems import find_problems
 from wdrip.planning.healing.symptoms import of_workers, refreshed
 from wdrip.planning.obstacles import (
@@ -51,7 +51,7 @@ from wdrip.planning.obstacles import (
     write_obstacles,
 )
 from wdrip.planning.pacing import after_step, released_by_waits, without_finished
-from wdrip.planning.pools.turns import gives_way
+from wdrip.planning.pools.turns import why_drain_is_preempted
 from wdrip.planning.preemption import preempts
 from wdrip.planning.recovery.approval import describe_quorum_return
 
@@ -129,10 +129,10 @@ def _preempted(access: Access, task: StepWatchTask) -> str:
     plane = ControlPlane(observation, look.memory, look.record.config)
     reason = preempts(plane, task.step)
     if not reason and task.step.step is StepKind.SHRINK_POOL and not task.unwritten:
-        reason = gives_way(plane, task.step, _decided(look).chosen)
+        reason = why_drain_is_preempted(plane, task.step, _decided(look).chosen)
     if task.report and not reason:
         masters = _decided(look).masters
-        _report(access, look, Verdict(task.step, masters), task, going=task.step.target.instance_ids)
+        _report(access, look, Plan(task.step, masters), task, going=task.step.target.instance_ids)
     _remember(access, look, task)
     return reason
 
@@ -164,9 +164,9 @@ def _look(access: Access, record: ClusterRecord, task: PassTask | StepWatchTask)
     before = _memory(remembered, task, notes)
     observed = access.observe(record, before)
     if not remembered.fresh:
-        silent = observed.observation.model_copy(update={"bucket_answers": False})
+        silent = observed.observation.model_copy(update={"bucket_reachable": False})
         observed = observed.model_copy(update={"observation": silent})
-    memory = refreshed(before, observed.observation, observed.outlooks)
+    memory = refreshed(before, observed.observation, observed.pools)
     # Failed writes are known until the next status is written.
     failed = of_writes(before.obstacles) if observed.observation.api is Health.HEALTHY else ()
     found = (*find_problems(observed.observation, memory), *observed_obstacles(observed.observation), *failed)
@@ -216,10 +216,10 @@ def _objects(
     # A recovery has replaced the definitions as well: no object that is gone ended with them.
     recovered = task.forget is not Forget.NOTHING
     if asked_for and observed.objects is not None:
-        ended = [each.name for each in observed.ending]
+        ended = [each.name for each in observed.terminating_pools]
         objects = kept.followed_by(observed.objects, ended) if kept and not recovered else observed.objects
-    if asked_for and objects is not None and observed.ending:
-        objects = objects.completed(observed.ending)
+    if asked_for and objects is not None and observed.terminating_pools:
+        objects = objects.completed(observed.terminating_pools)
     if objects is None or (kept is not None and objects.digest == kept.digest):
         return kept, stored
     try:
@@ -265,16 +265,16 @@ def _machines(observation: ClusterObservation) -> list[MachineRecord]:
 # --- decide -----------------------------------------------------------------------------------------
 
 
-def _verdict(look: _Look, task: PassTask) -> Verdict:
+def _verdict(look: _Look, task: PassTask) -> Plan:
     """The next step, or the wait that delays it. The memory notes which steps are being repeated."""
     last = task.last_step
     look.memory = after_step(look.memory, last.key, last.repeated, look.observed.observation.at)
     released = last.key if released_by_waits(look.memory, last.key, last.quiet) else ""
     observed = look.observed
     if task.unwritten:
-        unread = {"master_set": None, "node_pools": None, "definitions": None}
+        unread = {"master_set": None, "node_pools": None, "crds": None}
         observation = observed.observation.model_copy(update=unread)
-        observed = observed.model_copy(update={"observation": observation, "outlooks": {}})
+        observed = observed.model_copy(update={"observation": observation, "pools": {}})
     verdict = _decided(replace(look, observed=observed), released)
     if verdict.pending is not None:
         look.memory = without_finished(look.memory, verdict.pending)
@@ -283,7 +283,7 @@ def _verdict(look: _Look, task: PassTask) -> Verdict:
     return verdict
 
 
-def _decided(look: _Look, released: str = "") -> Verdict:
+def _decided(look: _Look, released: str = "") -> Plan:
     try:
         verdict = decide(look.observed, look.memory, look.record.config, look.objects, released)
     except Exception as error:  # noqa: BLE001
@@ -298,9 +298,9 @@ def _decided(look: _Look, released: str = "") -> Verdict:
     return verdict
 
 
-def _waiting(why: str, condition: str) -> Verdict:
+def _waiting(why: str, condition: str) -> Plan:
     wait = Wait(reason=why, condition=condition)
-    return Verdict(wait, wait)
+    return Plan(wait, wait)
 
 
 # --- report and remember ----------------------------------------------------------------------------
@@ -309,7 +309,7 @@ def _waiting(why: str, condition: str) -> Verdict:
 def _report(
     access: Access,
     look: _Look,
-    verdict: Verdict,
+    verdict: Plan,
     task: PassTask | StepWatchTask,
     going: tuple[str, ...] = (),
 ) -> bool:
@@ -368,7 +368,7 @@ def _remember(access: Access, look: _Look, task: PassTask | StepWatchTask) -> in
 
 
 def _result(
-    look: _Look, verdict: Verdict, change: RecordChange | None, version: int | None, *, reported: bool
+    look: _Look, verdict: Plan, change: RecordChange | None, version: int | None, *, reported: bool
 ) -> Pass:
     observation = look.observed.observation
     revisions = [each.revision for each in look.memory.last_members if each.revision is not None]
@@ -377,7 +377,7 @@ def _result(
     return Pass(
         decision=verdict.chosen,
         masters_settled=isinstance(verdict.masters, Settled),
-        looked=Looked(
+        looked=ObservationSummary(
             at=observation.at,
             api=observation.api,
             quorum=bool(describe_quorum_return(observation.api, observation.members)),

@@ -12,7 +12,7 @@ from typing import Any
 from pydantic import ValidationError
 
 from activities.api.session import cluster_api
-from activities.reconcile.crd_upgrade import upgrade_definitions
+from activities.reconcile.crd_upgrade import upgrade_crds
 from activities.reconcile.writes import ApiWrites
 from activities.support.clients import Clients
 from wdrip.clients.kubernetes import objects
@@ -25,7 +25,7 @@ from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.addon import AddonHealth
 from wdrip.models.observation.cluster import NodePoolState, Observed
 from wdrip.models.observation.refusal import find_refusal
-from wdrip.models.observation.workload import PoolOutlook
+from wdrip.models.observation.workload import PoolObservation
 from wdrip.models.reconcile.decision import Decision
 from wdrip.models.reconcile.memory import MASTERS, Attempt, Memory, Outcome, pool_group
 from wdrip.planning.control_plane import ControlPlane
@@ -36,7 +36,7 @@ from wdrip.planning.node_labels import missing_labels
 from wdrip.planning.obstacles import observed_obstacles, obstacle_conditions, of_writes, write_obstacles
 from wdrip.planning.pools.drain import BlockedPod, held
 from wdrip.planning.pools.scale import plan_pool
-from wdrip.planning.pools.status import dated, pool_status
+from wdrip.planning.pools.status import pool_status, with_transition_times
 
 _MESSAGE = 1000
 """Characters of an Event's message; the API server takes 1024."""
@@ -96,7 +96,7 @@ def digest(task: StatusTask, chosen: Decision) -> str:
         missing_labels(observation, task.record.region),
         [
             (name, each.scale.reason, each.scale.unplaced, each.scale.unplaced_count)
-            for name, each in sorted(task.observed.outlooks.items())
+            for name, each in sorted(task.observed.pools.items())
             if each.scale is not None
         ],
     )
@@ -115,8 +115,8 @@ def write_status(clients: Clients, task: StatusTask) -> None:
         # What the observation could not read would most likely fail again, perhaps slowly.
         master_set = api.master_set() if observation.master_set is not None else None
         pools = api.node_pools() if observation.node_pools is not None else []
-        if observation.definitions is not None:
-            writes.attempt("definitions", partial(upgrade_definitions, api))
+        if observation.crds is not None:
+            writes.attempt("definitions", partial(upgrade_crds, api))
         for found in pools if observation.nodes is not None else ():
             _node_pool(api, writes, task, found)
         uids = {("NodePool", each["metadata"]["name"]): each["metadata"]["uid"] for each in pools}
@@ -146,7 +146,9 @@ def _master_set(api: ClusterApi, task: StatusTask, found: dict[str, Any], errors
     previous = _conditions(found)
     status = masters_status(task.plane, task.masters, previous, task.backups, task.addons)
     obstacles = (*observed_obstacles(task.observed.observation), *write_obstacles(errors))
-    more = dated(obstacle_conditions(obstacles), previous, status.observed_generation, task.plane.at)
+    more = with_transition_times(
+        obstacle_conditions(obstacles), previous, status.observed_generation, task.plane.at
+    )
     _write(api, MASTER_SETS, found, status.model_copy(update={"conditions": [*status.conditions, *more]}))
 
 
@@ -172,7 +174,7 @@ def _status_of(
     blocked: list[BlockedPod],
     refused: str,
 ) -> NodePoolStatus:
-    outlook = task.observed.outlooks.get(pool.name, PoolOutlook())
+    outlook = task.observed.pools.get(pool.name, PoolObservation())
     zones = task.record.config.iaas.all_zones
     decision = spared(task.plane, plan_pool(task.plane, pool, outlook, zones))
     return pool_status(task.plane, pool, decision, outlook, previous, blocked, refused)
@@ -244,7 +246,7 @@ def _event(attempt: Attempt, uids: Mapping[tuple[str, str], str]) -> dict[str, A
 def _unplaced_events(task: StatusTask) -> list[dict[str, Any]]:
     """One on each pod that no pool helps, named by its text: it is written once as long as that is true."""
     whys: dict[tuple[str, str, str], list[str]] = {}
-    for pool, outlook in sorted(task.observed.outlooks.items()):
+    for pool, outlook in sorted(task.observed.pools.items()):
         for each in outlook.scale.unplaced if outlook.scale is not None else ():
             whys.setdefault((each.namespace, each.name, each.uid), []).append(f"{pool}: {each.why}")
     now = _second(task.observed.observation.at)

@@ -91,7 +91,7 @@ class RecordChange(_Task):
         return record.model_copy(update={"machines": [*kept, *self.added], "updated": self.updated})
 
 
-class Looked(_Task):
+class ObservationSummary(_Task):
     """What the workflow needs of an observation besides the decision."""
 
     at: AwareDatetime
@@ -106,7 +106,7 @@ class Looked(_Task):
     """The highest revision of etcd that is remembered."""
 
 
-FORMER_NAME = Looked
+Looked = ObservationSummary
 """The name in 0.3.0: see docs/compatibility.md."""
 
 
@@ -117,7 +117,7 @@ class Pass(_Task):
     """What to do next."""
     masters_settled: bool
     """Whether the masters need no step."""
-    looked: Looked
+    looked: ObservationSummary
     step_seconds: int | None = None
     """How long the decided step may take where its pool sets that; None: as usual for its kind."""
     record: RecordChange | None = None

@@ -2,7 +2,7 @@
 
 from activities.machine.etcd_members import read_members
 from activities.machine.lookup import machines_in_service
-from activities.observation.cluster import look_at_api
+from activities.observation.cluster import observe_api
 from activities.runtime.stage_activity import StageCall, stage_activity
 from activities.support.clients import Clients
 from wdrip.errors import QuorumBackError
@@ -27,7 +27,7 @@ def require_quorum_lost(clients: Clients, record: ClusterRecord) -> None:
     """Raise as `LastLook.look_again` does, unless the quorum is still lost."""
     ecs = clients.ecs(record.provider)
     members = read_members(ecs, machines_in_service(ecs, record))
-    api = look_at_api(clients, record).health
+    api = observe_api(clients, record).health
     back = describe_quorum_return(api, members)
     if back:
         raise QuorumBackError(f"{back}, and nothing was disturbed yet: the recovery ends")

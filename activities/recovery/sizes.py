@@ -10,7 +10,7 @@ from activities.api.session import cluster_api
 from activities.create.objects import install_crds
 from activities.healing.crds import await_definitions, release
 from activities.machine.lookup import cluster_tags
-from activities.observation.workload import read_definitions
+from activities.observation.workload import read_crds
 from activities.store.index import read_stored_objects
 from activities.store.records import read_record
 from activities.support.clients import Clients
@@ -65,7 +65,7 @@ def _define_unless_refused(api: ClusterApi) -> None:
     try:
         install_crds(api)
     except WdripError as error:
-        if not extract_refusal(error) or not all(definition.is_well for definition in read_definitions(api)):
+        if not extract_refusal(error) or not all(definition.is_usable for definition in read_crds(api)):
             raise
 
 

@@ -30,7 +30,7 @@ PODS_SECONDS = 10
 follow each other at once."""
 
 
-class Watched:
+class Fingerprint:
     """Remembers a few characters of each object, whatever its size."""
 
     def __init__(self) -> None:

@@ -24,7 +24,7 @@ SLOW_ROUNDS = 12
 pass."""
 
 
-class Pulse:
+class LivenessMonitor:
     """Notices an API server that drops out, and a leader lease that is no longer renewed."""
 
     def __init__(self, changed: Callable[[], None]) -> None:

@@ -12,13 +12,13 @@ LONGEST_SECONDS = 5.0
 """No change waits longer, however many there are."""
 
 
-class Pace:
+class RateLimiter:
     """One for all watches of a worker."""
 
     def __init__(self) -> None:
         self._next = float("-inf")
 
-    def take_turn(self, now: float) -> float:
+    def reserve(self, now: float) -> float:
         """Seconds that a change waits before it is reported. now: seconds on a monotonic clock."""
         delay = min(max(0.0, self._next - now), LONGEST_SECONDS)
         self._next = now + delay + SPACING_SECONDS

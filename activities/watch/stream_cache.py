@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
 
-from activities.watch.streams import Connect, Following
+from activities.watch.streams import ClusterStreams, Connect
 from wdrip.security.bundle import SecretsBundle
 
 KEPT_SECONDS = 30.0
@@ -14,15 +14,17 @@ RENEWED_SECONDS = 3600.0
 """Older streams are not kept: the certificate of a session expires after a day."""
 
 
-class KeptStreams:
+class StreamCache:
     """By cluster. To open streams takes 20 ms of the worker and a list of every Node, at each change."""
 
     def __init__(self) -> None:
-        self._kept = dict[tuple[str, str], tuple[Following, float, asyncio.TimerHandle]]()
+        self._kept = dict[tuple[str, str], tuple[ClusterStreams, float, asyncio.TimerHandle]]()
         """With the time at which they were opened, and what ends them."""
 
     @asynccontextmanager
-    async def follow(self, server: str, bundle: SecretsBundle, connect: Connect) -> AsyncIterator[Following]:
+    async def follow(
+        self, server: str, bundle: SecretsBundle, connect: Connect
+    ) -> AsyncIterator[ClusterStreams]:
         """The streams of the cluster of that authority; kept unless an error ends the context."""
         key, loop = (server, bundle.cluster_ca.certificate), asyncio.get_running_loop()
         async with AsyncExitStack() as ends:
@@ -31,7 +33,7 @@ class KeptStreams:
                 end.cancel()
                 ends.push_async_exit(cluster)
             else:
-                cluster, opened = await ends.enter_async_context(Following(connect)), loop.time()
+                cluster, opened = await ends.enter_async_context(ClusterStreams(connect)), loop.time()
             yield cluster
             if key not in self._kept and loop.time() - opened < RENEWED_SECONDS:
                 ends.pop_all()

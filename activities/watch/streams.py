@@ -7,8 +7,8 @@ from contextlib import AbstractAsyncContextManager, aclosing
 from datetime import UTC, datetime
 from typing import Self
 
-from activities.watch.fingerprint import Watched
-from activities.watch.liveness import Pulse
+from activities.watch.fingerprint import Fingerprint
+from activities.watch.liveness import LivenessMonitor
 from wdrip.clients.kubernetes.stream import (
     MASTER_SETS,
     NODE_POOLS,
@@ -26,23 +26,23 @@ Connect = Callable[[], AbstractAsyncContextManager[ClusterStream]]
 PROBE_SECONDS = 10.0
 """Pause between two checks of the server and its etcd: an idle stream does not show their health."""
 
-FIRST_PAUSE_SECONDS, LONGEST_PAUSE_SECONDS = 0.5, 10.0
+FIRST_PAUSE_SECONDS, MAX_PAUSE_SECONDS = 0.5, 10.0
 """Before a stream is opened again; doubled with each failure, and spread: streams that broke together do not
 come back together. A server that asks for a longer one must not look as if it were away."""
 
-MOST_EVENTS = 1000
+MAX_EVENTS = 1000
 """Of one kind in a second: above, its objects are listed from time to time instead."""
 
 _ANSWERS = (StreamProblem.THROTTLED, StreamProblem.FLOODED, StreamProblem.NOT_SERVED, StreamProblem.EXPIRED)
 """Troubles that show that the API server is there."""
 
 
-class Following:
+class ClusterStreams:
     """What matters of one cluster, kept current while the context lasts."""
 
     def __init__(self, connect: Connect) -> None:
-        self.watched = Watched()
-        self._pulse = Pulse(self.wake)
+        self.fingerprint = Fingerprint()
+        self._pulse = LivenessMonitor(self.wake)
         self.answered = datetime.now(UTC)
         """When the API server last answered; at first when the context was made."""
         self.reported: list[datetime] = []
@@ -74,10 +74,10 @@ class Following:
 
     def digest(self, now: datetime) -> str:
         """Equal as long as nothing changes that matters; empty while not everything is known."""
-        objects = self.watched.digest(now, self._troubles)
+        objects = self.fingerprint.digest(now, self._troubles)
         return objects and objects + self._pulse.mark
 
-    async def change(self, seconds: float) -> None:
+    async def wait(self, seconds: float) -> None:
         """Return when anything has changed since the last call, trouble included, or when the time is up."""
         try:
             async with asyncio.timeout(seconds):
@@ -100,7 +100,7 @@ class Following:
                 async with self._connect() as stream:
                     await stream.check_health()
                     failures = 0
-                    self.watched.forget()
+                    self.fingerprint.forget()
                     self._note(None, None)
                     await self._follow_all(stream)
             except StreamError as error:
@@ -142,7 +142,7 @@ class Following:
                 await self._pods.wait()
             try:
                 found, version = await stream.read(kind)
-                self.watched.replace(kind, found)
+                self.fingerprint.replace(kind, found)
                 self._note(kind, None)
                 while True:
                     version = await self._watch(stream, kind, version)
@@ -150,7 +150,7 @@ class Following:
                     await _pause(1)
             except StreamError as error:
                 if error.problem is StreamProblem.NOT_SERVED:
-                    self.watched.replace(kind, ())
+                    self.fingerprint.replace(kind, ())
                 failures += 1
                 # A server forgets versions all the time, but not the one that it has just sent.
                 usual = error.problem is StreamProblem.EXPIRED and failures == 1
@@ -163,13 +163,13 @@ class Following:
         async with aclosing(stream.watch(kind, version)) as changes:
             async for each in changes:
                 version = each if isinstance(each, str) else each.version
-                if not isinstance(each, str) and self.watched.take(kind, each):
+                if not isinstance(each, str) and self.fingerprint.take(kind, each):
                     self._see_change()
                 now = int(asyncio.get_running_loop().time())
                 second, events = now, events + 1 if now == second else 1
-                if events > MOST_EVENTS:
-                    words = f"over {MOST_EVENTS} events in a second"
-                    raise StreamError(StreamProblem.FLOODED, words, LONGEST_PAUSE_SECONDS)
+                if events > MAX_EVENTS:
+                    words = f"over {MAX_EVENTS} events in a second"
+                    raise StreamError(StreamProblem.FLOODED, words, MAX_PAUSE_SECONDS)
         return version
 
     def _note(self, kind: Kind | None, trouble: StreamError | None) -> None:
@@ -183,7 +183,7 @@ class Following:
         self._see_change()
 
     def _see_change(self) -> None:
-        if self.watched.with_pods:
+        if self.fingerprint.with_pods:
             self._pods.set()
         self._changed.set()
 
@@ -199,6 +199,6 @@ async def _reach(stream: ClusterStream) -> None:
 
 async def _pause(failures: int, wanted: float | None = None) -> None:
     """wanted: the seconds that the server asks for."""
-    seconds = min(LONGEST_PAUSE_SECONDS, max(FIRST_PAUSE_SECONDS * 2 ** min(failures - 1, 10), wanted or 0))
+    seconds = min(MAX_PAUSE_SECONDS, max(FIRST_PAUSE_SECONDS * 2 ** min(failures - 1, 10), wanted or 0))
     # No secret depends on it.
     await asyncio.sleep(seconds * random.uniform(1.0, 1.5))  # noqa: S311

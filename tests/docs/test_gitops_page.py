@@ -11,8 +11,8 @@ from tests.wdrip.models.test_resources import accepts, schema_of
 from wdrip.clients.kubernetes.objects import master_set_state, node_pool_state
 from wdrip.models.api.resources import API_VERSION, master_set_definition, node_pool_definition
 from wdrip.package import NEWEST_VERSION
-from wdrip.planning.pools.scale import deletion_hold
-from wdrip.planning.pools.spec import spec_problems
+from wdrip.planning.pools.scale import wait_for_unprotect
+from wdrip.planning.pools.spec import find_spec_problems
 
 PAGE = (Path(__file__).parents[2] / "docs/operations/gitops.md").read_text(encoding="utf-8")
 
@@ -32,7 +32,7 @@ def test_the_manifests_fit_the_crds_and_the_models():
     for manifest in found.values():
         assert accepts(schema_of(node_pool_definition()), manifest)
         spec = node_pool_state(manifest).spec
-        assert spec_problems(spec, ("cn-hangzhou-k",), NEWEST_VERSION) == ()
+        assert find_spec_problems(spec, ("cn-hangzhou-k",), NEWEST_VERSION) == ()
         assert (spec.infra.desired_capacity is None) == (spec.autoscaling is not None)
 
 
@@ -41,7 +41,7 @@ def test_the_command_that_consents_is_the_one_that_the_status_names():
     pruned["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z"
     waiting = node_pool_state(pruned)
     assert not waiting.deleting
-    command, patch = re.search(r"`(kubectl .* -p '(.*)')`", deletion_hold(waiting).reason).groups()
+    command, patch = re.search(r"`(kubectl .* -p '(.*)')`", wait_for_unprotect(waiting).reason).groups()
     assert f"\n{command}\n" in PAGE
     merge(pruned, json.loads(patch))
     assert node_pool_state(pruned).deleting

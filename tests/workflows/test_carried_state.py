@@ -10,7 +10,7 @@ import pytest
 from pydantic import BaseModel, ValidationError
 from temporalio.contrib.pydantic import pydantic_data_converter
 
-from activities.reconcile.tasks import Looked
+from activities.reconcile.tasks import ObservationSummary
 from activities.tasks import SizesTask
 from tests.wdrip.models.test_text import record
 from tests.wdrip.planning.recovery.test_approval import PLAN
@@ -41,7 +41,7 @@ def state() -> ClusterState:
     found.progress = Progress(phase=Phase.RUNNING, steps=[Step(name="a", title="A")])
     reconcile = found.reconcile
     reconcile.attempts = [attempt(f"i-{number}") for number in range(12)]
-    reconcile.looked = Looked(at=NOW, api=Health.HEALTHY, quorum=True, replicas=3)
+    reconcile.looked = ObservationSummary(at=NOW, api=Health.HEALTHY, quorum=True, replicas=3)
     reconcile.scale = ScaleRequest(uid="u", provider="p", target=3)
     reconcile.backups = BackupHealth(ok=True, reason="BackupRecent", message="")
     reconcile.operations = [

@@ -30,7 +30,7 @@ from wdrip.models.backup.health import BackupHealth
 from wdrip.models.cluster.progress import Progress
 from wdrip.models.cluster.record import Phase
 from wdrip.models.cluster.settings import Settings
-from wdrip.models.observation.cluster import Definition
+from wdrip.models.observation.cluster import CrdState
 from wdrip.models.reconcile.decision import Act
 from wdrip.models.reconcile.memory import Outcome
 
@@ -242,11 +242,11 @@ async def with_workers(stage: Stage, **pools: int) -> None:
     await stage.until_called("await_change")
 
 
-def again(stage: Stage, before: Mapping[str, Definition], *names: str) -> bool:
+def again(stage: Stage, before: Mapping[str, CrdState], *names: str) -> bool:
     """Whether there are new definitions of these names."""
     now = stage.world.cluster.definitions
     return len(now) == len(before) and all(
-        now[name].is_well and now[name].uid != before[name].uid for name in names
+        now[name].is_usable and now[name].uid != before[name].uid for name in names
     )
 
 

@@ -8,7 +8,7 @@ from pydantic import BaseModel
 from temporalio.contrib.pydantic import pydantic_data_converter
 
 from activities.create.validation import MAX_CONFIG_CHARACTERS
-from activities.reconcile.tasks import Looked, Pass, PassTask
+from activities.reconcile.tasks import ObservationSummary, Pass, PassTask
 from activities.tasks import SizesTask, StepResult, StepTask
 from tests.wdrip.models.test_text import record
 from tests.world.stage import Stage
@@ -166,7 +166,7 @@ def test_attempts_that_the_bucket_has_are_carried_for_a_few_minutes_only() -> No
     assert end is not None
 
     def passed(now: datetime, version: int | None) -> None:
-        looked = Looked(at=now, api=Health.HEALTHY, quorum=True)
+        looked = ObservationSummary(at=now, api=Health.HEALTHY, quorum=True)
         wait = Wait(reason="a test")
         found = Pass(decision=wait, masters_settled=False, looked=looked, memory_version=version)
         state.remember_pass(PassTask(cluster=record([]).key), found, now)

@@ -19,13 +19,13 @@ from wdrip.models.cluster.record import ClusterRecord, MachineRecord
 from wdrip.models.observation.cluster import (
     LEADER_LEASES,
     ClusterObservation,
-    Definition,
+    CrdState,
+    Discovery,
     MachineState,
     MasterSetState,
     NodePoolState,
     NodeState,
     Observed,
-    Sight,
 )
 from wdrip.models.reconcile.members import EtcdMember, Health
 from wdrip.models.reconcile.memory import Memory
@@ -42,7 +42,7 @@ class ApiAnswer:
     nodes: tuple[NodeState, ...]
     master_set: MasterSetState | None
     pools: tuple[NodePoolState, ...]
-    definitions: tuple[Definition, ...]
+    definitions: tuple[CrdState, ...]
     objects: KeptObjects | None
     ending: tuple[KeptObject, ...]
     ready_api_servers: frozenset[str]
@@ -55,7 +55,7 @@ class SimulatedCluster(Machines):
 
     master_set: MasterSetState | None = None
     pools: dict[str, NodePoolState] = field(default_factory=dict)
-    definitions: dict[str, Definition] = field(default_factory=dict)
+    definitions: dict[str, CrdState] = field(default_factory=dict)
     """By name; one that is gone is not in it."""
     backends: tuple[str, ...] = ()
     backups: int = 0
@@ -298,13 +298,13 @@ class SimulatedCluster(Machines):
                 nodes=sightings.nodes,
                 members=members,
                 members_read=confirmed is None,
-                heard=heard,
+                responding_masters=heard,
                 commands_refused=self.commands_refused,
-                bucket_answers=self.bucket_up,
+                bucket_reachable=self.bucket_up,
                 lookup_failure="; ".join(sorted(set(looked_up.silent.values()))),
                 master_set=api.master_set if api else None,
                 node_pools=api.pools if api else None,
-                definitions=api.definitions if api else None,
+                crds=api.crds if api else None,
                 backends=self._seen_backends(),
                 stack_failed=self.stack_failed,
                 leaders=api.leaders if api else None,
@@ -316,7 +316,7 @@ class SimulatedCluster(Machines):
             observation=observation,
             vswitch_ids={zone: f"vsw-{zone}" for zone in zones},
             objects=api.objects if api else None,
-            ending=api.ending if api else (),
+            terminating_pools=api.terminating_pools if api else (),
         )
 
     # What each source answers.
@@ -349,9 +349,11 @@ class SimulatedCluster(Machines):
             nodes=self.seen_nodes(),
             master_set=self.master_set,
             pools=tuple(self.pools.values()),
-            definitions=self._seen_definitions(),
+            crds=self._seen_definitions(),
             objects=self.objects(cluster_uid),
-            ending=tuple(KeptObject.of(_as_json(each)) for each in self.pools.values() if pools_end),
+            terminating_pools=tuple(
+                KeptObject.of(_as_json(each)) for each in self.pools.values() if pools_end
+            ),
             ready_api_servers=frozenset(each.name for each in self.voters() if self.is_well(each)),
         )
 
@@ -388,13 +390,13 @@ class SimulatedCluster(Machines):
             foreign=frozenset(each.id for each in found if not _has_a_part(each)),
         )
 
-    def _seen_definitions(self) -> tuple[Definition, ...]:
+    def _seen_definitions(self) -> tuple[CrdState, ...]:
         names = (MASTER_SETS_DEFINITION, NODE_POOLS_DEFINITION)
-        return tuple(self.definitions.get(name, Definition(name=name)) for name in names)
+        return tuple(self.definitions.get(name, CrdState(name=name)) for name in names)
 
     def _make_definitions(self) -> None:
         for name in (MASTER_SETS_DEFINITION, NODE_POOLS_DEFINITION):
-            self.definitions.setdefault(name, Definition(name=name, uid=f"uid-{next(self._uids)}"))
+            self.definitions.setdefault(name, CrdState(name=name, uid=f"uid-{next(self._uids)}"))
 
     def _end_definitions(self) -> None:
         held = {NODE_POOLS_DEFINITION} if self.pools else set()
@@ -580,7 +582,7 @@ class SimulatedCluster(Machines):
 
 
 def _without_tags(machine: MachineState) -> MachineState:
-    return machine.model_copy(update={"role": "", "node_pool": "", "sight": Sight.BY_ID})
+    return machine.model_copy(update={"role": "", "node_pool": "", "discovery": Discovery.BY_ID})
 
 
 def _has_a_part(host: Host) -> bool:

@@ -47,12 +47,12 @@ class Effects:
     def __init__(
         self,
         cluster: SimulatedCluster,
-        still_to_go: Callable[[Act], tuple[str, ...]] = lambda act: act.target.instance_ids,
+        confirm_removals: Callable[[Act], tuple[str, ...]] = lambda act: act.target.instance_ids,
         kept: Callable[[], KeptObjects | None] = lambda: None,
     ) -> None:
         self.impossible: list[str] = []
         self._cluster = cluster
-        self._still_to_go = still_to_go
+        self._still_to_go = confirm_removals
         self._kept = kept
 
     def of(self, act: Act, token: str) -> Failures:

@@ -108,7 +108,7 @@ def _may_be_renewed(plane: "ControlPlane", master: "Master", found: CertificateE
     """Whether its API server may restart now: another one serves, it is the only one, or it serves nobody."""
     others = [each for each in plane.serving if each.id != master.id]
     restarts = len(plane.masters) == 1 or found.ends <= plane.at or bool(others)
-    return master.running and master.machine.sure and restarts
+    return master.running and master.machine.is_confirmed and restarts
 
 
 def _renewed_since(memory: Memory, instance_id: str, since: datetime) -> bool:

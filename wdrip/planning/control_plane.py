@@ -292,7 +292,7 @@ class ControlPlane:
         """
         if not self.answers or self.observation.members is None:
             return {}
-        reasons = {each.id: self._why_replaced(each) for each in self.masters if each.machine.sure}
+        reasons = {each.id: self._why_replaced(each) for each in self.masters if each.machine.is_confirmed}
         return {
             each.id: reasons[each.id]
             for each in self.masters

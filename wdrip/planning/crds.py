@@ -10,7 +10,7 @@ from datetime import datetime
 
 from wdrip.models.api.resources import NODE_POOLS_DEFINITION
 from wdrip.models.api.stored_objects import KeptObjects
-from wdrip.models.observation.cluster import ClusterObservation, Definition, NodePoolState
+from wdrip.models.observation.cluster import ClusterObservation, CrdState, NodePoolState
 from wdrip.models.reconcile.decision import Act, Settled, Wait
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.step_kind import StepKind
@@ -25,11 +25,11 @@ def plan_definitions(plane: ControlPlane, kept: KeptObjects | None) -> Act | Wai
     kept: as completed by this observation, so that it includes every object that is being deleted.
     """
     observation = plane.observation
-    if observation.api is not Health.HEALTHY or observation.definitions is None:
+    if observation.api is not Health.HEALTHY or observation.crds is None:
         return Settled()
-    unwell = [each for each in observation.definitions if not each.is_well]
+    unwell = [each for each in observation.crds if not each.is_usable]
     if not unwell:
-        return _still_ending(observation, kept) or _without_objects(observation.definitions, kept)
+        return _still_ending(observation, kept) or _without_objects(observation.crds, kept)
     words = "; ".join(map(_words, unwell))
     if kept is None and any(each.terminating for each in unwell):
         return _no_copy(words)
@@ -50,18 +50,18 @@ def pools_trouble(plane: ControlPlane, pool: NodePoolState | None = None) -> str
     established and is not younger than the deletion.
     """
     observation, deleting = plane.observation, pool is not None and pool.deleting
-    if observation.definitions is None:
+    if observation.crds is None:
         return f"whether {NODE_POOLS_DEFINITION} is being deleted could not be read" if deleting else ""
-    pools = [each for each in observation.definitions if each.name == NODE_POOLS_DEFINITION]
-    unwell = next((_words(each) for each in pools if not each.is_well), "")
+    pools = [each for each in observation.crds if each.name == NODE_POOLS_DEFINITION]
+    unwell = next((_words(each) for each in pools if not each.is_usable), "")
     return unwell or (_ended_words([pool]) if pool is not None and _has_ended(observation, pool) else "")
 
 
 def _has_ended(observation: ClusterObservation, pool: NodePoolState) -> bool:
     """Whether the pool is still being deleted because an earlier definition ended."""
     return any(
-        each.name == NODE_POOLS_DEFINITION and each.is_younger_than(pool.deleted)
-        for each in observation.definitions or ()
+        each.name == NODE_POOLS_DEFINITION and each.was_created_after(pool.deleted)
+        for each in observation.crds or ()
     )
 
 
@@ -95,7 +95,7 @@ def _ended_words(pools: Sequence[NodePoolState]) -> str:
     )
 
 
-def _without_objects(definitions: tuple[Definition, ...], kept: KeptObjects | None) -> Act | Settled:
+def _without_objects(definitions: tuple[CrdState, ...], kept: KeptObjects | None) -> Act | Settled:
     """Somebody else recreated a definition, but not all of its objects: until all exist, the copy of the
     earlier definitions is kept."""
     if kept is None or not kept.definitions:
@@ -109,11 +109,11 @@ def _without_objects(definitions: tuple[Definition, ...], kept: KeptObjects | No
     )
 
 
-def _missing_since(plane: ControlPlane, definition: Definition) -> datetime:
+def _missing_since(plane: ControlPlane, definition: CrdState) -> datetime:
     return plane.since(symptoms.DEFINITION_MISSING, definition.name) or plane.at
 
 
-def _words(definition: Definition) -> str:
+def _words(definition: CrdState) -> str:
     if definition.terminating:
         return f"the definition {definition.name} is being deleted, together with all its objects"
     return f"the definition {definition.name} is gone, together with all its objects"

@@ -30,7 +30,7 @@ from wdrip.planning.unknowns import unless_unknown, wait_for_reads
 
 
 @dataclass(frozen=True)
-class Verdict:
+class Plan:
     """The next step, and the decision that the MasterSet's status reports on the masters."""
 
     chosen: Decision
@@ -45,7 +45,7 @@ def decide(
     config: ClusterConfig,
     kept: KeptObjects | None = None,
     released: str = "",
-) -> Verdict:
+) -> Plan:
     """At most one step for the whole cluster.
 
     memory: as `refreshed` by this observation. kept: the copy of MasterSet and NodePools, updated from this
@@ -55,12 +55,12 @@ def decide(
     pacer = Pacer(plane, released)
     gate = _gate(pacer)
     if (split := plan_split(plane)) is not None:
-        return Verdict(split, split)
+        return Plan(split, split)
     # Tags are restored first: a lost quorum would prevent it, and it delays other steps only briefly.
     urgent = [gate(plan_tags(plane)), gate(renew_urgent(plane))]
     if (alarm := plan_corrupt(plane) or plan_full(plane)) is not None:
         chosen = first_of((*urgent, gate(plan_control_plane(plane)), gate(alarm)))
-        return Verdict(chosen, chosen, frozenset(pacer.pending))
+        return Plan(chosen, chosen, frozenset(pacer.pending))
     control_plane, workers = _heal(plane, gate)
     growth = plan_masters(plane, gate)
     decisions = (
@@ -73,13 +73,13 @@ def decide(
         gate(plan_certificates(plane)),
         gate(plan_defragmentation(plane)),
         # Again for the whole, since the growth of several pools is one step.
-        gate(plan_pools(plane, observed.outlooks, _zones(observed, config), gate)),
+        gate(plan_pools(plane, observed.pools, _zones(observed, config), gate)),
     )
     # A Node that cannot be deleted may stay for days, and must not hide what else is waited for.
     chosen = first_of(sorted(decisions, key=lambda decision: decision in workers and _has_failed(decision)))
     # Worker problems do not belong in the MasterSet status.
     masters = first_of((control_plane, wait_for_reads(plane, ApiRead.NODES, ApiRead.MASTER_SET), growth))
-    return Verdict(chosen, masters, frozenset(pacer.pending))
+    return Plan(chosen, masters, frozenset(pacer.pending))
 
 
 def plan_healing(plane: ControlPlane) -> Act | Wait | Settled | QuorumLost:

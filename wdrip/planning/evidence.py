@@ -21,7 +21,7 @@ from typing import TypeVar
 
 from wdrip import names
 from wdrip.models.cluster.record import ClusterRecord
-from wdrip.models.observation.cluster import UNKNOWN_STATUS, MachineState, NodeState, Sight
+from wdrip.models.observation.cluster import UNKNOWN_STATUS, Discovery, MachineState, NodeState
 from wdrip.models.reconcile.decision import Act, QuorumLost, Settled, Target, Wait
 from wdrip.models.reconcile.members import EtcdMember, Health
 from wdrip.models.reconcile.memory import MASTERS, KnownMachine, Memory, Outcome, pool_group
@@ -170,7 +170,7 @@ def spared(plane: ControlPlane, decision: _Decision) -> _Decision | Wait:
     bucket while that is silent, or that depends on a join while no machine can join."""
     if not isinstance(decision, Act):
         return decision
-    if decision.step.traits.needs_bucket and not plane.observation.bucket_answers:
+    if decision.step.traits.needs_bucket and not plane.observation.bucket_reachable:
         return Wait(
             reason=f"{decision.step.value} waits: the bucket does not answer. Another installation may have "
             "taken the cluster over, and new machines get their software from the bucket",
@@ -193,7 +193,9 @@ def _before_harm(plane: ControlPlane, decision: Act) -> Wait | None:
             reason=f"{decision.step.value} waits: {old}", until=plane.at + LOOK_AGAIN, condition="ApiStale"
         )
     harmed = {decision.target.instance_id, *decision.target.instance_ids}
-    found = [each for each in plane.observation.machines if each.instance_id in harmed and not each.sure]
+    found = [
+        each for each in plane.observation.machines if each.instance_id in harmed and not each.is_confirmed
+    ]
     if not found:
         return None
     return Wait(
@@ -223,7 +225,7 @@ def _old_answer(plane: ControlPlane) -> str:
 
 def unsure(plane: ControlPlane, machines: Sequence[MachineState]) -> Wait | None:
     """The wait for those machines that are not known for certain to be the cluster's; None when all are."""
-    found = [each for each in machines if not each.sure]
+    found = [each for each in machines if not each.is_confirmed]
     if not found:
         return None
     tagged = [_tagged_at(plane, each) for each in found if _can_be_tagged(each)]
@@ -259,7 +261,7 @@ def plan_tags(plane: ControlPlane) -> Act | Settled:
 def _can_be_tagged(machine: MachineState) -> bool:
     """Whether its tags are missing but known."""
     known = machine.role == names.ROLE_MASTER or bool(machine.node_pool)
-    return machine.sight is Sight.BY_ID and known
+    return machine.discovery is Discovery.BY_ID and known
 
 
 def _tagged_at(plane: ControlPlane, machine: MachineState) -> datetime:
@@ -267,15 +269,15 @@ def _tagged_at(plane: ControlPlane, machine: MachineState) -> datetime:
 
 
 def _condition(machines: Sequence[MachineState]) -> str:
-    return "TagsMissing" if all(each.sight is Sight.BY_ID for each in machines) else "MachinesUnclear"
+    return "TagsMissing" if all(each.discovery is Discovery.BY_ID for each in machines) else "MachinesUnclear"
 
 
 def _why(plane: ControlPlane, machines: Sequence[MachineState]) -> str:
     """What is wrong with machines not known for certain to be the cluster's."""
     words = []
     known = [each for each in machines if _can_be_tagged(each)]
-    strange = [each for each in machines if each.sight is Sight.BY_ID and each not in known]
-    unclear = [each for each in machines if each.sight is Sight.UNCLEAR]
+    strange = [each for each in machines if each.discovery is Discovery.BY_ID and each not in known]
+    unclear = [each for each in machines if each.discovery is Discovery.UNCLEAR]
     if known:
         words.append(f"the tags of {some_of(known)} are missing in ECS; the machines are left unchanged")
     if strange:
@@ -309,11 +311,11 @@ def _completed(machine: MachineState, known: Mapping[str, KnownMachine]) -> Mach
     if fact is not None and not machine.private_ip:
         machine = machine.model_copy(update={"private_ip": fact.private_ip})
     missing = not machine.role or (machine.role == names.ROLE_WORKER and not machine.node_pool)
-    if not missing and machine.sure:
+    if not missing and machine.is_confirmed:
         return machine
     role = machine.role or (fact.role if fact else "")
     pool = machine.node_pool or (fact.node_pool if fact and role == names.ROLE_WORKER else "")
-    return machine.model_copy(update={"role": role, "node_pool": pool, "sight": Sight.BY_ID})
+    return machine.model_copy(update={"role": role, "node_pool": pool, "discovery": Discovery.BY_ID})
 
 
 def _remembered(instance_id: str, known: KnownMachine) -> MachineState:
@@ -325,5 +327,5 @@ def _remembered(instance_id: str, known: KnownMachine) -> MachineState:
         node_pool=known.node_pool,
         status=UNKNOWN_STATUS,
         created=known.created,
-        sight=Sight.UNCLEAR,
+        discovery=Discovery.UNCLEAR,
     )

@@ -14,10 +14,10 @@ def missing_labels(observation: ClusterObservation, region: str) -> dict[str, di
     missing = {}
     for node in observation.nodes or ():
         machine = machines.get(node.name)
-        if machine is None or node.places is None:
+        if machine is None or node.topology_labels is None:
             continue
         wanted = {REGION: region, ZONE: machine.zone_id, INSTANCE_TYPE: machine.instance_type}
-        found = {key: value for key, value in wanted.items() if value and key not in node.places}
+        found = {key: value for key, value in wanted.items() if value and key not in node.topology_labels}
         if found:
             missing[node.name] = found
     return missing

@@ -10,7 +10,7 @@ from collections.abc import Collection
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 
-from wdrip.models.observation.refusal import explain
+from wdrip.models.observation.refusal import describe_failure
 from wdrip.models.reconcile.decision import NOT_SEEN_YET, Act, Decision, Wait
 from wdrip.models.reconcile.memory import Attempt, Memory, Outcome, Repeat
 from wdrip.models.reconcile.step_kind import StepKind
@@ -132,7 +132,7 @@ def _wait(act: Act, until: datetime, repeat: Repeat | None, failure: Attempt | N
     subject = act.target.instance_id or (act.target.node_pool and f"pool {act.target.node_pool}")
     step = f"{act.step.value} of {subject}" if subject else act.step.value
     if failure is not None:
-        reason = explain(f"{step} failed and will be retried: ", failure.detail or "no reason given")
+        reason = describe_failure(f"{step} failed and will be retried: ", failure.detail or "no reason given")
         return Wait(reason=reason, until=until, condition=STEP_FAILED)
     if repeat is not None and repeat.count >= _SUSPICIOUS:
         reason = (

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from wdrip.models.observation.cluster import ApiRead
-from wdrip.models.observation.refusal import explain
+from wdrip.models.observation.refusal import describe_failure
 from wdrip.models.reconcile.decision import Act, Decision, Settled, Wait
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.step_kind import StepKind
@@ -17,7 +17,9 @@ def wait_for_reads(plane: ControlPlane, *reads: ApiRead) -> Wait | Settled:
     """The wait for the first of these reads that failed, with the server's error."""
     for read in reads:
         if (error := plane.observation.unreadable.get(read)) is not None:
-            return Wait(reason=explain("the API server answers, but wdrip ", error), condition=READ_FAILED)
+            return Wait(
+                reason=describe_failure("the API server answers, but wdrip ", error), condition=READ_FAILED
+            )
     return Settled()
 
 
@@ -27,7 +29,9 @@ def unless_unknown(plane: ControlPlane, decision: Decision) -> Decision:
         return decision
     for read in _needed(plane, decision):
         if (error := plane.observation.unreadable.get(read)) is not None:
-            return Wait(reason=explain(f"{decision.step.value} waits: ", error), condition=READ_FAILED)
+            return Wait(
+                reason=describe_failure(f"{decision.step.value} waits: ", error), condition=READ_FAILED
+            )
     return decision
 
 

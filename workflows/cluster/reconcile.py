@@ -27,7 +27,7 @@ with workflow.unsafe.imports_passed_through():
     from wdrip.models.cluster.progress import StepStatus
     from wdrip.models.cluster.record import ClusterRecord
     from wdrip.models.config.quorum_loss import APPROVAL_NEEDED
-    from wdrip.models.observation.addon import unfinished, unknown
+    from wdrip.models.observation.addon import addons_unknown, recovery_unfinished
     from wdrip.models.observation.refusal import find_refusal
     from wdrip.models.reconcile.decision import Act, Decision, Wait
     from wdrip.models.reconcile.members import Health
@@ -230,9 +230,9 @@ class Reconciler:
                 cancellation=ActivityCancellationType.TRY_CANCEL,
             )
         except FailureError as error:
-            state.addons = unknown(reason(error))
+            state.addons = addons_unknown(reason(error))
         if left and state.addons.ok:
-            state.addons = unfinished(left)
+            state.addons = recovery_unfinished(left)
         state.addons_seen = workflow.now()
         self._tracker.show()
 

@@ -37,8 +37,8 @@ with workflow.unsafe.imports_passed_through():
     from wdrip.models.cluster.operation import Operation
     from wdrip.models.cluster.record import ClusterRecord, Phase
     from wdrip.models.config.quorum_loss import APPROVAL_NEEDED
-    from wdrip.models.observation.addon import unfinished, unknown
-    from wdrip.models.observation.refusal import explain
+    from wdrip.models.observation.addon import addons_unknown, recovery_unfinished
+    from wdrip.models.observation.refusal import describe_failure
     from wdrip.models.reconcile.decision import Decision, QuorumLost, Wait
     from wdrip.models.reconcile.memory import Outcome
     from wdrip.models.recovery.plan import (
@@ -356,11 +356,11 @@ class Recoveries:
         elif scale is not None:
             # Nobody has requested it for the restored cluster.
             notes = (*notes, f"{scale.target} masters were requested before the recovery: request them again")
-        state.addons = recovered.addons or unknown(_NOT_IN_TIME)
-        if recovered.unfinished is not None:
-            state.unfinished = recovered.unfinished
-            titles = ", ".join(STAGE_SPECS[stage].title for stage in recovered.unfinished.stages)
-            state.addons = unfinished(titles) if state.addons.ok else state.addons
+        state.addons = recovered.addons or addons_unknown(_NOT_IN_TIME)
+        if recovered.recovery_unfinished is not None:
+            state.recovery_unfinished = recovered.recovery_unfinished
+            titles = ", ".join(STAGE_SPECS[stage].title for stage in recovered.recovery_unfinished.stages)
+            state.addons = recovery_unfinished(titles) if state.addons.ok else state.addons
         self._state.unwritten = recovered.unwritten
         if recovered.old:
             self._state.retiring = Retiring(attempt_id=attempt_id, instance_ids=recovered.old)
@@ -437,7 +437,7 @@ class Recoveries:
                 deadline=_OFFER,
             )
         except FailureError as error:
-            return explain("the sizes from before the recovery are not written yet: ", reason(error))
+            return describe_failure("the sizes from before the recovery are not written yet: ", reason(error))
         self._state.unwritten = None
         self._state.reconcile.remember(
             Operation(
@@ -455,17 +455,17 @@ class Recoveries:
     async def finish_stages(self) -> str:
         """Retry the stages that the recovered cluster refused; returns why one is left, or an empty text."""
         state = self._state.reconcile
-        if state.unfinished is None:
+        if state.recovery_unfinished is None:
             return ""
-        task, left = state.unfinished.task, dict[Stage, str]()
-        for stage in state.unfinished.stages:
+        task, left = state.recovery_unfinished.task, dict[Stage, str]()
+        for stage in state.recovery_unfinished.stages:
             work, started, failure = STAGE_SPECS[stage], workflow.now(), ""
             try:
                 await run_activity(work.activity, task, summary=work.title, deadline=_OFFER)
             except FailureError as error:
                 failure = reason(error)
                 if may_succeed_later(error):
-                    left[stage] = explain(f"{work.title}: ", failure)
+                    left[stage] = describe_failure(f"{work.title}: ", failure)
                     continue
             state.remember(
                 Operation(
@@ -478,7 +478,7 @@ class Recoveries:
                     detail=failure,
                 )
             )
-        state.unfinished = UnfinishedStages(task=task, stages=tuple(left)) if left else None
+        state.recovery_unfinished = UnfinishedStages(task=task, stages=tuple(left)) if left else None
         return next(iter(left.values()), "")
 
     async def retire(self) -> bool:

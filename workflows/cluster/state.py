@@ -21,7 +21,7 @@ from pydantic import (
     model_validator,
 )
 
-from activities.reconcile.tasks import NOT_SEEN_YET, Forget, Looked, Pass, PassTask
+from activities.reconcile.tasks import NOT_SEEN_YET, Forget, ObservationSummary, Pass, PassTask
 from activities.tasks import SizesTask, UnfinishedStages
 from wdrip.models.backup.health import BackupHealth
 from wdrip.models.base.workflow_state import read_workflow_state
@@ -95,7 +95,7 @@ class ReconcileState(BaseModel):
     """What an earlier version remembered, until a pass has written it to the bucket."""
     forget: Forget = Forget.NOTHING
     """Which part of that memory belongs to another cluster, until a pass has rewritten it."""
-    looked: Looked | None = None
+    looked: ObservationSummary | None = None
     """What the last pass observed; None before the first."""
     seen: str = ""
     """What the last watch observed; the next one compares with it, so that no change between two is

@@ -21,7 +21,7 @@ with workflow.unsafe.imports_passed_through():
     )
     from wdrip.models.cluster.progress import StepStatus
     from wdrip.models.observation.addon import AddonHealth
-    from wdrip.models.observation.refusal import explain
+    from wdrip.models.observation.refusal import describe_failure
     from wdrip.models.recovery.plan import Stage
     from wdrip.models.recovery.stages import TRAITS, missing_prerequisites
 from workflows.common.child_progress import ReportingTracker
@@ -105,7 +105,9 @@ class Recover:
                 later = STAGE_SPECS[stage].retried and may_succeed_later(error)
                 self._unfinished += [stage] if later else []
                 self._notes.append(
-                    explain(f"{STAGE_SPECS[stage].title}{' (is retried)' if later else ''}: ", reason(error))
+                    describe_failure(
+                        f"{STAGE_SPECS[stage].title}{' (is retried)' if later else ''}: ", reason(error)
+                    )
                 )
             except asyncio.CancelledError:
                 cancelled = True

@@ -139,8 +139,8 @@ class Reconciling:
 
     def _observe(self):
         observed = self._environment().run(partial(observe, self.cloud.clients(), self.record, self.memory))
-        self.memory = refreshed(self.memory, observed.observation, observed.outlooks)
-        return ControlPlane(observed.observation, self.memory, self.record.config), observed.outlooks
+        self.memory = refreshed(self.memory, observed.observation, observed.pools)
+        return ControlPlane(observed.observation, self.memory, self.record.config), observed.pools
 
     def _carry_out(self, act):
         self.steps.append(act)

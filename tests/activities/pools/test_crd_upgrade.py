@@ -5,7 +5,7 @@ import json
 
 import pytest
 
-from activities.reconcile.crd_upgrade import upgrade_definitions
+from activities.reconcile.crd_upgrade import upgrade_crds
 from tests.activities.scripted import ScriptedApi
 from wdrip.models.api import resources
 
@@ -23,7 +23,7 @@ from wdrip.models.api import resources
 def test_only_an_older_crd_is_applied_again(metadata, applied):
     api = ScriptedApi()
     api.crds[resources.NODE_POOLS_DEFINITION]["metadata"] |= metadata
-    upgrade_definitions(api)
+    upgrade_crds(api)
     assert (("define", resources.NODE_POOLS_DEFINITION) in api.changes) == applied
 
 

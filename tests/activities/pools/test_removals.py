@@ -226,7 +226,7 @@ def test_a_blocked_drain_does_not_hold_back_the_machines_that_are_finished(
     cloud.api.pods = [pod_item("db", node, app="db")]
     cloud.api.budgets = [budget_item("db", 0, app="db")]
     monkeypatch.setattr("activities.machine.drain.ROUND_SECONDS", 0.05)
-    monkeypatch.setattr("activities.pools.steps.SHARED_DRAIN", timedelta())
+    monkeypatch.setattr("activities.pools.steps.SHARED_DRAIN_TIMEOUT", timedelta())
     step = task(record, StepKind.SHRINK_POOL, node_pool="p", instance_ids=("i-w", "i-empty"))
     attempts = run(pools.shrink_pool, step).attempts
     assert [(attempt.subject, attempt.outcome) for attempt in attempts] == [("i-empty", Outcome.DONE)]

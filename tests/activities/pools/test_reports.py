@@ -18,7 +18,7 @@ from wdrip.clients.ecs import InstanceType
 from wdrip.models.api.resources import POOL_FINALIZER
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import Observed
-from wdrip.models.observation.workload import ScaleVerdict
+from wdrip.models.observation.workload import ScalingDecision
 from wdrip.models.reconcile.decision import Settled
 from wdrip.models.reconcile.memory import Memory
 from wdrip.planning.healing.symptoms import refreshed
@@ -50,8 +50,8 @@ def seen(cloud: ScriptedCloud, run: Run, record: ClusterRecord, memory: Memory |
     return found
 
 
-def verdict(cloud: ScriptedCloud, run: Run, record: ClusterRecord) -> ScaleVerdict:
-    scale = seen(cloud, run, record).outlooks["p"].scale
+def verdict(cloud: ScriptedCloud, run: Run, record: ClusterRecord) -> ScalingDecision:
+    scale = seen(cloud, run, record).pools["p"].scale
     assert scale is not None
     return scale
 
@@ -71,11 +71,11 @@ def test_a_cluster_of_which_every_node_was_deleted_can_still_be_observed(
 ) -> None:
     """`kubectl delete nodes --all`: its kubelets register again only when wdrip restarts them."""
     first = seen(cloud, run, record)
-    memory = refreshed(Memory(), first.observation, first.outlooks)
+    memory = refreshed(Memory(), first.observation, first.pools)
     cloud.api.node_items.clear()
     again = seen(cloud, run, record, memory)
     assert again.observation.nodes == ()
-    assert again.outlooks["p"].scale is None
+    assert again.pools["p"].scale is None
 
 
 def test_a_label_that_names_the_zone_counts_only_where_a_volume_driver_gives_it(
@@ -116,8 +116,8 @@ def test_a_pool_grows_in_place_of_the_machines_of_a_disrupted_zone(
     there["spec"]["containers"] = [{"name": "c", "resources": {"requests": {"cpu": "3"}}}]
     cloud.api.pods.append(there)
     first = seen(cloud, run, record)
-    memory = refreshed(Memory(), first.observation, first.outlooks)
-    scale = seen(cloud, run, record, memory).outlooks["p"].scale
+    memory = refreshed(Memory(), first.observation, first.pools)
+    scale = seen(cloud, run, record, memory).pools["p"].scale
     assert scale is not None
     assert scale.desired == 4
 
@@ -126,13 +126,13 @@ def test_a_deleted_pool_has_changed_so_that_a_drain_given_up_before_is_tried_aga
     cloud: ScriptedCloud, run: Run, record: ClusterRecord, autoscaled: str
 ) -> None:
     first = seen(cloud, run, record)
-    memory = refreshed(Memory(), first.observation, first.outlooks)
-    assert seen(cloud, run, record, memory).outlooks["p"].changed is None
+    memory = refreshed(Memory(), first.observation, first.pools)
+    assert seen(cloud, run, record, memory).pools["p"].changed is None
     cloud.api.pools["p"]["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z"
     cloud.api.pools["p"]["metadata"]["finalizers"] = [POOL_FINALIZER]
     # By the worker's clock, as the times of the attempts are.
     again = seen(cloud, run, record, memory)
-    assert again.outlooks["p"].changed == again.observation.at
+    assert again.pools["p"].changed == again.observation.at
 
 
 @pytest.mark.parametrize(
@@ -166,7 +166,7 @@ def test_a_pool_of_gpu_machines_grows_from_none(
     container = {"name": "c", "resources": {"requests": {"nvidia.com/gpu": "1"}}}
     for name in ("p1", "p2"):
         pending(cloud, name, containers=[container])
-    found = seen(cloud, run, record).outlooks["p"]
+    found = seen(cloud, run, record).pools["p"]
     assert (found.gpus, found.scale and found.scale.desired) == (1, 1)
 
 
@@ -223,7 +223,7 @@ def test_a_pool_says_that_it_waits_for_the_bucket(
 ) -> None:
     cloud.api.pools["p"] = pool_item(desired=2)
     observed = seen(cloud, run, record)
-    silent = observed.observation.model_copy(update={"bucket_answers": False})
+    silent = observed.observation.model_copy(update={"bucket_reachable": False})
     observed = observed.model_copy(update={"observation": silent})
     task = StatusTask(record=record, observed=observed, memory=Memory(), masters=Settled())
     run(partial(write_status, cloud.clients(), task))

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from activities.observation import reads
-from activities.observation.join_check import join_problems
+from activities.observation.join_check import find_join_problems
 from tests.activities.reconcile.test_idle import MASTERS, cloud, look, record  # noqa: F401 - fixtures
 from tests.activities.scripted import ScriptedApi, node_item, pod_item, pool_item
 from wdrip.clients.errors import EtcdCheckError, ForbiddenError, ThrottledError, UnreadableError
@@ -28,7 +28,7 @@ READS = {
     ApiRead.BUDGETS: "list_budgets",
     ApiRead.MASTER_SET: "master_set",
     ApiRead.NODE_POOLS: "served_node_pools",
-    ApiRead.DEFINITIONS: "crd",
+    ApiRead.CRDS: "crd",
     ApiRead.API_SERVERS: "list_api_server_pods",
     ApiRead.ENDPOINTS: "api_server_addresses",
     ApiRead.ADDONS: "list_system_names",
@@ -39,7 +39,7 @@ FIELDS = {
     ApiRead.NODES: "nodes",
     ApiRead.MASTER_SET: "master_set",
     ApiRead.NODE_POOLS: "node_pools",
-    ApiRead.DEFINITIONS: "definitions",
+    ApiRead.CRDS: "crds",
     ApiRead.ENDPOINTS: "api_servers",
     ApiRead.ADDONS: "addons",
     ApiRead.LEADERS: "leaders",
@@ -164,23 +164,23 @@ def test_damaged_config_map_is_named(data, problem):
     api = ScriptedApi()
     api.system["configmaps"]["kubeadm-config"] = None if data is None else {"data": data}
 
-    assert join_problems(api) == {"ConfigMap kube-system/kubeadm-config": problem}
+    assert find_join_problems(api) == {"ConfigMap kube-system/kubeadm-config": problem}
 
 
 def test_kubelet_config_of_an_old_cluster_has_the_version_in_its_name():
     api = ScriptedApi(minor_version=20)
-    assert list(join_problems(api)) == ["ConfigMap kube-system/kubelet-config-1.20"]
+    assert list(find_join_problems(api)) == ["ConfigMap kube-system/kubelet-config-1.20"]
     api.system["configmaps"]["kubelet-config-1.20"] = api.system["configmaps"].pop("kubelet-config")
 
-    assert join_problems(api) == {}
+    assert find_join_problems(api) == {}
 
 
 def test_missing_permission_is_named_and_a_refused_review_is_not():
     api = ScriptedApi(denied=[{"subresource": "nodeclient"}])
-    assert list(join_problems(api)) == ["ClusterRoleBinding kubeadm:node-autoapprove-bootstrap"]
+    assert list(find_join_problems(api)) == ["ClusterRoleBinding kubeadm:node-autoapprove-bootstrap"]
     fail(api, "is_allowed", TemporaryError('failed calling webhook "guard": connection refused'))
 
-    assert join_problems(api) == {}
+    assert find_join_problems(api) == {}
 
 
 @pytest.mark.parametrize("change", ["none", "node deleted", "node not ready", "pool raised"])

@@ -188,7 +188,7 @@ def test_pods_are_read_only_where_a_decision_needs_them(
     if pool == "may have an unlisted machine":
         cloud.api.node_items["192.168.0.9.i-x"] = node_item("192.168.0.9.i-x")
     seen: Observed = run(partial(observe, cloud.clients(), record, Memory()))
-    assert (node in seen.outlooks["p"].loads) is needed
+    assert (node in seen.pools["p"].loads) is needed
     assert ("" in cloud.api.pods_read) is (pool == "is autoscaled")
     assert not cloud.api.pod_lists_from_etcd
 
@@ -211,7 +211,7 @@ def test_a_large_pool_reads_all_pods_only_if_it_would_lose_one_otherwise(
         cloud.api.pods += pods
     cloud.api.pools["p"] = pool_item(desired=28)
     seen: Observed = run(partial(observe, cloud.clients(), record, Memory()))
-    loads = seen.outlooks["p"].loads
+    loads = seen.pools["p"].loads
     assert [each for each in nodes if not loads[each].pods] == [nodes[15]]
     harmless = {each for each in nodes if not loads[each].bare}
     if lightest_are_bare:
@@ -246,7 +246,7 @@ def test_a_large_pool_loses_no_bare_pod_while_an_equal_machine_has_none(
         monkeypatch.setattr(cloud.api, "count_pods", dict)
     seen: Observed = run(partial(observe, cloud.clients(), record, memory))
     plane = ControlPlane(seen.observation, memory, record.config)
-    decision = plan_pools(plane, seen.outlooks, record.config.iaas.all_zones)
+    decision = plan_pools(plane, seen.pools, record.config.iaas.all_zones)
     assert isinstance(decision, Act)
     expected = "i-light0" if case in ("foreign Nodes", "not counted") else "i-other"
     assert (decision.step, decision.target.instance_ids) == (StepKind.SHRINK_POOL, (expected,))
@@ -322,7 +322,7 @@ def test_an_api_server_that_sends_nonsense_does_not_end_the_care_for_the_masters
     cloud.api.pools["p"] = pool_item(autoscaling={"min": 0, "max": 2})
     monkeypatch.setattr(cloud.api, read, lambda *_: answers)
     seen = look(Memory())
-    assert (seen.api, len(seen.unreadable), seen.heard) == (Health.HEALTHY, 1, tuple(MASTERS))
+    assert (seen.api, len(seen.unreadable), seen.responding_masters) == (Health.HEALTHY, 1, tuple(MASTERS))
 
 
 def test_an_answer_that_cannot_be_read_does_not_show_that_the_api_server_is_down(
@@ -343,7 +343,11 @@ def test_masters_that_the_cloud_refuses_to_ask_are_not_called_silent(
 
     monkeypatch.setattr(cloud.machines, "run_command", refuse)
     seen = look(Memory())
-    assert (seen.members, seen.heard, seen.commands_refused) == (None, (), "CmdCount.ExceedQuota")
+    assert (seen.members, seen.responding_masters, seen.commands_refused) == (
+        None,
+        (),
+        "CmdCount.ExceedQuota",
+    )
 
 
 def test_masters_that_disagree_about_etcd_are_named(cloud: ScriptedCloud, look: Look) -> None:
@@ -391,7 +395,11 @@ def test_a_split_is_remembered_until_every_master_is_heard_in_one_cluster(
     assert memory.split
     cloud.machines.reports = {}
     whole = look(memory)
-    for doubt in ({"members": None}, {"members": (whole.members or ())[:1]}, {"heard": ("i-m1", "i-m2")}):
+    for doubt in (
+        {"members": None},
+        {"members": (whole.members or ())[:1]},
+        {"responding_masters": ("i-m1", "i-m2")},
+    ):
         assert refreshed(memory, whole.model_copy(update=doubt)).split
     assert not refreshed(memory, whole).split
 

@@ -75,7 +75,7 @@ def look(cloud: ScriptedCloud, run: Run, record: ClusterRecord, memory: Memory |
 
 
 def remembered(seen: Observed) -> Memory:
-    return refreshed(Memory(), seen.observation, seen.outlooks)
+    return refreshed(Memory(), seen.observation, seen.pools)
 
 
 def test_a_look_sees_everything(cloud: ScriptedCloud, run: Run, record: ClusterRecord) -> None:
@@ -91,7 +91,7 @@ def test_a_look_sees_everything(cloud: ScriptedCloud, run: Run, record: ClusterR
     assert found.master_set is not None
     assert found.master_set.replicas == 3
     assert found.backends == ("i-m1",)
-    assert seen.outlooks["p"].instance_type == "ecs.c6.xlarge"
+    assert seen.pools["p"].instance_type == "ecs.c6.xlarge"
 
 
 def test_what_cannot_be_read_is_unknown_never_empty(
@@ -134,15 +134,13 @@ def test_a_changed_spec_is_dated_by_the_look_that_saw_it(
 ) -> None:
     first = look(cloud, run, record)
     second = look(cloud, run, record, remembered(first))
-    assert first.outlooks["p"].changed is second.outlooks["p"].changed is None
+    assert first.pools["p"].changed is second.pools["p"].changed is None
     cloud.api.pools["p"]["spec"]["infra"]["desiredCapacity"] += 1
-    assert look(cloud, run, record, remembered(second)).outlooks["p"].changed is None, (
-        "only the number changed"
-    )
+    assert look(cloud, run, record, remembered(second)).pools["p"].changed is None, "only the number changed"
     cloud.api.pools["p"]["spec"]["labels"] = {"tier": "web"}
     third = look(cloud, run, record, remembered(second))
     fourth = look(cloud, run, record, remembered(third))
-    assert third.outlooks["p"].changed == fourth.outlooks["p"].changed == third.observation.at
+    assert third.pools["p"].changed == fourth.pools["p"].changed == third.observation.at
 
 
 def test_a_spec_that_changed_while_a_clock_was_ahead_has_changed_by_now(
@@ -155,13 +153,13 @@ def test_a_spec_that_changed_while_a_clock_was_ahead_has_changed_by_now(
         for name, pool in (memory.pools or {}).items()
     }
     seen = look(cloud, run, record, memory.model_copy(update={"pools": pools}))
-    assert seen.outlooks["p"].changed == seen.observation.at
+    assert seen.pools["p"].changed == seen.observation.at
 
 
 def test_a_size_that_no_zone_sells_is_reported(cloud: ScriptedCloud, run: Run, record: ClusterRecord) -> None:
     cloud.api.pools["p"] = pool_item(desired=1)
     cloud.api.pools["p"]["spec"]["infra"] |= {"cpu": 3, "memory": 5}
-    assert "no instance type with 3 vCPU" in look(cloud, run, record).outlooks["p"].refusal
+    assert "no instance type with 3 vCPU" in look(cloud, run, record).pools["p"].refusal
 
 
 def test_a_look_tells_the_objects_to_be_kept(cloud: ScriptedCloud, run: Run, record: ClusterRecord) -> None:
@@ -183,12 +181,12 @@ def test_what_ends_with_its_kind_is_still_kept(cloud: ScriptedCloud, run: Run, r
     by_a_person = look(cloud, run, record)
     assert by_a_person.objects is not None
     assert (by_a_person.objects.node_pools, by_a_person.objects.deleted) == ((), ("p",))
-    assert by_a_person.observation.definitions is not None
-    assert all(each.is_well for each in by_a_person.observation.definitions)
+    assert by_a_person.observation.crds is not None
+    assert all(each.is_usable for each in by_a_person.observation.crds)
     cloud.api.delete_definition(NODE_POOLS_DEFINITION)
     with_its_kind = look(cloud, run, record)
     assert with_its_kind.objects is None
-    assert [each.name for each in with_its_kind.ending] == ["p"]
+    assert [each.name for each in with_its_kind.terminating_pools] == ["p"]
     assert pools_trouble(plane(with_its_kind.observation)).endswith(
         "is being deleted, together with all its objects"
     )
@@ -212,7 +210,7 @@ def test_what_still_ends_with_an_earlier_definition_was_deleted_by_nobody(
     assert found.objects is not None
     assert ([each.name for each in found.objects.node_pools], found.objects.deleted) == (["p"], ())
     assert found.objects.definitions[NODE_POOLS_DEFINITION] == ""
-    assert [each.name for each in found.ending] == ["p"]
+    assert [each.name for each in found.terminating_pools] == ["p"]
     assert found.observation.node_pools is not None
     assert "is still being deleted with the earlier definition" in pools_trouble(
         plane(found.observation), found.observation.node_pools[0]
@@ -376,7 +374,7 @@ def test_the_budget_that_holds_a_drain_up_is_reported_while_it_does(
     node = names.node_name(machine.private_ip, "i-w")
     cloud.api.node_items[node] = node_item(node)
     cloud.api.pods = [pod_item("web", node, app="web")]
-    cloud.api.budgets = [budget_item("stays", 0, app="web")]
+    cloud.api.budgets = [budget_item("scale_down_disabled", 0, app="web")]
     seen = look(cloud, run, record)
     task = StatusTask(record=record, observed=seen, memory=Memory(), masters=Settled())
     run(partial(write_status, cloud.clients(), task))
@@ -418,7 +416,7 @@ def untag(cloud: ScriptedCloud, *instance_ids: str, **left: str) -> None:
 
 def found(seen: Observed) -> dict[str, tuple[str, str, str, str]]:
     return {
-        each.instance_id: (each.role, each.node_pool, each.status, each.sight.value)
+        each.instance_id: (each.role, each.node_pool, each.status, each.discovery.value)
         for each in seen.observation.machines
     }
 

@@ -23,7 +23,7 @@ from activities.tasks import Change, WatchTask
 from activities.watch import liveness as pulse
 from activities.watch import streams as following
 from activities.watch import watch
-from activities.watch.watch import AWAY, Watch
+from activities.watch.watch import API_DOWN, Watch
 from tests.activities.masters.test_steps import indexed
 from tests.activities.recovery.recoveries import secrets_of
 from tests.activities.scripted import pod_item
@@ -49,7 +49,7 @@ Misbehaviour = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
 
 @dataclass
-class Watched:
+class Fingerprint:
     """A cluster with its API server, and who watches it."""
 
     clients: MemoryCloud
@@ -90,15 +90,15 @@ class Watched:
 
 
 @pytest.fixture
-def watched(tmp_path: Path, record: ClusterRecord, monkeypatch: pytest.MonkeyPatch) -> Watched:
+def watched(tmp_path: Path, record: ClusterRecord, monkeypatch: pytest.MonkeyPatch) -> Fingerprint:
     """Its server does not listen yet. Pauses are short, and no answer comes too late."""
     monkeypatch.setattr(cluster_stream, "REACH_SECONDS", ENOUGH_SECONDS)
     monkeypatch.setattr(cluster_stream, "LIST_SECONDS", ENOUGH_SECONDS)
-    monkeypatch.setattr(watch, "AWAY_SECONDS", ENOUGH_SECONDS)
+    monkeypatch.setattr(watch, "DOWN_AFTER_SECONDS", ENOUGH_SECONDS)
     monkeypatch.setattr(following, "PROBE_SECONDS", 0.1)
     monkeypatch.setattr(pulse, "ROUND_SECONDS", 10 * ENOUGH_SECONDS)
     monkeypatch.setattr(following, "FIRST_PAUSE_SECONDS", 0.02)
-    monkeypatch.setattr(following, "LONGEST_PAUSE_SECONDS", 0.2)
+    monkeypatch.setattr(following, "MAX_PAUSE_SECONDS", 0.2)
     cloud = MemoryCloud(tmp_path)
     monkeypatch.setattr(cloud, "stream", ClusterStream.open)
     key = names.secrets_key(record.name)
@@ -106,11 +106,11 @@ def watched(tmp_path: Path, record: ClusterRecord, monkeypatch: pytest.MonkeyPat
         secrets_of(record.name).to_bytes(), load_key(cloud.provider("")), key
     )
     endpoints = Endpoints(public=HOST, private=HOST)
-    return Watched(cloud, indexed(cloud, record.model_copy(update={"endpoints": endpoints})))
+    return Fingerprint(cloud, indexed(cloud, record.model_copy(update={"endpoints": endpoints})))
 
 
 @pytest.fixture
-async def cluster(watched: Watched) -> AsyncIterator[Watched]:
+async def cluster(watched: Fingerprint) -> AsyncIterator[Fingerprint]:
     """Its server answers."""
     async with watched.server.serving(secrets_of(watched.record.name).cluster_ca, HOST):
         yield watched
@@ -128,10 +128,10 @@ async def cluster(watched: Watched) -> AsyncIterator[Watched]:
     ],
 )
 async def test_a_change_ends_a_watch_before_its_time(
-    cluster: Watched, path: str, item: dict[str, Any]
+    cluster: Fingerprint, path: str, item: dict[str, Any]
 ) -> None:
     before = await cluster.seen()
-    waits = asyncio.create_task(cluster.change(before))
+    waits = asyncio.create_task(cluster.wait(before))
     await cluster.until_said("no change")
     cluster.server.put(path, item)
     found = await waits
@@ -140,29 +140,29 @@ async def test_a_change_ends_a_watch_before_its_time(
     assert await cluster.seen() == found.seen
 
 
-async def test_a_change_between_two_watches_ends_the_next_one(cluster: Watched) -> None:
+async def test_a_change_between_two_watches_ends_the_next_one(cluster: Fingerprint) -> None:
     before = await cluster.seen()
     cluster.server.remove(NODES, MASTER)
-    assert (await cluster.change(before)).changed
+    assert (await cluster.wait(before)).changed
 
 
-async def test_the_watch_after_a_change_goes_on_with_the_same_streams(cluster: Watched) -> None:
+async def test_the_watch_after_a_change_goes_on_with_the_same_streams(cluster: Fingerprint) -> None:
     """A cluster of a thousand Nodes is not listed again for every Node that joins."""
     worker = Watch(cluster.clients)
-    before = (await cluster.change(seconds=0, worker=worker)).seen
+    before = (await cluster.wait(seconds=0, worker=worker)).seen
     cluster.server.asked.clear()
     for number in range(3):
         cluster.server.put(NODES, node(f"new-{number}"))
-        found = await cluster.change(before, worker=worker)
+        found = await cluster.wait(before, worker=worker)
         assert found.changed
         before = found.seen
     assert all("watch=1" in each and "sendInitialEvents" not in each for each in cluster.server.asked)
 
 
 async def test_a_node_that_changes_all_the_time_does_not_make_passes_follow_each_other(
-    cluster: Watched, monkeypatch: pytest.MonkeyPatch
+    cluster: Fingerprint, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(watch, "MOST_CHANGES", 3)
+    monkeypatch.setattr(watch, "MAX_CHANGES", 3)
     monkeypatch.setattr(watch, "PAUSE_SECONDS", 1.0)
 
     async def flap() -> None:
@@ -171,19 +171,19 @@ async def test_a_node_that_changes_all_the_time_does_not_make_passes_follow_each
             await asyncio.sleep(0.07)
 
     worker, begin, times = Watch(cluster.clients), time.monotonic(), list[float]()
-    seen = (await cluster.change(seconds=0, worker=worker)).seen
+    seen = (await cluster.wait(seconds=0, worker=worker)).seen
     flaps = asyncio.create_task(flap())
     while len(times) < 5:
-        seen = (await cluster.change(seen, worker=worker)).seen
+        seen = (await cluster.wait(seen, worker=worker)).seen
         times.append(time.monotonic() - begin)
     flaps.cancel()
     assert times[4] - times[2] >= 1.9
 
 
-async def test_a_status_is_no_change_and_costs_a_row(cluster: Watched) -> None:
+async def test_a_status_is_no_change_and_costs_a_row(cluster: Fingerprint) -> None:
     before = await cluster.seen()
     cluster.said.clear()
-    waits = asyncio.create_task(cluster.change(before))
+    waits = asyncio.create_task(cluster.wait(before))
     await cluster.until_said("no change")
     sent = cluster.server.sent
     written = node(MASTER)
@@ -197,7 +197,7 @@ async def test_a_status_is_no_change_and_costs_a_row(cluster: Watched) -> None:
     assert await cluster.seen() == before
 
 
-async def test_a_pod_without_room_is_a_change_where_a_pool_may_grow(cluster: Watched) -> None:
+async def test_a_pod_without_room_is_a_change_where_a_pool_may_grow(cluster: Fingerprint) -> None:
     def unschedulable(name: str, seconds: float) -> None:
         since = (datetime.now(UTC) - timedelta(seconds=seconds)).isoformat()
         condition = {"type": "PodScheduled", "status": "False", "reason": "Unschedulable"}
@@ -215,30 +215,30 @@ async def test_a_pod_without_room_is_a_change_where_a_pool_may_grow(cluster: Wat
     unschedulable("b", -ENOUGH_SECONDS)
     assert await cluster.seen() == waiting
     unschedulable("c", 8)
-    assert (await cluster.change(waiting)).changed
+    assert (await cluster.wait(waiting)).changed
 
 
 async def test_an_api_server_that_stays_away_is_a_change_and_its_return_is_another(
-    cluster: Watched, monkeypatch: pytest.MonkeyPatch
+    cluster: Fingerprint, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(watch, "AWAY_SECONDS", 1.0)
+    monkeypatch.setattr(watch, "DOWN_AFTER_SECONDS", 1.0)
     before = await cluster.seen()
     cluster.server.has_etcd = False
-    gone = await cluster.change(before)
-    assert (gone.changed, gone.seen) == (True, AWAY)
-    back = asyncio.create_task(cluster.change(gone.seen))
+    gone = await cluster.wait(before)
+    assert (gone.changed, gone.seen) == (True, API_DOWN)
+    back = asyncio.create_task(cluster.wait(gone.seen))
     await cluster.until_said("Failing")
     cluster.server.has_etcd = True
     assert await back == Change(seen=before, changed=True)
 
 
-async def test_nobody_listens_is_no_change_at_first(watched: Watched) -> None:
+async def test_nobody_listens_is_no_change_at_first(watched: Fingerprint) -> None:
     found = await watched.change("as before", seconds=0)
     assert (found.changed, found.seen) == (False, "as before")
 
 
-async def test_a_worker_that_stops_gives_its_watches_away(cluster: Watched) -> None:
-    waits = asyncio.create_task(cluster.change(await cluster.seen()))
+async def test_a_worker_that_stops_gives_its_watches_away(cluster: Fingerprint) -> None:
+    waits = asyncio.create_task(cluster.wait(await cluster.seen()))
     await cluster.until_said("no change")
     cluster.environment.worker_shutdown()
     with pytest.raises(TemporaryError, match="another worker continues"):
@@ -249,12 +249,12 @@ async def test_a_worker_that_stops_gives_its_watches_away(cluster: Watched) -> N
 
 
 async def test_a_watch_that_the_server_ends_goes_on_without_another_list(
-    cluster: Watched, monkeypatch: pytest.MonkeyPatch
+    cluster: Fingerprint, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     before = await cluster.seen()
     monkeypatch.setattr(cluster_stream, "WATCH_SECONDS", 0.05)
     cluster.server.asked.clear()
-    waits = asyncio.create_task(cluster.change(before))
+    waits = asyncio.create_task(cluster.wait(before))
     async with asyncio.timeout(ENOUGH_SECONDS):
         while len(nodes := [each for each in cluster.server.asked if each.startswith(NODES)]) < 4:
             await asyncio.sleep(0.01)
@@ -265,11 +265,11 @@ async def test_a_watch_that_the_server_ends_goes_on_without_another_list(
 
 
 async def test_a_version_that_the_server_has_forgotten_is_listed_again(
-    cluster: Watched, monkeypatch: pytest.MonkeyPatch
+    cluster: Fingerprint, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     before = await cluster.seen()
     monkeypatch.setattr(cluster_stream, "WATCH_SECONDS", 0.05)
-    waits = asyncio.create_task(cluster.change(before))
+    waits = asyncio.create_task(cluster.wait(before))
     await cluster.until_said("no change")
     # No event tells of it.
     cluster.server._objects[NODES].clear()
@@ -277,7 +277,9 @@ async def test_a_version_that_the_server_has_forgotten_is_listed_again(
     assert (await waits).changed
 
 
-async def test_an_api_server_answers_while_every_thread_waits_for_something_else(cluster: Watched) -> None:
+async def test_an_api_server_answers_while_every_thread_waits_for_something_else(
+    cluster: Fingerprint,
+) -> None:
     """E.g. for a bucket that hangs: else all API servers would seem to be down at once."""
     free = Event()
     with ThreadPoolExecutor(1) as only:
@@ -374,7 +376,7 @@ BOMB = gzip.compress(b" " * 2**23)
     ],
 )
 async def test_bad_servers_have_a_name_stay_small_and_heal(
-    cluster: Watched, name: str, trouble: StreamProblem, monkeypatch: pytest.MonkeyPatch
+    cluster: Fingerprint, name: str, trouble: StreamProblem, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     before = await cluster.seen()
     if name in ("silent", "stalling"):
@@ -382,7 +384,7 @@ async def test_bad_servers_have_a_name_stay_small_and_heal(
     monkeypatch.setattr(cluster_stream, "LONGEST_WATCH_SECONDS", 1)
     monkeypatch.setattr(cluster_stream, "MOST_BYTES", 2**20)
     monkeypatch.setattr(cluster_stream, "MOST_EVENT_BYTES", 2**20)
-    monkeypatch.setattr(following, "MOST_EVENTS", 100)
+    monkeypatch.setattr(following, "MAX_EVENTS", 100)
     cluster.server.misbehave = {
         "silent": silent,
         "nonsense": nonsense,
@@ -399,7 +401,7 @@ async def test_bad_servers_have_a_name_stay_small_and_heal(
         "watches that have expired": in_watches(cluster.server, EXPIRED),
         "watches without a word or an end": in_watches(cluster.server, b"\n", 0.1),
     }[name]
-    waits = asyncio.create_task(cluster.change(before))
+    waits = asyncio.create_task(cluster.wait(before))
     await cluster.until_said(trouble)
     assert max(map(len, cluster.said)) <= 2000
 
@@ -410,7 +412,7 @@ async def test_bad_servers_have_a_name_stay_small_and_heal(
 
 @pytest.mark.parametrize("server", ["served", "rejected", "failing", "ignored", "endless", "stalled"])
 async def test_whole_objects_are_streamed_or_else_listed_for_the_rest_of_the_session(
-    cluster: Watched, server: Any, monkeypatch: pytest.MonkeyPatch
+    cluster: Fingerprint, server: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     seconds = 1 if server in ("ignored", "stalled") else 2 * ENOUGH_SECONDS
     monkeypatch.setattr(cluster_stream, "STREAMING_LIST_SECONDS", seconds)
@@ -441,7 +443,7 @@ async def test_whole_objects_are_streamed_or_else_listed_for_the_rest_of_the_ses
     ("status", "trouble"), [(404, StreamProblem.NOT_SERVED), (429, StreamProblem.THROTTLED)]
 )
 async def test_a_busy_server_or_a_missing_kind_does_not_end_streaming_lists(
-    cluster: Watched, status: int, trouble: StreamProblem
+    cluster: Fingerprint, status: int, trouble: StreamProblem
 ) -> None:
     async with ClusterStream.open(names.api_server(HOST), secrets_of(cluster.record.name)) as stream:
         cluster.server.misbehave = answering(status)
@@ -454,17 +456,17 @@ async def test_a_busy_server_or_a_missing_kind_does_not_end_streaming_lists(
 
 @pytest.mark.parametrize("status", [200, 404, 410])
 async def test_an_api_server_in_whose_place_something_else_answers_is_away(
-    cluster: Watched, status: int, monkeypatch: pytest.MonkeyPatch
+    cluster: Fingerprint, status: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(watch, "AWAY_SECONDS", 1.0)
+    monkeypatch.setattr(watch, "DOWN_AFTER_SECONDS", 1.0)
     before = await cluster.seen()
     cluster.server.misbehave = answering(status, "<html>Please log in</html>")
-    assert await cluster.change(before) == Change(seen=AWAY, changed=True)
+    assert await cluster.wait(before) == Change(seen=API_DOWN, changed=True)
 
 
 @pytest.mark.parametrize("pause", ["0", "-5", "\u00b2", "9" * 400, "Wed, 21 Oct 2099 07:28:00 GMT"])
 async def test_whatever_pause_a_server_asks_for_it_is_neither_flooded_nor_forgotten(
-    cluster: Watched, pause: str, monkeypatch: pytest.MonkeyPatch
+    cluster: Fingerprint, pause: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(following, "PROBE_SECONDS", ENOUGH_SECONDS)
     before, asked = await cluster.seen(), Counter[str]()
@@ -474,7 +476,7 @@ async def test_whatever_pause_a_server_asks_for_it_is_neither_flooded_nor_forgot
         return await answering(429, "too many requests", **{"Retry-After": pause})(request)
 
     cluster.server.misbehave = throttle
-    assert await cluster.change(before, seconds=2) == Change(seen=before)
+    assert await cluster.wait(before, seconds=2) == Change(seen=before)
     assert any(StreamProblem.THROTTLED in each for each in cluster.said)
     # At most 0.3 s apart. In 20 s without an answer the server would count as down.
     assert 2 <= max(asked.values()) <= 15
@@ -482,7 +484,7 @@ async def test_whatever_pause_a_server_asks_for_it_is_neither_flooded_nor_forgot
     assert await cluster.seen() == before
 
 
-async def test_another_clusters_authority_has_a_name_and_heals(watched: Watched) -> None:
+async def test_another_clusters_authority_has_a_name_and_heals(watched: Fingerprint) -> None:
     async with AsyncExitStack() as other:
         await other.enter_async_context(watched.server.serving(pki.new_ca("another"), HOST))
         waits = asyncio.create_task(watched.change("as before"))
@@ -513,13 +515,13 @@ class ControlPlaneObjects:
     ("field_name", "broken"), [("addresses", ("192.168.0.2", "192.168.0.3")), ("renewing", False)]
 )
 async def test_a_lost_api_server_or_a_stalled_leader_starts_a_pass_and_so_does_its_return(
-    cluster: Watched, monkeypatch: pytest.MonkeyPatch, field_name: str, broken: object
+    cluster: Fingerprint, monkeypatch: pytest.MonkeyPatch, field_name: str, broken: object
 ) -> None:
     monkeypatch.setattr(pulse, "ROUND_SECONDS", 0.01)
     objects = ControlPlaneObjects(cluster.server)
     cluster.server.misbehave, worker = objects.answer, Watch(cluster.clients)
-    before = (await cluster.change(seconds=0, worker=worker)).seen
-    waits = asyncio.create_task(cluster.change(before, worker=worker))
+    before = (await cluster.wait(seconds=0, worker=worker)).seen
+    waits = asyncio.create_task(cluster.wait(before, worker=worker))
     async with asyncio.timeout(ENOUGH_SECONDS):
         while objects.reads < 6:
             await asyncio.sleep(0.01)
@@ -530,18 +532,18 @@ async def test_a_lost_api_server_or_a_stalled_leader_starts_a_pass_and_so_does_i
     assert found.changed
     setattr(objects, field_name, healthy)
     while found.seen != before:
-        found = await cluster.change(found.seen, worker=worker)
+        found = await cluster.wait(found.seen, worker=worker)
         assert found.changed
 
 
 @pytest.mark.parametrize("status", [403, 429, 500])
-async def test_one_list_that_fails_hides_no_change_of_the_others(cluster: Watched, status: int) -> None:
+async def test_one_list_that_fails_hides_no_change_of_the_others(cluster: Fingerprint, status: int) -> None:
     async def fail_pools(request: web.Request) -> web.StreamResponse:
         return await (answering(status) if request.path == NODE_POOLS else cluster.server.serve)(request)
 
     cluster.server.misbehave = fail_pools
-    before = (await cluster.change("as before")).seen
+    before = (await cluster.wait("as before")).seen
     cluster.server.put(NODES, node(MASTER, ready="Unknown"))
-    found = await cluster.change(before)
+    found = await cluster.wait(before)
     assert found.changed
-    assert AWAY not in (before, found.seen)
+    assert API_DOWN not in (before, found.seen)

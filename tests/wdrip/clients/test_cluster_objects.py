@@ -8,7 +8,7 @@ import pytest
 from wdrip.clients.kubernetes import objects
 from wdrip.errors import InvalidInput
 from wdrip.models.observation.workload import (
-    ATTACHED,
+    ATTACHABLE_VOLUMES_PREFIX,
     SAFE_LOCAL_VOLUMES,
     PodRule,
     Requirement,
@@ -248,10 +248,10 @@ def test_volumes_count_against_what_their_driver_attaches_to_a_node() -> None:
     volume = {"metadata": {"name": "pv"}, "spec": {"csi": {"driver": "disk.example.com"}}}
     fast = {"metadata": {"name": "fast"}, "provisioner": "disk.example.com"}
     (placed,) = objects.with_volumes([found], claims, [volume], [fast])
-    assert placed.requests == {**found.requests, f"{ATTACHED}disk.example.com": 2}
+    assert placed.requests == {**found.requests, f"{ATTACHABLE_VOLUMES_PREFIX}disk.example.com": 2}
     drivers = [{"name": "disk.example.com", "allocatable": {"count": 15}}, {"name": "nas.example.com"}]
     csi_node = {"metadata": {"name": "n1"}, "spec": {"drivers": drivers}}
-    assert objects.attachable_volumes(csi_node) == {f"{ATTACHED}disk.example.com": 15}
+    assert objects.attachable_volumes(csi_node) == {f"{ATTACHABLE_VOLUMES_PREFIX}disk.example.com": 15}
 
 
 @pytest.mark.parametrize(

@@ -3,7 +3,7 @@
 import pytest
 
 from wdrip.models.base.text import MAX_TEXT_LENGTH
-from wdrip.models.observation.refusal import RefuserKind, explain, find_refusal
+from wdrip.models.observation.refusal import RefuserKind, describe_failure, find_refusal
 
 DOWN = (
     'Internal error occurred: failed calling webhook "guard.example.com": failed to call webhook: '
@@ -75,11 +75,13 @@ def test_refusal_is_found_in_a_structured_log_line():
 )
 def test_outage_is_not_a_refusal(text):
     assert find_refusal(text) is None
-    assert explain("failed: ", text) == f"failed: {text}"
+    assert describe_failure("failed: ", text) == f"failed: {text}"
 
 
 def test_long_message_gives_way_to_name_and_remedy():
-    text = explain("cannot delete node a: ", f'admission webhook "guard" denied the request: {"no " * 500}')
+    text = describe_failure(
+        "cannot delete node a: ", f'admission webhook "guard" denied the request: {"no " * 500}'
+    )
 
     assert len(text) == MAX_TEXT_LENGTH
     assert text.startswith('cannot delete node a: admission webhook "guard" denied the request: no no')
@@ -89,7 +91,7 @@ def test_long_message_gives_way_to_name_and_remedy():
 def test_reference_to_a_log_stays_at_the_end():
     log = "; log: `wdrip logs c1 20260102-101500-join-cluster-ab12`"
 
-    text = explain("cannot join: ", DOWN + log)
+    text = describe_failure("cannot join: ", DOWN + log)
 
     assert text.endswith(f"-o yaml`{log}")
     assert text.count("wdrip logs") == 1

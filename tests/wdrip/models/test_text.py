@@ -16,7 +16,7 @@ from wdrip.models.cluster.operation import Operation
 from wdrip.models.cluster.progress import Progress, Step
 from wdrip.models.cluster.record import MAX_NOTES, ClusterRecord, Phase, Versions
 from wdrip.models.observation.cluster import ClusterObservation
-from wdrip.models.observation.workload import PoolOutlook
+from wdrip.models.observation.workload import PoolObservation
 from wdrip.models.reconcile.decision import Act, QuorumLost, Wait
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import MOST_ATTEMPTS, REMEMBERED, Attempt, Memory, Outcome
@@ -89,7 +89,7 @@ LASTING = [
     (Step(name="", title=""), "title"),
     (Step(name="", title=""), "detail"),
     *((Progress(), field) for field in ("waiting_for", "then", "failure")),
-    (PoolOutlook(), "refusal"),
+    (PoolObservation(), "refusal"),
     (Wait(reason=""), "reason"),
     (Act(step=StepKind.REBOOT, reason=""), "reason"),
     (QuorumLost(reason="", evidence=()), "reason"),

@@ -12,21 +12,21 @@ from tests.wdrip.planning.workloads import NOW
 from tests.world.planes import plane
 from wdrip.models.api.resources import MASTER_SETS_DEFINITION, NODE_POOLS_DEFINITION
 from wdrip.models.api.stored_objects import KeptObject, KeptObjects
-from wdrip.models.observation.cluster import ClusterObservation, Definition, NodePoolState
-from wdrip.models.observation.workload import PoolOutlook
+from wdrip.models.observation.cluster import ClusterObservation, CrdState, NodePoolState
+from wdrip.models.observation.workload import PoolObservation
 from wdrip.models.reconcile.decision import Act, Decision, Settled, Wait
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.crds import plan_definitions
 from wdrip.planning.healing.symptoms import refreshed
-from wdrip.planning.pools.scale import plan_pool, plan_pools, still_to_go
+from wdrip.planning.pools.scale import confirm_removals, plan_pool, plan_pools
 
 WELL_MASTERS, WELL_POOLS = DEFINED
 POOLS_ENDING = WELL_POOLS.model_copy(update={"terminating": True})
 MASTERS_ENDING = WELL_MASTERS.model_copy(update={"terminating": True})
-POOLS_GONE = Definition(name=NODE_POOLS_DEFINITION)
-MASTERS_GONE = Definition(name=MASTER_SETS_DEFINITION)
+POOLS_GONE = CrdState(name=NODE_POOLS_DEFINITION)
+MASTERS_GONE = CrdState(name=MASTER_SETS_DEFINITION)
 KEPT = KeptObjects(
     cluster_uid="uid",
     seen=NOW,
@@ -36,8 +36,8 @@ KEPT = KeptObjects(
 )
 
 
-def look(*definitions: Definition, **more: Any) -> ClusterObservation:
-    return seen([], [], definitions=definitions, **more)
+def look(*definitions: CrdState, **more: Any) -> ClusterObservation:
+    return seen([], [], crds=definitions, **more)
 
 
 def plan(
@@ -56,7 +56,7 @@ def test_nothing_is_done_while_both_are_well() -> None:
     [(WELL_MASTERS, POOLS_ENDING), (MASTERS_ENDING, WELL_POOLS), (MASTERS_ENDING, POOLS_ENDING)],
 )
 def test_a_definition_that_is_being_deleted_is_made_again_at_once(
-    definitions: tuple[Definition, ...],
+    definitions: tuple[CrdState, ...],
 ) -> None:
     decision = plan(look(*definitions))
     assert isinstance(decision, Act)
@@ -86,7 +86,7 @@ def test_what_would_be_lost_with_the_definition_is_kept_first() -> None:
 
 
 def test_nothing_is_concluded_from_what_was_not_read() -> None:
-    blind = look(*DEFINED).model_copy(update={"definitions": None})
+    blind = look(*DEFINED).model_copy(update={"crds": None})
     assert plan(blind) == Settled()
     assert plan(look(WELL_MASTERS, POOLS_GONE, api=Health.UNKNOWN)) == Settled()
 
@@ -117,31 +117,31 @@ def pools(observation: ClusterObservation) -> Decision:
     minutes=st.floats(0, 60),
 )
 def test_no_machine_goes_or_comes_while_the_definition_is_not_well(
-    deleting: bool, desired: int, machines: int, listed: bool, definition: Definition, minutes: float
+    deleting: bool, desired: int, machines: int, listed: bool, definition: CrdState, minutes: float
 ) -> None:
     there = [machine(number, minutes=minutes) for number in range(machines)]
     pool = a_pool(desired, deleting=deleting)
-    observation = seen([pool] if listed else [], there, definitions=(WELL_MASTERS, definition))
+    observation = seen([pool] if listed else [], there, crds=(WELL_MASTERS, definition))
     assert isinstance(pools(observation), Wait)
-    alone = plan_pool(plane(observation), pool, PoolOutlook(), ("cn-hangzhou-k",))
+    alone = plan_pool(plane(observation), pool, PoolObservation(), ("cn-hangzhou-k",))
     assert isinstance(alone, Wait)
     assert "no machine is touched" in alone.reason
-    assert still_to_go(plane(observation), "a", [each.instance_id for each in there]) == ()
+    assert confirm_removals(plane(observation), "a", [each.instance_id for each in there]) == ()
 
 
 def test_a_deletion_of_which_the_cause_is_unknown_is_no_consent() -> None:
-    observation = seen([a_pool(0, deleting=True)], [machine(1)], definitions=None)
+    observation = seen([a_pool(0, deleting=True)], [machine(1)], crds=None)
     assert isinstance(pools(observation), Wait)
-    assert still_to_go(plane(observation), "a", ["i-1"]) == ()
+    assert confirm_removals(plane(observation), "a", ["i-1"]) == ()
 
 
 @pytest.mark.parametrize("masters", [WELL_MASTERS, MASTERS_ENDING, MASTERS_GONE])
-def test_the_deletion_of_an_object_whose_definition_is_well_is_consent(masters: Definition) -> None:
-    observation = seen([a_pool(1, deleting=True)], [machine(1)], definitions=(masters, WELL_POOLS))
+def test_the_deletion_of_an_object_whose_definition_is_well_is_consent(masters: CrdState) -> None:
+    observation = seen([a_pool(1, deleting=True)], [machine(1)], crds=(masters, WELL_POOLS))
     decision = pools(observation)
     assert isinstance(decision, Act)
     assert (decision.step, decision.target.instance_ids) == (StepKind.SHRINK_POOL, ("i-1",))
-    assert still_to_go(plane(observation), "a", ["i-1"]) == ("i-1",)
+    assert confirm_removals(plane(observation), "a", ["i-1"]) == ("i-1",)
 
 
 # --- objects that ended with an earlier definition ------------------------------------------------
@@ -161,12 +161,12 @@ def test_a_deletion_that_is_older_than_the_definition_is_nobodys(
 ) -> None:
     there = [machine(number) for number in range(machines)]
     pool = ended(minutes, desired)
-    observation = seen([pool], there, definitions=(WELL_MASTERS, LATER))
-    alone = plan_pool(plane(observation), pool, PoolOutlook(), ("cn-hangzhou-k",))
+    observation = seen([pool], there, crds=(WELL_MASTERS, LATER))
+    alone = plan_pool(plane(observation), pool, PoolObservation(), ("cn-hangzhou-k",))
     assert isinstance(alone, Wait)
     assert "no machine is touched" in alone.reason
     assert isinstance(pools(observation), Wait)
-    assert still_to_go(plane(observation), "a", [each.instance_id for each in there]) == ()
+    assert confirm_removals(plane(observation), "a", [each.instance_id for each in there]) == ()
     # Also when the copy has this definition already.
     known = KEPT.model_copy(update={"definitions": {each.name: each.uid for each in (WELL_MASTERS, LATER)}})
     for kept in (KEPT, known):
@@ -180,8 +180,8 @@ def test_a_deletion_that_is_older_than_the_definition_is_nobodys(
 
 
 def test_a_deletion_under_the_definition_that_is_there_is_consent() -> None:
-    observation = seen([ended(4)], [machine(1)], definitions=(WELL_MASTERS, LATER))
+    observation = seen([ended(4)], [machine(1)], crds=(WELL_MASTERS, LATER))
     decision = pools(observation)
     assert isinstance(decision, Act)
     assert decision.step is StepKind.SHRINK_POOL
-    assert still_to_go(plane(observation), "a", ["i-1"]) == ("i-1",)
+    assert confirm_removals(plane(observation), "a", ["i-1"]) == ("i-1",)

@@ -11,7 +11,7 @@ from tests.world.machines import Host, Node
 from tests.world.planes import plane, record
 from wdrip import names
 from wdrip.models.cluster.record import MachineRecord
-from wdrip.models.observation.cluster import Observed, Sight
+from wdrip.models.observation.cluster import Discovery, Observed
 from wdrip.models.reconcile.decision import Act, Decision, StepKind, Wait
 from wdrip.models.reconcile.memory import Attempt, Memory, Outcome, pool_group
 from wdrip.planning.decide import decide
@@ -434,9 +434,11 @@ def test_another_clusters_machine_is_gone_from_this_one() -> None:
     there = sightings.machines(LookUp(foreign=frozenset({first.instance_id})))
     assert first.instance_id not in {each.instance_id for each in there}
     doubted = sightings.machines(LookUp())
-    assert [each.sight for each in doubted if each.instance_id == first.instance_id] == [Sight.UNCLEAR]
+    assert [each.discovery for each in doubted if each.instance_id == first.instance_id] == [
+        Discovery.UNCLEAR
+    ]
     lagging = sightings.machines(LookUp(found=(first,)))
-    assert [each.sight for each in lagging if each.instance_id == first.instance_id] == [Sight.LISTED]
+    assert [each.discovery for each in lagging if each.instance_id == first.instance_id] == [Discovery.LISTED]
 
 
 def test_what_is_remembered_of_machines_is_bounded_and_ends_after_a_day() -> None:

@@ -223,7 +223,7 @@ def test_nothing_is_done_for_an_answer_that_wdrip_could_not_ask_for(masters: int
     for heard in ((), tuple(each.id for each in cluster.masters())):
         for members in (None, cluster.look().members):
             look = cluster.look().model_copy(
-                update={"api": Health.UNKNOWN, "nodes": None, "members": members, "heard": heard}
+                update={"api": Health.UNKNOWN, "nodes": None, "members": members, "responding_masters": heard}
             )
             memory = cluster.memory
             if members is None and heard:

@@ -3,7 +3,7 @@
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
-from wdrip.models.observation.workload import BudgetState, NodeRoom, PodState, Requirement, Selector
+from wdrip.models.observation.workload import BudgetState, NodeCapacity, PodState, Requirement, Selector
 
 NOW = datetime(2026, 3, 1, 12, 0, tzinfo=UTC)
 GIB = 2**30
@@ -28,9 +28,9 @@ def pod(name: str, cpu: int = 1000, memory: int = GIB, **more: Any) -> PodState:
     return PodState(namespace="default", name=name, **given)
 
 
-def node(name: str, pool: str = "a", cpu: int = 4000, memory: int = 8 * GIB, **more: Any) -> NodeRoom:
+def node(name: str, pool: str = "a", cpu: int = 4000, memory: int = 8 * GIB, **more: Any) -> NodeCapacity:
     room = {"cpu": cpu, "memory": memory, "pods": 110}
-    return NodeRoom(name=name, pool=pool, allocatable=room, created=ago(days=1), **more)
+    return NodeCapacity(name=name, pool=pool, allocatable=room, created=ago(days=1), **more)
 
 
 def budget(name: str, allowed: int, app: str | None = None) -> BudgetState:

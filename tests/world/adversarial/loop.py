@@ -29,7 +29,7 @@ from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Attempt, Memory
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.control_plane import ControlPlane
-from wdrip.planning.pools.scale import still_to_go
+from wdrip.planning.pools.scale import confirm_removals
 from workflows.cluster.state import ReconcileState
 from workflows.cluster.steps import STEP_SPECS, get_deadline, make_failed_attempts
 
@@ -239,7 +239,7 @@ class Loop:
         memory = self._access.memory(self._record.key).memory
         observation = self._cluster.observed(self._record, memory).observation
         plane = ControlPlane(observation, memory, self._record.config)
-        return still_to_go(plane, act.target.node_pool, act.target.instance_ids)
+        return confirm_removals(plane, act.target.node_pool, act.target.instance_ids)
 
     def _kept(self) -> KeptObjects | None:
         return self._access.objects(self._record)[0]

@@ -12,9 +12,9 @@ from wdrip import names
 from wdrip.clients.kubernetes.quantities import parse_amount
 from wdrip.models.api.node_pool import NodePoolSpec
 from wdrip.models.observation.addon import Addon, AddonContainer, AddonPod
-from wdrip.models.observation.cluster import Definition, MasterSetState, NodePoolState, NodeState
+from wdrip.models.observation.cluster import CrdState, MasterSetState, NodePoolState, NodeState
 from wdrip.models.observation.workload import (
-    ATTACHED,
+    ATTACHABLE_VOLUMES_PREFIX,
     INSTANCE_TYPE,
     NODE_NAME,
     REGION,
@@ -23,7 +23,7 @@ from wdrip.models.observation.workload import (
     SCALE_DOWN_DISABLED,
     ZONE,
     BudgetState,
-    NodeRoom,
+    NodeCapacity,
     NodeTaint,
     PodRule,
     PodState,
@@ -76,7 +76,7 @@ def node_state(
         created=_time(node["metadata"].get("creationTimestamp")),
         lease_renewed=lease_renewed,
         node_pool=labels.get(names.TAG_NODE_POOL, ""),
-        places=tuple(key for key in (REGION, ZONE, INSTANCE_TYPE) if key in labels),
+        topology_labels=tuple(key for key in (REGION, ZONE, INSTANCE_TYPE) if key in labels),
         deleted=deleted_at(node),
         finalizers=tuple(node["metadata"].get("finalizers") or ()),
         volumes_attached=tuple(volume["name"] for volume in _list(_path(node, "status"), "volumesAttached")),
@@ -143,11 +143,11 @@ def starts_by_node(events: Iterable[Json]) -> dict[str, list[datetime]]:
     return found
 
 
-def node_room(node: Json, pool: str, attachable: Mapping[str, int] = MappingProxyType({})) -> NodeRoom:
+def node_room(node: Json, pool: str, attachable: Mapping[str, int] = MappingProxyType({})) -> NodeCapacity:
     """A Node as the scheduler sees it; `pool` names its node pool. attachable: see `attachable_volumes`."""
     spec, status = node.get("spec", {}), node.get("status", {})
     allocatable = {key: parse_amount(key, value) for key, value in status.get("allocatable", {}).items()}
-    return NodeRoom(
+    return NodeCapacity(
         name=node["metadata"]["name"],
         pool=pool,
         ready=_condition(node, "Ready").get("status") == "True",
@@ -160,7 +160,7 @@ def node_room(node: Json, pool: str, attachable: Mapping[str, int] = MappingProx
         ),
         created=_time(node["metadata"].get("creationTimestamp")),
         ready_since=_time(_condition(node, "Ready").get("lastTransitionTime")),
-        stays=(node["metadata"].get("annotations") or {}).get(SCALE_DOWN_DISABLED) == "true",
+        scale_down_disabled=(node["metadata"].get("annotations") or {}).get(SCALE_DOWN_DISABLED) == "true",
     )
 
 
@@ -232,7 +232,7 @@ def pod_state(pod: Json) -> PodState:
 def attachable_volumes(csi_node: Json) -> dict[str, int]:
     """How many volumes of each driver a Node takes, see ATTACHED; without the drivers that have no limit."""
     return {
-        f"{ATTACHED}{each['name']}": each["allocatable"]["count"]
+        f"{ATTACHABLE_VOLUMES_PREFIX}{each['name']}": each["allocatable"]["count"]
         for each in _list(_path(csi_node, "spec"), "drivers")
         if _path(each, "allocatable").get("count") is not None
     }
@@ -260,7 +260,7 @@ def with_volumes(
 
     def placed(pod: PodState) -> PodState:
         own = [(pod.namespace, claim) for claim in pod.claims]
-        attached = Counter(f"{ATTACHED}{drivers[key]}" for key in own if drivers.get(key))
+        attached = Counter(f"{ATTACHABLE_VOLUMES_PREFIX}{drivers[key]}" for key in own if drivers.get(key))
         found = {
             "volumes": tuple(filter(None, (terms.get(key) for key in own))),
             "requests": {**pod.requests, **attached},
@@ -375,10 +375,10 @@ def node_pool_state(found: Json) -> NodePoolState:
     )
 
 
-def crd_state(name: str, found: Json | None) -> Definition:
+def crd_state(name: str, found: Json | None) -> CrdState:
     """A CustomResourceDefinition of that name; None when there is none."""
     metadata = (found or {}).get("metadata", {})
-    return Definition(
+    return CrdState(
         name=name,
         uid=metadata.get("uid", ""),
         terminating="deletionTimestamp" in metadata,

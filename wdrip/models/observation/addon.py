@@ -69,7 +69,7 @@ class AddonHealth(_Model):
     """Names the unhealthy ones, with the reason."""
 
 
-def unknown(why: str) -> AddonHealth:
+def addons_unknown(why: str) -> AddonHealth:
     """They could not be observed."""
     return AddonHealth(
         ok=False,
@@ -78,6 +78,6 @@ def unknown(why: str) -> AddonHealth:
     )
 
 
-def unfinished(why: str) -> AddonHealth:
+def recovery_unfinished(why: str) -> AddonHealth:
     """They are healthy, but a stage of the recovery is still being retried."""
     return AddonHealth(ok=False, reason="RecoveryUnfinished", message=why[:MAX_TEXT_LENGTH])

@@ -16,7 +16,7 @@ from wdrip.models.api.stored_objects import KeptObject, KeptObjects
 from wdrip.models.base.text import Text
 from wdrip.models.base.workflow_state import WorkflowState
 from wdrip.models.cluster.record import MachineRecord
-from wdrip.models.observation.workload import PoolOutlook
+from wdrip.models.observation.workload import PoolObservation
 from wdrip.models.reconcile.members import EtcdMember, Health
 from wdrip.models.reconcile.memory import CertificateEnd
 
@@ -40,7 +40,7 @@ class ApiRead(StrEnum):
     BUDGETS = "poddisruptionbudgets"
     MASTER_SET = "mastersets"
     NODE_POOLS = "nodepools"
-    DEFINITIONS = "customresourcedefinitions"
+    CRDS = "customresourcedefinitions"
     API_SERVERS = "apiserver-pods"
     ENDPOINTS = "endpoints"
     ADDONS = "addons"
@@ -48,7 +48,7 @@ class ApiRead(StrEnum):
     JOIN = "join-configuration"
 
 
-class Sight(StrEnum):
+class Discovery(StrEnum):
     """How it is known that a machine exists."""
 
     LISTED = "listed"
@@ -77,13 +77,13 @@ class MachineState(WorkflowState):
     created: AwareDatetime
     instance_type: str = ""
     image_id: str = ""
-    sight: Sight = Sight.LISTED
+    discovery: Discovery = Discovery.LISTED
 
     @property
-    def sure(self) -> bool:
+    def is_confirmed(self) -> bool:
         """Whether its tags say that it belongs to the cluster; otherwise nothing destructive is done to
         it."""
-        return self.sight is Sight.LISTED
+        return self.discovery is Discovery.LISTED
 
     @property
     def node_name(self) -> str:
@@ -121,12 +121,12 @@ class NodeState(WorkflowState):
     """When its kubelet last renewed the Node's lease, every 10 s."""
     crashing: bool = False
     """Its kubelet starts again and again: it reports Ready each time, and serves nobody in between."""
-    victims: tuple[str, ...] = ()
+    oom_killed: tuple[str, ...] = ()
     """Programs that the machine has ended because its memory was full, e.g. `etcd`, by its kubelet's reports
     of the last hour. A kubelet that has just started reports all since the machine's boot."""
     node_pool: str = ""
     """The pool in its labels; empty when it has none."""
-    places: tuple[str, ...] | None = None
+    topology_labels: tuple[str, ...] | None = None
     """Which of the labels of its region, zone and instance type it has; None: not recorded."""
     deleted: AwareDatetime | None = None
     """Its deletionTimestamp: it was deleted, and only its `finalizers` hold it."""
@@ -156,21 +156,21 @@ class NodePoolState(WorkflowState):
     desired: int
     deleting: bool = False
     """It is being deleted and still has wdrip's finalizer; without that it is no longer listed. Whether a
-    person deleted it, or its whole kind ended, follows from `ClusterObservation.definitions`. False while
+    person deleted it, or its whole kind ended, follows from `ClusterObservation.crds`. False while
     `spec.deletionProtection` holds the deletion back."""
     deleted: AwareDatetime | None = None
     """Since when it is being deleted; None: it is not, or this was not recorded."""
     spec: NodePoolSpec
 
     @property
-    def shape(self) -> str:
+    def spec_digest(self) -> str:
         """Identifies the spec apart from its number of machines; the pool's deletion changes it as well."""
         said = self.spec.model_dump_json(exclude={"infra": {"desired_capacity"}})
         said += " deleted" if self.deleting else ""
         return hashlib.sha256(said.encode()).hexdigest()[:16]
 
 
-class Definition(WorkflowState):
+class CrdState(WorkflowState):
     """A CustomResourceDefinition of wdrip's own, as the API server has it."""
 
     name: str
@@ -182,14 +182,14 @@ class Definition(WorkflowState):
     created: AwareDatetime | None = None
     """None: it does not exist, or this was not recorded."""
 
-    def is_younger_than(self, deleted: datetime | None) -> bool:
+    def was_created_after(self, deleted: datetime | None) -> bool:
         """Whether an object deleted at that time ended with an earlier definition, and was not deleted by a
         person: a definition whose finalizer is removed leaves its objects behind, still being deleted."""
         # In whole seconds, as the API server writes them: in doubt not deleted by a person.
         return bool(deleted and self.created and deleted <= self.created)
 
     @property
-    def is_well(self) -> bool:
+    def is_usable(self) -> bool:
         """Whether it exists and is not being deleted."""
         return bool(self.uid) and not self.terminating
 
@@ -216,7 +216,7 @@ class ClusterObservation(WorkflowState):
     """Whether it was time to compare it, and the masters gave no result."""
     certificates: dict[str, CertificateEnd] = Field(default_factory=dict)
     """By instance id, of the masters that were asked and reported one."""
-    heard: tuple[str, ...] = ()
+    responding_masters: tuple[str, ...] = ()
     """Instance ids of masters whose Cloud Assistant answered. Without a quorum every running one was asked:
     the others are silent, and their state is unknown."""
     api_failure: Text = ""
@@ -232,7 +232,7 @@ class ClusterObservation(WorkflowState):
     """None: could not be read, or does not exist."""
     node_pools: tuple[NodePoolState, ...] | None = None
     """None: the API could not be asked, or does not serve the kind."""
-    definitions: tuple[Definition, ...] | None = None
+    crds: tuple[CrdState, ...] | None = None
     """Of MasterSet and NodePool, read after the objects; None: the API could not be asked."""
     addons: tuple[str, ...] | None = None
     """The workloads of the cluster's add-ons that exist, e.g. `DaemonSet kube-proxy`; None: the API could not
@@ -243,7 +243,7 @@ class ClusterObservation(WorkflowState):
     """The stack's status when its last update ended halfway: `backends` are unknown until another update."""
     lookup_failure: str = ""
     """Why machines could not be looked up by their ids; otherwise empty."""
-    bucket_answers: bool = True
+    bucket_reachable: bool = True
     """Whether the bucket does; otherwise nobody knows who keeps the cluster by now."""
     leaders: dict[str, AwareDatetime | None] | None = None
     """When each lease of LEADER_LEASES was last renewed, None for one that does not exist or has no holder.
@@ -260,11 +260,11 @@ class Observed(WorkflowState):
     """What the planners get from an observation; nothing longer than needed."""
 
     observation: ClusterObservation
-    outlooks: dict[str, PoolOutlook] = Field(default_factory=dict)
+    pools: dict[str, PoolObservation] = Field(default_factory=dict)
     """By name of the pool; empty when the API could not be asked."""
     vswitch_ids: dict[str, str] = Field(default_factory=dict)
     """Zone to vSwitch, of the stack; empty when ROS could not be asked."""
     objects: KeptObjects | None = None
     """MasterSet and NodePools, to be kept; None when they could not be read from the API server."""
-    ending: tuple[KeptObject, ...] = ()
+    terminating_pools: tuple[KeptObject, ...] = ()
     """The NodePools that end with their definition, or with the previous one; also to be kept."""

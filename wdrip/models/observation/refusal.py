@@ -118,7 +118,7 @@ def find_refusal(text: str) -> Refusal | None:
     return Refusal(kind, name, message, unreachable)
 
 
-def explain(prefix: str, text: str) -> str:
+def describe_failure(prefix: str, text: str) -> str:
     """`prefix` and `text`; if that reports a refusal, in a form that fits a `Text` with name and remedy."""
     refusal, log = find_refusal(text), REFERENCE.search(text)
     if refusal is None:

@@ -36,7 +36,7 @@ NODE_NAME = "metadata.name"
 Amounts = Mapping[str, int]
 """Resource name to amount: `cpu` in thousandths, everything else in whole units (memory in bytes, `pods`)."""
 
-ATTACHED = "attachable-volumes-csi-"
+ATTACHABLE_VOLUMES_PREFIX = "attachable-volumes-csi-"
 """Before a volume driver's name: the resource of which each of its volumes uses one. A Node that does not
 list it takes any number."""
 
@@ -159,7 +159,7 @@ class BudgetState(_Model):
         return f"{self.namespace}/{self.name}"
 
 
-class NodeRoom(_Model):
+class NodeCapacity(_Model):
     """A Node, or the kind of Node that a pool would add, as the scheduler sees it."""
 
     name: str
@@ -173,7 +173,7 @@ class NodeRoom(_Model):
     taints: tuple[NodeTaint, ...] = ()
     created: datetime | None = None
     ready_since: datetime | None = None
-    stays: bool = False
+    scale_down_disabled: bool = False
     """The autoscaler may not remove it (annotation SCALE_DOWN_DISABLED)."""
 
 
@@ -195,7 +195,7 @@ class UnplacedPod(_Model):
     why: Text
 
 
-class ScaleVerdict(_Model):
+class ScalingDecision(_Model):
     """The autoscaler's decision for one pool."""
 
     desired: int
@@ -216,12 +216,12 @@ class ScaleVerdict(_Model):
     """How many there are in all."""
 
 
-class PoolOutlook(_Model):
+class PoolObservation(_Model):
     """The result of reading the workload of one pool."""
 
     loads: dict[str, NodeLoad] = Field(default_factory=dict)
     """By name of the Node; a missing Node has nothing to move. May be empty unless the pool may shrink."""
-    scale: ScaleVerdict | None = None
+    scale: ScalingDecision | None = None
     """None when the pool has no autoscaling."""
     refusal: Text = ""
     """Why the cloud cannot launch such machines (see `planning/pools/instance_types`); empty when it can."""

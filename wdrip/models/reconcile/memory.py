@@ -112,7 +112,7 @@ class PoolMemory(WorkflowState):
     generation: int = 0
     """Of the spec."""
     shape: str = ""
-    """See `NodePoolState.shape`."""
+    """See `NodePoolState.spec_digest`."""
     instance_type: str = ""
     """The instance type of new machines; empty: unknown."""
     gpus: int | None = None
@@ -128,7 +128,7 @@ class PoolMemory(WorkflowState):
     in_vain: tuple[str, ...] = ()
     """Uids of waiting pods that a new machine of this shape did not help."""
     opened: AwareDatetime | None = None
-    """See `PoolOutlook.opened`."""
+    """See `PoolObservation.opened`."""
 
 
 class Comparison(WorkflowState):

@@ -62,7 +62,7 @@ def confirmed_members(
     masters = [each for each in machines if each.role == names.ROLE_MASTER]
     reporting = {each.name for each in nodes if _reports(each, at)} & set(ready_api_servers)
     confirmed = all(
-        each.sure
+        each.is_confirmed
         and each.status == "Running"
         and each.node_name in reporting
         and any(belongs(member, each) for member in members)

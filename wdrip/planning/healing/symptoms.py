@@ -6,8 +6,8 @@ from hashlib import sha256
 from types import MappingProxyType
 
 from wdrip import names
-from wdrip.models.observation.cluster import ClusterObservation, MachineState, NodePoolState, Sight
-from wdrip.models.observation.workload import PoolOutlook
+from wdrip.models.observation.cluster import ClusterObservation, Discovery, MachineState, NodePoolState
+from wdrip.models.observation.workload import PoolObservation
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import REMEMBERED, KnownMachine, Memory, Outcome, PoolMemory
 from wdrip.models.reconcile.step_kind import StepKind
@@ -67,7 +67,7 @@ def unchanged_since(memory: Memory) -> datetime | None:
 def refreshed(
     memory: Memory,
     observation: ClusterObservation,
-    outlooks: Mapping[str, PoolOutlook] = MappingProxyType({}),
+    pools: Mapping[str, PoolObservation] = MappingProxyType({}),
 ) -> Memory:
     """The memory after one more observation. Call it before every decision.
 
@@ -110,7 +110,7 @@ def refreshed(
             "addons": memory.addons
             if observation.addons is None
             else {each: each in observation.addons for each in sorted({*memory.addons, *observation.addons})},
-            "pools": _pools(memory, observation, outlooks),
+            "pools": _pools(memory, observation, pools),
         }
     )
 
@@ -141,7 +141,7 @@ def _is_one_cluster(observation: ClusterObservation) -> bool:
     """Whether every master has answered and has a healthy member: a side that is silent may still exist."""
     well = [each for each in observation.members or () if each.health is Health.HEALTHY]
     return bool(well) and all(
-        each.instance_id in observation.heard and any(belongs(member, each) for member in well)
+        each.instance_id in observation.responding_masters and any(belongs(member, each) for member in well)
         for each in observation.machines
         if each.role == names.ROLE_MASTER
     )
@@ -192,32 +192,32 @@ def _machines(memory: Memory, observation: ClusterObservation) -> dict[str, Know
 
 
 def _pools(
-    memory: Memory, observation: ClusterObservation, outlooks: Mapping[str, PoolOutlook]
+    memory: Memory, observation: ClusterObservation, pools: Mapping[str, PoolObservation]
 ) -> dict[str, PoolMemory] | None:
     """What is remembered of each pool; unchanged while pools or Nodes cannot be read."""
     if observation.node_pools is None or observation.nodes is None:
         return memory.pools
     before = memory.pools or {}
     return {
-        pool.name: _pool(pool, outlooks.get(pool.name, PoolOutlook()), before.get(pool.name))
+        pool.name: _pool(pool, pools.get(pool.name, PoolObservation()), before.get(pool.name))
         for pool in observation.node_pools
     }
 
 
-def _pool(pool: NodePoolState, outlook: PoolOutlook, before: PoolMemory | None) -> PoolMemory:
+def _pool(pool: NodePoolState, observed: PoolObservation, before: PoolMemory | None) -> PoolMemory:
     # Without a verdict, e.g. while pods cannot be listed, machines that did not help must not be forgotten.
-    in_vain = before.in_vain if before and before.shape == pool.shape else ()
+    in_vain = before.in_vain if before and before.shape == pool.spec_digest else ()
     return PoolMemory(
         generation=pool.generation,
-        shape=pool.shape,
-        instance_type=outlook.instance_type,
-        gpus=outlook.gpus,
-        refusal=outlook.refusal,
-        measured=outlook.measured,
-        changed=outlook.changed,
-        opened=outlook.opened,
-        under_used_since=outlook.scale.under_used_since if outlook.scale else {},
-        in_vain=outlook.scale.in_vain if outlook.scale else in_vain,
+        shape=pool.spec_digest,
+        instance_type=observed.instance_type,
+        gpus=observed.gpus,
+        refusal=observed.refusal,
+        measured=observed.measured,
+        changed=observed.changed,
+        opened=observed.opened,
+        under_used_since=observed.scale.under_used_since if observed.scale else {},
+        in_vain=observed.scale.in_vain if observed.scale else in_vain,
     )
 
 
@@ -273,7 +273,7 @@ def _symptoms(observation: ClusterObservation, joined: frozenset[str]) -> Iterat
     yield from _of_api_servers(observation)
     for node in nodes_without_machine(observation):
         yield symptom(NODE_WITHOUT_MACHINE, node.name)
-    for definition in observation.definitions or ():
+    for definition in observation.crds or ():
         if not definition.uid:
             yield symptom(DEFINITION_MISSING, definition.name)
 
@@ -295,7 +295,7 @@ def _as_of(observation: ClusterObservation) -> list[str]:
 def _of_machines(observation: ClusterObservation, joined: frozenset[str]) -> Iterator[str]:
     nodes = nodes_by_name(observation)
     for machine in observation.machines:
-        if machine.sight is Sight.BY_ID:
+        if machine.discovery is Discovery.BY_ID:
             yield symptom(UNTAGGED, machine.instance_id)
         node = nodes.get(machine.node_name)
         if machine.status == "Stopped":

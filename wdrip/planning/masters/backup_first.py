@@ -26,7 +26,7 @@ def backup_first(plane: ControlPlane, subject: str, change: str, *, dead: bool =
     """
     if not plane.needs_backup(subject) or (dead and plane.failures("", StepKind.BACK_UP)):
         return None
-    if not dead and not plane.observation.bucket_answers:
+    if not dead and not plane.observation.bucket_reachable:
         # An attempt would last for half an hour, and nothing would be healed meanwhile.
         reason = f"{change} waits for a backup, and the bucket does not answer"
         return Wait(reason=reason, until=plane.at + LOOK_AGAIN, condition=BUCKET_SILENT)

@@ -38,7 +38,7 @@ def _finish_new_disk(plane: ControlPlane) -> Act | None:
 
     Not while the bucket is silent: the other masters do not wait for that.
     """
-    if not plane.observation.bucket_answers:
+    if not plane.observation.bucket_reachable:
         return None
     for master in plane.masters:
         if plane.awaits_new_disk(master):

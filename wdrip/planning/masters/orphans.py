@@ -1,7 +1,7 @@
 """Orphans: the etcd member and the Node of a machine that is gone."""
 
 from wdrip.models.observation.cluster import NodeState
-from wdrip.models.observation.refusal import explain
+from wdrip.models.observation.refusal import describe_failure
 from wdrip.models.reconcile.decision import Act, Gate, Target, Wait, first_of
 from wdrip.models.reconcile.members import EtcdMember, Health
 from wdrip.models.reconcile.memory import Outcome
@@ -87,7 +87,7 @@ def _wait(plane: ControlPlane, node: NodeState) -> Wait | None:
     last = plane.memory.last(instance, StepKind.DELETE_NODE)
     if until is None or last is None:
         return None
-    reason = explain(f"Node {node.name} could not be deleted: ", last.detail or "no reason given")
+    reason = describe_failure(f"Node {node.name} could not be deleted: ", last.detail or "no reason given")
     return Wait(reason=reason, until=until, condition=STEP_FAILED)
 
 

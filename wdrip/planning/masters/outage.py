@@ -306,7 +306,9 @@ class _Outage:
         ill = [each for each in self._voting() if not each.etcd_healthy]
         if self._may_serve():
             ill = [each for each in ill if self._seen_ill(each)]
-        return sorted(ill, key=lambda each: (each.id in self._plane.observation.heard, self._tells(each)))
+        return sorted(
+            ill, key=lambda each: (each.id in self._plane.observation.responding_masters, self._tells(each))
+        )
 
     def _tells(self, master: Master) -> bool:
         """Whether its etcd reports its own status, so that it lacks other members and is not at fault
@@ -345,7 +347,7 @@ class _Outage:
 
     def _seen_ill(self, master: Master) -> bool:
         """Whether its own machine answers but etcd on it does not."""
-        if master.id not in self._plane.observation.heard:
+        if master.id not in self._plane.observation.responding_masters:
             return False
         return not self._listed or (master.member is not None and master.member.health is Health.UNHEALTHY)
 
@@ -359,8 +361,8 @@ class _Outage:
         if self._refusal:
             return f"the cloud takes no commands for the masters: {self._refusal}"
         running = [each.id for each in self._masters if each.running]
-        silent = [each for each in running if each not in self._plane.observation.heard]
-        heard = [each for each in running if each in self._plane.observation.heard]
+        silent = [each for each in running if each not in self._plane.observation.responding_masters]
+        heard = [each for each in running if each in self._plane.observation.responding_masters]
         away = [] if self._plane.observation.api is Health.HEALTHY else ["the API server"]
         if silent:
             away.append(f"Cloud Assistant and etcd of {', '.join(silent)}")

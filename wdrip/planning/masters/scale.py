@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from datetime import timedelta
 
-from wdrip.models.observation.refusal import explain
+from wdrip.models.observation.refusal import describe_failure
 from wdrip.models.reconcile.decision import (
     LAUNCH_FAILED,
     NO_MASTER_SET,
@@ -108,7 +108,7 @@ def _repair_load_balancer(plane: ControlPlane) -> Act | None:
 def _delete_former_master(plane: ControlPlane) -> Act | Wait | None:
     """Delete a machine that has left etcd before a replacement joins."""
     for master in plane.masters:
-        if not master.machine.sure:
+        if not master.machine.is_confirmed:
             continue
         if plane.has_left_etcd(master) and not plane.awaits_new_disk(master):
             why = plane.to_replace.get(master.id)
@@ -153,7 +153,7 @@ def _bring_in(plane: ControlPlane) -> Act | Wait | None:
     """Complete the masters that are still joining: a learner first, since it blocks the others, then those
     that are not members, so that etcd does not stay at an even number of voters; then all voters join in
     parallel."""
-    coming = [each for each in plane.staying if each not in plane.complete and each.machine.sure]
+    coming = [each for each in plane.staying if each not in plane.complete and each.machine.is_confirmed]
     coming.sort(key=lambda each: (each.votes, each.member is None))
     steps = [plan_join(plane, each) for each in coming]
     acts = [each for each in steps if isinstance(each, Act)]
@@ -182,7 +182,7 @@ def _uncordon(plane: ControlPlane) -> Act | Wait | None:
         last = plane.memory.last(master.id, StepKind.UNCORDON)
         if until is None or last is None:
             return Act(step=StepKind.UNCORDON, target=master.target, reason=f"{master.id} is kept")
-        reason = explain(f"{master.id} is still cordoned: ", last.detail)
+        reason = describe_failure(f"{master.id} is still cordoned: ", last.detail)
         held = held or Wait(reason=reason, until=until, condition="StepFailed")
     return held
 

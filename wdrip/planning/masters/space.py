@@ -51,7 +51,7 @@ def plan_full(plane: ControlPlane) -> Act | Wait | None:
 def _remove_learner(plane: ControlPlane, why: str) -> Act | Wait | None:
     """etcd defragments no learner, which would raise the alarm again. Another one joins later."""
     for master in plane.masters:
-        is_learner = master.member is not None and master.member.learner and master.machine.sure
+        is_learner = master.member is not None and master.member.learner and master.machine.is_confirmed
         if is_learner and plane.pause_until(master.id, StepKind.REMOVE_MEMBER) is None:
             return backup_first(plane, "", f"removing learner {master.id}", dead=True) or master.act(
                 StepKind.REMOVE_MEMBER, f"{why}, and a learner cannot be defragmented"

@@ -16,7 +16,7 @@ from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.etcd.consistency import difference_in_words
 from wdrip.planning.etcd.space import is_nearly_full, size_in_words
 from wdrip.planning.healing import problems
-from wdrip.planning.pools.status import READY, dated
+from wdrip.planning.pools.status import READY, with_transition_times
 
 ACCEPTED = "Accepted"
 BACKED_UP = "BackedUp"
@@ -113,7 +113,7 @@ def masters_status(
         ready_replicas=ready,
         phase=phase,
         message=reason or verdict.message,
-        conditions=dated(conditions, previous, wanted.generation, plane.at),
+        conditions=with_transition_times(conditions, previous, wanted.generation, plane.at),
     )
 
 
@@ -123,7 +123,7 @@ def _starved(plane: ControlPlane) -> str:
     These start again within seconds, so that they may be healthy at each observation.
     """
     nodes = [(each.id, each.node) for each in plane.masters]
-    ended = [f"{', '.join(node.victims)} on {id_}" for id_, node in nodes if node and node.victims]
+    ended = [f"{', '.join(node.oom_killed)} on {id_}" for id_, node in nodes if node and node.oom_killed]
     if not ended:
         return ""
     return f"a machine recently ran out of memory and killed processes: {'; '.join(ended)}"

@@ -24,16 +24,16 @@ from wdrip.models.observation.workload import (
     NODE_NAME,
     ZONE,
     BudgetState,
-    NodeRoom,
+    NodeCapacity,
     NodeTaint,
     PodState,
-    ScaleVerdict,
+    ScalingDecision,
     Selector,
     UnplacedPod,
 )
 from wdrip.planning.pools import gpus, scheduling
 from wdrip.planning.pools.drain import admit, must_leave
-from wdrip.planning.pools.layout import Layout, Place
+from wdrip.planning.pools.layout import Layout, SimulatedNode
 from wdrip.planning.pools.startup import StuckNode
 
 UNDER_USED = 0.5
@@ -59,7 +59,7 @@ not move in."""
 SETTLING = timedelta(minutes=1)
 """A new machine that is still empty after this helped nobody."""
 
-MOST_AT_ONCE = 10
+MAX_MACHINES_PER_DECISION = 10
 """Machines that one decision adds, or empty machines that it removes."""
 
 EXPENDABLE_BELOW = -10
@@ -98,8 +98,8 @@ class ScaledPool:
     """Machines that the pool should have at present."""
     machines: int
     """Machines that it has, Ready or starting."""
-    template: NodeRoom
-    """A new machine's Node, free of everything but DaemonSet pods (see `template_of`)."""
+    template: NodeCapacity
+    """A new machine's Node, free of everything but DaemonSet pods (see `build_template`)."""
     memory: AutoscalingMemory
     lost: int = 0
     """How many of these are not Ready because their zone is disrupted: nobody knows when they are again."""
@@ -124,16 +124,16 @@ class ScaledPool:
     refused: tuple[str, ...] = ()
     """Node names of the machines whose join is refused."""
 
-    def new_place(self, zone: str, number: int) -> Place:
+    def new_place(self, zone: str, number: int) -> SimulatedNode:
         """An empty machine. number: how many others are not Ready yet."""
         own = {
             HOSTNAME: f"new-{self.name}-{number}",
             **(dict.fromkeys(self.zone_labels, zone) if zone else {}),
         }
-        return Place.of(self.template.model_copy(update={"labels": {**self.template.labels, **own}}))
+        return SimulatedNode.of(self.template.model_copy(update={"labels": {**self.template.labels, **own}}))
 
 
-def estimated_room(
+def estimate_allocatable(
     spec: NodePoolSpec, cpu: int, memory_gib: float, disk_gib: int, most_pods: int, gpu: int = 0
 ) -> dict[str, int]:
     """What a machine offers of which there is none to measure.
@@ -151,18 +151,18 @@ def estimated_room(
     }
 
 
-def template_of(
+def build_template(
     spec: NodePoolSpec,
     labels: Mapping[str, str],
     allocatable: Mapping[str, int],
     daemons: Iterable[PodState],
-) -> NodeRoom:
+) -> NodeCapacity:
     """The Node of a new machine: what its registration gives it, not what people changed on another one.
 
-    labels: beside those of the spec. allocatable: of a Node of the same instance type, or `estimated_room`.
+    labels: beside those of the spec. allocatable: of a Node of the same instance type, or `estimate_allocatable`.
     daemons: the DaemonSet pods of some Node, whose counterparts would run here too.
     """
-    room = NodeRoom(
+    room = NodeCapacity(
         name="a new machine",
         allocatable=dict(allocatable),
         labels={**labels, **spec.labels},
@@ -181,13 +181,13 @@ def _anywhere(daemon: PodState) -> PodState:
     return daemon.model_copy(update={"node_affinity": terms})
 
 
-def decide_scale(
+def decide_scaling(
     pools: Sequence[ScaledPool],
-    nodes: Sequence[NodeRoom],
+    nodes: Sequence[NodeCapacity],
     pods: Sequence[PodState],
     budgets: Sequence[BudgetState],
     now: datetime,
-) -> dict[str, ScaleVerdict]:
+) -> dict[str, ScalingDecision]:
     """The verdict on each pool, by its name.
 
     nodes, pods, budgets: all of the cluster, since a pod may find room in any pool. When a pod would fit in
@@ -195,7 +195,7 @@ def decide_scale(
     """
     nodes = sorted(nodes, key=lambda each: each.name)
     on_node = _by_node(pods)
-    layout = Layout(Place.of(node, on_node.get(node.name, ())) for node in nodes if node.ready)
+    layout = Layout(SimulatedNode.of(node, on_node.get(node.name, ())) for node in nodes if node.ready)
     growths = [_Growth(pool, layout, nodes, on_node, now) for pool in sorted(pools, key=_size)]
     waiting = sorted(waiting_pods(pods, now), key=_weight)
     # Before the pods are placed: one that is there keeps others away, also itself.
@@ -214,7 +214,7 @@ def decide_scale(
         elif any(place.node is node for node in nodes):
             hopeless.append((pod, f"{place.node.name} seems to have room, but: {pod.unschedulable}"))
     awaited = len(unplaced) < len(waiting)
-    verdicts: dict[str, ScaleVerdict] = {}
+    verdicts: dict[str, ScalingDecision] = {}
     for growth in growths:
         grown, unplaced = growth.decide(unplaced)
         unneeded = None if awaited else _without_refused(growth.pool, now)
@@ -241,8 +241,8 @@ def _whys(growths: Iterable["_Growth"], pod: PodState) -> dict[str, str]:
 
 
 def _naming(
-    verdict: ScaleVerdict, pool: str, unhelped: Sequence[tuple[PodState, Mapping[str, str]]]
-) -> ScaleVerdict:
+    verdict: ScalingDecision, pool: str, unhelped: Sequence[tuple[PodState, Mapping[str, str]]]
+) -> ScalingDecision:
     """The verdict on a pool, with the pods that no pool helps."""
     named = tuple(
         UnplacedPod(namespace=pod.namespace, name=pod.name, uid=pod.uid, why=whys[pool])
@@ -258,7 +258,7 @@ class _Growth:
         self,
         pool: ScaledPool,
         layout: Layout,
-        nodes: Sequence[NodeRoom],
+        nodes: Sequence[NodeCapacity],
         on_node: Mapping[str, Sequence[PodState]],
         now: datetime,
     ) -> None:
@@ -301,32 +301,35 @@ class _Growth:
         self._in_vain = frozenset(found)
         return tuple(found[:MOST_IN_VAIN])
 
-    def _missed(self, pod: PodState, empty: Iterable[NodeRoom]) -> Iterator[bool]:
+    def _missed(self, pod: PodState, empty: Iterable[NodeCapacity]) -> Iterator[bool]:
         """For each of these machines, whether it came since the pod waits, and a new one like it would do."""
         for node in empty:
-            place = Place.of(self._like(node))
+            place = SimulatedNode.of(self._like(node))
             came_since = bool(
                 node.created and pod.unschedulable_since and node.created > pod.unschedulable_since
             )
             yield came_since and not self._layout.why_not(pod, place)
 
-    def _like(self, node: NodeRoom) -> NodeRoom:
+    def _like(self, node: NodeCapacity) -> NodeCapacity:
         """A new machine in the zone of this one."""
         zone = {key: value for key, value in node.labels.items() if key in self.pool.zone_labels}
         labels = {**self.pool.template.labels, **zone, HOSTNAME: f"like-{node.name}"}
         return self.pool.template.model_copy(update={"labels": labels})
 
-    def with_probe(self, nodes: Sequence[NodeRoom], unplaced: Iterable[PodState]) -> Sequence[NodeRoom]:
+    def with_probe(
+        self, nodes: Sequence[NodeCapacity], unplaced: Iterable[PodState]
+    ) -> Sequence[NodeCapacity]:
         """The Nodes, of which a stuck one stays while pods wait for it: only it can show that the taint is
         removed again, and without it the pool would buy the next machine."""
         stuck = self.pool.stuck
         if stuck is None or not any(self._zones_for(pod)[0] and stuck.why_not(pod) for pod in unplaced):
             return nodes
         return [
-            node.model_copy(update={"stays": True}) if node.name == stuck.name else node for node in nodes
+            node.model_copy(update={"scale_down_disabled": True}) if node.name == stuck.name else node
+            for node in nodes
         ]
 
-    def launch_for(self, pod: PodState) -> Place | None:
+    def launch_for(self, pod: PodState) -> SimulatedNode | None:
         """Place the pod on a machine that is still to be launched; None when there is none that helps."""
         if not self._to_launch or self.why_not(pod):
             return None
@@ -335,21 +338,21 @@ class _Growth:
         self.bound += filter(None, (only_in,))
         return place
 
-    def decide(self, unplaced: list[PodState]) -> tuple[ScaleVerdict | None, list[PodState]]:
+    def decide(self, unplaced: list[PodState]) -> tuple[ScalingDecision | None, list[PodState]]:
         """The verdict when the pool's number must change for these pods or by its bounds, and the pods that
         remain for other pools."""
         pool, bounds = self.pool, self.pool.bounds
         if pool.desired < bounds.min:
-            return ScaleVerdict(desired=bounds.min, reason=f"min is {bounds.min}"), unplaced
+            return ScalingDecision(desired=bounds.min, reason=f"min is {bounds.min}"), unplaced
         missing = pool.desired - pool.machines if pool.unavailable else self._to_launch
         attainable, why = max(bounds.min, pool.desired - missing), pool.unavailable or pool.not_coming
         if why and pool.desired > attainable:
-            return ScaleVerdict(desired=attainable, reason=f"left out: {why}"), unplaced
+            return ScalingDecision(desired=attainable, reason=f"left out: {why}"), unplaced
         if pool.unavailable or pool.desired > bounds.max:
             return None, unplaced
         most = min(bounds.max, 1) if pool.first_alone else bounds.max
-        room = min(most - pool.desired, MOST_AT_ONCE)
-        added: list[Place] = []
+        room = min(most - pool.desired, MAX_MACHINES_PER_DECISION)
+        added: list[SimulatedNode] = []
         placed, too_many, left = [], [], []
         for pod in unplaced:
             if self._layout.put(pod, added) is not None:
@@ -364,10 +367,10 @@ class _Growth:
                 self.bound += filter(None, (only_in,))
                 placed.append(pod)
         self.full = self._why_full(pool.desired + len(added))
-        self.goes_on = len(added) == MOST_AT_ONCE and not self.full
+        self.goes_on = len(added) == MAX_MACHINES_PER_DECISION and not self.full
         if added:
             reason = f"{_some(placed)} found no room: {len(added)} more"
-            return ScaleVerdict(desired=pool.desired + len(added), reason=reason), [*too_many, *left]
+            return ScalingDecision(desired=pool.desired + len(added), reason=reason), [*too_many, *left]
         if too_many:
             self.held_back = f"{_some(too_many)} would fit, but {self.full}"
         return None, unplaced
@@ -400,7 +403,7 @@ class _Growth:
         whys = dict(zip(self._next, self._layout.whys_not(pod, self._next.values()), strict=True))
         return [zone for zone, why in whys.items() if not why], next(filter(None, whys.values()), "")
 
-    def _add(self, pod: PodState) -> tuple[Place, str]:
+    def _add(self, pod: PodState) -> tuple[SimulatedNode, str]:
         """The pod's place on a further machine, and the zone when the machine helps only there."""
         zones, elsewhere = self._zones_for(pod)
         zone = next(each for each in zones if each not in self.pool.closed)
@@ -412,18 +415,21 @@ class _Growth:
         self._next = self._offered()
         return new, zone if elsewhere else ""
 
-    def _offered(self) -> dict[str, Place]:
+    def _offered(self) -> dict[str, SimulatedNode]:
         """A further machine in each zone, that with the fewest first."""
         zones = sorted(self._zones, key=self._zones.__getitem__)
         return {zone: self.pool.new_place(zone, self._not_ready) for zone in zones}
 
 
-def _without_refused(pool: ScaledPool, now: datetime) -> ScaleVerdict | None:
+def _without_refused(pool: ScaledPool, now: datetime) -> ScalingDecision | None:
     """Remove the machines that cannot join, when no pod waits for them any more."""
-    gone, rest = pool.refused[: max(pool.desired - pool.bounds.min, 0)][:MOST_AT_ONCE], _rest(pool.memory)
+    gone, rest = (
+        pool.refused[: max(pool.desired - pool.bounds.min, 0)][:MAX_MACHINES_PER_DECISION],
+        _rest(pool.memory),
+    )
     if not gone or pool.machines != pool.desired or (rest is not None and now < rest):
         return None
-    return ScaleVerdict(
+    return ScalingDecision(
         desired=pool.desired - len(gone),
         remove=gone,
         reason=f"no pod waits for {', '.join(gone)}, whose join is refused",
@@ -433,25 +439,25 @@ def _without_refused(pool: ScaledPool, now: datetime) -> ScaleVerdict | None:
 
 def _shrink(
     pool: ScaledPool,
-    nodes: Sequence[NodeRoom],
+    nodes: Sequence[NodeCapacity],
     on_node: Mapping[str, list[PodState]],
     budgets: Sequence[BudgetState],
     pods_are_moving_in: bool,
     now: datetime,
-) -> ScaleVerdict:
+) -> ScalingDecision:
     own = [node for node in nodes if node.pool == pool.name and node.ready and not node.unschedulable]
-    own = [node for node in own if not node.stays]
+    own = [node for node in own if not node.scale_down_disabled]
     since = {
         node.name: min(pool.memory.under_used_since.get(node.name, now), now)
         for node in own
         if _use(node, on_node.get(node.name, ())) < UNDER_USED
     }
 
-    def stays(reason: str) -> ScaleVerdict:
-        return ScaleVerdict(desired=pool.desired, reason=reason, under_used_since=since)
+    def stays(reason: str) -> ScalingDecision:
+        return ScalingDecision(desired=pool.desired, reason=reason, under_used_since=since)
 
     if pool.desired > pool.bounds.max:
-        return ScaleVerdict(
+        return ScalingDecision(
             desired=pool.bounds.max, reason=f"max is {pool.bounds.max}", under_used_since=since
         )
     hindrance = _hindrance(pool, pods_are_moving_in)
@@ -485,27 +491,27 @@ def _hindrance(pool: ScaledPool, pods_are_moving_in: bool) -> str:
 
 def _take(
     pool: ScaledPool,
-    due: Sequence[NodeRoom],
-    nodes: Sequence[NodeRoom],
+    due: Sequence[NodeCapacity],
+    nodes: Sequence[NodeCapacity],
     on_node: Mapping[str, list[PodState]],
     budgets: Sequence[BudgetState],
-    otherwise: ScaleVerdict,
-) -> ScaleVerdict:
+    otherwise: ScalingDecision,
+) -> ScalingDecision:
     """The machines to remove among those that are `due`: empty ones together, else the least used that can be
     removed.
 
     otherwise: the verdict when none can, except for its reason.
     """
 
-    def without(gone: Sequence[str], reason: str) -> ScaleVerdict:
+    def without(gone: Sequence[str], reason: str) -> ScalingDecision:
         # They stay under-used until they are cordoned, so a refused removal is retried without a new wait.
         since, desired = otherwise.under_used_since, pool.desired - len(gone)
-        return ScaleVerdict(desired=desired, remove=tuple(gone), reason=reason, under_used_since=since)
+        return ScalingDecision(desired=desired, remove=tuple(gone), reason=reason, under_used_since=since)
 
     order = sorted(due, key=lambda node: (_use(node, on_node.get(node.name, ())), node.name))
     empty = [node.name for node in order if not any(map(must_leave, on_node.get(node.name, ())))]
     if empty:
-        gone = empty[: min(pool.desired - pool.bounds.min, MOST_AT_ONCE)]
+        gone = empty[: min(pool.desired - pool.bounds.min, MAX_MACHINES_PER_DECISION)]
         were = "were" if len(gone) > 1 else "was"
         return without(gone, f"{', '.join(gone)} {were} empty for {_minutes(UNDER_USED_FOR)}")
     why = []
@@ -532,8 +538,8 @@ def why_bound(pods: Iterable[PodState]) -> str:
 
 
 def _held(
-    node: NodeRoom,
-    nodes: Sequence[NodeRoom],
+    node: NodeCapacity,
+    nodes: Sequence[NodeCapacity],
     on_node: Mapping[str, list[PodState]],
     budgets: Sequence[BudgetState],
 ) -> str:
@@ -545,7 +551,9 @@ def _held(
     if blocked:
         return f"PodDisruptionBudget {blocked[0].budget} blocks {blocked[0].pod}"
     others = Layout(
-        Place.of(each, on_node.get(each.name, ())) for each in nodes if each.ready and each.name != node.name
+        SimulatedNode.of(each, on_node.get(each.name, ()))
+        for each in nodes
+        if each.ready and each.name != node.name
     )
     homeless = [pod for pod in sorted(moving, key=_weight) if _counts(pod) and others.put(pod) is None]
     return f"{_some(homeless)} would find no room elsewhere" if homeless else ""
@@ -578,7 +586,7 @@ def _by_node(pods: Iterable[PodState]) -> dict[str, list[PodState]]:
     return found
 
 
-def _use(node: NodeRoom, pods: Iterable[PodState]) -> float:
+def _use(node: NodeCapacity, pods: Iterable[PodState]) -> float:
     """The larger of the cpu and memory shares that pods which count and would have to move request."""
     moving = [pod for pod in pods if must_leave(pod) and _counts(pod)]
 

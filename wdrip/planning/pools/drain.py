@@ -26,7 +26,7 @@ from wdrip.models.observation.refusal import find_refusal
 from wdrip.models.observation.workload import BudgetState, NodeLoad, PodState
 from wdrip.planning.pools.scheduling import CORDON, selects, tolerates
 
-MOST_EVICTIONS = 20
+MAX_EVICTIONS = 20
 """Evictions requested in one round: enough to be quick, few enough not to flood the scheduler."""
 
 DETACH_DEADLINE = timedelta(minutes=2)
@@ -45,12 +45,12 @@ _REJECTION = 170
 class DrainOutcome(StrEnum):
     """What the round means for the drain as a whole."""
 
-    GOES_ON = "GoesOn"
+    IN_PROGRESS = "GoesOn"
     EMPTY = "Empty"
     """No pod is left that must be evicted."""
     GAVE_UP = "GaveUp"
     """The deadline has passed: uncordon, keep the machine, retry later."""
-    OVERRULED = "Overruled"
+    FORCED = "Overruled"
     """The deadline has passed and the pool's policy says to delete the machine with what is left on it."""
 
 
@@ -121,7 +121,7 @@ def plan_drain(
     if not staying and (not leaving or not kubelet_answers):
         return DrainRound(DrainOutcome.EMPTY, message="no pods are left to evict")
     admitted, blocked = admit(staying, budgets)
-    evict = admitted[:MOST_EVICTIONS]
+    evict = admitted[:MAX_EVICTIONS]
     denied = [rejected[pod.full_name] for pod in admitted if pod.full_name in rejected]
     until = cordoned_at + timedelta(seconds=policy.timeout_seconds)
     if now >= until:
@@ -133,10 +133,10 @@ def plan_drain(
             return DrainRound(DrainOutcome.GAVE_UP, message=message)
         return _ended(policy, _why(leaving, blocked, denied), blocked, len(leaving) + len(staying))
     message = f"{_waits(_why(leaving, blocked, denied), evict)}, until {until:%H:%M:%S} UTC"
-    return DrainRound(DrainOutcome.GOES_ON, evict, blocked, message)
+    return DrainRound(DrainOutcome.IN_PROGRESS, evict, blocked, message)
 
 
-def drain_start(node: NodeState | None, policy: DrainPolicy, scheduled: datetime) -> datetime:
+def drain_start_time(node: NodeState | None, policy: DrainPolicy, scheduled: datetime) -> datetime:
     """From when the policy's time counts: an interrupted drain keeps its deadline.
 
     scheduled: when the running step was first scheduled.
@@ -147,7 +147,7 @@ def drain_start(node: NodeState | None, policy: DrainPolicy, scheduled: datetime
     return min(scheduled, max(node.cordoned, earliest))
 
 
-def awaited_volumes(node: NodeState | None, pods: Iterable[PodState]) -> int:
+def count_attached_volumes(node: NodeState | None, pods: Iterable[PodState]) -> int:
     """How many volumes are still to be detached from a drained Node. pods: those left on it.
 
     None are awaited from a kubelet that does not answer, nor those of pods that stay, such as a DaemonSet's.
@@ -215,7 +215,7 @@ def _ended(policy: DrainPolicy, why: str, blocked: tuple[BlockedPod, ...], pods:
     minutes = policy.timeout_seconds / 60
     left = f"after {minutes:g} minutes {pods} {'pod is' if pods == 1 else 'pods are'} left; {why}"
     if policy.on_timeout == "Delete":
-        return DrainRound(DrainOutcome.OVERRULED, (), blocked, f"{left}; they are deleted with the machine")
+        return DrainRound(DrainOutcome.FORCED, (), blocked, f"{left}; they are deleted with the machine")
     first = "make the budget allow an eviction" if blocked else "make the eviction possible"
     remedy = f"the machine stays; {first}, or set drain.onTimeout to Delete"
     return DrainRound(DrainOutcome.GAVE_UP, (), blocked, f"{left}; {remedy}")

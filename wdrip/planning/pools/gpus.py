@@ -8,14 +8,14 @@ when that one has shown its GPUs; a pool whose machine did not show them gets no
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime, timedelta
 
-from wdrip.models.observation.workload import Amounts, NodeRoom, PodState
+from wdrip.models.observation.workload import Amounts, NodeCapacity, PodState
 
 GPU = "nvidia.com/gpu"
 
 PATIENCE = timedelta(minutes=10)
 """How long after a Node became Ready its GPUs may appear: some plugins build the driver first."""
 
-FIRST_ALONE = f"the pool's first machine has not shown {GPU} yet"
+AWAITING_FIRST_GPU = f"the pool's first machine has not shown {GPU} yet"
 """Why a pool gets no second machine."""
 
 MISSING = (
@@ -24,8 +24,8 @@ MISSING = (
 )
 
 
-def measured_room(
-    nodes: Sequence[NodeRoom], gpus: int, before: Mapping[str, int], now: datetime
+def measure_allocatable(
+    nodes: Sequence[NodeCapacity], gpus: int, before: Mapping[str, int], now: datetime
 ) -> dict[str, int]:
     """What a machine of one instance type was seen to offer, see Amounts; empty while that is not certain.
 
@@ -42,7 +42,9 @@ def measured_room(
     return {**nodes[0].allocatable, GPU: 0}
 
 
-def with_expected(nodes: Iterable[NodeRoom], gpus: Mapping[str, int], now: datetime) -> list[NodeRoom]:
+def with_expected_gpus(
+    nodes: Iterable[NodeCapacity], gpus: Mapping[str, int], now: datetime
+) -> list[NodeCapacity]:
     """The Nodes, with the GPUs that are about to appear. gpus: of each Node's instance type, by its name."""
     found = []
     for node in nodes:
@@ -60,6 +62,6 @@ def are_missing(pod: PodState, room: Amounts) -> bool:
     return bool(pod.requests.get(GPU)) and room.get(GPU) == 0
 
 
-def _may_appear(node: NodeRoom, now: datetime) -> bool:
+def _may_appear(node: NodeCapacity, now: datetime) -> bool:
     since = node.ready_since or node.created
     return since is not None and now < since + PATIENCE

@@ -7,7 +7,7 @@ from functools import cached_property
 
 from wdrip import names
 from wdrip.models.observation.cluster import ApiRead, MachineState, NodeState
-from wdrip.models.observation.refusal import explain
+from wdrip.models.observation.refusal import describe_failure
 from wdrip.models.reconcile.decision import Act, Gate, Settled, Target, Wait, first_of
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Outcome, pool_group
@@ -119,7 +119,7 @@ class _Pool:
         return self.plane.machines_of.get(self.name, ())
 
     def _step(self, machine: MachineState, node: NodeState | None) -> Act | Wait | None:
-        if not machine.sure:
+        if not machine.is_confirmed:
             # `plan_pool` reports what it waits for.
             return None
         if machine.status == "Stopped":
@@ -258,7 +258,7 @@ class _Pool:
         last = self.plane.memory.last(machine.instance_id, step)
         if until is not None and last is not None:
             prefix = f"{step.value} failed on {machine.instance_id} and will be retried: "
-            return Wait(reason=explain(prefix, last.detail or "no reason given"), until=until)
+            return Wait(reason=describe_failure(prefix, last.detail or "no reason given"), until=until)
         return self._act(step, machine, why)
 
     def _braked(self, why: str) -> Wait:

@@ -8,24 +8,24 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 
-from wdrip.models.observation.workload import NodeRoom, PodRule, PodState
+from wdrip.models.observation.workload import NodeCapacity, PodRule, PodState
 from wdrip.planning.pools import scheduling
 
-_Check = Callable[["Place"], str]
+_Check = Callable[["SimulatedNode"], str]
 """Why a pod may not go to a place; empty when it may."""
 
 
 @dataclass(eq=False)
-class Place:
+class SimulatedNode:
     """A Node while pods are placed on it."""
 
-    node: NodeRoom
+    node: NodeCapacity
     left: dict[str, int]
     """What the pods there leave, see `Amounts`."""
     pods: list[PodState] = field(default_factory=list)
 
     @classmethod
-    def of(cls, node: NodeRoom, pods: Sequence[PodState] = ()) -> "Place":
+    def of(cls, node: NodeCapacity, pods: Sequence[PodState] = ()) -> "SimulatedNode":
         """The Node with the pods that are on it."""
         there = [pod for pod in pods if pod.phase not in ("Succeeded", "Failed")]
         return cls(node, scheduling.free(node, there), there)
@@ -34,7 +34,7 @@ class Place:
 class Layout:
     """Places, and the pods on them."""
 
-    def __init__(self, places: Iterable[Place]) -> None:
+    def __init__(self, places: Iterable[SimulatedNode]) -> None:
         self.places = list(places)
         self._counts: dict[PodRule, Counter[str]] = {}
         """How many pods each rule means, by domain; counted when first asked for."""
@@ -45,7 +45,7 @@ class Layout:
             for pod in place.pods:
                 self._keep_apart(pod, place)
 
-    def put(self, pod: PodState, among: Sequence[Place] | None = None) -> Place | None:
+    def put(self, pod: PodState, among: Sequence[SimulatedNode] | None = None) -> SimulatedNode | None:
         """Place the pod where it may go, at the first of `among` (all when None); None when there is none."""
         checks, cpu = self._checks(pod), pod.requests.get("cpu", 0)
         for place in self.places if among is None else among:
@@ -55,16 +55,16 @@ class Layout:
                 return place
         return None
 
-    def why_not(self, pod: PodState, place: Place) -> str:
+    def why_not(self, pod: PodState, place: SimulatedNode) -> str:
         """Why the pod may not go there; empty when it may."""
         return self.whys_not(pod, [place])[0]
 
-    def whys_not(self, pod: PodState, places: Iterable[Place]) -> list[str]:
+    def whys_not(self, pod: PodState, places: Iterable[SimulatedNode]) -> list[str]:
         """The same of each of these places."""
         checks = self._checks(pod)
         return [_first(checks, place) for place in places]
 
-    def _take(self, pod: PodState, place: Place) -> None:
+    def _take(self, pod: PodState, place: SimulatedNode) -> None:
         scheduling.subtract(place.left, scheduling.takes(pod))
         place.pods.append(pod)
         self._keep_apart(pod, place)
@@ -72,7 +72,7 @@ class Layout:
             if _means(rule, pod):
                 counts[_domain(rule, place)] += 1
 
-    def _keep_apart(self, pod: PodState, place: Place) -> None:
+    def _keep_apart(self, pod: PodState, place: SimulatedNode) -> None:
         for rule in pod.rules:
             if rule.kind == "apart":
                 self._kept_apart.setdefault(rule, Counter())[_domain(rule, place)] += 1
@@ -81,14 +81,14 @@ class Layout:
         """What does not depend on the place is worked out once, and the cheapest is asked first."""
         others = [rule for rule in self._kept_apart if _means(rule, pod)]
 
-        def fits(place: Place) -> str:
+        def fits(place: SimulatedNode) -> str:
             return scheduling.mismatch(pod, place.node, place.left)
 
-        def has_ports(place: Place) -> str:
+        def has_ports(place: SimulatedNode) -> str:
             taken = {port for each in place.pods for port in each.host_ports}
             return "its host port is in use there" if taken & set(pod.host_ports) else ""
 
-        def is_let_in(place: Place) -> str:
+        def is_let_in(place: SimulatedNode) -> str:
             barred = any(
                 self._kept_apart[rule][_domain(rule, place)] for rule in others if _domain(rule, place)
             )
@@ -104,11 +104,11 @@ class Layout:
     def _check(self, pod: PodState, rule: PodRule) -> _Check:
         counts, own = self._count(rule), _means(rule, pod)
 
-        def apart(place: Place) -> str:
+        def apart(place: SimulatedNode) -> str:
             domain = _domain(rule, place)
             return f"its anti-affinity by {rule.topology}" if domain and counts[domain] else ""
 
-        def together(place: Place) -> str:
+        def together(place: SimulatedNode) -> str:
             domain = _domain(rule, place)
             # The first of pods that want to be together may go anywhere.
             allowed = domain and (counts[domain] or (own and not counts.total()))
@@ -119,7 +119,7 @@ class Layout:
         domains = self._domains(rule.topology, pod)
         fewest = min((counts[each] for each in domains), default=0) if len(domains) >= rule.min_domains else 0
 
-        def spread(place: Place) -> str:
+        def spread(place: SimulatedNode) -> str:
             domain = _domain(rule, place)
             allowed = domain and counts[domain] + own - fewest <= rule.max_skew
             return "" if allowed else f"its topology spread by {rule.topology}"
@@ -142,7 +142,7 @@ class Layout:
         return self._counts[rule]
 
 
-def _domain(rule: PodRule, place: Place) -> str:
+def _domain(rule: PodRule, place: SimulatedNode) -> str:
     """Empty when the Node has no such label."""
     return place.node.labels.get(rule.topology, "")
 
@@ -156,5 +156,5 @@ def _means(rule: PodRule, pod: PodState) -> bool:
     )
 
 
-def _first(checks: Iterable[_Check], place: Place) -> str:
+def _first(checks: Iterable[_Check], place: SimulatedNode) -> str:
     return next((why for check in checks if (why := check(place))), "")

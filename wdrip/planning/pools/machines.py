@@ -40,7 +40,7 @@ class PoolMachines:
     @property
     def certain(self) -> tuple[MachineState, ...]:
         """Those of them that are known to exist: none is removed because there is one that may be gone."""
-        return tuple(each for each in self.there if each.sure)
+        return tuple(each for each in self.there if each.is_confirmed)
 
     @property
     def all(self) -> tuple[MachineState, ...]:
@@ -91,7 +91,7 @@ def _state(plane: ControlPlane, machine: MachineState) -> str:
     node = plane.nodes.get(machine.node_name)
     if node is not None and node.ready is Health.HEALTHY and node.deleted is None:
         return "ready"
-    if not machine.sure or (node is not None and node.deleted is not None):
+    if not machine.is_confirmed or (node is not None and node.deleted is not None):
         # It counts as existing, but is not judged here. One whose Node is terminating is replaced after that.
         return "unhealthy"
     return "refused" if refused_join(plane, machine) else _not_ready(plane, machine, node)

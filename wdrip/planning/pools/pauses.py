@@ -7,8 +7,8 @@ from datetime import datetime, timedelta
 from itertools import takewhile
 
 from wdrip.models.observation.cluster import MachineState, NodePoolState
-from wdrip.models.observation.refusal import explain, find_refusal
-from wdrip.models.observation.workload import PoolOutlook
+from wdrip.models.observation.refusal import describe_failure, find_refusal
+from wdrip.models.observation.workload import PoolObservation
 from wdrip.models.reconcile.decision import Wait
 from wdrip.models.reconcile.memory import Attempt, Memory, Outcome, pool_group
 from wdrip.models.reconcile.step_kind import StepKind
@@ -73,7 +73,7 @@ class LaunchFailures:
         return self.last + min(pause, LONGEST_PAUSE)
 
 
-def why_unavailable(plane: ControlPlane, pool: NodePoolState, outlook: PoolOutlook) -> str:
+def why_unavailable(plane: ControlPlane, pool: NodePoolState, outlook: PoolObservation) -> str:
     """Why the pool gets no machines at present, so that pods must look to other pools; empty when it does."""
     if outlook.refusal:
         return outlook.refusal
@@ -84,12 +84,14 @@ def why_unavailable(plane: ControlPlane, pool: NodePoolState, outlook: PoolOutlo
     return _why_left_out(launch_failures(pool.name, plane.memory, outlook.changed), plane.at)
 
 
-def why_closed(plane: ControlPlane, pool: NodePoolState, outlook: PoolOutlook, zone: str) -> str:
+def why_zone_is_unavailable(
+    plane: ControlPlane, pool: NodePoolState, outlook: PoolObservation, zone: str
+) -> str:
     """Why pods that can go only to this zone get no machine of the pool at present; empty when they do."""
     return _why_left_out(launch_failures(pool.name, plane.memory, outlook.changed, zone), plane.at)
 
 
-def why_not_coming(plane: ControlPlane, pool: NodePoolState) -> str:
+def why_zonal_launch_failed(plane: ControlPlane, pool: NodePoolState) -> str:
     """Why some machines that the pool should have do not come: they would have helped in one zone only.
     Empty when they do, and once the number was written again."""
     steps = StepKind.GROW_POOLS, StepKind.SET_DESIRED
@@ -161,7 +163,7 @@ def _kind_of_failure(attempt: Attempt) -> str:
 
 
 def left_alone(
-    plane: ControlPlane, machine: MachineState, outlook: PoolOutlook
+    plane: ControlPlane, machine: MachineState, outlook: PoolObservation
 ) -> tuple[datetime, str] | None:
     """Until when, and why, the machine is left alone; None when it may be tried: also after the spec
     changed."""
@@ -185,7 +187,7 @@ def failed_removals(memory: Memory) -> frozenset[str]:
     return frozenset(each.subject for each in removals if each.outcome is not Outcome.DONE)
 
 
-def is_undeletable(plane: ControlPlane, machine: MachineState, outlook: PoolOutlook) -> bool:
+def is_undeletable(plane: ControlPlane, machine: MachineState, outlook: PoolObservation) -> bool:
     """Whether deleting it was rejected a short while ago."""
     last = plane.memory.last(machine.instance_id, StepKind.SHRINK_POOL)
     return last is not None and last.not_deletable and left_alone(plane, machine, outlook) is not None
@@ -207,10 +209,10 @@ def step_pause(plane: ControlPlane, pool: str, step: StepKind) -> Wait | None:
         return None
     prefix = f"pool {pool}: {step.value} is retried at {until:%H:%M:%S} UTC: "
     condition = REQUEST_REFUSED if refused else "StepFailed"
-    return Wait(reason=explain(prefix, last.detail), until=until, condition=condition)
+    return Wait(reason=describe_failure(prefix, last.detail), until=until, condition=condition)
 
 
-def join_pause(plane: ControlPlane, refused: Sequence[MachineState], outlook: PoolOutlook) -> Wait | None:
+def join_pause(plane: ControlPlane, refused: Sequence[MachineState], outlook: PoolObservation) -> Wait | None:
     """The wait before machines whose join was refused are joined again; None if that is due.
 
     It ends with a change of the spec, whose labels or taints may be what was refused.
@@ -228,7 +230,7 @@ def join_pause(plane: ControlPlane, refused: Sequence[MachineState], outlook: Po
 
 def _why_refused(prefix: str, plane: ControlPlane, machine: MachineState) -> str:
     join = refused_join(plane, machine)
-    return explain(prefix, join.detail if join else "")
+    return describe_failure(prefix, join.detail if join else "")
 
 
 def _failed_in_a_row(tried: Sequence[Attempt]) -> int:

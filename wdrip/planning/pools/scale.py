@@ -13,7 +13,7 @@
   would be drained for nothing.
 * A pool whose definition is being deleted was not deleted by anybody: its machines stay
   (planning/definitions.py).
-* Every pass decides again, so a number that changes meanwhile needs no special handling: `still_to_go` checks
+* Every pass decides again, so a number that changes meanwhile needs no special handling: `confirm_removals` checks
   once more before each machine is deleted.
 
 Masters come first: the caller puts their decisions before these (`decision.first_of`).
@@ -26,8 +26,8 @@ from datetime import datetime, timedelta
 from wdrip.models.api.node_pool import NodePoolSpec
 from wdrip.models.base.text import abbreviate_list
 from wdrip.models.observation.cluster import ApiRead, MachineState, NodePoolState
-from wdrip.models.observation.refusal import explain, find_refusal
-from wdrip.models.observation.workload import NodeLoad, PoolOutlook
+from wdrip.models.observation.refusal import describe_failure, find_refusal
+from wdrip.models.observation.workload import NodeLoad, PoolObservation
 from wdrip.models.reconcile.decision import (
     LAUNCH_FAILED,
     QUOTA_EXCEEDED,
@@ -60,49 +60,49 @@ from wdrip.planning.pools.pauses import (
     launch_failures,
     left_alone,
     step_pause,
-    why_closed,
-    why_not_coming,
     why_unavailable,
+    why_zonal_launch_failed,
+    why_zone_is_unavailable,
 )
 from wdrip.planning.pools.size import contested_until, is_leaving, size_in_force, sized
-from wdrip.planning.pools.spec import name_problems, spec_problems
+from wdrip.planning.pools.spec import find_name_problems, find_spec_problems
 from wdrip.planning.pools.turns import next_step
 from wdrip.planning.topology import some_of
 
 __all__ = [
     "DELETION_PROTECTED",
-    "MOST_LAUNCHES",
-    "MOST_REMOVALS",
+    "MAX_LAUNCHES",
+    "MAX_REMOVALS",
     "PAUSE_AFTER_STUCK_DRAIN",
     "LaunchFailures",
     "PoolMachines",
-    "deletion_hold",
+    "wait_for_unprotect",
     "failed_removals",
     "launch_failures",
     "left_alone",
     "plan_pool",
     "plan_pools",
     "pool_machines",
-    "still_to_go",
-    "why_closed",
-    "why_not_coming",
+    "confirm_removals",
+    "why_zone_is_unavailable",
+    "why_zonal_launch_failed",
     "why_unavailable",
     "zones_for",
 ]
 
 DELETION_PROTECTED = "DeletionProtected"
 
-MOST_LAUNCHES = 10
+MAX_LAUNCHES = 10
 """Machines that start in parallel, over all pools: ECS throttles RunInstances, and all of them load the
 package download and the API server."""
 
-MOST_REMOVALS = 5
+MAX_REMOVALS = 5
 """Machines that are drained in parallel: evicted pods need new places at once."""
 
 
 def plan_pools(
     plane: ControlPlane,
-    outlooks: Mapping[str, PoolOutlook],
+    outlooks: Mapping[str, PoolObservation],
     cluster_zones: Sequence[str],
     gate: Callable[[Decision], Decision] = lambda decision: decision,
 ) -> Decision:
@@ -121,15 +121,15 @@ def plan_pools(
         return Wait(reason="the node pools cannot be read", condition="ApiUnreachable")
     pools = sorted(observation.node_pools, key=lambda each: each.name)
     decisions = [
-        gate(spared(plane, plan_pool(plane, pool, outlooks.get(pool.name, PoolOutlook()), cluster_zones)))
+        gate(spared(plane, plan_pool(plane, pool, outlooks.get(pool.name, PoolObservation()), cluster_zones)))
         for pool in pools
     ]
     acts = [decision for decision in decisions if isinstance(decision, Act)]
-    return next_step(plane, acts, MOST_LAUNCHES) if acts else first_of([*decisions, _unclaimed(plane)])
+    return next_step(plane, acts, MAX_LAUNCHES) if acts else first_of([*decisions, _unclaimed(plane)])
 
 
 def plan_pool(
-    plane: ControlPlane, pool: NodePoolState, outlook: PoolOutlook, cluster_zones: Sequence[str]
+    plane: ControlPlane, pool: NodePoolState, outlook: PoolObservation, cluster_zones: Sequence[str]
 ) -> Decision:
     """The next step for one pool, as if it were alone."""
     if not plane.answers:
@@ -144,8 +144,8 @@ def plan_pool(
     if pool.deleting:
         return _delete(plane, pool, machines, outlook)
     problems = (
-        *name_problems(pool.name),
-        *spec_problems(pool.spec, tuple(cluster_zones), plane.config.kubernetes.version),
+        *find_name_problems(pool.name),
+        *find_spec_problems(pool.spec, tuple(cluster_zones), plane.config.kubernetes.version),
     )
     if problems:
         return Wait(reason=" | ".join(map(str, problems)), condition=REFUSED)
@@ -159,11 +159,13 @@ def plan_pool(
             _towards_desired(plane, pool, machines, outlook, cluster_zones),
         )
     )
-    waits = (unsure(plane, machines.all) or deletion_hold(pool)) if isinstance(decision, Settled) else None
+    waits = (
+        (unsure(plane, machines.all) or wait_for_unprotect(pool)) if isinstance(decision, Settled) else None
+    )
     return waits or decision
 
 
-def deletion_hold(pool: NodePoolState) -> Wait | None:
+def wait_for_unprotect(pool: NodePoolState) -> Wait | None:
     """How to consent to the deletion of a protected pool; None unless such a deletion waits."""
     if pool.deleted is None or not pool.spec.deletion_protection:
         return None
@@ -175,7 +177,7 @@ def deletion_hold(pool: NodePoolState) -> Wait | None:
     )
 
 
-def still_to_go(plane: ControlPlane, pool: str, planned: Sequence[str]) -> tuple[str, ...]:
+def confirm_removals(plane: ControlPlane, pool: str, planned: Sequence[str]) -> tuple[str, ...]:
     """Which instances of a running SHRINK_POOL must still be removed, judged by a fresh observation.
 
     Called before each machine is deleted: a person may have raised the number during a long drain. Machines
@@ -205,7 +207,7 @@ def _towards_desired(
     plane: ControlPlane,
     pool: NodePoolState,
     machines: PoolMachines,
-    outlook: PoolOutlook,
+    outlook: PoolObservation,
     cluster_zones: Sequence[str],
 ) -> Decision:
     removable = [each for each in machines.failed if left_alone(plane, each, outlook) is None]
@@ -227,7 +229,7 @@ def _fill(
     plane: ControlPlane,
     pool: NodePoolState,
     machines: PoolMachines,
-    outlook: PoolOutlook,
+    outlook: PoolObservation,
     cluster_zones: Sequence[str],
 ) -> Decision:
     """The next step for a pool that has no machine too many."""
@@ -246,7 +248,7 @@ def _fill(
 
 
 def _delete(
-    plane: ControlPlane, pool: NodePoolState, machines: PoolMachines, outlook: PoolOutlook
+    plane: ControlPlane, pool: NodePoolState, machines: PoolMachines, outlook: PoolObservation
 ) -> Decision:
     if not machines.all:
         return step_pause(plane, pool.name, StepKind.RELEASE_POOL) or Act(
@@ -256,13 +258,13 @@ def _delete(
             group=pool_group(pool.name),
         )
     candidates = [*machines.failed, *_by_dispensability(plane, machines, outlook)]
-    return _remove(plane, pool, candidates, MOST_REMOVALS, outlook, f"pool {pool.name} is deleted")
+    return _remove(plane, pool, candidates, MAX_REMOVALS, outlook, f"pool {pool.name} is deleted")
 
 
 def _replace(pool: NodePoolState, failed: Sequence[MachineState]) -> Act:
     """Failed machines are removed before others are launched, so that a pool never costs more than it
     should."""
-    gone = failed[:MOST_LAUNCHES]
+    gone = failed[:MAX_LAUNCHES]
     minutes = JOIN_DEADLINE.total_seconds() / 60
     return _removal(
         pool,
@@ -284,7 +286,7 @@ def _grow(
     plane: ControlPlane,
     pool: NodePoolState,
     machines: PoolMachines,
-    outlook: PoolOutlook,
+    outlook: PoolObservation,
     cluster_zones: Sequence[str],
 ) -> Decision:
     if outlook.refusal:
@@ -299,7 +301,7 @@ def _grow(
         return Wait(reason=f"{words}; {then} at {until:%H:%M:%S} UTC", until=until, condition=condition)
     interrupted = _interrupted(plane, machines)
     missing = pool.desired - len(machines.there)
-    room = (1 if failures.alike >= SAME_FAILURES else MOST_LAUNCHES) - len(machines.joining)
+    room = (1 if failures.alike >= SAME_FAILURES else MAX_LAUNCHES) - len(machines.joining)
     if room <= 0 and not interrupted:
         return _wait_for(machines.joining)
     missing = min(missing, max(room, 0))
@@ -320,7 +322,7 @@ def _grow(
         reason += f"; the growth that brought {some_of(interrupted)} was interrupted"
     return Act(
         step=StepKind.GROW_POOLS,
-        target=Target(launches=tuple(launches[:MOST_LAUNCHES])),
+        target=Target(launches=tuple(launches[:MAX_LAUNCHES])),
         reason=reason,
         group=pool_group(pool.name),
     )
@@ -329,7 +331,7 @@ def _grow(
 def _join_again(pool: NodePoolState, machines: Sequence[MachineState]) -> Act:
     launches = [
         Launch(node_pool=pool.name, zone_id=machine.zone_id, instance_id=machine.instance_id)
-        for machine in machines[:MOST_LAUNCHES]
+        for machine in machines[:MAX_LAUNCHES]
     ]
     return Act(
         step=StepKind.GROW_POOLS,
@@ -360,25 +362,25 @@ def _spread(zones: Sequence[str], there: Mapping[str, int], more: int) -> list[s
 
 
 def _shrink(
-    plane: ControlPlane, pool: NodePoolState, machines: PoolMachines, outlook: PoolOutlook
+    plane: ControlPlane, pool: NodePoolState, machines: PoolMachines, outlook: PoolObservation
 ) -> Decision:
     excess = len(machines.certain) - pool.desired
     reason = f"pool {pool.name} has {len(machines.there)} machines, {pool.desired} wanted"
     bounds = pool.spec.autoscaling
     leaving = [machine for machine in machines.certain if is_leaving(plane, machine)][
-        : min(excess, MOST_REMOVALS)
+        : min(excess, MAX_REMOVALS)
     ]
     if bounds is not None and leaving and len(machines.certain) <= bounds.max:
         # The autoscaler chose these; with its number the step checks their pods by its rules again.
         return _workload_unknown(plane, pool, leaving) or _removal(pool, leaving, reason, pool.desired)
     candidates = _by_dispensability(plane, machines, outlook)
     kept = [each for each in candidates if is_undeletable(plane, each, outlook)]
-    most = min(max(0, excess - len(kept)), MOST_REMOVALS)
+    most = min(max(0, excess - len(kept)), MAX_REMOVALS)
     return _remove(plane, pool, candidates, most, outlook, reason)
 
 
 def _by_dispensability(
-    plane: ControlPlane, machines: PoolMachines, outlook: PoolOutlook
+    plane: ControlPlane, machines: PoolMachines, outlook: PoolObservation
 ) -> list[MachineState]:
     """The order of removal: broken machines, then cordoned ones, then empty ones, then those that lose no pod
     for good, then the newest."""
@@ -405,12 +407,12 @@ def _remove(
     pool: NodePoolState,
     candidates: Sequence[MachineState],
     most: int,
-    outlook: PoolOutlook,
+    outlook: PoolObservation,
     reason: str,
 ) -> Decision:
     """The first of the candidates whose drain was not given up a short while ago."""
     waits = unsure(plane, candidates)
-    candidates = [machine for machine in candidates if machine.sure]
+    candidates = [machine for machine in candidates if machine.is_confirmed]
     if waits is not None and not candidates:
         return waits
     stuck = {machine.instance_id: left_alone(plane, machine, outlook) for machine in candidates}
@@ -424,7 +426,7 @@ def _remove(
     if find_refusal(why) is not None:
         prefix = f"{machine.instance_id} of pool {pool.name} stays until {until:%H:%M:%S} UTC: "
         condition = REQUEST_REFUSED if is_undeletable(plane, machine, outlook) else "DrainBlocked"
-        return Wait(reason=explain(prefix, why), until=until, condition=condition)
+        return Wait(reason=describe_failure(prefix, why), until=until, condition=condition)
     words = f"{reason}, but {machine.instance_id} stays: {why or 'its drain was given up'}; next try at"
     condition = "NotDeletable" if is_undeletable(plane, machine, outlook) else "DrainBlocked"
     return Wait(reason=f"{words} {until:%H:%M:%S} UTC", until=until, condition=condition)
@@ -437,7 +439,7 @@ def _workload_unknown(plane: ControlPlane, pool: NodePoolState, going: Sequence[
     if read is None or not any(machine.node_name in plane.nodes for machine in going):
         return None
     prefix = f"pool {pool.name} does not shrink while {read} cannot be read: "
-    return Wait(reason=explain(prefix, unreadable[read]), condition="WorkloadUnreadable")
+    return Wait(reason=describe_failure(prefix, unreadable[read]), condition="WorkloadUnreadable")
 
 
 def _removal(
@@ -453,7 +455,7 @@ def _removal(
 
 
 def _resized(
-    plane: ControlPlane, pool: NodePoolState, outlook: PoolOutlook
+    plane: ControlPlane, pool: NodePoolState, outlook: PoolObservation
 ) -> tuple[NodePoolState, Act | Wait | Settled]:
     """The pool with the size to work towards, and the write of the autoscaler's new number if one is due.
 
@@ -504,7 +506,7 @@ def _uncordon(plane: ControlPlane, pool: NodePoolState, machines: PoolMachines) 
 
 
 def _autoscale(
-    plane: ControlPlane, pool: NodePoolState, machines: PoolMachines, outlook: PoolOutlook
+    plane: ControlPlane, pool: NodePoolState, machines: PoolMachines, outlook: PoolObservation
 ) -> Decision:
     """The machines that the autoscaler removes from a pool that has its desired number."""
     verdict = outlook.scale
@@ -513,8 +515,8 @@ def _autoscale(
         named = frozenset(verdict.remove)
         going = [machine for machine in machines.there if machine.node_name in named]
         if going and len(going) == len(machines.there) - verdict.desired:
-            return _removal(pool, going[:MOST_LAUNCHES], verdict.reason, verdict.desired)
-    unhealthy = [machine for machine in machines.unhealthy if machine.sure]
+            return _removal(pool, going[:MAX_LAUNCHES], verdict.reason, verdict.desired)
+    unhealthy = [machine for machine in machines.unhealthy if machine.is_confirmed]
     if unhealthy:
         disrupted = (plane.disrupted_zones.get(machine.zone_id) for machine in unhealthy)
         if why := next(filter(None, disrupted), None):

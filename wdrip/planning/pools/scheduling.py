@@ -9,10 +9,10 @@ import sys
 from collections.abc import Iterable, Mapping
 
 from wdrip.models.observation.workload import (
-    ATTACHED,
+    ATTACHABLE_VOLUMES_PREFIX,
     NODE_NAME,
     Amounts,
-    NodeRoom,
+    NodeCapacity,
     NodeTaint,
     PodState,
     Requirement,
@@ -35,7 +35,7 @@ def takes(pod: PodState) -> dict[str, int]:
     return {**pod.requests, PODS: 1}
 
 
-def free(node: NodeRoom, pods: Iterable[PodState]) -> dict[str, int]:
+def free(node: NodeCapacity, pods: Iterable[PodState]) -> dict[str, int]:
     """What is left of a Node beside `pods`; completed ones use nothing."""
     left = dict(node.allocatable)
     for pod in pods:
@@ -51,7 +51,7 @@ def subtract(left: dict[str, int], amounts: Amounts) -> None:
             left[name] -= amount
 
 
-def mismatch(pod: PodState, node: NodeRoom, left: Amounts) -> str:
+def mismatch(pod: PodState, node: NodeCapacity, left: Amounts) -> str:
     """Why the pod does not fit on a Node that has `left` available; empty when it fits."""
     if node.unschedulable:
         return "the node is cordoned"
@@ -70,10 +70,10 @@ def mismatch(pod: PodState, node: NodeRoom, left: Amounts) -> str:
 
 
 def _available(resource: str, left: Amounts) -> int:
-    return left.get(resource, sys.maxsize if resource.startswith(ATTACHED) else 0)
+    return left.get(resource, sys.maxsize if resource.startswith(ATTACHABLE_VOLUMES_PREFIX) else 0)
 
 
-def is_chosen(pod: PodState, node: NodeRoom) -> bool:
+def is_chosen(pod: PodState, node: NodeCapacity) -> bool:
     """Whether the pod's node selector and required node affinity match the Node."""
     if not pod.node_selector and not pod.node_affinity:
         return True

@@ -8,7 +8,7 @@ from wdrip.models.base import patterns
 from wdrip.models.base.version import minor
 from wdrip.models.config.kubelet_arguments import SINCE, not_allowed
 
-MOST_BYTES = 6000
+MAX_BYTES = 6000
 """Of labels, taints and kubelet flags together: they travel to the machine in one command, for which Cloud
 Assistant takes 24 KB in base64, scripts included (RunCommand)."""
 
@@ -42,7 +42,7 @@ class SpecProblem:
         return f"{self.field}: {self.problem}; {self.remedy}"
 
 
-def spec_problems(
+def find_spec_problems(
     spec: NodePoolSpec, cluster_zones: tuple[str, ...], kubernetes: str
 ) -> tuple[SpecProblem, ...]:
     """Every problem of a spec, in the order of its fields. cluster_zones: those that have a vSwitch.
@@ -58,7 +58,7 @@ def spec_problems(
     )
 
 
-def name_problems(name: str) -> tuple[SpecProblem, ...]:
+def find_name_problems(name: str) -> tuple[SpecProblem, ...]:
     """Why machines cannot carry the pool's name. Kubernetes accepts 253 characters."""
     if len(name) <= _LONGEST_NAME:
         return ()
@@ -145,10 +145,10 @@ def _size(spec: NodePoolSpec) -> list[SpecProblem]:
     pairs = [*spec.labels.items(), *spec.kubelet_arguments.items()]
     size = sum(len(key) + len(value) for key, value in pairs)
     size += sum(len(each.key) + len(each.value) + len(each.effect) for each in spec.taints)
-    if size <= MOST_BYTES:
+    if size <= MAX_BYTES:
         return []
     problem = f"labels, taints and kubeletArguments have {size} characters together"
-    return [SpecProblem("spec", problem, f"shorten or remove some: {MOST_BYTES} are possible")]
+    return [SpecProblem("spec", problem, f"shorten or remove some: {MAX_BYTES} are possible")]
 
 
 def _bounds(spec: NodePoolSpec) -> list[SpecProblem]:

@@ -6,7 +6,7 @@ most likely keep it too: the pool buys none for pods that do not tolerate it. A 
 from the start is treated alike.
 
 A taint that a user puts on a working Node is no such sign. To tell them apart, the creation time of the
-newest Node that was seen open to pods is remembered (`PoolOutlook.opened`).
+newest Node that was seen open to pods is remembered (`PoolObservation.opened`).
 """
 
 from collections.abc import Iterable, Sequence
@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 
 from wdrip.models.api.node_pool import Taint
-from wdrip.models.observation.workload import NodeRoom, NodeTaint, PodState
+from wdrip.models.observation.workload import NodeCapacity, NodeTaint, PodState
 from wdrip.planning.pools.scheduling import CORDON, UNBEARABLE, tolerates
 
 STARTUP_DEADLINE = timedelta(minutes=10)
@@ -40,9 +40,9 @@ class StuckNode:
 
 
 def last_opened(
-    nodes: Iterable[NodeRoom], own: Sequence[Taint], before: datetime | None, now: datetime
+    nodes: Iterable[NodeCapacity], own: Sequence[Taint], before: datetime | None, now: datetime
 ) -> datetime:
-    """The next value of `PoolOutlook.opened`. nodes: the pool's. own: the taints of its spec.
+    """The next value of `PoolObservation.opened`. nodes: the pool's. own: the taints of its spec.
 
     before: None if nothing is remembered; then only young Nodes are suspected.
     """
@@ -50,7 +50,7 @@ def last_opened(
     return max([min(before, now) if before else now - STARTUP_DEADLINE, *created])
 
 
-def is_starting(node: NodeRoom, own: Sequence[Taint], opened: datetime | None, now: datetime) -> bool:
+def is_starting(node: NodeCapacity, own: Sequence[Taint], opened: datetime | None, now: datetime) -> bool:
     """True if the Node is young and waits for a taint to be removed."""
     if not node.ready or node.created is None or now >= node.created + STARTUP_DEADLINE:
         return False
@@ -60,8 +60,8 @@ def is_starting(node: NodeRoom, own: Sequence[Taint], opened: datetime | None, n
     return bool(_foreign(node, own))
 
 
-def stuck_node(
-    nodes: Iterable[NodeRoom], own: Sequence[Taint], opened: datetime | None, now: datetime
+def find_stuck_node(
+    nodes: Iterable[NodeCapacity], own: Sequence[Taint], opened: datetime | None, now: datetime
 ) -> StuckNode | None:
     """The newest Node whose start-up taint is overdue, unless a newer Node has been open to pods."""
     overdue = [
@@ -77,7 +77,7 @@ def stuck_node(
     return None if newest is None else StuckNode(newest[1], newest[2])
 
 
-def _foreign(node: NodeRoom, own: Sequence[Taint]) -> tuple[NodeTaint, ...]:
+def _foreign(node: NodeCapacity, own: Sequence[Taint]) -> tuple[NodeTaint, ...]:
     declared = {(taint.key, taint.effect) for taint in own}
     taints = dict.fromkeys((*node.taints, *([CORDON] if node.unschedulable else [])))
     return tuple(

@@ -5,15 +5,15 @@ from datetime import datetime
 
 from wdrip.models.api.node_pool import Condition, NodePoolStatus, PoolPhase
 from wdrip.models.observation.cluster import NodePoolState
-from wdrip.models.observation.refusal import explain, find_refusal
-from wdrip.models.observation.workload import PoolOutlook, ScaleVerdict
+from wdrip.models.observation.refusal import describe_failure, find_refusal
+from wdrip.models.observation.workload import PoolObservation, ScalingDecision
 from wdrip.models.reconcile.decision import REFUSED, Act, Decision, StepKind, Wait
 from wdrip.models.reconcile.memory import Attempt, Outcome
 from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.pools.drain import BlockedPod
 from wdrip.planning.pools.machines import PoolMachines, pool_machines
 from wdrip.planning.pools.pauses import PAUSE_AFTER_STUCK_DRAIN, REQUEST_REFUSED
-from wdrip.planning.pools.scale import deletion_hold
+from wdrip.planning.pools.scale import wait_for_unprotect
 from wdrip.planning.pools.size import contested_until
 
 READY = "Ready"
@@ -28,7 +28,7 @@ def pool_status(
     plane: ControlPlane,
     pool: NodePoolState,
     decision: Decision,
-    outlook: PoolOutlook,
+    outlook: PoolObservation,
     previous: Iterable[Condition] = (),
     blocked: Sequence[BlockedPod] = (),
     refused: str = "",
@@ -68,7 +68,7 @@ def pool_status(
         instance_type=outlook.instance_type,
         blocking_budget=budget,
         autoscaling_reason=outlook.scale.reason if outlook.scale is not None else "",
-        conditions=dated(conditions, previous, pool.generation, plane.at),
+        conditions=with_transition_times(conditions, previous, pool.generation, plane.at),
     )
 
 
@@ -85,7 +85,7 @@ def _drain_blocked(budget: str, given_up: Attempt | None) -> Condition:
 
 def _interference(plane: ControlPlane, pool: NodePoolState, refused: str) -> Iterator[Condition]:
     """The conditions that exist only while they are true."""
-    if (hold := deletion_hold(pool)) is not None:
+    if (hold := wait_for_unprotect(pool)) is not None:
         yield Condition(type=DELETION_BLOCKED, status="True", reason=hold.condition, message=hold.reason)
     if (until := contested_until(plane, pool)) is not None:
         message = (
@@ -95,11 +95,11 @@ def _interference(plane: ControlPlane, pool: NodePoolState, refused: str) -> Ite
         yield Condition(type=SIZE_CONTESTED, status="True", reason="ResetByAnotherWriter", message=message)
     if refused:
         yield Condition(
-            type=WRITES_REFUSED, status="True", reason=REQUEST_REFUSED, message=explain("", refused)
+            type=WRITES_REFUSED, status="True", reason=REQUEST_REFUSED, message=describe_failure("", refused)
         )
 
 
-def _unplaced(verdict: ScaleVerdict) -> Condition:
+def _unplaced(verdict: ScalingDecision) -> Condition:
     """Whether pods wait that no further machine would help."""
     if not verdict.unplaced:
         return Condition(type=PODS_UNPLACED, status="False", reason="NoneWaits")
@@ -113,7 +113,7 @@ def _unplaced(verdict: ScaleVerdict) -> Condition:
     )
 
 
-def dated(
+def with_transition_times(
     conditions: Iterable[Condition], previous: Iterable[Condition], generation: int, now: datetime
 ) -> list[Condition]:
     """The conditions, each with the time of its last transition."""

@@ -15,7 +15,7 @@ from wdrip.planning.control_plane import ControlPlane
 UNDISTURBED = timedelta(minutes=2)
 """How long a drain runs before it gives way to anything but healing; most take less."""
 
-DRAIN_TURN = timedelta(minutes=5)
+DRAIN_TIME_SLICE = timedelta(minutes=5)
 """How long one of several pools' blocked drains runs before the next one has its turn."""
 
 
@@ -26,7 +26,7 @@ def next_step(plane: ControlPlane, acts: Sequence[Act], max_launches: int) -> Ac
     """
     fresh = [act for act in acts if not _resumes_drain(plane, act)]
     if not fresh:
-        return acts[int(plane.at.timestamp() // DRAIN_TURN.total_seconds()) % len(acts)]
+        return acts[int(plane.at.timestamp() // DRAIN_TIME_SLICE.total_seconds()) % len(acts)]
     served = {attempt.group: attempt.finished.timestamp() for attempt in plane.memory.attempts}
     fresh.sort(key=lambda act: served.get(act.group, 0))
     if fresh[0].step is not StepKind.GROW_POOLS:
@@ -34,7 +34,7 @@ def next_step(plane: ControlPlane, acts: Sequence[Act], max_launches: int) -> Ac
     return _together([act for act in fresh if act.step is StepKind.GROW_POOLS], max_launches)
 
 
-def gives_way(plane: ControlPlane, running: Act, chosen: Decision) -> str:
+def why_drain_is_preempted(plane: ControlPlane, running: Act, chosen: Decision) -> str:
     """Why the running step is interrupted; empty if it continues.
 
     plane: as observed during the step. chosen: what would be decided now if no step were running.

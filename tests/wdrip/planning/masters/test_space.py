@@ -11,7 +11,7 @@ from wdrip.models.reconcile.decision import Act, Settled, Wait
 from wdrip.models.reconcile.members import EtcdMember
 from wdrip.models.reconcile.memory import Attempt, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
-from wdrip.planning.decide import Verdict, decide
+from wdrip.planning.decide import Plan, decide
 from wdrip.planning.etcd.space import size_in_words
 
 GIB = 1024**3
@@ -19,7 +19,7 @@ GIB = 1024**3
 
 def decided(
     cluster: PlannedCluster, *sizes: tuple[float, float], full: bool = False, minutes: float = 0
-) -> Verdict:
+) -> Plan:
     """sizes: GiB of each master's database file, and how much of it is in use. minutes: since the last
     look."""
     cluster.advance(timedelta(minutes=minutes))

@@ -10,25 +10,25 @@ from hypothesis import strategies as st
 from tests.wdrip.planning.workloads import GIB, NOW, ago, budget, node, pod
 from wdrip.models.api.node_pool import AutoscalingBounds, AutoscalingMemory, NodePoolSpec
 from wdrip.models.observation.workload import (
-    ATTACHED,
+    ATTACHABLE_VOLUMES_PREFIX,
     HOSTNAME,
     ZONE,
     BudgetState,
-    NodeRoom,
+    NodeCapacity,
     NodeTaint,
     PodRule,
     PodState,
     Requirement,
-    ScaleVerdict,
+    ScalingDecision,
     Selector,
     Toleration,
 )
 from wdrip.planning.pools.autoscale import (
-    MOST_AT_ONCE,
+    MAX_MACHINES_PER_DECISION,
     ScaledPool,
-    decide_scale,
-    estimated_room,
-    template_of,
+    build_template,
+    decide_scaling,
+    estimate_allocatable,
 )
 
 IN_H = (Selector(requirements=(Requirement(key=ZONE, operator="In", values=("h",)),)),)
@@ -42,7 +42,7 @@ def scaled_pool(
     least: int = 0,
     most: int = 10,
     name: str = "a",
-    template: NodeRoom | None = None,
+    template: NodeCapacity | None = None,
     **more: Any,
 ) -> ScaledPool:
     return ScaledPool(
@@ -64,14 +64,14 @@ def idle_for(minutes: float, *names: str, **more: Any) -> AutoscalingMemory:
 
 def verdict(
     pool: ScaledPool,
-    nodes: list[NodeRoom],
+    nodes: list[NodeCapacity],
     pods: list[PodState],
     budgets: list[BudgetState] | None = None,
-) -> ScaleVerdict:
-    return decide_scale([pool], nodes, pods, budgets or [], NOW)[pool.name]
+) -> ScalingDecision:
+    return decide_scaling([pool], nodes, pods, budgets or [], NOW)[pool.name]
 
 
-def full(name: str, **more: Any) -> tuple[NodeRoom, PodState]:
+def full(name: str, **more: Any) -> tuple[NodeCapacity, PodState]:
     """A Node without room, and the pod that fills it."""
     return node(name, **more), pod(f"fills-{name}", cpu=4000, node=name)
 
@@ -86,7 +86,7 @@ def full(name: str, **more: Any) -> tuple[NodeRoom, PodState]:
         ([pod(f"p{number}", cpu=2000) for number in range(4)], 2),
         ([pod(f"p{number}", cpu=3000) for number in range(3)], 3),
         ([pod("big", cpu=3000), pod("big2", cpu=3000), pod("s1", cpu=1000), pod("s2", cpu=1000)], 2),
-        ([pod(f"p{number}", cpu=4000) for number in range(40)], MOST_AT_ONCE - 1),
+        ([pod(f"p{number}", cpu=4000) for number in range(40)], MAX_MACHINES_PER_DECISION - 1),
         ([pod("p", cpu=4001)], 0),
         ([pod("p", memory=9 * GIB)], 0),
         ([pod("p", node_selector={"disk": "ssd"})], 0),
@@ -183,7 +183,7 @@ def test_the_bounds_are_kept_and_reported() -> None:
 def test_the_pool_with_the_smallest_machines_that_do_grows() -> None:
     big = scaled_pool(0, name="a", template=node("new", "a", cpu=16000, memory=32 * GIB))
     small = scaled_pool(0, name="b", template=node("new", "b"))
-    found = decide_scale([big, small], [], [pod("p"), pod("q", cpu=8000)], [], NOW)
+    found = decide_scaling([big, small], [], [pod("p"), pod("q", cpu=8000)], [], NOW)
     assert {name: each.desired for name, each in found.items()} == {"a": 1, "b": 1}
     assert "default/q" in found["a"].reason
 
@@ -194,7 +194,7 @@ def pool_spec(**more: Any) -> NodePoolSpec:
 
 def test_a_new_machine_has_the_labels_and_taints_of_its_pool_only() -> None:
     spec = pool_spec(labels={"team": "a"}, taints=[{"key": "batch", "effect": "NoSchedule"}])
-    made = template_of(spec, {"kubernetes.io/os": "linux"}, {"cpu": 4000, "pods": 110}, [])
+    made = build_template(spec, {"kubernetes.io/os": "linux"}, {"cpu": 4000, "pods": 110}, [])
     assert made.labels == {"kubernetes.io/os": "linux", "team": "a"}
     assert made.taints == (BATCH,)
 
@@ -208,16 +208,16 @@ def test_a_new_machine_offers_what_its_daemons_leave() -> None:
         pod("proxy", cpu=100, owner="DaemonSet", node="m", tolerations=(bearing,), node_affinity=(own,)),
         pod("agent", cpu=500, owner="DaemonSet", node="m"),
     ]
-    made = template_of(spec, {}, node("n1").allocatable, daemons)
+    made = build_template(spec, {}, node("n1").allocatable, daemons)
     assert made.allocatable == {"cpu": 3900, "memory": 7 * GIB, "pods": 109}
 
 
 def test_the_first_machine_of_a_pool_is_imagined_from_its_type() -> None:
-    room = estimated_room(pool_spec(kubeletArguments={"max-pods": "30"}), 4, 8, 40, 110)
+    room = estimate_allocatable(pool_spec(kubeletArguments={"max-pods": "30"}), 4, 8, 40, 110)
     assert (room["cpu"], room["pods"]) == (4000, 30)
     assert 7 * GIB < room["memory"] < 7.6 * GIB
     assert 30 * GIB < room["ephemeral-storage"] < 36 * GIB
-    assert estimated_room(pool_spec(), 4, 8, 40, 110)["pods"] == 110
+    assert estimate_allocatable(pool_spec(), 4, 8, 40, 110)["pods"] == 110
 
 
 # What no machine helps
@@ -226,7 +226,7 @@ SPREAD = PodRule(kind="spread", topology=ZONE, pods=Selector())
 APART = PodRule(kind="apart", topology=HOSTNAME, pods=Selector())
 
 
-def zoned(name: str, zone: str) -> NodeRoom:
+def zoned(name: str, zone: str) -> NodeCapacity:
     return node(name, labels={ZONE: zone, HOSTNAME: name})
 
 
@@ -328,7 +328,7 @@ def test_a_pod_whose_machine_has_only_just_come_is_not_called_hopeless() -> None
     )
 
 
-DISKS = f"{ATTACHED}disk.example.com"
+DISKS = f"{ATTACHABLE_VOLUMES_PREFIX}disk.example.com"
 
 
 def test_a_node_that_takes_no_more_volumes_gets_company() -> None:
@@ -360,9 +360,9 @@ def test_a_pool_without_stock_is_left_out_and_another_grows() -> None:
     pods = [pod("p", cpu=3000), pod("q", cpu=3000)]
     small = scaled_pool(2, name="a", machines=0, unavailable="out of stock")
     big = scaled_pool(0, name="b", template=node("new", "b", cpu=8000, memory=16 * GIB))
-    found = decide_scale([small, big], [], pods, [], NOW)
+    found = decide_scaling([small, big], [], pods, [], NOW)
     assert {name: each.desired for name, each in found.items()} == {"a": 0, "b": 1}
-    alone = decide_scale([small], [], pods, [], NOW)["a"]
+    alone = decide_scaling([small], [], pods, [], NOW)["a"]
     assert (alone.desired, alone.unplaced_count) == (0, 2)
     assert alone.unplaced[0].why == "out of stock"
 
@@ -375,9 +375,9 @@ def test_labels_that_a_new_node_will_have_count() -> None:
 
 
 def test_pods_that_wait_for_the_next_decision_are_not_named() -> None:
-    pods = [pod(f"p{number}", cpu=4000, rules=(SPREAD,)) for number in range(MOST_AT_ONCE + 5)]
+    pods = [pod(f"p{number}", cpu=4000, rules=(SPREAD,)) for number in range(MAX_MACHINES_PER_DECISION + 5)]
     found = verdict(scaled_pool(0, most=50, zones=K_AND_H), [], pods)
-    assert (found.desired, found.unplaced_count) == (MOST_AT_ONCE, 0)
+    assert (found.desired, found.unplaced_count) == (MAX_MACHINES_PER_DECISION, 0)
 
 
 def test_a_pod_beyond_the_max_is_named() -> None:
@@ -458,7 +458,7 @@ def test_a_filler_keeps_no_machine() -> None:
 
 
 def test_a_machine_that_may_not_or_cannot_go_leaves_the_turn_to_another() -> None:
-    nodes = [node("n1", stays=True), node("n2"), node("n3")]
+    nodes = [node("n1", scale_down_disabled=True), node("n2"), node("n3")]
     pool = scaled_pool(3, memory=idle_for(11, "n1", "n2", "n3"), kept={"n2": "it is protected"})
     assert verdict(pool, nodes, []).remove == ("n3",)
     only = scaled_pool(1, memory=idle_for(11, "n2"), kept={"n2": "it is protected"})

@@ -11,7 +11,7 @@ from tests.wdrip.planning.workloads import NOW, ago, budget, pod
 from wdrip.models.api.node_pool import DrainPolicy
 from wdrip.models.observation.workload import BudgetState, NodeLoad, PodState, Toleration
 from wdrip.planning.pools.drain import (
-    MOST_EVICTIONS,
+    MAX_EVICTIONS,
     BlockedPod,
     DrainOutcome,
     DrainRound,
@@ -63,13 +63,13 @@ def names(pods: tuple[PodState, ...]) -> list[str]:
 def test_who_must_leave(kind: dict[str, Any], leaves: bool) -> None:
     found = drained([there("p", **kind)])
     assert (names(found.evict) == ["p"]) is leaves
-    assert found.outcome is (DrainOutcome.GOES_ON if leaves else DrainOutcome.EMPTY)
+    assert found.outcome is (DrainOutcome.IN_PROGRESS if leaves else DrainOutcome.EMPTY)
 
 
 def test_the_least_important_leave_first_and_not_all_at_once() -> None:
-    pods = [there(f"p{number:02}", priority=-number) for number in range(MOST_EVICTIONS + 5)]
+    pods = [there(f"p{number:02}", priority=-number) for number in range(MAX_EVICTIONS + 5)]
     evicted = names(drained(pods).evict)
-    assert evicted == [f"p{number:02}" for number in range(MOST_EVICTIONS + 4, 4, -1)]
+    assert evicted == [f"p{number:02}" for number in range(MAX_EVICTIONS + 4, 4, -1)]
 
 
 def test_a_budget_is_used_up_and_then_named() -> None:
@@ -102,14 +102,14 @@ def test_budgets_of_other_namespaces_and_without_selector_hold_nothing() -> None
 
 def test_a_pod_that_is_leaving_is_awaited_but_not_asked_again() -> None:
     found = drained([there("p", deleting=True)])
-    assert (found.outcome, found.evict) == (DrainOutcome.GOES_ON, ())
+    assert (found.outcome, found.evict) == (DrainOutcome.IN_PROGRESS, ())
     assert "default/p is still terminating" in found.message
 
 
 def test_on_a_dead_node_being_asked_is_as_good_as_gone() -> None:
     """Nobody there could confirm the end of a pod: such a drain would never end."""
     assert drained([there("p", deleting=True)], kubelet_answers=False).outcome is DrainOutcome.EMPTY
-    assert drained([there("p")], kubelet_answers=False).outcome is DrainOutcome.GOES_ON
+    assert drained([there("p")], kubelet_answers=False).outcome is DrainOutcome.IN_PROGRESS
 
 
 def test_at_the_deadline_the_machine_stays_and_the_budget_is_named() -> None:
@@ -121,7 +121,7 @@ def test_at_the_deadline_the_machine_stays_and_the_budget_is_named() -> None:
 
 def test_a_person_may_decide_that_the_deadline_wins() -> None:
     found = drained([there("web")], [budget("web", 0, "web")], DELETE, minutes=10)
-    assert found.outcome is DrainOutcome.OVERRULED
+    assert found.outcome is DrainOutcome.FORCED
     assert "they are deleted with the machine" in found.message
 
 
@@ -131,15 +131,13 @@ DENIED = 'cannot evict default/web: Forbidden admission webhook "guard.example.c
 def test_a_denied_eviction_is_asked_for_until_the_deadline_and_the_webhook_is_named() -> None:
     denied = {"default/web": DENIED}
     before = drained([there("web"), there("gone")], rejected=denied)
-    assert (before.outcome, names(before.evict)) == (DrainOutcome.GOES_ON, ["gone", "web"])
+    assert (before.outcome, names(before.evict)) == (DrainOutcome.IN_PROGRESS, ["gone", "web"])
     after = drained([there("web")], minutes=10, rejected=denied)
     assert after.outcome is DrainOutcome.GAVE_UP
     for message in (before.message, after.message):
         assert 'admission webhook "guard.example.com" denied the request' in message
     assert "make the eviction possible, or set drain.onTimeout to Delete" in after.message
-    assert (
-        drained([there("web")], policy=DELETE, minutes=10, rejected=denied).outcome is DrainOutcome.OVERRULED
-    )
+    assert drained([there("web")], policy=DELETE, minutes=10, rejected=denied).outcome is DrainOutcome.FORCED
 
 
 def test_a_pod_that_nothing_makes_again_is_named() -> None:
@@ -185,6 +183,6 @@ def test_no_round_breaks_a_budget_and_none_goes_on_beyond_the_deadline(
     for each, app in zip(budgets, ("web", "db"), strict=True):
         assert sum(one.labels["app"] == app for one in running) <= max(0, each.disruptions_allowed)
     assert all(each.owner != "DaemonSet" and not each.deleting for each in found.evict)
-    assert (found.outcome is DrainOutcome.GOES_ON) <= (timedelta(minutes=minutes) < timedelta(minutes=10))
-    assert (found.outcome is DrainOutcome.OVERRULED) <= (policy is DELETE)
+    assert (found.outcome is DrainOutcome.IN_PROGRESS) <= (timedelta(minutes=minutes) < timedelta(minutes=10))
+    assert (found.outcome is DrainOutcome.FORCED) <= (policy is DELETE)
     assert found.message

@@ -6,14 +6,20 @@ import pytest
 
 from tests.wdrip.planning.workloads import GIB, NOW, ago, node, pod
 from wdrip.models.api.node_pool import AutoscalingBounds, AutoscalingMemory, NodePoolSpec
-from wdrip.models.observation.workload import NodeRoom, PodState, ScaleVerdict
-from wdrip.planning.pools.autoscale import ScaledPool, decide_scale, estimated_room, template_of
-from wdrip.planning.pools.gpus import FIRST_ALONE, GPU, MISSING, measured_room, with_expected
+from wdrip.models.observation.workload import NodeCapacity, PodState, ScalingDecision
+from wdrip.planning.pools.autoscale import ScaledPool, build_template, decide_scaling, estimate_allocatable
+from wdrip.planning.pools.gpus import (
+    AWAITING_FIRST_GPU,
+    GPU,
+    MISSING,
+    measure_allocatable,
+    with_expected_gpus,
+)
 
 SPEC = NodePoolSpec.read({"infra": {"desiredCapacity": 0}})
 
 
-def machine(name: str, minutes: float, gpus: int | None = None) -> NodeRoom:
+def machine(name: str, minutes: float, gpus: int | None = None) -> NodeCapacity:
     """A Node of the pool `gpu`, Ready for so long. gpus: None: it does not show any."""
     made = node(name, "gpu")
     since = ago(minutes=minutes)
@@ -27,13 +33,13 @@ def needy(name: str, gpus: int = 1, **more: Any) -> PodState:
 
 
 def verdicts(
-    pods: list[PodState], nodes: list[NodeRoom], before: dict[str, int] | None = None
-) -> dict[str, ScaleVerdict]:
+    pods: list[PodState], nodes: list[NodeCapacity], before: dict[str, int] | None = None
+) -> dict[str, ScalingDecision]:
     """Of the pool `gpu` (one GPU a machine) and of `plain`. before: what a machine of `gpu` once offered."""
-    measured = measured_room(nodes, 1, before or {}, NOW)
+    measured = measure_allocatable(nodes, 1, before or {}, NOW)
     rooms = {
-        "gpu": measured or estimated_room(SPEC, 4, 15, 40, 110, 1),
-        "plain": estimated_room(SPEC, 4, 8, 40, 110),
+        "gpu": measured or estimate_allocatable(SPEC, 4, 15, 40, 110, 1),
+        "plain": estimate_allocatable(SPEC, 4, 8, 40, 110),
     }
     count = {"gpu": len(nodes), "plain": 0}
     pools = [
@@ -42,13 +48,15 @@ def verdicts(
             bounds=AutoscalingBounds(min=0, max=10),
             desired=count[name],
             machines=count[name],
-            template=template_of(SPEC, {}, room, []),
+            template=build_template(SPEC, {}, room, []),
             memory=AutoscalingMemory(),
-            first_alone=FIRST_ALONE if name == "gpu" and not measured else "",
+            first_alone=AWAITING_FIRST_GPU if name == "gpu" and not measured else "",
         )
         for name, room in rooms.items()
     ]
-    return decide_scale(pools, with_expected(nodes, {each.name: 1 for each in nodes}, NOW), pods, [], NOW)
+    return decide_scaling(
+        pools, with_expected_gpus(nodes, {each.name: 1 for each in nodes}, NOW), pods, [], NOW
+    )
 
 
 SEEN = {**node("seen").allocatable, GPU: 1}
@@ -59,10 +67,10 @@ NOT_SEEN = {**SEEN, GPU: 0}
     ("waiting", "nodes", "before", "machines", "why"),
     [
         (1, [], {}, 1, ""),
-        (3, [], {}, 1, FIRST_ALONE),
+        (3, [], {}, 1, AWAITING_FIRST_GPU),
         (3, [], SEEN, 3, ""),
         (1, [machine("n1", 3)], {}, 1, ""),
-        (3, [machine("n1", 3)], {}, 1, FIRST_ALONE),
+        (3, [machine("n1", 3)], {}, 1, AWAITING_FIRST_GPU),
         (1, [machine("n1", 11)], {}, 1, MISSING),
         (1, [machine("n1", 11, gpus=0)], {}, 1, MISSING),
         (1, [machine("n1", 11)], SEEN, 1, MISSING),
@@ -85,7 +93,7 @@ NOT_SEEN = {**SEEN, GPU: 0}
     ],
 )
 def test_machines_for_pods_that_need_gpus(
-    waiting: int, nodes: list[NodeRoom], before: dict[str, int], machines: int, why: str
+    waiting: int, nodes: list[NodeCapacity], before: dict[str, int], machines: int, why: str
 ) -> None:
     found = verdicts([needy(f"p{number}") for number in range(waiting)], nodes, before)
     assert found["gpu"].desired == machines

@@ -8,13 +8,13 @@ from tests.wdrip.planning.workloads import node, pod
 from wdrip.models.observation.workload import (
     HOSTNAME,
     ZONE,
-    NodeRoom,
+    NodeCapacity,
     PodRule,
     PodState,
     Requirement,
     Selector,
 )
-from wdrip.planning.pools.layout import Layout, Place
+from wdrip.planning.pools.layout import Layout, SimulatedNode
 
 WEB = Selector(requirements=(Requirement(key="app", operator="In", values=("web",)),))
 
@@ -27,14 +27,14 @@ def web(name: str, on: str = "", **more: Any) -> PodState:
     return pod(name, cpu=100, node=on, labels={"app": "web"}, **more)
 
 
-def zoned(name: str, zone: str) -> NodeRoom:
+def zoned(name: str, zone: str) -> NodeCapacity:
     return node(name, labels={HOSTNAME: name, ZONE: zone} if zone else {HOSTNAME: name})
 
 
 def allowed(wanted: PodState, *there: PodState) -> list[str]:
     """The Nodes to which the pod may go: two in zone k, one in h, one without a zone."""
     nodes = [zoned("k1", "k"), zoned("k2", "k"), zoned("h1", "h"), zoned("x", "")]
-    layout = Layout(Place.of(each, [one for one in there if one.node == each.name]) for each in nodes)
+    layout = Layout(SimulatedNode.of(each, [one for one in there if one.node == each.name]) for each in nodes)
     return [each.node.name for each in layout.places if not layout.why_not(wanted, each)]
 
 
@@ -63,7 +63,7 @@ def test_where_a_pod_may_go_beside_others(
 
 
 def test_who_was_placed_counts_for_the_next() -> None:
-    layout = Layout([Place.of(zoned("k1", "k")), Place.of(zoned("h1", "h"))])
+    layout = Layout([SimulatedNode.of(zoned("k1", "k")), SimulatedNode.of(zoned("h1", "h"))])
     pods = [web(f"p{number}", rules=(rule("apart"),)) for number in range(3)]
     places = [layout.put(each) for each in pods]
     assert [each and each.node.name for each in places] == ["k1", "h1", None]

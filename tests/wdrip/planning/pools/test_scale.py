@@ -13,31 +13,31 @@ from wdrip.models.api.node_pool import NodePoolSpec
 from wdrip.models.api.resources import MASTER_SETS_DEFINITION, NODE_POOLS_DEFINITION
 from wdrip.models.observation.cluster import (
     ClusterObservation,
-    Definition,
+    CrdState,
     MachineState,
     NodePoolState,
     NodeState,
 )
-from wdrip.models.observation.workload import NodeLoad, PoolOutlook, ScaleVerdict
+from wdrip.models.observation.workload import NodeLoad, PoolObservation, ScalingDecision
 from wdrip.models.reconcile.decision import Act, Decision, Settled, Wait
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Attempt, KnownMachine, Memory, Outcome, pool_group
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.pools.scale import (
-    MOST_LAUNCHES,
-    MOST_REMOVALS,
+    MAX_LAUNCHES,
+    MAX_REMOVALS,
+    confirm_removals,
     plan_pool,
     plan_pools,
     pool_machines,
-    still_to_go,
-    why_closed,
-    why_not_coming,
     why_unavailable,
+    why_zonal_launch_failed,
+    why_zone_is_unavailable,
 )
 
 DEFINED = (
-    Definition(name=MASTER_SETS_DEFINITION, uid="1"),
-    Definition(name=NODE_POOLS_DEFINITION, uid="2"),
+    CrdState(name=MASTER_SETS_DEFINITION, uid="1"),
+    CrdState(name=NODE_POOLS_DEFINITION, uid="2"),
 )
 
 K, H, J = "cn-hangzhou-k", "cn-hangzhou-h", "cn-hangzhou-j"
@@ -86,7 +86,7 @@ def seen(
             "machines": tuple(machines),
             "nodes": tuple(nodes if nodes is not None else map(ready, machines)),
             "node_pools": tuple(pools),
-            "definitions": DEFINED,
+            "crds": DEFINED,
             **more,
         }
     )
@@ -115,10 +115,10 @@ def planned(
     nodes: list[NodeState] | None = None,
     attempts: tuple[Attempt, ...] = (),
     joined: tuple[str, ...] = (),
-    outlook: PoolOutlook | None = None,
+    outlook: PoolObservation | None = None,
 ) -> Decision:
     memory = Memory(attempts=attempts, joined=joined)
-    return plan_pool(plane(seen([pool], machines, nodes), memory), pool, outlook or PoolOutlook(), ZONES)
+    return plan_pool(plane(seen([pool], machines, nodes), memory), pool, outlook or PoolObservation(), ZONES)
 
 
 def launched(decision: Decision) -> list[str]:
@@ -161,7 +161,7 @@ def test_growth_is_one_bounded_batch_spread_over_the_zones(
 ) -> None:
     machines = [machine(number, zone=zone) for number, zone in enumerate(there)]
     assert launched(planned(a_pool(desired), machines)) == zones
-    assert len(zones) <= MOST_LAUNCHES
+    assert len(zones) <= MAX_LAUNCHES
 
 
 def test_a_pools_own_zones_win() -> None:
@@ -171,7 +171,7 @@ def test_a_pools_own_zones_win() -> None:
 def test_machines_on_their_way_are_counted_and_bound_the_batch() -> None:
     young = [machine(number, minutes=1) for number in range(8)]
     joined = tuple(attempt(each.instance_id, StepKind.GROW_POOLS, Outcome.DONE, 0) for each in young)
-    assert len(launched(planned(a_pool(20), young, nodes=[], attempts=joined))) == MOST_LAUNCHES - 8
+    assert len(launched(planned(a_pool(20), young, nodes=[], attempts=joined))) == MAX_LAUNCHES - 8
     waiting = held(planned(a_pool(8), young, nodes=[], attempts=joined))
     assert waiting.until == NOW + timedelta(minutes=9)
     assert "i-0, i-1, i-2 and 5 more must be Ready by 12:09:00 UTC" in waiting.reason
@@ -197,7 +197,7 @@ def test_machines_whose_growth_was_broken_off_are_taken_up_with_those_that_are_m
 
 def test_machines_that_are_taken_up_bound_the_batch_and_wait_after_failures() -> None:
     young = [machine(number, minutes=1) for number in range(12)]
-    assert len(launched(planned(a_pool(20), young, nodes=[]))) == MOST_LAUNCHES
+    assert len(launched(planned(a_pool(20), young, nodes=[]))) == MAX_LAUNCHES
     broken = (grow_failed("", 3), grow_failed("", 0.1))
     assert held(planned(a_pool(12), young, nodes=[], attempts=broken)).condition == "LaunchFailed"
 
@@ -299,7 +299,7 @@ def test_the_same_failure_again_and_again_buys_no_more_machines() -> None:
     assert "or when the spec changes" in rare.reason
     assert launched(planned(a_pool(5), [], attempts=same_failures(5, 31)))
     assert len(launched(planned(a_pool(5), [], attempts=same_failures(6, 361)))) == 1, "a single one is tried"
-    mended = PoolOutlook(changed=ago(minutes=1))
+    mended = PoolObservation(changed=ago(minutes=1))
     assert len(launched(planned(a_pool(5), [], attempts=same_failures(6, 31), outlook=mended))) == 5
 
 
@@ -317,7 +317,7 @@ def test_different_failures_are_tried_on() -> None:
 
 
 def test_a_machine_for_pods_that_are_bound_to_a_zone_is_launched_only_there() -> None:
-    needs = PoolOutlook(scale=ScaleVerdict(desired=3, reason="two pods found no room", bound=(H,)))
+    needs = PoolObservation(scale=ScalingDecision(desired=3, reason="two pods found no room", bound=(H,)))
     decision = planned(a_pool(3), [machine(1, zone=H)], outlook=needs)
     assert launched(decision) == [H, K]
     assert isinstance(decision, Act)
@@ -330,7 +330,7 @@ def test_a_zone_without_stock_is_left_out_and_the_pool_is_not() -> None:
 
     def closed(*attempts: Attempt, zone: str = H, **known: Any) -> str:
         found = plane(seen([pool], [machine(1)]), Memory(attempts=attempts, **known))
-        return why_closed(found, pool, PoolOutlook(), zone)
+        return why_zone_is_unavailable(found, pool, PoolObservation(), zone)
 
     assert "no stock" in closed(*failed)
     assert closed(*failed, zone=K) == ""
@@ -340,11 +340,11 @@ def test_a_zone_without_stock_is_left_out_and_the_pool_is_not() -> None:
     there = {"i-2": KnownMachine(zone_id=H, created=NOW, seen=NOW)}
     assert closed(*failed, came, machines=there) == ""
     found = plane(seen([pool], [machine(1)]), Memory(attempts=failed))
-    assert why_unavailable(found, pool, PoolOutlook()) == ""
-    assert why_not_coming(found, pool) == "no stock"
+    assert why_unavailable(found, pool, PoolObservation()) == ""
+    assert why_zonal_launch_failed(found, pool) == "no stock"
     written = attempt("", StepKind.SET_DESIRED, Outcome.DONE, 0)
     found = plane(seen([pool], [machine(1)]), Memory(attempts=(*failed, written)))
-    assert why_not_coming(found, pool) == "", "a number that was written since counts"
+    assert why_zonal_launch_failed(found, pool) == "", "a number that was written since counts"
 
 
 def rejected(subject: str, minutes: float, **more: Any) -> Attempt:
@@ -387,7 +387,7 @@ def test_a_batch_that_fails_counts_once_and_a_success_or_a_new_spec_ends_the_pau
     assert launched(planned(a_pool(1), [], attempts=batch))
     assert held(planned(a_pool(1), [], attempts=(*earlier, *batch)))
     assert launched(planned(a_pool(1), [], attempts=(*earlier, *good, *batch)))
-    mended = PoolOutlook(changed=ago(minutes=0.05))
+    mended = PoolObservation(changed=ago(minutes=0.05))
     assert launched(planned(a_pool(1), [], attempts=(*earlier, *batch), outlook=mended))
 
 
@@ -411,7 +411,7 @@ def test_the_order_of_going() -> None:
     }
     order: list[str] = []
     for desired in range(5, 0, -1):
-        (gone,) = removed(planned(a_pool(desired), machines, nodes, outlook=PoolOutlook(loads=loads)))
+        (gone,) = removed(planned(a_pool(desired), machines, nodes, outlook=PoolObservation(loads=loads)))
         order.append(gone)
         keep = [i for i, each in enumerate(machines) if each.instance_id != gone]
         machines, nodes = [machines[i] for i in keep], [nodes[i] for i in keep]
@@ -421,7 +421,7 @@ def test_the_order_of_going() -> None:
 
 def test_shrinking_goes_in_bounded_batches() -> None:
     machines = [machine(number) for number in range(12)]
-    assert len(removed(planned(a_pool(0), machines))) == MOST_REMOVALS
+    assert len(removed(planned(a_pool(0), machines))) == MAX_REMOVALS
     assert len(removed(planned(a_pool(10), machines))) == 2
 
 
@@ -436,7 +436,7 @@ def test_a_blocked_machine_is_left_alone_and_another_goes() -> None:
     assert "budget default/web blocks default/w; next try at 12:25:00 UTC" in decision.reason
     later = blocked.model_copy(update={"finished": ago(minutes=30)})
     assert removed(planned(a_pool(0), machines[:1], attempts=(later,))) == ["i-1"]
-    changed = PoolOutlook(changed=ago(minutes=1))
+    changed = PoolObservation(changed=ago(minutes=1))
     assert removed(planned(a_pool(0), machines[:1], attempts=(blocked,), outlook=changed)) == ["i-1"]
 
 
@@ -444,17 +444,17 @@ def test_a_number_that_was_raised_during_a_drain_spares_the_machines() -> None:
     machines = [machine(number) for number in range(3)]
     ids = ["i-2", "i-1"]
     for desired, due in ((1, ("i-2", "i-1")), (2, ("i-2",)), (3, ()), (9, ())):
-        assert still_to_go(plane(seen([a_pool(desired)], machines)), "a", ids) == due
-    assert still_to_go(plane(seen([a_pool(3, deleting=True)], machines)), "a", ids) == ("i-2", "i-1")
-    assert still_to_go(plane(seen([], machines)), "a", ids) == ()
+        assert confirm_removals(plane(seen([a_pool(desired)], machines)), "a", ids) == due
+    assert confirm_removals(plane(seen([a_pool(3, deleting=True)], machines)), "a", ids) == ("i-2", "i-1")
+    assert confirm_removals(plane(seen([], machines)), "a", ids) == ()
     blind = seen([a_pool(1)], machines).model_copy(update={"nodes": None})
-    assert still_to_go(plane(blind), "a", ids) == ()
+    assert confirm_removals(plane(blind), "a", ids) == ()
 
 
 def test_a_machine_that_is_gone_already_is_not_counted_again() -> None:
     """Two were to go; one is gone: the other one still goes, and no third."""
     machines = [machine(0), machine(1)]
-    assert still_to_go(plane(seen([a_pool(1)], machines)), "a", ["i-2", "i-1"]) == ("i-1",)
+    assert confirm_removals(plane(seen([a_pool(1)], machines)), "a", ["i-2", "i-1"]) == ("i-1",)
 
 
 # Deleted pools
@@ -482,7 +482,7 @@ def test_a_wrong_spec_changes_nothing_and_says_what_to_do() -> None:
 
 
 def test_what_the_cloud_does_not_sell_stops_growth_only() -> None:
-    outlook = PoolOutlook(refusal="spec.infra: no instance type with 3 vCPU")
+    outlook = PoolObservation(refusal="spec.infra: no instance type with 3 vCPU")
     assert held(planned(a_pool(1), [], outlook=outlook)).condition == "Refused"
     assert removed(planned(a_pool(0), [machine(1)], outlook=outlook)) == ["i-1"]
 
@@ -499,13 +499,13 @@ def test_without_the_api_nothing_is_done(blind: dict[str, Any]) -> None:
 # Autoscaling
 
 
-def scaled(desired: int, verdict: ScaleVerdict, machines: list[MachineState], **more: Any) -> Decision:
+def scaled(desired: int, verdict: ScalingDecision, machines: list[MachineState], **more: Any) -> Decision:
     pool = a_pool(desired, autoscaling={"min": 0, "max": 10})
-    return planned(pool, machines, outlook=PoolOutlook(scale=verdict), **more)
+    return planned(pool, machines, outlook=PoolObservation(scale=verdict), **more)
 
 
 def test_the_autoscaler_first_writes_its_number_down() -> None:
-    decision = scaled(1, ScaleVerdict(desired=3, reason="pod default/p found no room"), [machine(1)])
+    decision = scaled(1, ScalingDecision(desired=3, reason="pod default/p found no room"), [machine(1)])
     assert isinstance(decision, Act)
     assert (decision.step, decision.target.desired) == (StepKind.SET_DESIRED, 3)
     assert decision.reason == "pod default/p found no room"
@@ -513,7 +513,7 @@ def test_the_autoscaler_first_writes_its_number_down() -> None:
 
 def test_the_autoscaler_says_which_machine_goes() -> None:
     machines = [machine(1), machine(2)]
-    verdict = ScaleVerdict(desired=1, remove=(machines[0].node_name,), reason="under-used")
+    verdict = ScalingDecision(desired=1, remove=(machines[0].node_name,), reason="under-used")
     decision = scaled(2, verdict, machines)
     assert removed(decision) == ["i-1"]
     assert isinstance(decision, Act)
@@ -521,12 +521,12 @@ def test_the_autoscaler_says_which_machine_goes() -> None:
 
 
 def test_a_verdict_on_machines_that_are_gone_is_not_followed() -> None:
-    verdict = ScaleVerdict(desired=0, remove=("gone",), reason="under-used")
+    verdict = ScalingDecision(desired=0, remove=("gone",), reason="under-used")
     assert scaled(1, verdict, [machine(1)]) == Settled()
 
 
 def test_a_pool_without_autoscaling_is_left_to_the_person() -> None:
-    outlook = PoolOutlook(scale=ScaleVerdict(desired=5, reason="stale"))
+    outlook = PoolObservation(scale=ScalingDecision(desired=5, reason="stale"))
     assert planned(a_pool(1), [machine(1)], outlook=outlook) == Settled()
 
 
@@ -580,7 +580,7 @@ def test_whatever_is_found_the_pool_comes_to_its_number_and_never_beyond(
     for _ in range(40):
         observation = seen([a_pool(desired)], machines, list(states.values()))
         memory = Memory(attempts=attempts)
-        decision = plan_pool(plane(observation, memory), observation.node_pools[0], PoolOutlook(), ZONES)  # type: ignore[index]
+        decision = plan_pool(plane(observation, memory), observation.node_pools[0], PoolObservation(), ZONES)  # type: ignore[index]
         found = pool_machines(plane(observation, memory), "a")
         if isinstance(decision, Settled):
             break

@@ -7,14 +7,16 @@ import pytest
 from wdrip.models.api.node_pool import NodePoolSpec
 from wdrip.nodes.kubeadm import JoinInput, NodeIdentity, join_config
 from wdrip.nodes.operations import join_worker, launch
-from wdrip.planning.pools.spec import MOST_BYTES, name_problems, spec_problems
+from wdrip.planning.pools.spec import MAX_BYTES, find_name_problems, find_spec_problems
 
 ZONES = ("cn-hangzhou-k", "cn-hangzhou-h")
 
 
 def problems(version: str = "1.37.3", **spec: Any) -> list[str]:
     infra = {"desiredCapacity": 1, **spec.pop("infra", {})}
-    return [str(each) for each in spec_problems(NodePoolSpec.read({"infra": infra, **spec}), ZONES, version)]
+    return [
+        str(each) for each in find_spec_problems(NodePoolSpec.read({"infra": infra, **spec}), ZONES, version)
+    ]
 
 
 def test_a_good_spec_has_no_problem() -> None:
@@ -81,15 +83,15 @@ def test_a_flag_that_ends_the_kubelet_of_1_20_is_refused_there(name: str) -> Non
 
 
 def test_a_name_that_no_label_takes_is_refused() -> None:
-    assert name_problems("a" * 63) == ()
-    assert "has 64 characters" in str(name_problems("a" * 64)[0])
+    assert find_name_problems("a" * 63) == ()
+    assert "has 64 characters" in str(find_name_problems("a" * 64)[0])
 
 
 def test_what_does_not_fit_into_one_command_is_refused_and_what_is_accepted_fits() -> None:
     """64 long kubelet arguments, or as many labels or taints."""
     labels = {f"example.com/{number:050}": "v" * 60 for number in range(64)}
     (problem,) = problems(labels=labels)
-    assert f"{MOST_BYTES} are possible" in problem
+    assert f"{MAX_BYTES} are possible" in problem
     flags = ("eviction-soft", "eviction-hard", "eviction-minimum-reclaim")
     more_flags = ("kube-reserved", "system-reserved", "feature-gates")
     longest: list[dict[str, Any]] = [

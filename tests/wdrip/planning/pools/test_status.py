@@ -9,7 +9,7 @@ from tests.wdrip.planning.workloads import NOW, ago
 from tests.world.planes import plane
 from wdrip.models.api.node_pool import Condition, NodePoolStatus, PoolPhase
 from wdrip.models.observation.cluster import MachineState, NodePoolState
-from wdrip.models.observation.workload import PoolOutlook, ScaleVerdict
+from wdrip.models.observation.workload import PoolObservation, ScalingDecision
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Attempt, Memory, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
@@ -25,12 +25,12 @@ def status(
     pool: NodePoolState,
     machines: list[MachineState],
     attempts: tuple[Attempt, ...] = (),
-    outlook: PoolOutlook | None = None,
+    outlook: PoolObservation | None = None,
     previous: tuple[Condition, ...] = (),
     **more: Any,
 ) -> NodePoolStatus:
     observation = seen([pool], machines, **more)
-    found, outlook = plane(observation, Memory(attempts=attempts)), outlook or PoolOutlook()
+    found, outlook = plane(observation, Memory(attempts=attempts)), outlook or PoolObservation()
     decision = plan_pool(found, pool, outlook, ZONES)
     return pool_status(found, pool, decision, outlook, previous)
 
@@ -86,8 +86,8 @@ def test_the_blocking_budget_is_named_until_the_drain_is_tried_again() -> None:
 
 
 def test_what_the_workload_reported_is_passed_on() -> None:
-    outlook = PoolOutlook(
-        instance_type="ecs.c6.xlarge", scale=ScaleVerdict(desired=1, reason="every machine is in use")
+    outlook = PoolObservation(
+        instance_type="ecs.c6.xlarge", scale=ScalingDecision(desired=1, reason="every machine is in use")
     )
     found = status(a_pool(1, autoscaling={"min": 0, "max": 2}), [machine(1)], outlook=outlook)
     assert (found.instance_type, found.autoscaling_reason) == ("ecs.c6.xlarge", "every machine is in use")

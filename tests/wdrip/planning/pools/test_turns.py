@@ -9,15 +9,15 @@ from tests.wdrip.planning.pools.test_scale import ZONES, a_pool, attempt, machin
 from tests.wdrip.planning.workloads import NOW, ago
 from tests.world.planes import plane
 from wdrip.models.api.node_pool import DrainPolicy
-from wdrip.models.observation.workload import PoolOutlook
+from wdrip.models.observation.workload import PoolObservation
 from wdrip.models.reconcile.decision import Act, Target
 from wdrip.models.reconcile.memory import Memory, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
-from wdrip.planning.pools.drain import drain_start
+from wdrip.planning.pools.drain import drain_start_time
 from wdrip.planning.pools.machines import pool_machines
 from wdrip.planning.pools.scale import plan_pools
 from wdrip.planning.pools.status import pool_status
-from wdrip.planning.pools.turns import DRAIN_TURN, gives_way
+from wdrip.planning.pools.turns import DRAIN_TIME_SLICE, why_drain_is_preempted
 
 OF_A, OF_B = machine(1, "a"), machine(2, "b")
 DRAIN = Act(step=StepKind.SHRINK_POOL, target=Target(node_pool="a", instance_ids=("i-1",)), reason="a test")
@@ -31,7 +31,7 @@ def interruption(pools, nodes, running=DRAIN, at=NOW):
     """Why the running step gives way, and the step that follows."""
     observed = plane(seen(pools, [OF_A, OF_B], nodes, at=at))
     chosen = plan_pools(observed, {}, ZONES)
-    return gives_way(observed, running, chosen), chosen
+    return why_drain_is_preempted(observed, running, chosen), chosen
 
 
 def test_the_pool_that_was_served_last_comes_last():
@@ -66,7 +66,7 @@ def test_a_blocked_drain_ends_when_its_machine_is_needed_again():
 
 def test_blocked_drains_of_two_pools_alternate():
     pools, nodes = [a_pool(0), a_pool(0, "b")], [draining(OF_A, 30), draining(OF_B, 30)]
-    turns = [interruption(pools, nodes, at=at) for at in (NOW, NOW + DRAIN_TURN)]
+    turns = [interruption(pools, nodes, at=at) for at in (NOW, NOW + DRAIN_TIME_SLICE)]
     assert {(bool(why), chosen.target.node_pool) for why, chosen in turns} == {(False, "a"), (True, "b")}
 
 
@@ -78,7 +78,7 @@ def test_a_step_that_has_deleted_a_machine_is_not_preempted_before_it_records_th
 @pytest.mark.parametrize(("cordoned", "left"), [(5, 10), (60, 1), (None, 15)])
 def test_a_resumed_drain_keeps_its_deadline_but_gets_a_minute(cordoned, left):
     node = ready(OF_A, unschedulable=True) if cordoned is None else draining(OF_A, cordoned)
-    deadline = drain_start(node, DrainPolicy(), NOW) + timedelta(minutes=15)
+    deadline = drain_start_time(node, DrainPolicy(), NOW) + timedelta(minutes=15)
     assert deadline == NOW + timedelta(minutes=left)
 
 
@@ -95,6 +95,6 @@ def test_the_refuser_of_an_eviction_is_named_while_the_next_machine_is_drained()
     observed = plane(seen([a_pool(1)], [OF_A, machine(3, "a", minutes=20)]), memory)
     step = plan_pools(observed, {}, ZONES)
     assert removed(step) == ["i-1"]
-    blocked = pool_status(observed, a_pool(1), step, PoolOutlook()).conditions[1]
+    blocked = pool_status(observed, a_pool(1), step, PoolObservation()).conditions[1]
     assert (blocked.type, blocked.status, blocked.reason) == ("DrainBlocked", "True", "RequestRefused")
     assert denied in blocked.message

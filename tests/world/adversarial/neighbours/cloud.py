@@ -184,7 +184,7 @@ class Ecs:
             type_id=TYPE,
             image_id="image",
             vpc_id="simulated",
-            tags=tags if machine.sure else {},
+            tags=tags if machine.is_confirmed else {},
             created=machine.created,
         )
 

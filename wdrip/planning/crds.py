@@ -8,6 +8,7 @@ recreated from the kept copy.
 from collections.abc import Sequence
 from datetime import datetime
 
+from wdrip.models.api.conditions import Reason
 from wdrip.models.api.resources import NODE_POOLS_DEFINITION
 from wdrip.models.api.stored_objects import KeptObjects
 from wdrip.models.observation.cluster import ClusterObservation, CrdState, NodePoolState
@@ -39,7 +40,7 @@ def plan_definitions(plane: ControlPlane, kept: KeptObjects | None) -> Act | Wai
         default=observation.at - SEEN_TWICE,
     )
     if observation.at - since < SEEN_TWICE:
-        return Wait(reason=words, until=since + SEEN_TWICE, condition="DefinitionDeleted")
+        return Wait(message=words, until=since + SEEN_TWICE, reason_code=Reason.CRD_DELETED)
     return Act(step=StepKind.RESTORE_DEFINITIONS, reason=f"{words}; no machine is touched for that")
 
 
@@ -81,9 +82,9 @@ def _still_ending(observation: ClusterObservation, kept: KeptObjects | None) -> 
 
 def _no_copy(words: str) -> Wait:
     return Wait(
-        reason=f"{words}, and wdrip has no copy of them; no machine is touched. Save the NodePools, remove "
+        message=f"{words}, and wdrip has no copy of them; no machine is touched. Save the NodePools, remove "
         "their finalizers, and apply MasterSet and NodePools again",
-        condition="DefinitionDeleted",
+        reason_code=Reason.CRD_DELETED,
     )
 
 

@@ -20,6 +20,7 @@ from functools import cached_property
 from typing import TypeVar
 
 from wdrip import names
+from wdrip.models.api.conditions import Reason
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import UNKNOWN_STATUS, Discovery, MachineState, NodeState
 from wdrip.models.reconcile.decision import Act, QuorumLost, Settled, Target, Wait
@@ -28,7 +29,7 @@ from wdrip.models.reconcile.memory import MASTERS, KnownMachine, Memory, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.healing import leases, symptoms
-from wdrip.planning.healing.problems import JOINS_BROKEN, why_joins_fail
+from wdrip.planning.healing.problems import why_joins_fail
 from wdrip.planning.healing.remediation import ILL_AFTER
 from wdrip.planning.topology import address_of, instance_of, is_alive, some_of
 
@@ -172,16 +173,16 @@ def spared(plane: ControlPlane, decision: _Decision) -> _Decision | Wait:
         return decision
     if decision.step.traits.needs_bucket and not plane.observation.bucket_reachable:
         return Wait(
-            reason=f"{decision.step.value} waits: the bucket does not answer. Another installation may have "
+            message=f"{decision.step.value} waits: the bucket does not answer. Another installation may have "
             "taken the cluster over, and new machines get their software from the bucket",
             until=plane.at + LOOK_AGAIN,
-            condition=BUCKET_SILENT,
+            reason_code=Reason.BUCKET_SILENT,
         )
     if _depends_on_join(decision) and (why := why_joins_fail(plane.observation, plane.memory)):
         return Wait(
-            reason=f"{decision.step.value} waits until machines can join again: {why}",
+            message=f"{decision.step.value} waits until machines can join again: {why}",
             until=plane.at + LOOK_AGAIN,
-            condition=JOINS_BROKEN,
+            reason_code=Reason.JOINS_BROKEN,
         )
     wait = _before_harm(plane, decision) if decision.step.traits.destructive else None
     return wait or decision
@@ -190,7 +191,9 @@ def spared(plane: ControlPlane, decision: _Decision) -> _Decision | Wait:
 def _before_harm(plane: ControlPlane, decision: Act) -> Wait | None:
     if old := _old_answer(plane):
         return Wait(
-            reason=f"{decision.step.value} waits: {old}", until=plane.at + LOOK_AGAIN, condition="ApiStale"
+            message=f"{decision.step.value} waits: {old}",
+            until=plane.at + LOOK_AGAIN,
+            reason_code=Reason.API_STALE,
         )
     harmed = {decision.target.instance_id, *decision.target.instance_ids}
     found = [
@@ -199,9 +202,9 @@ def _before_harm(plane: ControlPlane, decision: Act) -> Wait | None:
     if not found:
         return None
     return Wait(
-        reason=f"{decision.step.value} waits: {_why(plane, found)}",
+        message=f"{decision.step.value} waits: {_why(plane, found)}",
         until=plane.at + LOOK_AGAIN,
-        condition=_condition(found),
+        reason_code=_condition(found),
     )
 
 
@@ -233,7 +236,7 @@ def unsure(plane: ControlPlane, machines: Sequence[MachineState]) -> Wait | None
     reason = _why(plane, found)
     if tagged:
         reason += f"; wdrip restores the tags at {until:%H:%M:%S} UTC"
-    return Wait(reason=reason, until=max(until, plane.at), condition=_condition(found))
+    return Wait(message=reason, until=max(until, plane.at), reason_code=_condition(found))
 
 
 def plan_tags(plane: ControlPlane) -> Act | Settled:
@@ -269,7 +272,11 @@ def _tagged_at(plane: ControlPlane, machine: MachineState) -> datetime:
 
 
 def _condition(machines: Sequence[MachineState]) -> str:
-    return "TagsMissing" if all(each.discovery is Discovery.BY_ID for each in machines) else "MachinesUnclear"
+    return (
+        Reason.TAGS_MISSING
+        if all(each.discovery is Discovery.BY_ID for each in machines)
+        else Reason.MACHINES_UNCLEAR
+    )
 
 
 def _why(plane: ControlPlane, machines: Sequence[MachineState]) -> str:

@@ -3,24 +3,23 @@
 from collections.abc import Iterable, Sequence
 from datetime import timedelta
 
-from wdrip.models.api.node_pool import Condition
+from wdrip.models.api.conditions import Condition, ConditionType, Reason
 from wdrip.models.base.text import abbreviate_list
-from wdrip.models.observation.addon import ADMISSION_BLOCKS, AddonHealth
+from wdrip.models.observation.addon import AddonHealth
 from wdrip.models.observation.cluster import ClusterObservation
 from wdrip.models.observation.refusal import find_refusal
 from wdrip.models.reconcile.memory import Obstacle
-from wdrip.planning.unknowns import READ_FAILED
 
 NODE_TERMINATING = "NodeTerminating"
 WRITE_REFUSED = "WriteRefused"
 WRITE_FAILED = "WriteFailed"
 """Values of `Obstacle.reason`, beside READ_FAILED."""
 
-_CONDITION_TYPES = {
-    READ_FAILED: "ApiReadable",
-    NODE_TERMINATING: "NodesRemoved",
-    WRITE_REFUSED: "WritesAccepted",
-    WRITE_FAILED: "WritesAccepted",
+_CONDITION_TYPES: dict[str, ConditionType] = {
+    Reason.READ_FAILED: ConditionType.API_READABLE,
+    Reason.NODE_TERMINATING: ConditionType.NODES_REMOVED,
+    Reason.WRITE_REFUSED: ConditionType.WRITES_ACCEPTED,
+    Reason.WRITE_FAILED: ConditionType.WRITES_ACCEPTED,
 }
 
 FINALIZER_GRACE = timedelta(minutes=1)
@@ -33,7 +32,7 @@ MAX_PER_KIND = 5
 def observed_obstacles(observation: ClusterObservation) -> tuple[Obstacle, ...]:
     """The reads that failed, and the Nodes that finalizers hold."""
     reads = [
-        Obstacle(reason=READ_FAILED, message=error, serious=True)
+        Obstacle(reason=Reason.READ_FAILED, message=error, serious=True)
         for _, error in sorted(observation.unreadable.items())
     ]
     held: dict[tuple[str, ...], list[str]] = {}
@@ -48,7 +47,9 @@ def recovery_obstacles(addons: AddonHealth | None) -> tuple[Obstacle, ...]:
     if addons is None or addons.ok:
         return ()
     return (
-        Obstacle(reason=addons.reason, message=addons.message, serious=addons.reason == ADMISSION_BLOCKS),
+        Obstacle(
+            reason=addons.reason, message=addons.message, serious=addons.reason == Reason.ADMISSION_BLOCKS
+        ),
     )
 
 
@@ -57,7 +58,7 @@ def write_obstacles(errors: Iterable[str]) -> tuple[Obstacle, ...]:
     found: dict[str, Obstacle] = {}
     for error in errors:
         refusal = find_refusal(error)
-        reason = WRITE_REFUSED if refusal else WRITE_FAILED
+        reason = Reason.WRITE_REFUSED if refusal else Reason.WRITE_FAILED
         obstacle = Obstacle(reason=reason, message=error, serious=refusal is not None)
         found.setdefault(refusal.refuser if refusal else error, obstacle)
     return tuple(found.values())[:MAX_PER_KIND]
@@ -65,7 +66,9 @@ def write_obstacles(errors: Iterable[str]) -> tuple[Obstacle, ...]:
 
 def of_writes(obstacles: Iterable[Obstacle]) -> tuple[Obstacle, ...]:
     """Those that `write_obstacles` made."""
-    return tuple(obstacle for obstacle in obstacles if obstacle.reason in (WRITE_REFUSED, WRITE_FAILED))
+    return tuple(
+        obstacle for obstacle in obstacles if obstacle.reason in (Reason.WRITE_REFUSED, Reason.WRITE_FAILED)
+    )
 
 
 def may_hang(obstacle: Obstacle) -> bool:
@@ -90,4 +93,4 @@ def _terminating(nodes: Sequence[str], finalizers: Sequence[str]) -> Obstacle:
         f"finalizer {abbreviate_list(finalizers)} holds the deleted Node {abbreviate_list(nodes, 1)}; check its controller, or run "
         f"`kubectl patch node {nodes[0]} --type merge -p '{patch}'`"
     )
-    return Obstacle(reason=NODE_TERMINATING, message=message)
+    return Obstacle(reason=Reason.NODE_TERMINATING, message=message)

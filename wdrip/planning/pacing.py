@@ -10,8 +10,9 @@ from collections.abc import Collection
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 
+from wdrip.models.api.conditions import Reason
 from wdrip.models.observation.refusal import describe_failure
-from wdrip.models.reconcile.decision import NOT_SEEN_YET, Act, Decision, Wait
+from wdrip.models.reconcile.decision import Act, Decision, Wait
 from wdrip.models.reconcile.memory import Attempt, Memory, Outcome, Repeat
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.control_plane import ControlPlane
@@ -133,7 +134,7 @@ def _wait(act: Act, until: datetime, repeat: Repeat | None, failure: Attempt | N
     step = f"{act.step.value} of {subject}" if subject else act.step.value
     if failure is not None:
         reason = describe_failure(f"{step} failed and will be retried: ", failure.detail or "no reason given")
-        return Wait(reason=reason, until=until, condition=STEP_FAILED)
+        return Wait(message=reason, until=until, reason_code=Reason.STEP_FAILED)
     if repeat is not None and repeat.count >= _SUSPICIOUS:
         reason = (
             f"{step} was carried out {repeat.count} times without effect ({act.reason}); check whether a "
@@ -141,7 +142,7 @@ def _wait(act: Act, until: datetime, repeat: Repeat | None, failure: Attempt | N
         )
     else:
         reason = f"{step} was carried out, and its effect is not observed yet"
-    return Wait(reason=reason, until=until, condition=NOT_SEEN_YET)
+    return Wait(message=reason, until=until, reason_code=Reason.NOT_SEEN_YET)
 
 
 def _digest(key: str) -> str:

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 
+from wdrip.models.api.conditions import Reason
 from wdrip.models.observation.cluster import ApiRead
 from wdrip.models.observation.refusal import describe_failure
 from wdrip.models.reconcile.decision import Act, Decision, Settled, Wait
@@ -18,7 +19,8 @@ def wait_for_reads(plane: ControlPlane, *reads: ApiRead) -> Wait | Settled:
     for read in reads:
         if (error := plane.observation.unreadable.get(read)) is not None:
             return Wait(
-                reason=describe_failure("the API server answers, but wdrip ", error), condition=READ_FAILED
+                message=describe_failure("the API server answers, but wdrip ", error),
+                reason_code=Reason.READ_FAILED,
             )
     return Settled()
 
@@ -30,7 +32,8 @@ def unless_unknown(plane: ControlPlane, decision: Decision) -> Decision:
     for read in _needed(plane, decision):
         if (error := plane.observation.unreadable.get(read)) is not None:
             return Wait(
-                reason=describe_failure(f"{decision.step.value} waits: ", error), condition=READ_FAILED
+                message=describe_failure(f"{decision.step.value} waits: ", error),
+                reason_code=Reason.READ_FAILED,
             )
     return decision
 

@@ -12,6 +12,7 @@ from hypothesis import strategies as st
 from tests.wdrip.models.test_resources import accepts, schema_of
 from tests.world.guide import NODE_POOL
 from wdrip.errors import InvalidInput
+from wdrip.models.api.conditions import ConditionType, Reason
 from wdrip.models.api.node_pool import Condition, NodePoolSpec, NodePoolStatus, PoolPhase
 from wdrip.models.api.resources import node_pool_definition
 
@@ -171,9 +172,9 @@ def test_a_status_fits_the_schema() -> None:
         autoscaling_reason="nothing to do",
         conditions=[
             Condition(
-                type="Ready",
+                type=ConditionType.READY,
                 status="False",
-                reason="Shrinking",
+                reason=Reason.SHRINKING,
                 last_transition_time=datetime(2026, 1, 2, tzinfo=UTC),
                 observed_generation=3,
             )

@@ -31,7 +31,9 @@ class Alarmed(PlannedCluster):
 
 
 def is_named(decision: object) -> bool:
-    return isinstance(decision, Wait) and decision.condition == "EtcdCorrupt" and "CORRUPT" in decision.reason
+    return (
+        isinstance(decision, Wait) and decision.reason_code == "EtcdCorrupt" and "CORRUPT" in decision.reason
+    )
 
 
 @pytest.mark.parametrize("masters", [1, 3])

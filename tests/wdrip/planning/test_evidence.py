@@ -172,7 +172,7 @@ def test_what_ecs_does_not_show_for_minutes_is_neither_replaced_nor_deleted(
     lie(history)
     hold = held(history.watch(timedelta(minutes=4)))
     assert history.acts() == []
-    assert hold.condition == condition
+    assert hold.reason_code == condition
     assert words in hold.reason
     # It comes back, and nothing has happened.
     cluster = history.cluster
@@ -264,7 +264,7 @@ def test_voters_whose_machines_go_at_once_stay_for_ten_minutes(joined: bool) -> 
         host.role = names.ROLE_RETIRED
         cluster.nodes.pop(host.node_name)
     hold = held(history.watch(BELIEVED_AFTER - LOOK_EVERY))
-    assert hold.condition == "Brake"
+    assert hold.reason_code == "Brake"
     assert "2 of 3 machines of the masters disappeared at once" in hold.reason
     assert [each.step for each in history.acts()] == []
     # The brake has an end: what is dead can be removed.
@@ -278,7 +278,7 @@ def test_many_machines_that_go_at_once_are_believed_gone_after_ten_minutes() -> 
     history = History()
     history.dead(history.workers[:3])
     hold = held(history.watch(BELIEVED_AFTER - LOOK_EVERY))
-    assert hold.condition == "Brake"
+    assert hold.reason_code == "Brake"
     assert "3 of 6 machines of pool a disappeared at once, more than 40%" in hold.reason
     assert history.acts() == []
     history.watch(LOOK_EVERY)
@@ -497,4 +497,4 @@ def test_no_machine_is_bought_joined_or_deleted_while_the_bucket_is_silent(
     history.cluster.bucket_up = False
     observed = history.cluster.observed(history.record, history.memory)
     hold = held(decide(observed, history.memory, history.record.config).chosen)
-    assert hold.condition == "BucketSilent" and step.value in hold.reason
+    assert hold.reason_code == "BucketSilent" and step.value in hold.reason

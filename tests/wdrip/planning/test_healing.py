@@ -356,7 +356,7 @@ def test_masters_that_are_unready_at_once_keep_their_machines_while_etcd_is_heal
     while cluster.now() < begin + timedelta(hours=3):
         decision = cluster.turn()
     assert isinstance(decision, Wait)
-    assert decision.condition == "Brake"
+    assert decision.reason_code == "Brake"
     assert cluster.steps().count(StepKind.REBOOT) == 1
     assert not [each for each in cluster.steps() if each.traits.replaces]
     assert {each.id for each in cluster.masters()} == old
@@ -623,7 +623,7 @@ def test_members_that_cannot_be_asked_are_not_lost_while_the_api_answers() -> No
     cluster.run(100)
     assert cluster.log == []
     hold = cluster.decide()
-    assert isinstance(hold, Wait) and hold.condition == "EtcdUnknown"
+    assert isinstance(hold, Wait) and hold.reason_code == "EtcdUnknown"
 
 
 def test_without_any_master_nothing_is_left_to_bring_back() -> None:

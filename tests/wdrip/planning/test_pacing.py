@@ -7,8 +7,9 @@ import pytest
 
 from tests.world.planes import config, plane
 from tests.world.planned import RECORD, PlannedCluster
+from wdrip.models.api.conditions import Reason
 from wdrip.models.observation.cluster import ApiRead
-from wdrip.models.reconcile.decision import NOT_SEEN_YET, Act, StepKind, Target, Wait
+from wdrip.models.reconcile.decision import Act, StepKind, Target, Wait
 from wdrip.models.reconcile.memory import Attempt, Memory, Outcome
 from wdrip.planning.decide import decide, plan_healing
 from wdrip.planning.healing.symptoms import refreshed
@@ -118,7 +119,7 @@ def test_step_without_effect_does_not_preempt_other_steps_while_it_waits():
 
     decision = plan_healing(plane(loop.cluster.look(), loop.cluster.memory))
 
-    assert decision.condition == NOT_SEEN_YET
+    assert decision.reason_code == Reason.NOT_SEEN_YET
 
 
 def test_unseen_change_to_etcd_holds_the_next_one_but_no_workers_step():
@@ -130,7 +131,7 @@ def test_unseen_change_to_etcd_holds_the_next_one_but_no_workers_step():
 
     wait, *others = map(pacer.pace, (removal, master, worker))
 
-    assert (wait.condition, others) == (NOT_SEEN_YET, [wait, worker])
+    assert (wait.reason_code, others) == (Reason.NOT_SEEN_YET, [wait, worker])
 
 
 def test_repeats_are_counted_once_bounded_and_forgotten_when_done():

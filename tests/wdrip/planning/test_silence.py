@@ -12,6 +12,7 @@ from tests.wdrip.planning.test_healing import remedies
 from tests.world.machines import ZONES
 from tests.world.planes import plane
 from tests.world.planned import PlannedCluster
+from wdrip.models.api.conditions import Reason
 from wdrip.models.config.quorum_loss import QuorumLossPolicy
 from wdrip.models.observation.cluster import UNKNOWN_STATUS, ClusterObservation
 from wdrip.models.reconcile.decision import Act, QuorumLost, Settled, StepKind, Wait
@@ -19,7 +20,7 @@ from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Attempt, Memory, Outcome
 from wdrip.models.recovery.plan import RecoveryPlan
 from wdrip.planning.healing.symptoms import refreshed
-from wdrip.planning.masters.outage import COMMANDS_REFUSED, plan_control_plane
+from wdrip.planning.masters.outage import plan_control_plane
 from wdrip.planning.recovery.approval import AutoApproval, decide_auto_approval
 
 Decision = Act | Wait | Settled | QuorumLost
@@ -125,7 +126,7 @@ def test_an_only_master_is_not_touched_because_the_cloud_refuses_to_ask_it() -> 
     cluster.api_up = True
     for held in (last, cluster.decide()):
         assert isinstance(held, Wait)
-        assert (held.condition, "CmdCount.ExceedQuota" in held.reason) == (COMMANDS_REFUSED, True)
+        assert (held.condition, "CmdCount.ExceedQuota" in held.reason) == (Reason.COMMANDS_REFUSED, True)
     cluster.commands_refused = ""
     assert cluster.decide() == Settled()
 
@@ -180,7 +181,7 @@ def test_an_only_master_that_hangs_all_the_time_is_rebooted_three_times_an_hour(
         assert not isinstance(decision, QuorumLost)
         cluster.decide()
     assert cluster.steps().count(StepKind.REBOOT) == 3
-    assert isinstance(decision, Wait) and decision.condition == "Throttled"
+    assert isinstance(decision, Wait) and decision.reason_code == "Throttled"
 
 
 def test_a_master_that_is_to_be_joined_by_others_is_still_the_only_one() -> None:

@@ -12,6 +12,7 @@ from typing import Annotated, Any, Literal, Self
 
 from pydantic import BeforeValidator, Field, Strict, StringConstraints, model_validator
 
+from wdrip.models.api.conditions import Condition
 from wdrip.models.base import patterns
 from wdrip.models.base.parsing import Document, field_error, read_document
 from wdrip.models.base.patterns import anchor
@@ -57,7 +58,7 @@ ON_TIMEOUT: tuple[OnTimeout, ...] = ("Stop", "Delete")
 _Count = Annotated[int, Strict(), Field(ge=0, le=MOST_MACHINES)]
 
 _NullIsEmpty = BeforeValidator(lambda value: "" if value is None else value)
-"""The definition has to accept null wherever it accepts an empty text (see `wdrip/models/api/resources.py`)."""
+"""The CRD must accept null wherever it accepts an empty string (see `wdrip/models/api/resources.py`)."""
 
 _LabelValue = Annotated[str, StringConstraints(pattern=anchor(patterns.LABEL_VALUE)), _NullIsEmpty]
 _TagValue = Annotated[str, StringConstraints(max_length=TAG_VALUE_LENGTH), _NullIsEmpty]
@@ -176,21 +177,6 @@ class PoolPhase(StrEnum):
     REFUSED = "Refused"
     """The spec cannot be carried out; the message says what to change."""
     DELETING = "Deleting"
-
-
-class Condition(Document):
-    """One condition of a status, in the form of `metav1.Condition`.
-
-    Written without the fields that are None: the API server does not accept null here.
-    """
-
-    type: str
-    status: Literal["True", "False", "Unknown"]
-    reason: str
-    """CamelCase, for programs."""
-    message: Text = ""
-    last_transition_time: datetime | None = Field(default=None, alias="lastTransitionTime")
-    observed_generation: int = Field(default=0, alias="observedGeneration")
 
 
 class NodePoolStatus(Document):

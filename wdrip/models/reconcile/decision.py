@@ -5,6 +5,7 @@ from typing import Annotated, Literal
 
 from pydantic import AwareDatetime, BaseModel, ConfigDict, Field
 
+from wdrip.models.api.conditions import Reason
 from wdrip.models.base.text import Text
 from wdrip.models.reconcile.step_kind import StepKind
 
@@ -83,13 +84,25 @@ class Act(_Model):
 class Wait(_Model):
     """There is something to do, but not now."""
 
+    model_config = ConfigDict(validate_by_name=True, serialize_by_alias=True)
+
     kind: Literal["wait"] = "wait"
-    reason: Text
-    """What it waits for, or what a person has to do."""
+    message: Text = Field(alias="reason")
+    """What wdrip waits for, or what the user must do. The aliases are the names in recorded histories."""
     until: AwareDatetime | None = None
     """When to observe again at the latest; None: when something changes."""
-    condition: str = "Waiting"
-    """One CamelCase word for a condition's reason."""
+    reason_code: str = Field(default=Reason.WAITING.value, alias="condition")
+    """A `Reason`, of this or another version."""
+
+    @property
+    def reason(self) -> str:
+        """The message, under the name that `Act` and `QuorumLost` have for it."""
+        return self.message
+
+    @property
+    def condition(self) -> str:
+        """The former name of `reason_code`."""
+        return self.reason_code
 
 
 class Settled(_Model):

@@ -2,8 +2,8 @@
 
 from dataclasses import dataclass
 
+from wdrip.models.api.conditions import Reason
 from wdrip.models.config.cluster import MASTERS_EXPECTED
-from wdrip.models.reconcile.decision import REPLICAS_REFUSED
 
 
 @dataclass(frozen=True)
@@ -22,13 +22,13 @@ def judge_target(replicas: int) -> TargetVerdict:
     if replicas < 1:
         return TargetVerdict(
             False,
-            REPLICAS_REFUSED,
+            Reason.REPLICAS_REFUSED,
             f"{replicas} masters cannot run a cluster; set replicas to 1 or more, or delete the cluster",
         )
     if replicas > MASTERS_EXPECTED:
         return TargetVerdict(
             True,
-            "ManyMasters",
+            Reason.MANY_MASTERS,
             f"{replicas} masters: more than {MASTERS_EXPECTED} make every write slower; {MASTERS_EXPECTED} "
             f"tolerate {(MASTERS_EXPECTED - 1) // 2} failures",
         )
@@ -36,8 +36,8 @@ def judge_target(replicas: int) -> TargetVerdict:
         tolerated = (replicas - 1) // 2
         return TargetVerdict(
             True,
-            "EvenMasters",
+            Reason.EVEN_MASTERS,
             f"{replicas} masters tolerate {tolerated} failure{'' if tolerated == 1 else 's'}, no more than "
             f"{replicas - 1}; an odd number is better",
         )
-    return TargetVerdict(True, "ReplicasAccepted", "")
+    return TargetVerdict(True, Reason.REPLICAS_ACCEPTED, "")

@@ -4,6 +4,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from datetime import datetime, timedelta
 from typing import NamedTuple
 
+from wdrip.models.api.conditions import Reason
 from wdrip.models.observation.cluster import ClusterObservation
 from wdrip.models.reconcile.decision import Wait
 from wdrip.models.reconcile.memory import Memory
@@ -149,9 +150,9 @@ def brake_on_gone(
 def _kept(why: str, what: str, since: datetime) -> Wait:
     until = since + BELIEVED_AFTER
     return Wait(
-        reason=f"{why}; their {what} are kept, and they are not replaced, until {until:%H:%M:%S} UTC",
+        message=f"{why}; their {what} are kept, and they are not replaced, until {until:%H:%M:%S} UTC",
         until=until,
-        condition=BRAKED,
+        reason_code=Reason.CIRCUIT_BREAKER,
     )
 
 
@@ -166,7 +167,7 @@ def gone_just_now(found: Mapping[str, Gone], at: datetime, pool: str) -> Wait | 
     if not just:
         return None
     until = max(just.values()) + SEEN_TWICE
-    return Wait(reason=f"{', '.join(sorted(just)[:3])} is no longer listed", until=until)
+    return Wait(message=f"{', '.join(sorted(just)[:3])} is no longer listed", until=until)
 
 
 def throttled_until(memory: Memory, group: str, size: int, besides: str, at: datetime) -> datetime | None:

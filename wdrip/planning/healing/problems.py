@@ -5,6 +5,7 @@ The MasterSet reports these as conditions, and `wdrip status` as obstacles.
 
 import textwrap
 
+from wdrip.models.api.conditions import Reason
 from wdrip.models.observation.cluster import ClusterObservation
 from wdrip.models.observation.refusal import find_refusal
 from wdrip.models.reconcile.memory import Memory, Obstacle, Outcome
@@ -28,9 +29,9 @@ JOIN_REFUSED = "JoinRefused"
 def find_problems(observation: ClusterObservation, memory: Memory) -> tuple[Obstacle, ...]:
     """Each one makes the cluster unhealthy."""
     found = {
-        CONTROLLERS_STALLED: describe_controllers(observation, memory),
-        JOINS_BROKEN: describe_damage(observation, memory),
-        JOIN_REFUSED: _describe_refused_join(observation, memory),
+        Reason.CONTROLLERS_STALLED: describe_controllers(observation, memory),
+        Reason.JOINS_BROKEN: describe_damage(observation, memory),
+        Reason.JOIN_REFUSED: _describe_refused_join(observation, memory),
     }
     return tuple(
         Obstacle(reason=reason, message=message, serious=True) for reason, message in found.items() if message

@@ -29,7 +29,7 @@ def take_out_of_service(plane: ControlPlane) -> Act | Wait | None:
         # Only briefly: a webhook may keep the Endpoints from listing a healthy master.
         if since is not None and plane.at - since < LEASE_OVERDUE:
             return Wait(
-                reason=f"the API server of {master.id} has left the Endpoints of the Service kubernetes",
+                message=f"the API server of {master.id} has left the Endpoints of the Service kubernetes",
                 until=plane.at + timedelta(seconds=3),
             )
     return None

@@ -1,9 +1,10 @@
 """The backup that is taken before etcd's membership or a master is changed."""
 
+from wdrip.models.api.conditions import Reason
 from wdrip.models.reconcile.decision import Act, Wait
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.control_plane import ControlPlane
-from wdrip.planning.evidence import BUCKET_SILENT, LOOK_AGAIN
+from wdrip.planning.evidence import LOOK_AGAIN
 from wdrip.planning.healing import symptoms
 from wdrip.planning.healing.remediation import SEEN_TWICE
 from wdrip.planning.topology import Master
@@ -29,16 +30,16 @@ def backup_first(plane: ControlPlane, subject: str, change: str, *, dead: bool =
     if not dead and not plane.observation.bucket_reachable:
         # An attempt would last for half an hour, and nothing would be healed meanwhile.
         reason = f"{change} waits for a backup, and the bucket does not answer"
-        return Wait(reason=reason, until=plane.at + LOOK_AGAIN, condition=BUCKET_SILENT)
+        return Wait(message=reason, until=plane.at + LOOK_AGAIN, reason_code=Reason.BUCKET_SILENT)
     until = plane.pause_until("", StepKind.BACK_UP)
     if until is not None:
         last = plane.memory.last("", StepKind.BACK_UP)
         detail = last.detail if last is not None else ""
         return Wait(
-            reason=f"{change} waits for a backup, which wdrip tries again; check that the masters reach the "
+            message=f"{change} waits for a backup, which wdrip tries again; check that the masters reach the "
             f"bucket; the last attempt failed: {detail or 'no reason given'}",
             until=until,
-            condition="BackupFailed",
+            reason_code=Reason.BACKUP_FAILED,
         )
     seconds = BRIEFLY if dead else None
     return Act(step=StepKind.BACK_UP, reason=f"a backup comes before {change}", seconds=seconds)

@@ -6,13 +6,13 @@ The last remedy, a new machine, is not planned here: `ControlPlane.to_replace` n
 
 from datetime import timedelta
 
+from wdrip.models.api.conditions import Reason
 from wdrip.models.reconcile.decision import Act, Gate, Settled, Wait, first_of
 from wdrip.models.reconcile.memory import MASTERS
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.evidence import spared
 from wdrip.planning.healing import symptoms
-from wdrip.planning.healing.circuit_breakers import BRAKED
 from wdrip.planning.healing.remediation import SEEN_TWICE, Remedy
 from wdrip.planning.healing.retries import RECENT
 from wdrip.planning.masters.backends import take_out_of_service
@@ -58,9 +58,9 @@ def _start(plane: ControlPlane) -> Act | Wait | None:
             continue
         until = plane.pause_until(master.id, StepKind.START_MACHINE)
         if until is not None:
-            return Wait(reason=f"{master.id} could not be started; the start will be retried", until=until)
+            return Wait(message=f"{master.id} could not be started; the start will be retried", until=until)
         if plane.at - since < SEEN_TWICE:
-            return Wait(reason=f"{master.id} is stopped", until=since + SEEN_TWICE)
+            return Wait(message=f"{master.id} is stopped", until=since + SEEN_TWICE)
         return master.act(StepKind.START_MACHINE, f"{master.id} was stopped")
     return None
 
@@ -79,10 +79,10 @@ def _register_nodes(plane: ControlPlane) -> Act | Wait | None:
             reason = f"{len(plane.masters_without_node)} masters lost their Nodes at once"
             return master.act(StepKind.RESTART_SERVICES, reason)
     return Wait(
-        reason=f"{len(missing)} of {len(plane.masters)} masters have no Node, even after kubelet was "
+        message=f"{len(missing)} of {len(plane.masters)} masters have no Node, even after kubelet was "
         "restarted; check kubelet's log",
         until=plane.at + timedelta(minutes=1),
-        condition=BRAKED,
+        reason_code=Reason.CIRCUIT_BREAKER,
     )
 
 
@@ -96,7 +96,7 @@ def _heal(plane: ControlPlane) -> Act | Wait | None:
         until = plane.given_time(master)
         if until is not None and master not in plane.complete:
             return Wait(
-                reason=f"{master.id} has time to recover {plane.tried_in_words(master.id)}", until=until
+                message=f"{master.id} has time to recover {plane.tried_in_words(master.id)}", until=until
             )
     # Masters without a healthy member first: with them, the next failure could lose the quorum.
     master = min(
@@ -130,14 +130,14 @@ def _apply(plane: ControlPlane, master: Master, remedy: Remedy) -> Act | Wait:
     why = f"{master.id} is unhealthy {plane.tried_in_words(master.id)}".rstrip()
     if _is_held(plane, master):
         return Wait(
-            reason=f"{len(plane.unready_masters)} of {len(plane.masters)} masters were not Ready at once, "
+            message=f"{len(plane.unready_masters)} of {len(plane.masters)} masters were not Ready at once, "
             "while etcd is healthy, and rebooting one did not help, so their machines are kept; check what "
             "they share, e.g. the network. `kubectl delete node` replaces a single one",
             until=plane.at + timedelta(minutes=1),
-            condition=BRAKED,
+            reason_code=Reason.CIRCUIT_BREAKER,
         )
     if not remedy.due(plane.at):
-        return Wait(reason=f"{why}; next {remedy.step.value}", until=remedy.ready_at)
+        return Wait(message=f"{why}; next {remedy.step.value}", until=remedy.ready_at)
     step: Act | Wait | None = None
     match remedy.step:
         case StepKind.DELETE_MACHINE:
@@ -163,7 +163,7 @@ def _before_reboot(plane: ControlPlane, master: Master, why: str) -> Act | Wait 
 
 def _throttled(plane: ControlPlane, master: Master, why: str) -> Wait:
     return Wait(
-        reason=f"{why}; too many masters were replaced within an hour",
+        message=f"{why}; too many masters were replaced within an hour",
         until=plane.master_throttled_until(master),
-        condition="Throttled",
+        reason_code=Reason.THROTTLED,
     )

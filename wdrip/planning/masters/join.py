@@ -2,6 +2,7 @@
 
 from datetime import timedelta
 
+from wdrip.models.api.conditions import Reason
 from wdrip.models.reconcile.decision import Act, Wait
 from wdrip.models.reconcile.members import EtcdMember, Health
 from wdrip.models.reconcile.memory import MASTERS, Outcome
@@ -9,7 +10,6 @@ from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.etcd.quorum import ChangeKind, voters
 from wdrip.planning.healing import symptoms
-from wdrip.planning.healing.problems import JOIN_REFUSED
 from wdrip.planning.masters.backup_first import backup_first
 from wdrip.planning.topology import Master
 
@@ -49,13 +49,13 @@ def _machine_up(plane: ControlPlane, master: Master) -> Act | Wait | None:
     until = master.machine.created + BOOT_DEADLINE
     if plane.at >= until and master.id not in plane.memory.joined:
         return _delete(master, f"{master.id} is still {master.machine.status} after {BOOT_DEADLINE}")
-    return Wait(reason=f"{master.id} is {master.machine.status}", until=max(until, plane.at))
+    return Wait(message=f"{master.id} is {master.machine.status}", until=max(until, plane.at))
 
 
 def _join(plane: ControlPlane, master: Master) -> Act | Wait:
     projected = plane.projected(ChangeKind.ADD_LEARNER)
     if not projected.safe:
-        return Wait(reason=f"{master.id} cannot join etcd yet: {projected.reason}")
+        return Wait(message=f"{master.id} cannot join etcd yet: {projected.reason}")
     return _try(plane, master, StepKind.JOIN_ETCD, "it is not a member of etcd yet")
 
 
@@ -69,14 +69,14 @@ def _promote(plane: ControlPlane, master: Master, learner: EtcdMember) -> Act | 
         # A stalled learner is removed; otherwise it would block every later one.
         return _remove(plane, master)
     if not well:
-        return Wait(reason=f"learner {master.id} is not healthy", until=until)
+        return Wait(message=f"learner {master.id} is not healthy", until=until)
     lag = _lag(learner, plane.members)
     if lag:
-        return Wait(reason=f"learner {master.id} is catching up: {lag}", until=until)
+        return Wait(message=f"learner {master.id} is catching up: {lag}", until=until)
     projected = plane.projected(ChangeKind.PROMOTE, learner.id)
     if not projected.safe:
         reason = f"learner {master.id} is not promoted: {projected.reason}"
-        return Wait(reason=reason, until=until, condition="QuorumAtRisk")
+        return Wait(message=reason, until=until, reason_code=Reason.QUORUM_AT_RISK)
     return _try(plane, master, StepKind.PROMOTE_MEMBER, f"caught up; {projected.reason}")
 
 
@@ -84,7 +84,7 @@ def _remove(plane: ControlPlane, master: Master) -> Act | Wait:
     until = plane.pause_until(master.id, StepKind.REMOVE_MEMBER)
     if until is not None:
         return Wait(
-            reason=f"learner {master.id} could not be removed; the removal will be retried", until=until
+            message=f"learner {master.id} could not be removed; the removal will be retried", until=until
         )
     return backup_first(plane, "", f"removing learner {master.id}") or Act(
         step=StepKind.REMOVE_MEMBER,
@@ -118,11 +118,11 @@ def _try(plane: ControlPlane, master: Master, step: StepKind, why: str) -> Act |
     until = plane.pause_until(master.id, step)
     if until is not None and (refusal := plane.refusal(master.id, step)):
         reason = refusal.describe(f"master {master.id} cannot join: ")
-        return Wait(reason=reason, until=until, condition=JOIN_REFUSED)
+        return Wait(message=reason, until=until, reason_code=Reason.JOIN_REFUSED)
     if until is not None:
         last = plane.memory.last(master.id, step)
         detail = last.detail if last is not None else ""
-        return Wait(reason=f"{step.value} failed on {master.id}: {detail or 'no reason given'}", until=until)
+        return Wait(message=f"{step.value} failed on {master.id}: {detail or 'no reason given'}", until=until)
     if step in (StepKind.JOIN_ETCD, StepKind.PROMOTE_MEMBER):
         backup = backup_first(plane, master.id, f"{step.value} of {master.id}")
         if backup is not None:

@@ -4,6 +4,7 @@ Remove it from the load balancer, drain it, take a backup, move leadership away,
 more, remove the member from etcd; then delete the machine.
 """
 
+from wdrip.models.api.conditions import Reason
 from wdrip.models.reconcile.decision import Act, Target, Wait
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.control_plane import ControlPlane
@@ -26,7 +27,7 @@ def plan_leave(plane: ControlPlane, leaving: Master, why: str, group: str = "") 
         return step
     until = plane.pause_until(leaving.id, StepKind.DELETE_MACHINE)
     if until is not None:
-        return Wait(reason=f"{leaving.id} could not be deleted; the deletion will be retried", until=until)
+        return Wait(message=f"{leaving.id} could not be deleted; the deletion will be retried", until=until)
     return Act(step=StepKind.DELETE_MACHINE, target=leaving.target, reason=why, group=group)
 
 
@@ -67,21 +68,23 @@ def _unsafe(plane: ControlPlane, leaving: Master) -> Wait | None:
     projected = plane.projected(ChangeKind.REMOVE, leaving.member.id)
     if projected.safe:
         return None
-    return Wait(reason=f"{leaving.id} cannot leave etcd: {projected.reason}", condition="QuorumAtRisk")
+    return Wait(
+        message=f"{leaving.id} cannot leave etcd: {projected.reason}", reason_code=Reason.QUORUM_AT_RISK
+    )
 
 
 def _away_from_requests(plane: ControlPlane, leaving: Master, why: str) -> Act | Wait | None:
     backends = plane.observation.backends
     if backends is None:
-        return Wait(reason=f"{leaving.id} stays: the load balancer's backends could not be read")
+        return Wait(message=f"{leaving.id} stays: the load balancer's backends could not be read")
     if not leaving.behind:
         return None
     existing = {each.id for each in plane.masters}
     left = tuple(each for each in backends if each != leaving.id and each in existing)
     if not left:
         return Wait(
-            reason=f"{leaving.id} stays: no other master is behind the load balancer",
-            condition="LastBackend",
+            message=f"{leaving.id} stays: no other master is behind the load balancer",
+            reason_code=Reason.LAST_BACKEND,
         )
     return Act(step=StepKind.SET_BACKENDS, target=Target(instance_ids=left), reason=why)
 
@@ -90,6 +93,6 @@ def _remove(plane: ControlPlane, leaving: Master, why: str, group: str) -> Act |
     until = plane.pause_until(leaving.id, StepKind.REMOVE_MEMBER)
     if until is not None:
         return Wait(
-            reason=f"{leaving.id} could not be removed from etcd; the removal will be retried", until=until
+            message=f"{leaving.id} could not be removed from etcd; the removal will be retried", until=until
         )
     return Act(step=StepKind.REMOVE_MEMBER, target=leaving.target, reason=why, group=group)

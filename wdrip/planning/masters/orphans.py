@@ -1,5 +1,6 @@
 """Orphans: the etcd member and the Node of a machine that is gone."""
 
+from wdrip.models.api.conditions import Reason
 from wdrip.models.observation.cluster import NodeState
 from wdrip.models.observation.refusal import describe_failure
 from wdrip.models.reconcile.decision import Act, Gate, Target, Wait, first_of
@@ -11,7 +12,6 @@ from wdrip.planning.etcd.quorum import ChangeKind
 from wdrip.planning.healing import symptoms
 from wdrip.planning.healing.remediation import SEEN_TWICE
 from wdrip.planning.masters.backup_first import backup_first
-from wdrip.planning.pacing import STEP_FAILED
 from wdrip.planning.topology import instance_of
 
 
@@ -27,7 +27,7 @@ def plan_orphaned_member(plane: ControlPlane) -> Act | Wait | None:
     name = member.name or f"{member.id}, which never started at {member.peer_url}"
     since = plane.since(symptoms.MEMBER_WITHOUT_MACHINE, member.id) or plane.at
     if plane.at - since < SEEN_TWICE:
-        return Wait(reason=f"the machine of etcd member {name} is not listed", until=since + SEEN_TWICE)
+        return Wait(message=f"the machine of etcd member {name} is not listed", until=since + SEEN_TWICE)
     return _remove(plane, member, name)
 
 
@@ -36,11 +36,11 @@ def _remove(plane: ControlPlane, member: EtcdMember, name: str) -> Act | Wait | 
     projected = plane.projected(ChangeKind.REMOVE, member.id)
     if not projected.safe:
         reason = f"etcd member {name} has no machine but cannot be removed: {projected.reason}"
-        return Wait(reason=reason, condition="QuorumAtRisk")
+        return Wait(message=reason, reason_code=Reason.QUORUM_AT_RISK)
     until = plane.pause_until(subject, StepKind.REMOVE_MEMBER)
     if until is not None:
         return Wait(
-            reason=f"etcd member {name} could not be removed; the removal will be retried", until=until
+            message=f"etcd member {name} could not be removed; the removal will be retried", until=until
         )
     by_us = symptoms.removed_by_us(plane.memory, subject)
     brake = None if member.learner or by_us else plane.brake_on_gone("")
@@ -79,7 +79,7 @@ def _wait(plane: ControlPlane, node: NodeState) -> Wait | None:
     deleted = plane.memory.last(instance, StepKind.DELETE_MACHINE)
     by_us = deleted is not None and deleted.outcome is Outcome.DONE
     if not by_us and plane.at - since < SEEN_TWICE:
-        return Wait(reason=f"the machine of Node {node.name} is not listed", until=since + SEEN_TWICE)
+        return Wait(message=f"the machine of Node {node.name} is not listed", until=since + SEEN_TWICE)
     brake = None if by_us else plane.brake_on_gone(_pool_of(plane, node))
     if brake is not None:
         return brake
@@ -88,7 +88,7 @@ def _wait(plane: ControlPlane, node: NodeState) -> Wait | None:
     if until is None or last is None:
         return None
     reason = describe_failure(f"Node {node.name} could not be deleted: ", last.detail or "no reason given")
-    return Wait(reason=reason, until=until, condition=STEP_FAILED)
+    return Wait(message=reason, until=until, reason_code=Reason.STEP_FAILED)
 
 
 def _pool_of(plane: ControlPlane, node: NodeState) -> str:

@@ -8,6 +8,7 @@ tried on the others are on record and had no effect. A silent source is evidence
 from dataclasses import replace
 from datetime import datetime, timedelta
 
+from wdrip.models.api.conditions import Reason
 from wdrip.models.reconcile.decision import Act, QuorumLost, Settled, Target, Wait
 from wdrip.models.reconcile.members import EtcdMember, Health
 from wdrip.models.reconcile.memory import Outcome
@@ -24,7 +25,7 @@ from wdrip.planning.topology import Master, belongs, in_words, instance_of
 LOST_AFTER = timedelta(minutes=2)
 """How long the lists must agree that too few voters are left before wdrip believes it."""
 
-SILENT = "ControlPlaneSilent"
+SILENT = Reason.CONTROL_PLANE_SILENT
 """Condition of a cluster that cannot be judged because too many of its parts do not answer."""
 
 COMMANDS_REFUSED = "CommandsRefused"
@@ -76,7 +77,7 @@ def plan_corrupt(plane: ControlPlane) -> Wait | None:
     not end it: a person may have stopped etcd to repair it.
     """
     if alarm := alarm_in_words(plane.members or plane.memory.last_members):
-        return Wait(reason=alarm, until=plane.at + timedelta(minutes=1), condition="EtcdCorrupt")
+        return Wait(message=alarm, until=plane.at + timedelta(minutes=1), reason_code=Reason.ETCD_CORRUPT)
     return None
 
 
@@ -91,7 +92,7 @@ def plan_split(plane: ControlPlane) -> Wait | None:
         f"{masters} belong to two clusters of etcd that both take writes; wdrip changes nothing until you "
         "release the machines of the side whose data you give up (`etcdctl member list` shows the sides)"
     )
-    return Wait(reason=reason, until=plane.at + timedelta(minutes=1), condition="EtcdSplit")
+    return Wait(message=reason, until=plane.at + timedelta(minutes=1), reason_code=Reason.ETCD_SPLIT)
 
 
 def _remembering(plane: ControlPlane) -> ControlPlane:
@@ -119,18 +120,18 @@ class _Outage:
         for master in self._masters:
             if master.machine.status in ("Pending", "Starting", "Stopping"):
                 reason = f"{master.id} is {master.machine.status}"
-                held = held or Wait(reason=reason, until=self._at + timedelta(seconds=30))
+                held = held or Wait(message=reason, until=self._at + timedelta(seconds=30))
             if master.machine.status != "Stopped" or self._does_not_start(master):
                 continue
             stopped = self._plane.since(symptoms.STOPPED, master.id) or self._at
             until = self._plane.pause_until(master.id, StepKind.START_MACHINE)
             if self._at - stopped < SEEN_TWICE:
-                held = held or Wait(reason=f"{master.id} is stopped", until=stopped + SEEN_TWICE)
+                held = held or Wait(message=f"{master.id} is stopped", until=stopped + SEEN_TWICE)
             elif until is not None:
                 last = self._plane.memory.last(master.id, StepKind.START_MACHINE)
                 why = last.detail if last is not None else ""
                 reason = f"{master.id} could not be started and will be retried: {why or 'no reason given'}"
-                held = held or Wait(reason=reason, until=until)
+                held = held or Wait(message=reason, until=until)
             else:
                 return master.act(StepKind.START_MACHINE, f"{master.id} is stopped and {self._trouble()}")
         return held
@@ -138,9 +139,9 @@ class _Outage:
     def unclear(self) -> Wait:
         """The API server answers, so etcd has its quorum, but its members could not be queried."""
         return Wait(
-            reason=f"the API server answers, but no etcd quorum could be observed ({self._trouble()}); check "
-            "whether the masters' Cloud Assistants answer",
-            condition=COMMANDS_REFUSED if self._refusal else "EtcdUnknown",
+            message=f"the API server answers, but no etcd quorum could be observed ({self._trouble()}); "
+            "check whether the masters' Cloud Assistants answer",
+            reason_code=Reason.COMMANDS_REFUSED if self._refusal else Reason.ETCD_UNKNOWN,
         )
 
     def lost(self) -> Wait | QuorumLost | None:
@@ -155,7 +156,7 @@ class _Outage:
         since = max([self._since, *filter(None, map(self._gone_since, votes))])
         if self._at - since < LOST_AFTER:
             reason = f"{len(alive)} of {len(votes)} voters can come back, {quorum(len(votes))} are needed"
-            return Wait(reason=reason, until=since + LOST_AFTER, condition="QuorumAtRisk")
+            return Wait(message=reason, until=since + LOST_AFTER, reason_code=Reason.QUORUM_AT_RISK)
         return self._verdict(f"{len(alive)} of {len(votes)} voters can come back")
 
     def reachable(self) -> Act | None:
@@ -177,15 +178,17 @@ class _Outage:
         why = self._plane.observation.api_failure or "no reason given"
         etcd = "etcd has its quorum" if self._quorate else self._trouble()
         return Wait(
-            reason=f"the API server could not be queried: {why}; wdrip restarts nothing for that ({etcd})",
+            message=f"the API server could not be queried: {why}; wdrip restarts nothing for that ({etcd})",
             until=self._at + timedelta(minutes=1),
-            condition="ApiUnknown",
+            reason_code=Reason.API_UNKNOWN,
         )
 
     def restarted(self) -> Act | Wait | None:
         """Restart the services on every master that may be the cause."""
         if self._at - self._since < ILL_AFTER:
-            return Wait(reason=self._trouble(), until=self._since + ILL_AFTER, condition="ApiUnreachable")
+            return Wait(
+                message=self._trouble(), until=self._since + ILL_AFTER, reason_code=Reason.API_UNREACHABLE
+            )
         return self._apply(StepKind.RESTART_SERVICES)
 
     def rebooted(self) -> Act | Wait | None:
@@ -204,19 +207,19 @@ class _Outage:
             for each in self._plane.memory.tried(master.id, (StepKind.RESTART_SERVICES,), self._at - RECENT)
         ]
         return Wait(
-            reason="etcd is healthy, but the API server does not answer, even after a restart of services; "
+            message="etcd is healthy, but the API server does not answer, even after a restart of services; "
             "check the load balancer and kubelet's log on a master, or run `wdrip recover`",
             until=min(tried, default=self._at) + RECENT,
-            condition="ApiUnreachable",
+            reason_code=Reason.API_UNREACHABLE,
         )
 
     def silent(self) -> Wait:
         """Too little is known to act: the masters may serve while only the connections to them are broken."""
         return Wait(
-            reason=f"{self._trouble()}; silence does not prove a loss, so wdrip waits for an answer. Check "
+            message=f"{self._trouble()}; silence does not prove a loss, so wdrip waits for an answer. Check "
             "the masters in the ECS console and the cloud's status; `wdrip recover` offers a recovery",
             until=self._at + timedelta(minutes=1),
-            condition=COMMANDS_REFUSED if self._refusal else SILENT,
+            reason_code=Reason.COMMANDS_REFUSED if self._refusal else Reason.CONTROL_PLANE_SILENT,
         )
 
     def _apply(self, remedy: StepKind) -> Act | Wait | None:
@@ -225,7 +228,7 @@ class _Outage:
         # One reboot after the other; services restart side by side.
         if until is not None and (remedy is StepKind.REBOOT or not left):
             reason = f"{self._trouble()}; waiting for {remedy.value} to take effect"
-            return Wait(reason=reason, until=until, condition="ApiUnreachable")
+            return Wait(message=reason, until=until, reason_code=Reason.API_UNREACHABLE)
         paused: list[Wait] = []
         for master in left:
             pause = self._paused(master, remedy)
@@ -240,13 +243,13 @@ class _Outage:
         until = self._plane.pause_until(master.id, remedy)
         if until is not None and last is not None:
             why = f"{remedy.value} of {master.id} failed and will be retried: {last.detail}"
-            return Wait(reason=f"{self._trouble()}; {why}", until=until, condition="ApiUnreachable")
+            return Wait(message=f"{self._trouble()}; {why}", until=until, reason_code=Reason.API_UNREACHABLE)
         tried = self._plane.memory.tried(master.id, (remedy,), self._at - RECENT)
         done = [each for each in tried if each.outcome is Outcome.DONE]
         if remedy is StepKind.REBOOT and len(done) >= MOST_REBOOTS:
             why = f"{master.id} was rebooted {len(done)} times within an hour; check its console"
             until = done[-MOST_REBOOTS].finished + RECENT
-            return Wait(reason=f"{self._trouble()}; {why}", until=until, condition="Throttled")
+            return Wait(message=f"{self._trouble()}; {why}", until=until, reason_code=Reason.THROTTLED)
         return None
 
     def _given_time(self, remedy: StepKind) -> datetime | None:

@@ -7,6 +7,7 @@ repeated, ever more rarely, and never followed by a reboot or a replacement.
 from collections.abc import Sequence
 from datetime import datetime, timedelta
 
+from wdrip.models.api.conditions import Reason
 from wdrip.models.observation.cluster import LEADER_LEASES
 from wdrip.models.reconcile.decision import Act, Target, Wait
 from wdrip.models.reconcile.memory import MASTERS
@@ -32,14 +33,14 @@ def restart_controllers(plane: ControlPlane) -> Act | Wait | None:
     if not stalled:
         for name in LEADER_LEASES:
             if until := leases.stalls_at(name, observation, memory):
-                return Wait(reason=f"the leader lease of {name} is overdue", until=until)
+                return Wait(message=f"the leader lease of {name} is overdue", until=until)
         return None
     since = min(plane.since(leases.LEADER_OLD, name) or plane.at for name in stalled)
     _, until = _next_round(plane, StepKind.RESTART_CONTROLLERS, since, RESTART_PAUSES)
     masters = [master.id for master in plane.masters if master.running and master.votes and master.node]
     if until is not None or not masters:
         reason = problems.describe_controllers(observation, memory)
-        return Wait(reason=reason, until=until, condition=problems.CONTROLLERS_STALLED)
+        return Wait(message=reason, until=until, reason_code=Reason.CONTROLLERS_STALLED)
     return Act(
         step=StepKind.RESTART_CONTROLLERS,
         target=Target(instance_ids=tuple(masters)),
@@ -59,7 +60,7 @@ def repair_joins(plane: ControlPlane) -> Act | Wait | None:
     ]
     if until is not None or not masters:
         reason = problems.describe_damage(plane.observation, plane.memory)
-        return Wait(reason=reason, until=until, condition=problems.JOINS_BROKEN)
+        return Wait(message=reason, until=until, reason_code=Reason.JOINS_BROKEN)
     return Act(
         step=StepKind.REPAIR_JOINS,
         # Each round on another master: one may take no commands.

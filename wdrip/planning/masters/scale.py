@@ -4,11 +4,9 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from datetime import timedelta
 
+from wdrip.models.api.conditions import Reason
 from wdrip.models.observation.refusal import describe_failure
 from wdrip.models.reconcile.decision import (
-    LAUNCH_FAILED,
-    NO_MASTER_SET,
-    QUOTA_EXCEEDED,
     Act,
     Gate,
     Launch,
@@ -74,20 +72,22 @@ def _plan(plane: ControlPlane) -> Iterator[Act | Wait | None]:
 
 def _cannot_judge(plane: ControlPlane) -> Wait | None:
     if not plane.answers:
-        return Wait(reason="the API server does not answer", condition="ApiUnreachable")
+        return Wait(message="the API server does not answer", reason_code=Reason.API_UNREACHABLE)
     if plane.wanted is None:
         return Wait(
-            reason="the MasterSet could not be read; if it was deleted, apply it again with the replicas "
+            message="the MasterSet could not be read; if it was deleted, apply it again with the replicas "
             "you want",
-            condition=NO_MASTER_SET,
+            reason_code=Reason.NO_MASTER_SET,
         )
     verdict = judge_target(plane.wanted)
     if not verdict.accepted:
-        return Wait(reason=verdict.message, condition=verdict.reason)
+        return Wait(message=verdict.message, reason_code=verdict.reason)
     if plane.observation.members is None:
-        return Wait(reason="etcd's members could not be read", condition="EtcdUnknown")
+        return Wait(message="etcd's members could not be read", reason_code=Reason.ETCD_UNKNOWN)
     if not has_quorum(plane.members):
-        return Wait(reason=f"etcd has no quorum: {quorum_in_words(plane.members)}", condition="NoQuorum")
+        return Wait(
+            message=f"etcd has no quorum: {quorum_in_words(plane.members)}", reason_code=Reason.NO_QUORUM
+        )
     return None
 
 
@@ -183,7 +183,7 @@ def _uncordon(plane: ControlPlane) -> Act | Wait | None:
         if until is None or last is None:
             return Act(step=StepKind.UNCORDON, target=master.target, reason=f"{master.id} is kept")
         reason = describe_failure(f"{master.id} is still cordoned: ", last.detail)
-        held = held or Wait(reason=reason, until=until, condition="StepFailed")
+        held = held or Wait(message=reason, until=until, reason_code=Reason.STEP_FAILED)
     return held
 
 
@@ -191,7 +191,9 @@ def _put_in_service(plane: ControlPlane) -> Act | Wait | None:
     """Put the right masters behind the load balancer."""
     backends = plane.observation.backends
     if backends is None:
-        return Wait(reason="the load balancer's backends could not be read", condition="BackendsUnknown")
+        return Wait(
+            message="the load balancer's backends could not be read", reason_code=Reason.BACKENDS_UNKNOWN
+        )
     able = [each for each in plane.staying if each in plane.complete]
     right = tuple(each.id for each in plane.masters if each.behind or each in able)
     if not right or set(right) == set(backends):
@@ -223,9 +225,9 @@ def _grow(plane: ControlPlane) -> Act | Wait | None:
     throttle = plane.throttled_until(MASTERS, len(plane.masters))
     if throttle is not None:
         return Wait(
-            reason="too many masters were replaced within an hour; the next one comes later",
+            message="too many masters were replaced within an hour; the next one comes later",
             until=throttle,
-            condition="Throttled",
+            reason_code=Reason.THROTTLED,
         )
     zones = plane.config.iaas.all_zones
     pauses = {zone: plane.pause_until(zone, StepKind.LAUNCH_MASTER) for zone in zones}
@@ -234,9 +236,11 @@ def _grow(plane: ControlPlane) -> Act | Wait | None:
         last = [each for zone in zones if (each := plane.memory.last(zone, StepKind.LAUNCH_MASTER))]
         why = "; ".join(f"{each.subject}: {each.detail or 'no reason given'}" for each in last)
         return Wait(
-            reason=f"no zone could provide a machine: {why}",
+            message=f"no zone could provide a machine: {why}",
             until=min(until for until in pauses.values() if until is not None),
-            condition=QUOTA_EXCEEDED if any(each.over_quota for each in last) else LAUNCH_FAILED,
+            reason_code=Reason.QUOTA_EXCEEDED
+            if any(each.over_quota for each in last)
+            else Reason.LAUNCH_FAILED,
         )
     chosen = _emptiest(plane, usable, min(missing, MOST_AT_ONCE))
     return Act(
@@ -266,10 +270,10 @@ def _joins_fail(plane: ControlPlane) -> Wait | None:
     if until <= plane.at:
         return None
     return Wait(
-        reason=f"{len(failed)} new masters in a row did not join, the last one because: "
+        message=f"{len(failed)} new masters in a row did not join, the last one because: "
         f"{last.detail or 'no reason was given'}; next try at {until:%H:%M:%S} UTC",
         until=until,
-        condition="JoinFailed",
+        reason_code=Reason.JOIN_FAILED,
     )
 
 
@@ -296,4 +300,4 @@ def _unwell(plane: ControlPlane) -> Wait | None:
     unwell = [each for each in plane.staying if each not in plane.complete]
     if not unwell:
         return None
-    return Wait(reason=f"{in_words(unwell)} must be healthy first", condition="MasterUnhealthy")
+    return Wait(message=f"{in_words(unwell)} must be healthy first", reason_code=Reason.MASTER_UNHEALTHY)

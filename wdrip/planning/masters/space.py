@@ -2,6 +2,7 @@
 
 from datetime import timedelta
 
+from wdrip.models.api.conditions import Reason
 from wdrip.models.reconcile.decision import Act, Settled, Wait
 from wdrip.models.reconcile.members import EtcdMember
 from wdrip.models.reconcile.step_kind import StepKind
@@ -41,10 +42,10 @@ def plan_full(plane: ControlPlane) -> Act | Wait | None:
             # never be healed.
             return master.act(StepKind.DEFRAGMENT, why)
     return Wait(
-        reason=f"{why}; delete Events, ConfigMaps or whatever fills it: deletions still work, and wdrip "
+        message=f"{why}; delete Events, ConfigMaps or whatever fills it: deletions still work, and wdrip "
         "frees their space",
         until=min(recent.values(), default=plane.at) + FULL_AGAIN,
-        condition="EtcdFull",
+        reason_code=Reason.ETCD_FULL,
     )
 
 

@@ -4,7 +4,7 @@ from collections.abc import Iterable
 
 from pydantic import Field
 
-from wdrip.models.api.node_pool import Condition
+from wdrip.models.api.conditions import Condition, ConditionType, Reason
 from wdrip.models.backup.health import BackupHealth
 from wdrip.models.base.parsing import Document
 from wdrip.models.base.text import Text
@@ -16,17 +16,7 @@ from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.etcd.consistency import difference_in_words
 from wdrip.planning.etcd.space import is_nearly_full, size_in_words
 from wdrip.planning.healing import problems
-from wdrip.planning.pools.status import READY, with_transition_times
-
-ACCEPTED = "Accepted"
-BACKED_UP = "BackedUp"
-ADDONS_RECOVERED = "AddOnsRecovered"
-CERTIFICATES_VALID = "CertificatesValid"
-ADDONS_PRESENT = "AddOnsPresent"
-MEMORY_SUFFICES = "MemorySuffices"
-ETCD_HAS_SPACE = "EtcdHasSpace"
-ETCD_CONSISTENT = "EtcdConsistent"
-ETCD_REPORTS_AGREE = "EtcdReportsAgree"
+from wdrip.planning.pools.status import with_transition_times
 
 
 class MasterSetStatus(Document):
@@ -62,17 +52,17 @@ def masters_status(
         raise ValueError("the observation has no MasterSet")
     verdict = judge_target(wanted.replicas)
     ready = len(plane.serving)
-    phase = "Refused" if not verdict.accepted else _phase(decision)
+    phase = Reason.REFUSED if not verdict.accepted else _phase(decision)
     reason = verdict.message if not verdict.accepted else getattr(decision, "reason", "")
     conditions = [
         Condition(
-            type=READY,
-            status="True" if phase == "Ready" and ready == wanted.replicas else "False",
-            reason=decision.condition if isinstance(decision, Wait) else phase,
+            type=ConditionType.READY,
+            status="True" if phase == Reason.READY and ready == wanted.replicas else "False",
+            reason=decision.reason_code if isinstance(decision, Wait) else phase,
             message=reason,
         ),
         Condition(
-            type=ACCEPTED,
+            type=ConditionType.ACCEPTED,
             status="True" if verdict.accepted else "False",
             reason=verdict.reason,
             message=verdict.message,
@@ -82,29 +72,43 @@ def masters_status(
         Condition(
             type=kind, status="True" if health.ok else "False", reason=health.reason, message=health.message
         )
-        for kind, health in ((BACKED_UP, backups), (ADDONS_RECOVERED, addons))
+        for kind, health in ((ConditionType.BACKED_UP, backups), (ConditionType.ADDONS_RECOVERED, addons))
         if health is not None
     ]
     if certificates := plane.memory.certificates:
         ending = is_ending(certificates, plane.at)
         conditions.append(
             Condition(
-                type=CERTIFICATES_VALID,
+                type=ConditionType.CERTIFICATES_VALID,
                 status="False" if ending else "True",
-                reason="Ending" if ending else "Valid",
+                reason=Reason.EXPIRING if ending else Reason.VALID,
                 message=end_in_words(certificates, plane.at),
             )
         )
     if deleted := plane.memory.deleted_addons:
         message = f"deleted, and not recreated: {', '.join(deleted)}"
-        conditions.append(Condition(type=ADDONS_PRESENT, status="False", reason="Deleted", message=message))
+        conditions.append(
+            Condition(
+                type=ConditionType.ADDONS_PRESENT, status="False", reason=Reason.DELETED, message=message
+            )
+        )
     if starved := _starved(plane):
         conditions.append(
-            Condition(type=MEMORY_SUFFICES, status="False", reason="OutOfMemory", message=starved)
+            Condition(
+                type=ConditionType.MEMORY_SUFFICES,
+                status="False",
+                reason=Reason.OUT_OF_MEMORY,
+                message=starved,
+            )
         )
     if disagreement := plane.observation.disagreement:
         conditions.append(
-            Condition(type=ETCD_REPORTS_AGREE, status="False", reason="ReportsDiffer", message=disagreement)
+            Condition(
+                type=ConditionType.ETCD_REPORTS_AGREE,
+                status="False",
+                reason=Reason.REPORTS_DIFFER,
+                message=disagreement,
+            )
         )
     conditions += [*_of_controllers(plane), *_of_joins(plane), *_of_etcd(plane)]
     return MasterSetStatus(
@@ -130,22 +134,22 @@ def _starved(plane: ControlPlane) -> str:
 
 
 def _of_controllers(plane: ControlPlane) -> list[Condition]:
-    kind = problems.CONTROLLERS_RUNNING
+    kind = ConditionType.CONTROLLERS_RUNNING
     if message := problems.describe_controllers(plane.observation, plane.memory):
-        return [Condition(type=kind, status="False", reason=problems.CONTROLLERS_STALLED, message=message)]
+        return [Condition(type=kind, status="False", reason=Reason.CONTROLLERS_STALLED, message=message)]
     if names := plane.memory.unelected:
         message = f"wdrip cannot observe what runs without its leader lease: {', '.join(names)}"
-        return [Condition(type=kind, status="Unknown", reason="NotElected", message=message)]
+        return [Condition(type=kind, status="Unknown", reason=Reason.NOT_ELECTED, message=message)]
     if plane.observation.leaders is None:
         return []
-    return [Condition(type=kind, status="True", reason="LeasesRenewed", message="")]
+    return [Condition(type=kind, status="True", reason=Reason.LEASES_RENEWED, message="")]
 
 
 def _of_joins(plane: ControlPlane) -> list[Condition]:
     return [
-        Condition(type=problems.JOINABLE, status="False", reason=problem.reason, message=problem.message)
+        Condition(type=ConditionType.JOINABLE, status="False", reason=problem.reason, message=problem.message)
         for problem in problems.find_problems(plane.observation, plane.memory)
-        if problem.reason != problems.CONTROLLERS_STALLED
+        if problem.reason != Reason.CONTROLLERS_STALLED
     ][:1]
 
 
@@ -155,33 +159,45 @@ def _of_etcd(plane: ControlPlane) -> list[Condition]:
     found = []
     if size := size_in_words(members):
         enough = not any(map(is_nearly_full, members))
-        reason = "Full" if plane.is_full else "Enough" if enough else "NearlyFull"
+        reason = Reason.FULL if plane.is_full else Reason.ENOUGH if enough else Reason.NEARLY_FULL
         found.append(
             Condition(
-                type=ETCD_HAS_SPACE,
-                status="True" if reason == "Enough" else "False",
+                type=ConditionType.ETCD_HAS_SPACE,
+                status="True" if reason == Reason.ENOUGH else "False",
                 reason=reason,
                 message=f"the database has {size}",
             )
         )
     if difference := difference_in_words(members, plane.memory.different_members):
         found.append(
-            Condition(type=ETCD_CONSISTENT, status="False", reason="DataDiffers", message=difference)
+            Condition(
+                type=ConditionType.ETCD_CONSISTENT,
+                status="False",
+                reason=Reason.DATA_DIFFERS,
+                message=difference,
+            )
         )
     elif plane.memory.comparison_failed and len(members) > 1:
         words = "the members' data could not be compared, and wdrip tries again each hour; "
         words += "see /var/lib/wdrip/operations/compare-etcd-data/log on the masters"
-        found.append(Condition(type=ETCD_CONSISTENT, status="Unknown", reason="NotCompared", message=words))
+        found.append(
+            Condition(
+                type=ConditionType.ETCD_CONSISTENT,
+                status="Unknown",
+                reason=Reason.NOT_COMPARED,
+                message=words,
+            )
+        )
     return found
 
 
 def _phase(decision: Decision) -> str:
     match decision:
         case Settled():
-            return "Ready"
+            return Reason.READY
         case Act():
-            return "Working"
+            return Reason.WORKING
         case QuorumLost():
-            return "QuorumLost"
+            return Reason.QUORUM_LOST
         case Wait():
-            return "Waiting"
+            return Reason.WAITING

@@ -98,4 +98,4 @@ def test_a_deleted_machine_whose_kubelet_still_renews_its_lease_is_not_believed_
     cluster.renewed[name] = cluster.now()
     decision = cluster.decide()
     assert isinstance(decision, Wait)
-    assert decision.condition == "MachinesUnclear"
+    assert decision.reason_code == "MachinesUnclear"

@@ -186,7 +186,7 @@ def test_when_no_zone_has_stock_the_reason_is_reported() -> None:
     cluster.failing = {StepKind.LAUNCH_MASTER: 9}
     hold = next(each for each in (cluster.turn() for _ in range(9)) if not isinstance(each, Act))
     assert isinstance(hold, Wait)
-    assert hold.condition == "LaunchFailed"
+    assert hold.reason_code == "LaunchFailed"
     assert hold.until is not None and "broken on purpose" in hold.reason
     over = tuple(each.model_copy(update={"over_quota": True}) for each in cluster.memory.attempts)
     cluster.memory = cluster.memory.model_copy(update={"attempts": over})
@@ -202,7 +202,7 @@ def test_a_bucket_that_fails_holds_membership_changes_up() -> None:
     hold = cluster.turn()
     while isinstance(hold, Act):
         hold = cluster.turn()
-    assert isinstance(hold, Wait) and hold.condition == "BackupFailed"
+    assert isinstance(hold, Wait) and hold.reason_code == "BackupFailed"
     assert "waits for a backup" in hold.reason
     assert "check that the masters reach the bucket" in hold.reason
 
@@ -299,7 +299,7 @@ def test_a_refused_target_changes_nothing() -> None:
     cluster = PlannedCluster.of(3, 0)
     decision = cluster.decide()
     assert isinstance(decision, Wait)
-    assert decision.condition == "ReplicasRefused"
+    assert decision.reason_code == "ReplicasRefused"
 
 
 @pytest.mark.parametrize(
@@ -317,7 +317,7 @@ def test_nothing_is_decided_from_what_could_not_be_read(changed: dict[str, objec
     seen = cluster.look().model_copy(update=changed)
     decision = plan_masters(plane(seen))
     assert isinstance(decision, Wait)
-    assert decision.condition == condition
+    assert decision.reason_code == condition
 
 
 def test_an_unknown_load_balancer_stops_a_shrink() -> None:

@@ -65,7 +65,7 @@ def test_every_member_of_a_full_etcd_is_defragmented_and_nothing_else_happens(ma
     verdict = decided(cluster, *sizes, full=True)
     assert isinstance(verdict.chosen, Wait)
     assert verdict.chosen == verdict.masters
-    assert verdict.chosen.condition == "EtcdFull"
+    assert verdict.chosen.reason_code == "EtcdFull"
     assert "8.0 of 8.0 GiB, 7.9 GiB in use" in verdict.chosen.reason
     # What was deleted since is freed without a request.
     defragmented(cluster, decided(cluster, *sizes, full=True, minutes=11).chosen)

@@ -1,0 +1,91 @@
+"""Writes docs/conditions.md from wdrip/models/api/conditions.py (`make docs`)."""
+
+import ast
+import inspect
+import sys
+from collections.abc import Iterable, Mapping
+from enum import StrEnum
+from itertools import pairwise
+from pathlib import Path
+
+from wdrip.models.api.conditions import (
+    CLUSTER_REASONS,
+    MASTER_SET_CONDITIONS,
+    NODE_POOL_CONDITIONS,
+    ConditionType,
+    Reason,
+)
+
+_HEAD = """\
+# Conditions and reasons
+Written by `make docs` from `wdrip/models/api/conditions.py`.
+
+The MasterSet and every NodePool list conditions in `status.conditions`. As elsewhere in Kubernetes, a
+condition has a `type`, a `status`, a `reason` for programs and a `message` for users. Types and reasons are
+stable; messages may change.
+
+## Waiting for a condition or a reason
+`--for=condition=` takes a condition **type**:
+
+```sh
+kubectl wait masterset/masterset --for=condition=Ready --timeout=30m
+kubectl wait nodepool/web --for=condition=DrainBlocked=False --timeout=15m
+```
+
+A **reason**, such as `DefinitionDeleted`, is not a type, so that form never matches. Use JSONPath, which
+needs a recent kubectl:
+
+```sh
+kubectl wait nodepool/web --timeout=5m \\
+  --for=jsonpath='{.status.conditions[?(@.type=="Ready")].reason}'=DefinitionDeleted
+```
+
+Some conditions are absent while all is well, so do not wait for their healthy value. While the API server is
+down, no status is written: use `wdrip status`.
+"""
+
+_CLUSTER = """\
+## Reasons that are on no object
+These concern the cluster as a whole, or occur while no status can be written, so `kubectl wait` cannot wait
+for them. `wdrip status` prints their message. The reason itself is in the field `condition` of the workflow's
+`progress` query and in the search attribute `WdripOperation`, like any other reason for which wdrip waits.
+"""
+
+
+def reference() -> str:
+    """Return the page as Markdown."""
+    parts = [
+        _HEAD,
+        *_sections("MasterSet", MASTER_SET_CONDITIONS),
+        *_sections("NodePool", NODE_POOL_CONDITIONS),
+        _CLUSTER,
+        _table("reason", CLUSTER_REASONS, meanings(Reason)),
+    ]
+    return "\n".join(parts)
+
+
+def meanings(enum: type[StrEnum]) -> dict[str, str]:
+    """Return the docstring below each member, by the member's value."""
+    [definition] = ast.parse(inspect.getsource(enum)).body
+    return {
+        ast.literal_eval(member.value): " ".join(ast.literal_eval(docstring.value).split())
+        for member, docstring in pairwise(definition.body)
+        if isinstance(member, ast.Assign) and isinstance(docstring, ast.Expr)
+    }
+
+
+def _sections(kind: str, conditions: Mapping[ConditionType, Iterable[Reason]]) -> list[str]:
+    reasons = meanings(Reason)
+    return [
+        f"## {kind}\n{_table('type', conditions, meanings(ConditionType))}",
+        *(f"### {kind} `{type_}`\n{_table('reason', conditions[type_], reasons)}" for type_ in conditions),
+    ]
+
+
+def _table(heading: str, values: Iterable[str], meaning: Mapping[str, str]) -> str:
+    rows = "".join(f"| `{value}` | {meaning[value]} |\n" for value in values)
+    return f"| {heading} | meaning |\n| --- | --- |\n{rows}"
+
+
+if __name__ == "__main__":
+    Path(sys.argv[1]).write_text(reference(), encoding="utf-8")

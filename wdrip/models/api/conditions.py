@@ -1,0 +1,417 @@
+"""The condition types of MasterSet and NodePool, and every reason that wdrip reports.
+
+docs/conditions.md is generated from this module (`make docs`), with the docstring of each member.
+The values are public, so never change one. Models hold them as `str`, so that a reason written by another
+version of wdrip can still be read.
+"""
+
+from collections.abc import Mapping
+from datetime import datetime
+from enum import StrEnum
+from typing import Literal
+
+from pydantic import Field
+
+from wdrip.models.base.parsing import Document
+from wdrip.models.base.text import Text
+
+
+class ConditionType(StrEnum):
+    """The `type` of a condition."""
+
+    READY = "Ready"
+    """True: the machines match the spec and are healthy. False: wdrip is working or waiting."""
+
+    # MasterSet
+    ACCEPTED = "Accepted"
+    """True: `spec.replicas` is valid, though perhaps not recommended. False: it is invalid."""
+    BACKED_UP = "BackedUp"
+    """True: the backups meet the backup policy. False: they do not. Absent until they have been checked."""
+    ADDONS_RECOVERED = "AddOnsRecovered"
+    """True: the add-ons work after the last recovery. False: they do not. Absent without a recovery."""
+    ADDONS_PRESENT = "AddOnsPresent"
+    """False: an add-on was deleted. Otherwise absent."""
+    CERTIFICATES_VALID = "CertificatesValid"
+    """True: no certificate of a master expires soon. False: one does. Absent until they have been read."""
+    MEMORY_SUFFICES = "MemorySuffices"
+    """False: a master recently ran out of memory. Otherwise absent."""
+    CONTROLLERS_RUNNING = "ControllersRunning"
+    """True: kube-controller-manager and kube-scheduler are active. False: one is not. Unknown: wdrip cannot
+    tell. Absent if their leases could not be read."""
+    JOINABLE = "Joinable"
+    """False: a new machine cannot join the cluster. Otherwise absent."""
+    ETCD_HAS_SPACE = "EtcdHasSpace"
+    """True: the etcd database is below 70 % of its quota. False: it is not. Absent if its size is unknown."""
+    ETCD_CONSISTENT = "EtcdConsistent"
+    """False: the etcd members have different data. Unknown: the comparison failed. Otherwise absent."""
+    ETCD_REPORTS_AGREE = "EtcdReportsAgree"
+    """False: the masters report different states of etcd. Otherwise absent."""
+    API_READABLE = "ApiReadable"
+    """False: the API server is healthy, but a read fails. Otherwise absent."""
+    WRITES_ACCEPTED = "WritesAccepted"
+    """False: wdrip cannot write a status, finalizer, label, Event or CRD. Otherwise absent."""
+    NODES_REMOVED = "NodesRemoved"
+    """False: a deleted Node still exists. Otherwise absent."""
+
+    # NodePool
+    DRAIN_BLOCKED = "DrainBlocked"
+    """True: a Node of the pool cannot be drained. False: nothing blocks a drain."""
+    PODS_UNPLACED = "PodsUnplaced"
+    """True: pods are pending, and more machines would not help. False: none are. Only with autoscaling."""
+    DELETION_BLOCKED = "DeletionBlocked"
+    """True: the pool was deleted, but its machines are protected. Otherwise absent."""
+    SIZE_CONTESTED = "SizeContested"
+    """True: the autoscaler and another client overwrite each other's `desiredCapacity`. Otherwise absent."""
+    WRITES_REFUSED = "WritesRefused"
+    """True: wdrip cannot add its finalizer to the NodePool. Otherwise absent."""
+
+
+class Reason(StrEnum):
+    """The `reason` of a condition or an `Obstacle`, or the `reason_code` of a `Wait`."""
+
+    # Phases: `Ready` has the phase as its reason unless wdrip is waiting.
+    READY = "Ready"
+    """Nothing is left to do."""
+    WORKING = "Working"
+    """A step is running on the masters."""
+    GROWING = "Growing"
+    """Machines are being added."""
+    SHRINKING = "Shrinking"
+    """Machines are being drained and deleted."""
+    REPLACING = "Replacing"
+    """Failed machines are being removed, to be replaced."""
+    DELETING = "Deleting"
+    """The NodePool was deleted, and its machines are being removed."""
+    REFUSED = "Refused"
+    """The spec cannot be applied. The message says what to change."""
+    WAITING = "Waiting"
+    """wdrip is waiting, for example for a machine to start. The message says for what."""
+
+    # Any step
+    STEP_FAILED = "StepFailed"
+    """A step failed and will be retried."""
+    NOT_SEEN_YET = "NotSeenYet"
+    """A step has run, but its effect has not been observed yet."""
+    READ_FAILED = "ReadFailed"
+    """The API server is healthy, but a read fails. Steps that need it wait."""
+    API_STALE = "ApiStale"
+    """The API server returns stale data, so destructive steps wait."""
+    BUCKET_SILENT = "BucketSilent"
+    """The bucket is unreachable, and the next step needs it."""
+    TAGS_MISSING = "TagsMissing"
+    """Machines have lost their ECS tags. They are left alone until the tags are restored."""
+    MACHINES_UNCLEAR = "MachinesUnclear"
+    """ECS does not list some machines, but they may still exist. They are not replaced."""
+    CIRCUIT_BREAKER = "Brake"
+    """Too many machines failed at once, so the circuit breaker stops wdrip from replacing them."""
+    THROTTLED = "Throttled"
+    """The hourly limit of replacements or reboots has been reached."""
+    LAUNCH_FAILED = "LaunchFailed"
+    """Machines could not be launched, for example because the instance type is out of stock."""
+    QUOTA_EXCEEDED = "QuotaExceeded"
+    """Machines could not be launched because a quota of the account is used up."""
+    JOINS_BROKEN = "JoinsBroken"
+    """No machine can join: objects that `kubeadm join` needs are damaged, or no controller manager runs."""
+    REQUEST_REFUSED = "RequestRefused"
+    """A webhook, an admission policy, a quota or RBAC refuses a request. The message names it."""
+
+    # Masters and etcd
+    MASTER_UNHEALTHY = "MasterUnhealthy"
+    """A master is unhealthy or has not finished joining. No master is added until it is healthy."""
+    JOIN_FAILED = "JoinFailed"
+    """Several new masters in a row failed to join. The next attempt is delayed by at least an hour."""
+    JOIN_REFUSED = "JoinRefused"
+    """A webhook, an admission policy or RBAC refuses a master's join."""
+    CONTROLLERS_STALLED = "ControllersStalled"
+    """kube-controller-manager or kube-scheduler does not renew its leader lease."""
+    QUORUM_AT_RISK = "QuorumAtRisk"
+    """The next change to etcd's members would risk the quorum, or the quorum seems to be lost."""
+    NO_QUORUM = "NoQuorum"
+    """Too few etcd members are healthy, so the masters are not scaled."""
+    QUORUM_LOST = "QuorumLost"
+    """etcd has lost its quorum permanently. The cluster needs a recovery."""
+    ETCD_UNKNOWN = "EtcdUnknown"
+    """The API server responds, but the etcd members could not be queried."""
+    ETCD_FULL = "EtcdFull"
+    """etcd has reached its quota and rejects writes."""
+    ETCD_CORRUPT = "EtcdCorrupt"
+    """etcd has raised the CORRUPT alarm and rejects writes. Healing is paused."""
+    ETCD_SPLIT = "EtcdSplit"
+    """The masters form two etcd clusters that both accept writes. wdrip changes nothing."""
+    COMMANDS_REFUSED = "CommandsRefused"
+    """Cloud Assistant rejects commands for the masters, so etcd cannot be queried."""
+    BACKENDS_UNKNOWN = "BackendsUnknown"
+    """The load balancer's backends could not be read."""
+    LAST_BACKEND = "LastBackend"
+    """A master cannot be removed, because it is the load balancer's only backend."""
+    REPLICAS_ACCEPTED = "ReplicasAccepted"
+    """The number of masters is a recommended one."""
+    EVEN_MASTERS = "EvenMasters"
+    """The number of masters is even, which tolerates no more failures than one master fewer."""
+    MANY_MASTERS = "ManyMasters"
+    """More than 7 masters are requested, which slows down every write."""
+    REPLICAS_REFUSED = "ReplicasRefused"
+    """`spec.replicas` is less than 1."""
+    VALID = "Valid"
+    """The message says when the first certificate expires."""
+    EXPIRING = "Ending"
+    """A certificate expires within 60 days, or one that cannot be renewed within 180 days."""
+    OUT_OF_MEMORY = "OutOfMemory"
+    """The kernel killed processes on a master. The message names them."""
+    LEASES_RENEWED = "LeasesRenewed"
+    """Neither leader lease has stalled."""
+    NOT_ELECTED = "NotElected"
+    """A component runs without leader election, so it has no lease to check."""
+    ENOUGH = "Enough"
+    """The message gives the size of the database."""
+    NEARLY_FULL = "NearlyFull"
+    """The database has reached 70 % of its quota."""
+    FULL = "Full"
+    """etcd has raised the NOSPACE alarm and rejects writes."""
+    DATA_DIFFERS = "DataDiffers"
+    """The message names the members that differ, and how to replace the wrong one."""
+    NOT_COMPARED = "NotCompared"
+    """The masters returned no hashes. wdrip retries every hour."""
+    REPORTS_DIFFER = "ReportsDiffer"
+    """The masters disagree about the members or the quorum. Check the network between them."""
+    WRITE_REFUSED = "WriteRefused"
+    """A webhook, an admission policy, a quota or RBAC refuses the write. The message names it."""
+    WRITE_FAILED = "WriteFailed"
+    """The write failed with another error, and will be retried."""
+    NODE_TERMINATING = "NodeTerminating"
+    """Another controller's finalizer has blocked the deletion of a Node for more than a minute."""
+
+    # Backups
+    BACKUP_RECENT = "BackupRecent"
+    """There is a recent, good backup."""
+    BACKUP_EXPECTED = "BackupExpected"
+    """There is no backup yet, and none is overdue."""
+    BACKUPS_PUBLIC = "BackupsPublic"
+    """The bucket's permissions let others read the backups."""
+    BACKUPS_UNSCHEDULED = "BackupsUnscheduled"
+    """The cluster has no backup schedule in Temporal."""
+    BACKUPS_PAUSED = "BackupsPaused"
+    """The backup schedule is paused."""
+    BACKUP_BAD = "BackupBad"
+    """The newest backup failed verification."""
+    BACKUP_TOO_OLD = "BackupTooOld"
+    """The newest good backup is older than the policy allows."""
+    BACKUP_FAILED = "BackupFailed"
+    """The last attempt to take a backup failed. Changes to etcd's members wait for a backup."""
+    BACKUP_MISSED = "BackupMissed"
+    """A scheduled backup was not taken."""
+    BACKUP_NOT_COPIED = "BackupNotCopied"
+    """The copy to the second bucket is overdue."""
+    DRILL_MISSED = "DrillMissed"
+    """A restore test (drill) is overdue."""
+    BACKUPS_NOT_UNDERSTOOD = "BackupsNotUnderstood"
+    """This version of wdrip cannot read some backups. It never deletes them."""
+    BACKUPS_UNKNOWN = "BackupsUnknown"
+    """The backups could not be checked."""
+
+    # Add-ons
+    ADDONS_READY = "AddOnsReady"
+    """The add-ons in kube-system are Ready."""
+    ADDONS_NOT_READY = "AddOnsNotReady"
+    """An add-on is not Ready. The message says why."""
+    ADDONS_UNKNOWN = "AddOnsUnknown"
+    """The add-ons could not be checked."""
+    ADMISSION_BLOCKS = "AdmissionBlocks"
+    """A restored webhook or admission policy blocks the cluster, which cannot recover from that by itself."""
+    RECOVERY_UNFINISHED = "RecoveryUnfinished"
+    """The add-ons are Ready, but a stage of the recovery is still being retried."""
+    DELETED = "Deleted"
+    """wdrip does not recreate a deleted add-on. The message names it."""
+
+    # Node pools
+    JOINING = "Joining"
+    """New machines have started, and their Nodes are not Ready yet."""
+    NOT_READY = "NotReady"
+    """A Node of the pool is not Ready. Healing takes care of it."""
+    DRAIN_BLOCKED = "DrainBlocked"
+    """A drain timed out or was refused, and will be retried."""
+    NOT_DELETABLE = "NotDeletable"
+    """A machine could not be deleted, for example because of its deletion protection in ECS."""
+    WORKLOAD_UNREADABLE = "WorkloadUnreadable"
+    """Pods or PodDisruptionBudgets cannot be read, so the pool does not shrink."""
+    DELETION_PROTECTED = "DeletionProtected"
+    """The NodePool was deleted while `spec.deletionProtection` is true. Set it to false to proceed."""
+    CRD_DELETED = "DefinitionDeleted"
+    """A CRD of wdrip was deleted. No machine is deleted; wdrip recreates the CRD and its objects."""
+    POD_DISRUPTION_BUDGET = "PodDisruptionBudget"
+    """A PodDisruptionBudget allows no eviction. `status.blockingBudget` names it."""
+    NOTHING_BLOCKS = "NothingBlocks"
+    """No drain is blocked."""
+    NO_MACHINE_HELPS = "NoMachineHelps"
+    """The message names the first such pod, and why a new machine would not help it."""
+    NO_PODS_WAITING = "NoneWaits"
+    """No such pod is pending."""
+    RESET_BY_ANOTHER_WRITER = "ResetByAnotherWriter"
+    """Typically a GitOps tool resets the field. Remove `desiredCapacity` from the manifest."""
+
+    # The cluster as a whole
+    API_UNREACHABLE = "ApiUnreachable"
+    """The API server does not respond, or does not list its Nodes or NodePools."""
+    API_UNKNOWN = "ApiUnknown"
+    """wdrip could not query the API server, which may work for other clients. Nothing is restarted."""
+    CONTROL_PLANE_SILENT = "ControlPlaneSilent"
+    """Too few masters respond to tell whether the quorum is lost. wdrip waits."""
+    APPROVAL_NEEDED = "ApprovalNeeded"
+    """A recovery waits for `wdrip approve`."""
+    NO_MASTER_SET = "NoMasterSet"
+    """The MasterSet does not exist. Apply it again."""
+    STRAY_MACHINES = "StrayMachines"
+    """Machines are tagged for a NodePool that does not exist. They are neither healed nor deleted."""
+    OBJECTS_NOT_COPIED = "ObjectsNotCopied"
+    """A deleted CRD is not recreated until the MasterSet and NodePools have been saved to the bucket."""
+    SIZES_NOT_WRITTEN = "SizesNotWritten"
+    """After a recovery, the desired numbers of masters and workers could not be written yet."""
+    RECORD_NOT_WRITTEN = "RecordNotWritten"
+    """The cluster's record could not be written to the bucket."""
+    NOT_SEEN = "NotSeen"
+    """The cluster has not been observed yet, or the last observation failed."""
+    FAULT = "Fault"
+    """A bug in wdrip prevented a decision. The Temporal worker's log has the traceback."""
+
+
+_MACHINE_WAITS = (
+    Reason.WAITING,
+    Reason.STEP_FAILED,
+    Reason.LAUNCH_FAILED,
+    Reason.QUOTA_EXCEEDED,
+    Reason.CIRCUIT_BREAKER,
+    Reason.JOINS_BROKEN,
+    Reason.TAGS_MISSING,
+    Reason.MACHINES_UNCLEAR,
+    Reason.BUCKET_SILENT,
+    Reason.API_STALE,
+)
+
+MASTER_SET_CONDITIONS: Mapping[ConditionType, tuple[Reason, ...]] = {
+    ConditionType.READY: (
+        Reason.READY,
+        Reason.WORKING,
+        Reason.REFUSED,
+        Reason.REPLICAS_REFUSED,
+        *_MACHINE_WAITS,
+        Reason.NOT_SEEN_YET,
+        Reason.READ_FAILED,
+        Reason.THROTTLED,
+        Reason.MASTER_UNHEALTHY,
+        Reason.JOIN_FAILED,
+        Reason.JOIN_REFUSED,
+        Reason.CONTROLLERS_STALLED,
+        Reason.BACKUP_FAILED,
+        Reason.BACKENDS_UNKNOWN,
+        Reason.LAST_BACKEND,
+        Reason.QUORUM_AT_RISK,
+        Reason.ETCD_UNKNOWN,
+        Reason.COMMANDS_REFUSED,
+        Reason.ETCD_FULL,
+        Reason.ETCD_CORRUPT,
+        Reason.ETCD_SPLIT,
+        Reason.FAULT,
+    ),
+    ConditionType.ACCEPTED: (
+        Reason.REPLICAS_ACCEPTED,
+        Reason.EVEN_MASTERS,
+        Reason.MANY_MASTERS,
+        Reason.REPLICAS_REFUSED,
+    ),
+    ConditionType.BACKED_UP: (
+        Reason.BACKUP_RECENT,
+        Reason.BACKUP_EXPECTED,
+        Reason.BACKUPS_PUBLIC,
+        Reason.BACKUPS_UNSCHEDULED,
+        Reason.BACKUPS_PAUSED,
+        Reason.BACKUP_BAD,
+        Reason.BACKUP_TOO_OLD,
+        Reason.BACKUP_FAILED,
+        Reason.BACKUP_MISSED,
+        Reason.BACKUP_NOT_COPIED,
+        Reason.DRILL_MISSED,
+        Reason.BACKUPS_NOT_UNDERSTOOD,
+        Reason.BACKUPS_UNKNOWN,
+    ),
+    ConditionType.ADDONS_RECOVERED: (
+        Reason.ADDONS_READY,
+        Reason.ADDONS_NOT_READY,
+        Reason.ADDONS_UNKNOWN,
+        Reason.ADMISSION_BLOCKS,
+        Reason.RECOVERY_UNFINISHED,
+    ),
+    ConditionType.ADDONS_PRESENT: (Reason.DELETED,),
+    ConditionType.CERTIFICATES_VALID: (Reason.VALID, Reason.EXPIRING),
+    ConditionType.MEMORY_SUFFICES: (Reason.OUT_OF_MEMORY,),
+    ConditionType.CONTROLLERS_RUNNING: (
+        Reason.LEASES_RENEWED,
+        Reason.CONTROLLERS_STALLED,
+        Reason.NOT_ELECTED,
+    ),
+    ConditionType.JOINABLE: (Reason.JOINS_BROKEN, Reason.JOIN_REFUSED),
+    ConditionType.ETCD_HAS_SPACE: (Reason.ENOUGH, Reason.NEARLY_FULL, Reason.FULL),
+    ConditionType.ETCD_CONSISTENT: (Reason.DATA_DIFFERS, Reason.NOT_COMPARED),
+    ConditionType.ETCD_REPORTS_AGREE: (Reason.REPORTS_DIFFER,),
+    ConditionType.API_READABLE: (Reason.READ_FAILED,),
+    ConditionType.WRITES_ACCEPTED: (Reason.WRITE_REFUSED, Reason.WRITE_FAILED),
+    ConditionType.NODES_REMOVED: (Reason.NODE_TERMINATING,),
+}
+
+NODE_POOL_CONDITIONS: Mapping[ConditionType, tuple[Reason, ...]] = {
+    ConditionType.READY: (
+        Reason.READY,
+        Reason.GROWING,
+        Reason.SHRINKING,
+        Reason.REPLACING,
+        Reason.DELETING,
+        Reason.REFUSED,
+        *_MACHINE_WAITS,
+        Reason.JOINING,
+        Reason.NOT_READY,
+        Reason.REQUEST_REFUSED,
+        Reason.DRAIN_BLOCKED,
+        Reason.NOT_DELETABLE,
+        Reason.WORKLOAD_UNREADABLE,
+        Reason.DELETION_PROTECTED,
+        Reason.CRD_DELETED,
+    ),
+    ConditionType.DRAIN_BLOCKED: (
+        Reason.NOTHING_BLOCKS,
+        Reason.POD_DISRUPTION_BUDGET,
+        Reason.REQUEST_REFUSED,
+    ),
+    ConditionType.PODS_UNPLACED: (Reason.NO_PODS_WAITING, Reason.NO_MACHINE_HELPS),
+    ConditionType.DELETION_BLOCKED: (Reason.DELETION_PROTECTED,),
+    ConditionType.SIZE_CONTESTED: (Reason.RESET_BY_ANOTHER_WRITER,),
+    ConditionType.WRITES_REFUSED: (Reason.REQUEST_REFUSED,),
+}
+
+CLUSTER_REASONS = (
+    Reason.API_UNREACHABLE,
+    Reason.API_UNKNOWN,
+    Reason.CONTROL_PLANE_SILENT,
+    Reason.NO_QUORUM,
+    Reason.QUORUM_LOST,
+    Reason.APPROVAL_NEEDED,
+    Reason.NO_MASTER_SET,
+    Reason.STRAY_MACHINES,
+    Reason.OBJECTS_NOT_COPIED,
+    Reason.SIZES_NOT_WRITTEN,
+    Reason.RECORD_NOT_WRITTEN,
+    Reason.NOT_SEEN,
+)
+"""Reported only by the workflow: they concern no object, or occur while no status can be written."""
+
+
+class Condition(Document):
+    """One condition of a status, like `metav1.Condition`.
+
+    Write it without the fields that are None: the API server does not accept null here.
+    """
+
+    type: str
+    status: Literal["True", "False", "Unknown"]
+    reason: str
+    message: Text = ""
+    last_transition_time: datetime | None = Field(default=None, alias="lastTransitionTime")
+    observed_generation: int = Field(default=0, alias="observedGeneration")

@@ -7,7 +7,7 @@ from wdrip.models.reconcile.decision import Settled
 from wdrip.models.reconcile.memory import Memory
 from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.healing.symptoms import refreshed
-from wdrip.planning.masters.status import ADDONS_PRESENT, masters_status
+from wdrip.planning.masters.status import masters_status
 
 PROXY, DNS = "DaemonSet kube-proxy", "Deployment coredns"
 
@@ -34,7 +34,7 @@ def test_the_master_set_names_it_and_is_as_ready_as_before() -> None:
     observation = seen(DNS)
     plane = ControlPlane(observation, refreshed(Memory(), observation), config())
     status = masters_status(plane, Settled())
-    (condition,) = [each for each in status.conditions if each.type == ADDONS_PRESENT]
+    (condition,) = [each for each in status.conditions if each.type == "AddOnsPresent"]
     assert (condition.status, condition.reason) == ("False", "Deleted")
     assert PROXY in condition.message
     assert status.phase == "Ready"

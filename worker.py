@@ -41,7 +41,7 @@ from activities.create.secrets import Secrets
 from activities.create.validation import Validation
 from activities.delete.bucket import BucketObjects
 from activities.delete.resources import CloudResources
-from activities.healing.crds import DefinitionSteps
+from activities.healing.crds import CrdSteps
 from activities.healing.steps import MachineSteps
 from activities.masters.master_set import MasterSets
 from activities.masters.steps import MasterSteps
@@ -153,7 +153,7 @@ def activities(clients: Clients) -> list[Callable[..., Any]]:
         MasterSteps(clients),
         MachineSteps(clients),
         PoolSteps(clients),
-        DefinitionSteps(clients),
+        CrdSteps(clients),
         RecoveryOffers(clients),
         RecoveryIdentity(clients),
         RecoveryMasters(clients),

@@ -44,8 +44,8 @@ from wdrip.models.api.resources import (
     DEFAULT_NODE_POOL,
     default_node_pool,
     master_set,
-    master_set_definition,
-    node_pool_definition,
+    master_set_crd,
+    node_pool_crd,
 )
 from wdrip.models.backup.health import BackupHealth
 from wdrip.models.cluster.record import ClusterKey, ClusterRecord, Phase, Versions
@@ -364,8 +364,8 @@ def _install_crds(bundle: SecretsBundle, workers: int) -> None:
                 # The API server makes them itself, later.
                 for name in ("default", "kube-system", "kube-node-lease"):
                     api.apply({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}})
-                api.apply_crd(master_set_definition())
-                api.apply_crd(node_pool_definition())
+                api.apply_crd(master_set_crd())
+                api.apply_crd(node_pool_crd())
                 api.create_if_missing("mastersets", master_set())
                 api.create_if_missing("nodepools", default_node_pool())
                 api.set_desired_capacity(DEFAULT_NODE_POOL, workers)

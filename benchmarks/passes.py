@@ -29,7 +29,7 @@ from tests.world.stage import Stage
 from wdrip.models.cluster.record import Phase
 from wdrip.models.reconcile.memory import Memory
 from wdrip.planning.decide import decide
-from wdrip.planning.healing.symptoms import refreshed
+from wdrip.planning.healing.symptoms import refresh_memory
 from worker import WORKFLOWS
 
 _MAX_PAYLOAD_KB = 2 * 1024 * 1024 / 1000
@@ -117,7 +117,7 @@ def _time_decision(stage: Stage) -> tuple[float, float]:
     memory = stored.memory if stored else Memory()
     observed = stage.world.cluster.observed(record, memory)
     began = time.process_time()
-    memory = refreshed(memory, observed.observation, observed.pools)
+    memory = refresh_memory(memory, observed.observation, observed.pools)
     decide(observed, memory, record.config, stage.world.kept_objects.get(stage.name))
     deciding = time.process_time() - began
     text, began = observed.observation.model_dump_json(), time.process_time()

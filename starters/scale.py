@@ -30,9 +30,9 @@ def command(name: str, target: int, wait: bool) -> int:
 
     Returns when the request is accepted. Masters are added and removed one at a time.
     """
-    from wdrip.models.reconcile.masters_target import judge_target
+    from wdrip.models.reconcile.master_replicas import check_replicas
 
-    verdict = judge_target(target)
+    verdict = check_replicas(target)
     if not verdict.accepted:
         problem, _, remedy = verdict.message.partition("; ")
         raise InvalidInput("--target-count", problem, remedy)

@@ -10,7 +10,7 @@ from temporalio import activity
 from activities.api.admission import find_blocking_rule
 from activities.api.session import cluster_api
 from activities.machine.lookup import machines_in_service
-from activities.machine.run_command import looked_at
+from activities.machine.run_command import query_machine
 from activities.store.records import read_record
 from activities.store.secrets import read_bundle
 from activities.support.clients import Clients
@@ -133,7 +133,7 @@ class Addons:
         if master is None:
             return "no master runs that could be asked"
         trial = operations.try_services(record.config.network.domain)
-        found = looked_at(ecs, master.instance_id, trial, _TRY_SECONDS)
+        found = query_machine(ecs, master.instance_id, trial, _TRY_SECONDS)
         if found.output is None:
             return f"{master.instance_id} did not try them within {_TRY_SECONDS} s"
         try:

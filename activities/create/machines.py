@@ -2,7 +2,7 @@
 
 from temporalio import activity
 
-from activities.machine.lookup import await_running, cluster_tags, recorded
+from activities.machine.lookup import await_running, cluster_tags, to_machine_record
 from activities.support.clients import Clients
 from activities.tasks import MachineTask, StartedMachine
 from wdrip import names
@@ -40,4 +40,4 @@ class Machines:
     def await_machine(self, task: StartedMachine) -> MachineRecord:
         """Wait until the machine runs, has its address, and its Cloud Assistant accepts commands."""
         instance = await_running(self._clients.ecs(task.record.provider), task.instance_id)
-        return recorded(instance, names.ROLE_MASTER)
+        return to_machine_record(instance, names.ROLE_MASTER)

@@ -35,7 +35,7 @@ class Kubernetes:
 def install_crds(api: ClusterApi) -> None:
     """Define MasterSet and NodePool, or update their definitions to this version; wait until they are
     served."""
-    definitions = (resources.master_set_definition(), resources.node_pool_definition())
+    definitions = (resources.master_set_crd(), resources.node_pool_crd())
     for definition in definitions:
         api.apply_crd(definition)
 

@@ -16,11 +16,11 @@ from wdrip.clients.errors import extract_refusal
 from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.errors import PermanentError, WdripError
 from wdrip.models.api import resources
-from wdrip.models.api.stored_objects import KeptObjects
+from wdrip.models.api.stored_objects import StoredObjects
 from wdrip.models.observation.cluster import CrdState
 
 
-class DefinitionSteps:
+class CrdSteps:
     """Recreates definitions and objects. It may be repeated, however far it came before."""
 
     def __init__(self, clients: Clients) -> None:
@@ -35,14 +35,14 @@ class DefinitionSteps:
         def work() -> None:
             kept = read_stored_objects(self._clients, task.record)
             with cluster_api(self._clients, task.record) as api:
-                await_definitions(api, kept)
+                await_crds(api, kept)
                 if kept is not None:
                     _make_objects(api, kept)
 
         return run_attempt(task, work)
 
 
-def await_definitions(api: ClusterApi, kept: KeptObjects | None) -> None:
+def await_crds(api: ClusterApi, kept: StoredObjects | None) -> None:
     """Let the deletion of definitions finish, together with those of their NodePools that have a copy, and
     define missing ones."""
     wait_for(
@@ -53,7 +53,7 @@ def await_definitions(api: ClusterApi, kept: KeptObjects | None) -> None:
     wait_for("MasterSet and NodePool to be served", lambda: _served(api), "check the API server's log")
 
 
-def _ended(api: ClusterApi, kept: KeptObjects | None) -> bool | Pending:
+def _ended(api: ClusterApi, kept: StoredObjects | None) -> bool | Pending:
     """Remove wdrip's finalizer from objects that are deleted with their definition; returns what else blocks
     that."""
     terminating = [each for each in read_crds(api) if each.terminating]
@@ -76,11 +76,11 @@ def _ended(api: ClusterApi, kept: KeptObjects | None) -> bool | Pending:
 
 
 def _are_pools(definitions: list[CrdState]) -> bool:
-    return any(each.name == resources.NODE_POOLS_DEFINITION for each in definitions)
+    return any(each.name == resources.NODE_POOL_CRD for each in definitions)
 
 
 def _served(api: ClusterApi) -> bool | Pending:
-    definitions = [resources.master_set_definition(), resources.node_pool_definition()]
+    definitions = [resources.master_set_crd(), resources.node_pool_crd()]
     there = {each.name for each in read_crds(api) if each.uid}
     for each in definitions:
         if each["metadata"]["name"] not in there:
@@ -89,7 +89,7 @@ def _served(api: ClusterApi) -> bool | Pending:
     return not missing or Pending(seen=f"not served yet: {', '.join(missing)}")
 
 
-def release(api: ClusterApi, name: str) -> None:
+def release_pool(api: ClusterApi, name: str) -> None:
     """Release a NodePool that is being deleted, and wait until it is gone."""
 
     def gone() -> bool | Pending:
@@ -105,11 +105,11 @@ def release(api: ClusterApi, name: str) -> None:
     wait_for(f"node pool {name} to be gone", gone, "remove the finalizers with kubectl")
 
 
-def _make_objects(api: ClusterApi, kept: KeptObjects) -> None:
+def _make_objects(api: ClusterApi, kept: StoredObjects) -> None:
     """Raises the first refusal once all other objects exist."""
     refusals: list[str] = []
     with _noting_refusal(refusals):
-        api.create_if_missing("mastersets", resources.written_again("MasterSet", kept.master_set))
+        api.create_if_missing("mastersets", resources.restored_manifest("MasterSet", kept.master_set))
     definitions = read_crds(api)
     ended = {
         each["metadata"]["name"]
@@ -121,8 +121,8 @@ def _make_objects(api: ClusterApi, kept: KeptObjects) -> None:
     for each in sorted(kept.node_pools, key=lambda pool: _is_held(api, pool.name)):
         with _noting_refusal(refusals):
             if each.name in ended:
-                release(api, each.name)
-            manifest: dict[str, Any] = resources.written_again("NodePool", each)
+                release_pool(api, each.name)
+            manifest: dict[str, Any] = resources.restored_manifest("NodePool", each)
             # With the finalizer as before: it has machines, so its deletion waits for them.
             manifest["metadata"]["finalizers"] = [resources.POOL_FINALIZER]
             api.create_if_missing("nodepools", manifest)

@@ -7,7 +7,7 @@ from temporalio import activity
 from activities.api.session import await_node, cluster_api
 from activities.machine.bootstrap import replace_kubelet_certificate
 from activities.machine.drain import drain
-from activities.machine.join import Joining
+from activities.machine.join import NodeJoiner
 from activities.machine.lookup import (
     answers_once_up,
     await_running,
@@ -17,7 +17,7 @@ from activities.machine.lookup import (
     find_machine,
     require_machine,
 )
-from activities.machine.run_command import DELIVERY, run_operation
+from activities.machine.run_command import DELIVERY_TIMEOUT, run_operation
 from activities.runtime.attempts import make_attempt, run_attempt, run_attempt_on
 from activities.runtime.step_activity import StepCall, step_activity
 from activities.support.clients import Clients
@@ -51,7 +51,7 @@ class MachineSteps:
 
     def __init__(self, clients: Clients) -> None:
         self._clients = clients
-        self._joining = Joining(clients)
+        self._joining = NodeJoiner(clients)
 
     @step_activity("drain")
     def drain(self, task: StepCall) -> StepResult:
@@ -112,7 +112,9 @@ class MachineSteps:
 
         def work() -> None:
             machine, ecs = self._required(task), self._ecs(task)
-            output = run_operation(ecs, machine.instance_id, restart_services(), taken_up_within=DELIVERY)
+            output = run_operation(
+                ecs, machine.instance_id, restart_services(), start_within=DELIVERY_TIMEOUT
+            )
             if lacks_kubelet_certificate(output):
                 replace_kubelet_certificate(self._clients, _node(task, machine))
 

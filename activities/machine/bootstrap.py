@@ -7,7 +7,7 @@ operation's log when it failed.
 import hashlib
 from uuid import uuid4
 
-from activities.machine.run_command import last_words, run_operation
+from activities.machine.run_command import log_tail, run_operation
 from activities.store.packages import find_package, read_package_index
 from activities.store.secrets import read_bundle
 from activities.support.clients import Clients
@@ -37,7 +37,7 @@ def prepare_identity(clients: Clients, task: NodeTask) -> str:
         return operations.parse_certificate(output)
     except ValueError as error:
         raise PermanentError(
-            f"{task.machine.instance_id} printed no certificate: {last_words(output)}"
+            f"{task.machine.instance_id} printed no certificate: {log_tail(output)}"
         ) from error
 
 

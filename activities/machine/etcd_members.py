@@ -4,7 +4,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 
-from activities.machine.run_command import looked_at, run_operation
+from activities.machine.run_command import query_machine, run_operation
 from activities.support import clock
 from activities.support.parallel import run_parallel
 from wdrip import names
@@ -22,8 +22,8 @@ from wdrip.nodes.etcd_operations import (
 )
 from wdrip.nodes.etcd_report import has_several_leaders, read_hashes, read_report
 from wdrip.nodes.operations import NodeOperation
-from wdrip.planning.etcd.consistency import differing
-from wdrip.planning.etcd.quorum import believed, disagreement_in_words, has_quorum, split_in_words
+from wdrip.planning.etcd.consistency import find_differing_members
+from wdrip.planning.etcd.quorum import choose_report, describe_disagreement, describe_split, has_quorum
 from wdrip.planning.topology import belongs
 
 LOOK_SECONDS = 20
@@ -34,7 +34,7 @@ MOST_ASKED_AT_ONCE = 7
 
 
 @dataclass(frozen=True)
-class Heard:
+class MasterReports:
     """The answers of the masters' Cloud Assistants."""
 
     members: tuple[EtcdMember, ...] | None = None
@@ -86,14 +86,14 @@ class Membership:
         return sorted(found, key=lambda each: (not each[1].leader, each[0].instance_id))
 
 
-def hear_masters(
+def query_masters(
     ecs: EcsClient,
     machines: Sequence[MachineState],
     also: Collection[str] = (),
     joined: Collection[str] = (),
     *,
     at_once: bool = False,
-) -> Heard:
+) -> MasterReports:
     """What the masters report of etcd's members.
 
     The oldest machine first: a joining master has no etcd yet, or a learner, which takes seconds to reject a
@@ -114,7 +114,7 @@ def hear_masters(
     several_leaders: list[bool] = []
 
     def asked(machine: MachineState) -> tuple[EtcdMember, ...] | None:
-        found = looked_at(ecs, machine.instance_id, list_etcd_members(urls), LOOK_SECONDS)
+        found = query_machine(ecs, machine.instance_id, list_etcd_members(urls), LOOK_SECONDS)
         if found.answered:
             answering.append(machine.instance_id)
         if found.refused:
@@ -137,12 +137,12 @@ def hear_masters(
     lists += run_parallel([partial(asked, each) for each in others], MOST_ASKED_AT_ONCE)
     reports = dict(zip((each.instance_id for each in (*first, *others)), lists, strict=True))
     heard, refused = tuple(sorted(answering)), next(iter(refusals), "")
-    if split := split_in_words(reports):
-        return Heard(None, heard, certificates, refused, split=split)
-    members = believed(lists)
+    if split := describe_split(reports):
+        return MasterReports(None, heard, certificates, refused, split=split)
+    members = choose_report(lists)
     if members is not None:
         members = _with_losses(ecs, members, masters)
-    return Heard(members, heard, certificates, refused, disagreement_in_words(reports))
+    return MasterReports(members, heard, certificates, refused, describe_disagreement(reports))
 
 
 def read_members(ecs: EcsClient, machines: Sequence[MachineState]) -> tuple[EtcdMember, ...] | None:
@@ -151,7 +151,7 @@ def read_members(ecs: EcsClient, machines: Sequence[MachineState]) -> tuple[Etcd
 
     Raises TemporaryError when none reports a quorum, and the cloud did not let wdrip ask them all.
     """
-    heard = hear_masters(ecs, machines)
+    heard = query_masters(ecs, machines)
     if heard.refused and not has_quorum(heard.members or ()):
         raise TemporaryError(f"the masters cannot be asked for etcd's members: {heard.refused}")
     return heard.members
@@ -164,11 +164,11 @@ def different_members(ecs: EcsClient, etcd: Membership) -> tuple[str, ...] | Non
     well = etcd.healthy_voters()
     operation = compare_etcd_data([member.client_url for _, member in well])
     for _ in range(2):
-        output = looked_at(ecs, well[0][0].instance_id, operation, LOOK_SECONDS).output
+        output = query_machine(ecs, well[0][0].instance_id, operation, LOOK_SECONDS).output
         hashes = None if output is None else read_hashes(output)
         if hashes is None:
             return None
-        found = differing(hashes)
+        found = find_differing_members(hashes)
         if not found:
             break
     return tuple(sorted(found))
@@ -183,7 +183,7 @@ def _with_losses(
         machine = next((each for each in masters if belongs(member, each)), None)
         if not member.started or member.health is Health.HEALTHY or machine is None:
             return member
-        output = looked_at(ecs, machine.instance_id, check_etcd_data(), LOOK_SECONDS).output
+        output = query_machine(ecs, machine.instance_id, check_etcd_data(), LOOK_SECONDS).output
         return member.model_copy(update={"data_missing": output is not None and data_is_gone(output)})
 
     return tuple(run_parallel([partial(looked, each) for each in members], len(members)))

@@ -14,7 +14,7 @@ from wdrip.nodes.kubeadm import JoinInput, NodeIdentity, join_config
 from wdrip.nodes.operations import NodeOperation
 
 
-class Joining:
+class NodeJoiner:
     """Carries out the operations of a join. Each is idempotent on the machine itself."""
 
     def __init__(self, clients: Clients) -> None:

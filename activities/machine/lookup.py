@@ -10,7 +10,7 @@ from wdrip.clients.ecs import EcsClient, Instance
 from wdrip.errors import PermanentError, WdripError
 from wdrip.models.cluster.record import ClusterRecord, MachineRecord
 from wdrip.models.observation.cluster import Discovery, MachineState
-from wdrip.planning.evidence import LookUp
+from wdrip.planning.machine_guards import LookupResult
 
 STOPPED_SECONDS = 60
 """How long a machine that was started may still be shown as stopped."""
@@ -30,15 +30,15 @@ def listed_machines(ecs: EcsClient, record: ClusterRecord) -> tuple[MachineState
     return tuple(_state(each, record) for each in found if _has_a_part(each, record))
 
 
-def look_up(ecs: EcsClient, record: ClusterRecord, instance_ids: Sequence[str]) -> LookUp:
+def look_up(ecs: EcsClient, record: ClusterRecord, instance_ids: Sequence[str]) -> LookupResult:
     """What ECS reports of machines by id, whatever their tags. A failure is part of the answer."""
     if not instance_ids:
-        return LookUp()
+        return LookupResult()
     try:
         found = ecs.instances(ids=instance_ids)
     except WdripError as error:
-        return LookUp(silent=dict.fromkeys(instance_ids, str(error)))
-    return LookUp(
+        return LookupResult(silent=dict.fromkeys(instance_ids, str(error)))
+    return LookupResult(
         found=tuple(_state(each, record) for each in found if _has_a_part(each, record)),
         foreign=frozenset(each.instance_id for each in found if not _has_a_part(each, record)),
     )
@@ -72,7 +72,7 @@ def find_machine(ecs: EcsClient, record: ClusterRecord, instance_id: str) -> Mac
     return next((_with_role(each, roles) for each in found), None)
 
 
-def recorded(instance: Instance, role: str) -> MachineRecord:
+def to_machine_record(instance: Instance, role: str) -> MachineRecord:
     """A machine that was just started, as the cluster's record keeps it."""
     return MachineRecord(
         instance_id=instance.instance_id,

@@ -26,7 +26,7 @@ LAUNCHER_SECONDS = 50
 and the total stays within the 60 s that Cloud Assistant gives a command by default."""
 COMMAND_SECONDS = LAUNCHER_SECONDS + 10
 
-DELIVERY = timedelta(seconds=60)
+DELIVERY_TIMEOUT = timedelta(seconds=60)
 """How long Cloud Assistant tries to deliver a command to a running machine before it gives up."""
 
 BEGUN_SECONDS = 10
@@ -36,7 +36,7 @@ a silent one: while a control plane is down, each observation waits for every ma
 SHORTEST_COMMAND_SECONDS = 10
 """The least that Cloud Assistant allows a command (RunCommand, Timeout)."""
 
-LAST_WORDS = 160
+LOG_TAIL_LENGTH = 160
 """Characters of the end of a failed operation's log that go into the failure; the log is kept apart."""
 
 _TRAP = re.compile(r"ERROR: line \d+: exit code \d+ from: ")
@@ -60,7 +60,7 @@ _EXPLANATIONS: Mapping[int, str] = {
 
 
 @dataclass(frozen=True)
-class Glance:
+class QueryResult:
     """The result of a quick query of a machine."""
 
     answered: bool
@@ -72,23 +72,23 @@ class Glance:
 
 
 def run_operation(
-    ecs: EcsClient, instance_id: str, operation: NodeOperation, taken_up_within: timedelta | None = None
+    ecs: EcsClient, instance_id: str, operation: NodeOperation, start_within: timedelta | None = None
 ) -> str:
     """Run `operation` on the machine, or attach to its run, until it ends; returns its output.
 
-    taken_up_within: how long, since the activity was scheduled, to try a machine that starts no command;
+    start_within: how long, since the activity was scheduled, to try a machine that starts no command;
     None: until the activity's deadline.
 
     Raises PermanentError with the script's own reason and the command that prints its log when it
     failed, when no command was started or the activity's deadline passed; TemporaryError when the machine or
     its Cloud Assistant did not answer.
     """
-    silence = _Silence(f"{operation.name} on {instance_id}", taken_up_within)
+    silence = _Silence(f"{operation.name} on {instance_id}", start_within)
     while True:
         try:
             result = _once(ecs, instance_id, operation, silence)
         except ThrottledError as error:
-            if taken_up_within is None:
+            if start_within is None:
                 raise
             # The cloud did not ask the machine, whose time must not pass meanwhile.
             check_deadline(silence.what, str(error), _LOOK)
@@ -110,7 +110,7 @@ def run_operation(
         if result.exit_code in _TRANSFERS:
             what = _TRANSFERS[result.exit_code]
             raise TemporaryError(
-                f"{operation.name} on {instance_id}: {what} failed: {last_words(result.output)}"
+                f"{operation.name} on {instance_id}: {what} failed: {log_tail(result.output)}"
             )
         problem = _EXPLANATIONS.get(result.exit_code, f"failed with exit code {result.exit_code}")
         message = ": ".join(
@@ -125,7 +125,7 @@ def start_unattended(ecs: EcsClient, instance_id: str, operation: NodeOperation)
         _command(ecs, instance_id, operation, LAUNCHER_SECONDS, COMMAND_SECONDS)
 
 
-def looked_at(ecs: EcsClient, instance_id: str, operation: NodeOperation, seconds: int) -> Glance:
+def query_machine(ecs: EcsClient, instance_id: str, operation: NodeOperation, seconds: int) -> QueryResult:
     """The result of a quick read-only operation within `seconds`, if it starts within BEGUN_SECONDS."""
     now = monotonic()
     until, begun_until = now + seconds, now + min(seconds, BEGUN_SECONDS)
@@ -136,14 +136,14 @@ def looked_at(ecs: EcsClient, instance_id: str, operation: NodeOperation, second
             result = ecs.command_result(invocation, instance_id)
             answered = answered or (result is not None and result.started)
             if result is not None and result.finished:
-                return Glance(answered, result.output if result.exit_code == 0 else None)
+                return QueryResult(answered, result.output if result.exit_code == 0 else None)
             pause(FIRST_INTERVAL)
     except (QuotaExceededError, ThrottledError, ForbiddenError) as error:
-        return Glance(answered, refused=str(error))
+        return QueryResult(answered, refused=str(error))
     except WdripError:
         # The machine has just stopped, or Cloud Assistant does not answer.
-        return Glance(answered)
-    return Glance(answered)
+        return QueryResult(answered)
+    return QueryResult(answered)
 
 
 class _Silence:
@@ -201,17 +201,17 @@ def _command(
 def _check_deadline(operation: NodeOperation, instance_id: str, log: str) -> None:
     """Raise PermanentError, with the log so far kept, when the activity's deadline has passed."""
     try:
-        check_deadline(f"{operation.name} on {instance_id}", last_words(log), _LOOK)
+        check_deadline(f"{operation.name} on {instance_id}", log_tail(log), _LOOK)
     except PermanentError as error:
         raise PermanentError(located(str(error), operation.name, log)) from None
 
 
-def explained(words: str, subject: str, log: str) -> str:
+def describe_failure(words: str, subject: str, log: str) -> str:
     """What went wrong, the end of the log that shows it, and the command that prints the log.
 
     subject: part of the log's ID.
     """
-    return located(f"{words}: {last_words(log)}", subject, log)
+    return located(f"{words}: {log_tail(log)}", subject, log)
 
 
 def located(words: str, subject: str, log: str) -> str:
@@ -243,16 +243,16 @@ def failure_reason(log: str) -> str:
     return reason
 
 
-def last_words(log: str) -> str:
-    """The last lines of a log, as many as fit into LAST_WORDS, without secrets, on one line."""
+def log_tail(log: str) -> str:
+    """The last lines of a log, as many as fit into LOG_TAIL_LENGTH, without secrets, on one line."""
     lines = [each.strip() for each in redact(log).splitlines() if each.strip()]
     words = ""
     for line in reversed(lines):
         longer = f"{line} / {words}" if words else line
-        if words and len(longer) > LAST_WORDS:
+        if words and len(longer) > LOG_TAIL_LENGTH:
             break
         words = longer
-    return words[-LAST_WORDS:]
+    return words[-LOG_TAIL_LENGTH:]
 
 
 def _last_line(log: str) -> str:

@@ -6,7 +6,7 @@ from activities.api.session import cluster_api
 from activities.create.first_master import kubeadm_input
 from activities.machine.etcd_members import LOOK_SECONDS, MOST_ASKED_AT_ONCE
 from activities.machine.lookup import require_machine
-from activities.machine.run_command import DELIVERY, looked_at, run_operation
+from activities.machine.run_command import DELIVERY_TIMEOUT, query_machine, run_operation
 from activities.observation.join_check import find_join_problems
 from activities.runtime.attempts import run_attempt_on
 from activities.runtime.step_activity import StepCall
@@ -31,7 +31,9 @@ def restart_controllers(clients: Clients, task: StepCall) -> StepResult:
     become the leader, and work beside that one.
     """
     ecs, masters = clients.ecs(task.record.provider), task.act.target.instance_ids
-    asked = [partial(looked_at, ecs, master, operations.find_unelected(), LOOK_SECONDS) for master in masters]
+    asked = [
+        partial(query_machine, ecs, master, operations.find_unelected(), LOOK_SECONDS) for master in masters
+    ]
     outputs = [answer.output or "" for answer in run_parallel(asked, MOST_ASKED_AT_ONCE)]
     unelected = operations.parse_unelected("\n".join(outputs))
     programs = [name for name in LEADER_LEASES if name not in unelected]
@@ -43,7 +45,7 @@ def restart_controllers(clients: Clients, task: StepCall) -> StepResult:
         config = _kubeadm_config(task.record, require_machine(ecs, task.record, instance_id))
         operation = operations.restart_controllers(config, programs)
         try:
-            output = run_operation(ecs, instance_id, operation, taken_up_within=DELIVERY)
+            output = run_operation(ecs, instance_id, operation, start_within=DELIVERY_TIMEOUT)
         except PermanentError as error:
             raise PermanentError("; ".join([*notes, str(error)])) from error
         return "; ".join([*notes, *_describe_replaced(output)])
@@ -70,7 +72,7 @@ def repair_joins(clients: Clients, task: StepCall) -> StepResult:
         operation = operations.repair_joins(
             _kubeadm_config(record, machine), record.kubernetes_version, machine.private_ip, damaged
         )
-        output = run_operation(ecs, instance_id, operation, taken_up_within=DELIVERY)
+        output = run_operation(ecs, instance_id, operation, start_within=DELIVERY_TIMEOUT)
         return "; ".join([f"repaired {', '.join(found)}", *_describe_replaced(output)])
 
     return StepResult(attempts=(run_attempt_on(task, instance_id, repair),))

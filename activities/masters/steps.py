@@ -6,10 +6,10 @@ from functools import partial
 from activities.machine.bootstrap import install_package
 from activities.machine.dns import spread_dns
 from activities.machine.etcd_members import Membership, membership, on_a_member
-from activities.machine.join import Joining
+from activities.machine.join import NodeJoiner
 from activities.machine.launch import read_outputs, run_master
 from activities.machine.lookup import await_running, machines_in_service, require_machine
-from activities.machine.run_command import looked_at, run_operation
+from activities.machine.run_command import query_machine, run_operation
 from activities.masters import repairs
 from activities.runtime.attempts import run_attempt, run_attempt_on
 from activities.runtime.step_activity import StepCall, step_activity
@@ -38,7 +38,7 @@ class MasterSteps:
 
     def __init__(self, clients: Clients) -> None:
         self._clients = clients
-        self._joining = Joining(clients)
+        self._joining = NodeJoiner(clients)
 
     @step_activity("launch_master")
     def launch_master(self, task: StepCall) -> StepResult:
@@ -184,7 +184,7 @@ class MasterSteps:
         if machine is None or machine.status != "Running":
             return ""
         # Without its member it is no longer a master; what still runs there must not start again.
-        left = looked_at(ecs, machine.instance_id, leave_cluster(), _LEAVING_SECONDS)
+        left = query_machine(ecs, machine.instance_id, leave_cluster(), _LEAVING_SECONDS)
         return "" if left.output is not None else f"what runs on {machine.instance_id} could not be stopped"
 
     def _etcd(self, task: StepCall) -> tuple[EcsClient, Membership]:

@@ -8,7 +8,7 @@ from logging import getLogger
 from typing import NamedTuple
 
 from activities.api.session import cluster_api
-from activities.machine.etcd_members import Heard, Membership, different_members, hear_masters
+from activities.machine.etcd_members import MasterReports, Membership, different_members, query_masters
 from activities.machine.lookup import listed_machines, look_up
 from activities.observation.pools import outlooks
 from activities.observation.workload import ApiView, read_api
@@ -21,15 +21,15 @@ from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.clients.ros import Stack
 from wdrip.errors import PermanentError, TemporaryError, WdripError
 from wdrip.infrastructure.template import parse_stack_outputs
-from wdrip.models.api.resources import MASTER_SETS_DEFINITION
+from wdrip.models.api.resources import MASTER_SET_CRD
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import ClusterObservation, MachineState, Observed
 from wdrip.models.reconcile.members import EtcdMember, Health
 from wdrip.models.reconcile.memory import Memory
 from wdrip.planning.certificates import certificates_to_read
 from wdrip.planning.etcd.consistency import needs_comparison
-from wdrip.planning.evidence import Sightings
-from wdrip.planning.healing.etcd_health import confirmed_members, needs_masters
+from wdrip.planning.healing.etcd_health import confirmed_members, must_query_masters
+from wdrip.planning.machine_guards import MachineInventory
 from wdrip.planning.pools.scale import failed_removals
 
 API_TRIES = 3
@@ -59,22 +59,24 @@ def observe(clients: Clients, record: ClusterRecord, memory: Memory) -> Observed
     ecs = clients.ecs(record.provider)
     listed = listed_machines(ecs, record)
     stack = _stack(clients, record)
-    sightings = Sightings(
+    sightings = MachineInventory(
         at=clock.now(), record=record, memory=memory, listed=listed, nodes=None, members=None
     )
     looked_up = look_up(ecs, record, sightings.to_look_up())
     machines = sightings.machines(looked_up)
     unread = certificates_to_read(memory, machines, clock.now())
     also = [each.instance_id for each in machines] if memory.split else unread
-    hear = partial(hear_masters, ecs, machines, also, memory.joined)
-    if needs_masters(memory, clock.now()):
+    hear = partial(query_masters, ecs, machines, also, memory.joined)
+    if must_query_masters(memory, clock.now()):
         # Each may wait for an answer that never comes.
         ((api, view, failure, _), at), heard = run_both(lambda: _api(clients, record, machines, memory), hear)
         confirmed = None
     else:
         (api, view, failure, _), at = _api(clients, record, machines, memory)
         confirmed = _confirmed(memory, at, machines, view) if view else None
-        heard = Heard(confirmed) if confirmed else hear(at_once=_misses_backend(view, stack, machines))
+        heard = (
+            MasterReports(confirmed) if confirmed else hear(at_once=_misses_backend(view, stack, machines))
+        )
     # Nodes and members may name machines that no other source knows.
     asked = frozenset(sightings.to_look_up())
     nodes = view.nodes if view else None
@@ -140,7 +142,7 @@ def _api(
     clients: Clients, record: ClusterRecord, machines: Sequence[MachineState], memory: Memory
 ) -> tuple[ApiObservation, datetime]:
     # Like etcd's members: each hour, and whenever anything is wrong.
-    check_joins = bool(memory.first_seen) or needs_masters(memory, clock.now())
+    check_joins = bool(memory.first_seen) or must_query_masters(memory, clock.now())
     return observe_api(
         clients, record, machines, failed_removals(memory), check_joins=check_joins
     ), clock.now()
@@ -189,7 +191,7 @@ def _try_api(
     try:
         with cluster_api(clients, record) as api:
             if slow:
-                api.crd(MASTER_SETS_DEFINITION)
+                api.crd(MASTER_SET_CRD)
             else:
                 api.check_health()
             return ApiObservation(Health.HEALTHY, read(api))

@@ -164,7 +164,9 @@ def _verdicts(
             starting |= {room.name for room in of_pool if is_starting(room, taints, outlook.opened, plane.at)}
             seen = _scaled(plane, sized(plane, pool), bounds, outlook, template, templates.zone_labels)
             coming = [
-                each.zone_id for each in plane.machines_of.get(pool.name, ()) if each.node_name in starting
+                each.zone_id
+                for each in plane.machines_by_pool.get(pool.name, ())
+                if each.node_name in starting
             ]
             stuck = find_stuck_node(of_pool, taints, outlook.opened, plane.at)
             scaled.append(replace(seen, coming=(*seen.coming, *coming), stuck=stuck))

@@ -13,8 +13,8 @@ from wdrip import names
 from wdrip.clients.kubernetes import objects
 from wdrip.clients.kubernetes.api import ClusterApi, Json
 from wdrip.errors import InvalidInput
-from wdrip.models.api.resources import MASTER_SETS_DEFINITION, NODE_POOLS_DEFINITION
-from wdrip.models.api.stored_objects import KeptObject, KeptObjects
+from wdrip.models.api.resources import MASTER_SET_CRD, NODE_POOL_CRD
+from wdrip.models.api.stored_objects import StoredObject, StoredObjects
 from wdrip.models.config.optional_addon import ADDONS
 from wdrip.models.observation.cluster import (
     LEADER_LEASES,
@@ -41,10 +41,10 @@ class ApiView:
     node_pools: tuple[NodePoolState, ...] | None
     """Those whose spec this wdrip understands; None when the kind is not served."""
     crds: tuple[CrdState, ...] | None
-    objects: KeptObjects | None
+    objects: StoredObjects | None
     """MasterSet and NodePools, to be kept; None while one of the definitions is not established, since
     objects deleted with their definition were not deleted by a person."""
-    terminating_pools: tuple[KeptObject, ...]
+    terminating_pools: tuple[StoredObject, ...]
     """The NodePools that are being deleted with their definition, or with an earlier one."""
     loads: Mapping[str, NodeLoad]
     """See `PoolObservation.loads`."""
@@ -238,7 +238,7 @@ def _with_volumes(
 
 def read_crds(api: ClusterApi) -> tuple[CrdState, ...]:
     """The state of the definitions of MasterSet and NodePool."""
-    return tuple(_definition(api, name) for name in (MASTER_SETS_DEFINITION, NODE_POOLS_DEFINITION))
+    return tuple(_definition(api, name) for name in (MASTER_SET_CRD, NODE_POOL_CRD))
 
 
 def _definition(api: ClusterApi, name: str) -> CrdState:
@@ -248,7 +248,7 @@ def _definition(api: ClusterApi, name: str) -> CrdState:
 def was_deleted_with_earlier_crd(crds: Sequence[CrdState], pool: Mapping[str, Any]) -> bool:
     """Whether a NodePool (JSON) is still being deleted because an earlier definition ended."""
     deleted = objects.deleted_at(dict(pool))
-    return any(each.name == NODE_POOLS_DEFINITION and each.was_created_after(deleted) for each in crds)
+    return any(each.name == NODE_POOL_CRD and each.was_created_after(deleted) for each in crds)
 
 
 def _objects(
@@ -256,19 +256,19 @@ def _objects(
     crds: Sequence[CrdState],
     master_set: dict[str, Any] | None,
     pools: Sequence[dict[str, Any]] | None,
-) -> KeptObjects | None:
+) -> StoredObjects | None:
     if master_set is None or pools is None or not all(each.is_usable for each in crds):
         return None
     ended = [each["metadata"]["name"] for each in pools if was_deleted_with_earlier_crd(crds, each)]
-    unfinished = {NODE_POOLS_DEFINITION} if ended else ()
+    unfinished = {NODE_POOL_CRD} if ended else ()
     uids = {each.name: "" if each.name in unfinished else each.uid for each in crds}
-    return KeptObjects.of(cluster_uid, datetime.now(UTC), master_set, pools, uids, ended)
+    return StoredObjects.of(cluster_uid, datetime.now(UTC), master_set, pools, uids, ended)
 
 
-def _ending(crds: Sequence[CrdState], pools: Sequence[dict[str, Any]]) -> tuple[KeptObject, ...]:
-    terminating = any(each.name == NODE_POOLS_DEFINITION and each.terminating for each in crds)
+def _ending(crds: Sequence[CrdState], pools: Sequence[dict[str, Any]]) -> tuple[StoredObject, ...]:
+    terminating = any(each.name == NODE_POOL_CRD and each.terminating for each in crds)
     return tuple(
-        KeptObject.of(each) for each in pools if terminating or was_deleted_with_earlier_crd(crds, each)
+        StoredObject.of(each) for each in pools if terminating or was_deleted_with_earlier_crd(crds, each)
     )
 
 

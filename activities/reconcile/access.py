@@ -13,11 +13,11 @@ from activities.store.records import DOCUMENTS, read_record
 from activities.support.clients import Clients
 from wdrip import names
 from wdrip.errors import TemporaryError
-from wdrip.models.api.stored_objects import KeptObjects
+from wdrip.models.api.stored_objects import StoredObjects
 from wdrip.models.cluster.record import ClusterKey, ClusterRecord
 from wdrip.models.observation.cluster import Observed
 from wdrip.models.reconcile.memory import Memory
-from wdrip.models.reconcile.stored_memory import KeptMemory
+from wdrip.models.reconcile.stored_memory import StoredMemory
 
 
 class Access(Protocol):
@@ -32,13 +32,13 @@ class Access(Protocol):
     def memory(self, cluster: ClusterKey) -> LoadedMemory:
         """What is remembered of the cluster."""
 
-    def save_memory(self, cluster: ClusterKey, memory: KeptMemory) -> None:
+    def save_memory(self, cluster: ClusterKey, memory: StoredMemory) -> None:
         """Remember this."""
 
-    def objects(self, record: ClusterRecord) -> tuple[KeptObjects | None, bool]:
+    def objects(self, record: ClusterRecord) -> tuple[StoredObjects | None, bool]:
         """The kept copy of MasterSet and NodePools, None: there is none; and whether the bucket has it."""
 
-    def save_objects(self, record: ClusterRecord, objects: KeptObjects) -> None:
+    def save_objects(self, record: ClusterRecord, objects: StoredObjects) -> None:
         """Keep this copy."""
 
     def observe(self, record: ClusterRecord, memory: Memory) -> Observed:
@@ -71,18 +71,18 @@ class CloudAccess:
         """From this worker's copy while the bucket does not answer."""
         return read_memory(self._clients, cluster)
 
-    def save_memory(self, cluster: ClusterKey, memory: KeptMemory) -> None:
+    def save_memory(self, cluster: ClusterKey, memory: StoredMemory) -> None:
         """In the bucket."""
         _require_wanted()
         write_memory(self._clients, cluster, memory)
 
-    def objects(self, record: ClusterRecord) -> tuple[KeptObjects | None, bool]:
+    def objects(self, record: ClusterRecord) -> tuple[StoredObjects | None, bool]:
         """By this worker's copy while the bucket is silent."""
         kept = read_stored_objects(self._clients, record)
         key = names.stored_objects_key(record.name)
         return kept, DOCUMENTS.is_stored(self._clients.bucket(record.provider), key)
 
-    def save_objects(self, record: ClusterRecord, objects: KeptObjects) -> None:
+    def save_objects(self, record: ClusterRecord, objects: StoredObjects) -> None:
         """In the bucket."""
         _require_wanted()
         self._write(record.provider, names.stored_objects_key(record.name), objects.model_dump_json(indent=2))

@@ -10,7 +10,7 @@ def upgrade_crds(api: ClusterApi) -> None:
     A newer one stays, since an older schema would drop fields that users have set. One that is missing or
     being deleted is left to `RestoreDefinitions`.
     """
-    for definition in (resources.master_set_definition(), resources.node_pool_definition()):
+    for definition in (resources.master_set_crd(), resources.node_pool_crd()):
         found = api.crd(definition["metadata"]["name"])
         if found is None or "deletionTimestamp" in found["metadata"]:
             continue

@@ -31,26 +31,26 @@ from activities.support.clients import Clients
 from activities.support.waiting import WaitHeartbeat, pause
 from wdrip import names
 from wdrip.errors import TakenOverError, TemporaryError, WdripError
-from wdrip.models.api.stored_objects import KeptObjects
+from wdrip.models.api.stored_objects import StoredObjects
 from wdrip.models.cluster.record import ClusterKey, ClusterRecord, MachineRecord
 from wdrip.models.observation.cluster import ClusterObservation, Observed
 from wdrip.models.reconcile.decision import Act, Decision, QuorumLost, Settled, Wait
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.step_kind import StepKind
-from wdrip.models.reconcile.stored_memory import KeptMemory
+from wdrip.models.reconcile.stored_memory import StoredMemory
 from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.decide import Plan, decide
 from wdrip.planning.healing.problems import find_problems
-from wdrip.planning.healing.symptoms import of_workers, refreshed
+from wdrip.planning.healing.symptoms import keep_only_workers, refresh_memory
 from wdrip.planning.obstacles import (
     may_hang,
     observed_obstacles,
-    of_writes,
     recovery_obstacles,
+    select_write_obstacles,
     write_obstacles,
 )
-from wdrip.planning.pacing import after_step, released_by_waits, without_finished
+from wdrip.planning.pacing import count_repeat, drop_finished_repeats, released_by_waits
 from wdrip.planning.pools.turns import why_drain_is_preempted
 from wdrip.planning.preemption import preempts
 from wdrip.planning.recovery.approval import describe_quorum_return
@@ -150,7 +150,7 @@ class _Look:
     observed: Observed
     memory: Memory
     """As refreshed by the observation."""
-    objects: KeptObjects | None
+    objects: StoredObjects | None
     """MasterSet and NodePools as people last requested them, and as the bucket has them."""
     copied: bool
     """Whether the bucket has them as observed."""
@@ -166,9 +166,9 @@ def _look(access: Access, record: ClusterRecord, task: PassTask | StepWatchTask)
     if not remembered.fresh:
         silent = observed.observation.model_copy(update={"bucket_reachable": False})
         observed = observed.model_copy(update={"observation": silent})
-    memory = refreshed(before, observed.observation, observed.pools)
+    memory = refresh_memory(before, observed.observation, observed.pools)
     # Failed writes are known until the next status is written.
-    failed = of_writes(before.obstacles) if observed.observation.api is Health.HEALTHY else ()
+    failed = select_write_obstacles(before.obstacles) if observed.observation.api is Health.HEALTHY else ()
     found = (*find_problems(observed.observation, memory), *observed_obstacles(observed.observation), *failed)
     memory = memory.model_copy(update={"obstacles": (*found, *recovery_obstacles(task.addons))})
     objects, copied = _objects(access, record, observed, task, notes)
@@ -191,7 +191,7 @@ def _memory(remembered: LoadedMemory, task: PassTask | StepWatchTask, notes: lis
     if task.forget is Forget.ALL:
         memory = Memory()
     elif task.forget is Forget.MASTERS:
-        memory = of_workers(memory)
+        memory = keep_only_workers(memory)
     known = set(memory.attempts)
     for attempt in sorted(task.attempts, key=lambda each: each.finished):
         if attempt not in known:
@@ -205,7 +205,7 @@ def _objects(
     observed: Observed,
     task: PassTask | StepWatchTask,
     notes: list[str],
-) -> tuple[KeptObjects | None, bool]:
+) -> tuple[StoredObjects | None, bool]:
     """The bucket's copy of MasterSet and NodePools, and whether it matches the observation."""
     try:
         kept, stored = access.objects(record)
@@ -268,7 +268,7 @@ def _machines(observation: ClusterObservation) -> list[MachineRecord]:
 def _verdict(look: _Look, task: PassTask) -> Plan:
     """The next step, or the wait that delays it. The memory notes which steps are being repeated."""
     last = task.last_step
-    look.memory = after_step(look.memory, last.key, last.repeated, look.observed.observation.at)
+    look.memory = count_repeat(look.memory, last.key, last.repeated, look.observed.observation.at)
     released = last.key if released_by_waits(look.memory, last.key, last.quiet) else ""
     observed = look.observed
     if task.unwritten:
@@ -277,7 +277,7 @@ def _verdict(look: _Look, task: PassTask) -> Plan:
         observed = observed.model_copy(update={"observation": observation, "pools": {}})
     verdict = _decided(replace(look, observed=observed), released)
     if verdict.pending is not None:
-        look.memory = without_finished(look.memory, verdict.pending)
+        look.memory = drop_finished_repeats(look.memory, verdict.pending)
     if task.unwritten and not isinstance(verdict.chosen, Act | QuorumLost):
         return _waiting(task.unwritten, "SizesNotWritten")
     return verdict
@@ -331,7 +331,7 @@ def _report(
         going=going,
     )
     said = digest(status, verdict.chosen)
-    failed = of_writes(look.memory.obstacles)
+    failed = select_write_obstacles(look.memory.obstacles)
     if said == look.memory.reported and not status.done and not going and not failed:
         return True
     if isinstance(task, PassTask) and isinstance(verdict.chosen, Act) and any(map(may_hang, failed)):
@@ -359,7 +359,7 @@ def _remember(access: Access, look: _Look, task: PassTask | StepWatchTask) -> in
     uid = look.record.uid
     try:
         access.save_memory(
-            task.cluster, KeptMemory(cluster_uid=uid, version=version, at=at, memory=look.memory)
+            task.cluster, StoredMemory(cluster_uid=uid, version=version, at=at, memory=look.memory)
         )
     except WdripError as error:
         look.notes.append(f"the cluster's memory could not be written: {error}")
@@ -388,7 +388,7 @@ def _result(
         record=change,
         memory_version=version,
         reported=reported,
-        write_failed=bool(of_writes(look.memory.obstacles)),
+        write_failed=bool(select_write_obstacles(look.memory.obstacles)),
         notes=tuple(look.notes),
     )
 

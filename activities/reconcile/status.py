@@ -29,11 +29,16 @@ from wdrip.models.observation.workload import PoolObservation
 from wdrip.models.reconcile.decision import Decision
 from wdrip.models.reconcile.memory import MASTERS, Attempt, Memory, Outcome, pool_group
 from wdrip.planning.control_plane import ControlPlane
-from wdrip.planning.etcd.space import size_in_words
-from wdrip.planning.evidence import spared
+from wdrip.planning.etcd.space import describe_database_size
+from wdrip.planning.machine_guards import guard_step
 from wdrip.planning.masters.status import masters_status
 from wdrip.planning.node_labels import missing_labels
-from wdrip.planning.obstacles import observed_obstacles, obstacle_conditions, of_writes, write_obstacles
+from wdrip.planning.obstacles import (
+    observed_obstacles,
+    obstacle_conditions,
+    select_write_obstacles,
+    write_obstacles,
+)
 from wdrip.planning.pools.drain import BlockedPod, held
 from wdrip.planning.pools.scale import plan_pool
 from wdrip.planning.pools.status import pool_status, with_transition_times
@@ -83,14 +88,14 @@ def digest(task: StatusTask, chosen: Decision) -> str:
         sorted((each.instance_id, each.status) for each in observation.machines),
         sorted((each.name, each.ready, each.unschedulable) for each in observation.nodes or ()),
         sorted((each.id, each.learner, each.leader, each.health) for each in observation.members or ()),
-        size_in_words(observation.members or ()),
+        describe_database_size(observation.members or ()),
         (task.memory.different_members, task.memory.comparison_failed),
         observation.disagreement,
         task.memory.deleted_addons,
         observation.master_set.model_dump_json() if observation.master_set else "",
         [each.model_dump_json() for each in observation.node_pools or ()],
         observation.backends,
-        [obstacle for obstacle in task.memory.obstacles if not of_writes([obstacle])],
+        [obstacle for obstacle in task.memory.obstacles if not select_write_obstacles([obstacle])],
         task.memory.unelected,
         REVISION,
         missing_labels(observation, task.record.region),
@@ -176,7 +181,7 @@ def _status_of(
 ) -> NodePoolStatus:
     outlook = task.observed.pools.get(pool.name, PoolObservation())
     zones = task.record.config.iaas.all_zones
-    decision = spared(task.plane, plan_pool(task.plane, pool, outlook, zones))
+    decision = guard_step(task.plane, plan_pool(task.plane, pool, outlook, zones))
     return pool_status(task.plane, pool, decision, outlook, previous, blocked, refused)
 
 

@@ -7,9 +7,9 @@ from functools import partial
 
 from activities.backup.snapshots import URL_SECONDS
 from activities.create.first_master import Bootstrap, kubeadm_yaml
-from activities.machine.join import Joining
+from activities.machine.join import NodeJoiner
 from activities.machine.launch import read_outputs, run_master
-from activities.machine.lookup import await_running, cluster_tags, look_up, recorded
+from activities.machine.lookup import await_running, cluster_tags, look_up, to_machine_record
 from activities.machine.run_command import run_operation
 from activities.runtime.stage_activity import StageCall, stage_activity
 from activities.store.backup_source import find_backup_bucket
@@ -41,7 +41,7 @@ class RecoveryMasters:
     def __init__(self, clients: Clients) -> None:
         self._clients = clients
         self._bootstrap = Bootstrap(clients)
-        self._joining = Joining(clients)
+        self._joining = NodeJoiner(clients)
 
     @stage_activity
     def build_recovery_master(self, task: StageCall) -> MachineRecord:
@@ -50,7 +50,7 @@ class RecoveryMasters:
         Raises PermanentError when no zone of the cluster gives a machine.
         """
         record, ecs = task.record, self._ecs(task)
-        machine = recorded(await_running(ecs, self._started(task)), names.ROLE_MASTER)
+        machine = to_machine_record(await_running(ecs, self._started(task)), names.ROLE_MASTER)
         self._joining.prepare(
             NodeTask(record=record, machine=machine),
             names.staged_secrets_key(record.name, task.attempt_id),

@@ -17,7 +17,7 @@ from wdrip.clients.backup_store import BackupStore
 from wdrip.clients.errors import EtcdCheckError, ThrottledError
 from wdrip.clients.keys.master_key import usable_fingerprints
 from wdrip.errors import InvalidInput, PermanentError, TemporaryError
-from wdrip.models.api.stored_objects import KeptObjects
+from wdrip.models.api.stored_objects import StoredObjects
 from wdrip.models.backup.index import BackupEntry, BackupIndex
 from wdrip.models.base.stored import NotUnderstoodError, read_stored
 from wdrip.models.cluster.record import ClusterRecord
@@ -185,12 +185,12 @@ def read_backup_record(clients: Clients, provider: str, backup: BackupEntry) -> 
         raise PermanentError(f"{error}; choose another backup with --backup") from error
 
 
-def read_backup_objects(clients: Clients, provider: str, backup: BackupEntry) -> KeptObjects | None:
+def read_backup_objects(clients: Clients, provider: str, backup: BackupEntry) -> StoredObjects | None:
     """MasterSet and NodePools beside the backup; None when they were not recorded, or are damaged."""
     key = names.backup_objects_key(backup.name, backup.date)
     found = clients.bucket(provider).get(key)
     try:
-        kept = None if found is None else read_stored(KeptObjects, found, key)
+        kept = None if found is None else read_stored(StoredObjects, found, key)
     except NotUnderstoodError:
         return None
     return kept if kept is not None and kept.cluster_uid == backup.cluster_uid else None

@@ -8,7 +8,7 @@ from temporalio import activity
 from activities.api.admission import fail_on_refusal
 from activities.api.session import cluster_api
 from activities.create.objects import install_crds
-from activities.healing.crds import await_definitions, release
+from activities.healing.crds import await_crds, release_pool
 from activities.machine.lookup import cluster_tags
 from activities.observation.workload import read_crds
 from activities.store.index import read_stored_objects
@@ -19,8 +19,8 @@ from wdrip import names
 from wdrip.clients.errors import extract_refusal
 from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.errors import WdripError
-from wdrip.models.api.resources import written_again
-from wdrip.models.api.stored_objects import KeptObject, KeptObjects
+from wdrip.models.api.resources import restored_manifest
+from wdrip.models.api.stored_objects import StoredObject, StoredObjects
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.planning.recovery.sizes import SizeChanges, plan_sizes
 
@@ -40,7 +40,7 @@ class RecoverySizes:
         machines = self._workers(record)
         with fail_on_refusal(), cluster_api(self._clients, record) as api:
             # One that was being deleted at the backup would lose everything that is written.
-            await_definitions(api, kept and kept.completed(_only_restored(api, kept)))
+            await_crds(api, kept and kept.completed(_only_restored(api, kept)))
             _define_unless_refused(api)
             changes = plan_sizes(
                 api.master_set(), api.node_pools(), kept, machines, task.masters, in_place=task.in_place
@@ -69,21 +69,21 @@ def _define_unless_refused(api: ClusterApi) -> None:
             raise
 
 
-def _only_restored(api: ClusterApi, kept: KeptObjects) -> list[KeptObject]:
+def _only_restored(api: ClusterApi, kept: StoredObjects) -> list[StoredObject]:
     """The NodePools that the backup has and that do not exist now."""
-    return [KeptObject.of(each) for each in api.node_pools() if kept.pool(each["metadata"]["name"]) is None]
+    return [StoredObject.of(each) for each in api.node_pools() if kept.pool(each["metadata"]["name"]) is None]
 
 
 def _write(api: ClusterApi, changes: SizeChanges) -> None:
     if changes.master_set is not None:
-        api.create_if_missing("mastersets", written_again("MasterSet", changes.master_set))
+        api.create_if_missing("mastersets", restored_manifest("MasterSet", changes.master_set))
     if changes.replicas is not None:
         api.set_replicas(changes.replicas)
     for name in changes.released:
-        release(api, name)
+        release_pool(api, name)
     for name, spec in changes.changed:
         api.change_node_pool(name, {"spec": spec})
     for pool in changes.made:
-        api.create_if_missing("nodepools", written_again("NodePool", pool))
+        api.create_if_missing("nodepools", restored_manifest("NodePool", pool))
     for name in changes.deleted:
         api.delete_node_pool(name)

@@ -9,7 +9,7 @@ from temporalio import activity
 from activities.api.admission import would_refuse_pods
 from activities.api.session import cluster_api
 from activities.machine.lookup import machines_in_service
-from activities.machine.run_command import DELIVERY, run_operation
+from activities.machine.run_command import DELIVERY_TIMEOUT, run_operation
 from activities.runtime.stage_activity import StageCall, stage_activity
 from activities.support.clients import Clients
 from activities.support.parallel import run_parallel
@@ -118,9 +118,9 @@ class RecoveryWorkers:
 
         def run(instance_id: str) -> tuple[str, str]:
             # One that starts no command must not hold up kube-proxy on the others, nor the new masters.
-            within = datetime.now(UTC) - activity.info().scheduled_time + DELIVERY
+            within = datetime.now(UTC) - activity.info().scheduled_time + DELIVERY_TIMEOUT
             try:
-                run_operation(ecs, instance_id, operation, taken_up_within=within)
+                run_operation(ecs, instance_id, operation, start_within=within)
             except WdripError as error:
                 return instance_id, str(error)
             return instance_id, ""

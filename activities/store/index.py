@@ -13,7 +13,7 @@ from wdrip import names
 from wdrip.clients.oss import Bucket
 from wdrip.clients.owners import find_owner, write_owner
 from wdrip.errors import InvalidInput, PermanentError, TakenOverError, WdripError
-from wdrip.models.api.stored_objects import KeptObjects
+from wdrip.models.api.stored_objects import StoredObjects
 from wdrip.models.base.stored import Stored, read_stored
 from wdrip.models.cluster.owner import Owner
 from wdrip.models.cluster.record import ClusterRecord
@@ -130,7 +130,7 @@ class _Owned(Stored):
     epoch: int = 1
 
 
-def read_stored_objects(clients: Clients, record: ClusterRecord) -> KeptObjects | None:
+def read_stored_objects(clients: Clients, record: ClusterRecord) -> StoredObjects | None:
     """The copy in the bucket of the cluster's MasterSet and NodePools; None when there is none of this very
     cluster, or it is damaged.
 
@@ -139,7 +139,7 @@ def read_stored_objects(clients: Clients, record: ClusterRecord) -> KeptObjects 
     key = names.stored_objects_key(record.name)
     found = DOCUMENTS.read(clients.bucket(record.provider), key).content
     try:
-        kept = None if found is None else KeptObjects.model_validate_json(found)
+        kept = None if found is None else StoredObjects.model_validate_json(found)
     except ValidationError:
         return None
     return kept if kept is not None and kept.cluster_uid == record.uid else None

@@ -8,14 +8,14 @@ from wdrip import names
 from wdrip.models.base.stored import is_json, read_stored
 from wdrip.models.cluster.record import ClusterKey
 from wdrip.models.reconcile.memory import Memory
-from wdrip.models.reconcile.stored_memory import KeptMemory
+from wdrip.models.reconcile.stored_memory import StoredMemory
 
 
 @dataclass(frozen=True)
 class LoadedMemory:
     """The memory as it was read."""
 
-    document: KeptMemory | None
+    document: StoredMemory | None
     """None: nothing is remembered."""
     stored: bool = True
     """Whether the bucket has it; otherwise writing it has failed."""
@@ -38,11 +38,11 @@ def read_memory(clients: Clients, cluster: ClusterKey) -> LoadedMemory:
     if found.content is None or not is_json(found.content):
         # Half a document is none; what a newer version wrote is not touched.
         return LoadedMemory(None, found.stored, found.fresh)
-    kept = read_stored(KeptMemory, found.content, key)
+    kept = read_stored(StoredMemory, found.content, key)
     return LoadedMemory(kept if kept.cluster_uid == cluster.uid else None, found.stored, found.fresh)
 
 
-def write_memory(clients: Clients, cluster: ClusterKey, memory: KeptMemory) -> None:
+def write_memory(clients: Clients, cluster: ClusterKey, memory: StoredMemory) -> None:
     """Write the memory. Raises TemporaryError when the bucket does not answer."""
     key, text = names.memory_key(cluster.name), memory.model_dump_json()
     DOCUMENTS.write(clients.bucket(cluster.provider), key, text.encode())

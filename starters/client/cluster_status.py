@@ -20,7 +20,7 @@ from starters.log import log
 from wdrip import names
 from wdrip.clients.temporal.workflow_service import Service, query_workflow
 from wdrip.errors import PermanentError, WdripError
-from wdrip.models.api.stored_objects import KeptObjects
+from wdrip.models.api.stored_objects import StoredObjects
 from wdrip.models.backup.index import BackupEntry, BackupIndex, Quality
 from wdrip.models.base.stored import read_stored
 from wdrip.models.cluster.progress import Progress, StepStatus
@@ -32,9 +32,9 @@ from wdrip.models.reconcile.memory import CertificateEnd, KnownMachine, Memory
 from wdrip.models.recovery.plan import Offer, OfferResponse
 from wdrip.planning.backup.health import evaluate_backup_health
 from wdrip.planning.backup.schedule import format_duration
-from wdrip.planning.certificates import end_in_words
-from wdrip.planning.etcd.consistency import alarm_in_words, difference_in_words
-from wdrip.planning.etcd.space import is_nearly_full, size_in_words
+from wdrip.planning.certificates import describe_expiry
+from wdrip.planning.etcd.consistency import describe_corrupt_alarm, describe_data_difference
+from wdrip.planning.etcd.space import describe_database_size, is_nearly_full
 
 if TYPE_CHECKING:
     from wdrip.clients.oss import Bucket
@@ -74,7 +74,7 @@ class Facts:
     progress: Progress | None = None
     """None: its workflow did not answer, or keeps another cluster."""
     offer: Offer | None = None
-    objects: KeptObjects | None = None
+    objects: StoredObjects | None = None
     members: tuple[EtcdMember, ...] = ()
     different_members: tuple[str, ...] = ()
     machines: dict[str, KnownMachine] = field(default_factory=dict)
@@ -143,8 +143,8 @@ def conclude(facts: Facts, keeping: Keeping | None, context: str, now: datetime)
         observed_at=facts.looked,
         stale=seen.stale,
         api_server_down_since=seen.api_down_since,
-        database=size_in_words(facts.members),
-        certificates=end_in_words(facts.certificates, now),
+        database=describe_database_size(facts.members),
+        certificates=describe_expiry(facts.certificates, now),
         deleted_addons=list(facts.deleted_addons),
         pools=_pools(facts),
         objects_seen=facts.objects.seen if facts.objects else None,
@@ -170,16 +170,16 @@ def _wrong(facts: Facts, keeping: Keeping | None, phase: Phase, now: datetime) -
         found.append(f"a recovery waits for consent: wdrip approve -n {record.name}")
     elif progress and (progress.needs_user or progress.condition == _REQUEST_REFUSED):
         found.append(progress.wait_message)
-    if alarm := alarm_in_words(facts.members):
+    if alarm := describe_corrupt_alarm(facts.members):
         found.append(alarm)
     sick = [each for each in facts.members if each.health is Health.UNHEALTHY]
     found += [f"etcd member {each.name or each.id} is not healthy" for each in sick]
     if any(map(is_nearly_full, facts.members)):
-        found.append(f"etcd's database is nearly full: {size_in_words(facts.members)}")
-    if difference := difference_in_words(facts.members, facts.different_members):
+        found.append(f"etcd's database is nearly full: {describe_database_size(facts.members)}")
+    if difference := describe_data_difference(facts.members, facts.different_members):
         found.append(difference)
     if any(each.ends <= now for each in facts.certificates.values()):
-        found.append(f"certificates have expired: {end_in_words(facts.certificates, now)}")
+        found.append(f"certificates have expired: {describe_expiry(facts.certificates, now)}")
     if phase is Phase.RUNNING and facts.backups is not None:
         health = evaluate_backup_health(facts.backups, record.config.backup, now, record.created)
         if not health.ok:
@@ -442,10 +442,10 @@ def _read_backups(bucket: "Bucket", record: ClusterRecord) -> BackupIndex:
     return BackupStore(bucket, record.name).index().of_cluster(record.uid)
 
 
-def _read_objects(bucket: "Bucket", record: ClusterRecord) -> KeptObjects | None:
+def _read_objects(bucket: "Bucket", record: ClusterRecord) -> StoredObjects | None:
     key = names.stored_objects_key(record.name)
     found = bucket.get(key)
-    objects = None if found is None else read_stored(KeptObjects, found, key)
+    objects = None if found is None else read_stored(StoredObjects, found, key)
     return objects if objects and objects.cluster_uid == record.uid else None
 
 

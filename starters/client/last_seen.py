@@ -8,7 +8,7 @@ from wdrip import names
 from wdrip.models.base.stored import read_stored
 from wdrip.models.cluster.record import ClusterRecord, Phase
 from wdrip.models.reconcile.memory import Memory
-from wdrip.models.reconcile.stored_memory import REWRITE_AFTER, KeptMemory
+from wdrip.models.reconcile.stored_memory import REWRITE_AFTER, StoredMemory
 
 if TYPE_CHECKING:
     from wdrip.clients.oss import Bucket
@@ -35,11 +35,11 @@ class LastSeen:
     """GONE or STOPPED, by instance ID."""
 
 
-def read_memory(bucket: "Bucket", record: ClusterRecord) -> KeptMemory | None:
+def read_memory(bucket: "Bucket", record: ClusterRecord) -> StoredMemory | None:
     """What was last observed of the cluster; None when nothing was."""
     key = names.memory_key(record.name)
     found = bucket.get(key)
-    memory = None if found is None else read_stored(KeptMemory, found, key)
+    memory = None if found is None else read_stored(StoredMemory, found, key)
     return memory if memory and memory.cluster_uid == record.uid else None
 
 
@@ -71,7 +71,7 @@ def _symptoms(memory: Memory) -> tuple[datetime | None, dict[str, str]]:
         for kind, state in ((symptoms.STOPPED, STOPPED), (symptoms.GONE, GONE))
         if symptoms.since(memory, kind, instance)
     }
-    return symptoms.since(memory, symptoms.API_AWAY), machines
+    return symptoms.since(memory, symptoms.API_DOWN), machines
 
 
 def _members_unread(memory: Memory, at: datetime, *, api_down: bool) -> bool:
@@ -80,6 +80,6 @@ def _members_unread(memory: Memory, at: datetime, *, api_down: bool) -> bool:
         return api_down or memory.split
     if memory.members_read == at or (not memory.first_seen and at - memory.members_read < timedelta(hours=1)):
         return False
-    from wdrip.planning.healing.etcd_health import needs_masters
+    from wdrip.planning.healing.etcd_health import must_query_masters
 
-    return needs_masters(memory, at)
+    return must_query_masters(memory, at)

@@ -17,8 +17,8 @@ from wdrip.models.cluster.operation import Operation
 from wdrip.models.cluster.progress import Progress
 from wdrip.models.cluster.record import ClusterRecord, Phase
 from wdrip.models.cluster.requests import DeleteRequest, ScaleRequest
-from wdrip.models.reconcile.memory import Memory, Outcome, latest
-from workflows.cluster.state import MOST_ATTEMPTS, ClusterState, ReconcileState, Retiring
+from wdrip.models.reconcile.memory import Memory, Outcome, latest_attempts
+from workflows.cluster.state import MAX_ATTEMPTS, ClusterState, ReconcileState, Retiring
 
 _RECORDS = frozenset({"claim_name", "save_record"})
 """Activities whose input is the index entry."""
@@ -123,7 +123,7 @@ class _History:
         )
         memory = self._memory.at(now)
         state = ReconcileState(
-            seed=memory.model_copy(update={"attempts": latest(memory.attempts, MOST_ATTEMPTS)}),
+            seed=memory.model_copy(update={"attempts": latest_attempts(memory.attempts, MAX_ATTEMPTS)}),
             scale=self._scale,
             operations=self._operations,
         )

@@ -14,7 +14,7 @@ from wdrip.models.base.log_reference import log_command, log_id
 from wdrip.models.base.stored import read_stored
 from wdrip.models.cluster.operation import Operation
 from wdrip.models.reconcile.memory import Comparison, Outcome
-from wdrip.models.reconcile.stored_memory import KeptMemory
+from wdrip.models.reconcile.stored_memory import StoredMemory
 
 if TYPE_CHECKING:
     from wdrip.clients.oss import Bucket
@@ -36,7 +36,7 @@ def read_comparisons(bucket: "Bucket", name: str, uid: str) -> list[Operation]:
     key = names.memory_key(name)
     try:
         found = bucket.get(key)
-        kept = None if found is None else read_stored(KeptMemory, found, key)
+        kept = None if found is None else read_stored(StoredMemory, found, key)
     except WdripError as error:
         log(f"warning: comparisons of etcd's data are not listed: {error}")
         return []

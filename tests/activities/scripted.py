@@ -14,8 +14,8 @@ from wdrip.clients.errors import OutOfStockError
 from wdrip.clients.kubernetes.objects import FIELD_MANAGER, node_state
 from wdrip.errors import PermanentError, TemporaryError
 from wdrip.models.api.resources import (
-    MASTER_SETS_DEFINITION,
-    NODE_POOLS_DEFINITION,
+    MASTER_SET_CRD,
+    NODE_POOL_CRD,
     REVISION,
     REVISION_ANNOTATION,
 )
@@ -24,7 +24,7 @@ from wdrip.planning.topology import address_of
 
 Json = dict[str, Any]
 
-DEFINITIONS = (MASTER_SETS_DEFINITION, NODE_POOLS_DEFINITION)
+DEFINITIONS = (MASTER_SET_CRD, NODE_POOL_CRD)
 ZONES = ("cn-hangzhou-h", "cn-hangzhou-k")
 
 
@@ -180,7 +180,7 @@ class ScriptedApi(MemoryApi):
         return list(self.pools.values())
 
     def served_node_pools(self) -> list[Json] | None:
-        return self.node_pools() if NODE_POOLS_DEFINITION in self.crds else None
+        return self.node_pools() if NODE_POOL_CRD in self.crds else None
 
     def crd(self, name: str) -> Json | None:
         """Each look takes the end of a definition a step further, as the API server's controller does."""
@@ -192,15 +192,15 @@ class ScriptedApi(MemoryApi):
     def delete_definition(self, name: str) -> None:
         """`kubectl delete crd`."""
         self.crds[name]["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z"
-        for each in self.pools.values() if name == NODE_POOLS_DEFINITION else ():
+        for each in self.pools.values() if name == NODE_POOL_CRD else ():
             each["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z"
 
     def _end(self, name: str) -> None:
-        if name == NODE_POOLS_DEFINITION:
+        if name == NODE_POOL_CRD:
             self.pools = {key: each for key, each in self.pools.items() if each["metadata"].get("finalizers")}
         else:
             self.masters = None
-        if name != NODE_POOLS_DEFINITION or not self.pools:
+        if name != NODE_POOL_CRD or not self.pools:
             del self.crds[name]
 
     def apply_crd(self, definition: dict[str, Any]) -> None:

@@ -1,6 +1,8 @@
 """The internal names that the contract tests need from today's code. No other file here imports one."""
 
 from starters.client.former import former_state
+from wdrip.security.sealing import key_from, make_key, seal, unseal
+
 from starters.client.status_models import ClusterStatus
 from starters.local.access import write_access
 from starters.local.ports import kept_ports
@@ -8,8 +10,8 @@ from starters.local.processes import Background
 from tests.localcloud.running import running_cloud
 from tests.temporal_server import temporal_server
 from wdrip.clients.oss import Bucket
-from wdrip.models.api.resources import master_set_definition, node_pool_definition
-from wdrip.models.api.stored_objects import KeptObjects
+from wdrip.models.api.resources import master_set_crd, node_pool_crd
+from wdrip.models.api.stored_objects import StoredObjects
 from wdrip.models.backup.index import BackupEntry, BackupIndex, FailedDrills
 from wdrip.models.backup.requests import BackupClaim, BackupRequest
 from wdrip.models.cluster.owner import Owner
@@ -18,18 +20,17 @@ from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.config.provider import ConfigFile, WdripConfig
 from wdrip.models.keys import KeyIndex, WorkerKeys
 from wdrip.models.package import AddonManifest, PackageIndex, PackageManifest
-from wdrip.models.reconcile.stored_memory import KeptMemory
+from wdrip.models.reconcile.stored_memory import StoredMemory
 from wdrip.security.bundle import SecretsBundle
 from wdrip.security.pki import KeyPair
-from wdrip.security.sealing import key_from, make_key, seal, unseal
 from worker import deployment_config
 from workflows.cluster.state import ClusterState
 
 MODELS = {
     "record": ClusterRecord,
     "owner": Owner,
-    "memory": KeptMemory,
-    "objects": KeptObjects,
+    "memory": StoredMemory,
+    "objects": StoredObjects,
     "backup": BackupEntry,
     "backup-index": BackupIndex,
     "backup-claim": BackupClaim,
@@ -46,7 +47,7 @@ MODELS = {
 }
 """The model of each kind of `releases.DOCUMENTS`."""
 STATUS_MODEL = ClusterStatus
-CRDS = [master_set_definition(), node_pool_definition()]
+CRDS = [master_set_crd(), node_pool_crd()]
 
 create_key_file = make_key
 read_key_file = key_from

@@ -9,7 +9,7 @@ import yaml
 from tests.activities.scripted import merge
 from tests.wdrip.models.test_resources import accepts, schema_of
 from wdrip.clients.kubernetes.objects import master_set_state, node_pool_state
-from wdrip.models.api.resources import API_VERSION, master_set_definition, node_pool_definition
+from wdrip.models.api.resources import API_VERSION, master_set_crd, node_pool_crd
 from wdrip.package import NEWEST_VERSION
 from wdrip.planning.pools.scale import wait_for_unprotect
 from wdrip.planning.pools.spec import find_spec_problems
@@ -26,11 +26,11 @@ def test_the_manifests_fit_the_crds_and_the_models():
     found = manifests()
     assert {manifest["apiVersion"] for manifest in found.values()} == {API_VERSION}
     masters = found.pop("masterset")
-    assert accepts(schema_of(master_set_definition()), masters)
+    assert accepts(schema_of(master_set_crd()), masters)
     assert master_set_state(masters).replicas == 3
     assert list(found) == ["web", "database"]
     for manifest in found.values():
-        assert accepts(schema_of(node_pool_definition()), manifest)
+        assert accepts(schema_of(node_pool_crd()), manifest)
         spec = node_pool_state(manifest).spec
         assert find_spec_problems(spec, ("cn-hangzhou-k",), NEWEST_VERSION) == ()
         assert (spec.infra.desired_capacity is None) == (spec.autoscaling is not None)

@@ -19,7 +19,7 @@ from tests.world.guide import with_version
 from wdrip import names
 from wdrip.clients.ecs import EcsClient
 from wdrip.package import NEWEST_VERSION
-from wdrip.planning.healing.remediation import REMEDIES
+from wdrip.planning.healing.remediation import REMEDIATIONS
 
 pytestmark = [pytest.mark.machines, pytest.mark.timeout(1500)]
 
@@ -193,7 +193,7 @@ def _pool_message(manned: Kept) -> str:
 
 
 def _remedies(manned: Kept, instance: str, since: datetime) -> list[str]:
-    return [each for each in manned.done_to(instance, since) if each in REMEDIES]
+    return [each for each in manned.done_to(instance, since) if each in REMEDIATIONS]
 
 
 def _master_nodes_without(manned: Kept, instance: str) -> bool:

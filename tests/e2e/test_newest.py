@@ -14,7 +14,7 @@ from tests.e2e.serving import POOL, REQUEST, back_up, in_pod, pods, serving_clus
 from tests.e2e.stack import Stack
 from wdrip import names
 from wdrip.models.config.optional_addon import OPTIONAL_ADDONS
-from wdrip.planning.healing.remediation import REMEDIES
+from wdrip.planning.healing.remediation import REMEDIATIONS
 
 pytestmark = [pytest.mark.machines, pytest.mark.long, pytest.mark.timeout(1500)]
 
@@ -83,7 +83,7 @@ def test_a_kubelet_that_crashes_after_each_start_is_healed_though_its_node_is_re
     back = answered(lambda: len(newest.ready_nodes(f"{names.TAG_NODE_POOL}={POOL}")) == 1)
     newest.stack.until(back, JOINED_SECONDS, "its Node to take pods again")
     done = newest.done_to(worker.instance_id, since)
-    assert [each for each in done if each in REMEDIES] == ["RestartServices", "Reboot"]
+    assert [each for each in done if each in REMEDIATIONS] == ["RestartServices", "Reboot"]
 
 
 def test_a_recovery_keeps_the_add_ons(newest: Kept) -> None:

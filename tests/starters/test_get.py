@@ -25,7 +25,7 @@ from wdrip.models.cluster.record import ClusterRecord, Endpoints, Phase, Version
 from wdrip.models.package import AddonEntry, PackageEntry, PackageIndex, PackageVersions
 from wdrip.models.reconcile.members import EtcdMember
 from wdrip.models.reconcile.memory import CertificateEnd, Memory
-from wdrip.models.reconcile.stored_memory import KeptMemory
+from wdrip.models.reconcile.stored_memory import StoredMemory
 from wdrip.security.bundle import SecretsBundle
 from wdrip.security.encryption import encrypt_object, load_key
 
@@ -270,7 +270,7 @@ def test_etcds_members_are_listed_with_their_problems(cluster: str, person: Pers
         EtcdMember(id="c", name="m3", peer_url="", corrupt=True),
     )
     known = Memory(last_members=members, different_members=("b",))
-    memory = KeptMemory(cluster_uid="u1", version=1, at=datetime.now(UTC), memory=known)
+    memory = StoredMemory(cluster_uid="u1", version=1, at=datetime.now(UTC), memory=known)
     person.bucket.put(names.memory_key(cluster), memory.model_dump_json().encode())
     assert get.main(["etcd", cluster]) == 0
     assert [line.split() for line in capsys.readouterr().out.splitlines()[1:]] == [
@@ -303,7 +303,7 @@ def test_certificates_are_listed_the_first_to_end_first(cluster: str, person: Pe
     now = datetime.now(UTC)
     ends = {"/etc/kubernetes/pki/ca.crt": now + timedelta(days=9), "/etc/kubernetes/admin.conf": now}
     end = CertificateEnd(file="/etc/kubernetes/admin.conf", ends=now, read=now, every=ends)
-    memory = KeptMemory(cluster_uid="u1", version=1, at=now, memory=Memory(certificates={"i-1": end}))
+    memory = StoredMemory(cluster_uid="u1", version=1, at=now, memory=Memory(certificates={"i-1": end}))
     person.bucket.put(names.memory_key(cluster), memory.model_dump_json().encode())
     assert get.main(["certificates", cluster]) == 0
     _, *rows = [line.split() for line in capsys.readouterr().out.splitlines()]

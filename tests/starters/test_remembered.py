@@ -17,8 +17,8 @@ from wdrip.models.cluster.record import Phase
 from wdrip.models.observation.cluster import ClusterObservation, MachineState
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import KnownMachine, Memory
-from wdrip.models.reconcile.stored_memory import KeptMemory
-from wdrip.planning.healing.symptoms import API_AWAY, refreshed, symptom
+from wdrip.models.reconcile.stored_memory import StoredMemory
+from wdrip.planning.healing.symptoms import API_DOWN, refresh_memory, symptom
 
 MINUTE = timedelta(minutes=1)
 
@@ -43,7 +43,7 @@ def healthy(at: datetime, instance: str = "i-1") -> Memory:
 def after_the_masters_deletion(memory: Memory, at: datetime) -> Memory:
     machines: tuple[MachineState, ...] = ()
     lost = ClusterObservation(at=at, api=Health.UNKNOWN, machines=machines, nodes=None, members=None)
-    return refreshed(memory, lost)
+    return refresh_memory(memory, lost)
 
 
 def test_a_deleted_master_is_not_shown_as_it_was():
@@ -92,8 +92,8 @@ def test_everything_is_remembered_while_nothing_observes_the_cluster(minutes, ke
         # API servers confirm the members for an hour.
         (50, (), Health.HEALTHY),
         (70, (), Health.UNKNOWN),
-        (0, (API_AWAY,), Health.HEALTHY),
-        (1, (API_AWAY,), Health.UNKNOWN),
+        (0, (API_DOWN,), Health.HEALTHY),
+        (1, (API_DOWN,), Health.UNKNOWN),
     ],
 )
 def test_members_are_current_if_the_last_pass_read_or_confirmed_them(read, symptoms, health):
@@ -112,9 +112,9 @@ def test_the_outage_before_a_recovery_is_not_reported_after_it():
 
 def test_the_memory_is_stored_when_members_can_no_longer_be_read_and_when_they_can_again():
     at = datetime.now(UTC)
-    read = healthy(at).model_copy(update={"first_seen": {symptom(API_AWAY): at}})
-    assert KeptMemory(cluster_uid="u1", version=1, at=at, memory=read).is_due(read, at + MINUTE)
-    unread = KeptMemory(cluster_uid="u1", version=2, at=at + MINUTE, memory=read)
+    read = healthy(at).model_copy(update={"first_seen": {symptom(API_DOWN): at}})
+    assert StoredMemory(cluster_uid="u1", version=1, at=at, memory=read).is_due(read, at + MINUTE)
+    unread = StoredMemory(cluster_uid="u1", version=2, at=at + MINUTE, memory=read)
     assert not unread.is_due(read, at + 2 * MINUTE)
     assert unread.is_due(read.model_copy(update={"members_read": at + 2 * MINUTE}), at + 2 * MINUTE)
 
@@ -122,7 +122,7 @@ def test_the_memory_is_stored_when_members_can_no_longer_be_read_and_when_they_c
 def test_every_command_marks_the_members_of_a_dead_cluster(cluster, person, capsys):  # noqa: F811
     record, now = person.world.index[cluster], datetime.now(UTC)
     memory = after_the_masters_deletion(healthy(now - 7 * MINUTE, record.machines[0].instance_id), now)
-    stored = KeptMemory(cluster_uid=record.uid, version=2, at=now, memory=memory)
+    stored = StoredMemory(cluster_uid=record.uid, version=2, at=now, memory=memory)
     person.bucket.put(names.memory_key(cluster), stored.model_dump_json().encode())
 
     assert status.main([cluster, "-o", "json"]) == 1

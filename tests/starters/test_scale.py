@@ -11,8 +11,8 @@ from tests.starters.conftest import Person
 from tests.world.planned import PlannedCluster
 from wdrip import names
 from wdrip.models.reconcile.memory import Memory
-from wdrip.models.reconcile.stored_memory import KeptMemory
-from wdrip.planning.healing.symptoms import refreshed
+from wdrip.models.reconcile.stored_memory import StoredMemory
+from wdrip.planning.healing.symptoms import refresh_memory
 
 Output = pytest.CaptureFixture[str]
 
@@ -62,8 +62,10 @@ def test_comparisons_of_etcds_data_are_listed(cluster: str, person: Person, caps
     wrong = (seen.members or ())[0]
     for hours, found in enumerate([None, (wrong.id,), *[()] * 20]):
         result = {"different_members": found, "comparison_failed": found is None}
-        memory = refreshed(memory, seen.model_copy(update={"at": seen.at + timedelta(hours=hours), **result}))
-    kept = KeptMemory(cluster_uid=person.world.index[cluster].uid, version=1, at=seen.at, memory=memory)
+        memory = refresh_memory(
+            memory, seen.model_copy(update={"at": seen.at + timedelta(hours=hours), **result})
+        )
+    kept = StoredMemory(cluster_uid=person.world.index[cluster].uid, version=1, at=seen.at, memory=memory)
     person.bucket.put(names.memory_key(cluster), kept.model_dump_json().encode())
     assert get.main(["-r", "operations", "-n", cluster, "-o", "json"]) == 0
     done = json.loads(capsys.readouterr().out)["items"]

@@ -22,13 +22,13 @@ from tests.wdrip.backup_entries import entry
 from tests.world.guide import guide_config
 from tests.world.world import Fault
 from wdrip import names
-from wdrip.models.api.stored_objects import KeptObject, KeptObjects
+from wdrip.models.api.stored_objects import StoredObject, StoredObjects
 from wdrip.models.backup.index import BackupEntry, BackupIndex, Quality
 from wdrip.models.cluster.progress import Progress, Step, StepStatus
 from wdrip.models.cluster.record import ClusterRecord, MachineRecord, Phase, Versions
 from wdrip.models.reconcile.members import EtcdMember, Health
 from wdrip.models.reconcile.memory import KnownMachine, Memory, Obstacle
-from wdrip.models.reconcile.stored_memory import KeptMemory
+from wdrip.models.reconcile.stored_memory import StoredMemory
 from wdrip.planning.pools.pauses import REQUEST_REFUSED
 from wdrip.planning.pools.scale import DELETION_PROTECTED
 
@@ -65,12 +65,12 @@ def backups(*, age: timedelta = timedelta(minutes=1)) -> BackupIndex:
     return BackupIndex.of([one.model_copy(update={"taken_at": NOW - age})])
 
 
-def objects(replicas: int = 1, workers: int = 1) -> KeptObjects:
-    pool = KeptObject(
+def objects(replicas: int = 1, workers: int = 1) -> StoredObjects:
+    pool = StoredObject(
         name="p", spec={"infra": {"desiredCapacity": workers}, "autoscaling": {"min": 1, "max": 5}}
     )
-    masters = KeptObject(name="masterset", spec={"replicas": replicas})
-    return KeptObjects(cluster_uid="u1", seen=NOW, master_set=masters, node_pools=(pool,))
+    masters = StoredObject(name="masterset", spec={"replicas": replicas})
+    return StoredObjects(cluster_uid="u1", seen=NOW, master_set=masters, node_pools=(pool,))
 
 
 def member(health: Health = Health.HEALTHY) -> EtcdMember:
@@ -245,7 +245,7 @@ def cluster(person: Person, name: str, capsys: Output) -> str:
     seen, (first, *_) = datetime.now(UTC), made.machines
     member_name = names.node_name(first.private_ip, first.instance_id)
     one_member = EtcdMember(id="b2", name=member_name, peer_url="", leader=True, health=Health.HEALTHY)
-    memory = KeptMemory(cluster_uid=made.uid, version=1, at=seen, memory=Memory(last_members=(one_member,)))
+    memory = StoredMemory(cluster_uid=made.uid, version=1, at=seen, memory=Memory(last_members=(one_member,)))
     person.bucket.put(names.memory_key(name), memory.model_dump_json().encode())
     capsys.readouterr()
     return name

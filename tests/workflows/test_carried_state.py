@@ -24,7 +24,7 @@ from wdrip.models.cluster.requests import ScaleRequest
 from wdrip.models.reconcile.members import EtcdMember, Health
 from wdrip.models.reconcile.memory import Attempt, KnownMachine, Memory, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
-from wdrip.models.reconcile.stored_memory import KeptMemory
+from wdrip.models.reconcile.stored_memory import StoredMemory
 from wdrip.models.recovery.plan import Offer, RecoverRequest
 from workflows.cluster.state import ClusterState
 
@@ -50,7 +50,7 @@ def state() -> ClusterState:
     return found
 
 
-def kept_memory() -> KeptMemory:
+def kept_memory() -> StoredMemory:
     """What lies in the bucket beside it."""
     member = EtcdMember(id="1", peer_url="https://192.168.0.1:2380")
     memory = Memory(
@@ -59,7 +59,7 @@ def kept_memory() -> KeptMemory:
         last_members=(member, member.model_copy(update={"id": "2"})),
         machines={"i-1": KnownMachine(created=NOW, seen=NOW)},
     )
-    return KeptMemory(cluster_uid="u", version=7, at=NOW, memory=memory)
+    return StoredMemory(cluster_uid="u", version=7, at=NOW, memory=memory)
 
 
 def newer(model: object) -> Any:
@@ -159,7 +159,7 @@ def test_the_memory_in_the_bucket_is_read_without_what_is_of_a_newer_version() -
     for number in (2, 3, 10):
         document["memory"]["attempts"][number]["step"] = "Levitate"
     document["memory"]["last_members"][1]["health"] = "radiant"
-    found = read_stored(KeptMemory, json.dumps(document, default=str).encode(), "key")
+    found = read_stored(StoredMemory, json.dumps(document, default=str).encode(), "key")
     assert len(found.memory.attempts) == 9
     assert found.memory.last_members == (), "half a membership is none"
     assert found.memory.machines == kept_memory().memory.machines

@@ -25,7 +25,7 @@ from tests.world.stage import Stage
 from tests.world.world import Fault
 from wdrip import names
 from wdrip.failures import INVALID_INPUT
-from wdrip.models.api.resources import MASTER_SETS_DEFINITION, NODE_POOLS_DEFINITION
+from wdrip.models.api.resources import MASTER_SET_CRD, NODE_POOL_CRD
 from wdrip.models.backup.health import BackupHealth
 from wdrip.models.cluster.progress import Progress
 from wdrip.models.cluster.record import Phase
@@ -157,7 +157,7 @@ async def test_pools_grow_and_shrink_and_go(stage: Stage) -> None:
 
 @pytest.mark.parametrize(
     "definitions",
-    [(NODE_POOLS_DEFINITION,), (MASTER_SETS_DEFINITION,), (MASTER_SETS_DEFINITION, NODE_POOLS_DEFINITION)],
+    [(NODE_POOL_CRD,), (MASTER_SET_CRD,), (MASTER_SET_CRD, NODE_POOL_CRD)],
     ids=["NodePool", "MasterSet", "both"],
 )
 async def test_a_deleted_definition_comes_back_with_its_objects_and_no_machine_goes(
@@ -223,9 +223,9 @@ async def test_a_pool_that_a_person_had_deleted_before_goes_on_going(stage: Stag
     stage.world.fail("shrink_pool", Fault.HANGS)
     cluster.apply_pool("green", 1, deleting=True)
     await stage.until_called("shrink_pool")
-    cluster.delete_definitions(NODE_POOLS_DEFINITION)
+    cluster.delete_definitions(NODE_POOL_CRD)
     stage.world.lift_faults()
-    await stage.until_seen("defined again", lambda: again(stage, before, NODE_POOLS_DEFINITION))
+    await stage.until_seen("defined again", lambda: again(stage, before, NODE_POOL_CRD))
     await stage.until_seen("green gone", lambda: "green" not in cluster.pools)
 
     assert cluster.workers("green") == []

@@ -13,7 +13,7 @@ DOWN = ': failed calling webhook "guard.example.com": no endpoints available for
 async def test_a_stage_is_named_and_retried_only_if_the_cluster_refused_it(stage: Stage, words, retries):
     await running(stage)
     lose_masters(stage)
-    stage.world.last_words = words
+    stage.world.log_tail = words
     stage.world.fail("bind_addons", Fault.REFUSED)
     stage.world.fail("renew_workers", Fault.HANGS)
     await stage.recover(consented=True)

@@ -12,7 +12,7 @@ DENIED = 'admission webhook "guard.example.com" denied the request: managed by G
 
 async def test_refused_scale_names_the_refuser_and_is_written_once_it_is_allowed(stage):
     await running(stage)
-    stage.world.last_words = f": {DENIED}"
+    stage.world.log_tail = f": {DENIED}"
     stage.world.fail("set_replicas", Fault.REFUSED)
 
     await stage.scale(3)

@@ -22,7 +22,7 @@ from wdrip.models.reconcile.decision import Act, Wait
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import MASTERS, Attempt, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
-from workflows.cluster.state import MOST_ATTEMPTS, MOST_BYTES, ClusterState
+from workflows.cluster.state import MAX_ATTEMPTS, MOST_BYTES, ClusterState
 
 JOINS = 10
 EVERY = timedelta(minutes=1)
@@ -73,7 +73,7 @@ def a_day_of_failed_joins(log: str) -> ClusterState:
             detail=log,
             blocked_by=f"{'n' * 63}/{'b' * 253}",
         )
-        for number in range(MOST_ATTEMPTS)
+        for number in range(MAX_ATTEMPTS)
     ]
     state.reconcile.remember_attempts(drains, now)
     for _ in range(timedelta(days=1) // EVERY):
@@ -196,7 +196,7 @@ async def test_a_pool_whose_joins_fail_leaves_short_words_and_a_cluster_that_can
 ) -> None:
     await stage.create()
     await stage.until(Phase.RUNNING)
-    stage.world.last_words = "x" * 16_000
+    stage.world.log_tail = "x" * 16_000
     stage.world.fail("grow_pools", Fault.REFUSED)
     stage.world.cluster.apply_pool("blue", 10)
     await stage.until_called("grow_pools")

@@ -5,11 +5,11 @@ from activities.store.memory import LoadedMemory
 from activities.store.records import require_owner
 from tests.world.world import World
 from wdrip.errors import PermanentError, RecordGoneError, TemporaryError
-from wdrip.models.api.stored_objects import KeptObjects
+from wdrip.models.api.stored_objects import StoredObjects
 from wdrip.models.cluster.record import ClusterKey, ClusterRecord
 from wdrip.models.observation.cluster import Observed
 from wdrip.models.reconcile.memory import Memory
-from wdrip.models.reconcile.stored_memory import KeptMemory
+from wdrip.models.reconcile.stored_memory import StoredMemory
 
 
 class SimulatedAccess:
@@ -40,17 +40,17 @@ class SimulatedAccess:
             kept = self._world.memories.get(cluster.name)
         return LoadedMemory(kept if kept and kept.cluster_uid == cluster.uid else None)
 
-    def save_memory(self, cluster: ClusterKey, memory: KeptMemory) -> None:
+    def save_memory(self, cluster: ClusterKey, memory: StoredMemory) -> None:
         with self._world.look("write_memory"):
             # As it is read again.
-            self._world.memories[cluster.name] = KeptMemory.model_validate_json(memory.model_dump_json())
+            self._world.memories[cluster.name] = StoredMemory.model_validate_json(memory.model_dump_json())
 
-    def objects(self, record: ClusterRecord) -> tuple[KeptObjects | None, bool]:
+    def objects(self, record: ClusterRecord) -> tuple[StoredObjects | None, bool]:
         with self._world.look("read_objects"):
             kept = self._world.kept_objects.get(record.name)
         return (kept if kept and kept.cluster_uid == record.uid else None), True
 
-    def save_objects(self, record: ClusterRecord, objects: KeptObjects) -> None:
+    def save_objects(self, record: ClusterRecord, objects: StoredObjects) -> None:
         with self._world.look("save_objects"):
             self._world.kept_objects[record.name] = objects
 

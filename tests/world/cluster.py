@@ -13,8 +13,8 @@ from typing import Any
 from tests.world.machines import NEWEST, ZONES, Host, Machines, Member, Node
 from wdrip import names
 from wdrip.models.api.node_pool import NodePoolSpec
-from wdrip.models.api.resources import MASTER_SETS_DEFINITION, NODE_POOLS_DEFINITION
-from wdrip.models.api.stored_objects import KeptObject, KeptObjects
+from wdrip.models.api.resources import MASTER_SET_CRD, NODE_POOL_CRD
+from wdrip.models.api.stored_objects import StoredObject, StoredObjects
 from wdrip.models.cluster.record import ClusterRecord, MachineRecord
 from wdrip.models.observation.cluster import (
     LEADER_LEASES,
@@ -30,9 +30,9 @@ from wdrip.models.observation.cluster import (
 from wdrip.models.reconcile.members import EtcdMember, Health
 from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.step_kind import StepKind
-from wdrip.planning.etcd.quorum import has_quorum, quorum_in_words
-from wdrip.planning.evidence import LookUp, Sightings
+from wdrip.planning.etcd.quorum import describe_quorum, has_quorum
 from wdrip.planning.healing.etcd_health import confirmed_members
+from wdrip.planning.machine_guards import LookupResult, MachineInventory
 
 
 @dataclass(frozen=True)
@@ -43,8 +43,8 @@ class ApiAnswer:
     master_set: MasterSetState | None
     pools: tuple[NodePoolState, ...]
     definitions: tuple[CrdState, ...]
-    objects: KeptObjects | None
-    ending: tuple[KeptObject, ...]
+    objects: StoredObjects | None
+    ending: tuple[StoredObject, ...]
     ready_api_servers: frozenset[str]
     leaders: dict[str, datetime | None]
 
@@ -138,9 +138,9 @@ class SimulatedCluster(Machines):
         with self.changed:
             for name in names:
                 self.definitions[name] = self.definitions[name].model_copy(update={"terminating": True})
-            if MASTER_SETS_DEFINITION in names:
+            if MASTER_SET_CRD in names:
                 self.master_set = None
-            if NODE_POOLS_DEFINITION in names:
+            if NODE_POOL_CRD in names:
                 for pool in self.pools.values():
                     self.pools[pool.name] = pool.model_copy(
                         update={"deleting": True, "generation": pool.generation + 1}
@@ -258,7 +258,7 @@ class SimulatedCluster(Machines):
                 found["mastersets/masterset"] = str(self.master_set.generation)
             return found
 
-    def objects(self, cluster_uid: str) -> KeptObjects | None:
+    def objects(self, cluster_uid: str) -> StoredObjects | None:
         """MasterSet and NodePools as the API server gives them."""
         with self.changed:
             well = len(self.definitions) == 2 and not any(
@@ -266,7 +266,7 @@ class SimulatedCluster(Machines):
             )
             if self.master_set is None or not well:
                 return None
-            return KeptObjects.of(
+            return StoredObjects.of(
                 cluster_uid,
                 self.now(),
                 {"metadata": {"name": "masterset"}, "spec": {"replicas": self.master_set.replicas}},
@@ -282,7 +282,7 @@ class SimulatedCluster(Machines):
             at = self._worker_time()
             confirmed = self._confirmed(memory, at, listed, api) if api else None
             members, heard = (confirmed, ()) if confirmed else self._told()
-            sightings = Sightings(
+            sightings = MachineInventory(
                 at=at,
                 record=record,
                 memory=memory,
@@ -339,9 +339,7 @@ class SimulatedCluster(Machines):
     def _read_api(self, cluster_uid: str) -> tuple[Health, ApiAnswer | None]:
         if not self.serves():
             return Health.UNHEALTHY, None
-        pools_end = NODE_POOLS_DEFINITION in self.definitions and (
-            self.definitions[NODE_POOLS_DEFINITION].terminating
-        )
+        pools_end = NODE_POOL_CRD in self.definitions and (self.definitions[NODE_POOL_CRD].terminating)
         if leader := self.leading_master():
             self.leaders_renewed = self.now() + leader.ahead
         return Health.HEALTHY, ApiAnswer(
@@ -352,7 +350,7 @@ class SimulatedCluster(Machines):
             crds=self._seen_definitions(),
             objects=self.objects(cluster_uid),
             terminating_pools=tuple(
-                KeptObject.of(_as_json(each)) for each in self.pools.values() if pools_end
+                StoredObject.of(_as_json(each)) for each in self.pools.values() if pools_end
             ),
             ready_api_servers=frozenset(each.name for each in self.voters() if self.is_well(each)),
         )
@@ -377,11 +375,11 @@ class SimulatedCluster(Machines):
             if _has_a_part(each) and key not in hidden
         )
 
-    def _looked_up(self, instance_ids: Iterable[str]) -> LookUp:
+    def _looked_up(self, instance_ids: Iterable[str]) -> LookupResult:
         if self.lookup_failure:
-            return LookUp(silent=dict.fromkeys(instance_ids, self.lookup_failure))
+            return LookupResult(silent=dict.fromkeys(instance_ids, self.lookup_failure))
         found = [self.hosts[each] for each in instance_ids if each in self.hosts and each not in self.unseen]
-        return LookUp(
+        return LookupResult(
             found=tuple(
                 _without_tags(each.state) if each.id in self.untagged else each.state
                 for each in found
@@ -391,15 +389,15 @@ class SimulatedCluster(Machines):
         )
 
     def _seen_definitions(self) -> tuple[CrdState, ...]:
-        names = (MASTER_SETS_DEFINITION, NODE_POOLS_DEFINITION)
+        names = (MASTER_SET_CRD, NODE_POOL_CRD)
         return tuple(self.definitions.get(name, CrdState(name=name)) for name in names)
 
     def _make_definitions(self) -> None:
-        for name in (MASTER_SETS_DEFINITION, NODE_POOLS_DEFINITION):
+        for name in (MASTER_SET_CRD, NODE_POOL_CRD):
             self.definitions.setdefault(name, CrdState(name=name, uid=f"uid-{next(self._uids)}"))
 
     def _end_definitions(self) -> None:
-        held = {NODE_POOLS_DEFINITION} if self.pools else set()
+        held = {NODE_POOL_CRD} if self.pools else set()
         self.definitions = {
             name: each for name, each in self.definitions.items() if not each.terminating or name in held
         }
@@ -421,10 +419,10 @@ class SimulatedCluster(Machines):
 
     # --- what wdrip does ------------------------------------------------------------------------
 
-    def restore_definitions(self, kept: KeptObjects) -> None:
+    def restore_definitions(self, kept: StoredObjects) -> None:
         """Finalizers off, definitions and objects again."""
         with self.changed:
-            ending = self.definitions.get(NODE_POOLS_DEFINITION)
+            ending = self.definitions.get(NODE_POOL_CRD)
             if ending is not None and ending.terminating:
                 self.pools = {}
             self._end_definitions()
@@ -574,7 +572,7 @@ class SimulatedCluster(Machines):
 
     def _rule_of_quorum(self, doing: str) -> None:
         members = self.seen_members()
-        self._rule(has_quorum(members), f"quorum stands after {doing}: {quorum_in_words(members)}")
+        self._rule(has_quorum(members), f"quorum stands after {doing}: {describe_quorum(members)}")
 
     def _rule(self, kept: bool, rule: str) -> None:
         if not kept:

@@ -11,7 +11,7 @@ from tests.world.cluster import SimulatedCluster
 from tests.world.machines import Host, Member
 from wdrip import names
 from wdrip.errors import PermanentError
-from wdrip.models.api.stored_objects import KeptObjects
+from wdrip.models.api.stored_objects import StoredObjects
 from wdrip.models.reconcile.decision import Act, Launch
 from wdrip.models.reconcile.memory import Attempt, Outcome, pool_group
 from wdrip.models.reconcile.step_kind import StepKind
@@ -48,7 +48,7 @@ class Effects:
         self,
         cluster: SimulatedCluster,
         confirm_removals: Callable[[Act], tuple[str, ...]] = lambda act: act.target.instance_ids,
-        kept: Callable[[], KeptObjects | None] = lambda: None,
+        kept: Callable[[], StoredObjects | None] = lambda: None,
     ) -> None:
         self.impossible: list[str] = []
         self._cluster = cluster

@@ -9,7 +9,7 @@ from wdrip.models.cluster.record import MachineRecord
 from wdrip.models.observation.cluster import MachineState, NodeState
 from wdrip.models.reconcile.members import EtcdMember, Health
 from wdrip.models.reconcile.step_kind import StepKind
-from wdrip.planning.healing.remediation import REMEDIES
+from wdrip.planning.healing.remediation import REMEDIATIONS
 
 ZONES = ("cn-hangzhou-k", "cn-hangzhou-h", "cn-hangzhou-i")
 
@@ -77,7 +77,7 @@ class Host:
     def cure(self, remedy: StepKind) -> None:
         """Apply a remedy to what is wrong with it."""
         self.hung = self.hung and remedy is StepKind.RESTART_SERVICES
-        if self.fault in REMEDIES and REMEDIES.index(remedy) >= REMEDIES.index(self.fault):
+        if self.fault in REMEDIATIONS and REMEDIATIONS.index(remedy) >= REMEDIATIONS.index(self.fault):
             self.fault = None
 
     @property

@@ -14,7 +14,7 @@ from wdrip.models.observation.cluster import ClusterObservation
 from wdrip.models.reconcile.decision import Act, QuorumLost, Settled, StepKind, Wait, first_of
 from wdrip.models.reconcile.memory import Attempt, Memory, Outcome
 from wdrip.planning.decide import plan_healing
-from wdrip.planning.healing.symptoms import refreshed
+from wdrip.planning.healing.symptoms import refresh_memory
 from wdrip.planning.masters.scale import plan_masters
 from workflows.cluster.steps import make_failed_attempts
 
@@ -62,7 +62,7 @@ class PlannedCluster(SimulatedCluster):
     def decide(self) -> Act | Wait | Settled | QuorumLost:
         """Look and decide."""
         self.looked = self.look()
-        self.memory = refreshed(self.memory, self.looked)
+        self.memory = refresh_memory(self.memory, self.looked)
         found = plane(self.looked, self.memory)
         return first_of((plan_healing(found), plan_masters(found)))
 

@@ -19,7 +19,7 @@ from tests.world.machines import Host
 from tests.world.world import World
 from wdrip import names
 from wdrip.errors import QuorumBackError
-from wdrip.models.api.stored_objects import KeptObjects
+from wdrip.models.api.stored_objects import StoredObjects
 from wdrip.models.backup.index import BackupIndex, Verification, VerificationKind
 from wdrip.models.cluster.record import ClusterKey, ClusterRecord, MachineRecord
 from wdrip.models.config.cluster import Network
@@ -69,12 +69,12 @@ class RecoveringActivities(BackingActivities):
             found = decide_auto_approval(policy, task.lost, task.since, task.plan, now, last_automatic=last)
             return PolicyApproval(wait=found) if isinstance(found, Wait) else PolicyApproval(by=found.by)
 
-    def _at_backup(self) -> KeptObjects | None:
+    def _at_backup(self) -> StoredObjects | None:
         """What every backup holds, if the world says so."""
         if self._world.restored is None:
             return None
         replicas, pools = self._world.restored
-        return KeptObjects.of(
+        return StoredObjects.of(
             "",
             datetime.now(UTC),
             {"metadata": {"name": "masterset"}, "spec": {"replicas": replicas}},

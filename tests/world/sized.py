@@ -12,17 +12,17 @@ from tests.world import keeping
 from tests.world.stage import Stage
 from tests.world.world import Fault
 from wdrip import names
-from wdrip.models.api.node_pool import LONGEST_DRAIN_SECONDS, NodePoolSpec
+from wdrip.models.api.node_pool import MAX_DRAIN_SECONDS, NodePoolSpec
 from wdrip.models.cluster.record import Phase
 from workflows.backup.workflow import BACKED_UP
-from workflows.cluster.state import MOST_ATTEMPTS
+from workflows.cluster.state import MAX_ATTEMPTS
 
 MOST_HISTORY_BYTES = 50 * 1024 * 1024
 MOST_HISTORY_EVENTS = 50 * 1024
 MOST_SIGNALS = 10_000
 """Temporal's limits for one run."""
 
-LONGEST_DRAIN = timedelta(seconds=LONGEST_DRAIN_SECONDS)
+LONGEST_DRAIN = timedelta(seconds=MAX_DRAIN_SECONDS)
 
 _PASSES = 5
 _SECONDS = 100.0
@@ -60,7 +60,7 @@ async def pass_bytes(stage: Stage, size: Size, worst: bool = False) -> list[int]
     await stage.until_idle()
     world, before = stage.world, len(await _passes(stage))
     # Each failure is remembered, and given to the passes after it.
-    world.last_words = "x" * 1000
+    world.log_tail = "x" * 1000
     _fail_remedies(stage, Fault.REFUSED)
     if size.ill:
         # Back, not ahead: failures are remembered by the workflow's clock.
@@ -70,7 +70,7 @@ async def pass_bytes(stage: Stage, size: Size, worst: bool = False) -> list[int]
     if size.ill:
         world.cluster.set_clock_right()
         world.cluster.tick()
-        failures = MOST_ATTEMPTS + 1 if worst else 1
+        failures = MAX_ATTEMPTS + 1 if worst else 1
         await stage.until_seen(
             "failed", lambda: sum(map(world.calls.count, _REMEDIES)) >= failures, _SECONDS + 5 * failures
         )
@@ -127,7 +127,7 @@ async def longest_drain(stage: Stage, pause: timedelta, backups: int) -> list[Hi
             wait(seconds)
 
     stage.world.fail("shrink_pool", Fault.HANGS)
-    spec = {"infra": {"desiredCapacity": 1}, "drain": {"timeoutSeconds": LONGEST_DRAIN_SECONDS}}
+    spec = {"infra": {"desiredCapacity": 1}, "drain": {"timeoutSeconds": MAX_DRAIN_SECONDS}}
     with patch.object(keeping, "wait", skip):
         with cluster.changed:
             cluster.apply_pool("blue", 1)

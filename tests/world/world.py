@@ -13,14 +13,14 @@ from temporalio.exceptions import CancelledError
 from activities.reconcile.status import StatusTask
 from tests.world.cluster import SimulatedCluster
 from wdrip.errors import OutdatedError, PermanentError, StalledError, TemporaryError
-from wdrip.models.api.stored_objects import KeptObjects
+from wdrip.models.api.stored_objects import StoredObjects
 from wdrip.models.backup.health import BackupHealth
 from wdrip.models.backup.index import BackupEntry
 from wdrip.models.cluster.owner import Owner
 from wdrip.models.cluster.record import ClusterRecord, MachineRecord
 from wdrip.models.config.backup_policy import BackupPolicy
 from wdrip.models.observation.addon import AddonHealth
-from wdrip.models.reconcile.stored_memory import KeptMemory
+from wdrip.models.reconcile.stored_memory import StoredMemory
 from wdrip.planning.create.addons import report_healthy
 
 
@@ -51,9 +51,9 @@ class World:
     """Uid of a cluster to its latest owner."""
     installation: str = "default at temporal.test:7233"
     """Where the workflows run."""
-    kept_objects: dict[str, KeptObjects] = field(default_factory=dict)
+    kept_objects: dict[str, StoredObjects] = field(default_factory=dict)
     """Cluster to the copy of its MasterSet and NodePools in the bucket."""
-    memories: dict[str, KeptMemory] = field(default_factory=dict)
+    memories: dict[str, StoredMemory] = field(default_factory=dict)
     """Cluster to what is remembered of it in the bucket."""
     secrets: set[str] = field(default_factory=set)
     transit: set[str] = field(default_factory=set)
@@ -100,7 +100,7 @@ class World:
     addon_looks: list[AddonHealth] = field(default_factory=list)
     """What the next looks find."""
     statuses: list[StatusTask] = field(default_factory=list)
-    last_words: str = ""
+    log_tail: str = ""
     """Further text of a rejected call."""
     is_hanging: bool = False
     """Whether a call hangs, or has since the faults were last lifted."""
@@ -155,7 +155,7 @@ class World:
         if fault is Fault.STALLS:
             raise StalledError("no try succeeded")
         if fault is Fault.REFUSED:
-            raise PermanentError(f"{name} was refused by the simulated cloud{self.last_words}")
+            raise PermanentError(f"{name} was refused by the simulated cloud{self.log_tail}")
         yield
         if fault is Fault.FAILED_HALFWAY:
             raise PermanentError(f"{name} broke after its effect")

@@ -8,7 +8,7 @@ from wdrip import names
 from wdrip.clients.keys.index import read_index
 from wdrip.clients.oss import Bucket
 from wdrip.errors import WdripError
-from wdrip.models.api.stored_objects import KeptObjects
+from wdrip.models.api.stored_objects import StoredObjects
 from wdrip.models.base.stored import read_stored
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.provider import WdripConfig
@@ -54,7 +54,7 @@ def _read(bucket: Bucket, keys: KeyIndex | None, name: str) -> StoredCluster | s
         if entry is None:
             return f"{record_key} is gone"
         record = read_stored(ClusterRecord, entry, record_key)
-        objects = None if copy is None else read_stored(KeptObjects, copy, objects_key)
+        objects = None if copy is None else read_stored(StoredObjects, copy, objects_key)
     except WdripError as error:
         return str(error)
     return StoredCluster(record, objects if objects and objects.cluster_uid == record.uid else None, keys)

@@ -53,7 +53,7 @@ def certificates_to_read(memory: Memory, machines: Sequence["MachineState"], now
     return frozenset(each for each in masters if not known(each))
 
 
-def renew_urgent(plane: "ControlPlane") -> Act | Settled:
+def plan_urgent_renewal(plane: "ControlPlane") -> Act | Settled:
     """Renew what has expired or expires within the hour, before anything else.
 
     Nobody can use an API server whose certificate has expired, and no other remedy helps. Another step, such
@@ -61,7 +61,7 @@ def renew_urgent(plane: "ControlPlane") -> Act | Settled:
     """
 
     def is_urgent(_: "Master", found: CertificateEnd) -> bool:
-        return found.ends <= plane.at or (plane.answers and found.ends - URGENT <= plane.at)
+        return found.ends <= plane.at or (plane.nodes_readable and found.ends - URGENT <= plane.at)
 
     return _renew(plane, is_urgent)
 
@@ -123,7 +123,7 @@ def is_ending(certificates: Mapping[str, CertificateEnd], now: datetime) -> bool
     return ending or bool(_last_in_words(certificates, now))
 
 
-def end_in_words(certificates: Mapping[str, CertificateEnd], now: datetime) -> str:
+def describe_expiry(certificates: Mapping[str, CertificateEnd], now: datetime) -> str:
     """Until when all certificates are valid; empty when none is known. By instance id of the master."""
     if not certificates:
         return ""

@@ -20,8 +20,8 @@ from wdrip.planning.etcd.quorum import Change, ChangeKind, Projection, healthy, 
 from wdrip.planning.healing import circuit_breakers as brakes
 from wdrip.planning.healing import leases, retries, symptoms
 from wdrip.planning.healing import remediation as remedies
-from wdrip.planning.healing.remediation import ILL_AFTER, SEEN_TWICE, Remedy
-from wdrip.planning.healing.retries import JOIN_GRACE, MOST_TRIES, RECENT
+from wdrip.planning.healing.remediation import CONFIRM_AFTER, UNHEALTHY_AFTER, Remedy
+from wdrip.planning.healing.retries import JOIN_GRACE, MAX_TRIES, RECENT
 from wdrip.planning.topology import Master
 
 BACKUP_FRESH = timedelta(minutes=5)
@@ -37,7 +37,7 @@ class ControlPlane:
 
     observation: ClusterObservation
     memory: Memory
-    """As `symptoms.refreshed` by this observation."""
+    """As `symptoms.refresh_memory` by this observation."""
     config: ClusterConfig
 
     # --- what exists ------------------------------------------------------------------------------
@@ -53,7 +53,7 @@ class ControlPlane:
         return self.observation.members or ()
 
     @property
-    def answers(self) -> bool:
+    def nodes_readable(self) -> bool:
         """Whether the API server answers and lists its Nodes; otherwise no Node is judged, since none was
         read."""
         return self.observation.api is Health.HEALTHY and self.observation.nodes is not None
@@ -82,7 +82,7 @@ class ControlPlane:
         return leases.mark_stopped(self.observation, self.memory.first_seen)
 
     @cached_property
-    def machines_of(self) -> dict[str, tuple[MachineState, ...]]:
+    def machines_by_pool(self) -> dict[str, tuple[MachineState, ...]]:
         """The machines of each pool that has any, by the pool's name."""
         found: dict[str, list[MachineState]] = {}
         for each in self.observation.machines:
@@ -124,7 +124,7 @@ class ControlPlane:
     def has_given_up(self, subject: str, step: StepKind) -> bool:
         """Whether the step has failed on the subject as often as it may be tried. Never while the cluster's
         rules refuse it: they would refuse another machine, too."""
-        return self.failures(subject, step) >= MOST_TRIES and self.refusal(subject, step) is None
+        return self.failures(subject, step) >= MAX_TRIES and self.refusal(subject, step) is None
 
     def refusal(self, subject: str, step: StepKind) -> Refusal | None:
         """Who refused the last attempt of the step on the subject; None if nobody did."""
@@ -143,9 +143,9 @@ class ControlPlane:
         last = self.memory.last(subject, StepKind.DRAIN, StepKind.UNCORDON)
         return last is not None and (last.step is StepKind.DRAIN or last.outcome is Outcome.FAILED)
 
-    def tried_in_words(self, subject: str) -> str:
+    def describe_remediations(self, subject: str) -> str:
         """Which remedies were tried on the machine recently; empty when none was."""
-        return remedies.tried_in_words(self.memory, subject, self.at)
+        return remedies.describe_remediations(self.memory, subject, self.at)
 
     # --- brakes -----------------------------------------------------------------------------------
 
@@ -160,14 +160,14 @@ class ControlPlane:
         do."""
         return brakes.disrupted_zones(self.observation, self.memory, self._gone)
 
-    def brake_on_gone(self, pool: str) -> Wait | None:
+    def circuit_breaker_for_gone(self, pool: str) -> Wait | None:
         """The wait while too many machines of the pool, of a zone, or of all pools, have just disappeared at
         once. pool: empty for the masters."""
-        return brakes.brake_on_gone(self._gone, self.observation, self.disrupted_zones, pool)
+        return brakes.circuit_breaker_for_gone(self._gone, self.observation, self.disrupted_zones, pool)
 
-    def gone_just_now(self, pool: str) -> Wait | None:
+    def wait_to_confirm_gone(self, pool: str) -> Wait | None:
         """The wait for a second look at machines of the pool that are missing since this look."""
-        return brakes.gone_just_now(self._gone, self.at, pool)
+        return brakes.wait_to_confirm_gone(self._gone, self.at, pool)
 
     def throttled_until(self, group: str, size: int, besides: str = "") -> datetime | None:
         """When the next machine of a group of this size may be replaced; None means now."""
@@ -179,25 +179,27 @@ class ControlPlane:
 
     @cached_property
     def masters_without_node(self) -> tuple[str, ...]:
-        """Instance ids of masters that have lost their Nodes, see `brakes.showing`."""
-        return brakes.showing(
+        """Instance ids of masters that have lost their Nodes, see `brakes.find_affected`."""
+        return brakes.find_affected(
             self.memory, [each.id for each in self.masters], (symptoms.NODE_MISSING,), self.at
         )
 
     @property
     def has_lost_master_nodes(self) -> bool:
         """Whether so many masters lost their Nodes at once that a person is unlikely to have deleted them."""
-        return brakes.is_braked(len(self.masters_without_node), len(self.masters))
+        return brakes.is_tripped(len(self.masters_without_node), len(self.masters))
 
     @cached_property
     def unready_masters(self) -> tuple[str, ...]:
-        """Instance ids of masters whose Nodes are not Ready, see `brakes.showing`."""
-        return brakes.showing(self.memory, [each.id for each in self.masters], (symptoms.UNREADY,), self.at)
+        """Instance ids of masters whose Nodes are not Ready, see `brakes.find_affected`."""
+        return brakes.find_affected(
+            self.memory, [each.id for each in self.masters], (symptoms.UNREADY,), self.at
+        )
 
-    def is_braked(self, master: Master) -> bool:
+    def is_tripped(self, master: Master) -> bool:
         """Whether so many masters are not Ready at once that the cause is probably not in this one, whose
         etcd is healthy: then its machine is kept."""
-        return master.etcd_healthy and brakes.is_braked(len(self.unready_masters), len(self.masters))
+        return master.etcd_healthy and brakes.is_tripped(len(self.unready_masters), len(self.masters))
 
     # --- quorum and backup ------------------------------------------------------------------------
 
@@ -290,7 +292,7 @@ class ControlPlane:
 
         Empty when the API server does not answer: no master is judged by facts that could not be read.
         """
-        if not self.answers or self.observation.members is None:
+        if not self.nodes_readable or self.observation.members is None:
             return {}
         reasons = {each.id: self._why_replaced(each) for each in self.masters if each.machine.is_confirmed}
         return {
@@ -342,7 +344,7 @@ class ControlPlane:
             elif not self.projected(ChangeKind.REMOVE, master.member.id).safe:
                 skipped = {StepKind.REPLACE_SYSTEM_DISK}
         first = StepKind.REPLACE_SYSTEM_DISK if master.lost_data else StepKind.RESTART_SERVICES
-        return remedies.next_remedy(self.memory, master.id, self.at, skipped, first)
+        return remedies.next_remediation(self.memory, master.id, self.at, skipped, first)
 
     def awaits_new_disk(self, master: Master) -> bool:
         """Whether the master has left etcd for a fresh system disk and does not have that disk yet."""
@@ -376,19 +378,19 @@ class ControlPlane:
             # A master that is still joining has deadlines of its own.
             return False
         if master.lost_data:
-            return self.shows(symptoms.MEMBER_ILL, master.id, SEEN_TWICE)
+            return self.shows(symptoms.MEMBER_ILL, master.id, CONFIRM_AFTER)
         grace = self._join_grace(master)
         if grace is not None and self.at < grace:
             return False
-        if self.shows(symptoms.MEMBER_ILL, master.id, ILL_AFTER):
+        if self.shows(symptoms.MEMBER_ILL, master.id, UNHEALTHY_AFTER):
             return True
         # A refused join leaves a Node without its pod network, which no remedy cures.
         refused = self.refusal(master.id, StepKind.JOIN_CONTROL_PLANE) is not None and not master.behind
-        return self.shows(symptoms.UNREADY, master.id, ILL_AFTER) and not refused
+        return self.shows(symptoms.UNREADY, master.id, UNHEALTHY_AFTER) and not refused
 
     def _why_replaced(self, master: Master) -> str:
         """Why the master must be replaced; empty when it does not have to be."""
-        lost = self.shows(symptoms.NODE_MISSING, master.id, SEEN_TWICE) and not self.has_lost_master_nodes
+        lost = self.shows(symptoms.NODE_MISSING, master.id, CONFIRM_AFTER) and not self.has_lost_master_nodes
         if lost and master.member is not None:
             return f"the Node of {master.id} was deleted"
         if not master.running and self.has_given_up(master.id, StepKind.START_MACHINE):
@@ -399,11 +401,11 @@ class ControlPlane:
 
     def _why_incurable(self, master: Master) -> str:
         """Why no remedy is tried on an unhealthy master; empty when one is."""
-        if self.is_braked(master):
+        if self.is_tripped(master):
             return ""
         remedy = self.remedy_for(master)
         if remedy.step is StepKind.DELETE_MACHINE and remedy.due(self.at):
-            return f"{master.id} is still unhealthy {self.tried_in_words(master.id)}".rstrip()
+            return f"{master.id} is still unhealthy {self.describe_remediations(master.id)}".rstrip()
         if self.wanted is not None and len(self.masters) > self.wanted:
             return f"{master.id} is unhealthy, and there are more masters than wanted"
         return ""

@@ -9,18 +9,18 @@ from collections.abc import Sequence
 from datetime import datetime
 
 from wdrip.models.api.conditions import Reason
-from wdrip.models.api.resources import NODE_POOLS_DEFINITION
-from wdrip.models.api.stored_objects import KeptObjects
+from wdrip.models.api.resources import NODE_POOL_CRD
+from wdrip.models.api.stored_objects import StoredObjects
 from wdrip.models.observation.cluster import ClusterObservation, CrdState, NodePoolState
 from wdrip.models.reconcile.decision import Act, Settled, Wait
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.healing import symptoms
-from wdrip.planning.healing.remediation import SEEN_TWICE
+from wdrip.planning.healing.remediation import CONFIRM_AFTER
 
 
-def plan_definitions(plane: ControlPlane, kept: KeptObjects | None) -> Act | Wait | Settled:
+def plan_crds(plane: ControlPlane, kept: StoredObjects | None) -> Act | Wait | Settled:
     """Recreate the definitions and their objects where needed.
 
     kept: as completed by this observation, so that it includes every object that is being deleted.
@@ -37,14 +37,14 @@ def plan_definitions(plane: ControlPlane, kept: KeptObjects | None) -> Act | Wai
     # A definition being deleted says so itself; one that is missing may be created in a moment.
     since = max(
         (_missing_since(plane, each) for each in unwell if not each.terminating),
-        default=observation.at - SEEN_TWICE,
+        default=observation.at - CONFIRM_AFTER,
     )
-    if observation.at - since < SEEN_TWICE:
-        return Wait(message=words, until=since + SEEN_TWICE, reason_code=Reason.CRD_DELETED)
+    if observation.at - since < CONFIRM_AFTER:
+        return Wait(message=words, until=since + CONFIRM_AFTER, reason_code=Reason.CRD_DELETED)
     return Act(step=StepKind.RESTORE_DEFINITIONS, reason=f"{words}; no machine is touched for that")
 
 
-def pools_trouble(plane: ControlPlane, pool: NodePoolState | None = None) -> str:
+def describe_crd_problem(plane: ControlPlane, pool: NodePoolState | None = None) -> str:
     """Why NodePools do not show what a person wants; empty when they do.
 
     pool: the pool in question. Its deletion is a person's wish only if the definition was observed
@@ -52,8 +52,8 @@ def pools_trouble(plane: ControlPlane, pool: NodePoolState | None = None) -> str
     """
     observation, deleting = plane.observation, pool is not None and pool.deleting
     if observation.crds is None:
-        return f"whether {NODE_POOLS_DEFINITION} is being deleted could not be read" if deleting else ""
-    pools = [each for each in observation.crds if each.name == NODE_POOLS_DEFINITION]
+        return f"whether {NODE_POOL_CRD} is being deleted could not be read" if deleting else ""
+    pools = [each for each in observation.crds if each.name == NODE_POOL_CRD]
     unwell = next((_words(each) for each in pools if not each.is_usable), "")
     return unwell or (_ended_words([pool]) if pool is not None and _has_ended(observation, pool) else "")
 
@@ -61,12 +61,11 @@ def pools_trouble(plane: ControlPlane, pool: NodePoolState | None = None) -> str
 def _has_ended(observation: ClusterObservation, pool: NodePoolState) -> bool:
     """Whether the pool is still being deleted because an earlier definition ended."""
     return any(
-        each.name == NODE_POOLS_DEFINITION and each.was_created_after(pool.deleted)
-        for each in observation.crds or ()
+        each.name == NODE_POOL_CRD and each.was_created_after(pool.deleted) for each in observation.crds or ()
     )
 
 
-def _still_ending(observation: ClusterObservation, kept: KeptObjects | None) -> Act | Wait | None:
+def _still_ending(observation: ClusterObservation, kept: StoredObjects | None) -> Act | Wait | None:
     """Somebody removed the finalizer from the definition itself, and it was recreated: its objects exist
     again, still being deleted."""
     ended = [each for each in observation.node_pools or () if _has_ended(observation, each)]
@@ -90,13 +89,10 @@ def _no_copy(words: str) -> Wait:
 
 def _ended_words(pools: Sequence[NodePoolState]) -> str:
     named = ", ".join(f"pool {each.name}" for each in sorted(pools, key=lambda pool: pool.name))
-    return (
-        f"{NODE_POOLS_DEFINITION} was recreated, and {named} is still being deleted with the "
-        "earlier definition"
-    )
+    return f"{NODE_POOL_CRD} was recreated, and {named} is still being deleted with the earlier definition"
 
 
-def _without_objects(definitions: tuple[CrdState, ...], kept: KeptObjects | None) -> Act | Settled:
+def _without_objects(definitions: tuple[CrdState, ...], kept: StoredObjects | None) -> Act | Settled:
     """Somebody else recreated a definition, but not all of its objects: until all exist, the copy of the
     earlier definitions is kept."""
     if kept is None or not kept.definitions:

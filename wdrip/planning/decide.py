@@ -9,15 +9,16 @@ holds up nothing but itself.
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from wdrip.models.api.stored_objects import KeptObjects
+from wdrip.models.api.stored_objects import StoredObjects
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.observation.cluster import ApiRead, Observed
 from wdrip.models.reconcile.decision import Act, Decision, Gate, QuorumLost, Settled, Wait, first_of
 from wdrip.models.reconcile.memory import Memory
-from wdrip.planning.certificates import plan_certificates, renew_urgent
+from wdrip.planning.certificates import plan_certificates, plan_urgent_renewal
 from wdrip.planning.control_plane import ControlPlane
-from wdrip.planning.crds import plan_definitions
-from wdrip.planning.evidence import plan_tags, spared
+from wdrip.planning.crds import plan_crds
+from wdrip.planning.failed_reads import require_reads, wait_for_reads
+from wdrip.planning.machine_guards import guard_step, plan_tags
 from wdrip.planning.masters.heal import heal_masters
 from wdrip.planning.masters.orphans import plan_orphaned_member, plan_orphaned_node
 from wdrip.planning.masters.outage import plan_control_plane, plan_corrupt, plan_split
@@ -26,7 +27,6 @@ from wdrip.planning.masters.space import plan_defragmentation, plan_full
 from wdrip.planning.pacing import STEP_FAILED, Pacer
 from wdrip.planning.pools.heal import heal_workers
 from wdrip.planning.pools.scale import plan_pools
-from wdrip.planning.unknowns import unless_unknown, wait_for_reads
 
 
 @dataclass(frozen=True)
@@ -43,7 +43,7 @@ def decide(
     observed: Observed,
     memory: Memory,
     config: ClusterConfig,
-    kept: KeptObjects | None = None,
+    kept: StoredObjects | None = None,
     released: str = "",
 ) -> Plan:
     """At most one step for the whole cluster.
@@ -57,7 +57,7 @@ def decide(
     if (split := plan_split(plane)) is not None:
         return Plan(split, split)
     # Tags are restored first: a lost quorum would prevent it, and it delays other steps only briefly.
-    urgent = [gate(plan_tags(plane)), gate(renew_urgent(plane))]
+    urgent = [gate(plan_tags(plane)), gate(plan_urgent_renewal(plane))]
     if (alarm := plan_corrupt(plane) or plan_full(plane)) is not None:
         chosen = first_of((*urgent, gate(plan_control_plane(plane)), gate(alarm)))
         return Plan(chosen, chosen, frozenset(pacer.pending))
@@ -68,7 +68,7 @@ def decide(
         control_plane,
         *workers,
         wait_for_reads(plane, ApiRead.NODES, ApiRead.MASTER_SET, ApiRead.NODE_POOLS),
-        gate(plan_definitions(plane, kept)),
+        gate(plan_crds(plane, kept)),
         growth,
         gate(plan_certificates(plane)),
         gate(plan_defragmentation(plane)),
@@ -100,7 +100,7 @@ def _heal(plane: ControlPlane, gate: Gate) -> tuple[Decision, tuple[Decision, ..
     """The decision on the control plane, and those on orphaned Nodes and on workers."""
 
     def guarded(decision: Decision) -> Decision:
-        return gate(spared(plane, decision))
+        return gate(guard_step(plane, decision))
 
     outage = plan_control_plane(plane)
     if not isinstance(outage, Settled):
@@ -110,7 +110,7 @@ def _heal(plane: ControlPlane, gate: Gate) -> tuple[Decision, tuple[Decision, ..
 
 
 def _gate(pacer: Pacer) -> Gate:
-    return lambda decision: pacer.pace(unless_unknown(pacer.plane, decision))
+    return lambda decision: pacer.pace(require_reads(pacer.plane, decision))
 
 
 def _has_failed(decision: Decision) -> bool:

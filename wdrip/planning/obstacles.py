@@ -64,7 +64,7 @@ def write_obstacles(errors: Iterable[str]) -> tuple[Obstacle, ...]:
     return tuple(found.values())[:MAX_PER_KIND]
 
 
-def of_writes(obstacles: Iterable[Obstacle]) -> tuple[Obstacle, ...]:
+def select_write_obstacles(obstacles: Iterable[Obstacle]) -> tuple[Obstacle, ...]:
     """Those that `write_obstacles` made."""
     return tuple(
         obstacle for obstacle in obstacles if obstacle.reason in (Reason.WRITE_REFUSED, Reason.WRITE_FAILED)

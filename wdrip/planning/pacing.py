@@ -33,7 +33,7 @@ _SUSPICIOUS = 5
 """Repetitions within half a minute that no lagging list explains."""
 
 
-def after_step(memory: Memory, key: str, repeated: int, at: datetime) -> Memory:
+def count_repeat(memory: Memory, key: str, repeated: int, at: datetime) -> Memory:
     """The memory with the step that the workflow carried out last. Calling it twice changes nothing more.
 
     key: see `Act.key`; empty if there is no such step. repeated: how often it ran in a row.
@@ -60,7 +60,7 @@ def released_by_waits(memory: Memory, key: str, waits: int) -> bool:
     return repeat is not None and waits >= repeat.count
 
 
-def without_finished(memory: Memory, pending: Collection[str]) -> Memory:
+def drop_finished_repeats(memory: Memory, pending: Collection[str]) -> Memory:
     """The memory without the steps that are no longer called for. pending: see `Pacer.pending`."""
     repeats = {digest: repeat for digest, repeat in memory.repeats.items() if digest in pending}
     return memory.model_copy(update={"repeats": repeats})

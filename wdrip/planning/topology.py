@@ -161,7 +161,7 @@ def is_alive(node: NodeState, at: datetime) -> bool:
     return node.ready is Health.HEALTHY or (renewed is not None and at - renewed < LEASE_FRESH)
 
 
-def some_of(machines: Sequence[MachineState]) -> str:
+def describe_machines(machines: Sequence[MachineState]) -> str:
     """The first few instance ids, for a sentence."""
     return abbreviate_list([each.instance_id for each in machines])
 

@@ -31,7 +31,7 @@ with workflow.unsafe.imports_passed_through():
     from wdrip.models.observation.refusal import find_refusal
     from wdrip.models.reconcile.decision import Act, Decision, Wait
     from wdrip.models.reconcile.members import Health
-    from wdrip.models.reconcile.memory import Attempt, Outcome, latest
+    from wdrip.models.reconcile.memory import Attempt, Outcome, latest_attempts
     from wdrip.models.reconcile.step_kind import StepKind
     from wdrip.names import Queue
 from workflows.cluster.preemption import Preempted, RunningStep
@@ -279,7 +279,7 @@ class Reconciler:
         plan = describe_step(step, found.step_seconds if found else None, workflow.uuid4().hex[:12])
         attempts = tuple(self._state.reconcile.attempts)
         if found and found.memory_version is not None:
-            attempts = latest(attempts, _WATCH_ATTEMPTS)
+            attempts = latest_attempts(attempts, _WATCH_ATTEMPTS)
         await run_parallel(
             self._watch(step, plan, running, attempts, unwritten), self._to_the_end(step, plan, running)
         )

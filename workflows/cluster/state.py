@@ -31,7 +31,7 @@ from wdrip.models.cluster.record import ClusterRecord, Phase
 from wdrip.models.cluster.requests import CreateRequest, DeleteRequest, ScaleRequest
 from wdrip.models.observation.addon import AddonHealth
 from wdrip.models.reconcile.decision import Act, Wait
-from wdrip.models.reconcile.memory import Attempt, Memory, latest
+from wdrip.models.reconcile.memory import Attempt, Memory, latest_attempts
 from wdrip.models.recovery.plan import Offer
 
 MOST_BYTES = 200_000
@@ -47,7 +47,7 @@ _MEMORY = (("reconcile",), ("progress",))
 _NEEDED = (("reconcile", "scale"), ("reconcile", "forget"), ("progress", "phase"))
 _NOTES = ("attempts", "operations", "unreported", "steps")
 
-MOST_ATTEMPTS = 50
+MAX_ATTEMPTS = 50
 """Limit of attempts that the bucket may not have yet, for growing pools and for all other steps, and of those
 that no status reports yet; the latest are kept. The same limit applies to what wdrip 0.2.0 remembered."""
 
@@ -131,8 +131,8 @@ class ReconcileState(BaseModel):
     def remember_attempts(self, attempts: Iterable[Attempt], now: datetime) -> None:
         """Add a step's attempts; the oldest are dropped."""
         new, self.attempts_at = list(attempts), now
-        self.attempts = list(latest([*self.attempts, *new], MOST_ATTEMPTS))
-        self.unreported = [*self.unreported, *new][-MOST_ATTEMPTS:]
+        self.attempts = list(latest_attempts([*self.attempts, *new], MAX_ATTEMPTS))
+        self.unreported = [*self.unreported, *new][-MAX_ATTEMPTS:]
 
     def remember_pass(self, task: PassTask, found: Pass, now: datetime) -> None:
         """What is known after a pass."""

@@ -12,7 +12,7 @@ from temporalio import workflow
 
 with workflow.unsafe.imports_passed_through():
     from activities.backup.backups import Backups
-    from activities.healing.crds import DefinitionSteps
+    from activities.healing.crds import CrdSteps
     from activities.healing.steps import MachineSteps
     from activities.masters.steps import MasterSteps
     from activities.pools.steps import PoolSteps
@@ -116,7 +116,7 @@ STEP_SPECS: Mapping[StepKind, StepSpec] = {
     StepKind.SET_DESIRED: StepSpec(PoolSteps.set_desired, "Set the desired number of {subject}"),
     StepKind.RELEASE_POOL: StepSpec(PoolSteps.release_pool, "Release the deleted pool {subject}"),
     StepKind.RESTORE_DEFINITIONS: StepSpec(
-        DefinitionSteps.restore_definitions,
+        CrdSteps.restore_definitions,
         "Recreate the definitions of MasterSet and NodePool, with their objects",
         minutes=2,
     ),

@@ -50,7 +50,7 @@ with workflow.unsafe.imports_passed_through():
     )
     from wdrip.models.cluster.settings import ConfigureRequest
     from wdrip.models.config.optional_addon import chosen
-    from wdrip.models.reconcile.masters_target import judge_target
+    from wdrip.models.reconcile.master_replicas import check_replicas
     from wdrip.models.recovery.plan import ApproveRequest, OfferResponse, RecoverRequest, WithdrawRequest
 from workflows.cluster.new_run import begin_new_run, is_new_run_due
 from workflows.cluster.reconcile import OPERATION, Reconciler
@@ -216,7 +216,7 @@ class Cluster:
         """Returns at once; the number is written to the MasterSet after the running step."""
         await self._adopt()
         accepted = Accepted(cluster=self._state.cluster, operation="scale")
-        warning = judge_target(request.target).message
+        warning = check_replicas(request.target).message
         if warning:
             accepted.notes.append(warning)
         if self._state.reconcile.scale:
@@ -234,7 +234,7 @@ class Cluster:
     @scale.validator
     def _may_scale(self, request: ScaleRequest) -> None:
         self._require_meant(request)
-        verdict = judge_target(request.target)
+        verdict = check_replicas(request.target)
         if not verdict.accepted:
             raise invalid_request("target-count", verdict.message, "ask for 1 or more")
         self._require_kept()

@@ -25,7 +25,7 @@ from wdrip.models.cluster.record import ClusterKey, ClusterRecord, Phase
 from wdrip.models.config.backup_policy import BackupPolicy
 from wdrip.models.reconcile.members import EtcdMember, Health
 from wdrip.models.reconcile.memory import Memory
-from wdrip.models.reconcile.stored_memory import KeptMemory
+from wdrip.models.reconcile.stored_memory import StoredMemory
 from wdrip.nodes.exit_codes import ExitCode
 
 SNAPSHOT = b"a snapshot of etcd"
@@ -193,7 +193,7 @@ def remember(keeper: Keeper, *leaders: bool, split: bool = False) -> None:
         )
         for number, leader in enumerate(leaders, 1)
     )
-    memory = KeptMemory(
+    memory = StoredMemory(
         cluster_uid=keeper.record.uid,
         version=1,
         at=datetime.now(UTC),

@@ -35,7 +35,7 @@ from wdrip.clients.backup_store import BackupStore
 from wdrip.clients.errors import ThrottledError
 from wdrip.clients.oss import ObjectInfo
 from wdrip.errors import InvalidInput, PermanentError, TemporaryError
-from wdrip.models.api.stored_objects import KeptObjects
+from wdrip.models.api.stored_objects import StoredObjects
 from wdrip.models.backup.index import DATE_FORMAT, BackupEntry, BackupIndex, Quality
 from wdrip.models.backup.requests import BackupRequest, RetentionResult
 from wdrip.models.cluster.record import ClusterRecord
@@ -84,12 +84,12 @@ def test_the_objects_as_they_were_lie_beside_the_snapshot(
     keeper: Keeper, record: ClusterRecord, run: Run
 ) -> None:
     master_set = {"metadata": {"name": "masterset"}, "spec": {"replicas": 3}}
-    objects = KeptObjects.of(record.uid, datetime.now(UTC), master_set, [])
+    objects = StoredObjects.of(record.uid, datetime.now(UTC), master_set, [])
     keeper.objects[names.stored_objects_key(record.name)] = objects.model_dump_json().encode()
     date = keeper.take("first").date
     assert keeper.keys(date) == sorted([*EVERYTHING, "objects.json"])
     beside = keeper.objects[names.backup_objects_key(record.name, date)]
-    assert KeptObjects.model_validate_json(beside) == objects
+    assert StoredObjects.model_validate_json(beside) == objects
 
 
 def test_a_backup_has_temporals_time_whatever_its_worker_s_clock_says(keeper: Keeper) -> None:

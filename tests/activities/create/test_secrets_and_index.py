@@ -13,7 +13,7 @@ from activities.tasks import SecretsTask
 from tests.activities.conftest import Run
 from tests.world.cloud import MemoryCloud
 from wdrip.errors import InvalidInput, PermanentError
-from wdrip.models.api.stored_objects import KeptObjects
+from wdrip.models.api.stored_objects import StoredObjects
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.security.encryption import encrypt_object, load_key
 
@@ -124,7 +124,7 @@ def test_the_copy_of_the_objects_is_the_cluster_s_own_and_goes_with_its_entry(
     run(index.claim_name, record)
     assert read_stored_objects(clients, record) is None
     master_set = {"metadata": {"name": "masterset"}, "spec": {"replicas": 3}}
-    kept = KeptObjects.of(record.uid, record.updated, master_set, [])
+    kept = StoredObjects.of(record.uid, record.updated, master_set, [])
     CloudAccess(clients).save_objects(record, kept)
     assert read_stored_objects(clients, record) == kept
     assert read_stored_objects(clients, record.model_copy(update={"uid": "another"})) is None

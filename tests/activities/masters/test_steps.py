@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 from temporalio.testing import ActivityEnvironment
 
-from activities.healing.crds import DefinitionSteps
+from activities.healing.crds import CrdSteps
 from activities.healing.steps import MachineSteps
 from activities.masters.steps import MasterSteps
 from activities.pools.steps import PoolSteps
@@ -25,8 +25,8 @@ from wdrip import names
 from wdrip.clients.errors import QuotaExceededError
 from wdrip.clients.ros import Stack
 from wdrip.errors import OutdatedError, PermanentError, StalledError, TemporaryError
-from wdrip.models.api.resources import NODE_POOLS_DEFINITION, POOL_FINALIZER
-from wdrip.models.api.stored_objects import KeptObjects
+from wdrip.models.api.resources import NODE_POOL_CRD, POOL_FINALIZER
+from wdrip.models.api.stored_objects import StoredObjects
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.reconcile.decision import Act, Launch, Target
 from wdrip.models.reconcile.memory import Attempt, Outcome
@@ -535,27 +535,27 @@ def test_a_pool_is_released_only_without_machines(
 
 
 @pytest.fixture
-def kept(cloud: ScriptedCloud, record: ClusterRecord) -> KeptObjects:
+def kept(cloud: ScriptedCloud, record: ClusterRecord) -> StoredObjects:
     """Two pools with finalizers and a MasterSet, as they are kept."""
     cloud.api.masters = {"metadata": {"name": "masterset"}, "spec": {"replicas": 3}}
     for name in ("p", "q"):
         cloud.api.pools[name] = pool_item(name, desired=2, labels={"tier": name})
         cloud.api.pools[name]["metadata"] |= {"finalizers": [POOL_FINALIZER], "labels": {"team": "a"}}
     uids = dict.fromkeys(DEFINITIONS, "1")
-    return KeptObjects.of(record.uid, datetime.now(UTC), cloud.api.masters, cloud.api.pools.values(), uids)
+    return StoredObjects.of(record.uid, datetime.now(UTC), cloud.api.masters, cloud.api.pools.values(), uids)
 
 
-def restore(cloud: ScriptedCloud, run: Run, record: ClusterRecord, kept: KeptObjects | None) -> Attempt:
+def restore(cloud: ScriptedCloud, run: Run, record: ClusterRecord, kept: StoredObjects | None) -> Attempt:
     if kept is not None:
         cloud.oss.objects[names.stored_objects_key(record.name)] = kept.model_dump_json().encode()
     step = task(record, StepKind.RESTORE_DEFINITIONS)
-    result: StepResult = run(DefinitionSteps(cloud.clients()).restore_definitions, step)
+    result: StepResult = run(CrdSteps(cloud.clients()).restore_definitions, step)
     return result.attempts[0]
 
 
 @pytest.mark.parametrize("which", [DEFINITIONS[:1], DEFINITIONS[1:], DEFINITIONS])
 def test_deleted_definitions_end_and_come_back_with_their_objects(
-    cloud: ScriptedCloud, run: Run, record: ClusterRecord, kept: KeptObjects, which: tuple[str, ...]
+    cloud: ScriptedCloud, run: Run, record: ClusterRecord, kept: StoredObjects, which: tuple[str, ...]
 ) -> None:
     worker(cloud, record)
     for name in which:
@@ -578,7 +578,7 @@ def test_deleted_definitions_end_and_come_back_with_their_objects(
 
 
 def test_what_a_person_has_made_again_stays_theirs(
-    cloud: ScriptedCloud, run: Run, record: ClusterRecord, kept: KeptObjects
+    cloud: ScriptedCloud, run: Run, record: ClusterRecord, kept: StoredObjects
 ) -> None:
     cloud.api.pools = {"p": pool_item("p", desired=9)}
     cloud.api.masters = {"metadata": {"name": "masterset"}, "spec": {"replicas": 5}}
@@ -588,21 +588,21 @@ def test_what_a_person_has_made_again_stays_theirs(
 
 
 def test_a_pool_that_a_person_was_deleting_is_deleted_again(
-    cloud: ScriptedCloud, run: Run, record: ClusterRecord, kept: KeptObjects
+    cloud: ScriptedCloud, run: Run, record: ClusterRecord, kept: StoredObjects
 ) -> None:
-    cloud.api.delete_definition(NODE_POOLS_DEFINITION)
+    cloud.api.delete_definition(NODE_POOL_CRD)
     assert restore(cloud, run, record, kept.model_copy(update={"deleted": ("q",)})).outcome is Outcome.DONE
     assert "deletionTimestamp" in cloud.api.pools["q"]["metadata"]
     assert "deletionTimestamp" not in cloud.api.pools["p"]["metadata"]
 
 
 def test_what_holds_a_definition_up_is_named_and_nothing_is_lost(
-    cloud: ScriptedCloud, run_late: Run, record: ClusterRecord, kept: KeptObjects
+    cloud: ScriptedCloud, run_late: Run, record: ClusterRecord, kept: StoredObjects
 ) -> None:
     cloud.api.pools["p"]["metadata"]["finalizers"] = ["theirs", POOL_FINALIZER]
     cloud.api.pools["new"] = pool_item("new")
     cloud.api.pools["new"]["metadata"]["finalizers"] = [POOL_FINALIZER]
-    cloud.api.delete_definition(NODE_POOLS_DEFINITION)
+    cloud.api.delete_definition(NODE_POOL_CRD)
     attempt = restore(cloud, run_late, record, kept)
     assert attempt.outcome is Outcome.FAILED
     assert "NodePool p with theirs" in attempt.detail
@@ -613,13 +613,13 @@ def test_what_holds_a_definition_up_is_named_and_nothing_is_lost(
 
 @pytest.mark.parametrize("foreign", [False, True])
 def test_what_still_ends_with_an_earlier_definition_is_made_again(
-    cloud: ScriptedCloud, run_late: Run, record: ClusterRecord, kept: KeptObjects, foreign: bool
+    cloud: ScriptedCloud, run_late: Run, record: ClusterRecord, kept: StoredObjects, foreign: bool
 ) -> None:
     for each in cloud.api.pools.values():
         each["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z"
     if foreign:
         cloud.api.pools["p"]["metadata"]["finalizers"] = ["theirs", POOL_FINALIZER]
-    cloud.api.crds[NODE_POOLS_DEFINITION]["metadata"]["creationTimestamp"] = "2026-01-01T00:01:00Z"
+    cloud.api.crds[NODE_POOL_CRD]["metadata"]["creationTimestamp"] = "2026-01-01T00:01:00Z"
     attempt = restore(cloud, run_late, record, kept)
     assert attempt.outcome is (Outcome.FAILED if foreign else Outcome.DONE)
     assert ("theirs" in attempt.detail) == foreign
@@ -630,10 +630,10 @@ def test_what_still_ends_with_an_earlier_definition_is_made_again(
 
 
 def test_without_its_copy_nothing_is_released(
-    cloud: ScriptedCloud, run: Run, record: ClusterRecord, kept: KeptObjects
+    cloud: ScriptedCloud, run: Run, record: ClusterRecord, kept: StoredObjects
 ) -> None:
     cloud.api.pools["p"]["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z"
-    cloud.api.crds[NODE_POOLS_DEFINITION]["metadata"]["creationTimestamp"] = "2026-01-01T00:01:00Z"
+    cloud.api.crds[NODE_POOL_CRD]["metadata"]["creationTimestamp"] = "2026-01-01T00:01:00Z"
     only = kept.model_copy(update={"node_pools": kept.node_pools[1:]})
     attempt = restore(cloud, run, record, only)
     assert attempt.outcome is Outcome.FAILED

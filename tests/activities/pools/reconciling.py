@@ -21,7 +21,7 @@ from wdrip.models.reconcile.decision import Act, Decision
 from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.control_plane import ControlPlane
-from wdrip.planning.healing.symptoms import refreshed
+from wdrip.planning.healing.symptoms import refresh_memory
 from wdrip.planning.pools.scale import plan_pool, plan_pools
 from wdrip.planning.pools.status import pool_status
 
@@ -139,7 +139,7 @@ class Reconciling:
 
     def _observe(self):
         observed = self._environment().run(partial(observe, self.cloud.clients(), self.record, self.memory))
-        self.memory = refreshed(self.memory, observed.observation, observed.pools)
+        self.memory = refresh_memory(self.memory, observed.observation, observed.pools)
         return ControlPlane(observed.observation, self.memory, self.record.config), observed.pools
 
     def _carry_out(self, act):

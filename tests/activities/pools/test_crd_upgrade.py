@@ -22,12 +22,12 @@ from wdrip.models.api import resources
 )
 def test_only_an_older_crd_is_applied_again(metadata, applied):
     api = ScriptedApi()
-    api.crds[resources.NODE_POOLS_DEFINITION]["metadata"] |= metadata
+    api.crds[resources.NODE_POOL_CRD]["metadata"] |= metadata
     upgrade_crds(api)
-    assert (("define", resources.NODE_POOLS_DEFINITION) in api.changes) == applied
+    assert (("define", resources.NODE_POOL_CRD) in api.changes) == applied
 
 
 def test_a_changed_crd_has_a_higher_revision():
-    specs = [resources.master_set_definition()["spec"], resources.node_pool_definition()["spec"]]
+    specs = [resources.master_set_crd()["spec"], resources.node_pool_crd()["spec"]]
     digest = hashlib.sha256(json.dumps(specs, sort_keys=True).encode()).hexdigest()[:12]
     assert (resources.REVISION, digest) == (1, "40f121e834f5"), "raise REVISION, then update both values"

@@ -6,7 +6,7 @@ from datetime import timedelta
 
 import pytest
 
-from activities.machine.lookup import recorded
+from activities.machine.lookup import to_machine_record
 from activities.pools.steps import PoolSteps
 from tests.activities.conftest import Run
 from tests.activities.masters.test_steps import indexed, task
@@ -62,7 +62,7 @@ def test_a_machine_that_ecs_shows_without_its_address_is_drained_before_it_is_de
     cloud: ScriptedCloud, record: ClusterRecord, node: str, shrink: Shrink
 ) -> None:
     machine = cloud.machines.machines["i-w"]
-    indexed(cloud, record.model_copy(update={"machines": [recorded(machine, names.ROLE_WORKER)]}))
+    indexed(cloud, record.model_copy(update={"machines": [to_machine_record(machine, names.ROLE_WORKER)]}))
     cloud.machines.machines["i-w"] = replace(machine, private_ip="")
     cloud.api.pods = [pod_item("web", node)]
     assert shrink().outcome is Outcome.DONE

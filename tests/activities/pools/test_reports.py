@@ -21,7 +21,7 @@ from wdrip.models.observation.cluster import Observed
 from wdrip.models.observation.workload import ScalingDecision
 from wdrip.models.reconcile.decision import Settled
 from wdrip.models.reconcile.memory import Memory
-from wdrip.planning.healing.symptoms import refreshed
+from wdrip.planning.healing.symptoms import refresh_memory
 
 
 @pytest.fixture(autouse=True)
@@ -71,7 +71,7 @@ def test_a_cluster_of_which_every_node_was_deleted_can_still_be_observed(
 ) -> None:
     """`kubectl delete nodes --all`: its kubelets register again only when wdrip restarts them."""
     first = seen(cloud, run, record)
-    memory = refreshed(Memory(), first.observation, first.pools)
+    memory = refresh_memory(Memory(), first.observation, first.pools)
     cloud.api.node_items.clear()
     again = seen(cloud, run, record, memory)
     assert again.observation.nodes == ()
@@ -116,7 +116,7 @@ def test_a_pool_grows_in_place_of_the_machines_of_a_disrupted_zone(
     there["spec"]["containers"] = [{"name": "c", "resources": {"requests": {"cpu": "3"}}}]
     cloud.api.pods.append(there)
     first = seen(cloud, run, record)
-    memory = refreshed(Memory(), first.observation, first.pools)
+    memory = refresh_memory(Memory(), first.observation, first.pools)
     scale = seen(cloud, run, record, memory).pools["p"].scale
     assert scale is not None
     assert scale.desired == 4
@@ -126,7 +126,7 @@ def test_a_deleted_pool_has_changed_so_that_a_drain_given_up_before_is_tried_aga
     cloud: ScriptedCloud, run: Run, record: ClusterRecord, autoscaled: str
 ) -> None:
     first = seen(cloud, run, record)
-    memory = refreshed(Memory(), first.observation, first.pools)
+    memory = refresh_memory(Memory(), first.observation, first.pools)
     assert seen(cloud, run, record, memory).pools["p"].changed is None
     cloud.api.pools["p"]["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z"
     cloud.api.pools["p"]["metadata"]["finalizers"] = [POOL_FINALIZER]

@@ -15,7 +15,7 @@ from wdrip.errors import TemporaryError
 from wdrip.models.observation.cluster import LEADER_LEASES, ApiRead
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Memory
-from wdrip.planning.healing.symptoms import refreshed
+from wdrip.planning.healing.symptoms import refresh_memory
 
 # ruff: noqa: F811 - the imported fixtures are arguments
 
@@ -185,7 +185,7 @@ def test_missing_permission_is_named_and_a_refused_review_is_not():
 
 @pytest.mark.parametrize("change", ["none", "node deleted", "node not ready", "pool raised"])
 def test_joins_are_checked_when_a_machine_may_be_needed_and_not_in_each_idle_pass(cloud, look, change):
-    memory = refreshed(Memory(), look(Memory()))
+    memory = refresh_memory(Memory(), look(Memory()))
     del cloud.api.system["configmaps"]["kubeadm-config"]
     if change == "node deleted":
         del cloud.api.node_items[MASTERS["i-m1"]]

@@ -31,9 +31,9 @@ from wdrip.models.reconcile.memory import Attempt, Memory, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.decide import decide
-from wdrip.planning.healing.symptoms import refreshed
+from wdrip.planning.healing.symptoms import refresh_memory
 from wdrip.planning.masters.outage import plan_control_plane
-from wdrip.planning.masters.status import MEMORY_SUFFICES, masters_status
+from wdrip.planning.masters.status import masters_status
 from wdrip.planning.pools.scale import plan_pools
 from wdrip.planning.topology import is_well
 from wdrip.security.bundle import SecretsBundle
@@ -108,13 +108,13 @@ def asked(cloud: ScriptedCloud) -> int:
 
 def test_while_all_is_well_the_masters_are_asked_once_an_hour(cloud: ScriptedCloud, look: Look) -> None:
     first = look(Memory())
-    memory = refreshed(Memory(), first)
+    memory = refresh_memory(Memory(), first)
     # The second one only for its certificates, and one of them to compare the members' data.
     assert (asked(cloud), memory.first_seen, set(memory.certificates)) == (3, {}, set(MASTERS))
     again = look(memory)
     assert asked(cloud) == 3
     assert again.members == first.members
-    assert refreshed(memory, again).members_read == memory.members_read
+    assert refresh_memory(memory, again).members_read == memory.members_read
     hour_old = memory.model_copy(update={"members_read": first.at - timedelta(hours=1)})
     assert look(hour_old).members_read
     assert asked(cloud) == 4
@@ -122,7 +122,7 @@ def test_while_all_is_well_the_masters_are_asked_once_an_hour(cloud: ScriptedClo
 
 def test_renewed_certificates_are_read_at_once(look: Look) -> None:
     """Otherwise those that had minutes left are shown as expired for up to an hour."""
-    memory, now = refreshed(Memory(), look(Memory())), clock.now()
+    memory, now = refresh_memory(Memory(), look(Memory())), clock.now()
     step = StepKind.RENEW_CERTIFICATES
     renewed = Attempt(subject="i-m2", step=step, started=now, finished=now, outcome=Outcome.DONE)
     assert "i-m2" in look(memory.record(renewed)).certificates
@@ -135,7 +135,7 @@ def test_a_day_of_an_idle_cluster_costs_less_than_200_commands(
     monkeypatch.setattr(clock, "now", lambda: now)
     for _ in range(timedelta(days=1) // IDLE):
         cloud.api.leases = dict.fromkeys(MASTERS.values(), now.isoformat())
-        memory = refreshed(memory, look(memory))
+        memory = refresh_memory(memory, look(memory))
         now += IDLE
     sent = Counter(name for _, name, _ in cloud.machines.commands)
     assert sent == {"list-etcd-members": 25, "compare-etcd-data": 4}
@@ -156,7 +156,7 @@ def test_a_worker_that_stays_unhealthy_costs_no_commands_on_masters(
     monkeypatch.setattr(clock, "now", lambda: now)
     for _ in range(30):
         cloud.api.leases = dict.fromkeys(MASTERS.values(), now.isoformat())
-        memory = refreshed(memory, look(memory))
+        memory = refresh_memory(memory, look(memory))
         now += timedelta(minutes=1)
     assert any("i-w" in each for each in memory.first_seen)
     assert asked(cloud) == 3
@@ -271,7 +271,7 @@ def test_a_node_whose_kubelet_crashes_is_not_well_though_it_is_ready(
     seen = look(Memory())
     (found,) = [each for each in seen.nodes or () if each.crashing]
     assert (found.name, found.is_ready, is_well(found, now)) == (node, True, False)
-    assert any("unready" in each for each in refreshed(Memory(), seen).first_seen)
+    assert any("unready" in each for each in refresh_memory(Memory(), seen).first_seen)
 
 
 def test_an_etcd_that_is_ended_for_memory_is_reported_though_it_is_up_at_each_look(
@@ -285,7 +285,7 @@ def test_an_etcd_that_is_ended_for_memory_is_reported_though_it_is_up_at_each_lo
         for pid, program in enumerate(("etcd", "kube-apiserver", "etcd"))
     ]
     plane = ControlPlane(look(Memory()), Memory(), config())
-    (found,) = [each for each in masters_status(plane, Settled()).conditions if each.type == MEMORY_SUFFICES]
+    (found,) = [each for each in masters_status(plane, Settled()).conditions if each.type == "MemorySuffices"]
     assert found.status == "False"
     assert found.message.endswith("killed processes: etcd, kube-apiserver on i-m1")
 
@@ -371,11 +371,11 @@ def test_an_oldest_master_that_became_a_cluster_of_its_own_is_not_believed(
     cloud.machines.add("i-m3", dict(cloud.machines.machines["i-m1"].tags), names.ROLE_MASTER)
     cloud.api.node_items["192.168.0.3.i-m3"] = node_item("192.168.0.3.i-m3")
     cloud.machines.report = REPORT.replace(MEMBERS, report(3))
-    memory = refreshed(Memory(), look(Memory()))
+    memory = refresh_memory(Memory(), look(Memory()))
     cloud.machines.report = report(3).replace('"health": true', '"health": false', 1)
     cloud.machines.reports = {"i-m1": report(1)}
     observation = look(memory)
-    memory = refreshed(memory, observation)
+    memory = refresh_memory(memory, observation)
     chosen = decide(Observed(observation=observation), memory, config()).chosen
     assert isinstance(chosen, Wait)
     assert chosen.reason.startswith("i-m1 and i-m2 belong to two clusters of etcd")
@@ -388,10 +388,10 @@ def test_a_split_is_remembered_until_every_master_is_heard_in_one_cluster(
     cloud.machines.add("i-m3", dict(cloud.machines.machines["i-m1"].tags), names.ROLE_MASTER)
     cloud.api.node_items["192.168.0.3.i-m3"] = node_item("192.168.0.3.i-m3")
     cloud.machines.report = REPORT.replace(MEMBERS, report(3))
-    memory = refreshed(Memory(), look(Memory()))
+    memory = refresh_memory(Memory(), look(Memory()))
     assert not memory.split
     cloud.machines.reports = {"i-m1": report(1)}
-    memory = refreshed(memory, look(memory))
+    memory = refresh_memory(memory, look(memory))
     assert memory.split
     cloud.machines.reports = {}
     whole = look(memory)
@@ -400,8 +400,8 @@ def test_a_split_is_remembered_until_every_master_is_heard_in_one_cluster(
         {"members": (whole.members or ())[:1]},
         {"responding_masters": ("i-m1", "i-m2")},
     ):
-        assert refreshed(memory, whole.model_copy(update=doubt)).split
-    assert not refreshed(memory, whole).split
+        assert refresh_memory(memory, whole.model_copy(update=doubt)).split
+    assert not refresh_memory(memory, whole).split
 
 
 def test_members_with_other_data_are_remembered(cloud: ScriptedCloud, look: Look) -> None:
@@ -409,23 +409,23 @@ def test_members_with_other_data_are_remembered(cloud: ScriptedCloud, look: Look
         {"HashKV": {"header": {"member_id": each}, "hash": each, "compact_revision": 3}} for each in (1, 2)
     ]
     cloud.machines.hashes = json.dumps(answers)
-    memory = refreshed(Memory(), look(Memory()))
+    memory = refresh_memory(Memory(), look(Memory()))
     assert memory.different_members == ("1", "2")
     # No answer proves nothing.
     cloud.machines.failing = {"compare-etcd-data"}
     later = memory.model_copy(update={"data_compared": None})
-    assert refreshed(later, look(later)).different_members == ("1", "2")
+    assert refresh_memory(later, look(later)).different_members == ("1", "2")
 
 
 def test_a_comparison_that_fails_is_not_taken_for_equal_data(cloud: ScriptedCloud, look: Look) -> None:
     cloud.machines.failing = {"compare-etcd-data"}
     observation = look(Memory())
-    memory = refreshed(Memory(), observation)
+    memory = refresh_memory(Memory(), observation)
     assert memory.comparison_failed
     cloud.machines.failing = set()
-    assert refreshed(memory, look(memory)).comparison_failed
+    assert refresh_memory(memory, look(memory)).comparison_failed
     later = memory.model_copy(update={"data_compared": observation.at - timedelta(hours=1)})
-    assert not refreshed(later, look(later)).comparison_failed
+    assert not refresh_memory(later, look(later)).comparison_failed
 
 
 def _api_server_unready(cloud: ScriptedCloud) -> None:
@@ -452,7 +452,7 @@ CHANGES: dict[str, Callable[[ScriptedCloud], Any]] = {
 def test_whatever_may_be_wrong_is_read_from_the_masters(
     change: Callable[[ScriptedCloud], Any], cloud: ScriptedCloud, look: Look
 ) -> None:
-    memory = refreshed(Memory(), look(Memory()))
+    memory = refresh_memory(Memory(), look(Memory()))
     change(cloud)
     before = asked(cloud)
     assert look(memory).members_read
@@ -461,7 +461,7 @@ def test_whatever_may_be_wrong_is_read_from_the_masters(
 
 def test_what_was_wrong_at_the_last_look_is_read_from_the_masters(cloud: ScriptedCloud, look: Look) -> None:
     cloud.machines.report = REPORT.replace('"health": true', '"health": false', 1)
-    memory = refreshed(Memory(), look(Memory()))
+    memory = refresh_memory(Memory(), look(Memory()))
     cloud.machines.report = REPORT
     assert look(memory).members_read
 
@@ -470,7 +470,7 @@ def test_more_masters_cost_no_command_until_one_of_them_has_a_machine(
     cloud: ScriptedCloud, record: ClusterRecord, look: Look
 ) -> None:
     """While no zone has stock, there is a pass each minute."""
-    memory = refreshed(Memory(), look(Memory()))
+    memory = refresh_memory(Memory(), look(Memory()))
     _person_scales(cloud, 3)
     assert not look(memory).members_read
     tags = {names.TAG_CLUSTER: record.name, names.TAG_CLUSTER_UID: record.uid}
@@ -501,5 +501,5 @@ def test_the_wait_says_why_the_api_server_could_not_be_queried(
     key = names.secrets_key(record.name)
     cloud.oss.delete(key)
     seen = look(Memory())
-    wait = plan_control_plane(ControlPlane(seen, refreshed(Memory(), seen), record.config))
+    wait = plan_control_plane(ControlPlane(seen, refresh_memory(Memory(), seen), record.config))
     assert isinstance(wait, Wait) and f"{key} is missing from the bucket" in wait.reason

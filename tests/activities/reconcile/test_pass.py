@@ -13,7 +13,7 @@ from tests.world.access import SimulatedAccess
 from tests.world.world import World
 from wdrip import names
 from wdrip.errors import PermanentError, RecordGoneError, TakenOverError, TemporaryError
-from wdrip.models.api.resources import NODE_POOLS_DEFINITION
+from wdrip.models.api.resources import NODE_POOL_CRD
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.reconcile.decision import Act, Settled, Target, Wait
 from wdrip.models.reconcile.members import Health
@@ -337,7 +337,7 @@ def test_objects_that_could_not_be_copied_are_not_restored_from_an_older_copy(
     """The pools that end with their definition are newer than the copy that the bucket has."""
     settled(access, record)
     world.cluster.apply_pool("q", 1)
-    world.cluster.delete_definitions(NODE_POOLS_DEFINITION)
+    world.cluster.delete_definitions(NODE_POOL_CRD)
     access.shut = {"save_objects"}
     found = one(access, record)
     assert isinstance(found.decision, Wait)

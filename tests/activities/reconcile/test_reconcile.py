@@ -20,7 +20,7 @@ from tests.world.stocked import stock
 from wdrip import names
 from wdrip.clients.ros import Stack
 from wdrip.errors import TemporaryError
-from wdrip.models.api.resources import NODE_POOLS_DEFINITION, POOL_FINALIZER
+from wdrip.models.api.resources import NODE_POOL_CRD, POOL_FINALIZER
 from wdrip.models.backup.health import BackupHealth
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import Observed
@@ -28,9 +28,9 @@ from wdrip.models.reconcile.decision import Settled, Wait
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import MASTERS, Attempt, Memory, Outcome, pool_group
 from wdrip.models.reconcile.step_kind import StepKind
-from wdrip.planning.crds import pools_trouble
+from wdrip.planning.crds import describe_crd_problem
 from wdrip.planning.create.addons import report_healthy, report_unhealthy
-from wdrip.planning.healing.symptoms import refreshed
+from wdrip.planning.healing.symptoms import refresh_memory
 from wdrip.security.bundle import SecretsBundle
 from wdrip.security.encryption import encrypt_object, load_key
 
@@ -75,7 +75,7 @@ def look(cloud: ScriptedCloud, run: Run, record: ClusterRecord, memory: Memory |
 
 
 def remembered(seen: Observed) -> Memory:
-    return refreshed(Memory(), seen.observation, seen.pools)
+    return refresh_memory(Memory(), seen.observation, seen.pools)
 
 
 def test_a_look_sees_everything(cloud: ScriptedCloud, run: Run, record: ClusterRecord) -> None:
@@ -183,11 +183,11 @@ def test_what_ends_with_its_kind_is_still_kept(cloud: ScriptedCloud, run: Run, r
     assert (by_a_person.objects.node_pools, by_a_person.objects.deleted) == ((), ("p",))
     assert by_a_person.observation.crds is not None
     assert all(each.is_usable for each in by_a_person.observation.crds)
-    cloud.api.delete_definition(NODE_POOLS_DEFINITION)
+    cloud.api.delete_definition(NODE_POOL_CRD)
     with_its_kind = look(cloud, run, record)
     assert with_its_kind.objects is None
     assert [each.name for each in with_its_kind.terminating_pools] == ["p"]
-    assert pools_trouble(plane(with_its_kind.observation)).endswith(
+    assert describe_crd_problem(plane(with_its_kind.observation)).endswith(
         "is being deleted, together with all its objects"
     )
     cloud.api.pools["p"]["metadata"]["finalizers"] = []
@@ -195,7 +195,7 @@ def test_what_ends_with_its_kind_is_still_kept(cloud: ScriptedCloud, run: Run, r
     gone = look(cloud, run, record)
     assert gone.objects is None
     assert gone.observation.node_pools is None
-    assert "is gone" in pools_trouble(plane(gone.observation))
+    assert "is gone" in describe_crd_problem(plane(gone.observation))
 
 
 def test_what_still_ends_with_an_earlier_definition_was_deleted_by_nobody(
@@ -205,14 +205,14 @@ def test_what_still_ends_with_an_earlier_definition_was_deleted_by_nobody(
         "deletionTimestamp": "2026-01-01T00:00:00Z",
         "finalizers": [POOL_FINALIZER],
     }
-    cloud.api.crds[NODE_POOLS_DEFINITION]["metadata"]["creationTimestamp"] = "2026-01-01T00:01:00Z"
+    cloud.api.crds[NODE_POOL_CRD]["metadata"]["creationTimestamp"] = "2026-01-01T00:01:00Z"
     found = look(cloud, run, record)
     assert found.objects is not None
     assert ([each.name for each in found.objects.node_pools], found.objects.deleted) == (["p"], ())
-    assert found.objects.definitions[NODE_POOLS_DEFINITION] == ""
+    assert found.objects.definitions[NODE_POOL_CRD] == ""
     assert [each.name for each in found.terminating_pools] == ["p"]
     assert found.observation.node_pools is not None
-    assert "is still being deleted with the earlier definition" in pools_trouble(
+    assert "is still being deleted with the earlier definition" in describe_crd_problem(
         plane(found.observation), found.observation.node_pools[0]
     )
 
@@ -226,17 +226,17 @@ def test_a_definition_that_is_deleted_during_a_look_is_never_seen_well_with_its_
 
     def deleted_after(answer: Any) -> Any:
         answer = deepcopy(answer)
-        if "deletionTimestamp" not in api.crds[NODE_POOLS_DEFINITION]["metadata"]:
-            api.delete_definition(NODE_POOLS_DEFINITION)
+        if "deletionTimestamp" not in api.crds[NODE_POOL_CRD]["metadata"]:
+            api.delete_definition(NODE_POOL_CRD)
         return answer
 
     def read(name: str) -> Any:
         found = definition(name)
-        return deleted_after(found) if name == NODE_POOLS_DEFINITION else found
+        return deleted_after(found) if name == NODE_POOL_CRD else found
 
     monkeypatch.setattr(api, "served_node_pools", lambda: deleted_after(pools()))
     monkeypatch.setattr(api, "crd", read)
-    assert "is being deleted, together with all its objects" in pools_trouble(
+    assert "is being deleted, together with all its objects" in describe_crd_problem(
         plane(look(cloud, run, record).observation)
     )
 
@@ -440,7 +440,7 @@ def test_machines_without_tags_are_found_by_their_ids(
 def test_the_memory_tells_what_an_untagged_machine_is(
     cloud: ScriptedCloud, run: Run, record: ClusterRecord
 ) -> None:
-    memory = refreshed(Memory(), look(cloud, run, record).observation)
+    memory = refresh_memory(Memory(), look(cloud, run, record).observation)
     untag(cloud, "i-m1", "i-m2", "i-w")
     cloud.api.node_items.clear()
     seen = look(cloud, run, record, memory)

@@ -15,7 +15,7 @@ from tests.activities.scripted import ScriptedApi, node_item, pool_item
 from wdrip.clients.errors import ConflictError, ForbiddenError
 from wdrip.errors import PermanentError, TemporaryError
 from wdrip.models.api.resources import POOL_FINALIZER
-from wdrip.models.api.stored_objects import KeptObjects
+from wdrip.models.api.stored_objects import StoredObjects
 from wdrip.models.observation.addon import AddonHealth
 from wdrip.models.reconcile.decision import Act
 from wdrip.models.reconcile.memory import Attempt, Outcome
@@ -123,7 +123,7 @@ def test_failed_read_and_terminating_node_are_reported(cloud, one_pass):
 
 def test_refused_master_set_does_not_stop_the_pools_from_being_recreated():
     api, masters = ScriptedApi(), {"metadata": {"name": "masterset"}, "spec": {"replicas": 1}}
-    stored = KeptObjects.of("uid", datetime.now(UTC), masters, [pool_item("p")], {})
+    stored = StoredObjects.of("uid", datetime.now(UTC), masters, [pool_item("p")], {})
     fail(api, "create_if_missing", DOWN, times=1)
 
     with pytest.raises(PermanentError, match='"guard"'):

@@ -12,8 +12,8 @@ from temporalio.testing import ActivityEnvironment
 from activities.healing import steps as machines
 from activities.healing.steps import MachineSteps
 from activities.machine import etcd_members as membership
-from activities.machine.etcd_members import Heard, hear_masters
-from activities.machine.run_command import DELIVERY, run_operation
+from activities.machine.etcd_members import MasterReports, query_masters
+from activities.machine.run_command import DELIVERY_TIMEOUT, run_operation
 from tests.activities.conftest import Run
 from tests.activities.masters.test_steps import REPORT, indexed, tags, task
 from tests.activities.scripted import ScriptedCloud
@@ -61,7 +61,7 @@ def after(age: timedelta) -> Run:
 
 
 def restarted(cloud: MemoryCloud) -> str:
-    return run_operation(cloud.ecs("alibaba.test"), "i-1", OPERATION, taken_up_within=DELIVERY)
+    return run_operation(cloud.ecs("alibaba.test"), "i-1", OPERATION, start_within=DELIVERY_TIMEOUT)
 
 
 # Restarting.
@@ -78,10 +78,10 @@ def restarted(cloud: MemoryCloud) -> str:
 def test_a_command_that_nobody_takes_up_fails_after_a_minute(
     cloud: MemoryCloud, result: CommandResult
 ) -> None:
-    assert timedelta(seconds=60) == DELIVERY
+    assert timedelta(seconds=60) == DELIVERY_TIMEOUT
     cloud.machines.answers = [result] * 10
     with pytest.raises(PermanentError, match="restart on i-1: Cloud Assistant did not start it within 60"):
-        after(DELIVERY - timedelta(seconds=0.5))(_until_permanent, cloud)
+        after(DELIVERY_TIMEOUT - timedelta(seconds=0.5))(_until_permanent, cloud)
 
 
 def _until_permanent(cloud: MemoryCloud) -> str:
@@ -97,7 +97,7 @@ def test_a_command_that_was_taken_up_may_last(cloud: MemoryCloud) -> None:
     running = answer(None, status="Running")
     attached = answer(ExitCode.STILL_RUNNING)
     cloud.machines.answers = [running, running, attached, running, answer(0, "restarted")]
-    assert after(DELIVERY - timedelta(milliseconds=100))(restarted, cloud) == "restarted"
+    assert after(DELIVERY_TIMEOUT - timedelta(milliseconds=100))(restarted, cloud) == "restarted"
 
 
 def test_a_hung_machine_has_failed_to_restart_its_services(
@@ -106,7 +106,7 @@ def test_a_hung_machine_has_failed_to_restart_its_services(
     scripted.machines.add("i-m1", tags(record), names.ROLE_MASTER)
     scripted.machines.hung = {"i-m1"}
     step = task(indexed(scripted, record), StepKind.RESTART_SERVICES, instance_id="i-m1")
-    (attempt,) = after(DELIVERY)(MachineSteps(scripted.clients()).restart_services, step).attempts
+    (attempt,) = after(DELIVERY_TIMEOUT)(MachineSteps(scripted.clients()).restart_services, step).attempts
     assert attempt.outcome is Outcome.FAILED
     assert "did not start it within 60 s" in attempt.detail
 
@@ -130,7 +130,7 @@ def test_a_machine_that_runs_again_was_rebooted_whether_it_answers_or_not(
 # Looking.
 
 
-def heard(cloud: ScriptedCloud, run: Run, count: int, **options: bool) -> Heard:
+def heard(cloud: ScriptedCloud, run: Run, count: int, **options: bool) -> MasterReports:
     states = []
     for number in range(1, count + 1):
         made = cloud.machines.add(f"i-m{number}", {}, names.ROLE_MASTER)
@@ -144,8 +144,8 @@ def heard(cloud: ScriptedCloud, run: Run, count: int, **options: bool) -> Heard:
                 created=datetime(2026, 1, number, tzinfo=UTC),
             )
         )
-    found: Any = run(lambda ecs: hear_masters(ecs, states, **options), cloud.ecs("alibaba.test"))
-    assert isinstance(found, Heard)
+    found: Any = run(lambda ecs: query_masters(ecs, states, **options), cloud.ecs("alibaba.test"))
+    assert isinstance(found, MasterReports)
     return found
 
 
@@ -161,7 +161,7 @@ def test_while_the_first_knows_of_a_quorum_nobody_else_is_asked(scripted: Script
 
 def test_silent_masters_are_known_by_name(scripted: ScriptedCloud, run: Run) -> None:
     scripted.machines.hung = {f"i-m{number}" for number in range(1, 8)}
-    assert heard(scripted, run, 7) == Heard(None, ())
+    assert heard(scripted, run, 7) == MasterReports(None, ())
 
 
 def test_the_last_of_seven_speaks_for_all(scripted: ScriptedCloud, run: Run) -> None:
@@ -173,7 +173,7 @@ def test_the_last_of_seven_speaks_for_all(scripted: ScriptedCloud, run: Run) -> 
 
 def test_machines_that_answer_although_no_etcd_does_are_not_silent(scripted: ScriptedCloud, run: Run) -> None:
     scripted.machines.report = NOBODY
-    assert heard(scripted, run, 3) == Heard(None, ("i-m1", "i-m2", "i-m3"))
+    assert heard(scripted, run, 3) == MasterReports(None, ("i-m1", "i-m2", "i-m3"))
 
 
 def test_who_knows_of_a_quorum_is_believed_before_the_oldest(scripted: ScriptedCloud, run: Run) -> None:

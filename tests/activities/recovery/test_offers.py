@@ -15,7 +15,7 @@ from wdrip import names
 from wdrip.clients.backup_store import BackupStore
 from wdrip.clients.keys.index import update_index
 from wdrip.errors import InvalidInput, PermanentError
-from wdrip.models.api.stored_objects import KeptObjects
+from wdrip.models.api.stored_objects import StoredObjects
 from wdrip.models.backup.index import Quality
 from wdrip.models.cluster.record import Phase
 from wdrip.models.keys import KeyIndex
@@ -56,9 +56,9 @@ def test_an_offered_backup_outlives_those_that_are_taken_before_the_consent(reco
 
 
 def test_the_sizes_at_the_backup_and_now_are_shown(recovery: Recovery) -> None:
-    def copy(replicas: int, desired: int, uid: str = recovery.record.uid) -> KeptObjects:
+    def copy(replicas: int, desired: int, uid: str = recovery.record.uid) -> StoredObjects:
         master_set = {"metadata": {"name": "masterset"}, "spec": {"replicas": replicas}}
-        return KeptObjects.of(uid, recovery.record.updated, master_set, [pool_item("p", desired)])
+        return StoredObjects.of(uid, recovery.record.updated, master_set, [pool_item("p", desired)])
 
     backup = recovery.back_up(cluster_uid=recovery.record.uid)
     sizes = offered(recovery).sizes

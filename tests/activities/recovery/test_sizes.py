@@ -10,19 +10,19 @@ from tests.activities.kept import kept as indexed
 from tests.activities.recovery.recoveries import Recovery
 from tests.activities.scripted import pool_item
 from wdrip import names
-from wdrip.models.api.resources import NODE_POOLS_DEFINITION, POOL_FINALIZER
-from wdrip.models.api.stored_objects import KeptObjects
+from wdrip.models.api.resources import NODE_POOL_CRD, POOL_FINALIZER
+from wdrip.models.api.stored_objects import StoredObjects
 
 MASTER_SET = {"metadata": {"name": "masterset"}, "spec": {"replicas": 3}}
 
 
-def kept(recovery: Recovery, **pools: int) -> KeptObjects:
+def kept(recovery: Recovery, **pools: int) -> StoredObjects:
     """What people asked for last: three masters, and these pools."""
     items = [pool_item(name, desired) for name, desired in pools.items()]
-    return KeptObjects.of(recovery.record.uid, datetime(2026, 1, 1, tzinfo=UTC), MASTER_SET, items)
+    return StoredObjects.of(recovery.record.uid, datetime(2026, 1, 1, tzinfo=UTC), MASTER_SET, items)
 
 
-def write(recovery: Recovery, objects: KeptObjects | None, *, in_place: bool = True) -> tuple[str, ...]:
+def write(recovery: Recovery, objects: StoredObjects | None, *, in_place: bool = True) -> tuple[str, ...]:
     """Write the sizes; objects: the copy in the bucket."""
     if objects is not None:
         key = names.stored_objects_key(recovery.record.name)
@@ -100,9 +100,9 @@ def test_a_definition_that_was_being_deleted_at_the_backup_takes_nothing_with_it
     api = recovery.cloud.api
     for each in api.pools.values():
         each["metadata"]["finalizers"] = [POOL_FINALIZER]
-    api.delete_definition(NODE_POOLS_DEFINITION)
+    api.delete_definition(NODE_POOL_CRD)
     write(recovery, kept(recovery, p=2))
-    assert api.crds[NODE_POOLS_DEFINITION]["metadata"]["uid"] != "1"
+    assert api.crds[NODE_POOL_CRD]["metadata"]["uid"] != "1"
     assert list(api.pools) == ["p"]
     assert "deletionTimestamp" not in api.pools["p"]["metadata"]
     assert api.pools["p"]["spec"]["infra"]["desiredCapacity"] == 2

@@ -7,7 +7,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from activities.delete.bucket import BucketObjects
-from activities.machine.run_command import LAST_WORDS, failure_reason, last_words, run_operation
+from activities.machine.run_command import LOG_TAIL_LENGTH, failure_reason, log_tail, run_operation
 from activities.runtime.interceptor import translate
 from activities.store.index import Index
 from activities.store.logs import MAX_LOGS, log_destination
@@ -185,9 +185,9 @@ def test_the_log_that_tells_why_a_create_failed_stays_until_the_next(
 
 def test_the_last_words_of_a_log_are_its_last_whole_lines() -> None:
     lines = [f"line {number} {'x' * 40}" for number in range(100)]
-    assert last_words("\n".join(lines)) == " / ".join(lines[-3:])
-    assert len(last_words("y" * 1000)) == LAST_WORDS
-    assert last_words("\n \n") == ""
+    assert log_tail("\n".join(lines)) == " / ".join(lines[-3:])
+    assert len(log_tail("y" * 1000)) == LOG_TAIL_LENGTH
+    assert log_tail("\n \n") == ""
 
 
 REFUSAL = (

@@ -26,7 +26,7 @@ from wdrip.clients.kubernetes import api as kubernetes
 from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.clients.kubernetes.objects import node_state
 from wdrip.errors import PermanentError, TemporaryError
-from wdrip.models.api.resources import default_node_pool, master_set_definition
+from wdrip.models.api.resources import default_node_pool, master_set_crd
 from wdrip.security import pki
 from wdrip.security.bundle import SecretsBundle
 
@@ -150,7 +150,7 @@ def test_a_node_is_not_ready_before_it_says_so(server: ApiServer, api: ClusterAp
 
 
 def test_a_definition_is_created(server: ApiServer, api: ClusterApi) -> None:
-    definition = master_set_definition()
+    definition = master_set_crd()
     server.answers[f"POST {CRD}"] = (201, definition)
     api.apply_crd(definition)
     ((call, _, body),) = server.asked
@@ -159,7 +159,7 @@ def test_a_definition_is_created(server: ApiServer, api: ClusterApi) -> None:
 
 
 def test_a_definition_that_is_there_is_brought_up_to_date(server: ApiServer, api: ClusterApi) -> None:
-    definition = master_set_definition()
+    definition = master_set_crd()
     server.answers[f"POST {CRD}"] = (409, {"reason": "AlreadyExists"})
     server.answers[f"PATCH {CRD}/mastersets.alibabacloud.com"] = (200, definition)
     api.apply_crd(definition)
@@ -174,7 +174,7 @@ def test_a_definition_is_established_when_it_says_so(
     server: ApiServer, api: ClusterApi, status: str | None, established: bool
 ) -> None:
     conditions = [{"type": "Established", "status": status}] if status else []
-    definition = {**master_set_definition(), "status": {"conditions": conditions}}
+    definition = {**master_set_crd(), "status": {"conditions": conditions}}
     server.answers[f"GET {CRD}/mastersets.alibabacloud.com"] = (200, definition)
     assert api.is_established("mastersets.alibabacloud.com") is established
 

@@ -14,9 +14,9 @@ from tests.world.guide import NODE_POOL
 from wdrip.errors import InvalidInput
 from wdrip.models.api.conditions import ConditionType, Reason
 from wdrip.models.api.node_pool import Condition, NodePoolSpec, NodePoolStatus, PoolPhase
-from wdrip.models.api.resources import node_pool_definition
+from wdrip.models.api.resources import node_pool_crd
 
-SCHEMA = schema_of(node_pool_definition())
+SCHEMA = schema_of(node_pool_crd())
 SPEC = SCHEMA["properties"]["spec"]
 
 FULL = """

@@ -4,8 +4,8 @@ from datetime import UTC, datetime, timedelta
 
 from wdrip.models.reconcile.memory import (
     MASTERS,
-    MOST_ATTEMPTS,
-    REMEMBERED,
+    MAX_ATTEMPTS,
+    RETENTION,
     Attempt,
     Memory,
     Outcome,
@@ -26,19 +26,19 @@ def attempt(step: StepKind, number: int, group: str) -> Attempt:
 def test_pools_that_fail_to_grow_let_nothing_be_forgotten_of_the_masters() -> None:
     deleted = [attempt(StepKind.DELETE_MACHINE, number, MASTERS) for number in range(3)]
     growths = [
-        attempt(StepKind.GROW_POOLS, 10 + number, pool_group("p")) for number in range(2 * MOST_ATTEMPTS)
+        attempt(StepKind.GROW_POOLS, 10 + number, pool_group("p")) for number in range(2 * MAX_ATTEMPTS)
     ]
     memory = Memory()
     for each in (*deleted, *growths):
         memory = memory.record(each)
     assert memory.attempts[:3] == tuple(deleted)
-    assert len(memory.attempts) == 3 + MOST_ATTEMPTS
+    assert len(memory.attempts) == 3 + MAX_ATTEMPTS
     assert memory.attempts[-1] == growths[-1]
 
 
 def test_attempts_of_every_kind_are_bounded_by_number_and_age() -> None:
     memory = Memory()
-    for number in range(MOST_ATTEMPTS + 50):
+    for number in range(MAX_ATTEMPTS + 50):
         memory = memory.record(attempt(StepKind.REBOOT, number, MASTERS))
-    assert len(memory.attempts) == MOST_ATTEMPTS
-    assert memory.at(NOW + REMEMBERED + timedelta(hours=1)).attempts == ()
+    assert len(memory.attempts) == MAX_ATTEMPTS
+    assert memory.at(NOW + RETENTION + timedelta(hours=1)).attempts == ()

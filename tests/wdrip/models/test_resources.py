@@ -8,14 +8,14 @@ import yaml
 
 from tests.world.guide import NODE_POOL
 from wdrip.models.api.resources import (
+    adapt_to_server,
     default_node_pool,
-    for_server,
     master_set,
-    master_set_definition,
-    node_pool_definition,
+    master_set_crd,
+    node_pool_crd,
 )
 
-DEFINITIONS = [master_set_definition(), node_pool_definition()]
+DEFINITIONS = [master_set_crd(), node_pool_crd()]
 
 GUIDE_MASTER_SET = """
 apiVersion: alibabacloud.com/v1
@@ -136,10 +136,10 @@ def test_the_short_names_are_ms_and_np() -> None:
 @pytest.mark.parametrize(
     ("manifest", "definition"),
     [
-        (yaml.safe_load(NODE_POOL), node_pool_definition()),
-        (yaml.safe_load(GUIDE_MASTER_SET), master_set_definition()),
-        (default_node_pool(), node_pool_definition()),
-        (master_set(), master_set_definition()),
+        (yaml.safe_load(NODE_POOL), node_pool_crd()),
+        (yaml.safe_load(GUIDE_MASTER_SET), master_set_crd()),
+        (default_node_pool(), node_pool_crd()),
+        (master_set(), master_set_crd()),
     ],
 )
 def test_the_guides_and_the_default_objects_fit(manifest: dict[str, Any], definition: dict[str, Any]) -> None:
@@ -152,7 +152,7 @@ def test_the_guides_and_the_default_objects_fit(manifest: dict[str, Any], defini
 @pytest.mark.parametrize("replicas", [0, -1, "3"])
 def test_a_control_plane_of_none_is_refused(replicas: object) -> None:
     manifest = {**master_set(), "spec": {"replicas": replicas}}
-    assert not accepts(schema_of(master_set_definition()), manifest)
+    assert not accepts(schema_of(master_set_crd()), manifest)
 
 
 @pytest.mark.parametrize("definition", DEFINITIONS, ids=lambda each: str(each["metadata"]["name"]))
@@ -179,17 +179,17 @@ def test_wherever_a_text_may_be_empty_null_is_taken_too(definition: dict[str, An
 @pytest.mark.parametrize("name", ["masters", "masterset-2", "my-masterset"])
 def test_a_second_master_set_is_refused(name: str) -> None:
     manifest = {**master_set(), "metadata": {"name": name}}
-    assert not accepts(schema_of(master_set_definition()), manifest)
+    assert not accepts(schema_of(master_set_crd()), manifest)
 
 
 @pytest.mark.parametrize("machines", [-1, 1001, "1", 1.5])
 def test_a_pool_of_an_impossible_size_is_refused(machines: object) -> None:
     manifest = {**default_node_pool(), "spec": {"infra": {"desiredCapacity": machines}}}
-    assert not accepts(schema_of(node_pool_definition()), manifest)
+    assert not accepts(schema_of(node_pool_crd()), manifest)
 
 
 def test_a_pools_columns_tell_wanted_current_ready_and_why_first() -> None:
-    columns = version_of(node_pool_definition())["additionalPrinterColumns"]
+    columns = version_of(node_pool_crd())["additionalPrinterColumns"]
     shown = [each["name"] for each in columns if not each.get("priority")]
     assert shown == ["Desired", "Current", "Ready", "Phase", "Type", "Message", "Age"]
 
@@ -202,10 +202,11 @@ def test_a_new_cluster_has_one_master_and_an_empty_pool() -> None:
 
 
 def test_a_missing_size_is_refused_by_a_cel_rule_only_where_the_server_has_them():
-    definition = node_pool_definition()
+    definition = node_pool_crd()
     old, new = (
-        schema_of(for_server(definition, minor))["properties"]["spec"] for minor in (lambda: 20, lambda: 37)
+        schema_of(adapt_to_server(definition, minor))["properties"]["spec"]
+        for minor in (lambda: 20, lambda: 37)
     )
     assert ("anyOf" in old, "x-kubernetes-validations" in old) == (True, False)
     assert ("anyOf" in new, "x-kubernetes-validations" in new) == (False, True)
-    assert definition == node_pool_definition()
+    assert definition == node_pool_crd()

@@ -16,7 +16,7 @@ from tests.wdrip.backup_entries import entry, moment
 from tests.world.guide import CONFIG, guide_config
 from wdrip.errors import InvalidInput
 from wdrip.models.api.node_pool import NodePoolSpec
-from wdrip.models.api.stored_objects import KeptObject, KeptObjects
+from wdrip.models.api.stored_objects import StoredObject, StoredObjects
 from wdrip.models.backup.index import (
     BackupEntry,
     BackupIndex,
@@ -102,11 +102,11 @@ STORED: list[Stored] = [
     PackageIndex(addons=[AddonEntry.model_validate({**_ARCHIVE, "version": "1", "image": "i"})]),
     AddonManifest(name="p", architecture="amd64", version="1", image="i", files=manifest().files),
     manifest(),
-    KeptObjects(
+    StoredObjects(
         cluster_uid="uid",
         seen=NOW,
-        master_set=KeptObject(name="masterset", spec={"replicas": 3}),
-        node_pools=(KeptObject(name="blue", labels={"a": "b"}, spec={"infra": {}}),),
+        master_set=StoredObject(name="masterset", spec={"replicas": 3}),
+        node_pools=(StoredObject(name="blue", labels={"a": "b"}, spec={"infra": {}}),),
     ),
 ]
 

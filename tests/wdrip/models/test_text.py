@@ -19,9 +19,9 @@ from wdrip.models.observation.cluster import ClusterObservation
 from wdrip.models.observation.workload import PoolObservation
 from wdrip.models.reconcile.decision import Act, QuorumLost, Wait
 from wdrip.models.reconcile.members import Health
-from wdrip.models.reconcile.memory import MOST_ATTEMPTS, REMEMBERED, Attempt, Memory, Outcome
+from wdrip.models.reconcile.memory import MAX_ATTEMPTS, RETENTION, Attempt, Memory, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
-from wdrip.planning.healing.symptoms import refreshed
+from wdrip.planning.healing.symptoms import refresh_memory
 
 NOW = datetime(2026, 1, 2, tzinfo=UTC)
 LOG = "begins " + "x" * 16_000 + " log: wdrip/logs/c1/uid/20260102-000000-join-worker-ab12.log"
@@ -125,10 +125,10 @@ def test_an_index_entry_has_the_latest_notes_and_no_long_ones() -> None:
 
 def test_attempts_fall_out_by_count_and_by_age() -> None:
     memory = Memory()
-    for number in range(2 * MOST_ATTEMPTS):
+    for number in range(2 * MAX_ATTEMPTS):
         memory = memory.record(attempt(finished=NOW + timedelta(seconds=number)))
-    assert len(memory.attempts) == MOST_ATTEMPTS
+    assert len(memory.attempts) == MAX_ATTEMPTS
     late = ClusterObservation(at=NOW + timedelta(days=3), api=Health.UNKNOWN)
-    assert refreshed(memory, late).attempts == ()
-    just = ClusterObservation(at=NOW + REMEMBERED, api=Health.UNKNOWN)
-    assert len(refreshed(memory, just).attempts) == MOST_ATTEMPTS
+    assert refresh_memory(memory, late).attempts == ()
+    just = ClusterObservation(at=NOW + RETENTION, api=Health.UNKNOWN)
+    assert len(refresh_memory(memory, just).attempts) == MAX_ATTEMPTS

@@ -35,7 +35,7 @@ def served(folder: Path, content: bytes) -> str:
     return f"file://{path}"
 
 
-def looked_at(machine: EtcdMachine, content: bytes, claims: BackupEntry) -> Verification:
+def query_machine(machine: EtcdMachine, content: bytes, claims: BackupEntry) -> Verification:
     result = machine.launch(backups.verify_snapshot(claims, served(machine.folder, content)))
     assert result.code == 0, result.output
     return backups.parse_verification(result.output, NOW)

@@ -9,7 +9,7 @@ from tests.wdrip.nodes.etcd_machine import EtcdMachine
 from wdrip import names
 from wdrip.nodes.etcd_operations import compare_etcd_data
 from wdrip.nodes.etcd_report import read_hashes
-from wdrip.planning.etcd.consistency import differing
+from wdrip.planning.etcd.consistency import find_differing_members
 from wdrip.security.bundle import SecretsBundle
 
 # It needs the software package.
@@ -34,7 +34,7 @@ def test_other_data_has_another_hash(
             hashes = read_hashes(result.output)
             assert hashes is not None
             assert len(hashes) == 3
-            return len(differing(hashes))
+            return len(find_differing_members(hashes))
 
         assert different() == 0
         # The next revision of all three, so that only the value differs.

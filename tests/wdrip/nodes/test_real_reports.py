@@ -12,7 +12,7 @@ from unittest.mock import Mock, patch
 import pytest
 
 from activities.machine import etcd_members
-from activities.machine.run_command import Glance
+from activities.machine.run_command import QueryResult
 from tests.wdrip.nodes.etcd_machine import EtcdMachine
 from tests.world.planes import config
 from wdrip import names
@@ -22,7 +22,7 @@ from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Memory
 from wdrip.nodes import operations
 from wdrip.planning.decide import decide
-from wdrip.planning.healing.symptoms import refreshed
+from wdrip.planning.healing.symptoms import refresh_memory
 from wdrip.planning.topology import instance_of
 from wdrip.security.bundle import SecretsBundle
 
@@ -90,22 +90,22 @@ def observe(machines: list[EtcdMachine]) -> ClusterObservation:
         for number, (key, each) in enumerate(by_id.items())
     )
 
-    def looked_at(
+    def query_machine(
         _ecs: object, instance_id: str, operation: operations.NodeOperation, _seconds: int
-    ) -> Glance:
+    ) -> QueryResult:
         result = by_id[instance_id].launch(operation)
         assert result.code == 0, result.output
-        return Glance(True, result.output)
+        return QueryResult(True, result.output)
 
-    with patch.object(etcd_members, "looked_at", looked_at):
-        heard = etcd_members.hear_masters(Mock(), masters, joined=by_id)
+    with patch.object(etcd_members, "query_machine", query_machine):
+        heard = etcd_members.query_masters(Mock(), masters, joined=by_id)
     return ClusterObservation(
         at=now, api=Health.HEALTHY, machines=masters, nodes=None, members=heard.members, split=heard.split
     )
 
 
 def condition(seen: ClusterObservation) -> str:
-    chosen = decide(Observed(observation=seen), refreshed(Memory(), seen), config()).chosen
+    chosen = decide(Observed(observation=seen), refresh_memory(Memory(), seen), config()).chosen
     return chosen.condition if isinstance(chosen, Wait) else ""
 
 

@@ -11,7 +11,7 @@ import pytest
 from tests.wdrip.nodes.etcd_machine import LEADERS_LEASE, EtcdMachine
 from tests.wdrip.nodes.put_server import PutServer, put_server
 from tests.wdrip.nodes.sandbox import Result
-from tests.wdrip.nodes.snapshot_claims import DATE, NOW, entry, looked_at, served
+from tests.wdrip.nodes.snapshot_claims import DATE, NOW, entry, query_machine, served
 from wdrip.models.backup.index import BackupEntry, SnapshotFacts, Verification, VerificationKind
 from wdrip.nodes import backup_operations as backups
 from wdrip.nodes.exit_codes import ExitCode
@@ -197,11 +197,11 @@ def test_discarded_means_gone(master: EtcdMachine) -> None:
 def test_a_good_backup_passes(fresh: EtcdMachine, snapshot: tuple[bytes, SnapshotFacts]) -> None:
     content, facts = snapshot
     expected = Verification(verified_at=NOW, kind=VerificationKind.DRILL, ok=True)
-    assert looked_at(fresh, content, entry(facts)) == expected
+    assert query_machine(fresh, content, entry(facts)) == expected
 
 
 def test_a_drill_leaves_nothing_behind(fresh: EtcdMachine, snapshot: tuple[bytes, SnapshotFacts]) -> None:
-    looked_at(fresh, snapshot[0], entry(snapshot[1]))
+    query_machine(fresh, snapshot[0], entry(snapshot[1]))
     assert list(fresh.path("/var/lib/wdrip/snapshots").iterdir()) == []
     running = [path.read_bytes() for path in Path("/proc").glob("[0-9]*/cmdline") if path.exists()]
     assert not [line for line in running if b"unix://client:1" in line]
@@ -237,7 +237,7 @@ def test_a_damaged_object_is_bad(
     reason: str,
 ) -> None:
     content, facts = snapshot
-    verdict = looked_at(fresh, damage(content), entry(facts))
+    verdict = query_machine(fresh, damage(content), entry(facts))
     assert not verdict.ok
     assert reason in verdict.reason
 
@@ -255,7 +255,7 @@ def test_damage_that_the_index_does_not_know_of_is_bad(
 ) -> None:
     content, facts = damage(snapshot[0]), snapshot[1]
     claims = entry(facts, sha256=hashlib.sha256(content).hexdigest(), size=len(content))
-    verdict = looked_at(fresh, content, claims)
+    verdict = query_machine(fresh, content, claims)
     assert not verdict.ok
     assert reason in verdict.reason
 
@@ -273,7 +273,7 @@ def test_another_database_than_the_index_says_is_bad(
     fresh: EtcdMachine, snapshot: tuple[bytes, SnapshotFacts], claim: dict[str, object], reason: str
 ) -> None:
     content, facts = snapshot
-    verdict = looked_at(fresh, content, entry(facts, **claim))
+    verdict = query_machine(fresh, content, entry(facts, **claim))
     assert not verdict.ok
     assert reason in verdict.reason
 
@@ -395,7 +395,7 @@ def test_an_encrypted_one_tells_nothing_and_its_facts_are_right(
 def test_an_encrypted_one_passes_on_any_master_of_the_cluster(
     fresh: EtcdMachine, encrypted: tuple[bytes, BackupEntry]
 ) -> None:
-    assert looked_at(fresh, *encrypted).ok
+    assert query_machine(fresh, *encrypted).ok
     assert list(fresh.path("/var/lib/wdrip/snapshots").iterdir()) == []
 
 
@@ -410,7 +410,7 @@ def test_an_encrypted_one_is_restored(fresh: EtcdMachine, encrypted: tuple[bytes
 
 def test_a_damaged_encrypted_one_is_bad(fresh: EtcdMachine, encrypted: tuple[bytes, BackupEntry]) -> None:
     content, claims = encrypted
-    verdict = looked_at(fresh, flipped(content), claims)
+    verdict = query_machine(fresh, flipped(content), claims)
     assert (verdict.ok, verdict.reason) == (False, "its sha256 is not the one of the index")
 
 

@@ -11,7 +11,7 @@ from wdrip.models.reconcile.decision import Act, Settled
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Attempt, CertificateEnd, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
-from wdrip.planning.certificates import certificates_to_read, end_in_words, is_ending
+from wdrip.planning.certificates import certificates_to_read, describe_expiry, is_ending
 from wdrip.planning.decide import decide
 
 HOUR, DAY = timedelta(hours=1), timedelta(days=1)
@@ -150,10 +150,10 @@ def test_a_renewal_that_failed_holds_nothing_else_up() -> None:
 
 def test_people_are_told_until_when_they_are_valid() -> None:
     cluster = PlannedCluster.of(3)
-    assert end_in_words({}, cluster.now()) == ""
-    far = end_in_words(known(cluster, 300, 200, 365), cluster.now())
+    assert describe_expiry({}, cluster.now()) == ""
+    far = describe_expiry(known(cluster, 300, 200, 365), cluster.now())
     assert far == f"valid until {cluster.now() + 200 * DAY:%Y-%m-%d}"
-    near = end_in_words(known(cluster, 300, 50, 365), cluster.now())
+    near = describe_expiry(known(cluster, 300, 50, 365), cluster.now())
     assert f"on {cluster.masters()[1].id} expires; wdrip renews them from" in near
 
 
@@ -177,4 +177,4 @@ def test_half_a_year_before_an_authority_ends_people_learn_what_to_do(file: str,
 
     assert not is_ending(ending(181), now)
     assert is_ending(ending(179), now) == told
-    assert ("create another cluster" in end_in_words(ending(179), now)) == told
+    assert ("create another cluster" in describe_expiry(ending(179), now)) == told

@@ -10,7 +10,7 @@ from wdrip.models.reconcile.decision import Act, Wait
 from wdrip.models.reconcile.members import Health
 from wdrip.planning.backup.source import choose_surviving_member
 from wdrip.planning.decide import decide
-from wdrip.planning.healing.symptoms import refreshed
+from wdrip.planning.healing.symptoms import refresh_memory
 
 
 class Alarmed(PlannedCluster):
@@ -58,7 +58,7 @@ def test_no_pool_shrinks_by_what_a_corrupt_etcd_answers() -> None:
     cluster.start_workers("a", 3)
     cluster.apply_pool("a", 1)
     seen = cluster.look()
-    assert is_named(decide(Observed(observation=seen), refreshed(cluster.memory, seen), config()).chosen)
+    assert is_named(decide(Observed(observation=seen), refresh_memory(cluster.memory, seen), config()).chosen)
 
 
 def test_a_member_that_missed_the_end_of_the_alarm_is_healed() -> None:

@@ -10,28 +10,28 @@ from hypothesis import strategies as st
 from tests.wdrip.planning.pools.test_scale import DEFINED, a_pool, machine, seen
 from tests.wdrip.planning.workloads import NOW
 from tests.world.planes import plane
-from wdrip.models.api.resources import MASTER_SETS_DEFINITION, NODE_POOLS_DEFINITION
-from wdrip.models.api.stored_objects import KeptObject, KeptObjects
+from wdrip.models.api.resources import MASTER_SET_CRD, NODE_POOL_CRD
+from wdrip.models.api.stored_objects import StoredObject, StoredObjects
 from wdrip.models.observation.cluster import ClusterObservation, CrdState, NodePoolState
 from wdrip.models.observation.workload import PoolObservation
 from wdrip.models.reconcile.decision import Act, Decision, Settled, Wait
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.step_kind import StepKind
-from wdrip.planning.crds import plan_definitions
-from wdrip.planning.healing.symptoms import refreshed
+from wdrip.planning.crds import plan_crds
+from wdrip.planning.healing.symptoms import refresh_memory
 from wdrip.planning.pools.scale import confirm_removals, plan_pool, plan_pools
 
 WELL_MASTERS, WELL_POOLS = DEFINED
 POOLS_ENDING = WELL_POOLS.model_copy(update={"terminating": True})
 MASTERS_ENDING = WELL_MASTERS.model_copy(update={"terminating": True})
-POOLS_GONE = CrdState(name=NODE_POOLS_DEFINITION)
-MASTERS_GONE = CrdState(name=MASTER_SETS_DEFINITION)
-KEPT = KeptObjects(
+POOLS_GONE = CrdState(name=NODE_POOL_CRD)
+MASTERS_GONE = CrdState(name=MASTER_SET_CRD)
+KEPT = StoredObjects(
     cluster_uid="uid",
     seen=NOW,
-    master_set=KeptObject(name="masterset", spec={"replicas": 3}),
-    node_pools=(KeptObject(name="a", spec={"infra": {"desiredCapacity": 2}}),),
+    master_set=StoredObject(name="masterset", spec={"replicas": 3}),
+    node_pools=(StoredObject(name="a", spec={"infra": {"desiredCapacity": 2}}),),
     definitions={each.name: each.uid for each in DEFINED},
 )
 
@@ -41,9 +41,9 @@ def look(*definitions: CrdState, **more: Any) -> ClusterObservation:
 
 
 def plan(
-    observation: ClusterObservation, kept: KeptObjects | None = KEPT, before: Memory | None = None
+    observation: ClusterObservation, kept: StoredObjects | None = KEPT, before: Memory | None = None
 ) -> Decision:
-    return plan_definitions(plane(observation, refreshed(before or Memory(), observation)), kept)
+    return plan_crds(plane(observation, refresh_memory(before or Memory(), observation)), kept)
 
 
 def test_nothing_is_done_while_both_are_well() -> None:
@@ -70,12 +70,12 @@ def test_a_definition_that_is_not_there_is_looked_for_twice() -> None:
     held = plan(first)
     assert isinstance(held, Wait)
     assert held.until == NOW + timedelta(seconds=20)
-    memory = refreshed(Memory(), first)
+    memory = refresh_memory(Memory(), first)
     later = look(MASTERS_GONE, POOLS_GONE, at=NOW + timedelta(seconds=20))
     assert isinstance(plan(later, before=memory), Act)
     assert isinstance(plan(later, before=memory, kept=None), Act)
     # It was there in between: that was discovery, lagging behind.
-    memory = refreshed(memory, look(*DEFINED, at=NOW + timedelta(seconds=10)))
+    memory = refresh_memory(memory, look(*DEFINED, at=NOW + timedelta(seconds=10)))
     assert isinstance(plan(later, before=memory), Wait)
 
 
@@ -95,7 +95,7 @@ def test_a_definition_made_again_by_somebody_gets_its_objects() -> None:
     other = WELL_POOLS.model_copy(update={"uid": "3"})
     decision = plan(look(WELL_MASTERS, other))
     assert isinstance(decision, Act)
-    assert NODE_POOLS_DEFINITION in decision.reason
+    assert NODE_POOL_CRD in decision.reason
     # A copy by a wdrip that did not read definitions contains nothing about them.
     assert plan(look(WELL_MASTERS, other), kept=KEPT.model_copy(update={"definitions": {}})) == Settled()
 
@@ -104,7 +104,7 @@ def test_a_definition_made_again_by_somebody_gets_its_objects() -> None:
 
 
 def pools(observation: ClusterObservation) -> Decision:
-    memory = refreshed(Memory(), observation)
+    memory = refresh_memory(Memory(), observation)
     return plan_pools(plane(observation, memory), {}, ("cn-hangzhou-k",))
 
 

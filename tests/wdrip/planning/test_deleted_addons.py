@@ -6,7 +6,7 @@ from wdrip.models.observation.cluster import ClusterObservation
 from wdrip.models.reconcile.decision import Settled
 from wdrip.models.reconcile.memory import Memory
 from wdrip.planning.control_plane import ControlPlane
-from wdrip.planning.healing.symptoms import refreshed
+from wdrip.planning.healing.symptoms import refresh_memory
 from wdrip.planning.masters.status import masters_status
 
 PROXY, DNS = "DaemonSet kube-proxy", "Deployment coredns"
@@ -17,22 +17,22 @@ def seen(*addons: str) -> ClusterObservation:
 
 
 def test_what_was_there_and_is_not_any_more_was_deleted_until_it_is_back() -> None:
-    memory = refreshed(Memory(), seen(PROXY, DNS))
+    memory = refresh_memory(Memory(), seen(PROXY, DNS))
     assert memory.deleted_addons == ()
-    memory = refreshed(memory, seen(PROXY))
+    memory = refresh_memory(memory, seen(PROXY))
     assert memory.deleted_addons == (DNS,)
     unread = seen().model_copy(update={"addons": None})
-    assert refreshed(memory, unread).deleted_addons == (DNS,)
-    assert refreshed(memory, seen(PROXY, DNS)).deleted_addons == ()
+    assert refresh_memory(memory, unread).deleted_addons == (DNS,)
+    assert refresh_memory(memory, seen(PROXY, DNS)).deleted_addons == ()
 
 
 def test_kube_proxy_that_went_before_the_first_look_was_deleted_and_coredns_may_never_have_been() -> None:
-    assert refreshed(Memory(), seen()).deleted_addons == (PROXY,)
+    assert refresh_memory(Memory(), seen()).deleted_addons == (PROXY,)
 
 
 def test_the_master_set_names_it_and_is_as_ready_as_before() -> None:
     observation = seen(DNS)
-    plane = ControlPlane(observation, refreshed(Memory(), observation), config())
+    plane = ControlPlane(observation, refresh_memory(Memory(), observation), config())
     status = masters_status(plane, Settled())
     (condition,) = [each for each in status.conditions if each.type == "AddOnsPresent"]
     assert (condition.status, condition.reason) == ("False", "Deleted")

@@ -9,8 +9,13 @@ from tests.world.planned import PlannedCluster
 from wdrip.models.reconcile.decision import Act
 from wdrip.models.reconcile.members import DataHash, Health
 from wdrip.planning.backup.source import choose_backup_member
-from wdrip.planning.etcd.consistency import COMPARE_EVERY, difference_in_words, differing, needs_comparison
-from wdrip.planning.healing.symptoms import UNREADY, refreshed, symptom
+from wdrip.planning.etcd.consistency import (
+    COMPARE_EVERY,
+    describe_data_difference,
+    find_differing_members,
+    needs_comparison,
+)
+from wdrip.planning.healing.symptoms import UNREADY, refresh_memory, symptom
 from wdrip.planning.masters.scale import plan_masters
 
 
@@ -28,7 +33,9 @@ from wdrip.planning.masters.scale import plan_masters
     ],
 )
 def test_the_majority_has_the_right_data(hashes: dict[str, tuple[int, int]], different: str) -> None:
-    assert differing({key: DataHash(*each) for key, each in hashes.items()}) == frozenset(different)
+    assert find_differing_members({key: DataHash(*each) for key, each in hashes.items()}) == frozenset(
+        different
+    )
 
 
 def test_members_are_compared_now_and_then_while_all_is_well() -> None:
@@ -41,11 +48,11 @@ def test_members_are_compared_now_and_then_while_all_is_well() -> None:
     ill = (members[0].model_copy(update={"health": Health.UNHEALTHY}), *members[1:])
     assert not needs_comparison(cluster.memory, ill, cluster.now())
     assert not needs_comparison(cluster.memory, members[:1], cluster.now())
-    memory = refreshed(cluster.memory, seen.model_copy(update={"different_members": (members[0].id,)}))
+    memory = refresh_memory(cluster.memory, seen.model_copy(update={"different_members": (members[0].id,)}))
     assert not needs_comparison(memory, members, cluster.now())
     assert needs_comparison(memory, members, cluster.now() + COMPARE_EVERY)
     # A look without a comparison changes nothing.
-    later = refreshed(memory, seen.model_copy(update={"at": seen.at + timedelta(minutes=1)}))
+    later = refresh_memory(memory, seen.model_copy(update={"at": seen.at + timedelta(minutes=1)}))
     assert (later.different_members, later.data_compared) == ((members[0].id,), memory.data_compared)
 
 
@@ -56,10 +63,10 @@ def test_a_member_with_other_data_is_named_gives_no_backup_and_leaves_first() ->
     # The newest of those that do not lead would be the source.
     wrong = choose_backup_member(members)
     assert choose_backup_member(members, [wrong.id]) not in (wrong, None)
-    words = difference_in_words(members, [wrong.id])
+    words = describe_data_difference(members, [wrong.id])
     assert f"kubectl delete node {wrong.name}" in words
-    assert difference_in_words(members, []) == ""
-    memory = refreshed(cluster.memory, seen.model_copy(update={"different_members": (wrong.id,)}))
+    assert describe_data_difference(members, []) == ""
+    memory = refresh_memory(cluster.memory, seen.model_copy(update={"different_members": (wrong.id,)}))
     act = plan_masters(plane(seen, memory))
     assert isinstance(act, Act)
     assert wrong.name.endswith(min(set(seen.backends or ()) - set(act.target.instance_ids)))
@@ -69,12 +76,14 @@ def test_the_member_that_a_person_kept_of_two_is_not_called_the_wrong_one() -> N
     cluster = PlannedCluster.of(2)
     seen = cluster.look()
     right, wrong = seen.members or ()
-    memory = refreshed(cluster.memory, seen.model_copy(update={"different_members": (right.id, wrong.id)}))
-    silent = refreshed(memory, seen.model_copy(update={"members": None}))
+    memory = refresh_memory(
+        cluster.memory, seen.model_copy(update={"different_members": (right.id, wrong.id)})
+    )
+    silent = refresh_memory(memory, seen.model_copy(update={"members": None}))
     assert silent.different_members == memory.different_members
     members = (right, wrong.model_copy(update={"id": "new"}))
-    memory = refreshed(memory, seen.model_copy(update={"members": members}))
-    assert difference_in_words(members, memory.different_members) == ""
+    memory = refresh_memory(memory, seen.model_copy(update={"members": members}))
+    assert describe_data_difference(members, memory.different_members) == ""
     assert needs_comparison(memory, members, seen.at)
 
 
@@ -83,9 +92,9 @@ def test_a_member_that_was_down_is_compared_when_it_is_back() -> None:
     cluster = PlannedCluster.of(3)
     seen = cluster.look()
     members = seen.members or ()
-    memory = refreshed(cluster.memory, seen.model_copy(update={"different_members": ()}))
+    memory = refresh_memory(cluster.memory, seen.model_copy(update={"different_members": ()}))
     down = (members[0].model_copy(update={"health": Health.UNHEALTHY}), *members[1:])
-    memory = refreshed(memory, seen.model_copy(update={"members": down}))
+    memory = refresh_memory(memory, seen.model_copy(update={"members": down}))
     assert needs_comparison(memory, members, seen.at)
 
 
@@ -98,7 +107,7 @@ def test_only_the_latest_results_are_remembered() -> None:
     cluster = PlannedCluster.of(3)
     seen, memory = cluster.look(), cluster.memory
     for _ in range(20):
-        memory = refreshed(memory, seen.model_copy(update={"comparison_failed": True}))
-        memory = refreshed(memory, seen.model_copy(update={"different_members": ()}))
+        memory = refresh_memory(memory, seen.model_copy(update={"comparison_failed": True}))
+        memory = refresh_memory(memory, seen.model_copy(update={"different_members": ()}))
     assert len(memory.comparisons) == 10
-    assert refreshed(memory, seen).comparisons == memory.comparisons
+    assert refresh_memory(memory, seen).comparisons == memory.comparisons

@@ -15,9 +15,9 @@ from wdrip.models.observation.cluster import Discovery, Observed
 from wdrip.models.reconcile.decision import Act, Decision, StepKind, Wait
 from wdrip.models.reconcile.memory import Attempt, Memory, Outcome, pool_group
 from wdrip.planning.decide import decide
-from wdrip.planning.evidence import RETAG_AFTER, LookUp, Sightings
 from wdrip.planning.healing.circuit_breakers import BELIEVED_AFTER
-from wdrip.planning.healing.symptoms import of_workers, refreshed
+from wdrip.planning.healing.symptoms import keep_only_workers, refresh_memory
+from wdrip.planning.machine_guards import RETAG_AFTER, LookupResult, MachineInventory
 from wdrip.planning.pools.scale import plan_pools
 
 LOOK_EVERY = timedelta(seconds=20)
@@ -66,7 +66,7 @@ class History:
     def look(self) -> Decision:
         observed = self.cluster.observed(self.record, self.memory)
         self.seen = observed.observation
-        self.memory = refreshed(self.memory, observed.observation)
+        self.memory = refresh_memory(self.memory, observed.observation)
         decision = decide(observed, self.memory, self.record.config).chosen
         self.decisions.append(decision)
         return decision
@@ -361,7 +361,7 @@ def test_a_recovery_in_place_remembers_that_young_workers_had_their_nodes() -> N
     for number in range(6):
         history.worker(f"young{number}")
     history.watch(timedelta(minutes=2))
-    history.memory = of_workers(history.memory)
+    history.memory = keep_only_workers(history.memory)
     assert set(history.memory.machines) == set(history.workers) == set(history.memory.joined)
     without_nodes(history)
     restarted_then_braked(history)
@@ -375,7 +375,7 @@ def test_what_a_recovery_keeps_of_workers_is_of_those_that_are_there() -> None:
     history.dead([gone])
     history.done(StepKind.SHRINK_POOL, shrunk)
     history.look()
-    here = of_workers(history.memory)
+    here = keep_only_workers(history.memory)
     assert set(here.machines) == set(others)
     assert set(here.joined) == set(others) - {launched}
     assert here.attempts == ()
@@ -421,7 +421,7 @@ def test_another_clusters_machine_is_gone_from_this_one() -> None:
     history = History()
     observed: Observed = history.cluster.observed(history.record, history.memory)
     first, *others = [each for each in observed.observation.machines if each.node_pool]
-    sightings = Sightings(
+    sightings = MachineInventory(
         at=history.cluster.now(),
         record=history.record,
         memory=history.memory,
@@ -431,13 +431,13 @@ def test_another_clusters_machine_is_gone_from_this_one() -> None:
     )
     assert first.instance_id in sightings.to_look_up()
     # Its Node is Ready: it is another cluster's all the same.
-    there = sightings.machines(LookUp(foreign=frozenset({first.instance_id})))
+    there = sightings.machines(LookupResult(foreign=frozenset({first.instance_id})))
     assert first.instance_id not in {each.instance_id for each in there}
-    doubted = sightings.machines(LookUp())
+    doubted = sightings.machines(LookupResult())
     assert [each.discovery for each in doubted if each.instance_id == first.instance_id] == [
         Discovery.UNCLEAR
     ]
-    lagging = sightings.machines(LookUp(found=(first,)))
+    lagging = sightings.machines(LookupResult(found=(first,)))
     assert [each.discovery for each in lagging if each.instance_id == first.instance_id] == [Discovery.LISTED]
 
 

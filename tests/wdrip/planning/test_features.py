@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 import pytest
 
 from tests.world.guide import guide_config
-from wdrip.models.api.stored_objects import KeptObject, KeptObjects
+from wdrip.models.api.stored_objects import StoredObject, StoredObjects
 from wdrip.models.cluster.record import ClusterRecord, Phase, Versions
 from wdrip.models.keys import KeyIndex
 from wdrip.planning.rollout.features import SUPPORTED, StoredCluster, obstacle
@@ -27,9 +27,9 @@ def cluster(spec=FIXED, phase=Phase.RUNNING, **objects):
         created=NOW,
         updated=NOW,
     )
-    pools, masters = (KeptObject(name="p", spec=spec),), KeptObject(name="m", spec={})
+    pools, masters = (StoredObject(name="p", spec=spec),), StoredObject(name="m", spec={})
     return StoredCluster(
-        record, KeptObjects(cluster_uid="u", seen=NOW, master_set=masters, node_pools=pools, **objects)
+        record, StoredObjects(cluster_uid="u", seen=NOW, master_set=masters, node_pools=pools, **objects)
     )
 
 

@@ -17,8 +17,8 @@ from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import MASTERS, Attempt, Memory, Outcome
 from wdrip.planning.decide import plan_healing
 from wdrip.planning.etcd.quorum import ChangeKind
-from wdrip.planning.healing.remediation import ILL_AFTER, PATIENCE, REMEDIES, next_remedy
-from wdrip.planning.healing.symptoms import refreshed
+from wdrip.planning.healing.remediation import GRACE_PERIODS, REMEDIATIONS, UNHEALTHY_AFTER, next_remediation
+from wdrip.planning.healing.symptoms import refresh_memory
 
 ORDER = [StepKind.RESTART_SERVICES, StepKind.REBOOT, StepKind.REPLACE_SYSTEM_DISK, StepKind.DELETE_MACHINE]
 """Of the remedies."""
@@ -65,7 +65,7 @@ def test_the_first_remedy_comes_two_heartbeats_after_the_mark() -> None:
     begin = cluster.now()
     cluster.run()
     first = next(each for each in cluster.memory.attempts if each.step is StepKind.RESTART_SERVICES)
-    assert first.started - begin == ILL_AFTER == timedelta(seconds=80)
+    assert first.started - begin == UNHEALTHY_AFTER == timedelta(seconds=80)
 
 
 def test_a_clock_that_was_hours_ahead_does_not_hold_up_the_next_remedy() -> None:
@@ -85,9 +85,9 @@ def test_a_remedy_is_given_time() -> None:
     cluster, (machine, *_) = pool_of(5)
     machine.fault = StepKind.DELETE_MACHINE
     cluster.run()
-    tried = [each for each in cluster.memory.attempts if each.step in REMEDIES]
+    tried = [each for each in cluster.memory.attempts if each.step in REMEDIATIONS]
     for one, next_one in pairwise(tried):
-        assert next_one.started - one.finished >= PATIENCE[one.step]
+        assert next_one.started - one.finished >= GRACE_PERIODS[one.step]
 
 
 def test_a_worker_is_drained_once_before_it_is_rebooted() -> None:
@@ -173,8 +173,8 @@ def test_what_was_tried_is_forgotten_after_an_hour() -> None:
     )
     memory = Memory().record(tried)
     soon, later = cluster.now() + timedelta(minutes=59), cluster.now() + timedelta(minutes=61)
-    assert next_remedy(memory, machine.id, soon).step is StepKind.REPLACE_SYSTEM_DISK
-    assert next_remedy(memory, machine.id, later).step is StepKind.RESTART_SERVICES
+    assert next_remediation(memory, machine.id, soon).step is StepKind.REPLACE_SYSTEM_DISK
+    assert next_remediation(memory, machine.id, later).step is StepKind.RESTART_SERVICES
 
 
 def test_a_stopped_worker_is_started() -> None:
@@ -272,7 +272,7 @@ def test_a_kubelet_that_renews_its_lease_is_not_ill() -> None:
     machine.fault = StepKind.REBOOT
     seen = cluster.look()
     renewed = tuple(each.model_copy(update={"lease_renewed": cluster.now()}) for each in seen.nodes or ())
-    memory = refreshed(cluster.memory, seen.model_copy(update={"nodes": renewed}))
+    memory = refresh_memory(cluster.memory, seen.model_copy(update={"nodes": renewed}))
     assert not any("unready" in each for each in memory.first_seen)
 
 
@@ -332,7 +332,7 @@ def test_no_master_is_taken_away_on_the_vote_of_one_that_reboots_in_a_loop() -> 
     looping, healthy, third = cluster.masters()
     looping.loops = True
     seen = cluster.look()
-    plane_ = plane(seen, refreshed(Memory(), seen))
+    plane_ = plane(seen, refresh_memory(Memory(), seen))
 
     def may_pause(host: Host) -> bool:
         member = cluster.member_of(host)
@@ -343,7 +343,7 @@ def test_no_master_is_taken_away_on_the_vote_of_one_that_reboots_in_a_loop() -> 
     # One that does not serve takes nothing away.
     third.fault = StepKind.REBOOT
     seen = cluster.look()
-    plane_ = plane(seen, refreshed(Memory(), seen))
+    plane_ = plane(seen, refresh_memory(Memory(), seen))
     assert may_pause(third)
 
 
@@ -638,7 +638,7 @@ def test_without_any_master_nothing_is_left_to_bring_back() -> None:
 def test_healing_alone_holds_with_a_reason_while_the_api_is_unknown() -> None:
     cluster = PlannedCluster.of(1)
     seen = cluster.look().model_copy(update={"api": Health.UNKNOWN, "members": None, "nodes": None})
-    decision = plan_healing(plane(seen, refreshed(Memory(), seen)))
+    decision = plan_healing(plane(seen, refresh_memory(Memory(), seen)))
     assert isinstance(decision, Wait) and decision.reason and decision.until
 
 

@@ -12,8 +12,8 @@ from wdrip.models.observation.cluster import ApiRead
 from wdrip.models.reconcile.decision import Act, StepKind, Target, Wait
 from wdrip.models.reconcile.memory import Attempt, Memory, Outcome
 from wdrip.planning.decide import decide, plan_healing
-from wdrip.planning.healing.symptoms import refreshed
-from wdrip.planning.pacing import MAX_PAUSE, MAX_REPEATS, Pacer, after_step, without_finished
+from wdrip.planning.healing.symptoms import refresh_memory
+from wdrip.planning.pacing import MAX_PAUSE, MAX_REPEATS, Pacer, count_repeat, drop_finished_repeats
 
 DOWN = 'cannot delete node a: failed calling webhook "guard": context deadline exceeded'
 HOUR = timedelta(hours=1)
@@ -33,9 +33,11 @@ class Loop:
         cluster, last, end = self.cluster, "", self.cluster.now() + time
         while cluster.now() < end:
             observed = self._observed()
-            memory = after_step(refreshed(cluster.memory, observed.observation), last, 1, cluster.now())
+            memory = count_repeat(
+                refresh_memory(cluster.memory, observed.observation), last, 1, cluster.now()
+            )
             verdict = decide(observed, memory, config())
-            cluster.memory, chosen, last = without_finished(memory, verdict.pending), verdict.chosen, ""
+            cluster.memory, chosen, last = drop_finished_repeats(memory, verdict.pending), verdict.chosen, ""
             if isinstance(chosen, Act):
                 self._carry_out(chosen)
                 last = chosen.key
@@ -127,7 +129,7 @@ def test_unseen_change_to_etcd_holds_the_next_one_but_no_workers_step():
     removal = Act(step=StepKind.REMOVE_MEMBER, target=Target(instance_id="i-1"), reason="gone")
     master = Act(step=StepKind.REBOOT, target=Target(instance_id="i-2"), reason="ill")
     worker = Act(step=StepKind.REBOOT, target=Target(instance_id="i-3", node_pool="a"), reason="ill")
-    pacer = Pacer(plane(cluster.look(), after_step(Memory(), removal.key, 1, cluster.now())))
+    pacer = Pacer(plane(cluster.look(), count_repeat(Memory(), removal.key, 1, cluster.now())))
 
     wait, *others = map(pacer.pace, (removal, master, worker))
 
@@ -136,13 +138,13 @@ def test_unseen_change_to_etcd_holds_the_next_one_but_no_workers_step():
 
 def test_repeats_are_counted_once_bounded_and_forgotten_when_done():
     now = PlannedCluster.of(1).now()
-    memory = after_step(Memory(), "key", 1, now)
-    assert after_step(memory, "key", 1, now + HOUR) == memory
+    memory = count_repeat(Memory(), "key", 1, now)
+    assert count_repeat(memory, "key", 1, now + HOUR) == memory
     for number in range(2 * MAX_REPEATS):
-        memory = after_step(memory, str(number), 1, now)
+        memory = count_repeat(memory, str(number), 1, now)
 
     assert len(memory.repeats) == MAX_REPEATS
-    assert without_finished(memory, ()).repeats == {}
+    assert drop_finished_repeats(memory, ()).repeats == {}
 
 
 @pytest.mark.parametrize(

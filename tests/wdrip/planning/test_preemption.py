@@ -8,8 +8,8 @@ from tests.world.machines import Host
 from tests.world.planes import plane
 from tests.world.planned import PlannedCluster
 from wdrip.models.reconcile.decision import Act, StepKind, Target
-from wdrip.planning.healing.remediation import ILL_AFTER, SEEN_TWICE
-from wdrip.planning.healing.symptoms import refreshed
+from wdrip.planning.healing.remediation import CONFIRM_AFTER, UNHEALTHY_AFTER
+from wdrip.planning.healing.symptoms import refresh_memory
 from wdrip.planning.preemption import preempts
 
 OF_MASTERS = [
@@ -34,8 +34,8 @@ def found(cluster: PlannedCluster, step: Act) -> str:
     """What the looks during a step come to, each as long after the other as trouble is given."""
     for _ in range(3):
         seen = cluster.look()
-        cluster.memory = refreshed(cluster.memory, seen)
-        cluster.advance(2 * ILL_AFTER)
+        cluster.memory = refresh_memory(cluster.memory, seen)
+        cluster.advance(2 * UNHEALTHY_AFTER)
     return preempts(plane(seen, cluster.memory), step)
 
 
@@ -89,9 +89,9 @@ def test_what_may_come_back_by_itself_is_waited_for() -> None:
     cluster = PlannedCluster.of(3)
     cluster.decide()
     stop_two(cluster)
-    cluster.advance(SEEN_TWICE / 2)
+    cluster.advance(CONFIRM_AFTER / 2)
     seen = cluster.look()
-    assert not preempts(plane(seen, refreshed(cluster.memory, seen)), running(StepKind.JOIN_ETCD))
+    assert not preempts(plane(seen, refresh_memory(cluster.memory, seen)), running(StepKind.JOIN_ETCD))
 
 
 def test_the_steps_own_machines_are_its_own_business() -> None:

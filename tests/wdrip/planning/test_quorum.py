@@ -8,11 +8,11 @@ from wdrip.models.reconcile.members import EtcdMember, Health
 from wdrip.planning.etcd.quorum import (
     Change,
     ChangeKind,
+    describe_quorum,
     has_quorum,
     learners,
     projection,
     quorum,
-    quorum_in_words,
     voters,
 )
 
@@ -107,7 +107,7 @@ def test_a_stranger_cannot_be_changed() -> None:
 
 def test_the_reason_counts() -> None:
     members = membership(("healthy", "unknown", "unhealthy"))
-    assert quorum_in_words(members) == "1 of 3 voters healthy, 2 needed"
+    assert describe_quorum(members) == "1 of 3 voters healthy, 2 needed"
     assert "1 of 3 voters healthy" in projection(members, Change(ChangeKind.REMOVE, members[2].id)).reason
 
 

@@ -19,7 +19,7 @@ from wdrip.models.reconcile.decision import Act, QuorumLost, Settled, StepKind, 
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Attempt, Memory, Outcome
 from wdrip.models.recovery.plan import RecoveryPlan
-from wdrip.planning.healing.symptoms import refreshed
+from wdrip.planning.healing.symptoms import refresh_memory
 from wdrip.planning.masters.outage import plan_control_plane
 from wdrip.planning.recovery.approval import AutoApproval, decide_auto_approval
 
@@ -136,7 +136,7 @@ def test_what_one_master_says_counts_though_the_cloud_refused_to_ask_the_others(
     for each in cluster.masters()[1:]:
         each.fault = StepKind.RESTART_SERVICES
     looked = cluster.look().model_copy(update={"commands_refused": "Throttling.User"})
-    held = plan_control_plane(plane(looked, refreshed(cluster.memory, looked)))
+    held = plan_control_plane(plane(looked, refresh_memory(cluster.memory, looked)))
     assert isinstance(held, Wait)
     assert "etcd has no quorum" in held.reason
 
@@ -232,7 +232,7 @@ def test_nothing_is_done_for_an_answer_that_wdrip_could_not_ask_for(masters: int
                 continue
             for _ in range(60):
                 look = look.model_copy(update={"at": look.at + timedelta(minutes=1)})
-                memory = refreshed(memory, look)
+                memory = refresh_memory(memory, look)
                 held = plan_control_plane(plane(look, memory))
                 assert isinstance(held, Wait) and held.condition == "ApiUnknown"
 
@@ -414,7 +414,7 @@ def test_a_look_without_any_answer_and_without_memory_is_no_loss() -> None:
     look, memory = cluster.look(), Memory()
     for _ in range(60):
         look = look.model_copy(update={"at": look.at + timedelta(minutes=1)})
-        memory = refreshed(memory, look)
+        memory = refresh_memory(memory, look)
         assert isinstance(plan_control_plane(plane(look, memory)), Wait)
 
 

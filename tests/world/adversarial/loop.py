@@ -21,7 +21,7 @@ from tests.world.effects import Effects, attempts_of
 from wdrip import names
 from wdrip.clients.errors import UnreadableError
 from wdrip.errors import PermanentError, RecordGoneError, TemporaryError, WdripError
-from wdrip.models.api.stored_objects import KeptObjects
+from wdrip.models.api.stored_objects import StoredObjects
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import Observed
 from wdrip.models.reconcile.decision import Act, Decision, QuorumLost, Wait
@@ -241,7 +241,7 @@ class Loop:
         plane = ControlPlane(observation, memory, self._record.config)
         return confirm_removals(plane, act.target.node_pool, act.target.instance_ids)
 
-    def _kept(self) -> KeptObjects | None:
+    def _kept(self) -> StoredObjects | None:
         return self._access.objects(self._record)[0]
 
     def _save_record(self) -> None:

@@ -12,7 +12,7 @@ from wdrip.models.reconcile.decision import Act, QuorumLost
 from wdrip.models.reconcile.memory import Attempt, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.etcd.quorum import quorum
-from wdrip.planning.masters.outage import LOST_AFTER, START_PATIENCE
+from wdrip.planning.masters.outage import LOST_AFTER, START_TIMEOUT
 
 GRACE = timedelta(minutes=3)
 """How long a machine must have been sound before harming it is wrong: a step begins a little after the look
@@ -160,7 +160,7 @@ class Judge:
         if host is None or member is None or not member.data:
             return False
         refused = self._refused.get(host.id)
-        if host.status == "Stopped" and refused and self.cluster.now() - refused >= START_PATIENCE:
+        if host.status == "Stopped" and refused and self.cluster.now() - refused >= START_TIMEOUT:
             return False
         if self.cluster.now() - self._hidden.get(host.id, self.cluster.now()) >= LOST_AFTER:
             return False

@@ -12,8 +12,8 @@ from wdrip.clients.oss import ObjectContent
 from wdrip.errors import PermanentError, TemporaryError
 from wdrip.models.observation.cluster import MachineState, NodeState
 from wdrip.models.reconcile.members import EtcdMember, Health
-from wdrip.planning.etcd.quorum import believed
-from wdrip.planning.evidence import LookUp
+from wdrip.planning.etcd.quorum import choose_report
+from wdrip.planning.machine_guards import LookupResult
 
 
 class Word(StrEnum):
@@ -125,14 +125,16 @@ class HostileCluster(SimulatedCluster):
             return cast(tuple[MachineState, ...], self.frozen[Source.TAGS])
         return tuple(each for each in super()._listed() if not self.loses(Source.TAGS, each.instance_id))
 
-    def _looked_up(self, instance_ids: Iterable[str]) -> LookUp:
+    def _looked_up(self, instance_ids: Iterable[str]) -> LookupResult:
         wanted = set(instance_ids)
         if self.is_silent(Source.IDS) and wanted:
-            return LookUp(silent=dict.fromkeys(wanted, "Throttling: DescribeInstances by id was refused"))
+            return LookupResult(
+                silent=dict.fromkeys(wanted, "Throttling: DescribeInstances by id was refused")
+            )
         if Source.IDS in self.frozen:
-            then = cast(LookUp, self.frozen[Source.IDS])
+            then = cast(LookupResult, self.frozen[Source.IDS])
             found = tuple(each for each in then.found if each.instance_id in wanted)
-            return LookUp(found, then.foreign & wanted)
+            return LookupResult(found, then.foreign & wanted)
         return super()._looked_up(each for each in wanted if not self.loses(Source.IDS, each))
 
     def answers(self, host: Host) -> bool:
@@ -144,7 +146,7 @@ class HostileCluster(SimulatedCluster):
         """The masters are asked as the real ones are: all, unless the oldest reports a quorum."""
         asked = [each for each in self.masters() if self.answers(each)]
         reports = [self._report(each) for each in asked]
-        return believed(reports), tuple(sorted(each.id for each in asked))
+        return choose_report(reports), tuple(sorted(each.id for each in asked))
 
     def _report(self, host: Host) -> tuple[EtcdMember, ...] | None:
         """etcd's members as this master sees them; None: no etcd that it reaches lists them."""

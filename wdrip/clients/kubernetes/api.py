@@ -22,7 +22,7 @@ from wdrip.clients.errors import (
 )
 from wdrip.clients.kubernetes.objects import FIELD_MANAGER, node_state
 from wdrip.errors import UnreachableError, WdripError
-from wdrip.models.api.resources import API_VERSION, MASTER_SET_NAME, for_server
+from wdrip.models.api.resources import API_VERSION, MASTER_SET_NAME, adapt_to_server
 from wdrip.models.observation.cluster import NodeState
 from wdrip.security import pki
 from wdrip.security.bundle import SecretsBundle
@@ -158,7 +158,7 @@ class ClusterApi:
 
         # The client's methods also accept a plain mapping; their annotations have only their own classes.
         api: Any = ApiextensionsV1Api(self._api)
-        definition = for_server(definition, lambda: self.minor_version)
+        definition = adapt_to_server(definition, lambda: self.minor_version)
         name = definition["metadata"]["name"]
         try:
             with translate_errors(f"create definition {name}"):

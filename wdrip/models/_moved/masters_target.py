@@ -1,1 +1,1 @@
-from wdrip.models.reconcile.masters_target import *
+from wdrip.models.reconcile.master_replicas import *

@@ -41,7 +41,7 @@ MOST_ARGUMENTS = 64
 DRAIN_SECONDS = 900
 """Default of `drain.timeoutSeconds`: 15 minutes, as in kOps."""
 
-LONGEST_DRAIN_SECONDS = 86400
+MAX_DRAIN_SECONDS = 86400
 
 TAG_VALUE_LENGTH = 128
 ARGUMENT_VALUE_LENGTH = 1024
@@ -115,7 +115,7 @@ class AutoscalingBounds(Document):
 class DrainPolicy(Document):
     """`spec.drain`: how a machine is drained before it is deleted."""
 
-    timeout_seconds: Annotated[int, Strict(), Field(ge=1, le=LONGEST_DRAIN_SECONDS)] = Field(
+    timeout_seconds: Annotated[int, Strict(), Field(ge=1, le=MAX_DRAIN_SECONDS)] = Field(
         default=DRAIN_SECONDS, alias="timeoutSeconds"
     )
     on_timeout: OnTimeout = Field(default="Stop", alias="onTimeout")

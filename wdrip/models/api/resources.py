@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from wdrip.models.api import node_pool
-from wdrip.models.api.stored_objects import KeptObject
+from wdrip.models.api.stored_objects import StoredObject
 from wdrip.models.base import patterns
 from wdrip.models.base.patterns import anchor
 from wdrip.models.config.cluster import DISK_TYPES
@@ -24,8 +24,8 @@ MASTER_SET_NAME = "masterset"
 
 DEFAULT_NODE_POOL = "default-nodepool"
 
-MASTER_SETS_DEFINITION = f"mastersets.{GROUP}"
-NODE_POOLS_DEFINITION = f"nodepools.{GROUP}"
+MASTER_SET_CRD = f"mastersets.{GROUP}"
+NODE_POOL_CRD = f"nodepools.{GROUP}"
 """Names of the CustomResourceDefinitions of MasterSet and NodePool."""
 
 POOL_FINALIZER = f"{GROUP}/machines"
@@ -48,7 +48,7 @@ _Column = tuple[str, str, str]
 """Title, type and path of a column of `kubectl get`."""
 
 
-def master_set_definition() -> dict[str, Any]:
+def master_set_crd() -> dict[str, Any]:
     """The CustomResourceDefinition of MasterSet, with status and scale."""
     spec: _Schema = {
         "type": "object",
@@ -76,13 +76,13 @@ def master_set_definition() -> dict[str, Any]:
     )
 
 
-def node_pool_definition() -> dict[str, Any]:
+def node_pool_crd() -> dict[str, Any]:
     """The CustomResourceDefinition of NodePool, with status and scale."""
     spec: _Schema = {
         "type": "object",
         "description": "The desired pool.",
         "required": ["infra"],
-        # Every API server enforces this; see `for_server`.
+        # Every API server enforces this; see `adapt_to_server`.
         "anyOf": [
             {"properties": {"infra": {"required": ["desiredCapacity"]}}},
             {"required": ["autoscaling"]},
@@ -130,7 +130,7 @@ def node_pool_definition() -> dict[str, Any]:
                     "timeoutSeconds": _whole(
                         f"How long evictions are tried, in seconds; default {node_pool.DRAIN_SECONDS}.",
                         1,
-                        node_pool.LONGEST_DRAIN_SECONDS,
+                        node_pool.MAX_DRAIN_SECONDS,
                     ),
                     "onTimeout": {
                         "type": "string",
@@ -167,12 +167,12 @@ def node_pool_definition() -> dict[str, Any]:
     )
 
 
-def for_server(definition: dict[str, Any], minor: Callable[[], int]) -> dict[str, Any]:
+def adapt_to_server(definition: dict[str, Any], minor: Callable[[], int]) -> dict[str, Any]:
     """The CRD as it is applied. minor: asks for the API server's minor version, if that matters.
 
     Where CEL rules can name a field, one replaces NodePool's `anyOf`, whose error cannot say what to do.
     """
-    if definition["metadata"]["name"] != NODE_POOLS_DEFINITION or minor() < _CEL_FIELD_PATH_SINCE:
+    if definition["metadata"]["name"] != NODE_POOL_CRD or minor() < _CEL_FIELD_PATH_SINCE:
         return definition
     adapted = copy.deepcopy(definition)
     spec = adapted["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"]
@@ -293,7 +293,7 @@ def default_node_pool() -> dict[str, Any]:
     return _object("NodePool", DEFAULT_NODE_POOL, {"infra": {"desiredCapacity": 0}})
 
 
-def written_again(kind: str, kept: KeptObject) -> dict[str, Any]:
+def restored_manifest(kind: str, kept: StoredObject) -> dict[str, Any]:
     """A MasterSet or NodePool as it was kept."""
     made = _object(kind, kept.name, kept.spec)
     made["metadata"] |= {"labels": dict(kept.labels), "annotations": dict(kept.annotations)}

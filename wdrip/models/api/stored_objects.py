@@ -24,7 +24,7 @@ _LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
 """kubectl's own copy of the spec; the next `kubectl apply` writes it again."""
 
 
-def written_number(spec: Mapping[str, Any]) -> int | None:
+def explicit_capacity(spec: Mapping[str, Any]) -> int | None:
     """`desiredCapacity` of a NodePool's spec as JSON; None if it is missing."""
     number = (spec.get("infra") or {}).get("desiredCapacity")
     return None if number is None else int(number)
@@ -32,7 +32,7 @@ def written_number(spec: Mapping[str, Any]) -> int | None:
 
 def desired_capacity(spec: Mapping[str, Any]) -> int:
     """The least that a NodePool's spec as JSON asks for: `desiredCapacity`, or else `autoscaling.min`."""
-    number = written_number(spec)
+    number = explicit_capacity(spec)
     return int((spec.get("autoscaling") or {}).get("min") or 0) if number is None else number
 
 
@@ -40,7 +40,7 @@ class _Kept(Stored):
     model_config = ConfigDict(frozen=True)
 
 
-class KeptObject(_Kept):
+class StoredObject(_Kept):
     """A MasterSet or NodePool as a person wrote it, without what the API server adds."""
 
     name: str
@@ -51,7 +51,7 @@ class KeptObject(_Kept):
     """As the API server returned it, even where this version does not understand it."""
 
     @classmethod
-    def of(cls, found: dict[str, Any]) -> "KeptObject":
+    def of(cls, found: dict[str, Any]) -> "StoredObject":
         """From the API server's JSON."""
         metadata = found["metadata"]
         return cls(
@@ -76,15 +76,15 @@ class KeptObject(_Kept):
         return len(self.model_dump_json().encode())
 
 
-class KeptObjects(_Kept):
+class StoredObjects(_Kept):
     """All of them as observed in one pass."""
 
     cluster_uid: str
     """Distinguishes clusters of the same name."""
     seen: AwareDatetime
     """When they were last seen like this."""
-    master_set: KeptObject
-    node_pools: tuple[KeptObject, ...] = ()
+    master_set: StoredObject
+    node_pools: tuple[StoredObject, ...] = ()
     """By name; without those that a user has deleted, unless `deletionProtection` holds that back."""
     left_out: dict[str, int] = Field(default_factory=dict)
     """`desiredCapacity`, by name, of NodePools whose specs are too large to be kept."""
@@ -103,7 +103,7 @@ class KeptObjects(_Kept):
         node_pools: Iterable[dict[str, Any]],
         definitions: Mapping[str, str] = MappingProxyType({}),
         ended: Collection[str] = (),
-    ) -> "KeptObjects":
+    ) -> "StoredObjects":
         """From the API server's JSON. The largest pools are left out when all together are too large.
 
         ended: names of the NodePools that are being deleted because an earlier definition ended. No person
@@ -117,8 +117,8 @@ class KeptObjects(_Kept):
             and not each["spec"].get("deletionProtection")
             and (name := each["metadata"]["name"]) not in ended
         ]
-        pools = [KeptObject.of(each) for each in found if each["metadata"]["name"] not in deleted]
-        kept, room = list[KeptObject](), MOST_BYTES
+        pools = [StoredObject.of(each) for each in found if each["metadata"]["name"] not in deleted]
+        kept, room = list[StoredObject](), MOST_BYTES
         for each in sorted(pools, key=lambda pool: (pool.bytes, pool.name)):
             room -= each.bytes
             if room < 0:
@@ -128,14 +128,14 @@ class KeptObjects(_Kept):
         return cls(
             cluster_uid=cluster_uid,
             seen=seen,
-            master_set=KeptObject.of(master_set),
+            master_set=StoredObject.of(master_set),
             node_pools=tuple(sorted(kept, key=lambda pool: pool.name)),
             left_out={each.name: each.desired for each in pools if each.name not in names},
             definitions=dict(definitions),
             deleted=tuple(sorted(deleted)),
         )
 
-    def followed_by(self, new: "KeptObjects", ended: Collection[str] = ()) -> "KeptObjects":
+    def followed_by(self, new: "StoredObjects", ended: Collection[str] = ()) -> "StoredObjects":
         """The copy after an observation of `new`, with all definitions in place.
 
         A pool that is gone was deleted by a person, unless the definition under which it was seen is gone as
@@ -151,7 +151,7 @@ class KeptObjects(_Kept):
         before = set(self.deleted).intersection(ended)
         return new.model_copy(update={"deleted": tuple(sorted({*new.deleted, *before}))})
 
-    def completed(self, ending: Iterable[KeptObject]) -> "KeptObjects":
+    def completed(self, ending: Iterable[StoredObject]) -> "StoredObjects":
         """The copy after an observation of these NodePools ending with their definition.
 
         Their specs are the newest. One for which there is no room is not kept.
@@ -179,6 +179,6 @@ class KeptObjects(_Kept):
         said = self.model_dump(mode="json", exclude={"seen"})
         return hashlib.sha256(json.dumps(said, sort_keys=True).encode()).hexdigest()
 
-    def pool(self, name: str) -> KeptObject | None:
+    def pool(self, name: str) -> StoredObject | None:
         """The NodePool of that name; None when there was none, or it was left out."""
         return next((each for each in self.node_pools if each.name == name), None)

@@ -12,7 +12,7 @@ from pydantic import AwareDatetime, Field
 
 from wdrip import names
 from wdrip.models.api.node_pool import NodePoolSpec
-from wdrip.models.api.stored_objects import KeptObject, KeptObjects
+from wdrip.models.api.stored_objects import StoredObject, StoredObjects
 from wdrip.models.base.text import Text
 from wdrip.models.base.workflow_state import WorkflowState
 from wdrip.models.cluster.record import MachineRecord
@@ -264,7 +264,7 @@ class Observed(WorkflowState):
     """By name of the pool; empty when the API could not be asked."""
     vswitch_ids: dict[str, str] = Field(default_factory=dict)
     """Zone to vSwitch, of the stack; empty when ROS could not be asked."""
-    objects: KeptObjects | None = None
+    objects: StoredObjects | None = None
     """MasterSet and NodePools, to be kept; None when they could not be read from the API server."""
-    terminating_pools: tuple[KeptObject, ...] = ()
+    terminating_pools: tuple[StoredObject, ...] = ()
     """The NodePools that end with their definition, or with the previous one; also to be kept."""

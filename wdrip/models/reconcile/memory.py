@@ -15,14 +15,14 @@ from wdrip.models.reconcile.step_kind import StepKind
 MASTERS = "masters"
 """The group of the masters in `Attempt.group`; a pool's is `pool_group`."""
 
-REMEMBERED = timedelta(hours=24)
+RETENTION = timedelta(hours=24)
 """How long attempts are kept; no decision uses older ones."""
 
 GROWTHS_REMEMBERED = timedelta(hours=48)
 """How long attempts to grow pools are kept: six failures that are six hours apart must still count as a
 series."""
 
-MOST_ATTEMPTS = 400
+MAX_ATTEMPTS = 400
 """Remembered attempts to grow pools, and as many of all other steps."""
 
 
@@ -83,7 +83,7 @@ class Attempt(WorkflowState):
     """What the step wrote, so that another writer who undoes it is noticed."""
 
 
-def latest(attempts: Sequence[Attempt], most: int) -> tuple[Attempt, ...]:
+def latest_attempts(attempts: Sequence[Attempt], most: int) -> tuple[Attempt, ...]:
     """The latest attempts, oldest first: `most` to grow pools, and as many of all other steps.
 
     However often pools fail to grow, what was done to masters is not forgotten.
@@ -213,8 +213,8 @@ class Memory(WorkflowState):
         """The memory at a later time, without the attempts that are too old or too many to matter."""
         kept = tuple(
             each
-            for each in latest(self.attempts, MOST_ATTEMPTS)
-            if each.finished >= now - (GROWTHS_REMEMBERED if each.step is StepKind.GROW_POOLS else REMEMBERED)
+            for each in latest_attempts(self.attempts, MAX_ATTEMPTS)
+            if each.finished >= now - (GROWTHS_REMEMBERED if each.step is StepKind.GROW_POOLS else RETENTION)
         )
         return self if kept == self.attempts else self.model_copy(update={"attempts": kept})
 

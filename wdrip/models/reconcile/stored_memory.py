@@ -16,7 +16,7 @@ REWRITE_AFTER = timedelta(minutes=10)
 """How old the stored memory may be if only the times of the last observation have changed."""
 
 
-class KeptMemory(Stored):
+class StoredMemory(Stored):
     """The memory after one pass."""
 
     model_config = ConfigDict(frozen=True)

@@ -62,7 +62,7 @@ def comparisons(memory: Memory, observation: ClusterObservation) -> tuple[Compar
     return (*before, new)[-MOST_COMPARISONS:]
 
 
-def differing(hashes: Mapping[str, DataHash]) -> frozenset[str]:
+def find_differing_members(hashes: Mapping[str, DataHash]) -> frozenset[str]:
     """The members whose data is not that of the majority; without a majority, all of them.
 
     hashes: by id of the member, all of the same revision.
@@ -78,7 +78,7 @@ def differing(hashes: Mapping[str, DataHash]) -> frozenset[str]:
     return frozenset(key for key, found in comparable.items() if not majority or found != most)
 
 
-def difference_in_words(members: Sequence[EtcdMember], different: Collection[str]) -> str:
+def describe_data_difference(members: Sequence[EtcdMember], different: Collection[str]) -> str:
     """Which members have other data, and what a person can do; empty when none has. different: their ids."""
     found = sorted(each.name for each in members if each.id in different)
     if not found:
@@ -94,7 +94,7 @@ def difference_in_words(members: Sequence[EtcdMember], different: Collection[str
     )
 
 
-def alarm_in_words(members: Sequence[EtcdMember]) -> str:
+def describe_corrupt_alarm(members: Sequence[EtcdMember]) -> str:
     """The alarm CORRUPT, and what a person can do; empty when there is none, or a quorum has cleared it."""
     if not any(each.corrupt for each in members) or has_quorum(members):
         return ""

@@ -66,7 +66,7 @@ def has_quorum(members: Sequence[EtcdMember]) -> bool:
     return len(healthy(votes)) >= quorum(len(votes))
 
 
-def believed(reports: Sequence[Sequence[EtcdMember] | None]) -> tuple[EtcdMember, ...] | None:
+def choose_report(reports: Sequence[Sequence[EtcdMember] | None]) -> tuple[EtcdMember, ...] | None:
     """The membership, from what several masters report; None when none lists it.
 
     One that reports a quorum is right. Without any, the one that knows the latest revision: a master that is
@@ -77,7 +77,7 @@ def believed(reports: Sequence[Sequence[EtcdMember] | None]) -> tuple[EtcdMember
     return max(listed, key=lambda each: (has_quorum(each), _newest(each)), default=None)
 
 
-def split_in_words(reports: Mapping[str, Sequence[EtcdMember] | None]) -> str:
+def describe_split(reports: Mapping[str, Sequence[EtcdMember] | None]) -> str:
     """Which masters see quorums that have no voter in common; empty when none do.
 
     They are two clusters that both take writes, e.g. after `etcd --force-new-cluster` on one master.
@@ -97,24 +97,24 @@ def _has_quorum_without(members: Sequence[EtcdMember], others: Sequence[EtcdMemb
     return len(left) >= quorum(len(voters(members)))
 
 
-def disagreement_in_words(reports: Mapping[str, Sequence[EtcdMember] | None]) -> str:
+def describe_disagreement(reports: Mapping[str, Sequence[EtcdMember] | None]) -> str:
     """Which masters contradict the believed one about the quorum or the members; empty when none does.
 
     reports: by instance id, oldest master first.
     """
     listed = {master: tuple(each) for master, each in reports.items() if each}
-    right = believed(list(listed.values())) or ()
+    right = choose_report(list(listed.values())) or ()
     found = []
     for master, members in listed.items():
         if {each.id for each in members} != {each.id for each in right}:
             found.append(f"{master} lists other members")
         elif has_quorum(members) != has_quorum(right):
-            found.append(f"{master} reports {quorum_in_words(members)}")
+            found.append(f"{master} reports {describe_quorum(members)}")
     if not found:
         return ""
     source = next(master for master, members in listed.items() if members == right)
     return (
-        f"{'; '.join(found)}; wdrip believes {source}: {quorum_in_words(right)}; "
+        f"{'; '.join(found)}; wdrip believes {source}: {describe_quorum(right)}; "
         "check ports 2379 and 2380 between the masters"
     )
 
@@ -123,7 +123,7 @@ def _newest(members: Sequence[EtcdMember]) -> int:
     return max((each.revision or 0 for each in members), default=0)
 
 
-def quorum_in_words(members: Sequence[EtcdMember]) -> str:
+def describe_quorum(members: Sequence[EtcdMember]) -> str:
     """`2 of 3 voters healthy, 2 needed`."""
     votes = voters(members)
     return f"{len(healthy(votes))} of {len(votes)} voters healthy, {quorum(len(votes))} needed"
@@ -143,7 +143,7 @@ def projection(members: Sequence[EtcdMember], change: Change) -> Projection:
     if change.kind is ChangeKind.INTERRUPT:
         return _interrupted(members, subject)
     if not has_quorum(members):
-        return Projection(False, f"etcd cannot take a change: {quorum_in_words(members)}")
+        return Projection(False, f"etcd cannot take a change: {describe_quorum(members)}")
     match change.kind:
         case ChangeKind.ADD_LEARNER:
             return _learner_added(members)
@@ -163,7 +163,7 @@ def _learner_added(members: Sequence[EtcdMember]) -> Projection:
     if waiting:
         # etcd takes one learner at a time (--max-learners is 1 unless set).
         return Projection(False, f"learner {_name(waiting[0])} comes first: etcd accepts one at a time")
-    return Projection(True, f"a learner has no vote: {quorum_in_words(members)}")
+    return Projection(True, f"a learner has no vote: {describe_quorum(members)}")
 
 
 def _promoted(votes: Sequence[EtcdMember], subject: EtcdMember | None) -> Projection:

@@ -26,7 +26,7 @@ def free_bytes(member: EtcdMember) -> int:
     return 0 if member.db_size is None or member.db_in_use is None else member.db_size - member.db_in_use
 
 
-def size_in_words(members: Sequence[EtcdMember]) -> str:
+def describe_database_size(members: Sequence[EtcdMember]) -> str:
     """`5.8 of 8.0 GiB, 2.1 GiB in use`, of the member with the largest file; empty when no size is known."""
     largest = max(members, key=lambda each: each.db_size or 0, default=None)
     if largest is None or largest.db_size is None:

@@ -10,11 +10,11 @@ from wdrip.models.reconcile.decision import Wait
 from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.healing import symptoms
-from wdrip.planning.healing.remediation import SEEN_TWICE
+from wdrip.planning.healing.remediation import CONFIRM_AFTER
 from wdrip.planning.healing.retries import RECENT
 from wdrip.planning.topology import instance_of, members_without_machine, nodes_without_machine
 
-BRAKE = 0.4
+TRIP_THRESHOLD = 0.4
 """Above this share of a pool, nothing destructive is done. Cluster API has no such limit by default."""
 
 ZONE_BRAKE = 0.55
@@ -31,12 +31,12 @@ FEWEST_REPLACEMENTS = 3
 """Machines of a group that may be replaced in an hour; a tenth of the group if that is more."""
 
 
-def is_braked(ill: int, size: int, share: float = BRAKE) -> bool:
+def is_tripped(ill: int, size: int, share: float = TRIP_THRESHOLD) -> bool:
     """Whether the brake is on. Never for one machine alone: a pool of one could not be healed."""
     return ill > 1 and ill > share * size
 
 
-def showing(
+def find_affected(
     memory: Memory, instance_ids: Sequence[str], kinds: Collection[str], at: datetime
 ) -> tuple[str, ...]:
     """The machines that show one of the symptoms, and those whose services were restarted recently, since the
@@ -97,17 +97,17 @@ def disrupted_zones(
 
     def lost(instance_ids: Sequence[str]) -> int:
         kinds = (symptoms.UNREADY, symptoms.STOPPED)
-        ill = showing(memory, instance_ids, kinds, observation.at)
+        ill = find_affected(memory, instance_ids, kinds, observation.at)
         return len({*ill, *(found.keys() & set(instance_ids))})
 
     disrupted = {}
     for zone in sorted(set(zones.values()) - {""}):
         inside = [each for each in zones if zones[each] == zone]
         ill = lost(inside)
-        if not is_braked(ill, len(inside), ZONE_BRAKE):
+        if not is_tripped(ill, len(inside), ZONE_BRAKE):
             continue
         others = [each for each in zones if zones[each] != zone]
-        if others and not is_braked(lost(others), len(others)):
+        if others and not is_tripped(lost(others), len(others)):
             disrupted[zone] = (
                 f"{ill} of {len(inside)} workers of zone {zone} failed or disappeared at once, and most "
                 "others are healthy: the zone is probably disrupted"
@@ -115,7 +115,7 @@ def disrupted_zones(
     return disrupted
 
 
-def brake_on_gone(
+def circuit_breaker_for_gone(
     found: Mapping[str, Gone], observation: ClusterObservation, disrupted: Mapping[str, str], pool: str
 ) -> Wait | None:
     """The wait while too many machines of the pool, of a zone, or of all pools, have just disappeared at
@@ -141,8 +141,8 @@ def brake_on_gone(
         # Replacements count as well, so that the missing machines do not look like few of many.
         there = [each for each in observation.machines if counts(each.node_pool) and each.created < first]
         size = len(there) + len(since)
-        if is_braked(len(since), size):
-            why = f"{len(since)} of {size} machines of {scope} disappeared at once, more than {BRAKE:.0%}"
+        if is_tripped(len(since), size):
+            why = f"{len(since)} of {size} machines of {scope} disappeared at once, more than {TRIP_THRESHOLD:.0%}"
             return _kept(why, "Nodes" if pool else "members and Nodes", first)
     return None
 
@@ -156,17 +156,17 @@ def _kept(why: str, what: str, since: datetime) -> Wait:
     )
 
 
-def gone_just_now(found: Mapping[str, Gone], at: datetime, pool: str) -> Wait | None:
+def wait_to_confirm_gone(found: Mapping[str, Gone], at: datetime, pool: str) -> Wait | None:
     """The wait for a second look at machines of the pool that are missing since this look; None when none
     are."""
     just = {
         instance: each.since
         for instance, each in found.items()
-        if each.pool == pool and at - each.since < SEEN_TWICE
+        if each.pool == pool and at - each.since < CONFIRM_AFTER
     }
     if not just:
         return None
-    until = max(just.values()) + SEEN_TWICE
+    until = max(just.values()) + CONFIRM_AFTER
     return Wait(message=f"{', '.join(sorted(just)[:3])} is no longer listed", until=until)
 
 

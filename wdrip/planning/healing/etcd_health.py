@@ -25,7 +25,7 @@ _CHANGE_REPORT = frozenset({StepKind.MOVE_LEADER, StepKind.DEFRAGMENT, StepKind.
 """Steps after which the API server shows the same, but the leader, a size or a certificate has changed."""
 
 
-def needs_masters(memory: Memory, at: datetime) -> bool:
+def must_query_masters(memory: Memory, at: datetime) -> bool:
     """Whether the members have to be read from the masters, whatever the API server says."""
     unwell = [each for each in memory.last_members if each.learner or each.full or not _is_healthy(each)]
     read = memory.members_read
@@ -70,7 +70,7 @@ def confirmed_members(
     )
     # Launching a master changes nothing in etcd, and may be tried for days while no zone has stock.
     all_stay = master_set is not None and master_set.replicas >= len(masters) == len(members)
-    return members if confirmed and all_stay and not needs_masters(memory, at) else None
+    return members if confirmed and all_stay and not must_query_masters(memory, at) else None
 
 
 def _is_healthy(member: EtcdMember) -> bool:

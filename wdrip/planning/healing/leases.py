@@ -12,7 +12,7 @@ from wdrip.models.observation.cluster import LEADER_LEASES, ClusterObservation, 
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.step_kind import StepKind
-from wdrip.planning.healing.remediation import SEEN_TWICE
+from wdrip.planning.healing.remediation import CONFIRM_AFTER
 from wdrip.planning.topology import LEASE_FRESH
 
 API_AS_OF = "api-as-of"
@@ -63,7 +63,7 @@ def has_stopped(node: NodeState, first_seen: _FirstSeen) -> bool:
     if since is None:
         return False
     others = unchanged_since(first_seen)
-    return others is not None and others - since >= SEEN_TWICE
+    return others is not None and others - since >= CONFIRM_AFTER
 
 
 def mark_stopped(observation: ClusterObservation, first_seen: _FirstSeen) -> ClusterObservation:

@@ -13,7 +13,7 @@ RECENT = timedelta(hours=1)
 """Older attempts no longer count. Cluster API forgets a remediation after the same time
 (`minHealthyPeriod`)."""
 
-MOST_TRIES = 3
+MAX_TRIES = 3
 """Tries of a join or a start of one machine; after that a fresh machine is cheaper."""
 
 JOIN_GRACE = timedelta(minutes=5)

@@ -9,7 +9,7 @@ from wdrip import names
 from wdrip.models.observation.cluster import ClusterObservation, Discovery, MachineState, NodePoolState
 from wdrip.models.observation.workload import PoolObservation
 from wdrip.models.reconcile.members import Health
-from wdrip.models.reconcile.memory import REMEMBERED, KnownMachine, Memory, Outcome, PoolMemory
+from wdrip.models.reconcile.memory import RETENTION, KnownMachine, Memory, Outcome, PoolMemory
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.etcd.consistency import comparisons, last_comparison
 from wdrip.planning.healing import leases
@@ -21,7 +21,7 @@ from wdrip.planning.topology import (
     nodes_without_machine,
 )
 
-API_AWAY = "api-away"
+API_DOWN = "api-away"
 STOPPED = "stopped"
 UNREADY = "unready"
 NODE_MISSING = "node-missing"
@@ -64,7 +64,7 @@ def unchanged_since(memory: Memory) -> datetime | None:
     return leases.unchanged_since(memory.first_seen)
 
 
-def refreshed(
+def refresh_memory(
     memory: Memory,
     observation: ClusterObservation,
     pools: Mapping[str, PoolObservation] = MappingProxyType({}),
@@ -158,7 +158,7 @@ def _without_future(memory: Memory, at: datetime) -> Memory:
     return memory.model_copy(update=changes) if wrong else memory
 
 
-def of_workers(memory: Memory) -> Memory:
+def keep_only_workers(memory: Memory) -> Memory:
     """What a recovery in place keeps: the memory of the workers that the last observation showed.
 
     They keep running while etcd goes back in time: a worker whose Node is not in the backup still had a Node.
@@ -185,7 +185,7 @@ def _machines(memory: Memory, observation: ClusterObservation) -> dict[str, Know
     absent = [
         (instance, known)
         for instance, known in memory.machines.items()
-        if instance not in there and known.seen > at - REMEMBERED
+        if instance not in there and known.seen > at - RETENTION
     ]
     newest = sorted(absent, key=lambda each: (each[1].seen, each[0]))[-MOST_ABSENT:]
     return {**dict(newest), **there}
@@ -265,7 +265,7 @@ def _of_absent(
 
 def _symptoms(observation: ClusterObservation, joined: frozenset[str]) -> Iterator[str]:
     if observation.api is not Health.HEALTHY:
-        yield symptom(API_AWAY)
+        yield symptom(API_DOWN)
     if observation.join_problem:
         yield symptom(JOINS_DAMAGED)
     yield from _of_machines(observation, joined)

@@ -12,7 +12,7 @@ from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.control_plane import LEASE_OVERDUE, ControlPlane
 from wdrip.planning.healing import symptoms
-from wdrip.planning.healing.remediation import SEEN_TWICE
+from wdrip.planning.healing.remediation import CONFIRM_AFTER
 from wdrip.planning.topology import Master, in_words
 
 
@@ -49,9 +49,9 @@ def _serves_nobody(plane: ControlPlane, master: Master) -> bool:
     if plane.is_cut_off(master):
         return True
     if not master.etcd_healthy:
-        return plane.shows(symptoms.MEMBER_ILL, master.id, SEEN_TWICE)
+        return plane.shows(symptoms.MEMBER_ILL, master.id, CONFIRM_AFTER)
     # If many are NotReady together, suspect the kubelets: their API servers may be needed.
-    return plane.shows(symptoms.UNREADY, master.id, SEEN_TWICE) and not plane.is_braked(master)
+    return plane.shows(symptoms.UNREADY, master.id, CONFIRM_AFTER) and not plane.is_tripped(master)
 
 
 def _remove(plane: ControlPlane, sick: Sequence[Master]) -> Act | None:

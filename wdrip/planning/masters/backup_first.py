@@ -4,9 +4,9 @@ from wdrip.models.api.conditions import Reason
 from wdrip.models.reconcile.decision import Act, Wait
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.control_plane import ControlPlane
-from wdrip.planning.evidence import LOOK_AGAIN
 from wdrip.planning.healing import symptoms
-from wdrip.planning.healing.remediation import SEEN_TWICE
+from wdrip.planning.healing.remediation import CONFIRM_AFTER
+from wdrip.planning.machine_guards import LOOK_AGAIN
 from wdrip.planning.topology import Master
 
 BRIEFLY = 180
@@ -15,7 +15,7 @@ BRIEFLY = 180
 
 def is_dead(plane: ControlPlane, master: Master) -> bool:
     """Whether two observations found the master's member not healthy."""
-    return not master.etcd_healthy and plane.shows(symptoms.MEMBER_ILL, master.id, SEEN_TWICE)
+    return not master.etcd_healthy and plane.shows(symptoms.MEMBER_ILL, master.id, CONFIRM_AFTER)
 
 
 def backup_first(plane: ControlPlane, subject: str, change: str, *, dead: bool = False) -> Act | Wait | None:

@@ -11,10 +11,10 @@ from wdrip.models.reconcile.decision import Act, Gate, Settled, Wait, first_of
 from wdrip.models.reconcile.memory import MASTERS
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.control_plane import ControlPlane
-from wdrip.planning.evidence import spared
 from wdrip.planning.healing import symptoms
-from wdrip.planning.healing.remediation import SEEN_TWICE, Remedy
+from wdrip.planning.healing.remediation import CONFIRM_AFTER, Remedy
 from wdrip.planning.healing.retries import RECENT
+from wdrip.planning.machine_guards import guard_step
 from wdrip.planning.masters.backends import take_out_of_service
 from wdrip.planning.masters.backup_first import backup_first, is_dead
 from wdrip.planning.masters.leave import leave_etcd, move_leader
@@ -29,7 +29,7 @@ def heal_masters(plane: ControlPlane, gate: Gate = lambda decision: decision) ->
     """
     machines = _finish_new_disk(plane) or _start(plane) or _register_nodes(plane) or _heal(plane)
     steps = (take_out_of_service(plane), restart_controllers(plane), repair_joins(plane), machines)
-    decision = first_of(gate(spared(plane, step)) for step in steps if step is not None)
+    decision = first_of(gate(guard_step(plane, step)) for step in steps if step is not None)
     return decision if isinstance(decision, Act | Wait) else Settled()
 
 
@@ -59,8 +59,8 @@ def _start(plane: ControlPlane) -> Act | Wait | None:
         until = plane.pause_until(master.id, StepKind.START_MACHINE)
         if until is not None:
             return Wait(message=f"{master.id} could not be started; the start will be retried", until=until)
-        if plane.at - since < SEEN_TWICE:
-            return Wait(message=f"{master.id} is stopped", until=since + SEEN_TWICE)
+        if plane.at - since < CONFIRM_AFTER:
+            return Wait(message=f"{master.id} is stopped", until=since + CONFIRM_AFTER)
         return master.act(StepKind.START_MACHINE, f"{master.id} was stopped")
     return None
 
@@ -96,7 +96,8 @@ def _heal(plane: ControlPlane) -> Act | Wait | None:
         until = plane.given_time(master)
         if until is not None and master not in plane.complete:
             return Wait(
-                message=f"{master.id} has time to recover {plane.tried_in_words(master.id)}", until=until
+                message=f"{master.id} has time to recover {plane.describe_remediations(master.id)}",
+                until=until,
             )
     # Masters without a healthy member first: with them, the next failure could lose the quorum.
     master = min(
@@ -110,7 +111,7 @@ def _is_held(plane: ControlPlane, master: Master) -> bool:
 
     Services are restarted all the same, and one master is rebooted: if that helps, the next one follows.
     """
-    if not plane.is_braked(master):
+    if not plane.is_tripped(master):
         return False
     match plane.remedy_for(master).step:
         case StepKind.RESTART_SERVICES:
@@ -127,7 +128,7 @@ def _was_rebooted_without_effect(plane: ControlPlane, master: Master) -> bool:
 
 
 def _apply(plane: ControlPlane, master: Master, remedy: Remedy) -> Act | Wait:
-    why = f"{master.id} is unhealthy {plane.tried_in_words(master.id)}".rstrip()
+    why = f"{master.id} is unhealthy {plane.describe_remediations(master.id)}".rstrip()
     if _is_held(plane, master):
         return Wait(
             message=f"{len(plane.unready_masters)} of {len(plane.masters)} masters were not Ready at once, "

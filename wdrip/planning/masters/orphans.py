@@ -10,7 +10,7 @@ from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.etcd.quorum import ChangeKind
 from wdrip.planning.healing import symptoms
-from wdrip.planning.healing.remediation import SEEN_TWICE
+from wdrip.planning.healing.remediation import CONFIRM_AFTER
 from wdrip.planning.masters.backup_first import backup_first
 from wdrip.planning.topology import instance_of
 
@@ -26,8 +26,8 @@ def plan_orphaned_member(plane: ControlPlane) -> Act | Wait | None:
         return None
     name = member.name or f"{member.id}, which never started at {member.peer_url}"
     since = plane.since(symptoms.MEMBER_WITHOUT_MACHINE, member.id) or plane.at
-    if plane.at - since < SEEN_TWICE:
-        return Wait(message=f"the machine of etcd member {name} is not listed", until=since + SEEN_TWICE)
+    if plane.at - since < CONFIRM_AFTER:
+        return Wait(message=f"the machine of etcd member {name} is not listed", until=since + CONFIRM_AFTER)
     return _remove(plane, member, name)
 
 
@@ -43,7 +43,7 @@ def _remove(plane: ControlPlane, member: EtcdMember, name: str) -> Act | Wait | 
             message=f"etcd member {name} could not be removed; the removal will be retried", until=until
         )
     by_us = symptoms.removed_by_us(plane.memory, subject)
-    brake = None if member.learner or by_us else plane.brake_on_gone("")
+    brake = None if member.learner or by_us else plane.circuit_breaker_for_gone("")
     if brake is not None:
         return brake
     # One that answers has a machine, whatever ECS lists.
@@ -78,9 +78,9 @@ def _wait(plane: ControlPlane, node: NodeState) -> Wait | None:
     since = plane.since(symptoms.NODE_WITHOUT_MACHINE, node.name) or plane.at
     deleted = plane.memory.last(instance, StepKind.DELETE_MACHINE)
     by_us = deleted is not None and deleted.outcome is Outcome.DONE
-    if not by_us and plane.at - since < SEEN_TWICE:
-        return Wait(message=f"the machine of Node {node.name} is not listed", until=since + SEEN_TWICE)
-    brake = None if by_us else plane.brake_on_gone(_pool_of(plane, node))
+    if not by_us and plane.at - since < CONFIRM_AFTER:
+        return Wait(message=f"the machine of Node {node.name} is not listed", until=since + CONFIRM_AFTER)
+    brake = None if by_us else plane.circuit_breaker_for_gone(_pool_of(plane, node))
     if brake is not None:
         return brake
     until = plane.pause_until(instance, StepKind.DELETE_NODE)

@@ -14,10 +14,15 @@ from wdrip.models.reconcile.members import EtcdMember, Health
 from wdrip.models.reconcile.memory import Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.control_plane import ControlPlane
-from wdrip.planning.etcd.consistency import alarm_in_words
-from wdrip.planning.etcd.quorum import has_quorum, quorum, quorum_in_words, voters
+from wdrip.planning.etcd.consistency import describe_corrupt_alarm
+from wdrip.planning.etcd.quorum import describe_quorum, has_quorum, quorum, voters
 from wdrip.planning.healing import symptoms
-from wdrip.planning.healing.remediation import ILL_AFTER, PATIENCE, SEEN_TWICE, tried_in_words
+from wdrip.planning.healing.remediation import (
+    CONFIRM_AFTER,
+    GRACE_PERIODS,
+    UNHEALTHY_AFTER,
+    describe_remediations,
+)
 from wdrip.planning.healing.retries import RECENT
 from wdrip.planning.masters.backends import remove_unhealthy_backends
 from wdrip.planning.topology import Master, belongs, in_words, instance_of
@@ -34,7 +39,7 @@ COMMANDS_REFUSED = "CommandsRefused"
 MOST_REBOOTS = 3
 """Reboots of one master within an hour; one that hangs repeatedly does not recover by more."""
 
-START_PATIENCE = timedelta(minutes=30)
+START_TIMEOUT = timedelta(minutes=30)
 """How long a stopped machine must refuse to start before its data counts as lost: a zone may be out of stock
 for a while."""
 
@@ -76,7 +81,7 @@ def plan_corrupt(plane: ControlPlane) -> Wait | None:
     No restart clears it, and most members may have all the data, which a recovery would lose. Silence does
     not end it: a person may have stopped etcd to repair it.
     """
-    if alarm := alarm_in_words(plane.members or plane.memory.last_members):
+    if alarm := describe_corrupt_alarm(plane.members or plane.memory.last_members):
         return Wait(message=alarm, until=plane.at + timedelta(minutes=1), reason_code=Reason.ETCD_CORRUPT)
     return None
 
@@ -112,7 +117,7 @@ class _Outage:
         self._quorate = quorate
         self._listed = listed
         """Whether a master has just listed the members; otherwise they come from memory."""
-        self._since = plane.since(symptoms.API_AWAY) or plane.at
+        self._since = plane.since(symptoms.API_DOWN) or plane.at
 
     def started(self) -> Act | Wait | None:
         """Start stopped machines, one after the other."""
@@ -125,8 +130,8 @@ class _Outage:
                 continue
             stopped = self._plane.since(symptoms.STOPPED, master.id) or self._at
             until = self._plane.pause_until(master.id, StepKind.START_MACHINE)
-            if self._at - stopped < SEEN_TWICE:
-                held = held or Wait(message=f"{master.id} is stopped", until=stopped + SEEN_TWICE)
+            if self._at - stopped < CONFIRM_AFTER:
+                held = held or Wait(message=f"{master.id} is stopped", until=stopped + CONFIRM_AFTER)
             elif until is not None:
                 last = self._plane.memory.last(master.id, StepKind.START_MACHINE)
                 why = last.detail if last is not None else ""
@@ -185,9 +190,11 @@ class _Outage:
 
     def restarted(self) -> Act | Wait | None:
         """Restart the services on every master that may be the cause."""
-        if self._at - self._since < ILL_AFTER:
+        if self._at - self._since < UNHEALTHY_AFTER:
             return Wait(
-                message=self._trouble(), until=self._since + ILL_AFTER, reason_code=Reason.API_UNREACHABLE
+                message=self._trouble(),
+                until=self._since + UNHEALTHY_AFTER,
+                reason_code=Reason.API_UNREACHABLE,
             )
         return self._apply(StepKind.RESTART_SERVICES)
 
@@ -257,7 +264,7 @@ class _Outage:
         not."""
         tried = (self._plane.memory.tried(each.id, (remedy,), self._at - RECENT) for each in self._masters)
         done = [each.finished for on in tried for each in on if each.outcome is Outcome.DONE]
-        until = max(done) + PATIENCE[remedy] if done else self._at
+        until = max(done) + GRACE_PERIODS[remedy] if done else self._at
         return until if until > self._at else None
 
     def _spent(self, master: Master, remedy: StepKind) -> bool:
@@ -373,7 +380,7 @@ class _Outage:
             away.append(f"etcd of {', '.join(heard)}")
         words = [f"no answer from {'; '.join(away)}"] if away else []
         if self._listed:
-            words.insert(0, f"etcd has no quorum: {quorum_in_words(self._plane.members)}")
+            words.insert(0, f"etcd has no quorum: {describe_quorum(self._plane.members)}")
         return "; ".join(words) or "no master runs"
 
     def _beyond_return(self, member: EtcdMember) -> str:
@@ -401,7 +408,7 @@ class _Outage:
             return False
         tried = self._plane.memory.tried(master.id, (StepKind.START_MACHINE,), self._at - RECENT)
         failed = tried[-self._plane.failures(master.id, StepKind.START_MACHINE) :]
-        return self._at - failed[0].finished >= START_PATIENCE
+        return self._at - failed[0].finished >= START_TIMEOUT
 
     def _verdict(self, reason: str) -> QuorumLost:
         evidence = [self._evidence(each) for each in voters(self._plane.members)]
@@ -423,7 +430,7 @@ class _Outage:
     def _health_in_words(self, master: Master) -> str:
         how = {Health.HEALTHY: "healthy", Health.UNHEALTHY: "not healthy", Health.UNKNOWN: "does not answer"}
         health = master.member.health if master.member is not None else Health.UNKNOWN
-        tried = tried_in_words(self._plane.memory, master.id, self._at, self._since)
+        tried = describe_remediations(self._plane.memory, master.id, self._at, self._since)
         words = f"{how[health]}, machine {master.machine.status} {tried}".rstrip()
         restart = self._plane.memory.last(master.id, StepKind.RESTART_SERVICES)
         # It may say what no remedy cures, such as a full disk.

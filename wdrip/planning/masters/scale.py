@@ -15,12 +15,12 @@ from wdrip.models.reconcile.decision import (
     Wait,
     first_of,
 )
-from wdrip.models.reconcile.masters_target import judge_target
+from wdrip.models.reconcile.master_replicas import check_replicas
 from wdrip.models.reconcile.memory import MASTERS, Attempt, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.control_plane import ControlPlane
-from wdrip.planning.etcd.quorum import has_quorum, quorum_in_words
-from wdrip.planning.evidence import spared, unsure
+from wdrip.planning.etcd.quorum import describe_quorum, has_quorum
+from wdrip.planning.machine_guards import guard_step, wait_for_uncertain
 from wdrip.planning.masters.join import plan_join
 from wdrip.planning.masters.leave import plan_leave
 from wdrip.planning.masters.orphans import plan_orphaned_member
@@ -47,7 +47,7 @@ def plan_masters(plane: ControlPlane, gate: Gate = lambda decision: decision) ->
     """
     if (wait := _cannot_judge(plane)) is not None:
         return wait
-    decision = first_of(gate(spared(plane, step)) for step in _plan(plane) if step is not None)
+    decision = first_of(gate(guard_step(plane, step)) for step in _plan(plane) if step is not None)
     return decision if isinstance(decision, Act | Wait) else Settled()
 
 
@@ -71,7 +71,7 @@ def _plan(plane: ControlPlane) -> Iterator[Act | Wait | None]:
 
 
 def _cannot_judge(plane: ControlPlane) -> Wait | None:
-    if not plane.answers:
+    if not plane.nodes_readable:
         return Wait(message="the API server does not answer", reason_code=Reason.API_UNREACHABLE)
     if plane.wanted is None:
         return Wait(
@@ -79,14 +79,14 @@ def _cannot_judge(plane: ControlPlane) -> Wait | None:
             "you want",
             reason_code=Reason.NO_MASTER_SET,
         )
-    verdict = judge_target(plane.wanted)
+    verdict = check_replicas(plane.wanted)
     if not verdict.accepted:
         return Wait(message=verdict.message, reason_code=verdict.reason)
     if plane.observation.members is None:
         return Wait(message="etcd's members could not be read", reason_code=Reason.ETCD_UNKNOWN)
     if not has_quorum(plane.members):
         return Wait(
-            message=f"etcd has no quorum: {quorum_in_words(plane.members)}", reason_code=Reason.NO_QUORUM
+            message=f"etcd has no quorum: {describe_quorum(plane.members)}", reason_code=Reason.NO_QUORUM
         )
     return None
 
@@ -209,7 +209,7 @@ def _put_in_service(plane: ControlPlane) -> Act | Wait | None:
 
 def _unsure(plane: ControlPlane) -> Wait | None:
     """The wait for masters not known for certain to be the cluster's: no scaling until they are."""
-    return unsure(plane, [each.machine for each in plane.masters])
+    return wait_for_uncertain(plane, [each.machine for each in plane.masters])
 
 
 def _grow(plane: ControlPlane) -> Act | Wait | None:

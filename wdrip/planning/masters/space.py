@@ -8,7 +8,7 @@ from wdrip.models.reconcile.members import EtcdMember
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.etcd.quorum import ChangeKind, voters
-from wdrip.planning.etcd.space import free_bytes, is_nearly_full, size_in_words
+from wdrip.planning.etcd.space import describe_database_size, free_bytes, is_nearly_full
 from wdrip.planning.masters.backup_first import backup_first
 from wdrip.planning.masters.leave import move_leader
 from wdrip.planning.topology import Master
@@ -33,7 +33,7 @@ def plan_full(plane: ControlPlane) -> Act | Wait | None:
         for machine, tried in last.items()
         if tried is not None and plane.at - tried.finished < FULL_AGAIN
     }
-    why = f"etcd is full and takes no writes: {size_in_words(plane.members) or 'alarm NOSPACE'}"
+    why = f"etcd is full and takes no writes: {describe_database_size(plane.members) or 'alarm NOSPACE'}"
     if (removal := _remove_learner(plane, why)) is not None:
         return removal
     for master in _least_needed_first(plane):
@@ -74,7 +74,7 @@ def plan_defragmentation(plane: ControlPlane) -> Act | Settled:
             and plane.pause_until(master.id, StepKind.DEFRAGMENT) is None
             and _may_pause(plane, master)
         ):
-            why = f"its database has free space: {size_in_words([master.member])}"
+            why = f"its database has free space: {describe_database_size([master.member])}"
             return move_leader(plane, master, why) or master.act(StepKind.DEFRAGMENT, why)
     return Settled()
 

@@ -10,11 +10,11 @@ from wdrip.models.base.parsing import Document
 from wdrip.models.base.text import Text
 from wdrip.models.observation.addon import AddonHealth
 from wdrip.models.reconcile.decision import Act, Decision, QuorumLost, Settled, Wait
-from wdrip.models.reconcile.masters_target import judge_target
-from wdrip.planning.certificates import end_in_words, is_ending
+from wdrip.models.reconcile.master_replicas import check_replicas
+from wdrip.planning.certificates import describe_expiry, is_ending
 from wdrip.planning.control_plane import ControlPlane
-from wdrip.planning.etcd.consistency import difference_in_words
-from wdrip.planning.etcd.space import is_nearly_full, size_in_words
+from wdrip.planning.etcd.consistency import describe_data_difference
+from wdrip.planning.etcd.space import describe_database_size, is_nearly_full
 from wdrip.planning.healing import problems
 from wdrip.planning.pools.status import with_transition_times
 
@@ -50,7 +50,7 @@ def masters_status(
     wanted = plane.observation.master_set
     if wanted is None:
         raise ValueError("the observation has no MasterSet")
-    verdict = judge_target(wanted.replicas)
+    verdict = check_replicas(wanted.replicas)
     ready = len(plane.serving)
     phase = Reason.REFUSED if not verdict.accepted else _phase(decision)
     reason = verdict.message if not verdict.accepted else getattr(decision, "reason", "")
@@ -82,7 +82,7 @@ def masters_status(
                 type=ConditionType.CERTIFICATES_VALID,
                 status="False" if ending else "True",
                 reason=Reason.EXPIRING if ending else Reason.VALID,
-                message=end_in_words(certificates, plane.at),
+                message=describe_expiry(certificates, plane.at),
             )
         )
     if deleted := plane.memory.deleted_addons:
@@ -157,7 +157,7 @@ def _of_etcd(plane: ControlPlane) -> list[Condition]:
     """Of its database: whether it has space, and whether all members have the same data."""
     members = plane.members
     found = []
-    if size := size_in_words(members):
+    if size := describe_database_size(members):
         enough = not any(map(is_nearly_full, members))
         reason = Reason.FULL if plane.is_full else Reason.ENOUGH if enough else Reason.NEARLY_FULL
         found.append(
@@ -168,7 +168,7 @@ def _of_etcd(plane: ControlPlane) -> list[Condition]:
                 message=f"the database has {size}",
             )
         )
-    if difference := difference_in_words(members, plane.memory.different_members):
+    if difference := describe_data_difference(members, plane.memory.different_members):
         found.append(
             Condition(
                 type=ConditionType.ETCD_CONSISTENT,

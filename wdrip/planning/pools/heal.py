@@ -13,16 +13,16 @@ from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Outcome, pool_group
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.control_plane import ControlPlane
-from wdrip.planning.evidence import spared
 from wdrip.planning.healing import symptoms
-from wdrip.planning.healing.circuit_breakers import BRAKE, BRAKED, is_braked, showing
+from wdrip.planning.healing.circuit_breakers import BRAKED, TRIP_THRESHOLD, find_affected, is_tripped
 from wdrip.planning.healing.remediation import (
-    ILL_AFTER,
-    PATIENCE,
-    SEEN_TWICE,
-    next_remedy,
+    CONFIRM_AFTER,
+    GRACE_PERIODS,
+    UNHEALTHY_AFTER,
+    next_remediation,
 )
-from wdrip.planning.healing.retries import JOIN_GRACE, LONGEST_PAUSE, MOST_TRIES, RECENT
+from wdrip.planning.healing.retries import JOIN_GRACE, LONGEST_PAUSE, MAX_TRIES, RECENT
+from wdrip.planning.machine_guards import guard_step
 from wdrip.planning.pools.machines import refused_join
 from wdrip.planning.topology import is_well
 
@@ -42,7 +42,7 @@ def heal_workers(plane: ControlPlane, gate: Gate = lambda decision: decision) ->
         kept = sorted(plane.memory.pools or ())
     brake = _Brake(plane, tuple(kept))
     steps = (step for pool in kept for step in _Pool(plane, pool, brake).steps())
-    decision = first_of([gate(spared(plane, step)) for step in steps])
+    decision = first_of([gate(guard_step(plane, step)) for step in steps])
     return decision if isinstance(decision, Act | Wait) else Settled()
 
 
@@ -90,15 +90,15 @@ class _Brake:
         """Without those of a disrupted zone, which do not keep the others from being healed."""
         return [
             each.instance_id
-            for each in self.plane.machines_of.get(pool, ())
+            for each in self.plane.machines_by_pool.get(pool, ())
             if each.role == names.ROLE_WORKER and each.zone_id not in self.plane.disrupted_zones
         ]
 
     def _why(self, scope: str, workers: list[str], kinds: Collection[str]) -> str:
-        ill = showing(self.plane.memory, workers, kinds, self.plane.at)
-        if not is_braked(len(ill), len(workers)):
+        ill = find_affected(self.plane.memory, workers, kinds, self.plane.at)
+        if not is_tripped(len(ill), len(workers)):
             return ""
-        return f"{len(ill)} of {len(workers)} workers of {scope} are unhealthy at once, more than {BRAKE:.0%}"
+        return f"{len(ill)} of {len(workers)} workers of {scope} are unhealthy at once, more than {TRIP_THRESHOLD:.0%}"
 
 
 @dataclass(frozen=True)
@@ -116,7 +116,7 @@ class _Pool:
 
     @property
     def _machines(self) -> tuple[MachineState, ...]:
-        return self.plane.machines_of.get(self.name, ())
+        return self.plane.machines_by_pool.get(self.name, ())
 
     def _step(self, machine: MachineState, node: NodeState | None) -> Act | Wait | None:
         if not machine.is_confirmed:
@@ -124,7 +124,7 @@ class _Pool:
             return None
         if machine.status == "Stopped":
             return self._start(machine)
-        if not self.plane.answers or refused_join(self.plane, machine):
+        if not self.plane.nodes_readable or refused_join(self.plane, machine):
             # Its Node is unknown, or no remedy helps and `plan_pool` joins it again.
             return None
         if node is None:
@@ -136,8 +136,8 @@ class _Pool:
     def _start(self, machine: MachineState) -> Act | Wait:
         subject, at = machine.instance_id, self.plane.at
         since = self.plane.since(symptoms.STOPPED, subject) or at
-        if at - since < SEEN_TWICE:
-            return Wait(reason=f"{subject} is stopped", until=since + SEEN_TWICE)
+        if at - since < CONFIRM_AFTER:
+            return Wait(reason=f"{subject} is stopped", until=since + CONFIRM_AFTER)
         if self.plane.has_given_up(subject, StepKind.START_MACHINE):
             braked = self._disruption(machine) or self.brake.down(self.name)
             if braked and subject in self.plane.memory.joined:
@@ -151,8 +151,8 @@ class _Pool:
         if missing is None:
             # It has never joined: pool planning waits for it, and replaces it.
             return None
-        if at - missing < SEEN_TWICE:
-            return Wait(reason=f"the Node of {subject} does not exist", until=missing + SEEN_TWICE)
+        if at - missing < CONFIRM_AFTER:
+            return Wait(reason=f"the Node of {subject} does not exist", until=missing + CONFIRM_AFTER)
         if vanished := self.brake.vanished(self.name):
             # Many Nodes missing at once mean that etcd went back in time; kubelets register again.
             if not self.plane.memory.tried(subject, (StepKind.RESTART_SERVICES,), at - RECENT):
@@ -172,7 +172,7 @@ class _Pool:
         restarted = self.plane.memory.tried(subject, (StepKind.RESTART_SERVICES,), deleted.finished)
         if not restarted:
             return self._act(StepKind.RESTART_SERVICES, machine, f"{subject} is back, without its Node")
-        until = restarted[-1].finished + PATIENCE[StepKind.RESTART_SERVICES]
+        until = restarted[-1].finished + GRACE_PERIODS[StepKind.RESTART_SERVICES]
         if self.plane.at >= until:
             return None
         return Wait(reason=f"{subject} has time to register its Node", until=until)
@@ -185,14 +185,14 @@ class _Pool:
         since = self.plane.since(symptoms.UNREADY, subject) or at
         if joined is not None and at - joined.finished < JOIN_GRACE and joined.outcome is Outcome.DONE:
             return Wait(reason=f"{node.name} has just joined", until=joined.finished + JOIN_GRACE)
-        if at - since < ILL_AFTER:
-            return Wait(reason=f"{node.name} is not Ready", until=since + ILL_AFTER)
+        if at - since < UNHEALTHY_AFTER:
+            return Wait(reason=f"{node.name} is not Ready", until=since + UNHEALTHY_AFTER)
         return self._apply(machine, node)
 
     def _apply(self, machine: MachineState, node: NodeState) -> Act | Wait:
         subject, at = machine.instance_id, self.plane.at
-        remedy = next_remedy(self.plane.memory, subject, at)
-        why = f"{node.name} is not Ready {self.plane.tried_in_words(subject)}".rstrip()
+        remedy = next_remediation(self.plane.memory, subject, at)
+        why = f"{node.name} is not Ready {self.plane.describe_remediations(subject)}".rstrip()
         if not remedy.due(at):
             return Wait(reason=f"{why}; next {remedy.step.value}", until=remedy.ready_at)
         braked = self._disruption(machine) or self.brake.unready(self.name)
@@ -210,8 +210,8 @@ class _Pool:
         machine that hangs, everything else waits meanwhile, and hundreds may hang."""
         group, restart = pool_group(self.name), StepKind.RESTART_SERVICES
         tried = [each for each in self.plane.memory.attempts if (each.group, each.step) == (group, restart)]
-        latest = tried[-MOST_TRIES:]
-        failed = len(latest) == MOST_TRIES and all(each.outcome is Outcome.FAILED for each in latest)
+        latest = tried[-MAX_TRIES:]
+        failed = len(latest) == MAX_TRIES and all(each.outcome is Outcome.FAILED for each in latest)
         return failed and self.plane.at < latest[-1].finished + LONGEST_PAUSE
 
     def _disruption(self, machine: MachineState) -> str:

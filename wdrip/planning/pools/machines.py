@@ -51,7 +51,7 @@ class PoolMachines:
 def pool_machines(plane: ControlPlane, pool: str) -> PoolMachines:
     """The pool's machines. The observation must have Nodes."""
     found: dict[str, list[MachineState]] = {}
-    for machine in plane.machines_of.get(pool, ()):
+    for machine in plane.machines_by_pool.get(pool, ()):
         found.setdefault(_state(plane, machine), []).append(machine)
     return PoolMachines(**{state: tuple(machines) for state, machines in found.items()})
 

@@ -44,10 +44,10 @@ from wdrip.models.reconcile.decision import (
 )
 from wdrip.models.reconcile.memory import pool_group
 from wdrip.planning.control_plane import ControlPlane
-from wdrip.planning.crds import pools_trouble
-from wdrip.planning.evidence import spared, unsure
-from wdrip.planning.healing.circuit_breakers import BRAKE, BRAKED, is_braked
+from wdrip.planning.crds import describe_crd_problem
+from wdrip.planning.healing.circuit_breakers import BRAKED, TRIP_THRESHOLD, is_tripped
 from wdrip.planning.healing.symptoms import JOIN_DEADLINE
+from wdrip.planning.machine_guards import guard_step, wait_for_uncertain
 from wdrip.planning.pools.machines import PoolMachines, pool_machines
 from wdrip.planning.pools.pauses import (
     PAUSE_AFTER_STUCK_DRAIN,
@@ -67,7 +67,7 @@ from wdrip.planning.pools.pauses import (
 from wdrip.planning.pools.size import contested_until, is_leaving, size_in_force, sized
 from wdrip.planning.pools.spec import find_name_problems, find_spec_problems
 from wdrip.planning.pools.turns import next_step
-from wdrip.planning.topology import some_of
+from wdrip.planning.topology import describe_machines
 
 __all__ = [
     "DELETION_PROTECTED",
@@ -114,14 +114,18 @@ def plan_pools(
     compared.
     """
     observation = plane.observation
-    trouble = pools_trouble(plane)
+    trouble = describe_crd_problem(plane)
     if trouble:
         return _untouched(trouble)
     if observation.node_pools is None:
         return Wait(reason="the node pools cannot be read", condition="ApiUnreachable")
     pools = sorted(observation.node_pools, key=lambda each: each.name)
     decisions = [
-        gate(spared(plane, plan_pool(plane, pool, outlooks.get(pool.name, PoolObservation()), cluster_zones)))
+        gate(
+            guard_step(
+                plane, plan_pool(plane, pool, outlooks.get(pool.name, PoolObservation()), cluster_zones)
+            )
+        )
         for pool in pools
     ]
     acts = [decision for decision in decisions if isinstance(decision, Act)]
@@ -132,12 +136,12 @@ def plan_pool(
     plane: ControlPlane, pool: NodePoolState, outlook: PoolObservation, cluster_zones: Sequence[str]
 ) -> Decision:
     """The next step for one pool, as if it were alone."""
-    if not plane.answers:
+    if not plane.nodes_readable:
         return Wait(
             reason="the API server does not answer, so nothing is known of the pool's Nodes",
             condition="ApiUnreachable",
         )
-    trouble = pools_trouble(plane, pool)
+    trouble = describe_crd_problem(plane, pool)
     if trouble:
         return _untouched(trouble)
     machines = pool_machines(plane, pool.name)
@@ -160,7 +164,9 @@ def plan_pool(
         )
     )
     waits = (
-        (unsure(plane, machines.all) or wait_for_unprotect(pool)) if isinstance(decision, Settled) else None
+        (wait_for_uncertain(plane, machines.all) or wait_for_unprotect(pool))
+        if isinstance(decision, Settled)
+        else None
     )
     return waits or decision
 
@@ -184,7 +190,7 @@ def confirm_removals(plane: ControlPlane, pool: str, planned: Sequence[str]) -> 
     that may stay are uncordoned. When nothing can be read, none is removed.
     """
     state = next((each for each in plane.observation.node_pools or () if each.name == pool), None)
-    if state is None or plane.observation.nodes is None or pools_trouble(plane, state):
+    if state is None or plane.observation.nodes is None or describe_crd_problem(plane, state):
         return ()
     machines = pool_machines(plane, pool)
     failed = [machine.instance_id for machine in machines.failed]
@@ -212,7 +218,7 @@ def _towards_desired(
 ) -> Decision:
     removable = [each for each in machines.failed if left_alone(plane, each, outlook) is None]
     had_node = [each for each in removable if each.instance_id in plane.memory.joined]
-    braked = is_braked(len(had_node), len(machines.all))
+    braked = is_tripped(len(had_node), len(machines.all))
     if braked:
         removable = [each for each in removable if each not in had_node]
     if removable:
@@ -221,7 +227,7 @@ def _towards_desired(
         return _braked(had_node, machines, plane.at)
     if len(machines.there) <= pool.desired:
         return _fill(plane, pool, machines, outlook, cluster_zones)
-    held = unsure(plane, machines.there) if len(machines.certain) <= pool.desired else None
+    held = wait_for_uncertain(plane, machines.there) if len(machines.certain) <= pool.desired else None
     return held or _shrink(plane, pool, machines, outlook)
 
 
@@ -243,7 +249,7 @@ def _fill(
         return _grow(plane, pool, machines, outlook, cluster_zones)
     if len(machines.there) == pool.desired:
         return _wait_for(machines.joining) if machines.joining else _autoscale(plane, pool, machines, outlook)
-    gone = plane.gone_just_now(pool.name) or plane.brake_on_gone(pool.name)
+    gone = plane.wait_to_confirm_gone(pool.name) or plane.circuit_breaker_for_gone(pool.name)
     return gone or _grow(plane, pool, machines, outlook, cluster_zones)
 
 
@@ -269,14 +275,14 @@ def _replace(pool: NodePoolState, failed: Sequence[MachineState]) -> Act:
     return _removal(
         pool,
         gone,
-        f"{some_of(gone)} failed, or had no Node {minutes:g} minutes after the start; being replaced",
+        f"{describe_machines(gone)} failed, or had no Node {minutes:g} minutes after the start; being replaced",
     )
 
 
 def _braked(had_node: Sequence[MachineState], machines: PoolMachines, now: datetime) -> Wait:
     return Wait(
-        reason=f"{len(had_node)} of {len(machines.all)} machines failed at once, more than {BRAKE:.0%}: "
-        f"{some_of(had_node)} had Nodes and are not replaced; `kubectl delete node` replaces a single one",
+        reason=f"{len(had_node)} of {len(machines.all)} machines failed at once, more than {TRIP_THRESHOLD:.0%}: "
+        f"{describe_machines(had_node)} had Nodes and are not replaced; `kubectl delete node` replaces a single one",
         until=now + timedelta(minutes=1),
         condition=BRAKED,
     )
@@ -319,7 +325,7 @@ def _grow(
     ]
     reason = f"pool {pool.name} has {len(machines.there)} of {pool.desired} machines"
     if interrupted:
-        reason += f"; the growth that brought {some_of(interrupted)} was interrupted"
+        reason += f"; the growth that brought {describe_machines(interrupted)} was interrupted"
     return Act(
         step=StepKind.GROW_POOLS,
         target=Target(launches=tuple(launches[:MAX_LAUNCHES])),
@@ -336,7 +342,7 @@ def _join_again(pool: NodePoolState, machines: Sequence[MachineState]) -> Act:
     return Act(
         step=StepKind.GROW_POOLS,
         target=Target(launches=tuple(launches)),
-        reason=f"the join of {some_of(machines)} was refused, and is tried again",
+        reason=f"the join of {describe_machines(machines)} was refused, and is tried again",
         group=pool_group(pool.name),
     )
 
@@ -411,7 +417,7 @@ def _remove(
     reason: str,
 ) -> Decision:
     """The first of the candidates whose drain was not given up a short while ago."""
-    waits = unsure(plane, candidates)
+    waits = wait_for_uncertain(plane, candidates)
     candidates = [machine for machine in candidates if machine.is_confirmed]
     if waits is not None and not candidates:
         return waits
@@ -521,7 +527,7 @@ def _autoscale(
         disrupted = (plane.disrupted_zones.get(machine.zone_id) for machine in unhealthy)
         if why := next(filter(None, disrupted), None):
             return Wait(reason=why, condition=BRAKED)
-        reason = f"{some_of(unhealthy)} is not Ready; healing handles it"
+        reason = f"{describe_machines(unhealthy)} is not Ready; healing handles it"
         node = plane.nodes.get(unhealthy[0].node_name)
         if node is not None and node.deleted is not None and node.is_ready:
             reason = (
@@ -535,7 +541,7 @@ def _unclaimed(plane: ControlPlane) -> Decision:
     """Machines of a pool that does not exist. They are reported, not deleted: a recovery may bring the pool's
     object back, and deleted machines would be lost with their work."""
     observation = plane.observation
-    nobodys = unsure(plane, [each for each in observation.machines if not each.role])
+    nobodys = wait_for_uncertain(plane, [each for each in observation.machines if not each.role])
     if nobodys is not None:
         return nobodys
     known = {pool.name for pool in observation.node_pools or ()}
@@ -544,7 +550,7 @@ def _unclaimed(plane: ControlPlane) -> Decision:
         return Settled()
     pools = ", ".join(sorted({machine.node_pool for machine in unclaimed}))
     return Wait(
-        reason=f"{some_of(unclaimed)} carry the tag of {pools}, which does not exist; apply such a NodePool "
+        reason=f"{describe_machines(unclaimed)} carry the tag of {pools}, which does not exist; apply such a NodePool "
         "to keep them; to remove them, delete it afterwards",
         condition=STRAY_MACHINES,
     )
@@ -556,5 +562,5 @@ def _untouched(trouble: str) -> Wait:
 
 def _wait_for(joining: Sequence[MachineState]) -> Wait:
     until = min(machine.created for machine in joining) + JOIN_DEADLINE
-    words = f"{some_of(joining)} must be Ready by {until:%H:%M:%S} UTC, else replaced"
+    words = f"{describe_machines(joining)} must be Ready by {until:%H:%M:%S} UTC, else replaced"
     return Wait(reason=words, until=until, condition="Joining")

@@ -63,7 +63,7 @@ def why_drain_is_preempted(plane: ControlPlane, running: Act, chosen: Decision) 
 def _resumes_drain(plane: ControlPlane, act: Act) -> bool:
     if act.step is not StepKind.SHRINK_POOL:
         return False
-    machines = plane.machines_of.get(act.target.node_pool, ())
+    machines = plane.machines_by_pool.get(act.target.node_pool, ())
     nodes = [
         plane.nodes.get(each.node_name) for each in machines if each.instance_id in act.target.instance_ids
     ]

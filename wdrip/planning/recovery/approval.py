@@ -10,7 +10,7 @@ from wdrip.models.reconcile.decision import QuorumLost, Wait
 from wdrip.models.reconcile.members import EtcdMember, Health
 from wdrip.models.recovery.plan import RecoveryPlan
 from wdrip.planning.backup.schedule import format_duration
-from wdrip.planning.etcd.quorum import has_quorum, quorum_in_words
+from wdrip.planning.etcd.quorum import describe_quorum, has_quorum
 
 _ONCE_IN = timedelta(hours=24)
 """A cluster that is lost again within this time has a fault that recoveries do not cure."""
@@ -30,7 +30,7 @@ def describe_quorum_return(api: Health, members: Sequence[EtcdMember] | None) ->
     members: as read in this very observation; None: no master could be queried. Silence does not end a loss.
     """
     if members is not None and has_quorum(members):
-        return f"etcd has its quorum again: {quorum_in_words(members)}"
+        return f"etcd has its quorum again: {describe_quorum(members)}"
     if api is Health.HEALTHY:
         return "etcd has its quorum again: the API server answers"
     return ""

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Any
 
-from wdrip.models.api.stored_objects import KeptObject, KeptObjects, desired_capacity, written_number
+from wdrip.models.api.stored_objects import StoredObject, StoredObjects, desired_capacity, explicit_capacity
 from wdrip.models.recovery.plan import Size, Sizes, SizesChoice
 
 Json = dict[str, Any]
@@ -24,14 +24,14 @@ class SizeChanges:
 
     replicas: int | None = None
     """Of the MasterSet; None: unchanged."""
-    master_set: KeptObject | None = None
+    master_set: StoredObject | None = None
     """To be created, since the backup has none."""
     released: tuple[str, ...] = ()
     """NodePools that were being deleted at the backup and are wanted now: wdrip's finalizer is removed, so
     that they are gone before they are recreated."""
     changed: tuple[tuple[str, Json], ...] = ()
     """NodePools with the changes to merge into their specs."""
-    made: tuple[KeptObject, ...] = ()
+    made: tuple[StoredObject, ...] = ()
     deleted: tuple[str, ...] = ()
     """NodePools that people have deleted since the backup."""
     notes: tuple[str, ...] = ()
@@ -39,7 +39,7 @@ class SizeChanges:
 
 
 def compare_sizes(
-    choice: SizesChoice, at_backup: KeptObjects | None, now: KeptObjects | None, masters: int
+    choice: SizesChoice, at_backup: StoredObjects | None, now: StoredObjects | None, masters: int
 ) -> Sizes:
     """The sizes as an offer shows them. masters: how many there are, in case `now` is unknown."""
     before, after = at_backup.desired if at_backup else {}, now.desired if now else {}
@@ -60,7 +60,7 @@ def compare_sizes(
 def plan_sizes(
     restored_set: Json | None,
     restored_pools: Sequence[Json],
-    kept: KeptObjects | None,
+    kept: StoredObjects | None,
     machines: Mapping[str, int],
     masters: int,
     *,
@@ -104,7 +104,7 @@ def plan_sizes(
 class _Fate:
     """What to do with a restored pool."""
 
-    exactly: KeptObject | None = None
+    exactly: StoredObject | None = None
     """It gets this size."""
     at_least: int = 0
     floor: int = 0
@@ -113,14 +113,14 @@ class _Fate:
     note: str = ""
 
 
-def _fate(found: Json, kept: KeptObjects | None, machines: Mapping[str, int], *, in_place: bool) -> _Fate:
+def _fate(found: Json, kept: StoredObjects | None, machines: Mapping[str, int], *, in_place: bool) -> _Fate:
     there = machines.get(found["metadata"]["name"], 0)
     if kept is None:
         return _Fate(at_least=there, floor=0 if in_place else there)
     return _fate_in_place(found, kept, there) if in_place else _fate_onto(found["metadata"]["name"], kept)
 
 
-def _fate_onto(name: str, kept: KeptObjects) -> _Fate:
+def _fate_onto(name: str, kept: StoredObjects) -> _Fate:
     """On another cluster's machines; kept: of that one."""
     if name in kept.deleted:
         return _Fate()
@@ -130,7 +130,7 @@ def _fate_onto(name: str, kept: KeptObjects) -> _Fate:
     return _Fate(at_least=desired, floor=int(bounds["min"]) if bounds else desired)
 
 
-def _fate_in_place(found: Json, kept: KeptObjects, there: int) -> _Fate:
+def _fate_in_place(found: Json, kept: StoredObjects, there: int) -> _Fate:
     name = found["metadata"]["name"]
     now = kept.pool(name)
     if name in kept.deleted:
@@ -155,9 +155,9 @@ def _since(found: Json, then: datetime) -> bool:
     return made is not None and datetime.fromisoformat(made) > then
 
 
-def _of_size(found: Json, count: int) -> KeptObject:
+def _of_size(found: Json, count: int) -> StoredObject:
     """The restored pool with another number, and with bounds that allow it."""
-    own = KeptObject.of(found)
+    own = StoredObject.of(found)
     changes: Json = {"infra": {"desiredCapacity": count}}
     if bounds := own.spec.get("autoscaling"):
         changes["autoscaling"] = {"min": min(bounds["min"], count), "max": max(bounds["max"], count)}
@@ -168,7 +168,7 @@ def _of_size(found: Json, count: int) -> KeptObject:
 class _Pool:
     name: str
     changes: Json
-    remade: KeptObject | None = None
+    remade: StoredObject | None = None
     deleted: bool = False
     note: str = ""
 
@@ -186,7 +186,7 @@ def _pool(found: Json, fate: _Fate) -> _Pool:
     if fate.exactly:
         return _Pool(name, {}, remade=fate.exactly)
     if fate.at_least:
-        own = KeptObject.of(found)
+        own = StoredObject.of(found)
         return _Pool(
             name, {}, remade=own.model_copy(update={"spec": _merged(own.spec, changes)}), note=fate.note
         )
@@ -197,8 +197,8 @@ def _exactly(spec: Json, wanted: Json) -> Json:
     """The change that makes the spec as large as the wanted one: the number, the autoscaling bounds, and
     the protection against deletion."""
     changes: Json = {}
-    if written_number(spec) != written_number(wanted):
-        changes["infra"] = {"desiredCapacity": written_number(wanted)}
+    if explicit_capacity(spec) != explicit_capacity(wanted):
+        changes["infra"] = {"desiredCapacity": explicit_capacity(wanted)}
     for key in ("autoscaling", "deletionProtection"):
         if spec.get(key) != wanted.get(key):
             changes[key] = wanted.get(key)
@@ -225,7 +225,9 @@ def _merged(spec: Json, changes: Json) -> Json:
     return merged
 
 
-def _masters(restored: Json | None, kept: KeptObjects | None, masters: int, *, in_place: bool) -> int | None:
+def _masters(
+    restored: Json | None, kept: StoredObjects | None, masters: int, *, in_place: bool
+) -> int | None:
     """The MasterSet's replicas to write; None when they are right, or there is no MasterSet."""
     if restored is None:
         return None

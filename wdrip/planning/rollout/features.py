@@ -7,7 +7,7 @@ A worker advertises `SUPPORTED` on its version in Temporal; 0.3 and earlier adve
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 
-from wdrip.models.api.stored_objects import KeptObjects
+from wdrip.models.api.stored_objects import StoredObjects
 from wdrip.models.cluster.record import ClusterRecord, Phase
 from wdrip.models.keys import KeyIndex, KeyState
 
@@ -17,7 +17,7 @@ class StoredCluster:
     """What the bucket says about a cluster."""
 
     record: ClusterRecord
-    objects: KeptObjects | None = None
+    objects: StoredObjects | None = None
     """None before the first pass."""
     keys: KeyIndex | None = None
     """Of its bucket; None when the bucket records none."""

@@ -10,7 +10,7 @@ from wdrip.models.observation.cluster import LEADER_LEASES, ClusterObservation, 
 from wdrip.models.reconcile.decision import Act, QuorumLost, Settled, Wait
 from wdrip.models.reconcile.members import Health
 from wdrip.planning.decide import decide
-from wdrip.planning.healing.symptoms import refreshed
+from wdrip.planning.healing.symptoms import refresh_memory
 from wdrip.planning.masters.status import masters_status
 
 MARKED_AFTER = timedelta(seconds=50)
@@ -48,7 +48,7 @@ class LeasedCluster(PlannedCluster):
     def decide(self) -> Act | Wait | Settled | QuorumLost:
         observed = self.observed(RECORD, self.memory)
         self.looked = self._completed(observed.observation)
-        self.memory = refreshed(self.memory, self.looked)
+        self.memory = refresh_memory(self.memory, self.looked)
         self.verdict = decide(
             observed.model_copy(update={"observation": self.looked}), self.memory, RECORD.config
         )

@@ -8,7 +8,7 @@ from tests.wdrip.planning.masters.leased import DROPPED_AFTER, leased
 from tests.world.planes import plane
 from wdrip.models.reconcile.decision import Act, Settled, StepKind, Wait
 from wdrip.models.reconcile.members import Health
-from wdrip.planning.healing.symptoms import refreshed
+from wdrip.planning.healing.symptoms import refresh_memory
 from wdrip.planning.masters.outage import plan_control_plane
 
 
@@ -65,7 +65,7 @@ def test_a_cut_off_master_is_taken_out_when_every_request_of_the_pass_went_to_it
     first.cut_off = True
     cluster.advance(timedelta(minutes=1))
     seen = cluster.look().model_copy(update={"api": Health.UNHEALTHY, "nodes": None})
-    act = plan_control_plane(plane(seen, refreshed(cluster.memory, seen)))
+    act = plan_control_plane(plane(seen, refresh_memory(cluster.memory, seen)))
     assert isinstance(act, Act)
     assert (act.step, act.target.instance_ids) == (StepKind.SET_BACKENDS, tuple(m.id for m in others))
 

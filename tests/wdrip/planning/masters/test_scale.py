@@ -11,10 +11,10 @@ from tests.world.planes import plane
 from tests.world.planned import PlannedCluster
 from wdrip.models.observation.cluster import MasterSetState
 from wdrip.models.reconcile.decision import Act, Settled, StepKind, Wait
-from wdrip.models.reconcile.masters_target import judge_target
+from wdrip.models.reconcile.master_replicas import check_replicas
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Attempt, Memory, Outcome
-from wdrip.planning.healing.symptoms import refreshed
+from wdrip.planning.healing.symptoms import refresh_memory
 from wdrip.planning.masters.backup_first import BRIEFLY
 from wdrip.planning.masters.scale import plan_masters
 
@@ -260,7 +260,7 @@ def test_a_learner_that_is_behind_is_waited_for() -> None:
         each.model_copy(update={"revision": 899}) if each.learner else each for each in seen.members or ()
     )
     decision = plan_masters(
-        plane(seen.model_copy(update={"members": behind}), refreshed(cluster.memory, seen))
+        plane(seen.model_copy(update={"members": behind}), refresh_memory(cluster.memory, seen))
     )
     assert isinstance(decision, Wait)
     assert "revision 899 of 1000" in decision.reason
@@ -290,7 +290,7 @@ def test_a_learner_that_never_catches_up_is_removed() -> None:
     ],
 )
 def test_targets_are_judged(replicas: int, accepted: bool, reason: str) -> None:
-    verdict = judge_target(replicas)
+    verdict = check_replicas(replicas)
     assert (verdict.accepted, verdict.reason) == (accepted, reason)
     assert bool(verdict.message) is (reason != "ReplicasAccepted")
 
@@ -323,7 +323,7 @@ def test_nothing_is_decided_from_what_could_not_be_read(changed: dict[str, objec
 def test_an_unknown_load_balancer_stops_a_shrink() -> None:
     cluster = PlannedCluster.of(3, 1)
     seen = cluster.look().model_copy(update={"backends": None})
-    decision = plan_masters(plane(seen, refreshed(Memory(), seen)))
+    decision = plan_masters(plane(seen, refresh_memory(Memory(), seen)))
     assert isinstance(decision, Wait)
     assert "load balancer" in decision.reason
 
@@ -380,7 +380,7 @@ def test_generations_do_not_matter_to_the_decision() -> None:
     cluster = PlannedCluster.of(3, 1)
     seen = cluster.look()
     newer = seen.model_copy(update={"master_set": MasterSetState(replicas=1, generation=7)})
-    memory = refreshed(Memory(), seen)
+    memory = refresh_memory(Memory(), seen)
     assert plan_masters(plane(seen, memory)) == plan_masters(plane(newer, memory))
 
 

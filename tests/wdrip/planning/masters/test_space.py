@@ -12,7 +12,7 @@ from wdrip.models.reconcile.members import EtcdMember
 from wdrip.models.reconcile.memory import Attempt, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.decide import Plan, decide
-from wdrip.planning.etcd.space import size_in_words
+from wdrip.planning.etcd.space import describe_database_size
 
 GIB = 1024**3
 
@@ -145,4 +145,4 @@ def test_no_member_pauses_while_a_master_is_not_well() -> None:
 )
 def test_the_size_in_words(size: float, in_use: float, words: str) -> None:
     member = EtcdMember(id="1", peer_url="", db_size=int(size * GIB), db_in_use=int(in_use * GIB))
-    assert size_in_words([EtcdMember(id="2", peer_url=""), member]) == words
+    assert describe_database_size([EtcdMember(id="2", peer_url=""), member]) == words

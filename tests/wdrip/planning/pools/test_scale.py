@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from tests.wdrip.planning.workloads import NOW, ago
 from tests.world.planes import plane
 from wdrip.models.api.node_pool import NodePoolSpec
-from wdrip.models.api.resources import MASTER_SETS_DEFINITION, NODE_POOLS_DEFINITION
+from wdrip.models.api.resources import MASTER_SET_CRD, NODE_POOL_CRD
 from wdrip.models.observation.cluster import (
     ClusterObservation,
     CrdState,
@@ -36,8 +36,8 @@ from wdrip.planning.pools.scale import (
 )
 
 DEFINED = (
-    CrdState(name=MASTER_SETS_DEFINITION, uid="1"),
-    CrdState(name=NODE_POOLS_DEFINITION, uid="2"),
+    CrdState(name=MASTER_SET_CRD, uid="1"),
+    CrdState(name=NODE_POOL_CRD, uid="2"),
 )
 
 K, H, J = "cn-hangzhou-k", "cn-hangzhou-h", "cn-hangzhou-j"

@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from wdrip.models.api.stored_objects import KeptObject, KeptObjects
+from wdrip.models.api.stored_objects import StoredObject, StoredObjects
 from wdrip.models.recovery.plan import Size, SizesChoice
 from wdrip.planning.recovery.sizes import SizeChanges, compare_sizes, plan_sizes
 
@@ -25,8 +25,8 @@ def pool(name: str, desired: int, going: bool = False, **spec: Any) -> Json:
     return {"metadata": metadata, "spec": {"infra": {"desiredCapacity": desired}, **spec}}
 
 
-def kept(replicas: int, *pools: Json, left_out: dict[str, int] | None = None) -> KeptObjects:
-    found = KeptObjects.of("uid-1", NOW, master_set(replicas), pools)
+def kept(replicas: int, *pools: Json, left_out: dict[str, int] | None = None) -> StoredObjects:
+    found = StoredObjects.of("uid-1", NOW, master_set(replicas), pools)
     return found.model_copy(update={"left_out": left_out or {}})
 
 
@@ -37,7 +37,7 @@ def sized(desired: int) -> Json:
 def planned(
     restored: int,
     pools: list[Json],
-    now: KeptObjects | None,
+    now: StoredObjects | None,
     machines: dict[str, int] | None = None,
     masters: int = 1,
     *,
@@ -61,14 +61,14 @@ def planned(
     ],
 )
 def test_in_place_the_sizes_of_now_are_written(
-    restored: tuple[int, list[Json]], now: KeptObjects, changes: SizeChanges
+    restored: tuple[int, list[Json]], now: StoredObjects, changes: SizeChanges
 ) -> None:
     assert planned(*restored, now) == changes
 
 
 def test_a_pool_made_since_is_made_again_as_it_was() -> None:
     now = kept(1, pool("p", 1), pool("since", 2, labels={"team": "a"}))
-    assert planned(1, [pool("p", 1)], now).made == (KeptObject.of(pool("since", 2, labels={"team": "a"})),)
+    assert planned(1, [pool("p", 1)], now).made == (StoredObject.of(pool("since", 2, labels={"team": "a"})),)
 
 
 def test_the_bounds_of_autoscaling_are_a_size_too() -> None:
@@ -83,7 +83,7 @@ def test_the_bounds_of_autoscaling_are_a_size_too() -> None:
 def test_a_pool_that_was_being_deleted_at_the_backup_and_was_made_again_keeps_its_machines() -> None:
     found = planned(1, [pool("p", 3, going=True)], kept(1, pool("p", 3)), {"p": 3})
     assert found.released == ("p",)
-    assert found.made == (KeptObject.of(pool("p", 3)),)
+    assert found.made == (StoredObject.of(pool("p", 3)),)
     assert found.changed == ()
     # The same when nobody knows more than that its machines are there.
     found = planned(1, [pool("p", 1, going=True)], None, {"p": 3})
@@ -130,7 +130,7 @@ def test_onto_another_cluster_the_greater_size_counts() -> None:
     now = kept(3, pool("both", 5), pool("larger", 1), pool("of-the-target", 2))
     found = planned(1, restored, now, {"both": 5, "going": 1}, in_place=False)
     assert found == SizeChanges(
-        replicas=3, changed=(("both", sized(5)),), made=(KeptObject.of(pool("of-the-target", 2)),)
+        replicas=3, changed=(("both", sized(5)),), made=(StoredObject.of(pool("of-the-target", 2)),)
     )
     assert planned(5, restored, now, in_place=False).replicas is None
     unknown = planned(1, restored, None, {"both": 5}, masters=3, in_place=False)
@@ -212,7 +212,7 @@ def test_a_pool_made_again_after_it_was_deleted_stays() -> None:
 def test_a_pool_that_was_being_deleted_when_its_kind_ended_does_not_come_back(
     machines: dict[str, int],
 ) -> None:
-    now = kept(1, pool("p", 2, going=True)).completed([KeptObject.of(pool("p", 2))])
+    now = kept(1, pool("p", 2, going=True)).completed([StoredObject.of(pool("p", 2))])
     found = planned(1, [pool("p", 2)], now, machines)
     assert (found.deleted, found.changed) == (("p",), ())
     assert planned(1, [], now, machines) == SizeChanges()
@@ -242,7 +242,7 @@ def test_a_pool_whose_spec_was_not_kept_gets_the_number_that_was() -> None:
     ],
 )
 def test_onto_another_cluster_no_autoscaler_goes_below_what_the_target_had(
-    now: KeptObjects, bounds: Json | None
+    now: StoredObjects, bounds: Json | None
 ) -> None:
     restored = [pool("p", 2, autoscaling={"min": 1, "max": 9})]
     changes = {**sized(5), **({"autoscaling": bounds} if bounds else {})}

@@ -16,8 +16,8 @@ from tests.world.adversarial.sources import Source
 from wdrip.models.api.resources import (
     API_VERSION,
     MASTER_SET_NAME,
-    master_set_definition,
-    node_pool_definition,
+    master_set_crd,
+    node_pool_crd,
 )
 
 _PATH = re.compile(
@@ -25,7 +25,7 @@ _PATH = re.compile(
     r"/(?P<resource>[^/]+)(?:/(?P<name>[^/]+))?(?:/(?P<subresource>[^/]+))?"
 )
 _CONTROLLERS = ("kube-controller-manager", "kube-scheduler")
-_DEFINITIONS = (master_set_definition()["metadata"], node_pool_definition()["metadata"])
+_DEFINITIONS = (master_set_crd()["metadata"], node_pool_crd()["metadata"])
 _EMPTY = ("poddisruptionbudgets", "persistentvolumeclaims", "persistentvolumes", "storageclasses", "csinodes")
 
 

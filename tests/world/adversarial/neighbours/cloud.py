@@ -11,7 +11,7 @@ import yaml
 
 from activities.api import session as cluster_api
 from activities.machine import bootstrap, run_command
-from activities.machine.etcd_members import Heard
+from activities.machine.etcd_members import MasterReports
 from activities.observation import cluster as observe
 from activities.store.secrets import read_encrypted_bundle
 from activities.support.load_balancer import BACKENDS_PARAMETER
@@ -251,7 +251,7 @@ class SimulatedClients:
         patch.setattr(bootstrap, "install_package", lambda *_: self._sleep(40))
         patch.setattr(bootstrap, "prepare_identity", lambda *_: "simulated")
         patch.setattr(bootstrap, "hand_over_secrets", lambda *_: None)
-        patch.setattr(observe, "hear_masters", lambda *_, **__: Heard(*self._cluster._told()))
+        patch.setattr(observe, "query_masters", lambda *_, **__: MasterReports(*self._cluster._told()))
         patch.setattr(observe, "different_members", lambda *_: ())
 
     def ecs(self, _provider: str) -> Ecs:

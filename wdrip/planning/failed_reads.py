@@ -25,7 +25,7 @@ def wait_for_reads(plane: ControlPlane, *reads: ApiRead) -> Wait | Settled:
     return Settled()
 
 
-def unless_unknown(plane: ControlPlane, decision: Decision) -> Decision:
+def require_reads(plane: ControlPlane, decision: Decision) -> Decision:
     """The decision, or a wait if it is a step that is only safe with a read that failed."""
     if not isinstance(decision, Act) or not plane.observation.unreadable:
         return decision

@@ -30,8 +30,8 @@ from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.healing import leases, symptoms
 from wdrip.planning.healing.problems import why_joins_fail
-from wdrip.planning.healing.remediation import ILL_AFTER
-from wdrip.planning.topology import address_of, instance_of, is_alive, some_of
+from wdrip.planning.healing.remediation import UNHEALTHY_AFTER
+from wdrip.planning.topology import address_of, describe_machines, instance_of, is_alive
 
 LOOKED_FOR = timedelta(hours=1)
 """How long a machine that only the memory knows is looked up by id; ECS's lists lag by minutes."""
@@ -65,7 +65,7 @@ _Decision = TypeVar("_Decision", Act | Wait | Settled, Act | Wait | Settled | Qu
 
 
 @dataclass(frozen=True)
-class LookUp:
+class LookupResult:
     """What ECS says of machines by their ids; one in none of these does not exist."""
 
     found: tuple[MachineState, ...] = ()
@@ -75,15 +75,15 @@ class LookUp:
     silent: Mapping[str, str] = field(default_factory=dict)
     """Instance id to why it could not be looked up."""
 
-    def and_also(self, other: "LookUp") -> "LookUp":
+    def and_also(self, other: "LookupResult") -> "LookupResult":
         """Both together."""
-        return LookUp(
+        return LookupResult(
             (*self.found, *other.found), self.foreign | other.foreign, {**self.silent, **other.silent}
         )
 
 
 @dataclass(frozen=True)
-class Sightings:
+class MachineInventory:
     """Everything that one observation knows of machines."""
 
     at: datetime
@@ -99,7 +99,7 @@ class Sightings:
         listed = {each.instance_id for each in self.listed}
         return tuple(sorted(instance for instance in self._known if instance not in listed))
 
-    def machines(self, looked_up: LookUp) -> tuple[MachineState, ...]:
+    def machines(self, looked_up: LookupResult) -> tuple[MachineState, ...]:
         """Every machine that exists or may exist. looked_up: those of `to_look_up`."""
         there = [_completed(each, self._known) for each in (*self.listed, *looked_up.found)]
         settled = {each.instance_id for each in there} | looked_up.foreign
@@ -165,7 +165,7 @@ class Sightings:
         return node.lease_renewed is not None and node.lease_renewed > last.finished
 
 
-def spared(plane: ControlPlane, decision: _Decision) -> _Decision | Wait:
+def guard_step(plane: ControlPlane, decision: _Decision) -> _Decision | Wait:
     """The decision; a wait instead of a step that would harm a machine not known for certain to be the
     cluster's, or any machine on the word of an API server that answers with old data, that needs the
     bucket while that is silent, or that depends on a join while no machine can join."""
@@ -221,12 +221,12 @@ def _old_answer(plane: ControlPlane) -> str:
     """
     since = symptoms.unchanged_since(plane.memory)
     ready = any(each.is_ready for each in plane.observation.nodes or ())
-    if since is None or plane.at - since < ILL_AFTER or not ready:
+    if since is None or plane.at - since < UNHEALTHY_AFTER or not ready:
         return ""
     return f"the API server answers with old data: no kubelet's lease has changed since {since:%H:%M:%S} UTC"
 
 
-def unsure(plane: ControlPlane, machines: Sequence[MachineState]) -> Wait | None:
+def wait_for_uncertain(plane: ControlPlane, machines: Sequence[MachineState]) -> Wait | None:
     """The wait for those machines that are not known for certain to be the cluster's; None when all are."""
     found = [each for each in machines if not each.is_confirmed]
     if not found:
@@ -256,7 +256,7 @@ def plan_tags(plane: ControlPlane) -> Act | Settled:
     return Act(
         step=StepKind.TAG_MACHINES,
         target=Target(node_pool=pool, instance_ids=tuple(each.instance_id for each in together)),
-        reason=f"the tags of {some_of(together)} are missing",
+        reason=f"the tags of {describe_machines(together)} are missing",
         group=pool_group(pool) if pool else MASTERS,
     )
 
@@ -286,20 +286,22 @@ def _why(plane: ControlPlane, machines: Sequence[MachineState]) -> str:
     strange = [each for each in machines if each.discovery is Discovery.BY_ID and each not in known]
     unclear = [each for each in machines if each.discovery is Discovery.UNCLEAR]
     if known:
-        words.append(f"the tags of {some_of(known)} are missing in ECS; the machines are left unchanged")
+        words.append(
+            f"the tags of {describe_machines(known)} are missing in ECS; the machines are left unchanged"
+        )
     if strange:
         words.append(
-            f"{some_of(strange)} have no wdrip tags, and their role is unknown; tag them with "
+            f"{describe_machines(strange)} have no wdrip tags, and their role is unknown; tag them with "
             f"{names.TAG_CLUSTER}, {names.TAG_CLUSTER_UID}, {names.TAG_ROLE} and {names.TAG_NODE_POOL}"
         )
     if unclear and plane.observation.lookup_failure:
         words.append(
-            f"ECS does not list {some_of(unclear)}, and the lookup by id failed: "
+            f"ECS does not list {describe_machines(unclear)}, and the lookup by id failed: "
             f"{plane.observation.lookup_failure}"
         )
     elif unclear:
         words.append(
-            f"ECS does not have {some_of(unclear)}, but their Node or etcd member still answers; check "
+            f"ECS does not have {describe_machines(unclear)}, but their Node or etcd member still answers; check "
             "whether the access key sees the cluster's resource group and region"
         )
     return "; ".join(words)

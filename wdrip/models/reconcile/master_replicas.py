@@ -17,7 +17,7 @@ class TargetVerdict:
     """The warning, or why it is rejected; otherwise empty."""
 
 
-def judge_target(replicas: int) -> TargetVerdict:
+def check_replicas(replicas: int) -> TargetVerdict:
     """Whether this number of masters is possible, and recommended."""
     if replicas < 1:
         return TargetVerdict(

@@ -1,8 +1,6 @@
 """The internal names that the contract tests need from today's code. No other file here imports one."""
 
-from starters.client.former import former_state
-from wdrip.security.sealing import key_from, make_key, seal, unseal
-
+from starters.client.legacy_state import former_state
 from starters.client.status_models import ClusterStatus
 from starters.local.access import write_access
 from starters.local.ports import kept_ports
@@ -10,6 +8,7 @@ from starters.local.processes import Background
 from tests.localcloud.running import running_cloud
 from tests.temporal_server import temporal_server
 from wdrip.clients.oss import Bucket
+from wdrip.models.api.conditions import MASTER_SET_CONDITIONS, NODE_POOL_CONDITIONS, ConditionType, Reason
 from wdrip.models.api.resources import master_set_crd, node_pool_crd
 from wdrip.models.api.stored_objects import StoredObjects
 from wdrip.models.backup.index import BackupEntry, BackupIndex, FailedDrills
@@ -21,7 +20,11 @@ from wdrip.models.config.provider import ConfigFile, WdripConfig
 from wdrip.models.keys import KeyIndex, WorkerKeys
 from wdrip.models.package import AddonManifest, PackageIndex, PackageManifest
 from wdrip.models.reconcile.stored_memory import StoredMemory
+from wdrip.names import Queue
+from wdrip.planning.rollout.features import SUPPORTED
 from wdrip.security.bundle import SecretsBundle
+from wdrip.security.encryption import decrypt_object, encrypt_object, generate_key_file
+from wdrip.security.key_file import read_keys
 from wdrip.security.pki import KeyPair
 from worker import deployment_config
 from workflows.cluster.state import ClusterState
@@ -48,11 +51,12 @@ MODELS = {
 """The model of each kind of `releases.DOCUMENTS`."""
 STATUS_MODEL = ClusterStatus
 CRDS = [master_set_crd(), node_pool_crd()]
+FEATURE_NAMES = SUPPORTED
 
-create_key_file = make_key
-read_key_file = key_from
-encrypt_bytes = seal
-decrypt_bytes = unseal
+create_key_file = generate_key_file
+read_key_file = read_keys
+encrypt_bytes = encrypt_object
+decrypt_bytes = decrypt_object
 Bundle = SecretsBundle
 Pair = KeyPair
 stack_ports = kept_ports
@@ -74,3 +78,12 @@ def configure_access(config, cloud, temporal_address, key_file):
     bucket = Bucket(WdripConfig.load({"WDRIP_CONFIG": str(config)}).provider())
     bucket.ensure()
     return bucket
+
+
+def task_queues():
+    return [queue.task_queue("wdrip") for queue in Queue]
+
+
+def conditions():
+    """Return the condition types, all reasons, and the reasons of each condition by the kind of object."""
+    return ConditionType, Reason, {"MasterSet": MASTER_SET_CONDITIONS, "NodePool": NODE_POOL_CONDITIONS}

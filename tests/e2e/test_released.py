@@ -27,7 +27,10 @@ def own_stack(tmp_path):
     """A stack without a worker. It is not shared: a rollout moves every cluster of the namespace."""
     stack = Stack(tmp_path)
     try:
+        # `rollout undo` goes to a version that Temporal saw earlier, so it must not see this code's yet.
+        stack.environment["WDRIP_BUILD_ID"] = "setup"
         stack.wdrip("up")
+        del stack.environment["WDRIP_BUILD_ID"]
         stack.build()
         stack.kill("worker")
         yield stack

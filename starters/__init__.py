@@ -1,1 +1,1 @@
-"""The `wdrip` command: one small module per verb, each also runnable as `python -m starters.<verb>`."""
+"""The `wdrip` command line: one module per command, each also runnable as `python -m starters.<command>`."""

@@ -1,17 +1,24 @@
 """`wdrip backup`: take a backup of a cluster now, verify that one restores, or change the policy."""
 
 import asyncio
-from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 import click
 from click.shell_completion import CompletionItem
 
-from starters.options import backup_date, cluster_name, complete_names, in_context, one_name, output, waits
-from starters.run import DONE, run
-from starters.suggestions import nearest, unknown
-from starters.view.documents import TABLES, document
+from starters.options import (
+    backup_option,
+    complete_names,
+    context_option,
+    name_argument,
+    output_option,
+    resolve_name,
+    wait_option,
+)
+from starters.run import DONE, make_main
+from starters.suggestions import find_similar, unknown_word_error
+from starters.view.documents import TABLES, format_document
 from wdrip.process_exit import exit_process
 
 if TYPE_CHECKING:
@@ -22,24 +29,24 @@ if TYPE_CHECKING:
 
 
 _ARGUMENT = "wdrip.backup"
-"""Where click's own context keeps a name that is written as an argument."""
+"""Key in click's context under which a cluster name given as an argument is stored."""
 
 
-class _NameOrVerb(click.Group):
-    """`backup NAME` beside `backup verify`: whatever is not a verb is a cluster's name."""
+class _BackupGroup(click.Group):
+    """Accepts both `backup NAME` and `backup verify`: a word that is not a subcommand is a cluster name."""
 
     def shell_complete(self, ctx: click.Context, incomplete: str) -> list[CompletionItem]:
-        """Verbs and names."""
+        """Complete subcommands and cluster names."""
         names = [] if incomplete.startswith("-") else complete_names(ctx, self.params[0], incomplete)
         return [*super().shell_complete(ctx, incomplete), *names]
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        """Take out a name that is written as an argument."""
+        """Remove a cluster name from the arguments before click looks for a subcommand."""
         _, rest, _ = self.make_parser(ctx).parse_args(list(args))
         if rest and rest[0] not in self.commands:
             if len(rest) > 1 and rest[1] not in self.commands and not rest[1].startswith("-"):
-                near = nearest(rest[0], self.commands)
-                raise unknown("command", f"backup {rest[0]}", near and f"backup {near}", ctx)
+                near = find_similar(rest[0], self.commands)
+                raise unknown_word_error("command", f"backup {rest[0]}", near and f"backup {near}", ctx)
             ctx.meta[_ARGUMENT], *rest = rest
             args = [*args[: len(args) - len(rest) - 1], *rest]
         return super().parse_args(ctx, args)
@@ -47,43 +54,45 @@ class _NameOrVerb(click.Group):
 
 @click.group(
     name="backup",
-    cls=_NameOrVerb,
+    cls=_BackupGroup,
     invoke_without_command=True,
-    subcommand_metavar="[NAME | VERB NAME]",
+    subcommand_metavar="[NAME | COMMAND NAME]",
 )
 @click.option(
     "-n", "--name", metavar="NAME", help="The cluster's name (`clusterid`).", shell_complete=complete_names
 )
-@waits(default=True)
-@output()
-@in_context
+@wait_option(default=True)
+@output_option()
+@context_option
 @click.pass_context
 def command(context: click.Context, name: str | None, wait: bool, output: str) -> int:
-    """Take a backup of a cluster's etcd and wait until it is checked; joins a backup that is already
-    running."""
+    """Take a backup of a cluster's etcd now, and wait until it is checked.
+
+    If a backup is already running, wait for that one instead.
+    """
     if context.invoked_subcommand is not None:
         if name := context.meta.get(_ARGUMENT) or name:
             raise click.UsageError(f"write `-n {name}` after `{context.invoked_subcommand}`")
         return DONE
-    chosen = one_name(context.meta.get(_ARGUMENT), name)
+    chosen = resolve_name(context.meta.get(_ARGUMENT), name)
     return asyncio.run(_back_up(chosen, wait, output))
 
 
-@command.command(name="verify", short_help="restore a backup as a drill, and record the verdict")
-@cluster_name()
-@backup_date("the newest")
-@output()
-@in_context
+@command.command(name="verify", short_help="run a restore test (drill), and record its result")
+@name_argument()
+@backup_option("the newest")
+@output_option()
+@context_option
 def verify(name: str, date: str, output: str) -> int:
-    """Restore a backup into a separate etcd on a master, read it, and store the verdict with the backup.
+    """Run a restore test (drill): restore a backup into a separate etcd on a master, and read it.
 
-    The exit code is 1 when the backup is bad.
+    The result is stored with the backup. The exit code is 1 if the backup is bad.
     """
     return asyncio.run(_verify(name, date, output))
 
 
-@command.command(name="policy", short_help="show or change how often it is backed up, and what is kept")
-@cluster_name()
+@command.command(name="policy", short_help="show or change the backup schedule and retention")
+@name_argument()
 @click.option(
     "--set",
     "changes",
@@ -91,39 +100,40 @@ def verify(name: str, date: str, output: str) -> int:
     multiple=True,
     help="A key of the configuration's section `backup`, e.g. keep=8 or tiers.daily=7; can be repeated.",
 )
-@output()
-@in_context
+@output_option()
+@context_option
 def policy(name: str, changes: tuple[str, ...], output: str) -> int:
-    """Show the policy by which a cluster is backed up, or change it.
+    """Show or change a cluster's backup schedule and retention.
 
-    Backups that a new policy no longer keeps are deleted after the next backup.
+    Backups that a new policy no longer retains are deleted after the next backup.
     """
+    from starters.client.backup_index import warn_of_bucket_settings
     from starters.client.session import load_config, open_bucket, require_record
-    from starters.client.settings import changed, configure, requested_policy
-    from starters.view.backups import policy_table, warn_of_settings
+    from starters.client.settings import apply_policy_changes, configure, read_requested_policy
+    from starters.view.backups import policy_table
     from wdrip.clients.second_copies import require_second_bucket, second_bucket
     from wdrip.models.cluster.settings import Settings
 
     provider = load_config().provider()
     record = require_record(open_bucket(provider), name)
-    shown = record.config.backup
+    wanted = record.config.backup
     if changes:
-        before = asyncio.run(requested_policy(record))
-        shown = changed(before, changes)
-        if shown.copy_to is not None and shown.copy_to != before.copy_to:
-            require_second_bucket(provider, shown)
-            warn_of_settings(second_bucket(provider, shown.copy_to.bucket, shown.copy_to.region))
-        asyncio.run(configure(name, Settings(backup=shown)))
+        before = asyncio.run(read_requested_policy(record))
+        wanted = apply_policy_changes(before, changes)
+        if wanted.copy_to is not None and wanted.copy_to != before.copy_to:
+            require_second_bucket(provider, wanted)
+            warn_of_bucket_settings(second_bucket(provider, wanted.copy_to.bucket, wanted.copy_to.region))
+        asyncio.run(configure(name, Settings(backup=wanted)))
     if output in TABLES:
-        print(policy_table(shown, output))
+        print(policy_table(wanted, output))
     else:
-        print(document("BackupPolicy", shown.model_dump(mode="json", by_alias=True), output))
+        print(format_document("BackupPolicy", wanted.model_dump(mode="json", by_alias=True), output))
     return DONE
 
 
-@command.command(name="download", short_help="write a backup to a file, as etcd's tools read it")
-@cluster_name()
-@backup_date("the newest good one")
+@command.command(name="download", short_help="write a backup to a snapshot file for etcd's tools")
+@name_argument()
+@backup_option("the newest good one")
 @click.option("-w", "--write", "path", metavar="FILE", required=True, help="A new file to write.")
 @click.option(
     "--write-encryption-config",
@@ -131,16 +141,16 @@ def policy(name: str, changes: tuple[str, ...], output: str) -> int:
     metavar="FILE",
     help="A new file for the EncryptionConfiguration, without which encrypted Secrets cannot be read.",
 )
-@in_context
+@context_option
 def download_command(name: str, date: str, path: str, config_path: str | None) -> int:
-    """Write a backup's snapshot to a file, decrypted; `etcdutl snapshot restore FILE` restores it.
+    """Write a backup's decrypted snapshot to a file, for `etcdutl snapshot restore FILE`.
 
-    It has every Secret of the cluster. Needs neither Temporal nor the cluster.
+    The file contains every Secret of the cluster. Needs neither Temporal nor the cluster.
     """
+    from starters.client.backup_index import require_backup
     from starters.client.download import download
     from starters.client.session import load_config, open_bucket
     from starters.log import log
-    from starters.view.backups import require_backup
     from wdrip.clients.backup_store import BackupStore
     from wdrip.errors import InvalidInput
 
@@ -149,7 +159,7 @@ def download_command(name: str, date: str, path: str, config_path: str | None) -
     if date:
         require_backup(bucket, name, date)
     index = BackupStore(bucket, name).index()
-    entry = index.dated(date) if date else next((each for each in index.entries if each.good), None)
+    entry = index.dated(date) if date else next((entry for entry in index.entries if entry.good), None)
     if entry is None:
         raise InvalidInput("--name", f"{name} has no good backup", f"see `wdrip get -r backup {name}`")
     target = Path(path).expanduser()
@@ -163,77 +173,73 @@ async def _back_up(name: str, wait: bool, output: str) -> int:
     from starters.log import log
     from wdrip.models.backup.requests import BackupRequest
 
-    client, ref = await _reached(name)
+    client, ref = await _connect_to_cluster(name)
     log(f"take a backup of cluster [{name}]")
     request = BackupRequest(cluster=name, reason="by hand", **ref.model_dump())
     if not wait:
         await begin_backup(client, request)
-        log(f"see whether it is there with command:  [ wdrip get -r backup {name} ]")
+        log(f"check its result with command:  [ wdrip get -r backup {name} ]")
         return DONE
-    _show(await request_backup(client, request), output)
+    _print_backup(await request_backup(client, request), output)
     return DONE
 
 
 async def _verify(name: str, date: str, output: str) -> int:
     from starters.client.backup import request_verify
     from starters.log import log
-    from starters.view.backups import verdict_line
+    from starters.view.backups import describe_drill
     from wdrip.errors import PermanentError
     from wdrip.models.backup.requests import VerifyRequest
 
-    client, ref = await _reached(name, date)
+    client, ref = await _connect_to_cluster(name, date)
     log(f"restore {f'backup [{date}]' if date else 'the newest backup'} of cluster [{name}] as a drill")
     request = VerifyRequest(cluster=name, reason="by hand", date=date, **ref.model_dump())
     verified = await request_verify(client, request)
     if verified.mended:
-        log(f"warning: {verified.mended}; it was written again from the backups' own entries")
+        log(f"warning: {verified.mended}; the index was rebuilt from the backups' own entries")
     entry = verified.entry
-    _show(entry, output)
+    _print_backup(entry, output)
     if not entry.good:
         raise PermanentError(f"backup {entry.date} of {name} is bad: {entry.rejection}")
-    log(verdict_line(entry))
+    log(describe_drill(entry))
     return DONE
 
 
-def _show(entry: "BackupEntry", output: str) -> None:
+def _print_backup(entry: "BackupEntry", output: str) -> None:
     from starters.view.backups import backup_table
 
     if output in TABLES:
         print(backup_table([entry], output=output))
     else:
-        print(document("Backup", entry.model_dump(mode="json", by_alias=True), output))
+        print(format_document("Backup", entry.model_dump(mode="json", by_alias=True), output))
 
 
-async def _reached(name: str, date: str = "") -> "tuple[Client, OwnedRef]":
-    """A client of a Temporal server that has a worker, and the cluster that the name refers to.
+async def _connect_to_cluster(name: str, date: str = "") -> "tuple[Client, OwnedRef]":
+    """Return a Temporal client and a reference to the cluster.
 
-    Raises InvalidInput when there is no such cluster, it does not run, or it has no backup of that date.
+    Raises InvalidInput if no worker runs, or the cluster is missing, is not Running or has no backup of
+    `date`.
     """
+    from starters.client.backup_index import require_backup
     from starters.client.management import is_open, workflow_status
-    from starters.client.session import load_config, open_bucket, ref_of, require_running
-    from starters.client.temporal import require_worker, rpc_errors_in_words
-    from starters.view.backups import require_backup
-    from wdrip.clients.temporal.connection import connect
+    from starters.client.session import cluster_ref, load_config, open_bucket, require_running
+    from starters.client.temporal import connect_with_worker, translate_rpc_errors
     from wdrip.models.backup.requests import OwnedRef
 
     config = load_config()
     provider = config.provider()
-    client = await connect(config)
-    await require_worker(client)
+    client = await connect_with_worker(config)
     bucket = await asyncio.to_thread(lambda: open_bucket(provider))
     record = await asyncio.to_thread(lambda: require_running(bucket, name))
     if date:
         await asyncio.to_thread(lambda: require_backup(bucket, name, date))
-    # A cluster whose workflow runs here is kept from here, also after the server's address has changed.
-    with rpc_errors_in_words(name):
-        kept = is_open(await workflow_status(client, name, record.uid))
-    return client, OwnedRef(**dict(ref_of(provider, record)), epoch=record.epoch if kept else 0)
+    # If its workflow runs here, this installation manages the cluster, even if the server's address changed.
+    with translate_rpc_errors(name):
+        managed_here = is_open(await workflow_status(client, name, record.uid))
+    return client, OwnedRef(**dict(cluster_ref(provider, record)), epoch=record.epoch if managed_here else 0)
 
 
-def main(argv: Sequence[str] | None = None) -> int:
-    """Run the verb with `argv` and give its exit code."""
-    return run(command, argv, name="wdrip backup")
-
+main = make_main(command)
 
 if __name__ == "__main__":
     exit_process(main())

@@ -1,13 +1,12 @@
 """`wdrip certificates renew`: new certificates for a cluster's masters, before the old ones expire."""
 
 import asyncio
-from collections.abc import Sequence
 from datetime import UTC, datetime
 
 import click
 
-from starters.options import cluster_name, in_context
-from starters.run import DONE, run
+from starters.options import context_option, name_argument
+from starters.run import DONE, make_main
 from wdrip.process_exit import exit_process
 
 
@@ -15,15 +14,15 @@ from wdrip.process_exit import exit_process
 def command() -> None:
     """Renew the certificates of a cluster's masters.
 
-    wdrip renews them by itself a month before they expire; `wdrip get -r certificates NAME` lists them.
+    wdrip renews them automatically a month before they expire; `wdrip get -r certificates NAME` lists them.
     """
 
 
 @command.command(name="renew", short_help="renew them now, one master at a time")
-@cluster_name()
-@in_context
+@name_argument()
+@context_option
 def renew(name: str) -> int:
-    """Renew them now, one master at a time: its API server restarts while another one serves."""
+    """Renew the certificates now, one master at a time: its API server restarts while the others serve."""
     from starters.client.settings import configure
     from starters.log import log
     from wdrip.models.cluster.settings import Settings
@@ -33,10 +32,7 @@ def renew(name: str) -> int:
     return DONE
 
 
-def main(argv: Sequence[str] | None = None) -> int:
-    """Run the verb with `argv` and give its exit code."""
-    return run(command, argv, name="wdrip certificates")
-
+main = make_main(command)
 
 if __name__ == "__main__":
     exit_process(main())

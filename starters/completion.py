@@ -1,12 +1,11 @@
-"""`wdrip completion SHELL`: the script that a shell completes the command with."""
+"""`wdrip completion SHELL`: print the shell completion script."""
 
 import sys
-from collections.abc import Sequence
 
 import click
 from click.shell_completion import get_completion_class
 
-from starters.run import run
+from starters.run import make_main
 
 
 @click.command(name="completion")
@@ -21,10 +20,7 @@ def command(shell: str) -> None:
     print(completion(wdrip, {}, "wdrip", "_WDRIP_COMPLETE").source())
 
 
-def main(argv: Sequence[str] | None = None) -> int:
-    """Run the verb with `argv` and give its exit code."""
-    return run(command, argv, name="wdrip completion")
-
+main = make_main(command)
 
 if __name__ == "__main__":
     sys.exit(main())

@@ -1,13 +1,12 @@
 """`wdrip config`: the contexts of the configuration file."""
 
 import sys
-from collections.abc import Sequence
 
 import click
 
-from starters.options import complete_contexts, output
-from starters.run import run
-from starters.view.documents import TABLES, listing
+from starters.options import complete_contexts, output_option
+from starters.run import make_main
+from starters.view.documents import TABLES, format_list
 from wdrip.errors import InvalidInput
 
 
@@ -17,7 +16,7 @@ def command() -> None:
 
 
 @command.command(name="get-contexts", short_help="list the contexts")
-@output()
+@output_option()
 def get_contexts(output: str) -> None:
     """List the contexts; the current one is marked with *."""
     from starters.client.session import load_config
@@ -28,28 +27,28 @@ def get_contexts(output: str) -> None:
         current = config.current_context
     except InvalidInput:
         current = ""
-    providers = {each.name: each.provider.value for each in config.file.providers}
-    found = []
-    for each in config.file.contexts:
-        value = providers.get(each.context.provider_key)
-        found.append(
+    providers = {entry.name: entry.provider.value for entry in config.file.providers}
+    items = []
+    for entry in config.file.contexts:
+        value = providers.get(entry.context.provider_key)
+        items.append(
             {
-                "name": each.name,
-                "current": each.name == current,
-                "provider": each.context.provider_key,
+                "name": entry.name,
+                "current": entry.name == current,
+                "provider": entry.context.provider_key,
                 "region": value.region if value else "",
                 "bucket": value.bucket_name if value else "",
             }
         )
     if output not in TABLES:
-        print(listing("Context", found, output))
+        print(format_list("Context", items, output))
         return
     rows = [
         (
-            "*" if each["current"] else "",
-            *(str(each[key] or "-") for key in ("name", "provider", "region", "bucket")),
+            "*" if item["current"] else "",
+            *(str(item[key] or "-") for key in ("name", "provider", "region", "bucket")),
         )
-        for each in found
+        for item in items
     ]
     print(table(("CURRENT", "NAME", "PROVIDER", "REGION", "BUCKET"), rows, output))
 
@@ -64,7 +63,7 @@ def use_context(name: str) -> None:
     from wdrip.models.config.provider import ENV_CONTEXT
 
     config = load_config()
-    known = [each.name for each in config.file.contexts]
+    known = [entry.name for entry in config.file.contexts]
     if name not in known:
         raise InvalidInput(
             "NAME", f"there is no context {name}", f"name one of: {', '.join(known) or 'none'}"
@@ -75,10 +74,7 @@ def use_context(name: str) -> None:
         log(f"warning: {ENV_CONTEXT}={chosen} of this shell overrides it; run `unset {ENV_CONTEXT}`")
 
 
-def main(argv: Sequence[str] | None = None) -> int:
-    """Run the verb with `argv` and give its exit code."""
-    return run(command, argv, name="wdrip config")
-
+main = make_main(command)
 
 if __name__ == "__main__":
     sys.exit(main())

@@ -1,12 +1,12 @@
-"""The context of the configuration file that --context names."""
+"""The value of the --context option."""
 
 import click
 
 CONTEXT = "wdrip.context"
-"""Key of it in click's own context."""
+"""Key under which click's own context stores it."""
 
 
 def chosen_context() -> str | None:
-    """The context that --context names; None: the environment or the file decides."""
+    """Return the value of --context; None if the environment or the file selects the context."""
     context = click.get_current_context(silent=True)
     return None if context is None else context.meta.get(CONTEXT)

@@ -1,18 +1,17 @@
-"""`wdrip create`: ask for a cluster; the worker builds it."""
+"""`wdrip create`: request a cluster; the worker builds it."""
 
 import asyncio
 import getpass
 import os
 import uuid
-from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 import click
 
-from starters.options import in_context, waits
-from starters.run import DONE, run
+from starters.options import context_option, wait_option
+from starters.run import DONE, make_main
 from wdrip.errors import WdripError
 from wdrip.process_exit import exit_process
 
@@ -25,13 +24,13 @@ if TYPE_CHECKING:
 @click.command(name="create")
 @click.option("-f", "--config", "config_file", type=click.Path(path_type=Path), required=True,
               help="The cluster's configuration, a YAML file.")  # fmt: skip
-@waits(default=False)
+@wait_option(default=False)
 @click.option(
     "--keep-on-failure",
     is_flag=True,
-    help="Keep what a failed create has made; it continues to cost money.",
+    help="Do not roll back a failed create; its resources continue to cost money.",
 )
-@in_context
+@context_option
 def command(config_file: Path, wait: bool, keep_on_failure: bool) -> int:
     """Create a Kubernetes cluster with one master; returns when the request is accepted."""
     from starters.client.session import load_config
@@ -40,9 +39,9 @@ def command(config_file: Path, wait: bool, keep_on_failure: bool) -> int:
 
     config = load_config()
     provider = config.provider()
-    cluster = _with_audit_policy(ClusterConfig.from_yaml(_text(config_file)), config_file.parent)
+    cluster = _with_audit_policy(ClusterConfig.from_yaml(_read_file(config_file)), config_file.parent)
     log(f"use command line config as bootconfig: [{config_file}] with provider[{provider.key}]")
-    manifests = _manifests(cluster, config_file.parent)
+    manifests = _pack_manifest_files(cluster, config_file.parent)
     return asyncio.run(_create(config, provider, cluster, manifests, keep_on_failure, wait))
 
 
@@ -55,25 +54,23 @@ async def _create(
     wait: bool,
 ) -> int:
     from starters.client.cluster import request_create
-    from starters.client.session import place
-    from starters.client.temporal import require_worker
+    from starters.client.session import cluster_context
+    from starters.client.temporal import connect_with_worker
     from starters.client.waiting import NoAnswerError
     from starters.log import log
     from starters.view.follow import follow
     from starters.view.stack_resources import StackResources
-    from wdrip.clients.temporal.connection import connect
     from wdrip.models.cluster.reference import ClusterRef
     from wdrip.models.cluster.requests import CreateRequest
 
-    client = await connect(config)
-    await require_worker(client)
-    await asyncio.to_thread(lambda: _require_possible(provider, cluster))
+    client = await connect_with_worker(config)
+    await asyncio.to_thread(lambda: _check_config(provider, cluster))
     plain_token = cluster.token()
-    token = _Sealed(provider, plain_token.encode() if plain_token else None)
-    addons = _Sealed(provider, manifests)
+    token = _EncryptedUpload(provider, plain_token.encode() if plain_token else None)
+    addons = _EncryptedUpload(provider, manifests)
     request = CreateRequest(
         config=cluster.without_token(),
-        **dict(place(provider)),
+        **dict(cluster_context(provider)),
         token_reference=token.reference,
         manifests_reference=addons.reference,
         keep_on_failure=keep_on_failure,
@@ -81,32 +78,34 @@ async def _create(
     )
     try:
         for part in (token, addons):
-            await asyncio.to_thread(part.leave)
+            await asyncio.to_thread(part.upload)
         await asyncio.to_thread(_announce_key, provider)
         accepted = await request_create(client, request)
     except NoAnswerError:
-        # The create may go on, and needs them.
+        # The create may still be running, and needs the uploaded objects.
         raise
     except BaseException:
-        # The person needs the reason for the rejection, not that the bucket does not answer either.
+        # Report why the request was rejected, even if the cleanup fails too.
         with suppress(WdripError):
             for part in (token, addons):
-                await asyncio.to_thread(part.take_back)
+                await asyncio.to_thread(part.delete)
         raise
     for note in accepted.notes:
         log(f"note: {note}")
     log(f"watch cluster create progress with command:  [ wdrip watch --name {cluster.clusterid} ]")
     if not wait:
         return DONE
-    # The first answer has the uid: only this context's cluster can give it.
-    meant = ClusterRef(**dict(place(provider)))
-    return await follow(client, cluster.clusterid, meant, StackResources(provider), noted=accepted.notes)
+    # The uid is taken from the first answer, which must come from this context's cluster.
+    wanted = ClusterRef(**dict(cluster_context(provider)))
+    return await follow(
+        client, cluster.clusterid, wanted, StackResources(provider), printed_notes=accepted.notes
+    )
 
 
-def _require_possible(provider: "Provider", cluster: "ClusterConfig") -> None:
-    """Raise InvalidInput for what the cloud cannot build, before a workflow starts.
+def _check_config(provider: "Provider", cluster: "ClusterConfig") -> None:
+    """Raise InvalidInput for a configuration that the cloud cannot build, before a workflow starts.
 
-    What this person's access cannot find out is left to the worker, which checks everything again.
+    Checks that fail for other reasons, e.g. this user's permissions, are left to the worker.
     """
     from activities.create.checks import require_new, require_offered, require_software
     from starters.client.session import open_bucket
@@ -131,7 +130,7 @@ def _require_possible(provider: "Provider", cluster: "ClusterConfig") -> None:
 
 
 def _check_key(provider: "Provider", bucket: "Bucket") -> None:
-    """Raise InvalidInput if this user's key file is damaged or another bucket's. A user may have none: then
+    """Raise InvalidInput if this user's key file is damaged or belongs to another bucket. Without a key file,
     the worker's is used."""
     from wdrip.clients.keys.master_key import require_key
 
@@ -150,14 +149,15 @@ def _announce_key(provider: "Provider") -> None:
     with suppress(WdripError):
         if is_missing(path) and resolve_key_index(open_bucket(provider)) is None:
             log(
-                f"note: the worker seals this cluster with its encryptionKeyFile (here: {path}), and creates "
-                f"that file if it is missing; {LOSS}. Save it on the worker's machine with "
+                f"note: the worker encrypts the cluster's secrets with its encryptionKeyFile (here: {path}), "
+                f"and creates that file if it is missing; {LOSS}. Save it on the worker's machine with "
                 "`wdrip key export FILE`"
             )
 
 
-class _Sealed:
-    """A part of the request that travels sealed, through the bucket, and never in the request itself."""
+class _EncryptedUpload:
+    """A secret part of the request. It reaches the worker encrypted, through the bucket, so that it never
+    enters the workflow's history."""
 
     def __init__(self, provider: "Provider", content: bytes | None) -> None:
         from wdrip import names
@@ -166,8 +166,8 @@ class _Sealed:
         self._content = content
         self.reference = f"{names.TRANSIT_PREFIX}{uuid.uuid4().hex}.sealed" if content else None
 
-    def leave(self) -> None:
-        """Put it into the bucket, which is made when it is missing."""
+    def upload(self) -> None:
+        """Upload it, and create the bucket if it is missing."""
         from starters.client.session import open_bucket
         from starters.log import log
         from wdrip.clients.keys.master_key import ensure_key
@@ -176,30 +176,32 @@ class _Sealed:
         bucket = open_bucket(self._provider)
         bucket.ensure()
         if self.reference and self._content:
-            sealed = encrypt_object(self._content, ensure_key(self._provider, bucket, log), self.reference)
-            bucket.put(self.reference, sealed)
+            encrypted = encrypt_object(self._content, ensure_key(self._provider, bucket, log), self.reference)
+            bucket.put(self.reference, encrypted)
 
-    def take_back(self) -> None:
-        """Remove it again: the request that would have used it was not accepted."""
+    def delete(self) -> None:
+        """Delete it after the request was rejected."""
         from starters.client.session import open_bucket
 
         if self.reference:
             open_bucket(self._provider).delete(self.reference)
 
 
-def _manifests(cluster: "ClusterConfig", folder: Path) -> bytes | None:
-    """The manifests that the configuration names, packed; None when it names none."""
+def _pack_manifest_files(cluster: "ClusterConfig", folder: Path) -> bytes | None:
+    """Read and pack the manifests that the configuration names; None if it names none."""
     from wdrip.models.config.manifests import packed, read_manifests
 
     files = [(f"addons.manifests[{number}]", name) for number, name in enumerate(cluster.addons.manifests)]
-    found = [
-        each for field, name in files for each in read_manifests(field, name, _text(folder / name, field))
+    manifests = [
+        manifest
+        for field, name in files
+        for manifest in read_manifests(field, name, _read_file(folder / name, field))
     ]
-    return packed(found) if found else None
+    return packed(manifests) if manifests else None
 
 
 def _with_audit_policy(cluster: "ClusterConfig", folder: Path) -> "ClusterConfig":
-    """The configuration with the audit policy itself in place of its file's name."""
+    """Return the configuration with `auditPolicyFile` replaced by the policy in that file."""
     from wdrip.models.base.parsing import read_yaml
     from wdrip.models.config.audit_policy import AuditPolicy
 
@@ -207,13 +209,13 @@ def _with_audit_policy(cluster: "ClusterConfig", folder: Path) -> "ClusterConfig
     if file is None:
         return cluster
     policy = read_yaml(
-        AuditPolicy, _text(folder / file, "kubernetes.auditPolicyFile"), f"audit policy {file}"
+        AuditPolicy, _read_file(folder / file, "kubernetes.auditPolicyFile"), f"audit policy {file}"
     )
     changes = {"audit_policy": policy, "audit_policy_file": None}
     return cluster.model_copy(update={"kubernetes": cluster.kubernetes.model_copy(update=changes)})
 
 
-def _text(path: Path, field: str = "--config") -> str:
+def _read_file(path: Path, field: str = "--config") -> str:
     from wdrip.errors import InvalidInput
 
     try:
@@ -223,10 +225,7 @@ def _text(path: Path, field: str = "--config") -> str:
         raise InvalidInput(field, f"{path} cannot be read: {reason}", "name a YAML file") from error
 
 
-def main(argv: Sequence[str] | None = None) -> int:
-    """Run the verb with `argv` and give its exit code."""
-    return run(command, argv, name="wdrip create")
-
+main = make_main(command)
 
 if __name__ == "__main__":
     exit_process(main())

@@ -3,13 +3,13 @@
 import asyncio
 import getpass
 import sys
-from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 import click
 
-from starters.options import cluster_name, in_context, waits
-from starters.run import DONE, run
+from starters.options import context_option, name_argument, wait_option
+from starters.run import DONE, make_main
+from starters.terminal import require_terminal, wrap_for_terminal
 from wdrip.errors import InvalidInput
 from wdrip.process_exit import exit_process
 
@@ -18,30 +18,27 @@ if TYPE_CHECKING:
 
 
 @click.command(name="delete")
-@cluster_name()
+@name_argument()
 @click.option("--force", is_flag=True, help="Also delete a cluster that is being created.")
 @click.option("--delete-backups/--keep-backups", help="Also delete every backup under the "
-              "name, even of earlier clusters; by default they are kept.")  # fmt: skip
-@waits(default=False)
+              "name, even of earlier clusters; by default they are retained.")  # fmt: skip
+@wait_option(default=False)
 @click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
-@in_context
+@context_option
 def command(name: str, force: bool, delete_backups: bool, wait: bool, yes: bool) -> int:
     """Delete a cluster: machines, network, addresses, roles, secrets."""
-    if not yes and not sys.stdin.isatty():
-        raise InvalidInput("--yes", "there is no terminal to ask for a confirmation", "add --yes")
+    require_terminal(yes)
     return asyncio.run(_delete(name, force, delete_backups, wait, yes))
 
 
 def _confirm(name: str, ref: "ClusterRef", *, delete_backups: bool) -> None:
-    from starters.terminal import folded
-
     question = f"This permanently deletes cluster {name} ({ref.describe()})"
     question += (
         f", and every backup under the name {name}, also of earlier clusters."
         if delete_backups
-        else "; its backups are kept."
+        else "; its backups are retained."
     )
-    question = folded(f"{question} Type its name to continue", sys.stderr, len(f": {name}"))
+    question = wrap_for_terminal(f"{question} Type its name to continue", sys.stderr, len(f": {name}"))
     answer = click.prompt(question, err=True)
     if answer != name:
         raise InvalidInput("confirmation", f"`{answer}` is not `{name}`", "nothing was deleted; try again")
@@ -50,17 +47,15 @@ def _confirm(name: str, ref: "ClusterRef", *, delete_backups: bool) -> None:
 async def _delete(name: str, force: bool, delete_backups: bool, wait: bool, yes: bool) -> int:
     from starters.client.cluster import find_cluster, request_delete
     from starters.client.session import load_config
-    from starters.client.temporal import require_worker
+    from starters.client.temporal import connect_with_worker
     from starters.log import log
     from starters.view.follow import follow
     from starters.view.stack_resources import StackResources
-    from wdrip.clients.temporal.connection import connect
     from wdrip.models.cluster.requests import DeleteRequest
 
     config = load_config()
     provider = config.provider()
-    client = await connect(config)
-    await require_worker(client)
+    client = await connect_with_worker(config)
     record, ref = await find_cluster(client, provider, name)
     if yes:
         log(f"delete cluster [{name}]: {ref.describe()}")
@@ -76,10 +71,7 @@ async def _delete(name: str, force: bool, delete_backups: bool, wait: bool, yes:
     return await follow(client, name, ref, StackResources(provider)) if wait else DONE
 
 
-def main(argv: Sequence[str] | None = None) -> int:
-    """Run the verb with `argv` and give its exit code."""
-    return run(command, argv, name="wdrip delete")
-
+main = make_main(command)
 
 if __name__ == "__main__":
     exit_process(main())

@@ -1,16 +1,15 @@
 """`wdrip down`: remove the local stack with everything in it."""
 
 import sys
-from collections.abc import Sequence
 from pathlib import Path
 
 import click
 
 from starters.local.stack import DEFAULT_STATE, LocalStack
-from starters.run import run
-from starters.terminal import folded
+from starters.run import make_main
+from starters.terminal import require_terminal, wrap_for_terminal
 from starters.up import local_stack
-from wdrip.errors import InvalidInput, WdripError
+from wdrip.errors import WdripError
 from wdrip.process_exit import exit_process
 
 
@@ -22,49 +21,47 @@ from wdrip.process_exit import exit_process
     show_default=True,
     help="Directory that holds the stack's state.",
 )
-@click.option("--yes", is_flag=True, help="Do not ask.")
+@click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
 def command(state: Path, yes: bool) -> None:
     """Stop and delete the local stack: its clusters with their backups, machines, networks and state.
 
     Lists the clusters and asks first. Also removes the stack's entry from the configuration file.
     """
     stack = local_stack(state)
-    if stack.exists and not yes and not _confirmed(stack):
+    if stack.exists and not yes and not _confirm(stack):
         print("nothing was changed", file=sys.stderr)
         return
     stack.down(print)
 
 
-def _confirmed(stack: LocalStack) -> bool:
-    if not sys.stdin.isatty():
-        raise InvalidInput("--yes", "there is no terminal to ask for a confirmation", "add --yes")
-    question = f"This deletes the local stack in {stack.state_dir} with {_clusters(stack)}. Continue?"
-    return click.confirm(folded(question, sys.stderr, len(" [y/N]: y")), err=True)
+def _confirm(stack: LocalStack) -> bool:
+    require_terminal(yes=False)
+    question = f"This deletes the local stack in {stack.state_dir} with {_describe_loss(stack)}. Continue?"
+    return click.confirm(wrap_for_terminal(question, sys.stderr, len(" [y/N]: y")), err=True)
 
 
-def _clusters(stack: LocalStack) -> str:
-    """What a person would lose, in words."""
-    from starters.client.session import backed_up_names, cluster_names, open_bucket
+def _describe_loss(stack: LocalStack) -> str:
+    """Describe the clusters and backups that would be deleted."""
+    from starters.client.session import list_backed_up_clusters, list_cluster_names, open_bucket
     from wdrip.models.config.provider import WdripConfig
 
     try:
         config = WdripConfig.load({"WDRIP_CONFIG": str(stack.config), "WDRIP_CONTEXT": stack.name})
         bucket = open_bucket(config.provider())
-        found = cluster_names(bucket)
-        earlier = [each for each in backed_up_names(bucket) if each not in found]
+        clusters = list_cluster_names(bucket)
+        earlier = [name for name in list_backed_up_clusters(bucket) if name not in clusters]
     except WdripError:
-        return "all its clusters and their backups (which ones is not known: its cloud does not answer)"
-    plural = "s" if len(found) > 1 else ""
-    words = (
-        f"{len(found)} cluster{plural} and all backups: {', '.join(found)}" if found else "no cluster in it"
+        return "all its clusters and their backups (they cannot be listed: the local cloud does not answer)"
+    plural = "s" if len(clusters) > 1 else ""
+    text = (
+        f"{len(clusters)} cluster{plural} and all backups: {', '.join(clusters)}"
+        if clusters
+        else "no cluster in it"
     )
-    return f"{words}; and the backups of earlier clusters: {', '.join(earlier)}" if earlier else words
+    return f"{text}; and the backups of earlier clusters: {', '.join(earlier)}" if earlier else text
 
 
-def main(argv: Sequence[str] | None = None) -> int:
-    """Run the verb with `argv` and give its exit code."""
-    return run(command, argv, name="wdrip down")
-
+main = make_main(command)
 
 if __name__ == "__main__":
     exit_process(main())

@@ -1,9 +1,8 @@
-"""`wdrip key`: the encryption key that opens the clusters and backups of a bucket."""
+"""`wdrip key`: the encryption key that protects the secrets of a bucket's clusters and backups."""
 
 import asyncio
 import os
 import sys
-from collections.abc import Sequence
 from contextlib import suppress
 from datetime import UTC, datetime
 from functools import partial
@@ -13,8 +12,8 @@ from typing import TYPE_CHECKING
 import click
 
 from starters.log import log
-from starters.options import in_context, output
-from starters.run import DONE, FAILED, run, say
+from starters.options import context_option, output_option
+from starters.run import DONE, FAILED, make_main, print_error
 from wdrip.errors import InvalidInput, PermanentError, WdripError
 from wdrip.process_exit import exit_process
 
@@ -25,22 +24,22 @@ if TYPE_CHECKING:
     from wdrip.models.keys import KeyIndex
 
 _MAX_LINES = 10
-"""Objects that are named one by one."""
+"""How many objects a message lists."""
 
 
 @click.group(name="key")
-@in_context
+@context_option
 def command() -> None:
     """Create, save, verify and rotate the encryption key. Without it no cluster can be recovered."""
 
 
 @command.command(name="create", short_help="create the key of a new bucket")
-@click.option("--replace", is_flag=True, help="Replace a lost key with which nothing is sealed.")
-@in_context
+@click.option("--replace", is_flag=True, help="Replace a lost key that has not encrypted anything.")
+@context_option
 def create(replace: bool) -> None:
     """Create the key file (`encryptionKeyFile`) and record its fingerprint in the bucket.
 
-    An existing file is never overwritten: a bucket without a key takes the one in that file.
+    An existing file is never overwritten: a bucket without a key adopts the one in that file.
     """
     from wdrip.clients.keys import master_key
     from wdrip.clients.keys.index import update_index
@@ -48,14 +47,14 @@ def create(replace: bool) -> None:
     from wdrip.security.encryption import generate_key_file, load_key
     from wdrip.security.key_file import is_missing
 
-    _, provider, bucket = _open()
+    _, provider, bucket = _open_bucket()
     path = provider.encryption_key_file
     if not is_missing(path):
         load_key(provider)
     elif not replace:
         master_key.require_bucket_without_key(path, bucket)
-    if replace and (sealed := master_key.list_encrypted_objects(bucket)):
-        problem = f"bucket {bucket.name} has sealed secrets, such as {sealed[0]}, and a new key opens none"
+    if replace and (encrypted := master_key.list_encrypted_objects(bucket)):
+        problem = f"bucket {bucket.name} has secrets that a new key cannot decrypt, such as {encrypted[0]}"
         raise InvalidInput("--replace", problem, "restore the saved key file, or run `wdrip key rotate`")
     bucket.ensure()
     if created := generate_key_file(path):
@@ -69,21 +68,21 @@ def create(replace: bool) -> None:
 
 
 @command.command(name="show", short_help="compare the key file with the bucket")
-@output()
-@in_context
+@output_option()
+@context_option
 def show(output: str) -> None:
     """Show the fingerprints of the keys in the key file and in the bucket; never a key itself.
 
-    The exit code is 2 if the file is missing or damaged, or lacks the key that the bucket is sealed with.
+    The exit code is 2 if the file is missing or damaged, or lacks the bucket's active key.
     """
-    from starters.view.documents import TABLES, document
+    from starters.view.documents import TABLES, format_document
     from starters.view.tables import table
     from wdrip.clients.keys.index import key_reminders
     from wdrip.clients.keys.master_key import require_active_key, resolve_key_index
     from wdrip.models.keys import KeyIndex
     from wdrip.security.encryption import load_key
 
-    _, provider, bucket = _open()
+    _, provider, bucket = _open_bucket()
     path, index = provider.encryption_key_file, resolve_key_index(bucket)
     in_file: list[str] = []
     problem: InvalidInput | None = None
@@ -94,7 +93,7 @@ def show(output: str) -> None:
             require_active_key(keys, index, path, bucket.name)
     except InvalidInput as error:
         if index is None:
-            raise _or_create(error, path) from None
+            raise _suggest_create(error, path) from None
         problem = error
     known = {key.fingerprint: key for key in (index or KeyIndex()).keys}
     rows = [
@@ -122,8 +121,8 @@ def show(output: str) -> None:
         for reminder in reminders:
             log(f"warning: {reminder}")
     else:
-        shown = {"file": str(path), "bucket": bucket.name, "keys": rows, "reminders": reminders}
-        print(document("EncryptionKey", shown, output))
+        content = {"file": str(path), "bucket": bucket.name, "keys": rows, "reminders": reminders}
+        print(format_document("EncryptionKey", content, output))
     if problem is not None:
         raise problem
 
@@ -131,7 +130,7 @@ def show(output: str) -> None:
 @command.command(name="export", short_help="write a copy of the key file")
 @click.argument("file", required=False)
 @click.option("-w", "--write", metavar="FILE", help="The same as FILE.")
-@in_context
+@context_option
 def export(file: str | None, write: str | None) -> None:
     """Write all keys to the new file FILE (mode 0600), or with `-` to standard output.
 
@@ -146,7 +145,7 @@ def export(file: str | None, write: str | None) -> None:
     name = file or write
     if name is None and sys.stdout.isatty():
         raise click.UsageError("name a file, or write - to show the key on this terminal")
-    _, provider, bucket = _open()
+    _, provider, bucket = _open_bucket()
     keys = load_key(provider)
     try:
         require_key(provider, bucket)
@@ -171,14 +170,15 @@ def export(file: str | None, write: str | None) -> None:
     )
 
 
-@command.command(name="verify", short_help="prove that a saved copy opens everything")
+@command.command(name="verify", short_help="check that a saved copy decrypts everything")
 @click.argument("file")
-@in_context
+@context_option
 def verify(file: str) -> int:
-    """Prove that the saved copy FILE (`-`: standard input) opens every cluster and backup of the bucket.
+    """Check that the saved copy FILE (`-` for standard input) decrypts every cluster and backup of the
+    bucket.
 
     Second copies are included. Needs neither Temporal nor the configured key file. Success is recorded in the
-    bucket, and `wdrip status` stops reminding.
+    bucket, and `wdrip status` stops reminding you.
     """
     from wdrip.clients.keys.master_key import require_active_key, resolve_key_index
     from wdrip.clients.keys.verification import verify_keys
@@ -187,7 +187,7 @@ def verify(file: str) -> int:
     from wdrip.models.keys import KeyState
     from wdrip.security.key_file import MAX_FILE_BYTES, parse_keys, read_keys
 
-    _, provider, bucket = _open()
+    _, provider, bucket = _open_bucket()
     path, is_original = Path(file).expanduser(), False
     if file == "-":
         source = "standard input"
@@ -208,17 +208,17 @@ def verify(file: str) -> int:
         )
     require_active_key(keys, index, source, bucket.name, "FILE")
     result = verify_keys(keys, bucket, partial(second_bucket, provider))
-    lacking = [fingerprint for fingerprint in index.required if fingerprint not in keys.ids]
-    unopened = result.undecrypted or [f"{source} lacks key {name}; export the key again" for name in lacking]
-    opened = (
+    missing = [fingerprint for fingerprint in index.required if fingerprint not in keys.ids]
+    failures = result.undecrypted or [f"{source} lacks key {name}; export the key again" for name in missing]
+    summary = (
         f"{_count(result.clusters, 'cluster')}, {_count(result.backups, 'backup')} and "
         f"{_count(result.copies, 'second copy', 'second copies')} of bucket {bucket.name}"
     )
-    for line in _shortened([*unopened, *result.damaged]):
-        say(line)
-    if unopened:
-        raise PermanentError(f"{source} is not proven to open everything; it opens {opened}")
-    print(f"{source} opens {'what is intact' if result.damaged else 'everything'}: {opened}")
+    for line in _truncate([*failures, *result.damaged]):
+        print_error(line)
+    if failures:
+        raise PermanentError(f"{source} was not verified for everything; it decrypts {summary}")
+    print(f"{source} decrypts {'what is intact' if result.damaged else 'everything'}: {summary}")
     for name in set(index.fingerprints(KeyState.RETIRED)) - set(keys.ids):
         log(f"warning: {source} lacks the retired key {name}, which copies of deleted backups may still need")
     if is_original:
@@ -228,13 +228,11 @@ def verify(file: str) -> int:
     return FAILED if result.damaged else DONE
 
 
-@command.command(name="rotate", short_help="replace the key, and reseal everything")
+@command.command(name="rotate", short_help="replace the key, and re-encrypt everything")
 @click.option(
     "--add-only", is_flag=True, help="Stop after adding the new key, to save and distribute it first."
 )
-@click.option(
-    "--abort", is_flag=True, help="Withdraw a new key that has sealed nothing yet, or that is lost."
-)
+@click.option("--abort", is_flag=True, help="Withdraw a new key that has not been used yet, or that is lost.")
 @click.option(
     "--timeout",
     metavar="SECONDS",
@@ -246,15 +244,15 @@ def verify(file: str) -> int:
 @click.option(
     "--ignore-other-installations",
     is_flag=True,
-    help="Continue although another Temporal namespace manages clusters of the bucket: you have checked that "
+    help="Continue even if another Temporal namespace manages clusters of the bucket. Check first that "
     "its workers have the new key.",
 )
-@in_context
+@context_option
 def rotate(add_only: bool, abort: bool, timeout: float, ignore_other_installations: bool) -> None:
-    """Add a new key to the key file and, once every running worker has it, reseal all secrets with it.
+    """Add a new key to the key file and, once every running worker has it, re-encrypt all secrets with it.
 
-    An interrupted rotation continues when it is run again. The old keys stay in the file. The clusters'
-    certificate authorities do not change.
+    Run it again to continue an interrupted rotation. The old keys stay in the file. The clusters' CAs do not
+    change.
     """
     from wdrip.clients.keys.rotation import Rotation, abort_rotation
     from wdrip.clients.second_copies import second_bucket
@@ -262,24 +260,24 @@ def rotate(add_only: bool, abort: bool, timeout: float, ignore_other_installatio
 
     if add_only and abort:
         raise click.UsageError("write either --add-only or --abort")
-    config, provider, bucket = _open()
+    config, provider, bucket = _open_bucket()
     if abort:
-        fingerprint, has_sealed = abort_rotation(bucket, partial(load_key, provider))
-        rest = "`wdrip key verify FILE` names what only it opens" if has_sealed else "it has sealed nothing"
-        print(f"key {fingerprint} is withdrawn; {rest}")
+        fingerprint, was_used = abort_rotation(bucket, partial(load_key, provider))
+        detail = "`wdrip key verify FILE` lists what still needs it" if was_used else "it was never used"
+        print(f"key {fingerprint} is withdrawn; {detail}")
         return
-    path, workers = provider.encryption_key_file, partial(_workers, config)
+    path, workers = provider.encryption_key_file, partial(_list_workers, config)
     rotation = Rotation(provider, bucket, partial(second_bucket, provider), workers, log, timeout)
     with rotation.exclusive():
         if not add_only:
-            # Before anything changes: without Temporal, the workers are unknown.
+            # Fail before anything changes if Temporal cannot list the workers.
             workers()
             if not ignore_other_installations:
                 _require_one_installation(config, bucket)
         fingerprint, generated = rotation.add_key()
         if generated:
             print(
-                f"added key {fingerprint} to {path}. No saved copy has it, and once it seals, no cluster "
+                f"added key {fingerprint} to {path}. No saved copy has it, and once it is used, no cluster "
                 "can be recovered without it: run `wdrip key export FILE` and `wdrip key verify FILE` again",
                 flush=True,
             )
@@ -289,10 +287,10 @@ def rotate(add_only: bool, abort: bool, timeout: float, ignore_other_installatio
             print(f"copy {path} to every worker, then run `wdrip key rotate`")
             return
         rotation.activate(fingerprint)
-        _print_resealed(rotation.reencrypt(fingerprint), fingerprint, bucket)
+        _print_rotation_result(rotation.reencrypt(fingerprint), fingerprint, bucket)
 
 
-def _open() -> tuple["WdripConfig", "Provider", "Bucket"]:
+def _open_bucket() -> tuple["WdripConfig", "Provider", "Bucket"]:
     from starters.client.session import load_config, open_bucket
 
     config = load_config()
@@ -300,8 +298,8 @@ def _open() -> tuple["WdripConfig", "Provider", "Bucket"]:
     return config, provider, open_bucket(provider)
 
 
-def _or_create(error: InvalidInput, path: Path) -> InvalidInput:
-    """A missing file is no loss while the bucket has no key."""
+def _suggest_create(error: InvalidInput, path: Path) -> InvalidInput:
+    """If the file is missing and the bucket has no key, suggest creating one instead of restoring it."""
     from wdrip.security.key_file import is_missing
 
     if not is_missing(path):
@@ -320,21 +318,22 @@ def _record_verified(bucket: "Bucket", index: "KeyIndex", fingerprints: list[str
         log(f"warning: the result was not recorded, so `wdrip status` continues to remind you: {error}")
 
 
-def _workers(config: "WdripConfig") -> dict[str, bool]:
+def _list_workers(config: "WdripConfig") -> dict[str, bool]:
     """See `wdrip.clients.keys.rotation.ListWorkers`."""
-    from starters.client.temporal import rpc_errors_in_words
+    from starters.client.temporal import translate_rpc_errors
     from wdrip.clients.temporal.connection import connect_service
     from wdrip.clients.temporal.worker_deployment import describe_queue
 
-    async def ask() -> dict[str, bool]:
+    async def list_workers() -> dict[str, bool]:
         queue, now = await describe_queue(await connect_service(config)), datetime.now(UTC)
         # In order of time: an identity may be listed once for each version that it ran.
         return {
-            worker.identity: worker.until > now for worker in sorted(queue.workers, key=lambda it: it.until)
+            worker.identity: worker.until > now
+            for worker in sorted(queue.workers, key=lambda seen: seen.until)
         }
 
-    with rpc_errors_in_words():
-        return asyncio.run(ask())
+    with translate_rpc_errors():
+        return asyncio.run(list_workers())
 
 
 def _require_one_installation(config: "WdripConfig", bucket: "Bucket") -> None:
@@ -355,21 +354,19 @@ def _require_one_installation(config: "WdripConfig", bucket: "Bucket") -> None:
             )
 
 
-def _print_resealed(result: "ReencryptionResult", fingerprint: str, bucket: "Bucket") -> None:
+def _print_rotation_result(result: "ReencryptionResult", fingerprint: str, bucket: "Bucket") -> None:
     from wdrip.clients.keys.index import key_reminders
 
-    print(f"bucket {bucket.name} is sealed with key {fingerprint}: {_count(result.count, 'object')} resealed")
+    print(f"bucket {bucket.name} uses key {fingerprint}: {_count(result.count, 'object')} re-encrypted")
     if result.left:
-        print(
-            f"{_count(len(result.left), 'object')} not resealed; the old keys stay in the file to open them:"
-        )
-        for line in _shortened([f"{url}: {reason}" for url, reason in result.left.items()]):
+        print(f"{_count(len(result.left), 'object')} not re-encrypted; their old keys stay in the file:")
+        for line in _truncate([f"{url}: {reason}" for url, reason in result.left.items()]):
             print(f"  {line}")
     for reminder in key_reminders(bucket):
         log(f"warning: {reminder}")
 
 
-def _shortened(lines: list[str]) -> list[str]:
+def _truncate(lines: list[str]) -> list[str]:
     more = len(lines) - _MAX_LINES
     return [*lines[:_MAX_LINES], f"and {more} more"] if more > 0 else lines
 
@@ -378,10 +375,7 @@ def _count(number: int, singular: str, plural: str = "") -> str:
     return f"{number} {singular if number == 1 else plural or f'{singular}s'}"
 
 
-def main(argv: Sequence[str] | None = None) -> int:
-    """Run the verb with `argv` and give its exit code."""
-    return run(command, argv, name="wdrip key")
-
+main = make_main(command)
 
 if __name__ == "__main__":
     exit_process(main())

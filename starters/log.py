@@ -1,18 +1,16 @@
-"""Short log lines on stderr, in the form that Kubernetes programs use (klog)."""
+"""Log lines on stderr, in the format of Kubernetes components (klog)."""
 
 import os
 import sys
 from datetime import datetime
 
-from starters.terminal import folded
+from starters.terminal import wrap_for_terminal
 
 
 def log(message: str) -> None:
-    """Write one line, e.g. `I1002 15:31:37.593094   96000 create.py:41] reading config.yaml` (local time).
-
-    A terminal shows it broken between words."""
+    """Write one line, e.g. `I1002 15:31:37.593094   96000 create.py:41] reading config.yaml` (local time)."""
     frame = sys._getframe(1)
-    place = os.path.basename(frame.f_code.co_filename)  # noqa: PTH119 - pathlib costs time at every start
+    file = os.path.basename(frame.f_code.co_filename)  # noqa: PTH119 - pathlib costs time at every start
     now = datetime.now()
-    line = f"I{now:%m%d %H:%M:%S.%f} {os.getpid():7d} {place}:{frame.f_lineno}] {message}"
-    print(folded(line, sys.stderr), file=sys.stderr)
+    line = f"I{now:%m%d %H:%M:%S.%f} {os.getpid():7d} {file}:{frame.f_lineno}] {message}"
+    print(wrap_for_terminal(line, sys.stderr), file=sys.stderr)

@@ -1,12 +1,10 @@
 """`wdrip logs`: the stored output of scripts that failed on a cluster's machines."""
 
-from collections.abc import Sequence
-
 import click
 
-from starters.options import complete_names, in_context, one_name, output
-from starters.run import DONE, run
-from starters.view.documents import TABLES, listing
+from starters.options import complete_names, context_option, output_option, resolve_name
+from starters.run import DONE, make_main
+from starters.view.documents import TABLES, format_list
 from wdrip.errors import InvalidInput
 from wdrip.process_exit import exit_process
 
@@ -18,14 +16,14 @@ from wdrip.process_exit import exit_process
     "-n", "--name", metavar="NAME", help="The cluster's name (`clusterid`).", shell_complete=complete_names
 )
 @click.option("-l", "--list", "listed", is_flag=True, help="List the logs instead of printing them.")
-@output()
-@in_context
+@output_option()
+@context_option
 def command(first: str | None, operation: str | None, name: str | None, listed: bool, output: str) -> int:
     """Print the log of an operation that failed on a machine; by default the latest.
 
-    OPERATION is a log's ID as a failure's message or --list shows it, a script such as `join-cluster` (its
-    latest log), or `create` or an operation of `wdrip get -r operations` such as `recover` (all logs of its
-    latest run that left any). Only the last kind needs Temporal.
+    OPERATION is one of: a log ID from a failure message or from --list; a script such as `join-cluster`, for
+    its latest log; `create` or an operation of `wdrip get -r operations` such as `recover`, for all logs of
+    its latest run that has any. Only the last form needs Temporal.
     """
     from starters.client.logs import find_logs, list_logs
     from starters.client.session import load_config, open_bucket, require_record
@@ -34,7 +32,7 @@ def command(first: str | None, operation: str | None, name: str | None, listed: 
 
     if name and not operation and first != name:
         first, operation = None, first
-    name = one_name(first, name)
+    name = resolve_name(first, name)
     if output not in TABLES and not listed:
         raise InvalidInput("--output", "a log is plain text", "add --list, or leave it out")
     config = load_config()
@@ -49,16 +47,13 @@ def command(first: str | None, operation: str | None, name: str | None, listed: 
     elif output in TABLES:
         print(log_table(logs, output))
     else:
-        print(listing("Log", log_items(logs), output))
+        print(format_list("Log", log_items(logs), output))
     if not logs:
         log(f"cluster {name} has no logs: one is stored when a script fails on a machine")
     return DONE
 
 
-def main(argv: Sequence[str] | None = None) -> int:
-    """Run the verb with `argv` and give its exit code."""
-    return run(command, argv, name="wdrip logs")
-
+main = make_main(command)
 
 if __name__ == "__main__":
     exit_process(main())

@@ -1,4 +1,4 @@
-"""Options that several verbs share, and what a shell completes them with."""
+"""Options that several commands share, and their shell completion."""
 
 import re
 from collections.abc import Callable
@@ -16,8 +16,8 @@ _Function = Callable[..., Any]
 Decorator = Callable[[_Function], _Function]
 
 
-def cluster_name(*, required: bool = True, help: str = "The cluster's name (`clusterid`).") -> Decorator:  # noqa: A002
-    """The parameter `name`: a cluster's, as an argument or with -n."""
+def name_argument(*, required: bool = True, help: str = "The cluster's name (`clusterid`).") -> Decorator:  # noqa: A002
+    """Add the parameter `name`: the cluster's name, given as an argument or with -n."""
     metavar = "NAME" if required else "[NAME]"
 
     def decorate(function: _Function) -> _Function:
@@ -25,7 +25,7 @@ def cluster_name(*, required: bool = True, help: str = "The cluster's name (`clu
         @click.option("-n", "--name", metavar="NAME", help=help, shell_complete=complete_names)
         @wraps(function)
         def command(*arguments: Any, name: str | None, argument: str | None, **options: Any) -> Any:
-            chosen = one_name(argument, name) if required or (argument and name) else argument or name
+            chosen = resolve_name(argument, name) if required or (argument and name) else argument or name
             return function(*arguments, name=chosen, **options)
 
         return command
@@ -33,9 +33,9 @@ def cluster_name(*, required: bool = True, help: str = "The cluster's name (`clu
     return decorate
 
 
-def one_name(argument: str | None, option: str | None) -> str:
-    """The cluster's name, written as an argument or with -n. Raises UsageError when it is missing, or both
-    are written and differ."""
+def resolve_name(argument: str | None, option: str | None) -> str:
+    """Return the name given as an argument or with -n. Raises UsageError if it is missing or the two
+    differ."""
     if argument and option and argument != option:
         raise click.UsageError(f"two names are given, {argument} and {option}: name one cluster")
     if not argument and not option:
@@ -43,27 +43,27 @@ def one_name(argument: str | None, option: str | None) -> str:
     return argument or option or ""
 
 
-def _choose(context: click.Context, parameter: click.Parameter, value: str | None) -> None:
+def _store_context(context: click.Context, parameter: click.Parameter, value: str | None) -> None:
     del parameter
     if value:
         context.meta[CONTEXT] = value
 
 
-def in_context(function: _Function) -> _Function:
-    """--context, which `starters.client.session.load_config` reads."""
+def context_option(function: _Function) -> _Function:
+    """Add --context, which `starters.client.session.load_config` reads."""
     option = click.option(
         "--context",
         metavar="NAME",
         expose_value=False,
-        callback=_choose,
+        callback=_store_context,
         help="Context of the configuration file to use instead of the current one.",
         shell_complete=complete_contexts,
     )
     return option(function)
 
 
-def waits(default: bool) -> Decorator:
-    """--wait: follow the requested operation to its end."""
+def wait_option(default: bool) -> Decorator:
+    """Add --wait and --no-wait."""
     return click.option(
         "--wait/--no-wait",
         default=default,
@@ -72,8 +72,8 @@ def waits(default: bool) -> Decorator:
     )
 
 
-def backup_date(default: str) -> Decorator:
-    """--backup, as parameter `date`. default: which one it is without the option."""
+def backup_option(default: str) -> Decorator:
+    """Add --backup as the parameter `date`. `default` describes the default in the help text."""
     return click.option(
         "--backup",
         "date",
@@ -85,7 +85,7 @@ def backup_date(default: str) -> Decorator:
 
 
 class Duration(click.ParamType[timedelta]):
-    """A time such as `30m`, `8h` or `7d`."""
+    """A duration such as `30m`, `8h` or `7d`."""
 
     name = "duration"
     _SECONDS: ClassVar = {"s": 1, "m": 60, "h": 3600, "d": 86_400}
@@ -93,17 +93,16 @@ class Duration(click.ParamType[timedelta]):
     def convert(
         self, value: str | timedelta, param: click.Parameter | None, ctx: click.Context | None
     ) -> timedelta:
-        """The time. Fails with a usage error when `value` is not one."""
         if isinstance(value, timedelta):
             return value
-        found = re.fullmatch(r"([1-9]\d{0,5})([smhd])", value)
-        if found is None:
-            self.fail(f"`{value}` is not a time; write e.g. 30m, 8h or 7d", param, ctx)
-        return timedelta(seconds=int(found[1]) * self._SECONDS[found[2]])
+        match = re.fullmatch(r"([1-9]\d{0,5})([smhd])", value)
+        if match is None:
+            self.fail(f"`{value}` is not a duration; write e.g. 30m, 8h or 7d", param, ctx)
+        return timedelta(seconds=int(match[1]) * self._SECONDS[match[2]])
 
 
-def output(*forms: str) -> Decorator:
-    """-o: how data is printed. forms: those that the verb has, `table` among them; by default all."""
+def output_option(*forms: str) -> Decorator:
+    """Add -o. `forms` are the formats that the command supports, including `table`; by default all."""
     return click.option(
         "-o",
         "--output",
@@ -114,13 +113,11 @@ def output(*forms: str) -> Decorator:
     )
 
 
-# --- completion -----------------------------------------------------------------------------------
-
-
-def _silently(found: Callable[[], list[str]], incomplete: str) -> list[CompletionItem]:
-    """No error may appear in the shell while it completes a word."""
+def _complete(candidates: Callable[[], list[str]], incomplete: str) -> list[CompletionItem]:
+    """Return the matching candidates, or none on any error: the shell must not show errors while
+    completing."""
     try:
-        return [CompletionItem(each) for each in found() if each.startswith(incomplete)]
+        return [CompletionItem(word) for word in candidates() if word.startswith(incomplete)]
     except Exception:  # noqa: BLE001
         return []
 
@@ -128,40 +125,40 @@ def _silently(found: Callable[[], list[str]], incomplete: str) -> list[Completio
 def complete_contexts(
     context: click.Context, parameter: click.Parameter, incomplete: str
 ) -> list[CompletionItem]:
-    """The contexts of the configuration file."""
+    """Complete the contexts of the configuration file."""
     del context, parameter
 
-    def found() -> list[str]:
+    def candidates() -> list[str]:
         from wdrip.models.config.provider import WdripConfig
 
-        return [each.name for each in WdripConfig.load().file.contexts]
+        return [entry.name for entry in WdripConfig.load().file.contexts]
 
-    return _silently(found, incomplete)
+    return _complete(candidates, incomplete)
 
 
 def complete_names(
     context: click.Context, parameter: click.Parameter, incomplete: str
 ) -> list[CompletionItem]:
-    """The clusters in the bucket's index."""
+    """Complete the clusters in the bucket's index."""
     del parameter
 
-    def found() -> list[str]:
-        from starters.client.session import cluster_names, open_bucket
+    def candidates() -> list[str]:
+        from starters.client.session import list_cluster_names, open_bucket
         from wdrip.models.config.provider import WdripConfig
 
         config = WdripConfig.load(context=context.meta.get(CONTEXT))
-        return cluster_names(open_bucket(config.provider()))
+        return list_cluster_names(open_bucket(config.provider()))
 
-    return _silently(found, incomplete)
+    return _complete(candidates, incomplete)
 
 
 def complete_dates(
     context: click.Context, parameter: click.Parameter, incomplete: str
 ) -> list[CompletionItem]:
-    """The dates of the backups of the cluster that the line names."""
+    """Complete the backup dates of the cluster named on the command line."""
     del parameter
 
-    def found() -> list[str]:
+    def candidates() -> list[str]:
         from starters.client.session import open_bucket
         from wdrip.clients.backup_store import BackupStore
         from wdrip.models.config.provider import WdripConfig
@@ -173,6 +170,6 @@ def complete_dates(
             name = context.args[0]
         config = WdripConfig.load(context=context.meta.get(CONTEXT))
         index = BackupStore(open_bucket(config.provider()), str(name)).index()
-        return [each.date for each in index.entries]
+        return [entry.date for entry in index.entries]
 
-    return _silently(found, incomplete)
+    return _complete(candidates, incomplete)

@@ -1,19 +1,18 @@
 """`wdrip protect`: protect a cluster from deletion by mistake."""
 
 import asyncio
-from collections.abc import Sequence
 
 import click
 
-from starters.options import cluster_name, in_context
-from starters.run import DONE, run
+from starters.options import context_option, name_argument
+from starters.run import DONE, make_main
 from wdrip.process_exit import exit_process
 
 
 @click.command(name="protect")
-@cluster_name()
-@click.option("--off", is_flag=True, help="End the protection.")
-@in_context
+@name_argument()
+@click.option("--off", is_flag=True, help="Remove the protection.")
+@context_option
 def command(name: str, off: bool) -> int:
     """Reject `wdrip delete` and `wdrip recover -f` for this cluster, until `--off`."""
     from starters.client.settings import configure
@@ -25,10 +24,7 @@ def command(name: str, off: bool) -> int:
     return DONE
 
 
-def main(argv: Sequence[str] | None = None) -> int:
-    """Run the verb with `argv` and give its exit code."""
-    return run(command, argv, name="wdrip protect")
-
+main = make_main(command)
 
 if __name__ == "__main__":
     exit_process(main())

@@ -2,13 +2,20 @@
 
 import asyncio
 import getpass
-from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 import click
 
-from starters.options import cluster_name, complete_dates, complete_names, in_context, output, waits
-from starters.run import DONE, run
+from starters.options import (
+    complete_dates,
+    complete_names,
+    context_option,
+    name_argument,
+    output_option,
+    wait_option,
+)
+from starters.run import DONE, make_main
+from starters.terminal import require_terminal
 from starters.view.documents import TABLES
 from wdrip.errors import InvalidInput
 from wdrip.process_exit import exit_process
@@ -18,20 +25,20 @@ if TYPE_CHECKING:
 
 
 @click.command(name="recover")
-@cluster_name(help="The cluster whose infrastructure is used.")
+@name_argument(help="The cluster to recover; its network and load balancer are used.")
 @click.option(
     "-f",
     "--from",
     "source",
     metavar="NAME",
-    help="Another cluster, whose backup is restored onto this one; with --backup also a deleted cluster.",
+    help="Restore the backup of this other cluster; with --backup it may be a deleted cluster.",
     shell_complete=complete_names,
 )
 @click.option(
     "--backup",
     "date",
     metavar="DATE",
-    help="Date of the backup; by default what etcd still holds, else the newest good one.",
+    help="Date of the backup; by default etcd's remaining data, or else the newest good backup.",
     shell_complete=complete_dates,
 )
 @click.option(
@@ -41,16 +48,16 @@ if TYPE_CHECKING:
     show_default=True,
     help="Numbers of masters and workers: as last requested, or the backup's; surplus machines are deleted.",
 )
-@click.option("--yes", is_flag=True, help="Do not ask; if a backup does not restore, take the next good one.")
+@click.option("--yes", is_flag=True, help="Do not ask; if a backup does not restore, use the next good one.")
 @click.option(
     "--allow-shared-resources",
     "allow_shared",
     is_flag=True,
-    help="With -f: go ahead although that cluster still runs and has load balancers or cloud volumes.",
+    help="With -f: continue even if that cluster still runs and has load balancers or cloud volumes.",
 )
-@waits(default=True)
-@output()
-@in_context
+@wait_option(default=True)
+@output_option()
+@context_option
 def command(
     *,
     name: str,
@@ -62,12 +69,10 @@ def command(
     wait: bool,
     output: str,
 ) -> int:
-    """Recover a cluster from a backup: in place, or another cluster's backup with -f.
+    """Recover a cluster from its own backup, or with -f from another cluster's.
 
     Shows what would be lost, and asks first. Nothing old is destroyed before the new master is verified.
     """
-    from starters.view.offers import require_terminal
-
     if source == name and date is None:
         raise InvalidInput(
             "--from",
@@ -76,28 +81,26 @@ def command(
         )
     if allow_shared and not source:
         raise InvalidInput("--allow-shared-resources", "applies only with --from", "leave it out")
-    request = _request(source or "", date, sizes, yes, allow_shared)
+    request = _build_request(source or "", date, sizes, yes, allow_shared)
     require_terminal(yes)
     return asyncio.run(_recover(name, request, wait, output))
 
 
 async def _recover(name: str, request: "RecoverRequest", wait: bool, output: str) -> int:
     from starters.client.cluster import request_approve, request_recover, request_withdraw
-    from starters.client.session import load_config, open_bucket, ref_of, require_record
-    from starters.client.temporal import require_worker
+    from starters.client.session import cluster_ref, load_config, open_bucket, require_record
+    from starters.client.temporal import connect_with_worker
     from starters.log import log
     from starters.view.follow import follow
-    from starters.view.offers import consents, show
+    from starters.view.offers import ask_approval, print_plan
     from starters.view.stack_resources import StackResources
-    from wdrip.clients.temporal.connection import connect
     from wdrip.models.recovery.plan import ApproveRequest, WithdrawRequest
 
     config = load_config()
     provider = config.provider()
-    client = await connect(config)
-    await require_worker(client)
+    client = await connect_with_worker(config)
     record = await asyncio.to_thread(lambda: require_record(open_bucket(provider), name))
-    ref = ref_of(provider, record)
+    ref = cluster_ref(provider, record)
     request = request.model_copy(update=dict(ref))
     offered = await request_recover(client, request, record)
     for note in offered.notes:
@@ -105,10 +108,10 @@ async def _recover(name: str, request: "RecoverRequest", wait: bool, output: str
     offer = offered.offer
     if offer is None:
         raise InvalidInput("--name", f"there is nothing to recover {name} from", "see `wdrip get -r backup`")
-    show(offer.plan, output)
+    print_plan(offer.plan, output)
     if not request.consented:
         refusal = offer.plan.sharing_refusal(allowed=request.allow_shared_resources)
-        if refusal or not consents(offer, ref):
+        if refusal or not ask_approval(offer, ref):
             await request_withdraw(client, name, WithdrawRequest(offered=offer.at, **dict(ref)))
             if refusal:
                 raise refusal
@@ -126,10 +129,12 @@ async def _recover(name: str, request: "RecoverRequest", wait: bool, output: str
     log(f"watch the recovery with command:  [ wdrip watch --name {name} ]")
     if not wait:
         return DONE
-    return await follow(client, name, ref, StackResources(provider), aside=output not in TABLES)
+    return await follow(client, name, ref, StackResources(provider), on_stderr=output not in TABLES)
 
 
-def _request(source: str, date: str | None, sizes: str, yes: bool, allow_shared: bool) -> "RecoverRequest":
+def _build_request(
+    source: str, date: str | None, sizes: str, yes: bool, allow_shared: bool
+) -> "RecoverRequest":
     from pydantic import ValidationError
 
     from wdrip.models.recovery.plan import RecoverRequest, SizesChoice
@@ -149,10 +154,7 @@ def _request(source: str, date: str | None, sizes: str, yes: bool, allow_shared:
         ) from None
 
 
-def main(argv: Sequence[str] | None = None) -> int:
-    """Run the verb with `argv` and give its exit code."""
-    return run(command, argv, name="wdrip recover")
-
+main = make_main(command)
 
 if __name__ == "__main__":
     exit_process(main())

@@ -7,10 +7,11 @@ stopped by Ctrl-C.
 import os
 import sys
 from collections.abc import Sequence
+from typing import Protocol
 
 import click
 
-from starters.terminal import folded
+from starters.terminal import wrap_for_terminal
 from wdrip.errors import InvalidInput, SeveralInvalid, UnreachableError, WdripError
 
 DONE = 0
@@ -18,18 +19,31 @@ FAILED = 1
 BAD_INPUT = 2
 NOT_YET = 3
 INTERRUPTED = 130
-"""What shells report for a program ended by SIGINT (128 + 2)."""
+"""What shells report for a process ended by SIGINT (128 + 2)."""
 
 
-def debugging() -> bool:
-    """Whether a person asked for tracebacks (environment variable WDRIP_DEBUG)."""
+class Main(Protocol):
+    def __call__(self, argv: Sequence[str] | None = None) -> int: ...
+
+
+def _is_debugging() -> bool:
+    """True if the user asked for tracebacks with WDRIP_DEBUG."""
     return os.environ.get("WDRIP_DEBUG", "") not in ("", "0")
 
 
-def run(command: click.Command, argv: Sequence[str] | None, name: str) -> int:
-    """Run `command` with `argv` (None: the process's own arguments) and give the exit code.
+def make_main(command: click.Command) -> Main:
+    """Return `starters.<command>.main`, which runs the command with `argv` and returns its exit code."""
 
-    `name` is the program's name in usage lines. Nothing is raised, unless WDRIP_DEBUG is set.
+    def main(argv: Sequence[str] | None = None) -> int:
+        return run(command, argv, name=f"wdrip {command.name}")
+
+    return main
+
+
+def run(command: click.Command, argv: Sequence[str] | None, name: str) -> int:
+    """Run `command` with `argv` (None: the process's own arguments) and return the exit code.
+
+    `name` appears in usage lines. Nothing is raised, unless WDRIP_DEBUG is set.
     """
     arguments = None if argv is None else list(argv)
     try:
@@ -38,17 +52,19 @@ def run(command: click.Command, argv: Sequence[str] | None, name: str) -> int:
         message = error.format_message().rstrip(".")
         # Several suggestions come in brackets.
         message = message.replace("(Did you mean", "Did you mean").replace("?)", "?")
-        say(f"{message}{' See' if message.endswith('?') else '; see'} `{_place(error, name)} -h`")
+        print_error(
+            f"{message}{' See' if message.endswith('?') else '; see'} `{_command_path(error, name)} -h`"
+        )
         return BAD_INPUT
     except (click.Abort, KeyboardInterrupt):
-        say("stopped")
+        print_error("stopped")
         return INTERRUPTED
     except BrokenPipeError:
-        # The reader (`| head`) has gone; so that Python does not complain again when it flushes at exit:
+        # The reader (`| head`) has closed the pipe. Prevent a second error when Python flushes at exit.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         return DONE
     except Exception as error:
-        if debugging():
+        if _is_debugging():
             raise
         return _report(error)
     return answer if isinstance(answer, int) else DONE
@@ -60,13 +76,13 @@ def _call(command: click.Command, arguments: list[str] | None, name: str) -> obj
             args=arguments, prog_name=name, standalone_mode=False, help_option_names=["-h", "--help"]
         )
     except click.exceptions.NoArgsIsHelpError as error:
-        # `wdrip` or `wdrip token` alone is a question, not a mistake; the message is the help.
+        # `wdrip` or `wdrip token` without arguments prints the help and succeeds.
         print(error.format_message())
         return DONE
 
 
-def _place(error: click.ClickException, name: str) -> str:
-    """The verb whose help says what was wrong, e.g. `wdrip get`."""
+def _command_path(error: click.ClickException, name: str) -> str:
+    """Return the command whose help explains the error, e.g. `wdrip get`."""
     context = error.ctx if isinstance(error, click.UsageError) else None
     return name if context is None else context.command_path
 
@@ -75,13 +91,13 @@ def _report(error: Exception) -> int:
     if isinstance(error, UnreachableError):
         error = error.refusal()
     if isinstance(error, WdripError):
-        for each in error.each if isinstance(error, SeveralInvalid) else (error,):
-            say(str(each))
+        for problem in error.each if isinstance(error, SeveralInvalid) else (error,):
+            print_error(str(problem))
         return BAD_INPUT if isinstance(error, InvalidInput) else FAILED
-    say(f"unexpected {type(error).__name__}: {error} (set WDRIP_DEBUG=1 to see where)")
+    print_error(f"unexpected {type(error).__name__}: {error} (set WDRIP_DEBUG=1 to see where)")
     return FAILED
 
 
-def say(message: str) -> None:
-    """Print a failure on stderr as one line, which a terminal shows broken between words."""
-    print(folded(f"wdrip: {' '.join(message.split())}", sys.stderr), file=sys.stderr)
+def print_error(message: str) -> None:
+    """Print an error on stderr as one line, wrapped on a terminal."""
+    print(wrap_for_terminal(f"wdrip: {' '.join(message.split())}", sys.stderr), file=sys.stderr)

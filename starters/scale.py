@@ -2,18 +2,17 @@
 
 import asyncio
 import getpass
-from collections.abc import Sequence
 
 import click
 
-from starters.options import cluster_name, in_context, waits
-from starters.run import DONE, run
+from starters.options import context_option, name_argument, wait_option
+from starters.run import DONE, make_main
 from wdrip.errors import InvalidInput
 from wdrip.process_exit import exit_process
 
 
 @click.command(name="scale")
-@cluster_name()
+@name_argument()
 @click.option(
     "--target-count",
     "--replicas",
@@ -23,8 +22,8 @@ from wdrip.process_exit import exit_process
     metavar="N",
     help="How many masters, 1 or more; an odd number such as 1, 3 or 5 is better than an even one.",
 )
-@waits(default=False)
-@in_context
+@wait_option(default=False)
+@context_option
 def command(name: str, target: int, wait: bool) -> int:
     """Set how many masters a cluster has, like `kubectl scale masterset masterset --replicas N`.
 
@@ -32,29 +31,27 @@ def command(name: str, target: int, wait: bool) -> int:
     """
     from wdrip.models.reconcile.master_replicas import check_replicas
 
-    verdict = check_replicas(target)
-    if not verdict.accepted:
-        problem, _, remedy = verdict.message.partition("; ")
+    result = check_replicas(target)
+    if not result.accepted:
+        problem, _, remedy = result.message.partition("; ")
         raise InvalidInput("--target-count", problem, remedy)
     return asyncio.run(_scale(name, target, wait))
 
 
 async def _scale(name: str, target: int, wait: bool) -> int:
     from starters.client.cluster import request_scale
-    from starters.client.session import load_config, open_bucket, ref_of, require_running
-    from starters.client.temporal import require_worker
+    from starters.client.session import cluster_ref, load_config, open_bucket, require_running
+    from starters.client.temporal import connect_with_worker
     from starters.log import log
     from starters.view.follow import follow
     from starters.view.stack_resources import StackResources
-    from wdrip.clients.temporal.connection import connect
     from wdrip.models.cluster.requests import ScaleRequest
 
     config = load_config()
     provider = config.provider()
-    client = await connect(config)
-    await require_worker(client)
+    client = await connect_with_worker(config)
     record = await asyncio.to_thread(lambda: require_running(open_bucket(provider), name))
-    ref = ref_of(provider, record)
+    ref = cluster_ref(provider, record)
     request = ScaleRequest(target=target, requested_by=getpass.getuser(), **dict(ref))
     accepted = await request_scale(client, request, record)
     for note in accepted.notes:
@@ -63,10 +60,7 @@ async def _scale(name: str, target: int, wait: bool) -> int:
     return await follow(client, name, ref, StackResources(provider)) if wait else DONE
 
 
-def main(argv: Sequence[str] | None = None) -> int:
-    """Run the verb with `argv` and give its exit code."""
-    return run(command, argv, name="wdrip scale")
-
+main = make_main(command)
 
 if __name__ == "__main__":
     exit_process(main())

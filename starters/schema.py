@@ -2,11 +2,10 @@
 
 import json
 import sys
-from collections.abc import Sequence
 
 import click
 
-from starters.run import run
+from starters.run import make_main
 
 
 @click.command(name="schema")
@@ -22,10 +21,7 @@ def command(file: str) -> None:
     print(json.dumps(model.model_json_schema(by_alias=True), indent=2))
 
 
-def main(argv: Sequence[str] | None = None) -> int:
-    """Run the verb with `argv` and give its exit code."""
-    return run(command, argv, name="wdrip schema")
-
+main = make_main(command)
 
 if __name__ == "__main__":
     sys.exit(main())

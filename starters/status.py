@@ -1,30 +1,29 @@
 """`wdrip status`: the health of clusters, and what they wait for."""
 
 import asyncio
-from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 import click
 
-from starters.options import cluster_name, in_context, output
-from starters.run import DONE, FAILED, NOT_YET, run, say
-from starters.view.documents import TABLES, document, listing
+from starters.options import context_option, name_argument, output_option
+from starters.run import DONE, FAILED, NOT_YET, make_main, print_error
+from starters.view.documents import TABLES, format_document, format_list
 from wdrip.errors import InvalidInput, PermanentError, TemporaryError
 from wdrip.process_exit import exit_process
 
 if TYPE_CHECKING:
-    from starters.client.cluster_status import ClusterStatus
+    from starters.client.status_models import ClusterStatus
     from wdrip.models.config.provider import WdripConfig
 
 _PAUSE_SECONDS = 2.0
 
 
 @click.command(name="status")
-@cluster_name(
+@name_argument(
     required=False,
-    help="The cluster's name; without it all clusters of all contexts, or of that of --context, a line each.",
+    help="The cluster's name; without it, one line for each cluster of all contexts, or of --context.",
 )
-@output()
+@output_option()
 @click.option("--wait", is_flag=True, help="Wait until the cluster is healthy.")
 @click.option(
     "--timeout",
@@ -35,7 +34,7 @@ _PAUSE_SECONDS = 2.0
     show_default=True,
     help="How long --wait waits at most.",
 )
-@in_context
+@context_option
 def command(name: str | None, output: str, wait: bool, seconds: float) -> int:
     """Show a cluster's health and the reasons, what it waits for, masters, pools, backups and versions.
 
@@ -50,60 +49,63 @@ def command(name: str | None, output: str, wait: bool, seconds: float) -> int:
 
 
 async def _status(config: "WdripConfig", name: str | None, output: str, seconds: float) -> int:
-    from starters.client.cluster_status import ClusterHealth, all_statuses, warn
+    from starters.client.cluster_status import read_all_statuses
     from starters.client.session import NO_CLUSTERS
+    from starters.client.status_models import ClusterHealth
     from starters.log import log
 
     codes = {ClusterHealth.HEALTHY: DONE, ClusterHealth.PROGRESSING: NOT_YET, ClusterHealth.UNHEALTHY: FAILED}
     if name is not None:
-        status = await _awaited(config, name, seconds)
+        status = await _poll_status(config, name, seconds)
         if output in TABLES:
             from starters.view.status import print_tree
 
             print_tree(status, output)
         else:
-            print(document("ClusterStatus", status.model_dump(mode="json"), output))
+            print(format_document("ClusterStatus", status.model_dump(mode="json"), output))
         if seconds and status.health is not ClusterHealth.HEALTHY and status.phase != "Failed":
-            say(_after_timeout(status, seconds))
+            print_error(_describe_timeout(status, seconds))
         return codes[status.health]
-    found = await all_statuses(config)
+    overview = await read_all_statuses(config)
     if output in TABLES:
         from starters.view.status_table import status_table
 
-        print(status_table(found, output))
-        for reminder in dict.fromkeys(line for each in found.statuses for line in each.reminders):
+        print(status_table(overview, output))
+        for reminder in dict.fromkeys(line for status in overview.statuses for line in status.reminders):
             log(f"reminder: {reminder}")
     else:
-        shown = [each.model_dump(mode="json") for each in found.statuses]
-        shown += [
+        items = [status.model_dump(mode="json") for status in overview.statuses]
+        items += [
             {"name": name, "context": context, "notUnderstood": why}
-            for (name, context), why in found.not_understood.items()
+            for (name, context), why in overview.not_understood.items()
         ]
-        print(listing("ClusterStatus", shown, output))
-    warn(found.unread)
-    if found.unread or found.not_understood:
+        print(format_list("ClusterStatus", items, output))
+    for context, why in overview.unread.items():
+        log(f"warning: context {context} cannot be read: {why}")
+    if overview.unread or overview.not_understood:
         return FAILED
-    if not found.statuses:
+    if not overview.statuses:
         log(NO_CLUSTERS)
-    health = {each.health for each in found.statuses}
-    worst = [each for each in reversed(ClusterHealth) if each in health]
+    health = {status.health for status in overview.statuses}
+    worst = [level for level in reversed(ClusterHealth) if level in health]
     return codes[worst[0]] if worst else DONE
 
 
-def _after_timeout(status: "ClusterStatus", seconds: float) -> str:
+def _describe_timeout(status: "ClusterStatus", seconds: float) -> str:
     work = {
-        True: "wdrip goes on with it",
+        True: "wdrip continues to work on it",
         False: "nothing happens until it is managed again",
-        None: "what was running goes on when Temporal and a worker answer",
+        None: "a running operation continues when Temporal and a worker answer",
     }[status.kept]
     name = status.name
     return f"{name} is not healthy after {seconds:g} s; {work}; follow it with `wdrip watch {name}`"
 
 
-async def _awaited(config: "WdripConfig", name: str, seconds: float) -> "ClusterStatus":
-    """The cluster's status; the first that is healthy, or cannot become so, or the last within so many
-    seconds."""
-    from starters.client.cluster_status import ClusterHealth, one_status
+async def _poll_status(config: "WdripConfig", name: str, seconds: float) -> "ClusterStatus":
+    """Poll the cluster's status until it is healthy or Failed, or `seconds` have passed; return the last
+    one."""
+    from starters.client.cluster_status import read_status
+    from starters.client.status_models import ClusterHealth
     from starters.log import log
     from wdrip.models.cluster.record import Phase
 
@@ -111,7 +113,7 @@ async def _awaited(config: "WdripConfig", name: str, seconds: float) -> "Cluster
     deadline, warned = clock() + seconds, False
     while True:
         try:
-            status = await one_status(config, name)
+            status = await read_status(config, name)
         except (TemporaryError, PermanentError) as error:
             missing = isinstance(error, InvalidInput) and error.field == "--name"
             if missing or clock() >= deadline:
@@ -126,10 +128,7 @@ async def _awaited(config: "WdripConfig", name: str, seconds: float) -> "Cluster
         await asyncio.sleep(_PAUSE_SECONDS)
 
 
-def main(argv: Sequence[str] | None = None) -> int:
-    """Run the verb with `argv` and give its exit code."""
-    return run(command, argv, name="wdrip status")
-
+main = make_main(command)
 
 if __name__ == "__main__":
     exit_process(main())

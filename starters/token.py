@@ -1,11 +1,10 @@
 """`wdrip token new`: the secret with which machines join a cluster."""
 
 import sys
-from collections.abc import Sequence
 
 import click
 
-from starters.run import run
+from starters.run import make_main
 from wdrip.security.tokens import new_token
 
 
@@ -20,10 +19,7 @@ def new() -> None:
     print(new_token())
 
 
-def main(argv: Sequence[str] | None = None) -> int:
-    """Run the verb with `argv` and give its exit code."""
-    return run(command, argv, name="wdrip token")
-
+main = make_main(command)
 
 if __name__ == "__main__":
     sys.exit(main())

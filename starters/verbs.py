@@ -1,8 +1,8 @@
-"""The verbs of the command and what each does in a line, known without importing any of them."""
+"""The commands and their one-line summaries, available without importing the commands."""
 
 VERBS = {
-    "adopt": "keep clusters again after Temporal's database was lost",
-    "approve": "consent to the recovery of a cluster that wdrip offers",
+    "adopt": "resume managing clusters after Temporal's database was lost",
+    "approve": "approve the recovery that wdrip offers for a cluster",
     "backup": "take a backup of a cluster now, or verify that one restores",
     "build": "build the software package that machines install",
     "certificates": "renew the certificates of a cluster's masters now",
@@ -28,7 +28,7 @@ VERBS = {
     "watch": "follow the operations on a cluster until nothing is left to do",
 }
 
-USUAL_WORDS = {
+SUGGESTED_COMMANDS = {
     "add": "create",
     "apply": "create",
     "contexts": "config get-contexts",

@@ -1,30 +1,26 @@
-"""`wdrip version`: the version of this program."""
+"""`wdrip version`: print the version of wdrip."""
 
 import sys
-from collections.abc import Sequence
 
 import click
 
-from starters.options import output
-from starters.run import run
-from starters.view.documents import TABLES, document
+from starters.options import output_option
+from starters.run import make_main
+from starters.view.documents import TABLES, format_document
 from wdrip import __version__
 
 
 @click.command(name="version")
-@output()
+@output_option()
 def command(output: str) -> None:
     """Print the version."""
     if output in TABLES:
         print(__version__)
         return
-    print(document("Version", {"version": __version__}, output))
+    print(format_document("Version", {"version": __version__}, output))
 
 
-def main(argv: Sequence[str] | None = None) -> int:
-    """Run the verb with `argv` and give its exit code."""
-    return run(command, argv, name="wdrip version")
-
+main = make_main(command)
 
 if __name__ == "__main__":
     sys.exit(main())

@@ -14,8 +14,8 @@ from temporalio.common import WorkflowIDConflictPolicy
 from temporalio.exceptions import ApplicationError
 from temporalio.service import RPCError
 
-from starters.client.temporal import rpc_errors_in_words
-from starters.client.waiting import PAUSE_SECONDS, patiently
+from starters.client.temporal import translate_rpc_errors
+from starters.client.waiting import PAUSE_SECONDS, retry_call
 from wdrip import failures, names
 from wdrip.errors import InvalidInput, PermanentError, WdripError
 from wdrip.models.backup.index import BackupEntry
@@ -27,7 +27,7 @@ WORKFLOW = "Backup"
 VERIFY_WORKFLOW = "VerifyBackup"
 
 _DEADLINES = {WORKFLOW: timedelta(hours=1), VERIFY_WORKFLOW: timedelta(hours=2)}
-"""Longer than the workflows' own, which do not end them while no worker runs."""
+"""Longer than the workflows' own deadlines, which do not fire while no worker runs."""
 _POLL_SECONDS = 60.0
 
 _Result = TypeVar("_Result", BackupEntry, VerifyResult)
@@ -41,35 +41,37 @@ async def request_backup(client: Client, request: BackupRequest) -> BackupEntry:
     """
     workflow_id = names.backup_workflow_id(request.cluster)
     summary = f"Backup of {request.cluster}"
-    return await _outcome(client, WORKFLOW, request, workflow_id, summary, BackupEntry)
+    return await _run_workflow(client, WORKFLOW, request, workflow_id, summary, BackupEntry)
 
 
 async def request_verify(client: Client, request: VerifyRequest) -> VerifyResult:
-    """Restore a backup as a drill, or wait for the running drill when it is with this backup.
+    """Run a restore test (drill), or wait for the running one if it tests the same backup.
 
-    A bad backup is a result. Raises InvalidInput when there is no such backup or the cluster does not run,
-    PermanentError with the reason when the drill could not be done.
+    A bad backup is a result, not an error. Raises InvalidInput if there is no such backup or the cluster is
+    not Running, and PermanentError if the drill could not run.
     """
     workflow_id = names.verify_workflow_id(request.cluster)
     summary = f"Drill with a backup of {request.cluster}"
     while True:
-        found = await _outcome(client, VERIFY_WORKFLOW, request, workflow_id, summary, VerifyResult)
-        if request.date in ("", found.entry.date):
-            return found
-        # That was another backup's drill, which was under way; this one's turn may be now.
+        verified = await _run_workflow(client, VERIFY_WORKFLOW, request, workflow_id, summary, VerifyResult)
+        if request.date in ("", verified.entry.date):
+            return verified
+        # We joined the drill of another backup; try again.
 
 
 async def begin_backup(client: Client, request: BackupRequest) -> None:
     """Start a backup unless one is running, and do not wait for it.
 
-    Raises InvalidInput when the running workflow is about another cluster of that name.
+    Raises InvalidInput if the running workflow belongs to another cluster of the same name.
     """
-    with rpc_errors_in_words(request.cluster):
+    with translate_rpc_errors(request.cluster):
         workflow_id = names.backup_workflow_id(request.cluster)
-        await _start(client, WORKFLOW, request, workflow_id, f"Backup of {request.cluster}", BackupEntry)
+        await _start_or_join(
+            client, WORKFLOW, request, workflow_id, f"Backup of {request.cluster}", BackupEntry
+        )
 
 
-async def _outcome(
+async def _run_workflow(
     client: Client,
     workflow: str,
     request: BackupRequest,
@@ -77,19 +79,21 @@ async def _outcome(
     summary: str,
     result_type: type[_Result],
 ) -> _Result:
-    with rpc_errors_in_words(request.cluster):
-        handle, ours = await _start(client, workflow, request, workflow_id, summary, result_type)
+    with translate_rpc_errors(request.cluster):
+        handle, uid_checked = await _start_or_join(
+            client, workflow, request, workflow_id, summary, result_type
+        )
         try:
-            found = await _result(handle, workflow, request.cluster)
+            result = await _wait_for_result(handle, workflow, request.cluster)
         except WorkflowFailureError as error:
-            raise _in_words(error) from error
-        if not ours:
-            entry = found.entry if isinstance(found, VerifyResult) else found
+            raise _translate_failure(error) from error
+        if not uid_checked:
+            entry = result.entry if isinstance(result, VerifyResult) else result
             _require_uid(entry.cluster_uid, handle.id, request)
-        return found
+        return result
 
 
-async def _start(
+async def _start_or_join(
     client: Client,
     workflow: str,
     request: BackupRequest,
@@ -97,10 +101,10 @@ async def _start(
     summary: str,
     result_type: type[_Result],
 ) -> tuple[WorkflowHandle[object, _Result], bool]:
-    """The run with this ID, started unless it is running, and whether it identifies this cluster: a run that
-    was joined may identify none.
+    """Start the workflow or join its running execution. Return the handle, and True if its memo names this
+    cluster (a joined run may have no memo).
 
-    Raises InvalidInput when it identifies another cluster of that name.
+    Raises InvalidInput if the memo names another cluster of the same name.
     """
     start = partial(
         client.start_workflow,
@@ -113,13 +117,15 @@ async def _start(
         static_summary=summary,
     )
     while True:
-        started = await patiently(
-            start, _advice(workflow, request.cluster, "may have started, and then goes on")
+        started = await retry_call(
+            start, _describe_next_step(workflow, request.cluster, "may have started; if so, it continues")
         )
         handle = client.get_workflow_handle(
             workflow_id, run_id=started.result_run_id, result_type=result_type
         )
-        memo = await (await patiently(handle.describe, _advice(workflow, request.cluster))).memo()
+        memo = await (
+            await retry_call(handle.describe, _describe_next_step(workflow, request.cluster))
+        ).memo()
         uid = memo.get(names.MEMO_CLUSTER_UID, "")
         if uid:
             _require_uid(uid, workflow_id, request)
@@ -127,25 +133,29 @@ async def _start(
             return handle, bool(uid)
         # A script that creates a cluster, fills it and backs it up must not get the empty cluster's backup.
         with suppress(WorkflowFailureError):
-            await _result(handle, workflow, request.cluster)
+            await _wait_for_result(handle, workflow, request.cluster)
 
 
-async def _result(handle: WorkflowHandle[object, _Result], workflow: str, cluster: str) -> _Result:
-    """Raises WorkflowFailureError, or PermanentError if the run does not end in time or cannot be asked."""
-    clock, limit, advice = asyncio.get_running_loop().time, _DEADLINES[workflow], _advice(workflow, cluster)
+async def _wait_for_result(handle: WorkflowHandle[object, _Result], workflow: str, cluster: str) -> _Result:
+    """Wait for the result. Raises WorkflowFailureError, or PermanentError after the deadline."""
+    clock, limit, advice = (
+        asyncio.get_running_loop().time,
+        _DEADLINES[workflow],
+        _describe_next_step(workflow, cluster),
+    )
     deadline = clock() + limit.total_seconds()
     while True:
-        # A long poll cannot tell a slow run from a silent server; the next call does.
+        # A long poll cannot tell a slow run from an unreachable server; the next call can.
         with suppress(RPCError, TimeoutError):
             return await asyncio.wait_for(handle.result(), _POLL_SECONDS)
-        if (await patiently(handle.describe, advice)).status is not WorkflowExecutionStatus.RUNNING:
-            return await patiently(handle.result, advice)
+        if (await retry_call(handle.describe, advice)).status is not WorkflowExecutionStatus.RUNNING:
+            return await retry_call(handle.result, advice)
         if clock() > deadline:
             raise PermanentError(f"{handle.id} has not ended after {format_duration(limit)}; {advice}")
         await asyncio.sleep(PAUSE_SECONDS)
 
 
-def _advice(workflow: str, cluster: str, state: str = "goes on") -> str:
+def _describe_next_step(workflow: str, cluster: str, state: str = "continues") -> str:
     what = "backup" if workflow == WORKFLOW else "drill"
     return (
         f"the {what} {state} while Temporal and a worker run; repeat this command to wait for it, or see its "
@@ -157,17 +167,17 @@ def _require_uid(uid: str, workflow_id: str, request: BackupRequest) -> None:
     if uid != request.uid:
         raise InvalidInput(
             "--name",
-            f"the running workflow {workflow_id} is about another cluster {request.cluster} (uid {uid}, not "
-            f"{request.uid})",
+            f"the running workflow {workflow_id} belongs to another cluster {request.cluster} (uid {uid}, "
+            f"not {request.uid})",
             f"try again when it has ended; {NAMESPACE_HINT}",
         )
 
 
-def _in_words(error: WorkflowFailureError) -> WdripError:
+def _translate_failure(error: WorkflowFailureError) -> WdripError:
     cause = error.cause
     if not isinstance(cause, ApplicationError):
         return PermanentError(str(cause))
     if cause.type == failures.INVALID_INPUT and len(cause.details) == 3:
-        field, problem, remedy = (str(each) for each in cause.details)
+        field, problem, remedy = (str(detail) for detail in cause.details)
         return InvalidInput(field, problem, remedy)
     return PermanentError(cause.message)

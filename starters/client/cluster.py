@@ -21,10 +21,10 @@ from temporalio.common import WorkflowIDConflictPolicy
 from temporalio.exceptions import ApplicationError
 from temporalio.service import RPCError, RPCStatusCode
 
-from starters.client.session import find_record, open_bucket, place, ref_of
-from starters.client.temporal import no_such_cluster, rpc_errors_in_words
+from starters.client.session import cluster_context, cluster_ref, find_record, no_such_cluster, open_bucket
+from starters.client.temporal import translate_rpc_errors
 from starters.client.updates import Update
-from starters.client.waiting import preflight
+from starters.client.waiting import retry_read
 from starters.log import log
 from wdrip import failures, names
 from wdrip.errors import InvalidInput, PermanentError, WdripError
@@ -52,17 +52,17 @@ ADOPT = "adopt"
 CONFIGURE = "configure"
 
 # The worker's check against the cloud has three minutes: workflows.create.steps.VALIDATE.
-_ACCEPT = timedelta(minutes=4)
-_QUERY = timedelta(seconds=10)
+_UPDATE_TIMEOUT = timedelta(minutes=4)
+_QUERY_TIMEOUT = timedelta(seconds=10)
 
 _NOT_UNDERSTOOD = ("Failed decoding arguments", "Update handler for")
-"""How the SDK's words begin when a worker does not know a field of a request, or the request itself."""
+"""Prefixes of the SDK's message when a worker does not know an update, or a field of its request."""
 
 
 async def request_create(client: Client, request: CreateRequest) -> Accepted:
-    """Request the create of a cluster; returns when the worker has accepted it.
+    """Request a new cluster, and return once the worker has accepted the request.
 
-    Raises InvalidInput when it is rejected, PermanentError when nobody answers.
+    Raises InvalidInput if it is rejected, PermanentError if Temporal or the worker does not answer.
     """
     state = ClusterState(cluster=request.config.clusterid)
     return await _update_with_start(client, CREATE, request, state, Accepted)
@@ -71,9 +71,9 @@ async def request_create(client: Client, request: CreateRequest) -> Accepted:
 async def request_delete(
     client: Client, name: str, request: DeleteRequest, record: ClusterRecord | None
 ) -> Accepted:
-    """Request the delete of a cluster. With the index entry it works without a running workflow.
+    """Request a cluster's deletion. Given the index entry, this works without a running workflow.
 
-    Raises InvalidInput when there is no such cluster or it is still being created.
+    Raises InvalidInput if there is no such cluster or it is still being created.
     """
     if record is None:
         return await _update(client, name, DELETE, (request,))
@@ -82,150 +82,138 @@ async def request_delete(
 
 
 async def request_scale(client: Client, request: ScaleRequest, record: ClusterRecord) -> Accepted:
-    """Request a number of masters.
-
-    record: the cluster's index entry; with it this works without a running workflow. Raises InvalidInput when
-    the number or the cluster's phase does not allow it.
-    """
-    return await _update_kept(client, SCALE, request, record, Accepted)
+    """Request a number of masters. Raises InvalidInput if the number or the phase does not allow it."""
+    return await _update_from_record(client, SCALE, request, record, Accepted)
 
 
 async def request_adopt(client: Client, request: AdoptRequest, record: ClusterRecord) -> Accepted:
-    """Keep a cluster that nobody keeps, by its index entry.
+    """Resume managing a cluster.
 
-    Raises InvalidInput when another installation keeps it, or its phase does not allow it.
+    Raises InvalidInput if another installation manages it, or its phase does not allow it.
     """
-    return await _update_kept(client, ADOPT, request, record, Accepted)
+    return await _update_from_record(client, ADOPT, request, record, Accepted)
 
 
 async def request_configure(client: Client, request: ConfigureRequest, record: ClusterRecord) -> Accepted:
-    """Change settings of a cluster. record: see `request_scale`.
-
-    Raises InvalidInput when the cluster is not Running.
-    """
-    return await _update_kept(client, CONFIGURE, request, record, Accepted)
+    """Change a cluster's settings. Raises InvalidInput if the cluster is not Running."""
+    return await _update_from_record(client, CONFIGURE, request, record, Accepted)
 
 
 async def request_recover(client: Client, request: RecoverRequest, record: ClusterRecord) -> OfferResponse:
-    """Request the plan of a recovery, which begins at once if the request consents.
+    """Request a recovery plan. The recovery starts immediately if the request includes the approval.
 
-    record: the index entry of the cluster whose infrastructure is used; with it the cluster need not have a
-    running workflow.
-
-    Raises InvalidInput or PermanentError when there is nothing to recover from, or the cluster's phase does
-    not allow it.
+    `record` is the cluster whose infrastructure is used. Raises InvalidInput or PermanentError if there is
+    nothing to recover from, or the cluster's phase does not allow it.
     """
-    return await _update_kept(client, RECOVER, request, record, OfferResponse)
+    return await _update_from_record(client, RECOVER, request, record, OfferResponse)
 
 
 async def request_approve(client: Client, name: str, request: ApproveRequest) -> Accepted:
-    """Consent to the recovery that is offered. Raises InvalidInput when nothing waits for it."""
+    """Approve the offered recovery. Raises InvalidInput if none waits for approval."""
     return await _update(client, name, APPROVE, (request,))
 
 
 async def request_withdraw(client: Client, name: str, request: WithdrawRequest) -> Accepted:
-    """Withdraw the recovery that was shown."""
+    """Withdraw the recovery offer that was shown."""
     return await _update(client, name, WITHDRAW, (request,))
 
 
 async def find_cluster(
     client: Client, provider: Provider, name: str
 ) -> tuple[ClusterRecord | None, ClusterRef]:
-    """The cluster of the current context that a request is to change, with its index entry if there is one.
+    """Return the index entry (if any) and the reference of a cluster that a request will change.
 
-    An entry is missing while a create begins; then the cluster's workflow must say that it is of this bucket.
-    Raises InvalidInput when there is no such cluster, or it is kept with another provider.
+    At the start of a create there is no entry yet; the workflow must then confirm that it uses this bucket.
+    Raises InvalidInput if there is no such cluster, or another provider manages it.
     """
     record = await asyncio.to_thread(lambda: find_record(open_bucket(provider), name))
     if record is not None:
-        return record, ref_of(provider, record)
-    with rpc_errors_in_words(name):
-        kept = await preflight(lambda: query_progress(client, name))
-    if not kept.uid or kept.phase is Phase.DELETED:
+        return record, cluster_ref(provider, record)
+    with translate_rpc_errors(name):
+        progress = await retry_read(lambda: query_progress(client, name))
+    if not progress.uid or progress.phase is Phase.DELETED:
         raise no_such_cluster(name)
-    ours = place(provider)
-    if ClusterContext(**kept.model_dump(include=set(ClusterContext.model_fields))) != ours:
-        raise _not_ours(name, ours, kept)
-    return None, ClusterRef(uid=kept.uid, **dict(ours))
+    location = cluster_context(provider)
+    if ClusterContext(**progress.model_dump(include=set(ClusterContext.model_fields))) != location:
+        raise _other_cluster_error(name, location, progress)
+    return None, ClusterRef(uid=progress.uid, **dict(location))
 
 
-async def expected(provider: Provider, name: str) -> ClusterRef:
-    """What the current context knows of the cluster that a question is about; without uid when its index has
-    no entry, as before a create has claimed the name and after a delete, or none that is understood."""
+async def find_expected_ref(provider: Provider, name: str) -> ClusterRef:
+    """Return the reference that a workflow's answer must match in the current context.
+
+    The uid is empty if the index has no readable entry, e.g. early in a create or after a delete.
+    """
     try:
         record = await asyncio.to_thread(lambda: find_record(open_bucket(provider), name))
     except NotUnderstoodError as error:
         log(f"warning: {error}")
         record = None
     uid = record.uid if record is not None else ""
-    return ClusterRef(uid=uid, **dict(place(provider)))
+    return ClusterRef(uid=uid, **dict(cluster_context(provider)))
 
 
-def require_same(name: str, meant: ClusterRef, answered: ClusterRef) -> None:
-    """Raise InvalidInput when the workflow that answered keeps another cluster of that name."""
-    if is_other_cluster(meant, answered):
-        raise _not_ours(name, meant, answered)
+def require_same_cluster(name: str, wanted: ClusterRef, actual: ClusterRef) -> None:
+    """Raise InvalidInput if the workflow that answered manages another cluster of the same name."""
+    if is_other_cluster(wanted, actual):
+        raise _other_cluster_error(name, wanted, actual)
 
 
-def _not_ours(name: str, meant: ClusterContext, kept: ClusterRef) -> InvalidInput:
+def _other_cluster_error(name: str, wanted: ClusterContext, actual: ClusterRef) -> InvalidInput:
     return InvalidInput(
         "--name",
-        f"the workflow {name} keeps another cluster ({kept.describe()}) than this context's "
-        f"({meant.describe()})",
+        f"the workflow {name} manages another cluster ({actual.describe()}) than this context's "
+        f"({wanted.describe()})",
         f"use the intended context; {NAMESPACE_HINT}",
     )
 
 
 async def query_offer(client: Client, name: str) -> OfferResponse:
-    """The recovery that is offered. Raises RPCError when Temporal or the worker does not answer."""
-    offered: OfferResponse = await preflight(
-        lambda: _handle(client, name).query(names.QUERY_OFFER, result_type=OfferResponse, rpc_timeout=_QUERY)
+    """Return the recovery offer. Raises RPCError if Temporal or the worker does not answer."""
+    offered: OfferResponse = await retry_read(
+        lambda: _handle(client, name).query(
+            names.QUERY_OFFER, result_type=OfferResponse, rpc_timeout=_QUERY_TIMEOUT
+        )
     )
     return offered
 
 
 async def query_progress(client: Client, name: str) -> Progress:
-    """The operation's progress. Raises RPCError when Temporal or the worker does not answer."""
+    """Return the operation's progress. Raises RPCError like `query_offer`."""
     progress: Progress = await _handle(client, name).query(
-        names.QUERY_PROGRESS, result_type=Progress, rpc_timeout=_QUERY
+        names.QUERY_PROGRESS, result_type=Progress, rpc_timeout=_QUERY_TIMEOUT
     )
     return progress
 
 
 async def query_record(client: Client, name: str) -> ClusterRecord:
-    """The record of a cluster that runs, as its workflow has it. Raises RPCError when Temporal or the worker
-    does not answer."""
+    """Return the workflow's own record of a running cluster. Raises RPCError like `query_offer`."""
     record: ClusterRecord = await _handle(client, name).query(
-        names.QUERY_RECORD, result_type=ClusterRecord, rpc_timeout=_QUERY
+        names.QUERY_RECORD, result_type=ClusterRecord, rpc_timeout=_QUERY_TIMEOUT
     )
     return record
 
 
-async def query_notes(client: Client, name: str) -> list[str]:
-    """The notes on a cluster that runs. Raises RPCError when Temporal or the worker does not answer."""
-    return (await query_record(client, name)).notes
-
-
-async def _update_kept(
-    client: Client, update: str, request: ClusterRef, record: ClusterRecord, answer: type[Answer]
+async def _update_from_record(
+    client: Client, update: str, request: ClusterRef, record: ClusterRecord, answer_type: type[Answer]
 ) -> Answer:
-    """An update of the cluster's workflow, which is started from the index entry when it is gone."""
+    """Send an update; if the cluster's workflow is gone, start it from the index entry."""
     state = ClusterState(cluster=record.name, record=record, bucket=request.bucket)
-    return await _update_with_start(client, update, request, state, answer)
+    return await _update_with_start(client, update, request, state, answer_type)
 
 
 async def _update(client: Client, name: str, update: str, arguments: Sequence[BaseModel]) -> Accepted:
     async def send(update_id: str) -> Accepted:
         answer: Accepted = await _handle(client, name).execute_update(
-            update, args=arguments, id=update_id, result_type=Accepted, rpc_timeout=_ACCEPT
+            update, args=arguments, id=update_id, result_type=Accepted, rpc_timeout=_UPDATE_TIMEOUT
         )
         return answer
 
-    return await _answered(name, Update(client, name, send, Accepted))
+    return await _await_answer(name, Update(client, name, send, Accepted))
 
 
 async def _update_with_start(
-    client: Client, update: str, request: BaseModel, state: ClusterState, answers: type[Answer]
+    client: Client, update: str, request: BaseModel, state: ClusterState, answer_type: type[Answer]
 ) -> Answer:
     async def send(update_id: str) -> Answer:
         start: WithStartWorkflowOperation[object, str] = WithStartWorkflowOperation(
@@ -242,44 +230,44 @@ async def _update_with_start(
                 request,
                 start_workflow_operation=start,
                 id=update_id,
-                result_type=answers,
-                rpc_timeout=_ACCEPT,
+                result_type=answer_type,
+                rpc_timeout=_UPDATE_TIMEOUT,
             )
         except (RPCError, WorkflowUpdateRPCTimeoutOrCancelledError):
-            # The start has the same error, and asyncio prints one that nobody has read.
+            # The start fails with the same error, and asyncio logs an exception that is never retrieved.
             with suppress(RPCError, WorkflowUpdateRPCTimeoutOrCancelledError, TimeoutError):
                 await asyncio.wait_for(start.workflow_handle(), 0.1)
             raise
         return answer
 
-    return await _answered(state.cluster, Update(client, state.cluster, send, answers))
+    return await _await_answer(state.cluster, Update(client, state.cluster, send, answer_type))
 
 
-async def _answered(name: str, update: Update[Answer]) -> Answer:
+async def _await_answer(name: str, update: Update[Answer]) -> Answer:
     try:
         return await update.result()
     except (WorkflowUpdateFailedError, RPCError) as error:
-        raise _in_words(error, name) from error
+        raise _translate_error(error, name) from error
 
 
 def _handle(client: Client, name: str) -> WorkflowHandle[object, str]:
     return client.get_workflow_handle(names.cluster_workflow_id(name))
 
 
-def _in_words(error: Exception, name: str) -> WdripError:
+def _translate_error(error: Exception, name: str) -> WdripError:
     if isinstance(error, RPCError):
         if error.status == RPCStatusCode.NOT_FOUND:
             return no_such_cluster(name)
         return PermanentError(f"the Temporal server refused: {error.message}")
     cause = error.__cause__
     if isinstance(cause, ApplicationError):
-        return _refusal(cause)
+        return _translate_rejection(cause)
     return PermanentError(str(cause or error))
 
 
-def _refusal(cause: ApplicationError) -> WdripError:
+def _translate_rejection(cause: ApplicationError) -> WdripError:
     if cause.type == failures.INVALID_INPUT and len(cause.details) == 3:
-        field, problem, remedy = (str(each) for each in cause.details)
+        field, problem, remedy = (str(detail) for detail in cause.details)
         return InvalidInput(field, problem, remedy)
     if cause.message.startswith(_NOT_UNDERSTOOD):
         return PermanentError(

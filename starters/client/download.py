@@ -1,4 +1,4 @@
-"""A backup as a plain snapshot on this computer: with it etcd can be restored without wdrip."""
+"""Downloads a backup as a plain snapshot, from which etcd can be restored without wdrip."""
 
 import hashlib
 import os
@@ -23,38 +23,38 @@ _CONFIG_FLAG = "--write-encryption-config"
 def download(
     provider: Provider, bucket: Bucket, entry: BackupEntry, target: Path, config_target: Path | None = None
 ) -> None:
-    """Write the backup's snapshot to `target`, decrypted, and to `config_target` the EncryptionConfiguration
-    if its Secrets are encrypted at rest. Only their owner can read the files.
+    """Write the decrypted snapshot to `target`, and the EncryptionConfiguration to `config_target` if the
+    backup's Secrets are encrypted at rest. Only their owner can read the files.
 
-    Raises InvalidInput when a file exists or cannot be written; PermanentError when the backup is damaged.
-    Then neither is written.
+    Raises InvalidInput if a file exists or cannot be written, PermanentError if the backup is damaged. In
+    both cases neither file is written.
     """
     _require_new("--write", target, "a snapshot")
     if config_target is not None:
         _require_new(_CONFIG_FLAG, config_target, "a key")
         if config_target.resolve() == target.resolve():
             raise InvalidInput(_CONFIG_FLAG, f"{target} is for the snapshot", "name another file")
-    place = select_source_bucket(entry, bucket, partial(_second_bucket, provider))
-    if place is not bucket:
-        log(f"warning: oss://{bucket.name}/{entry.path} is lost; the second copy is read")
+    source = select_source_bucket(entry, bucket, partial(_second_bucket, provider))
+    if source is not bucket:
+        log(f"warning: oss://{bucket.name}/{entry.path} is lost; reading the second copy")
     try:
-        secrets = _secrets(provider, place, entry)
+        secrets = _read_secrets(provider, source, entry)
     except WdripError as error:
         if entry.encrypted or config_target is not None:
             raise
-        _write_snapshot(place, entry, target, "")
+        _write_snapshot(source, entry, target, "")
         log(f"warning: it is unknown whether its Secrets are encrypted at rest: {error}")
         return
     if config_target is not None and secrets.secretbox_key:
         _write_config(config_target, secrets.encryption_configuration())
         try:
-            _write_snapshot(place, entry, target, secrets.backup_key)
+            _write_snapshot(source, entry, target, secrets.backup_key)
         except BaseException:
             config_target.unlink()
             raise
         log(f"write the key of its Secrets to file [{config_target}], for --encryption-provider-config")
         return
-    _write_snapshot(place, entry, target, secrets.backup_key)
+    _write_snapshot(source, entry, target, secrets.backup_key)
     if secrets.secretbox_key:
         log(
             "note: its Secrets are encrypted at rest, and an API server cannot read them without their key: "
@@ -71,7 +71,7 @@ def _require_new(flag: str, path: Path, what: str) -> None:
         raise InvalidInput(flag, f"{path} exists", "name another file")
 
 
-def _unwritable(flag: str, path: Path, error: OSError) -> InvalidInput:
+def _unwritable_error(flag: str, path: Path, error: OSError) -> InvalidInput:
     return InvalidInput(flag, f"{path} cannot be written ({error.strerror})", "name another file")
 
 
@@ -80,44 +80,44 @@ def _write_config(path: Path, text: str) -> None:
         with open(path, "x", encoding="ascii", opener=partial(os.open, mode=0o600)) as file:
             file.write(text)
     except OSError as error:
-        raise _unwritable(_CONFIG_FLAG, path, error) from error
+        raise _unwritable_error(_CONFIG_FLAG, path, error) from error
 
 
 def _write_snapshot(bucket: Bucket, entry: BackupEntry, target: Path, password: str) -> None:
     try:
         with TemporaryDirectory(prefix=f".{target.name}.", dir=target.parent) as folder:
-            fetched, opened = Path(folder, "object"), Path(folder, "snapshot")
+            fetched, decrypted = Path(folder, "object"), Path(folder, "snapshot")
             log(f"oss get object from [oss://{bucket.name}/{entry.path}]")
             bucket.download(entry.path, fetched)
-            _require(fetched, entry.stored, entry)
+            _require_checksum(fetched, entry.stored, entry)
             if entry.encrypted:
-                decrypt(fetched, opened, password)
-                _require(opened, entry, entry)
-                fetched = opened
+                decrypt(fetched, decrypted, password)
+                _require_checksum(decrypted, entry, entry)
+                fetched = decrypted
             fetched.chmod(0o600)
             fetched.replace(target)
     except OSError as error:
-        raise _unwritable("--write", target, error) from error
+        raise _unwritable_error("--write", target, error) from error
 
 
 def _second_bucket(provider: Provider, copy: SecondCopy) -> Bucket:
     return second_bucket(provider, copy.bucket, copy.region)
 
 
-def _secrets(provider: Provider, bucket: Bucket, entry: BackupEntry) -> SecretsBundle:
+def _read_secrets(provider: Provider, bucket: Bucket, entry: BackupEntry) -> SecretsBundle:
     key = names.backup_secrets_key(entry.name, entry.date)
-    sealed = bucket.get(key)
-    if sealed is None:
+    encrypted = bucket.get(key)
+    if encrypted is None:
         raise PermanentError(f"{key} is missing from the bucket, and with it the key of the snapshot")
-    # Sealed for the place that it was copied from.
-    content = decrypt_object(sealed, load_key(provider), names.secrets_key(entry.name))
+    # The ciphertext is bound to the object key that it was copied from.
+    content = decrypt_object(encrypted, load_key(provider), names.secrets_key(entry.name))
     return SecretsBundle.from_bytes(content)
 
 
-def _require(path: Path, facts: ObjectFacts, entry: BackupEntry) -> None:
+def _require_checksum(path: Path, facts: ObjectFacts, entry: BackupEntry) -> None:
     with path.open("rb") as file:
-        found = hashlib.file_digest(file, "sha256").hexdigest()
-    if found != facts.sha256:
+        digest = hashlib.file_digest(file, "sha256").hexdigest()
+    if digest != facts.sha256:
         raise PermanentError(
-            f"backup {entry.date} of {entry.name} is damaged: its sha256 is not the one of the index"
+            f"backup {entry.date} of {entry.name} is damaged: its sha256 differs from the index"
         )

@@ -1,4 +1,4 @@
-"""Which of a cluster's stored observations are current, and which are only remembered."""
+"""Tells which of a cluster's stored observations are current and which are stale."""
 
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from wdrip.clients.oss import Bucket
 
 STALE_AFTER = 2 * REWRITE_AFTER
-"""An idle cluster's memory is written by the first pass after REWRITE_AFTER, and passes are 5 min apart."""
+"""An idle cluster's memory is stored by the first pass after REWRITE_AFTER, and passes are 5 min apart."""
 
 GONE = "gone"
 STOPPED = "stopped"
@@ -25,9 +25,9 @@ class LastSeen:
     """How far the stored observations of a cluster can be trusted now."""
 
     stale: bool = False
-    """True if nothing is observing the cluster, so all of them are only remembered."""
-    members_remembered: bool = False
-    """True if etcd's members are only remembered."""
+    """True if nothing is observing the cluster, so all observations are stale."""
+    members_stale: bool = False
+    """True if the list of etcd members is stale."""
     members_seen: datetime | None = None
     """When the members were last read or confirmed; None: not known."""
     api_down_since: datetime | None = None
@@ -36,33 +36,34 @@ class LastSeen:
 
 
 def read_memory(bucket: "Bucket", record: ClusterRecord) -> StoredMemory | None:
-    """What was last observed of the cluster; None when nothing was."""
+    """Return the stored memory of the cluster's reconcile passes; None if there is none."""
     key = names.memory_key(record.name)
-    found = bucket.get(key)
-    memory = None if found is None else read_stored(StoredMemory, found, key)
+    content = bucket.get(key)
+    memory = None if content is None else read_stored(StoredMemory, content, key)
     return memory if memory and memory.cluster_uid == record.uid else None
 
 
-def last_seen(
+def assess_freshness(
     record: ClusterRecord, memory: Memory, at: datetime | None, now: datetime, *, observing: bool
 ) -> LastSeen:
-    """Judge the memory that was stored at `at`. observing: False if passes fail or may not be running."""
+    """Assess the memory that was stored at `at`. `observing` is False if passes fail or may not be
+    running."""
     if at is None:
         return LastSeen()
-    masters = {each.instance_id for each in record.machines if each.role == names.ROLE_MASTER}
+    masters = {machine.instance_id for machine in record.machines if machine.role == names.ROLE_MASTER}
     if memory.machines and masters and masters.isdisjoint(memory.machines):
         # A recovery has just replaced the masters, and no pass has followed yet.
-        return LastSeen(stale=True, members_remembered=True, members_seen=memory.members_read)
+        return LastSeen(stale=True, members_stale=True, members_seen=memory.members_read)
     stale = not observing or record.phase is not Phase.RUNNING or now - at > STALE_AFTER
-    api_down_since, machines = _symptoms(memory)
-    unread = _members_unread(memory, at, api_down=api_down_since is not None)
+    api_down_since, machines = _read_symptoms(memory)
+    unread = _are_members_unread(memory, at, api_down=api_down_since is not None)
     return LastSeen(stale, stale or unread, memory.members_read if unread else at, api_down_since, machines)
 
 
-def _symptoms(memory: Memory) -> tuple[datetime | None, dict[str, str]]:
+def _read_symptoms(memory: Memory) -> tuple[datetime | None, dict[str, str]]:
     if not memory.first_seen:
         return None, {}
-    # The planners take long to import, and a healthy cluster needs none.
+    # The planners are slow to import, and a healthy cluster does not need them.
     from wdrip.planning.healing import symptoms
 
     machines = {
@@ -74,7 +75,7 @@ def _symptoms(memory: Memory) -> tuple[datetime | None, dict[str, str]]:
     return symptoms.since(memory, symptoms.API_DOWN), machines
 
 
-def _members_unread(memory: Memory, at: datetime, *, api_down: bool) -> bool:
+def _are_members_unread(memory: Memory, at: datetime, *, api_down: bool) -> bool:
     """True if the pass at `at` had to ask the masters for etcd's members and got no answer."""
     if memory.members_read is None:
         return api_down or memory.split

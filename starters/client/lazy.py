@@ -1,4 +1,4 @@
-"""Imports that a command need not wait for."""
+"""Lazy imports, so that a command does not load modules that it never uses."""
 
 import sys
 from collections.abc import Iterator, Sequence
@@ -10,7 +10,7 @@ from types import ModuleType
 
 
 class _LazyFinder(MetaPathFinder):
-    """Finds the modules of some packages, to be run when something of them is used."""
+    """Finds the modules of the given packages, and defers running each until its first use."""
 
     def __init__(self, packages: tuple[str, ...]) -> None:
         self._packages = packages
@@ -18,7 +18,7 @@ class _LazyFinder(MetaPathFinder):
     def find_spec(
         self, fullname: str, path: Sequence[str] | None, target: ModuleType | None = None
     ) -> ModuleSpec | None:
-        """As without this finder, except for the loader of a plain module."""
+        """Return the usual spec, with a lazy loader if it is a plain module."""
         if fullname.partition(".")[0] not in self._packages:
             return None
         spec = PathFinder.find_spec(fullname, path, target)
@@ -28,11 +28,11 @@ class _LazyFinder(MetaPathFinder):
 
 
 @contextmanager
-def loaded_when_used(*packages: str) -> Iterator[None]:
-    """While it lasts, an import of a module of these packages runs the module only when it is used.
+def lazy_imports(*packages: str) -> Iterator[None]:
+    """Within this block, modules of these packages are imported lazily.
 
-    For what a library imports and we never use. Not for a worker: two threads that use such a module for the
-    first time at once would both run it.
+    Use it for modules that a library imports and wdrip never uses. Do not use it in a worker: two threads
+    that first use such a module at the same time would both run it.
     """
     finder = _LazyFinder(packages)
     sys.meta_path.insert(0, finder)

@@ -17,50 +17,52 @@ if TYPE_CHECKING:
 
 
 def list_logs(bucket: "Bucket", cluster: str) -> "list[ObjectInfo]":
-    """The logs stored under that name, oldest first. Those of a failed create outlive its index entry."""
-    found = (each for each in bucket.list(names.logs_prefix(cluster)) if names.log_time(each.key))
+    """Return the cluster's stored logs, oldest first. Logs of a failed create outlive its index entry."""
+    found = (info for info in bucket.list(names.logs_prefix(cluster)) if names.log_time(info.key))
     return sorted(found, key=lambda each: log_id(each.key))
 
 
 def find_logs(
     config: WdripConfig, bucket: "Bucket", cluster: str, logs: "Sequence[ObjectInfo]", operation: str
 ) -> "list[ObjectInfo]":
-    """The logs that the argument OPERATION of `wdrip logs` selects. Raises InvalidInput if there are none.
+    """Return the logs that the OPERATION argument of `wdrip logs` selects. Raises InvalidInput if none.
 
-    It may also be a bucket key: messages of earlier versions have one.
+    OPERATION may also be a bucket key, because messages of earlier versions contain one.
     """
-    named = [each for each in logs if operation in (each.key, log_id(each.key), log_script(each.key))]
+    named = [info for info in logs if operation in (info.key, log_id(info.key), log_script(info.key))]
     if named:
         return named[-1:]
     problem = f"cluster `{cluster}` has no log of `{operation}`"
     if logs and operation.isalpha():
         try:
-            if found := _of_operation(config, bucket, cluster, logs, operation.lower()):
+            if found := _find_operation_logs(config, bucket, cluster, logs, operation.lower()):
                 return found
         except WdripError as error:
-            problem = f"`{operation}` is no log or script, and the operations cannot be listed ({error})"
+            problem = (
+                f"`{operation}` is not a log ID or a script, and the operations cannot be listed ({error})"
+            )
     raise InvalidInput("OPERATION", problem, f"choose an ID from `wdrip logs {cluster} --list`")
 
 
-def _of_operation(
+def _find_operation_logs(
     config: WdripConfig, bucket: "Bucket", cluster: str, logs: "Sequence[ObjectInfo]", operation: str
 ) -> "list[ObjectInfo]":
     record = find_record(bucket, cluster)
     if record is None or record.phase in (Phase.CREATING, Phase.FAILED):
         return list(logs) if operation == "create" else []
-    from starters.client.operations import ask_operations
+    from starters.client.operations import query_operations
 
-    operations = asyncio.run(ask_operations(config, cluster)).operations
-    runs = [each for each in operations if each.what.lower() == operation]
-    latest = next(filter(None, reversed(logs_by_operation(runs, (each.key for each in logs)))), [])
-    return [each for each in logs if each.key in latest]
+    operations = asyncio.run(query_operations(config, cluster)).operations
+    runs = [run for run in operations if run.what.lower() == operation]
+    latest = next(filter(None, reversed(logs_by_operation(runs, (info.key for info in logs)))), [])
+    return [info for info in logs if info.key in latest]
 
 
 def logs_by_operation(operations: Sequence[Operation], logs: Iterable[str]) -> list[list[str]]:
-    """The keys of the logs that were stored during each operation: one runs at a time."""
-    found = [(names.log_time(key), key) for key in logs]
-    # A key has whole seconds.
+    """Return the keys of the logs stored during each operation (only one runs at a time)."""
+    timed = [(names.log_time(key), key) for key in logs]
+    # The time in a key is rounded down to seconds.
     return [
-        [key for at, key in found if at and each.started.replace(microsecond=0) <= at <= each.finished]
-        for each in operations
+        [key for at, key in timed if at and run.started.replace(microsecond=0) <= at <= run.finished]
+        for run in operations
     ]

@@ -1,5 +1,5 @@
-"""Whether a cluster is kept. The index has its last phase; only Temporal knows whether a workflow and a
-worker maintain it."""
+"""Finds out whether clusters are managed. The index has a cluster's last phase, but only Temporal knows
+whether its workflow and a worker are running."""
 
 import asyncio
 import json
@@ -11,7 +11,7 @@ from temporalio.api.enums.v1 import WorkflowExecutionStatus
 from temporalio.api.workflow.v1 import WorkflowExecutionInfo
 from temporalio.service import RPCError
 
-from starters.client.waiting import preflight
+from starters.client.waiting import retry_read
 from wdrip import names
 from wdrip.clients.owners import find_owner
 from wdrip.clients.temporal.connection import connect_service, is_this_installation
@@ -25,15 +25,15 @@ from wdrip.models.deployment import LiveWorker
 if TYPE_CHECKING:
     from wdrip.clients.oss import Bucket
 
-_PATIENCE_SECONDS = 5
-"""A list must not hang because Temporal is away."""
+_TIMEOUT_SECONDS = 5
+"""Listing clusters must not hang while Temporal is unreachable."""
 
 _OPEN = (
     WorkflowExecutionStatus.WORKFLOW_EXECUTION_STATUS_RUNNING,
     WorkflowExecutionStatus.WORKFLOW_EXECUTION_STATUS_CONTINUED_AS_NEW,
 )
 
-_ENDS: Mapping[int, str] = {
+_END_MESSAGES: Mapping[int, str] = {
     WorkflowExecutionStatus.WORKFLOW_EXECUTION_STATUS_CANCELED: "was cancelled",
     WorkflowExecutionStatus.WORKFLOW_EXECUTION_STATUS_TERMINATED: "was terminated",
     WorkflowExecutionStatus.WORKFLOW_EXECUTION_STATUS_FAILED: "failed",
@@ -41,80 +41,83 @@ _ENDS: Mapping[int, str] = {
     WorkflowExecutionStatus.WORKFLOW_EXECUTION_STATUS_COMPLETED: "has ended",
 }
 
-_NEEDING = frozenset({Phase.CREATING, Phase.RUNNING, Phase.RECOVERING, Phase.DELETING})
-"""Phases in which a workflow must be running."""
+_PHASES_WITH_WORKFLOW = frozenset({Phase.CREATING, Phase.RUNNING, Phase.RECOVERING, Phase.DELETING})
 
-_REMEDIES = {
+_NEXT_COMMANDS = {
     Phase.CREATING: "`wdrip delete -n {name}` removes what was created",
-    Phase.RUNNING: "`wdrip adopt {name}` keeps it again",
-    Phase.RECOVERING: "`wdrip recover -n {name}` starts the recovery again, and the cluster is kept",
+    Phase.RUNNING: "`wdrip adopt {name}` resumes managing it",
+    Phase.RECOVERING: "`wdrip recover -n {name}` starts the recovery again and resumes managing it",
     Phase.DELETING: "`wdrip delete -n {name}` continues the delete",
 }
 
 
 @dataclass(frozen=True)
-class Keeping:
-    """Whether a cluster is kept."""
+class ManagementState:
+    """Whether a cluster is managed, and by which workers."""
 
-    kept: bool | None
-    """None: not known."""
+    managed: bool | None
+    """None if unknown."""
     by: str = ""
-    """Workers that keep it, when it is kept."""
+    """Identities of the workers that manage it."""
     detail: str = ""
-    """Why it is not kept and what to do, or why it is not known; empty when it is kept."""
+    """Why it is unmanaged and what to do, or why that is unknown; empty if it is managed."""
     orphaned: bool = False
-    """Whether it has no running workflow. A cluster that only lacks a worker has one."""
+    """True if it has no running workflow. A cluster that only lacks a worker has one."""
 
 
 def is_open(status: int | None) -> bool:
-    """Whether a workflow with this status continues; statuses of the SDK's client are the same numbers."""
+    """True if a workflow with this status is still running. The SDK's statuses have the same numbers."""
     return status in _OPEN
 
 
 def needs_workflow(phase: Phase) -> bool:
-    """Whether a cluster in this phase must have a workflow that runs."""
-    return phase in _NEEDING
+    """True if a cluster in this phase must have a running workflow."""
+    return phase in _PHASES_WITH_WORKFLOW
 
 
-def unkept(name: str, phase: Phase, status: int | None) -> str:
-    """What to say of a cluster that nobody keeps. status: of its workflow; None: Temporal has none."""
-    why = f"its workflow {_ENDS.get(status, 'does not run')}" if status else "Temporal has no workflow for it"
-    return f"nobody keeps {name}, which is {phase}: {why}; {remedy_for(name, phase)}"
+def describe_unmanaged(name: str, phase: Phase, status: int | None) -> str:
+    """Say why a cluster is unmanaged and what to do. `status` is its workflow's; None if there is none."""
+    why = (
+        f"its workflow {_END_MESSAGES.get(status, 'does not run')}"
+        if status
+        else "Temporal has no workflow for it"
+    )
+    return f"{name} ({phase}) is unmanaged: {why}; {suggest_command(name, phase)}"
 
 
-def remedy_for(name: str, phase: Phase) -> str:
-    """The command that continues a cluster which nobody keeps, and what it does."""
-    return _REMEDIES[phase].format(name=name)
+def suggest_command(name: str, phase: Phase) -> str:
+    """Return the command to run for an unmanaged cluster in this phase, and what it does."""
+    return _NEXT_COMMANDS[phase].format(name=name)
 
 
 async def workflow_status(client: HasService, name: str, uid: str = "") -> int | None:
-    """The status of the cluster's workflow; None: Temporal has none. Raises RPCError when it does not answer.
+    """Return the status of the cluster's workflow; None if there is none. Raises RPCError without an answer.
 
-    uid: a workflow that is known to keep another cluster of that name is none; empty: whichever there is.
+    If `uid` is given, a workflow that manages another cluster of the same name counts as none.
     """
-    found = await preflight(lambda: _describe(client, name, uid))
+    found = await retry_read(lambda: _describe(client, name, uid))
     return found.status if found else None
 
 
 async def _describe(client: HasService, name: str, uid: str) -> WorkflowExecutionInfo | None:
-    found = await describe_workflow(client, names.cluster_workflow_id(name))
-    if found is None:
+    info = await describe_workflow(client, names.cluster_workflow_id(name))
+    if info is None:
         return None
-    kept = found.memo.fields.get(names.MEMO_CLUSTER_UID)
-    return None if uid and kept and json.loads(kept.data) not in ("", uid) else found
+    memo = info.memo.fields.get(names.MEMO_CLUSTER_UID)
+    return None if uid and memo and json.loads(memo.data) not in ("", uid) else info
 
 
-async def service_or_why(config: WdripConfig) -> Service | str:
-    """The Temporal server, or why it cannot be asked."""
+async def connect_or_explain(config: WdripConfig) -> Service | str:
+    """Return a connection to Temporal, or a message that says why there is none."""
     try:
-        async with asyncio.timeout(_PATIENCE_SECONDS):
+        async with asyncio.timeout(_TIMEOUT_SECONDS):
             return await connect_service(config)
     except (WdripError, TimeoutError) as error:
         return str(error) or "Temporal does not answer"
 
 
-def owner_elsewhere(config: WdripConfig, bucket: "Bucket", record: ClusterRecord) -> str:
-    """The other installation of wdrip that keeps the cluster, and since when; empty when none is known."""
+def describe_other_owner(config: WdripConfig, bucket: "Bucket", record: ClusterRecord) -> str:
+    """Say which other installation of wdrip manages the cluster, and since when; empty if none is known."""
     try:
         owner = find_owner(bucket, record.uid)
         if owner is None or is_this_installation(config, owner):
@@ -124,47 +127,53 @@ def owner_elsewhere(config: WdripConfig, bucket: "Bucket", record: ClusterRecord
     return f"{owner.installation}, since {owner.since:%Y-%m-%d %H:%M} UTC"
 
 
-async def look(
+async def observe_management(
     client: Service | str,
     records: Sequence[ClusterRecord],
-    elsewhere: Callable[[ClusterRecord], str] = lambda _: "",
-) -> Mapping[str, Keeping]:
-    """For each cluster by name whether it is kept; never fails, since the index answers without Temporal.
+    other_owner: Callable[[ClusterRecord], str] = lambda _: "",
+) -> Mapping[str, ManagementState]:
+    """Return the management state of each cluster, by name. Never raises: listing must work without Temporal.
 
-    client: of `service_or_why`. elsewhere: `owner_elsewhere`, asked for clusters without a workflow.
+    `client` comes from `connect_or_explain`. `other_owner` is called for clusters without a workflow.
     """
-    asked = [each for each in records if needs_workflow(each.phase)]
+    relevant = [record for record in records if needs_workflow(record.phase)]
     try:
-        async with asyncio.timeout(_PATIENCE_SECONDS):
+        async with asyncio.timeout(_TIMEOUT_SECONDS):
             if isinstance(client, str):
                 raise PermanentError(client)
-            found = await asyncio.gather(*(_describe(client, each.name, each.uid) for each in asked))
+            workflows = await asyncio.gather(
+                *(_describe(client, record.name, record.uid) for record in relevant)
+            )
             workers = await live_workers(client)
     except (WdripError, RPCError, TimeoutError) as error:
-        words = str(error) or "Temporal does not answer"
+        message = str(error) or "Temporal does not answer"
         return {
-            each.name: Keeping(None, detail=f"whether {each.name} is kept is not known: {words}")
-            for each in asked
+            record.name: ManagementState(
+                None, detail=f"cannot tell whether {record.name} is managed: {message}"
+            )
+            for record in relevant
         }
-    keeping = {each.name: _keeping(each, one, workers) for each, one in zip(asked, found, strict=True)}
-    orphans = [each for each in asked if keeping[each.name].orphaned]
-    others = await asyncio.gather(*(asyncio.to_thread(elsewhere, each) for each in orphans))
-    for each, other in zip(orphans, others, strict=True):
+    states = {
+        record.name: _management_state(record, info, workers)
+        for record, info in zip(relevant, workflows, strict=True)
+    }
+    orphans = [record for record in relevant if states[record.name].orphaned]
+    others = await asyncio.gather(*(asyncio.to_thread(other_owner, record) for record in orphans))
+    for record, other in zip(orphans, others, strict=True):
         if other:
-            words = f"{each.name} is kept by another installation of wdrip: {other}"
-            remedy = f"if that one no longer runs, `wdrip adopt {each.name} --take-over` keeps it here"
-            keeping[each.name] = Keeping(None, detail=f"{words}; {remedy}", orphaned=True)
-    return keeping
+            message = f"{record.name} is managed by another installation of wdrip: {other}"
+            remedy = f"if that one no longer runs, take over with `wdrip adopt {record.name} --take-over`"
+            states[record.name] = ManagementState(None, detail=f"{message}; {remedy}", orphaned=True)
+    return states
 
 
-def _keeping(
-    record: ClusterRecord, workflow: WorkflowExecutionInfo | None, workers: Sequence[LiveWorker]
-) -> Keeping:
-    """workers: that run."""
-    builds = {each.build_id for each in workers}
+def _management_state(
+    record: ClusterRecord, workflow: WorkflowExecutionInfo | None, live: Sequence[LiveWorker]
+) -> ManagementState:
+    builds = {worker.build_id for worker in live}
     if workflow is None or not is_open(workflow.status):
-        why = unkept(record.name, record.phase, workflow.status if workflow else None)
-        return Keeping(False, detail=why, orphaned=True)
+        why = describe_unmanaged(record.name, record.phase, workflow.status if workflow else None)
+        return ManagementState(False, detail=why, orphaned=True)
     why, remedy = "", "start one with `wdrip up` (local stack) or `python -m worker`"
     build = pinned_build(workflow)
     if not builds:
@@ -173,7 +182,7 @@ def _keeping(
         why = f"no worker of its version {build} runs"
         remedy = "start one of that version; see `wdrip rollout status`"
     if why:
-        return Keeping(False, detail=f"nobody keeps {record.name}, which is {record.phase}: {why}; {remedy}")
-    by = sorted({each.identity for each in workers if not build or each.build_id == build})
+        return ManagementState(False, detail=f"{record.name} ({record.phase}) is unmanaged: {why}; {remedy}")
+    by = sorted({worker.identity for worker in live if not build or worker.build_id == build})
     more = f" and {len(by) - 3} more" if len(by) > 3 else ""
-    return Keeping(True, by=f"{', '.join(by[:3])}{more}")
+    return ManagementState(True, by=f"{', '.join(by[:3])}{more}")

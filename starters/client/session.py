@@ -1,10 +1,10 @@
-"""What most verbs need first: the configuration, the provider and the bucket, each logged in a line."""
+"""What most commands need first: the configuration, the provider, the bucket and its index of clusters."""
 
 import os
 from importlib import import_module
 from typing import TYPE_CHECKING
 
-from starters.client.lazy import loaded_when_used
+from starters.client.lazy import lazy_imports
 from starters.context import chosen_context
 from starters.log import log
 from wdrip import names
@@ -19,41 +19,40 @@ if TYPE_CHECKING:
 
 
 NOT_UNDERSTOOD = "not-understood"
-"""What a table shows of what this version cannot read; one word, or it would be two columns."""
+"""Table cell for an entry that this version cannot read. One word, so that it stays one column."""
 
 NO_CLUSTERS = "there is no cluster yet; create one with `wdrip create --config FILE`"
-"""What an empty list of clusters says."""
 
 
-def place(provider: Provider) -> ClusterContext:
-    """Where the current context keeps its clusters."""
+def cluster_context(provider: Provider) -> ClusterContext:
+    """Return the provider, region and bucket in which the current context stores its clusters."""
     return ClusterContext(provider=provider.key, region=provider.region, bucket=provider.bucket)
 
 
-def ref_of(provider: Provider, record: ClusterRecord) -> ClusterRef:
-    """The cluster that an entry of the provider's bucket is about, for a request that changes it.
+def cluster_ref(provider: Provider, record: ClusterRecord) -> ClusterRef:
+    """Return the cluster reference for a request that changes the cluster.
 
-    Raises InvalidInput when another provider keeps it: two contexts that name one bucket have one index, and
-    only the provider that a cluster was created with is sure to lead to its machines.
+    Raises InvalidInput if another provider manages it. Two contexts that share a bucket share its index, but
+    only the provider that created a cluster is sure to reach its machines.
     """
-    ours = place(provider)
-    for field, kept, here in (
-        ("provider", record.provider, ours.provider),
-        ("region", record.region, ours.region),
+    location = cluster_context(provider)
+    for field, recorded, configured in (
+        ("provider", record.provider, location.provider),
+        ("region", record.region, location.region),
     ):
-        if kept != here:
+        if recorded != configured:
             raise InvalidInput(
                 field,
-                f"cluster `{record.name}` in bucket {ours.bucket} is kept with {field} {kept}, not with this "
-                f"context's {here}",
+                f"cluster `{record.name}` in bucket {location.bucket} is managed with {field} {recorded}, "
+                f"not with this context's {configured}",
                 "choose that provider's context (`--context`, `wdrip config use-context`), or give this "
                 "context a bucket of its own",
             )
-    return record.ref(ours.bucket)
+    return record.ref(location.bucket)
 
 
 def load_config() -> WdripConfig:
-    """The configuration file that the environment names; warns when others can read it."""
+    """Load the configuration file, and warn if other users can read it."""
     config = WdripConfig.load(os.environ, chosen_context())
     log(f"trying to load context config from: {config.path}")
     for warning in config.warnings():
@@ -62,65 +61,69 @@ def load_config() -> WdripConfig:
 
 
 def open_bucket(provider: Provider) -> "Bucket":
-    """The provider's bucket. Raises InvalidInput or PermanentError when it cannot be used."""
+    """Return the provider's bucket. Raises InvalidInput or PermanentError when it cannot be used."""
     from wdrip.clients.oss import Bucket
 
-    # For its encryption on the client's side, which wdrip does not use, oss2 imports as much as all else.
-    with loaded_when_used("Crypto", "aliyunsdkcore", "aliyunsdkkms"):
+    # Half of oss2's import time goes to client-side encryption, which wdrip does not use.
+    with lazy_imports("Crypto", "aliyunsdkcore", "aliyunsdkkms"):
         import_module("oss2")
     return Bucket(provider)
 
 
 def find_record(bucket: "Bucket", cluster: str) -> ClusterRecord | None:
-    """The cluster's index entry; None when there is none.
+    """Return the cluster's index entry; None when there is none.
 
     Raises PermanentError when this version does not understand it.
     """
     key = names.cluster_key(cluster)
     log(f"oss get object from [oss://{bucket.name}/{key}]")
-    found = bucket.get(key)
-    return None if found is None else read_stored(ClusterRecord, found, key)
+    content = bucket.get(key)
+    return None if content is None else read_stored(ClusterRecord, content, key)
 
 
-def cluster_names(bucket: "Bucket") -> list[str]:
-    """The names of all clusters that the index has."""
-    keys = (each.key for each in bucket.list(names.CLUSTERS_PREFIX))
+def list_cluster_names(bucket: "Bucket") -> list[str]:
+    """Return the names of all clusters in the index."""
+    keys = (info.key for info in bucket.list(names.CLUSTERS_PREFIX))
     return [key.removeprefix(names.CLUSTERS_PREFIX).removesuffix(".json") for key in keys]
 
 
-def backed_up_names(bucket: "Bucket") -> list[str]:
-    """The names of all clusters that have backups, deleted ones included."""
+def list_backed_up_clusters(bucket: "Bucket") -> list[str]:
+    """Return the names of all clusters that have backups, deleted ones included."""
     folder = f"{names.BACKUP_PREFIX}/"
-    return sorted({each.key.removeprefix(folder).partition("/")[0] for each in bucket.list(folder)})
+    return sorted({info.key.removeprefix(folder).partition("/")[0] for info in bucket.list(folder)})
 
 
 def list_records(bucket: "Bucket") -> tuple[list[ClusterRecord], dict[str, str]]:
-    """The index entries of all clusters, by name; and why another one is not understood, by its name."""
+    """Return all readable index entries, and by cluster name why the others are unreadable."""
     records, not_understood = list[ClusterRecord](), dict[str, str]()
-    for each in bucket.list(names.CLUSTERS_PREFIX):
-        found = bucket.get(each.key)
-        if found is None:
-            # It went between the list and the read.
+    for info in bucket.list(names.CLUSTERS_PREFIX):
+        content = bucket.get(info.key)
+        if content is None:
+            # Deleted between the list and the read.
             continue
         try:
-            records.append(read_stored(ClusterRecord, found, each.key))
+            records.append(read_stored(ClusterRecord, content, info.key))
         except NotUnderstoodError as error:
             log(f"warning: {error}")
-            name = each.key.removeprefix(names.CLUSTERS_PREFIX).removesuffix(".json")
+            name = info.key.removeprefix(names.CLUSTERS_PREFIX).removesuffix(".json")
             not_understood[name] = str(error)
     return records, not_understood
 
 
 def require_record(bucket: "Bucket", cluster: str) -> ClusterRecord:
-    """The cluster's index entry; raises InvalidInput when there is none."""
+    """Return the cluster's index entry; raises InvalidInput when there is none."""
     record = find_record(bucket, cluster)
     if record is None:
-        raise InvalidInput("--name", f"there is no cluster `{cluster}`", "list the clusters with `wdrip get`")
+        raise no_such_cluster(cluster)
     return record
 
 
+def no_such_cluster(name: str) -> InvalidInput:
+    return InvalidInput("--name", f"there is no cluster `{name}`", "list the clusters with `wdrip get`")
+
+
 def require_running(bucket: "Bucket", cluster: str) -> ClusterRecord:
-    """The index entry of a cluster that runs; raises InvalidInput when there is none, or it does not."""
+    """Return the cluster's index entry; raises InvalidInput unless the cluster exists and is Running."""
     record = require_record(bucket, cluster)
     if record.phase is not Phase.RUNNING:
         raise InvalidInput(

@@ -1,4 +1,4 @@
-"""Settings that a person changes while the cluster runs."""
+"""Settings that a user changes while the cluster runs."""
 
 import asyncio
 import getpass
@@ -13,10 +13,10 @@ if TYPE_CHECKING:
     from wdrip.models.config.backup_policy import BackupPolicy
 
 
-def changed(policy: "BackupPolicy", changes: Iterable[str]) -> "BackupPolicy":
-    """The policy with keys changed. changes: `key=value`, e.g. `tiers.daily=7`; `null` is the default.
+def apply_policy_changes(policy: "BackupPolicy", changes: Iterable[str]) -> "BackupPolicy":
+    """Return the policy with `key=value` changes applied, e.g. `tiers.daily=7`; `null` restores the default.
 
-    Raises InvalidInput when a key or value cannot be used.
+    Raises InvalidInput if a key or value is invalid.
     """
     import yaml
 
@@ -26,56 +26,48 @@ def changed(policy: "BackupPolicy", changes: Iterable[str]) -> "BackupPolicy":
     document = policy.model_dump(mode="json", by_alias=True, exclude_none=True)
     for change in changes:
         key, equals, value = change.partition("=")
-        *above, last = key.split(".")
-        place: Any = document
-        for each in above:
-            place = place.setdefault(each, {}) if isinstance(place, dict) else None
-        if not equals or not isinstance(place, dict):
+        *parents, last = key.split(".")
+        section: Any = document
+        for parent in parents:
+            section = section.setdefault(parent, {}) if isinstance(section, dict) else None
+        if not equals or not isinstance(section, dict):
             raise InvalidInput("--set", f"`{change}` is not KEY=VALUE", "write e.g. `--set keep=8`")
         try:
-            place[last] = yaml.safe_load(value)
+            section[last] = yaml.safe_load(value)
         except yaml.YAMLError:
-            # Text that YAML wants quoted, e.g. `*/5 * * * *`.
-            place[last] = value
-        if place[last] is None:
-            del place[last]
+            # Text that YAML would need quotes for, e.g. `*/5 * * * *`.
+            section[last] = value
+        if section[last] is None:
+            del section[last]
     return read_document(BackupPolicy, document)
 
 
-async def requested_policy(record: "ClusterRecord") -> "BackupPolicy":
-    """The policy that was last requested for the cluster: its index entry follows only after the running
-    step."""
+async def read_requested_policy(record: "ClusterRecord") -> "BackupPolicy":
+    """Return the last requested policy. The index entry gets it only after the running step has ended."""
     from starters.client.cluster import query_record
     from starters.client.management import is_open, workflow_status
     from starters.client.session import load_config
-    from starters.client.temporal import require_worker, rpc_errors_in_words
-    from wdrip.clients.temporal.connection import connect
+    from starters.client.temporal import connect_with_worker, translate_rpc_errors
 
-    client = await connect(load_config())
-    await require_worker(client)
-    with rpc_errors_in_words(record.name):
+    client = await connect_with_worker(load_config())
+    with translate_rpc_errors(record.name):
         if is_open(await workflow_status(client, record.name, record.uid)):
             record = await query_record(client, record.name)
     return record.config.backup
 
 
 async def configure(name: str, settings: "Settings") -> None:
-    """Request settings for a cluster.
-
-    Raises InvalidInput when there is no such cluster, or it is not Running.
-    """
+    """Request new settings. Raises InvalidInput unless the cluster exists and is Running."""
     from starters.client.cluster import request_configure
-    from starters.client.session import load_config, open_bucket, ref_of, require_running
-    from starters.client.temporal import require_worker
-    from wdrip.clients.temporal.connection import connect
+    from starters.client.session import cluster_ref, load_config, open_bucket, require_running
+    from starters.client.temporal import connect_with_worker
     from wdrip.models.cluster.settings import ConfigureRequest
 
     config = load_config()
     provider = config.provider()
-    client = await connect(config)
-    await require_worker(client)
+    client = await connect_with_worker(config)
     record = await asyncio.to_thread(lambda: require_running(open_bucket(provider), name))
     request = ConfigureRequest(
-        settings=settings, requested_by=getpass.getuser(), **dict(ref_of(provider, record))
+        settings=settings, requested_by=getpass.getuser(), **dict(cluster_ref(provider, record))
     )
     await request_configure(client, request, record)

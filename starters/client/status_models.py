@@ -20,47 +20,41 @@ class ClusterHealth(StrEnum):
 
 
 class MasterStatus(BaseModel):
-    """One master."""
-
     instance_id: str
     private_ip: str
     zone_id: str
     member: str = ""
-    """Id of its member of etcd; empty: it has none, or none is known."""
+    """ID of its etcd member; empty if it has none, or none is known."""
     leader: bool = False
     learner: bool = False
     health: Health = Health.UNKNOWN
-    """Unknown while the members are only remembered."""
+    """Unknown while the list of members is stale."""
     last_health: Health = Health.UNKNOWN
     """At `ClusterStatus.members_seen`."""
     machine: str = ""
     """`gone` or `stopped`; empty if nothing is known to be wrong with it."""
     version: str = ""
-    """Kubernetes, of the software package that the machines run."""
+    """Kubernetes version of the installed software package."""
 
 
 class PoolStatus(BaseModel):
-    """One node pool; or, with an empty name, workers of which no pool is known."""
+    """One node pool; with an empty name, the workers whose pool is unknown."""
 
     name: str
     desired: int | None = None
     machines: int | None = None
-    """None: how many there are is not known."""
+    """None if unknown."""
     autoscaling: str = ""
-    """E.g. `1-5`; empty when the number is a person's alone."""
+    """E.g. `1-5`; empty without autoscaling."""
 
 
 class BackupStatus(BaseModel):
-    """A backup."""
-
     date: str
     taken_at: AwareDatetime
     quality: Quality
 
 
 class ClusterStatus(BaseModel):
-    """All that is shown of a cluster."""
-
     name: str
     context: str
     provider: str
@@ -76,7 +70,7 @@ class ClusterStatus(BaseModel):
     waiting_until: datetime | None = None
     then: str = ""
     kept: bool | None = None
-    """None: not known."""
+    """True if the cluster is managed; None if unknown."""
     kept_by: str = ""
     endpoint: str = ""
     asked: Versions
@@ -85,32 +79,32 @@ class ClusterStatus(BaseModel):
     desired_masters: int | None = None
     masters: list[MasterStatus] = Field(default_factory=list)
     members_seen: AwareDatetime | None = None
-    """When the members were last looked at; None: not known."""
+    """When the etcd members were last observed; None if unknown."""
     members_remembered: bool = False
-    """True if the members' roles and the database's size could not be confirmed since then."""
+    """True if the members' roles and the database size are stale: not confirmed since `members_seen`."""
     observed_at: AwareDatetime | None = None
     """When the latest stored observation was made."""
     stale: bool = False
     """True if nothing is observing the cluster: masters and pools are as of `observed_at`."""
     api_server_down_since: AwareDatetime | None = None
-    """Since when observations have found no healthy API server; the pools' specs are from before."""
+    """Since when no API server has been healthy; the pools' specs are older than this."""
     database: str = ""
-    """The size of etcd's, in words; empty: not known."""
+    """Size of etcd's database, as text; empty if unknown."""
     certificates: str = ""
-    """Until when all of the masters' are valid, in words; empty: not known."""
+    """When the first master certificate expires, as text; empty if unknown."""
     deleted_addons: list[str] = Field(default_factory=list)
-    """Add-ons that a person has deleted, e.g. `DaemonSet kube-proxy`: wdrip does not make them again."""
+    """Add-ons that a user deleted, e.g. `DaemonSet kube-proxy`; wdrip does not create them again."""
     pools: list[PoolStatus] = Field(default_factory=list)
     objects_seen: AwareDatetime | None = None
-    """When MasterSet and NodePools were last seen to be as they are shown."""
+    """When the MasterSet and NodePools were last observed."""
     last_backup: BackupStatus | None = None
-    """The newest that is good."""
+    """The newest good backup."""
     last_verified_backup: BackupStatus | None = None
-    """The newest that was restored as a drill."""
+    """The newest backup that passed a restore test (drill)."""
     offer: str = ""
-    """The recovery that waits for consent, in words."""
+    """The recovery that waits for approval, as text."""
     warnings: list[str] = Field(default_factory=list)
-    """What needs attention and does not make the cluster unhealthy."""
+    """Problems that need attention but do not make the cluster unhealthy."""
     reminders: list[str] = Field(default_factory=list)
     """What is left to do about the encryption key of its bucket."""
     notes: list[str] = Field(default_factory=list)

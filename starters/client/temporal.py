@@ -1,4 +1,4 @@
-"""The Temporal client that starters use, and plain words for what can go wrong with it."""
+"""Connects commands to Temporal, and translates its errors."""
 
 import asyncio
 from collections.abc import Iterator
@@ -8,56 +8,66 @@ from datetime import datetime
 from temporalio.client import Client
 from temporalio.service import RPCError, RPCStatusCode
 
-from starters.client.waiting import is_transient, preflight
+from starters.client.session import no_such_cluster
+from starters.client.waiting import is_transient, retry_read
 from wdrip import names
+from wdrip.clients.temporal.connection import connect
 from wdrip.clients.temporal.worker_deployment import describe_queue, live_workers
 from wdrip.errors import InvalidInput, PermanentError
+from wdrip.models.config.provider import WdripConfig
 
 _WORKER_SECONDS = 15
 
 
-async def takers(client: Client) -> list[str]:
-    """Identities of the workers that lately asked for tasks and that are given new workflows: those of the
-    current or the ramping version, or unversioned ones while there is no current version."""
+async def list_active_workers(client: Client) -> list[str]:
+    """Return the identities of recently polling workers that get new workflows: those of the current or the
+    ramping version, or unversioned ones while there is no current version."""
     queue = await describe_queue(client)
-    return [each.identity for each in queue.workers if each.build_id in queue.accepting_builds]
+    return [worker.identity for worker in queue.workers if worker.build_id in queue.accepting_builds]
 
 
-async def former_workers(client: Client) -> dict[str, datetime]:
-    """Workers of wdrip 0.2.0 or earlier that may still run, and until when each may without having asked."""
+async def list_legacy_workers(client: Client) -> dict[str, datetime]:
+    """Return the workers of wdrip 0.2.0 or earlier that may still run, and until when each counts as
+    alive."""
     return {
-        each.identity: each.until
-        for each in await live_workers(client)
-        if not each.build_id and names.is_legacy_worker(each.identity)
+        worker.identity: worker.until
+        for worker in await live_workers(client)
+        if not worker.build_id and names.is_legacy_worker(worker.identity)
     }
 
 
+async def connect_with_worker(config: WdripConfig) -> Client:
+    """Connect to Temporal. Raises InvalidInput if it is unreachable or has no worker."""
+    client = await connect(config)
+    await require_worker(client)
+    return client
+
+
 async def require_worker(client: Client) -> None:
-    """Wait a little for a worker that is given new workflows; InvalidInput with the remedy when none is, or
-    when the server has no such namespace."""
+    """Wait briefly for a worker that gets new workflows. Raises InvalidInput without one, or without the
+    namespace."""
     clock, deadline = asyncio.get_running_loop().time, None
-    with rpc_errors_in_words(), _namespace_in_words(client):
-        while not await preflight(lambda: takers(client)):
-            # From the first answer: a server that has just restarted knows no workers yet.
+    with translate_rpc_errors(), _translate_missing_namespace(client):
+        while not await retry_read(lambda: list_active_workers(client)):
+            # Count from the first answer: a server that has just restarted knows no workers yet.
             deadline = deadline or clock() + _WORKER_SECONDS
             if clock() > deadline:
-                raise no_worker(client)
+                raise no_worker_error(client)
             await asyncio.sleep(0.5)
 
 
-def no_worker(client: Client) -> InvalidInput:
-    """The error that says that no worker takes wdrip's tasks."""
+def no_worker_error(client: Client) -> InvalidInput:
     target = client.service_client.config.target_host
     return InvalidInput(
         "temporal.address",
         f"no worker takes tasks from queue `{names.TASK_QUEUE}` at {target}",
-        "start one with `wdrip up` (local stack) or `python -m worker`, or write the address that has one; "
-        "`wdrip rollout status` shows of which version",
+        "start one with `wdrip up` (local stack) or `python -m worker`, or use an address that has one; "
+        "`wdrip rollout status` shows which version is needed",
     )
 
 
 @contextmanager
-def _namespace_in_words(client: Client) -> Iterator[None]:
+def _translate_missing_namespace(client: Client) -> Iterator[None]:
     try:
         yield
     except RPCError as error:
@@ -70,8 +80,8 @@ def _namespace_in_words(client: Client) -> Iterator[None]:
 
 
 @contextmanager
-def rpc_errors_in_words(cluster: str | None = None) -> Iterator[None]:
-    """Turn the server's refusals into wdrip's errors; `cluster` names whose workflow is asked."""
+def translate_rpc_errors(cluster: str | None = None) -> Iterator[None]:
+    """Turn RPC errors into wdrip's errors. With `cluster`, NOT_FOUND means that it does not exist."""
     try:
         yield
     except RPCError as error:
@@ -83,8 +93,3 @@ def rpc_errors_in_words(cluster: str | None = None) -> Iterator[None]:
                 f"no answer from Temporal or a worker ({error.message}); {remedy}"
             ) from error
         raise PermanentError(f"the Temporal server refused: {error.message}") from error
-
-
-def no_such_cluster(name: str) -> InvalidInput:
-    """The error for an unknown cluster."""
-    return InvalidInput("--name", f"there is no cluster `{name}`", "list the clusters with `wdrip get`")

@@ -1,4 +1,4 @@
-"""Sending an update to a cluster's workflow once, although Temporal may be slow or restart meanwhile."""
+"""Sends an update to a cluster's workflow exactly once, even if Temporal is slow or restarts."""
 
 import asyncio
 import uuid
@@ -16,49 +16,48 @@ from temporalio.client import Client, WorkflowQueryFailedError, WorkflowUpdateRP
 from temporalio.service import RPCError, RPCStatusCode
 
 from starters.client import waiting
-from starters.client.temporal import no_worker
+from starters.client.temporal import no_worker_error
 from wdrip import names
 from wdrip.clients.temporal.workflow_service import describe_workflow
 
-# A dead worker is listed for minutes, and the call's time-out does not end the SDK's own repetitions of it:
-# after some time without an answer, a query shows whether a worker is alive.
+# Temporal lists a dead worker for minutes, and the SDK retries a call beyond its timeout. So after this long
+# without an answer, a query checks whether a worker is alive.
 UNANSWERED_SECONDS = 8.0
 SIGN_OF_LIFE = timedelta(seconds=5)
 _RECONNECT_SECONDS = 60.0
-"""How long a worker may take to come back after the server did."""
-# Started, first task scheduled, taken, failed: up to here nothing has been done. A first task that succeeds
-# writes more than its own event.
+"""How long a worker may take to reconnect after the server is back."""
+# Workflow started; first task scheduled, started, failed. A successful first task adds more events.
 _EVENTS_BEFORE_ANY_WORK = 4
 
 _Answer = TypeVar("_Answer")
 
 
 class Update(Generic[_Answer]):
-    """One request. Every attempt has the same update ID, by which Temporal recognizes a repetition."""
+    """One request. All attempts use the same update ID, so Temporal deduplicates them."""
 
     def __init__(
         self, client: Client, cluster: str, send: Callable[[str], Awaitable[_Answer]], answer: type[_Answer]
     ) -> None:
-        """send: executes the update with the given ID."""
+        """`send` executes the update with the given ID."""
         self._client, self._cluster, self._send, self._answer = client, cluster, send, answer
         self._workflow_id = names.cluster_workflow_id(cluster)
         self._id = uuid.uuid4().hex
         self._accepted = False
-        self._heard = monotonic()
+        self._last_answer = monotonic()
         """When a worker last answered."""
         self._server_failed: float | None = None
         self._cause = "the worker does not answer"
 
     async def result(self) -> _Answer:
-        """The workflow's answer.
+        """Return the workflow's answer.
 
-        Raises InvalidInput if no worker is alive to accept the request, NoAnswerError if nothing answers
-        for SILENCE_SECONDS, and the SDK's errors for a refusal.
+        Raises InvalidInput if no worker is alive to accept the request, NoAnswerError if nothing answers for
+        MAX_OUTAGE_SECONDS, and the SDK's errors if the request is rejected.
         """
-        before = await waiting.patiently(
+        before = await waiting.retry_call(
             lambda: describe_workflow(self._client, self._workflow_id), "nothing was requested"
         )
-        self._heard = monotonic()
+        self._last_answer = monotonic()
         sending = asyncio.ensure_future(self._send_until_answered(before.execution.run_id if before else ""))
         try:
             while not (await asyncio.wait({sending}, timeout=UNANSWERED_SECONDS))[0]:
@@ -67,17 +66,19 @@ class Update(Generic[_Answer]):
                     break
                 if not may_answer:
                     sending.cancel()
-                    await self._end_unbegun()
-                    raise no_worker(self._client)
-                if monotonic() - self._heard > waiting.SILENCE_SECONDS:
-                    raise waiting.gave_up(self._cause, self._outcome())
+                    await self._terminate_unstarted_run()
+                    raise no_worker_error(self._client)
+                if monotonic() - self._last_answer > waiting.MAX_OUTAGE_SECONDS:
+                    raise waiting.no_answer_error(self._cause, self._describe_outcome())
             return await sending
         finally:
             sending.cancel()
             await asyncio.gather(sending, return_exceptions=True)
 
-    def _outcome(self) -> str:
-        state = "was accepted and goes on" if self._accepted else "may have been accepted, and then goes on"
+    def _describe_outcome(self) -> str:
+        state = (
+            "was accepted and continues" if self._accepted else "may have been accepted; if so, it continues"
+        )
         return (
             f"the request {state} when they are back; see `wdrip watch {self._cluster}` before you repeat it"
         )
@@ -90,20 +91,21 @@ class Update(Generic[_Answer]):
                     return answer
                 return await self._send(self._id)
             except WorkflowUpdateRPCTimeoutOrCancelledError:
-                # Also how the SDK reports that this task was cancelled.
+                # The SDK also raises this when the task itself is cancelled.
                 if (task := asyncio.current_task()) and task.cancelling():
                     raise
-                self._note_failure("the call timed out")
+                self._record_failure("the call timed out")
             except RPCError as error:
-                # FAILED_PRECONDITION is about the workflow here, and would be the answer again.
+                # Here FAILED_PRECONDITION is about the workflow, so a retry would get it again.
                 if not waiting.is_transient(error) or error.status is RPCStatusCode.FAILED_PRECONDITION:
                     raise
-                self._note_failure(error.message)
+                self._record_failure(error.message)
             repeated = True
             await asyncio.sleep(waiting.PAUSE_SECONDS)
 
     async def _answer_of_closed_run(self, run_before: str) -> _Answer | None:
-        """An ID is known only to the run that accepted it. A later run would carry out a recovery again."""
+        """Only the run that accepted an update knows its ID. A later run would run a recovery a second
+        time."""
         latest = await describe_workflow(self._client, self._workflow_id)
         if latest is None:
             return None
@@ -117,17 +119,17 @@ class Update(Generic[_Answer]):
         return None
 
     async def _may_be_answered(self) -> bool:
-        """False if the server is well, and no worker has accepted the request or answers a query."""
+        """False if the server is healthy, and no worker has accepted the request or answers a query."""
         with suppress(RPCError):
             with suppress(WorkflowQueryFailedError):
                 handle = self._client.get_workflow_handle(self._workflow_id)
                 await handle.query(names.QUERY_PROGRESS, rpc_timeout=SIGN_OF_LIFE)
-            self._heard = monotonic()
+            self._last_answer = monotonic()
             return True
         try:
             self._accepted = await self._is_accepted() or self._accepted
         except RPCError as error:
-            self._note_failure(error.message)
+            self._record_failure(error.message)
         failed = self._server_failed
         return self._accepted or (failed is not None and monotonic() - failed < _RECONNECT_SECONDS)
 
@@ -138,24 +140,24 @@ class Update(Generic[_Answer]):
             update_ref=UpdateRef(workflow_execution=execution, update_id=self._id),
         )
         try:
-            found = await self._client.workflow_service.poll_workflow_execution_update(
+            response = await self._client.workflow_service.poll_workflow_execution_update(
                 request, timeout=SIGN_OF_LIFE
             )
         except RPCError as error:
             if error.status is not RPCStatusCode.NOT_FOUND:
                 raise
             return False
-        return found.stage >= Stage.UPDATE_WORKFLOW_EXECUTION_LIFECYCLE_STAGE_ACCEPTED
+        return response.stage >= Stage.UPDATE_WORKFLOW_EXECUTION_LIFECYCLE_STAGE_ACCEPTED
 
-    def _note_failure(self, cause: str) -> None:
+    def _record_failure(self, cause: str) -> None:
         if self._server_failed is None:
-            waiting.warn_of_silence(cause, waiting.SILENCE_SECONDS)
+            waiting.warn_no_answer(cause, waiting.MAX_OUTAGE_SECONDS)
         self._server_failed, self._cause = monotonic(), cause
 
-    async def _end_unbegun(self) -> None:
-        """End a run that was started for this request, and that no worker has begun."""
+    async def _terminate_unstarted_run(self) -> None:
+        """Terminate a run that was started for this request if no worker has picked it up."""
         with suppress(RPCError):
-            found = await self._client.get_workflow_handle(self._workflow_id).describe()
-            if found.history_length <= _EVENTS_BEFORE_ANY_WORK:
-                handle = self._client.get_workflow_handle(found.id, run_id=found.run_id)
+            description = await self._client.get_workflow_handle(self._workflow_id).describe()
+            if description.history_length <= _EVENTS_BEFORE_ANY_WORK:
+                handle = self._client.get_workflow_handle(description.id, run_id=description.run_id)
                 await handle.terminate(reason="no worker took the request that started this run")

@@ -1,4 +1,4 @@
-"""Waiting for a Temporal server that is slow or restarting."""
+"""Retries calls while the Temporal server is slow or restarting."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -9,11 +9,11 @@ from temporalio.service import RPCError, RPCStatusCode
 from starters.log import log
 from wdrip.errors import PermanentError
 
-SILENCE_SECONDS = 600.0
-"""How long Temporal or the worker may be away (a restart, a reboot) while a command waits."""
+MAX_OUTAGE_SECONDS = 600.0
+"""How long a command waits for an unreachable Temporal server or worker (a restart, a reboot)."""
 
 PREFLIGHT_SECONDS = 60.0
-"""The same before anything was requested."""
+"""The same limit for reads, before anything was requested."""
 
 PAUSE_SECONDS = 1.0
 
@@ -34,7 +34,7 @@ _Answer = TypeVar("_Answer")
 
 
 class NoAnswerError(PermanentError):
-    """A command has stopped waiting. What it requested may still go on."""
+    """The command stopped waiting. The requested operation may still be running."""
 
 
 def is_transient(error: RPCError) -> bool:
@@ -42,37 +42,38 @@ def is_transient(error: RPCError) -> bool:
     return error.status in _TRANSIENT
 
 
-async def preflight(call: Callable[[], Awaitable[_Answer]]) -> _Answer:
-    """The answer of a read, retried for PREFLIGHT_SECONDS. Raises the last RPCError."""
-    return await _retried(call, PREFLIGHT_SECONDS)
+async def retry_read(call: Callable[[], Awaitable[_Answer]]) -> _Answer:
+    """Return the result of a read, retried for PREFLIGHT_SECONDS. Raises the last RPCError."""
+    return await _retry(call, PREFLIGHT_SECONDS)
 
 
-async def patiently(call: Callable[[], Awaitable[_Answer]], outcome: str) -> _Answer:
-    """The answer of a call that is safe to repeat, retried for SILENCE_SECONDS.
+async def retry_call(call: Callable[[], Awaitable[_Answer]], outcome: str) -> _Answer:
+    """Return the result of an idempotent call, retried for MAX_OUTAGE_SECONDS.
 
-    outcome: for `gave_up`. Raises NoAnswerError at the deadline, RPCError if the server refuses the call.
+    Raises NoAnswerError with `outcome` at the deadline, RPCError if the server refuses the call.
     """
     try:
-        return await _retried(call, SILENCE_SECONDS)
+        return await _retry(call, MAX_OUTAGE_SECONDS)
     except RPCError as error:
         if not is_transient(error):
             raise
-        raise gave_up(error.message, outcome) from error
+        raise no_answer_error(error.message, outcome) from error
 
 
-def gave_up(cause: str, outcome: str) -> NoAnswerError:
-    """The error after SILENCE_SECONDS. outcome: whether the operation goes on, and how to follow it."""
+def no_answer_error(cause: str, outcome: str) -> NoAnswerError:
+    """Return the error for a timeout. `outcome` says whether the operation continues, and how to follow
+    it."""
     return NoAnswerError(
-        f"no answer from Temporal or a worker for {SILENCE_SECONDS / 60:.0f} minutes ({cause}); {outcome}"
+        f"no answer from Temporal or a worker for {MAX_OUTAGE_SECONDS / 60:.0f} minutes ({cause}); {outcome}"
     )
 
 
-def warn_of_silence(cause: str, seconds: float) -> None:
+def warn_no_answer(cause: str, seconds: float) -> None:
     """Say on stderr why the command is still waiting."""
     log(f"no answer from Temporal or a worker ({cause}); waiting for one, up to {seconds / 60:.0f} min")
 
 
-async def _retried(call: Callable[[], Awaitable[_Answer]], seconds: float) -> _Answer:
+async def _retry(call: Callable[[], Awaitable[_Answer]], seconds: float) -> _Answer:
     last: RPCError | None = None
     try:
         async with asyncio.timeout(seconds):
@@ -83,7 +84,7 @@ async def _retried(call: Callable[[], Awaitable[_Answer]], seconds: float) -> _A
                     if not is_transient(error):
                         raise
                     if last is None:
-                        warn_of_silence(error.message, seconds)
+                        warn_no_answer(error.message, seconds)
                     last = error
                 await asyncio.sleep(PAUSE_SECONDS)
     except TimeoutError:

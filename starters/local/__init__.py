@@ -1,1 +1,1 @@
-"""The local stack of `wdrip up`: Temporal, the local cloud and a worker, all of one state directory."""
+"""The local stack of `wdrip up`: Temporal, the local cloud and a worker, with one state directory."""

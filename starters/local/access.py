@@ -1,4 +1,4 @@
-"""The local cloud's entry in the configuration file: one more provider and context beside others."""
+"""Adds the local cloud's provider and context to the configuration file, and removes them."""
 
 import json
 import os
@@ -19,14 +19,14 @@ def write_access(config: Path, name: str, cloud_dir: Path, temporal_address: str
     Endpoints and access key come from what the local cloud wrote at its start. The context becomes current
     only in a new file; the Temporal address is set only where the file has none.
     """
-    fresh = not config.exists()
+    is_new = not config.exists()
     document = _load(config)
     document.setdefault("apiVersion", "alibabacloud.com/v1")
     document.setdefault("kind", "Config")
     provider = {"name": "alibaba", "value": _provider_value(cloud_dir, key_file)}
     _replace(document, "contexts", name, {"context": {"provider-key": f"alibaba.{name}"}, "name": name})
     _replace(document, "providers", f"alibaba.{name}", {"name": f"alibaba.{name}", "provider": provider})
-    if fresh:
+    if is_new:
         document["current-context"] = name
     document.setdefault("temporal", {"address": temporal_address, "namespace": "default"})
     _write(config, document)
@@ -51,19 +51,19 @@ def remove_access(config: Path, name: str, temporal_address: str) -> None:
 
 
 def make_current(config: Path, name: str) -> None:
-    """Write `current-context`, and nothing else: comments and order of the file stay."""
+    """Set `current-context` and preserve everything else in the file, including comments and order."""
     lines = config.read_text(encoding="utf-8").splitlines(keepends=True)
     line = f"current-context: {json.dumps(name)}\n"
-    places = [number for number, each in enumerate(lines) if each.startswith("current-context:")]
-    if places:
-        lines[places[0]] = line
+    matches = [number for number, text in enumerate(lines) if text.startswith("current-context:")]
+    if matches:
+        lines[matches[0]] = line
     else:
         lines.insert(0, line)
     _replace_file(config, "".join(lines))
 
 
 def temporal_address(config: Path) -> str | None:
-    """The Temporal address that the file names."""
+    """Return the Temporal address that the file names."""
     address = (_load(config).get("temporal") or {}).get("address") if config.exists() else None
     return str(address) if address else None
 
@@ -94,7 +94,7 @@ def _load(config: Path) -> dict[str, Any]:
 
 
 def _replace(document: dict[str, Any], section: str, name: str, entry: dict[str, Any] | None) -> None:
-    others = [each for each in document.get(section) or [] if each.get("name") != name]
+    others = [item for item in document.get(section) or [] if item.get("name") != name]
     document[section] = others if entry is None else [*others, entry]
 
 

@@ -1,4 +1,4 @@
-"""Programs that go on running after the command that started them, and can be found again."""
+"""Background processes that outlive the command that started them, and can be found again."""
 
 import json
 import os
@@ -16,10 +16,9 @@ _LOG_TAIL_LINES = 5
 
 @dataclass(frozen=True)
 class Background:
-    """One program of the stack: its record is `<state>/<name>.json`, its output `<state>/logs/<name>.log`.
+    """One process of the stack. Its record is `<state>/<name>.json`, its output `<state>/logs/<name>.log`.
 
-    A process id alone may be another program's by now, so the record holds the process' start time too
-    (clock ticks since boot, field 22 of /proc/PID/stat).
+    Process IDs are reused, so the record also holds the start time (field 22 of /proc/PID/stat).
     """
 
     name: str
@@ -27,11 +26,10 @@ class Background:
 
     @property
     def log(self) -> Path:
-        """The file that holds what the program printed."""
         return self.state_dir / "logs" / f"{self.name}.log"
 
     def pid(self) -> int | None:
-        """The running program's process id; None when it does not run."""
+        """Return the process ID; None if it is not running."""
         try:
             record = json.loads(self._record.read_text(encoding="utf-8"))
         except (FileNotFoundError, json.JSONDecodeError):
@@ -41,7 +39,7 @@ class Background:
         return pid if started is not None and started == record["startTime"] else None
 
     def start(self, command: Sequence[str], environment: Mapping[str, str]) -> None:
-        """Start the program in a session of its own, so that a Ctrl-C in this terminal does not reach it."""
+        """Start the process in a session of its own, so that a Ctrl-C in this terminal does not reach it."""
         self.log.parent.mkdir(parents=True, exist_ok=True)
         with self.log.open("ab") as log:
             process = subprocess.Popen(
@@ -54,7 +52,7 @@ class Background:
             )
         record = {"pid": process.pid, "startTime": _start_time(process.pid)}
         self._record.write_text(json.dumps(record), encoding="utf-8")
-        # The program outlives this process; nobody here will wait for it.
+        # The child outlives this process, which will never wait for it.
         process.returncode = 0
 
     def ensure(
@@ -64,11 +62,11 @@ class Background:
         ready: Callable[[], bool],
         seconds: float,
     ) -> bool:
-        """Have the program running and ready; whether it had to be started.
+        """Start the process unless it runs, and wait until it is ready. Return True if it was started.
 
-        Raises PermanentError with the end of its log when it dies or is not ready after `seconds`.
+        Raises PermanentError with the end of its log if it exits or is not ready after `seconds`.
         """
-        # One that runs may be on its way out, for instance just killed.
+        # A running process may be exiting, e.g. because it was just killed.
         if self.pid() is not None and self._becomes_ready(ready, seconds):
             return False
         self.start(command, environment)
@@ -76,12 +74,12 @@ class Background:
         return True
 
     def await_ready(self, ready: Callable[[], bool], seconds: float) -> None:
-        """Wait until `ready()`; PermanentError with the end of its log when it dies or is too slow."""
+        """Wait until `ready()` is true. Raises PermanentError like `ensure`."""
         if not self._becomes_ready(ready, seconds):
-            raise PermanentError(f"{self.name} ended at once: {self._log_tail()} (see {self.log})")
+            raise PermanentError(f"{self.name} exited during startup: {self._log_tail()} (see {self.log})")
 
     def _becomes_ready(self, ready: Callable[[], bool], seconds: float) -> bool:
-        """True when ready, False when it died; PermanentError when neither comes in time."""
+        """Return True once it is ready, False if it exits. Raises PermanentError after `seconds`."""
         deadline = time.monotonic() + seconds
         while self.pid() is not None:
             if ready():
@@ -94,17 +92,17 @@ class Background:
         return False
 
     def stop(self, seconds: float) -> bool:
-        """Ask the program to end, and end it by force after `seconds`. False: it did not run."""
+        """Send SIGTERM, and SIGKILL after `seconds`. Return False if it was not running."""
         pid = self.pid()
         if pid is None:
             self._record.unlink(missing_ok=True)
             return False
         os.kill(pid, signal.SIGTERM)
-        if not self._gone_within(seconds):
+        if not self._exits_within(seconds):
             os.kill(pid, signal.SIGKILL)
             # SIGKILL cannot be refused; only a process in uninterruptible sleep takes longer than this.
-            if not self._gone_within(10):
-                raise PermanentError(f"{self.name} (process {pid}) does not end even when killed")
+            if not self._exits_within(10):
+                raise PermanentError(f"{self.name} (process {pid}) is still running after SIGKILL")
         self._record.unlink(missing_ok=True)
         return True
 
@@ -112,7 +110,7 @@ class Background:
     def _record(self) -> Path:
         return self.state_dir / f"{self.name}.json"
 
-    def _gone_within(self, seconds: float) -> bool:
+    def _exits_within(self, seconds: float) -> bool:
         deadline = time.monotonic() + seconds
         while self.pid() is not None:
             if time.monotonic() > deadline:
@@ -128,12 +126,12 @@ class Background:
 
 
 def _start_time(pid: int) -> str | None:
-    """When the process started, in clock ticks since boot; None when it is gone or a zombie."""
+    """Return the start time in clock ticks since boot; None if the process is gone or a zombie."""
     try:
         stat = Path(f"/proc/{pid}/stat").read_text(encoding="utf-8")
     except (FileNotFoundError, ProcessLookupError):
         return None
-    # The second field is the program's name in parentheses and may itself hold spaces and parentheses.
+    # The second field is the executable's name in parentheses and may itself hold spaces and parentheses.
     fields = stat.rpartition(")")[2].split()
     state, start_time = fields[0], fields[19]
     return None if state == "Z" else start_time

@@ -14,9 +14,9 @@ from urllib.parse import quote, urlsplit
 
 from temporalio.client import Client
 
-from starters.client.rollout import look, promote
+from starters.client.rollout import describe_rollout, promote
 from starters.local.access import remove_access, temporal_address, write_access
-from starters.local.ports import answers, kept_ports, kept_ports_file
+from starters.local.ports import is_listening, kept_ports, ports_file
 from starters.local.processes import Background
 from wdrip import names
 from wdrip.clients.temporal.worker_deployment import describe_queue
@@ -26,21 +26,21 @@ from wdrip.planning.rollout.plan import VersionUse, stranded_words
 DEFAULT_STATE = Path("~/.wdrip/local")
 
 TEMPORAL_ENVIRONMENT = {"GOGC": "400"}
-"""Of the development server. Collecting garbage less often saves it a fifth of its processor time, measured
-with `benchmarks.fleet`."""
+"""Environment of the development server. Less frequent garbage collection saves a fifth of its CPU time,
+measured with `benchmarks.fleet`."""
 
 _TEMPORAL_SECONDS = 60
 _CLOUD_SECONDS = 60
 _WORKER_SECONDS = 60
 _VERSION_SECONDS = 10
-# The worker lets running activities finish for a while before it gives up (its graceful shutdown).
+# The worker's graceful shutdown gives running activities time to finish.
 _WORKER_STOP_SECONDS = 40
 _STOP_SECONDS = 20
 _MODULES = ("aiohttp", "dns", "localcloud")
-"""Of the extra `local`, and the local cloud itself."""
+"""Modules of the `local` extra, and the local cloud itself."""
 _CLEAN_SECONDS = 180
 
-Say = Callable[[str], None]
+Report = Callable[[str], None]
 
 
 @dataclass(frozen=True)
@@ -61,15 +61,15 @@ class LocalStack:
         return "local-" + hashlib.sha256(str(self.state_dir).encode()).hexdigest()[:6]
 
     @property
-    def programs(self) -> tuple[Background, ...]:
-        """What runs, in the order in which it starts."""
+    def processes(self) -> tuple[Background, ...]:
+        """The processes, in start order."""
         return self._temporal, self._cloud, self._worker
 
-    def up(self, say: Say) -> None:
-        """Start whatever does not run yet and write the access into the configuration file."""
+    def up(self, report: Report) -> None:
+        """Start whatever is not running, and add the stack to the configuration file."""
         if not self.exists and self.state_dir.exists() and any(self.state_dir.iterdir()):
             # `down` removes the directory with all that is in it.
-            raise self._not_ours()
+            raise self._foreign_directory_error()
         require_installed()
         self.state_dir.mkdir(mode=0o700, parents=True, exist_ok=True)
         ports = self._ports()
@@ -77,35 +77,35 @@ class LocalStack:
         web = f"http://127.0.0.1:{ports['webUi']}"
 
         started = self._start_temporal(ports, address)
-        say(f"Temporal      {_how(started)}  {address}  Web UI {web}")
-        say(f"              clusters alone, without backups: {clusters_view(web)}")
+        report(f"Temporal      {_describe_start(started)}  {address}  Web UI {web}")
+        report(f"              only the clusters' workflows: {clusters_view(web)}")
         started = self._start_cloud()
-        say(f"local cloud   {_how(started)}  state in {self._cloud_dir}")
+        report(f"local cloud   {_describe_start(started)}  state in {self._cloud_dir}")
         current = write_access(
             self.config, self.name, self._cloud_dir, address, self.state_dir / "encryption.key"
         )
-        if missing := machines_lack():
-            say(f"machines      cannot start yet, they need {missing}")
+        if missing := describe_missing_prerequisites():
+            report(f"machines      cannot start yet, they need {missing}")
         started = self._start_worker(address)
-        say(f"worker        {_how(started)}  log {self._worker.log}")
+        report(f"worker        {_describe_start(started)}  log {self._worker.log}")
         for line in asyncio.run(_roll_out(address, self._worker.pid())):
-            say(f"              {line}")
-        say(f"access        {self.config}: context {self.name}{' (current)' if current else ''}")
+            report(f"              {line}")
+        report(f"access        {self.config}: context {self.name}{' (current)' if current else ''}")
         if not current:
-            say(f"              use it with: export WDRIP_CONTEXT={self.name}")
+            report(f"              use it with: export WDRIP_CONTEXT={self.name}")
         if temporal_address(self.config) != address:
-            say(f"              and with:    export TEMPORAL_ADDRESS={address}")
+            report(f"              and with:    export TEMPORAL_ADDRESS={address}")
 
-    def down(self, say: Say) -> None:
+    def down(self, report: Report) -> None:
         """Stop everything, remove the cloud's machines and networks, and the state directory.
 
         Raises InvalidInput when the directory is not a local stack's.
         """
         if not self.state_dir.exists():
-            say(f"nothing to stop: there is no {self.state_dir}")
+            report(f"nothing to stop: there is no {self.state_dir}")
             return
         if not self.exists:
-            raise self._not_ours()
+            raise self._foreign_directory_error()
         address = f"127.0.0.1:{self._ports()['temporal']}"
         for background, seconds in (
             (self._worker, _WORKER_STOP_SECONDS),
@@ -113,22 +113,22 @@ class LocalStack:
             (self._temporal, _STOP_SECONDS),
         ):
             stopped = background.stop(seconds)
-            say(f"{background.name:<13} {'stopped' if stopped else 'did not run'}")
+            report(f"{background.name:<13} {'stopped' if stopped else 'did not run'}")
         if self._cloud_dir.exists():
             self._clean_cloud()
-            say("machines      removed, with their networks and disks")
+            report("machines      removed, with their networks and disks")
         remove_access(self.config, self.name, address)
         shutil.rmtree(self.state_dir)
         if self._is_default and not any(self.state_dir.parent.iterdir()):
             self.state_dir.parent.rmdir()
-        say(f"state         removed {self.state_dir}")
+        report(f"state         removed {self.state_dir}")
 
     @property
     def exists(self) -> bool:
-        """Whether the directory holds a stack's state, running or not."""
-        return kept_ports_file(self.state_dir).exists()
+        """True if the directory holds a stack's state, running or not."""
+        return ports_file(self.state_dir).exists()
 
-    def _not_ours(self) -> InvalidInput:
+    def _foreign_directory_error(self) -> InvalidInput:
         return InvalidInput(
             "--state",
             f"{self.state_dir} contains something other than a local stack",
@@ -156,8 +156,8 @@ class LocalStack:
         return self.state_dir / "cloud"
 
     def _ports(self) -> dict[str, int]:
-        # Temporal's own defaults, so that its command line tool finds the person's one server by itself;
-        # further stacks keep out of the way.
+        # The default stack uses Temporal's default ports, so that the `temporal` CLI finds it. Other stacks
+        # use other ports.
         usual = {"temporal": 7233, "webUi": 8233, "temporalMetrics": 9233}
         return kept_ports(self.state_dir, usual if self._is_default else dict.fromkeys(usual, 0))
 
@@ -169,24 +169,24 @@ class LocalStack:
         command += ["--db-filename", str(self.state_dir / "temporal.db")]
         for attribute in names.SEARCH_ATTRIBUTES:
             command += ["--search-attribute", f"{attribute}=Keyword"]
-        # The default of 20 makes one server hand out no more than twenty tasks a second.
+        # With the default of 20, a server dispatches at most twenty tasks a second.
         command += ["--dynamic-config-value", "history.transferProcessorMaxPollRPS=2000"]
         return self._temporal.ensure(
-            command, TEMPORAL_ENVIRONMENT, lambda: answers(address), _TEMPORAL_SECONDS
+            command, TEMPORAL_ENVIRONMENT, lambda: is_listening(address), _TEMPORAL_SECONDS
         )
 
     def _start_cloud(self) -> bool:
         self._cloud_dir.mkdir(mode=0o700, exist_ok=True)
         command = [sys.executable, "-m", "localcloud", "--state", str(self._cloud_dir)]
-        return self._cloud.ensure(command, {}, self._cloud_answers, _CLOUD_SECONDS)
+        return self._cloud.ensure(command, {}, self._is_cloud_ready, _CLOUD_SECONDS)
 
-    def _cloud_answers(self) -> bool:
+    def _is_cloud_ready(self) -> bool:
         path = self._cloud_dir / "endpoints.json"
         if not path.exists():
             return False
         # The admin port opens last.
         admin = json.loads(path.read_text(encoding="utf-8"))["admin"]
-        return answers(urlsplit(admin).netloc)
+        return is_listening(urlsplit(admin).netloc)
 
     def _start_worker(self, address: str) -> bool:
         environment = {
@@ -212,30 +212,29 @@ class LocalStack:
                 f"the local cloud was not cleaned after {_CLEAN_SECONDS} s; try `wdrip down` again"
             ) from error
         if done.returncode != 0:
-            said = (done.stderr or done.stdout).strip().splitlines()
+            output = (done.stderr or done.stdout).strip().splitlines()
             raise PermanentError(
-                f"cleaning the local cloud failed: {said[-1] if said else 'it said nothing'}"
+                f"cleaning the local cloud failed: {output[-1] if output else 'it printed nothing'}"
             )
 
 
 def clusters_view(web: str) -> str:
-    """The Web UI's list with a line a cluster; backups, of which there are many, are left out. It is
-    saved there with *Save as New*."""
+    """Return the Web UI link that lists only the clusters' workflows, without the many backups."""
     query = quote("`WorkflowType`='Cluster'")
     return f"{web}/namespaces/default/workflows?query={query}"
 
 
-def _how(started: bool) -> str:
+def _describe_start(started: bool) -> str:
     return "started" if started else "running"
 
 
 def temporal_program() -> str:
-    """Path of the Temporal server and command line tool; PermanentError when it is not installed."""
-    beside = Path(sys.executable).with_name("temporal")
-    found = str(beside) if beside.exists() else shutil.which("temporal")
-    if found is None:
-        raise _not_installed("the Temporal server (program `temporal`)")
-    return found
+    """Return the path of the `temporal` binary. Raises PermanentError if it is not installed."""
+    in_venv = Path(sys.executable).with_name("temporal")
+    path = str(in_venv) if in_venv.exists() else shutil.which("temporal")
+    if path is None:
+        raise _not_installed_error("the Temporal server (the `temporal` binary)")
+    return path
 
 
 def require_installed() -> None:
@@ -243,59 +242,58 @@ def require_installed() -> None:
     temporal_program()
     missing = [name for name in _MODULES if find_spec(name) is None]
     if missing:
-        raise _not_installed(f"what the local cloud needs ({', '.join(missing)})")
+        raise _not_installed_error(f"what the local cloud needs ({', '.join(missing)})")
 
 
-def _not_installed(what: str) -> PermanentError:
+def _not_installed_error(what: str) -> PermanentError:
     return PermanentError(
         f"{what} is not installed; run `pip install 'wdrip[local]'`, or `make setup` in a checkout"
     )
 
 
-def machines_lack() -> str:
-    """What the local cloud's machines lack on this host, with the remedy; empty when they can start."""
+def describe_missing_prerequisites() -> str:
+    """Return what this host lacks to run the local cloud's machines, and what to do; empty if nothing."""
     command = [sys.executable, "-m", "localcloud.images", "check"]
     done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=_CLOUD_SECONDS)
     return done.stdout.strip()
 
 
 async def _roll_out(address: str, pid: int | None) -> list[str]:
-    """Let the stack's only worker take what is new; what a person should know of it, in lines.
+    """Make the version of the stack's only worker current, and return the lines to print.
 
-    The first version of all makes itself current. A worker that was started from other code than the one
-    before is promoted: nobody else works for the stack.
+    The very first version makes itself current. A later one is promoted here: the stack has no other worker.
     """
     client = await Client.connect(address)
     deadline = asyncio.get_running_loop().time() + _VERSION_SECONDS
     while True:
-        found = await look(client)
-        ours = next((each for each in found.versions if _has_worker(each, pid)), None)
-        if found.deployment.current and ours is not None:
+        state = await describe_rollout(client)
+        own = next((use for use in state.versions if _has_worker(use, pid)), None)
+        if state.deployment.current and own is not None:
             break
         if asyncio.get_running_loop().time() > deadline:
             return ["it takes no tasks yet; its log says why"]
         await asyncio.sleep(0.2)
     lines = list[str]()
-    build = ours.version.build_id
-    if found.deployment.current != build:
+    build = own.version.build_id
+    if state.deployment.current != build:
         await promote(client, build)
-        lines.append(f"version {build} is current now, in place of {found.deployment.current}")
+        lines.append(f"version {build} is now current, replacing {state.deployment.current}")
     # Temporal lists a worker that has died for a while.
-    others = [replace(each, workers=()) for each in found.versions if each is not ours]
+    others = [replace(use, workers=()) for use in state.versions if use is not own]
     return lines + stranded_words(others)
 
 
 def _has_worker(use: VersionUse, pid: int | None) -> bool:
-    return any(each.startswith(f"{pid}@") for each in use.workers)
+    return any(worker.startswith(f"{pid}@") for worker in use.workers)
 
 
 def _worker_polls(address: str, pid: int | None) -> bool:
-    """Whether this very worker asks Temporal for work (an earlier one is listed for some minutes)."""
+    """True if this worker process polls Temporal (an earlier one stays listed for some minutes)."""
 
-    async def ask() -> list[str]:
-        # The address itself: a person's environment may name another server.
+    async def list_identities() -> list[str]:
+        # Use the address directly: the user's environment may name another server.
         queue = await describe_queue(await Client.connect(address))
-        return [each.identity for each in queue.workers]
+        return [worker.identity for worker in queue.workers]
 
     marker = f"{pid}@"
-    return any(identity.startswith(marker) for identity in asyncio.run(ask()))
+    return any(identity.startswith(marker) for identity in asyncio.run(list_identities()))

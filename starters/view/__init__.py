@@ -1,1 +1,1 @@
-"""How clusters and operations are shown to people."""
+"""How clusters and operations are displayed."""

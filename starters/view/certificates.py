@@ -1,4 +1,4 @@
-"""The certificates on a cluster's masters, as a person reads them."""
+"""The certificates on a cluster's masters, as a table or as data."""
 
 from collections.abc import Mapping
 from datetime import datetime
@@ -8,9 +8,9 @@ from wdrip.models.reconcile.memory import CertificateEnd
 
 
 def certificate_rows(certificates: Mapping[str, CertificateEnd]) -> list[dict[str, object]]:
-    """Each certificate on each master (instance id), the earliest expiry first. Empty: none was read yet."""
-    found = [
-        (ends, master, path) for master, each in certificates.items() for path, ends in each.every.items()
+    """Return one item for each certificate on each master (by instance ID), earliest expiry first."""
+    expiries = [
+        (ends, master, path) for master, report in certificates.items() for path, ends in report.every.items()
     ]
     return [
         {
@@ -19,12 +19,12 @@ def certificate_rows(certificates: Mapping[str, CertificateEnd]) -> list[dict[st
             "ends": ends.isoformat(),
             "read": certificates[master].read.isoformat(),
         }
-        for ends, master, path in sorted(found)
+        for ends, master, path in sorted(expiries)
     ]
 
 
 def certificate_table(rows: list[dict[str, object]], now: datetime, output: str) -> str:
-    """The rows with the days that are left."""
+    """Return the rows with the days that are left."""
     return table(
         ("MASTER", "CERTIFICATE", "EXPIRES", "DAYS LEFT"),
         [

@@ -1,45 +1,47 @@
-"""How output is printed: tables for people, or data as JSON and YAML in Kubernetes' own form."""
+"""Prints data as JSON or YAML in the form of Kubernetes objects."""
 
 import re
 from collections.abc import Mapping, Sequence
 from typing import Any
 
 TABLES = ("table", "wide")
-"""Forms for people: a table folds on a narrow terminal, a wide one has more columns and never folds."""
+"""The table formats. `table` wraps on a narrow terminal; `wide` has more columns and never wraps."""
 
 _SNAKE = re.compile(r"_([a-z0-9])")
 
 
-def document(kind: str, content: Mapping[str, Any], output: str) -> str:
-    """One object of that kind as text. output: `json` or `yaml`."""
+def format_document(kind: str, content: Mapping[str, Any], output: str) -> str:
+    """Return one object of this kind as `json` or `yaml`."""
     from wdrip.models.api.resources import API_VERSION
 
-    return _text({"apiVersion": API_VERSION, "kind": kind, **camel(content)}, output)
+    return _serialize({"apiVersion": API_VERSION, "kind": kind, **camel_case_keys(content)}, output)
 
 
-def listing(kind: str, contents: Sequence[Mapping[str, Any]], output: str) -> str:
-    """A list of objects of that kind as text; a list even of one: there may be more the next time."""
+def format_list(kind: str, contents: Sequence[Mapping[str, Any]], output: str) -> str:
+    """Return a `<kind>List` as `json` or `yaml`, even for a single item."""
     from wdrip.models.api.resources import API_VERSION
 
-    items = [{"apiVersion": API_VERSION, "kind": kind, **camel(each)} for each in contents]
-    return _text({"apiVersion": API_VERSION, "kind": f"{kind}List", "items": items}, output)
+    items = [{"apiVersion": API_VERSION, "kind": kind, **camel_case_keys(content)} for content in contents]
+    return _serialize({"apiVersion": API_VERSION, "kind": f"{kind}List", "items": items}, output)
 
 
-def one_line(kind: str, content: Mapping[str, Any]) -> str:
-    """One object of that kind as JSON on one line, for a stream of them."""
+def format_json_line(kind: str, content: Mapping[str, Any]) -> str:
+    """Return one object of that kind as JSON on one line, for a stream of them."""
     import json
 
     from wdrip.models.api.resources import API_VERSION
 
-    return json.dumps({"apiVersion": API_VERSION, "kind": kind, **camel(content)}, ensure_ascii=False)
+    return json.dumps(
+        {"apiVersion": API_VERSION, "kind": kind, **camel_case_keys(content)}, ensure_ascii=False
+    )
 
 
-def camel(content: Any) -> Any:
-    """The same with each key in camelCase."""
+def camel_case_keys(content: Any) -> Any:
+    """Return the content with every key in camelCase."""
     if isinstance(content, Mapping):
-        return {_camel(key): camel(each) for key, each in content.items()}
+        return {_camel(key): camel_case_keys(value) for key, value in content.items()}
     if isinstance(content, list | tuple):
-        return [camel(each) for each in content]
+        return [camel_case_keys(value) for value in content]
     return content
 
 
@@ -47,7 +49,7 @@ def _camel(key: str) -> str:
     return _SNAKE.sub(lambda found: found[1].upper(), key)
 
 
-def _text(content: object, output: str) -> str:
+def _serialize(content: object, output: str) -> str:
     if output == "json":
         import json
 

@@ -4,8 +4,7 @@ import asyncio
 import sys
 from collections.abc import Callable, Sequence
 from datetime import UTC, datetime
-from types import TracebackType
-from typing import Protocol, Self, TextIO
+from typing import Self, TextIO
 
 from pydantic_core import to_jsonable_python
 from rich.console import Console
@@ -13,14 +12,14 @@ from rich.live import Live
 from temporalio.client import Client, WorkflowExecutionStatus
 from temporalio.service import RPCError
 
-from starters.client.cluster import query_notes, query_progress, require_same
-from starters.client.management import is_open, needs_workflow, unkept
-from starters.client.temporal import rpc_errors_in_words
-from starters.client.waiting import patiently
+from starters.client.cluster import query_progress, query_record, require_same_cluster
+from starters.client.management import describe_unmanaged, is_open, needs_workflow
+from starters.client.temporal import translate_rpc_errors
+from starters.client.waiting import retry_call
 from starters.log import log
-from starters.run import DONE, FAILED, say
-from starters.view.documents import one_line
-from starters.view.progress import KEEP, STEP, Row, changed_lines, step_rows, summary, table
+from starters.run import DONE, FAILED, print_error
+from starters.view.documents import format_json_line
+from starters.view.progress import RECONCILE, STEP, Row, changed_lines, step_rows, summary, table
 from wdrip import names
 from wdrip.errors import PermanentError
 from wdrip.models.cluster.progress import Progress, StepStatus
@@ -31,40 +30,40 @@ from wdrip.models.recovery.plan import RECOVERED_FROM
 _PAUSE_SECONDS = 1.0
 
 Resources = Callable[[str, bool], Sequence[Row]]
-"""Asks the cloud for the rows of a stack by its id (empty: there is none yet), and once more at the end."""
+"""Returns the rows of a ROS stack, given its ID (empty if there is none yet) and whether this is the end."""
 
 
 async def follow(
     client: Client,
     cluster: str,
-    meant: ClusterRef,
+    wanted: ClusterRef,
     resources: Resources,
     *,
     forever: bool = False,
-    aside: bool = False,
+    on_stderr: bool = False,
     documents: bool = False,
-    noted: Sequence[str] = (),
+    printed_notes: Sequence[str] = (),
 ) -> int:
-    """Show what is done until nothing is left to do: exit code 0, or 1 with the reason on stderr.
+    """Show progress until nothing is left to do. Return exit code 0, or 1 with the reason on stderr.
 
-    forever: until the cluster's workflow ends. aside: on stderr, because stdout has a document. documents: a
-    line of JSON for each change. noted: the notes of a create that were printed already; the others follow
-    at its end. Ctrl-C ends the watching only.
+    forever: continue until the workflow ends. on_stderr: stdout is used for a document. documents: print a
+    line of JSON for each change. printed_notes: notes not to repeat at the end. Ctrl-C stops only the
+    watching.
 
-    Raises InvalidInput when Temporal knows no such cluster, or another one of that name, PermanentError when
-    nobody answers for ten minutes, or when the workflow ends and leaves a cluster that nobody keeps.
+    Raises InvalidInput if Temporal has no such cluster, or another one of that name. Raises PermanentError
+    after ten minutes without an answer, or if the workflow ends and leaves the cluster unmanaged.
     """
     watched = ""
-    stream = sys.stderr if aside else sys.stdout
-    with Documents(cluster, stream) if documents else _display(stream) as display:
+    stream = sys.stderr if on_stderr else sys.stdout
+    with Documents(cluster, stream) if documents else _choose_display(stream) as display:
         while True:
-            status, progress = await _look_patiently(client, cluster)
+            status, progress = await _query_with_retries(client, cluster)
             closed = not is_open(status)
-            require_same(cluster, meant, progress)
-            if not meant.uid:
-                meant = meant.model_copy(update={"uid": progress.uid})
+            require_same_cluster(cluster, wanted, progress)
+            if not wanted.uid:
+                wanted = wanted.model_copy(update={"uid": progress.uid})
             if progress.phase is not Phase.RUNNING:
-                # Once the cluster runs, it is soon kept, which is another operation.
+                # Once the cluster is Running, the workflow soon reports reconciling as its operation.
                 watched = progress.operation
             ends = closed or (is_over(progress) and not forever)
             stack = await asyncio.to_thread(resources, progress.stack_id, ends)
@@ -73,41 +72,31 @@ async def follow(
                 break
             await asyncio.sleep(_PAUSE_SECONDS)
     if closed and needs_workflow(progress.phase):
-        raise PermanentError(unkept(cluster, progress.phase, status))
+        raise PermanentError(describe_unmanaged(cluster, progress.phase, status))
     watched = watched or progress.operation
     if watched == "create" and progress.phase is Phase.RUNNING:
-        await _log_notes(client, cluster, noted)
-    code = _outcome(cluster, progress, watched)
+        await _log_notes(client, cluster, printed_notes)
+    code = _report_outcome(cluster, progress, watched)
     if watched == "recover" and code == DONE:
         # Last, so that a webhook which blocks the cluster is not overlooked.
-        await _log_notes(client, cluster, noted, since=RECOVERED_FROM)
+        await _log_notes(client, cluster, printed_notes, since=RECOVERED_FROM)
     return code
 
 
 def is_over(progress: Progress) -> bool:
-    """Whether nothing is left to do, or wdrip waits for a person."""
+    """True if nothing is left to do, or wdrip waits for the user."""
     if progress.phase is Phase.DELETED:
         return True
     if progress.phase is not Phase.RUNNING:
-        # One that failed is still taken back: its workflow ends then.
+        # A failed create is still being rolled back; its workflow ends after that.
         return False
     if any(step.status is StepStatus.RUNNING for step in progress.steps):
         return False
-    return progress.operation != KEEP or progress.settled is not None or progress.needs_user
-
-
-class _Display(Protocol):
-    def __enter__(self) -> Self: ...
-
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None: ...
-
-    def show(self, progress: Progress, rows: Sequence[Row]) -> None: ...
+    return progress.operation != RECONCILE or progress.settled is not None or progress.needs_user
 
 
 class _LiveTable:
-    """A table that is drawn over itself as long as it changes, for terminals; whole at the end."""
+    """For terminals: a table that is redrawn in place, and printed in full at the end."""
 
     def __init__(self, console: Console) -> None:
         self._live = Live(console=console, auto_refresh=False, transient=True)
@@ -117,9 +106,7 @@ class _LiveTable:
         self._live.start()
         return self
 
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    def __exit__(self, *_: object) -> None:
         self._live.stop()
         if self._last is not None:
             console = self._live.console
@@ -128,20 +115,18 @@ class _LiveTable:
     def show(self, progress: Progress, rows: Sequence[Row]) -> None:
         self._last = progress, rows
         size = self._live.console.size
-        # What is taller than the terminal could not be drawn over.
-        picture = table(progress, rows, datetime.now(UTC), size.width, size.height - 1)
-        self._live.update(picture, refresh=True)
+        # A table taller than the terminal cannot be redrawn in place.
+        frame = table(progress, rows, datetime.now(UTC), size.width, size.height - 1)
+        self._live.update(frame, refresh=True)
 
 
 class _Lines:
-    """What is printed stays as it is, so nothing has to be ended."""
+    """Base of the displays that only append lines, and so need no cleanup."""
 
     def __enter__(self) -> Self:
         return self
 
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    def __exit__(self, *_: object) -> None:
         return
 
 
@@ -163,7 +148,7 @@ class _ChangedLines(_Lines):
 
 
 class Documents(_Lines):
-    """A JSON document a line, whenever anything has changed, for programs."""
+    """For programs: one line of JSON whenever something has changed."""
 
     def __init__(self, cluster: str, stream: TextIO) -> None:
         self._cluster = cluster
@@ -174,68 +159,68 @@ class Documents(_Lines):
         content = {
             "name": self._cluster,
             **progress.model_dump(mode="json", exclude={"steps"}),
-            # Each pass over a healthy cluster has another time.
+            # The time itself changes with every pass over a healthy cluster.
             "settled": progress.settled is not None,
-            "steps": to_jsonable_python([each for each in rows if each.kind == STEP]),
-            "resources": to_jsonable_python([each for each in rows if each.kind != STEP]),
+            "steps": to_jsonable_python([row for row in rows if row.kind == STEP]),
+            "resources": to_jsonable_python([row for row in rows if row.kind != STEP]),
         }
-        shown = one_line("ClusterProgress", content)
+        shown = format_json_line("ClusterProgress", content)
         if shown != self._shown:
             print(shown, file=self._stream, flush=True)
         self._shown = shown
 
 
-def _display(stream: TextIO) -> _Display:
+def _choose_display(stream: TextIO) -> _LiveTable | _ChangedLines:
     console = Console(file=stream)
     return _LiveTable(console) if console.is_terminal else _ChangedLines(stream)
 
 
-async def _look_patiently(client: Client, cluster: str) -> tuple[WorkflowExecutionStatus | None, Progress]:
-    """The workflow's status and its progress; waits while Temporal or the worker is away."""
+async def _query_with_retries(
+    client: Client, cluster: str
+) -> tuple[WorkflowExecutionStatus | None, Progress]:
+    """Return the workflow's status and progress; retry while Temporal or the worker is unreachable."""
     outcome = (
-        f"this stops no operation on {cluster}: it goes on when they are back (`wdrip up` starts the local "
+        f"this stops no operation on {cluster}: it continues when they are back (`wdrip up` starts the local "
         f"ones); follow it with `wdrip watch {cluster}`"
     )
-    with rpc_errors_in_words(cluster):
-        return await patiently(lambda: _look(client, cluster), outcome)
+    with translate_rpc_errors(cluster):
+        return await retry_call(lambda: _query_state(client, cluster), outcome)
 
 
-async def _look(client: Client, cluster: str) -> tuple[WorkflowExecutionStatus | None, Progress]:
-    # The status first, so that the progress read after an end is that of the end.
+async def _query_state(client: Client, cluster: str) -> tuple[WorkflowExecutionStatus | None, Progress]:
+    # Read the status first: if the workflow has ended, the progress is then the final one.
     description = await client.get_workflow_handle(names.cluster_workflow_id(cluster)).describe()
     progress = await query_progress(client, cluster)
     return description.status, progress
 
 
-async def _log_notes(client: Client, cluster: str, noted: Sequence[str], since: str = "") -> None:
-    """Say where the cluster differs from the request, e.g. which manifests were not applied.
-
-    since: only from the last note that begins so.
-    """
+async def _log_notes(client: Client, cluster: str, printed_notes: Sequence[str], since: str = "") -> None:
+    """Log the cluster's notes, e.g. manifests that were not applied, from the last one that starts with
+    `since`."""
     try:
-        notes = await query_notes(client, cluster)
+        notes = (await query_record(client, cluster)).notes
     except RPCError as error:
         log(f"warning: the notes could not be read ({error.message}); see `wdrip get {cluster} -o yaml`")
         return
     starts = [index for index, note in enumerate(notes) if since and note.startswith(since)]
     for note in notes[max(starts, default=0) :]:
-        if note not in noted:
+        if note not in printed_notes:
             log(f"note: {note}")
 
 
-def _outcome(cluster: str, progress: Progress, watched: str) -> int:
-    """The exit code. watched: the operation that was followed to its end."""
+def _report_outcome(cluster: str, progress: Progress, watched: str) -> int:
+    """Log the result of the `watched` operation and return the exit code."""
     log("=" * 59)
     log(f"StackName: {names.stack_name(cluster)}")
     if progress.stack_id:
         log(f"  StackId: {progress.stack_id}")
     if progress.needs_user:
-        say(f"{cluster} waits for a person: {progress.waiting_for}")
+        print_error(f"{cluster} needs your action: {progress.waiting_for}")
         return FAILED
     if progress.phase in (Phase.RUNNING, Phase.DELETED) and not progress.failure:
-        what = "nothing is left to do" if watched == KEEP else f"{watched} done"
+        what = "nothing is left to do" if watched == RECONCILE else f"{watched} done"
         log(f"cluster {cluster}: {what}, {progress.phase}")
         return DONE
     reason = progress.failure or f"the workflow ended while it was {progress.phase}"
-    say(f"{progress.operation} of {cluster} failed: {reason}")
+    print_error(f"{progress.operation} of {cluster} failed: {reason}")
     return FAILED

@@ -4,8 +4,8 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from starters.log import log
-from starters.terminal import printable
-from starters.view.backups import in_bytes
+from starters.terminal import escape_controls
+from starters.view.backups import format_bytes
 from starters.view.tables import table
 from wdrip import names
 from wdrip.errors import PermanentError
@@ -16,35 +16,35 @@ if TYPE_CHECKING:
 
 
 def log_items(logs: "Sequence[ObjectInfo]") -> list[dict[str, object]]:
-    """Each log as data."""
+    """Return each log as data."""
     return [
         {
-            "id": log_id(each.key),
-            "time": _time(each),
-            "script": log_script(each.key),
-            "size": each.size,
-            "key": each.key,
+            "id": log_id(info.key),
+            "time": _time(info),
+            "script": log_script(info.key),
+            "size": info.size,
+            "key": info.key,
         }
-        for each in logs
+        for info in logs
     ]
 
 
 def log_table(logs: "Sequence[ObjectInfo]", output: str) -> str:
-    """Each log as a row."""
-    rows = [(log_id(each.key), _time(each), log_script(each.key), in_bytes(each.size)) for each in logs]
+    """Return each log as a row."""
+    rows = [(log_id(info.key), _time(info), log_script(info.key), format_bytes(info.size)) for info in logs]
     return table(("ID", "TIME", "SCRIPT", "SIZE"), rows, output)
 
 
 def print_logs(bucket: "Bucket", logs: "Sequence[ObjectInfo]") -> None:
     """Print each log on stdout, after its ID on stderr. Raises PermanentError if one is gone."""
-    for each in logs:
-        content = bucket.get(each.key)
+    for info in logs:
+        content = bucket.get(info.key)
         if content is None:
-            raise PermanentError(f"log {log_id(each.key)} has just been removed")
-        log(f"log {log_id(each.key)}, stored at {_time(each)}")
+            raise PermanentError(f"log {log_id(info.key)} has just been removed")
+        log(f"log {log_id(info.key)}, stored at {_time(info)}")
         text = content.decode(errors="backslashreplace").replace("\r\n", "\n")
-        print(printable(text.removesuffix("\n")), flush=True)
+        print(escape_controls(text.removesuffix("\n")), flush=True)
 
 
-def _time(found: "ObjectInfo") -> str:
-    return f"{names.log_time(found.key) or found.modified:%Y-%m-%dT%H:%M:%SZ}"
+def _time(info: "ObjectInfo") -> str:
+    return f"{names.log_time(info.key) or info.modified:%Y-%m-%dT%H:%M:%SZ}"

@@ -1,12 +1,11 @@
-"""What a recovery would do and lose, shown before anybody consents to it."""
+"""Shows what a recovery would do and lose, before the user approves it."""
 
 import sys
 
 import click
 
-from starters.terminal import folded
-from starters.view.documents import TABLES, document
-from wdrip.errors import InvalidInput
+from starters.terminal import wrap_for_terminal
+from starters.view.documents import TABLES, format_document
 from wdrip.models.cluster.reference import ClusterRef
 from wdrip.models.recovery.plan import (
     ALLOW_SHARED_RESOURCES,
@@ -18,22 +17,22 @@ from wdrip.models.recovery.plan import (
     SizesChoice,
 )
 
-_MOST_POOLS = 20
-"""Node pools that an offer lists."""
+_MAX_POOLS = 20
+"""How many node pools a recovery offer lists."""
 
 
-def show(plan: RecoveryPlan, output: str) -> None:
+def print_plan(plan: RecoveryPlan, output: str) -> None:
     """Print the plan: as sentences, or as data when output is `json` or `yaml`."""
     if output in TABLES:
-        print(folded(describe(plan), sys.stdout))
+        print(wrap_for_terminal(describe(plan), sys.stdout))
     else:
-        print(document("RecoveryPlan", plan.model_dump(mode="json", by_alias=True), output))
+        print(format_document("RecoveryPlan", plan.model_dump(mode="json", by_alias=True), output))
 
 
 def describe(plan: RecoveryPlan) -> str:
-    """The plan, as a person decides on it."""
+    """Return the plan as sentences."""
     backup = plan.backup
-    source = _source(plan)
+    source = _source_name(plan)
     what = plan.target if plan.in_place else f"{plan.target} becomes {source}: it"
     lines = [
         f"{what} is recovered from backup {backup.date} of {source} "
@@ -42,7 +41,7 @@ def describe(plan: RecoveryPlan) -> str:
         *plan.refused,
     ]
     if not plan.in_place:
-        lines.append(f"the present state of {plan.target} is backed up first, and then replaced")
+        lines.append(f"the current state of {plan.target} is backed up first, and then replaced")
         lines += describe_sharing(plan)
     if plan.fallbacks:
         lines.append(f"older good backups: {', '.join(plan.fallbacks)}")
@@ -61,7 +60,8 @@ def describe(plan: RecoveryPlan) -> str:
 
 
 def describe_sharing(plan: RecoveryPlan) -> list[str]:
-    """Whether another cluster's backup is restored while that cluster runs, and what both will act on."""
+    """Say whether the backup's source cluster still runs, and which cloud resources both clusters will
+    use."""
     shared = plan.shared_resources.describe()
     if not plan.source_answers:
         can_run = shared and not plan.earlier
@@ -79,38 +79,37 @@ def describe_sharing(plan: RecoveryPlan) -> list[str]:
 
 
 def describe_sizes(plan: RecoveryPlan) -> list[str]:
-    """Numbers of masters and workers at the backup and now, and which apply."""
+    """Say how many masters and workers there were at the backup and are now, and which numbers apply."""
     sizes = plan.sizes
     if sizes is None:
         return []
-    lines = [f"masters: {_then_and_now(plan, sizes, sizes.masters)}"]
+    lines = [f"masters: {_describe_size(plan, sizes, sizes.masters)}"]
     pools = list(sizes.pools.items())
-    lines += [f"node pool {name}: {_then_and_now(plan, sizes, size)}" for name, size in pools[:_MOST_POOLS]]
-    if len(pools) > _MOST_POOLS:
-        lines.append(f"and {len(pools) - _MOST_POOLS} more node pools")
+    lines += [f"node pool {name}: {_describe_size(plan, sizes, size)}" for name, size in pools[:_MAX_POOLS]]
+    if len(pools) > _MAX_POOLS:
+        lines.append(f"and {len(pools) - _MAX_POOLS} more node pools")
     if sizes.choice is SizesChoice.BACKUP:
         lines.append("the backup's sizes are restored: machines beyond them are deleted (--sizes backup)")
-        lines += _without_pool(plan, sizes)
+        lines += _describe_poolless_machines(plan, sizes)
     elif not plan.in_place:
         lines.append(f"for each size the greater one applies, so that nothing of {plan.target} shrinks; with "
-                     f"--sizes backup exactly those of {_source(plan)}")  # fmt: skip
+                     f"--sizes backup exactly those of {_source_name(plan)}")  # fmt: skip
     elif sizes.seen is None:
         lines.append("the current sizes are not known: nothing gets fewer machines than it has")
     else:
-        lines.append(
-            "the current sizes are kept, whatever the backup contains; --sizes backup restores those in the "
-            "backup"
-        )
+        lines.append("the current sizes are preserved; --sizes backup restores those of the backup")
     return lines
 
 
 def describe_differences(plan: RecoveryPlan) -> list[str]:
-    """Each setting that differs between the backup and the cluster, and whose value applies."""
+    """Return each setting that differs between the backup and the cluster, and whose value applies."""
     lines = []
-    for each in plan.differences:
-        outcome = "the backup's applies" if each.from_backup else f"{plan.target}'s stays"
-        lines.append(f"{each.setting}: {each.at_backup} at the backup, {each.now} now; {outcome}")
-        if each.setting == ENCRYPT_SECRETS and not each.from_backup:
+    for difference in plan.differences:
+        outcome = "the backup's applies" if difference.from_backup else f"{plan.target}'s stays"
+        lines.append(
+            f"{difference.setting}: {difference.at_backup} at the backup, {difference.now} now; {outcome}"
+        )
+        if difference.setting == ENCRYPT_SECRETS and not difference.from_backup:
             lines.append(
                 "restored Secrets are encrypted when they are next written; to do that for all: "
                 "kubectl get secrets -A -o json | kubectl replace -f -"
@@ -118,8 +117,8 @@ def describe_differences(plan: RecoveryPlan) -> list[str]:
     return lines
 
 
-def _without_pool(plan: RecoveryPlan, sizes: Sizes) -> list[str]:
-    """A sentence on machines whose pool the backup does not have: wdrip deletes none without a NodePool."""
+def _describe_poolless_machines(plan: RecoveryPlan, sizes: Sizes) -> list[str]:
+    """Describe machines whose pool is not in the backup: wdrip deletes no machine without a NodePool."""
     new = [name for name, size in sizes.pools.items() if size.at_backup is None and size.now]
     if not (plan.in_place and sizes.recorded and new):
         return []
@@ -129,30 +128,24 @@ def _without_pool(plan: RecoveryPlan, sizes: Sizes) -> list[str]:
     ]
 
 
-def _then_and_now(plan: RecoveryPlan, sizes: Sizes, size: Size) -> str:
-    """E.g. `1 at the backup, 3 now`."""
-    before = "not recorded" if not sizes.recorded else _count(size.at_backup)
-    now = "not known" if size.now is None and sizes.seen is None else _count(size.now)
+def _describe_size(plan: RecoveryPlan, sizes: Sizes, size: Size) -> str:
+    """Return e.g. `1 at the backup, 3 now`."""
+    before = "not recorded" if not sizes.recorded else _format_size(size.at_backup)
+    now = "not known" if size.now is None and sizes.seen is None else _format_size(size.now)
     if not plan.in_place:
-        return f"{before} of {_source(plan)} at the backup, {now} of {plan.target} now"
+        return f"{before} of {_source_name(plan)} at the backup, {now} of {plan.target} now"
     return f"{before} at the backup, " + ("deleted since" if now == "none" else f"{now} now")
 
 
-def _source(plan: RecoveryPlan) -> str:
+def _source_name(plan: RecoveryPlan) -> str:
     return f"the earlier {plan.source}" if plan.earlier else plan.source
 
 
-def _count(size: int | None) -> str:
+def _format_size(size: int | None) -> str:
     return "none" if size is None else str(size)
 
 
-def require_terminal(yes: bool) -> None:
-    """Raise InvalidInput when consent is needed and nobody is there to give it."""
-    if not yes and not sys.stdin.isatty():
-        raise InvalidInput("--yes", "there is no terminal to ask for consent", "add --yes")
-
-
-def consents(offer: Offer, ref: ClusterRef) -> bool:
-    """Ask the person at the terminal. ref: the cluster whose infrastructure is used."""
+def ask_approval(offer: Offer, ref: ClusterRef) -> bool:
+    """Ask the user to approve the recovery of the cluster `ref`."""
     question = f"Recover {offer.plan.target} ({ref.describe()})?"
-    return click.confirm(folded(question, sys.stderr, len(" [y/N]: y")), err=True)
+    return click.confirm(wrap_for_terminal(question, sys.stderr, len(" [y/N]: y")), err=True)

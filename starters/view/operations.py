@@ -1,11 +1,9 @@
-"""What was done to a cluster, when and why: asked of its workflow."""
+"""The history of a cluster's operations."""
 
 from collections.abc import Sequence
 from datetime import UTC
 from typing import TYPE_CHECKING
 
-from starters.client.logs import logs_by_operation
-from starters.client.operations import QUERY, ask_operations
 from starters.log import log
 from starters.view.tables import table
 from wdrip import names
@@ -19,30 +17,22 @@ from wdrip.models.reconcile.stored_memory import StoredMemory
 if TYPE_CHECKING:
     from wdrip.clients.oss import Bucket
 
-__all__ = [
-    "COMPARE_DATA",
-    "QUERY",
-    "ask_operations",
-    "logs_by_operation",
-    "operations_table",
-    "read_comparisons",
-]
 
 COMPARE_DATA = "CompareData"
 
 
 def read_comparisons(bucket: "Bucket", name: str, uid: str) -> list[Operation]:
-    """The comparisons of etcd's data, oldest first. Passes make them, so the workflow does not know them."""
+    """Return the comparisons of etcd's data, oldest first. Passes run them, so the workflow has no record."""
     key = names.memory_key(name)
     try:
-        found = bucket.get(key)
-        kept = None if found is None else read_stored(StoredMemory, found, key)
+        content = bucket.get(key)
+        stored = None if content is None else read_stored(StoredMemory, content, key)
     except WdripError as error:
         log(f"warning: comparisons of etcd's data are not listed: {error}")
         return []
-    if kept is None or kept.cluster_uid != uid:
+    if stored is None or stored.cluster_uid != uid:
         return []
-    return [_as_operation(each) for each in kept.memory.comparisons]
+    return [_as_operation(comparison) for comparison in stored.memory.comparisons]
 
 
 def _as_operation(comparison: Comparison) -> Operation:
@@ -63,21 +53,21 @@ def _as_operation(comparison: Comparison) -> Operation:
 def operations_table(
     operations: Sequence[Operation], logs: Sequence[Sequence[str]], output: str = "table"
 ) -> str:
-    """One line for each: when, how long, what, on what, the result, why, and how to print its logs."""
+    """Return one row for each operation, with the command that prints its logs."""
     rows = [
         (
-            each.started.strftime("%Y-%m-%dT%H:%M:%SZ"),
-            f"{(each.finished - each.started).total_seconds():.0f}",
-            each.what,
-            each.subject,
-            str(each.outcome),
+            operation.started.strftime("%Y-%m-%dT%H:%M:%SZ"),
+            f"{(operation.finished - operation.started).total_seconds():.0f}",
+            operation.what,
+            operation.subject,
+            str(operation.outcome),
             "; ".join(
                 [
-                    f"{each.why}: {each.detail}" if each.detail else each.why,
-                    *(f"log: {log_command(key)}" for key in keys if log_id(key) not in each.detail),
+                    f"{operation.why}: {operation.detail}" if operation.detail else operation.why,
+                    *(f"log: {log_command(key)}" for key in keys if log_id(key) not in operation.detail),
                 ]
             ),
         )
-        for each, keys in zip(operations, logs, strict=True)
+        for operation, keys in zip(operations, logs, strict=True)
     ]
     return table(("TIME", "SECONDS", "OPERATION", "SUBJECT", "OUTCOME", "WHY"), rows, output, below="WHY")

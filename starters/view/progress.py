@@ -8,7 +8,7 @@ from rich.console import Console, Group
 from rich.table import Table
 from rich.text import Text
 
-from starters.terminal import printable
+from starters.terminal import escape_controls
 from wdrip.models.cluster.progress import Progress, StepStatus
 from wdrip.models.cluster.record import Phase
 
@@ -22,18 +22,18 @@ _STEP_STATES = {
 }
 STEP = "WDRIP::STEP"
 """`Row.kind` of a step."""
-KEEP = "keep"
-"""`Progress.operation` of whatever is done to a running cluster."""
-_ENDS = (Phase.RUNNING, Phase.DELETED, Phase.FAILED)
+RECONCILE = "keep"
+"""`Progress.operation` while a running cluster is reconciled."""
+_FINAL_PHASES = (Phase.RUNNING, Phase.DELETED, Phase.FAILED)
 _WIDE = 110
-"""Columns from which a row fits with its type and its times."""
-# Of the longest resource type in our stacks, so that the lines stand below each other.
+"""Terminal width from which a row fits with its type and its times."""
+# Width of the longest resource type in our stacks, so that the lines are aligned.
 _KIND_WIDTH = len("ALIYUN::SLB::BackendServerAttachment")
 
 
 @dataclass(frozen=True)
 class Row:
-    """One thing that is made: a resource of the stack or a step of the operation."""
+    """A resource of the ROS stack, or a step of the operation."""
 
     kind: str
     """Resource type such as `ALIYUN::ECS::VPC`, or `WDRIP::STEP`."""
@@ -47,7 +47,7 @@ class Row:
 
 
 def step_rows(progress: Progress) -> list[Row]:
-    """A row for each step of the operation."""
+    """Return a row for each step of the operation."""
     return [
         Row(
             kind=STEP,
@@ -65,17 +65,17 @@ def step_rows(progress: Progress) -> list[Row]:
 def table(
     progress: Progress, rows: Sequence[Row], now: datetime, width: int = _WIDE, height: int | None = None
 ) -> Group:
-    """The picture at the moment `now`: rows, then what is waited for.
+    """Return the table at the time `now`, followed by what the operation waits for.
 
-    width: of the terminal; a narrow one shows neither types in full nor times. height: of the terminal; rows
-    that do not fit are counted instead of shown, those that are done first. None: all are shown.
+    A narrow `width` omits types and times. Rows that do not fit into `height` (None: unlimited) are counted
+    instead of shown, finished ones first.
     """
     shown = list(rows)
     while True:
-        picture = Group(_grid(shown, rows, now, width), *_below(progress, rows, shown, now))
-        if height is None or not shown or _lines(picture, width) <= height:
-            return picture
-        shown.remove(_least_telling(shown))
+        frame = Group(_grid(shown, rows, now, width), *_footer(progress, rows, shown, now))
+        if height is None or not shown or _count_lines(frame, width) <= height:
+            return frame
+        shown.remove(_pick_row_to_omit(shown))
 
 
 def _grid(shown: Sequence[Row], rows: Sequence[Row], now: datetime, width: int) -> Table:
@@ -87,50 +87,50 @@ def _grid(shown: Sequence[Row], rows: Sequence[Row], now: datetime, width: int) 
     grid.add_column("NAME", overflow="fold")
     grid.add_column(f"STATUS [{count(rows)}]", no_wrap=True)
     for heading in () if narrow else ("STARTED", "FINISHED"):
-        grid.add_column(f"{heading} {_local(now):%Z}", no_wrap=True)
+        grid.add_column(f"{heading} {now.astimezone():%Z}", no_wrap=True)
     grid.add_column("ELAPSED", justify="right", no_wrap=True)
     for row in shown:
         mark, style = _MARKS[row.state]
-        name = [_short(row)] if narrow else [row.kind, row.name]
-        times = [] if narrow else [_clock(row.started), _clock(row.finished)]
+        name = [_short_name(row)] if narrow else [row.kind, row.name]
+        times = [] if narrow else [_format_time(row.started), _format_time(row.finished)]
         grid.add_row(Text(mark, style), *name, Text(row.status, style), *times, elapsed(row, now))
         if row.state == "failed" and row.detail:
-            grid.add_row("", *[""] * (len(name) - 1), Text(printable(row.detail), "red"))
+            grid.add_row("", *[""] * (len(name) - 1), Text(escape_controls(row.detail), "red"))
     return grid
 
 
-def _below(progress: Progress, rows: Sequence[Row], shown: Sequence[Row], now: datetime) -> Iterator[Text]:
+def _footer(progress: Progress, rows: Sequence[Row], shown: Sequence[Row], now: datetime) -> Iterator[Text]:
     left_out = [row for row in rows if row not in shown]
     if left_out:
         done = sum(row.state == "done" for row in left_out)
-        words = f"{done} more done" + (
+        text = f"{done} more done" + (
             f", {len(left_out) - done} more to come" if done < len(left_out) else ""
         )
-        yield Text(words, "dim")
+        yield Text(text, "dim")
     yield Text(summary(progress, now), "bold")
 
 
-def _lines(picture: Group, width: int) -> int:
+def _count_lines(frame: Group, width: int) -> int:
     console = Console(width=width)
-    return len(console.render_lines(picture, console.options, pad=False))
+    return len(console.render_lines(frame, console.options, pad=False))
 
 
-def _least_telling(rows: Sequence[Row]) -> Row:
-    """The oldest that is done, else the last that is yet to come, else the first."""
+def _pick_row_to_omit(rows: Sequence[Row]) -> Row:
+    """Return the row to omit first: the oldest finished one, else the last pending one, else the first."""
     done = [row for row in rows if row.state == "done"]
     pending = [row for row in reversed(rows) if row.state == "pending"]
     return next(iter([*done, *pending, *rows]))
 
 
-def _short(row: Row) -> str:
-    """The name, with the last part of a resource's type where it says more."""
+def _short_name(row: Row) -> str:
+    """Return the name, with the last part of the resource type unless the name already contains it."""
     kind = row.kind.rpartition("::")[2]
     enough = row.kind == STEP or kind.lower() in row.name.lower()
     return row.name if enough else f"{kind} {row.name}"
 
 
 def changed_lines(before: Sequence[Row], after: Sequence[Row], now: datetime) -> Iterator[str]:
-    """A line for each row that is new or whose status is another than before."""
+    """Yield a line for each row that is new or has a new status."""
     # The same step may run several times.
     known = {(row.kind, row.name, row.started): row.status for row in before}
     for row in after:
@@ -139,61 +139,64 @@ def changed_lines(before: Sequence[Row], after: Sequence[Row], now: datetime) ->
 
 
 def line(row: Row, rows: Sequence[Row], now: datetime) -> str:
-    """One row as a line of text, in the form of the guide."""
+    """Return one row as a line of text."""
     mark = _MARKS[row.state][0]
-    words = [
+    parts = [
         f"{mark} 【{row.kind:<{_KIND_WIDTH}}】({row.name})",
         f"[{row.status}, {count(rows)}]",
-        *(_local(moment).isoformat(timespec="seconds") for moment in (row.started, row.finished) if moment),
+        *(
+            moment.astimezone().isoformat(timespec="seconds")
+            for moment in (row.started, row.finished)
+            if moment
+        ),
         elapsed(row, now),
         row.detail if row.state == "failed" else "",
     ]
-    return printable(" ".join(word for word in words if word))
+    return escape_controls(" ".join(part for part in parts if part))
 
 
 def count(rows: Sequence[Row]) -> str:
-    """How many rows are done, out of all: `7/23`."""
+    """Return the finished rows out of all, e.g. `7/23`."""
     return f"{sum(row.state == 'done' for row in rows)}/{len(rows)}"
 
 
 def summary(progress: Progress, now: datetime) -> str:
-    """The phase of the operation and what it waits for, in a sentence."""
+    """Return the phase of the operation and what it waits for, in a sentence."""
     # A delete also shows the stack's resources, which are as old as the cluster.
     started = [step.started for step in progress.steps if step.started]
     finished = [step.finished for step in progress.steps if step.finished]
-    over = progress.phase in _ENDS and not any(step.status is StepStatus.RUNNING for step in progress.steps)
+    over = progress.phase in _FINAL_PHASES and not any(
+        step.status is StepStatus.RUNNING for step in progress.steps
+    )
     end = max(finished, default=now) if over else now
     text = str(progress.phase)
-    # Of a cluster that runs, the steps shown have little to do with each other.
-    if progress.operation != KEEP:
-        text = f"{progress.operation}: {text}" + (f", {_seconds(end - min(started))}" if started else "")
+    # The steps of a running cluster are unrelated, so a total time would mean nothing.
+    if progress.operation != RECONCILE:
+        text = f"{progress.operation}: {text}" + (
+            f", {_format_seconds(end - min(started))}" if started else ""
+        )
     if progress.waiting_for:
         text += f"; {progress.wait_message}"
         if progress.waiting_since:
-            text += f" since {_clock(progress.waiting_since, zone=True)}"
+            text += f" since {_format_time(progress.waiting_since, zone=True)}"
         if progress.waiting_until:
-            text += f", until {_clock(progress.waiting_until, zone=True)} at most"
+            text += f", until {_format_time(progress.waiting_until, zone=True)} at most"
         if progress.then:
             text += f", then {progress.then}"
-    return printable(text)
+    return escape_controls(text)
 
 
 def elapsed(row: Row, now: datetime) -> str:
-    """How long the row took, or has taken until now; empty when it has not begun."""
+    """Return the row's duration so far; empty if it has not started."""
     if row.started is None:
         return ""
-    return _seconds((row.finished or now) - row.started)
+    return _format_seconds((row.finished or now) - row.started)
 
 
-def _seconds(duration: timedelta) -> str:
+def _format_seconds(duration: timedelta) -> str:
     return f"{max(duration.total_seconds(), 0):.0f}s"
 
 
-def _clock(moment: datetime | None, *, zone: bool = False) -> str:
-    """zone: named, since what is waited for often has a time of its own, in UTC."""
-    return "" if moment is None else _local(moment).strftime("%H:%M:%S %Z" if zone else "%H:%M:%S")
-
-
-def _local(moment: datetime) -> datetime:
-    """The time as the person's own clock shows it."""
-    return moment.astimezone()
+def _format_time(moment: datetime | None, *, zone: bool = False) -> str:
+    """Format a local time. `zone` adds the time zone, for messages that also contain a time in UTC."""
+    return "" if moment is None else moment.astimezone().strftime("%H:%M:%S %Z" if zone else "%H:%M:%S")

@@ -12,35 +12,35 @@ if TYPE_CHECKING:
     from wdrip.clients.ros import RosClient, Stack, StackResource
     from wdrip.models.config.provider import Provider
 
-# ROS counts calls per minute and account; a person does not read faster than this.
+# ROS limits calls per minute and account, and users do not need faster updates.
 _FRESH_SECONDS = 3.0
 
 
 class StackResources:
-    """Asks the cloud for a stack's resources, but not too often. Watching goes on without an answer."""
+    """Polls a ROS stack's resources, with a rate limit. Watching continues if the cloud does not answer."""
 
     def __init__(self, provider: "Provider") -> None:
         self._provider = provider
         self._client: RosClient | None = None
         self._rows: Sequence[Row] = ()
-        self._asked = 0.0
+        self._fetched_at = 0.0
         self._warned = False
 
     def __call__(self, stack_id: str, at_the_end: bool) -> Sequence[Row]:
-        """The stack and its resources; the last known ones when the cloud does not answer."""
-        early = time.monotonic() - self._asked < _FRESH_SECONDS
+        """Return the stack and its resources; the last known ones when the cloud does not answer."""
+        early = time.monotonic() - self._fetched_at < _FRESH_SECONDS
         if not stack_id or (early and not at_the_end):
             return self._rows
         try:
-            self._rows = self._ask(stack_id)
+            self._rows = self._fetch(stack_id)
         except WdripError as error:
             if not self._warned:
                 log(f"the stack's resources cannot be shown: {error}")
                 self._warned = True
-        self._asked = time.monotonic()
+        self._fetched_at = time.monotonic()
         return self._rows
 
-    def _ask(self, stack_id: str) -> Sequence[Row]:
+    def _fetch(self, stack_id: str) -> Sequence[Row]:
         if self._client is None:
             from wdrip.clients.ros import RosClient
 
@@ -48,7 +48,7 @@ class StackResources:
         stack = self._client.stack(stack_id)
         return [
             *([_stack_row(stack)] if stack else []),
-            *(_resource_row(each) for each in self._client.resources(stack_id)),
+            *(_resource_row(resource) for resource in self._client.resources(stack_id)),
         ]
 
 
@@ -73,7 +73,7 @@ def _resource_row(resource: "StackResource") -> Row:
 
 
 def _state(status: str) -> str:
-    """`CREATE_IN_PROGRESS` as running, `UPDATE_COMPLETE` as done, …; `INIT_COMPLETE` has not begun."""
+    """Map `*_IN_PROGRESS` to running, `*_COMPLETE` to done, `*_FAILED` to failed, and `INIT_*` to pending."""
     if status.startswith("INIT_"):
         return "pending"
     if status.endswith("_FAILED"):

@@ -1,7 +1,6 @@
-"""Tables: fitted to a terminal's width, whole lines in files and pipes.
+"""Tables that fit a terminal's width, and have unwrapped lines in files and pipes.
 
-Not by rich, which draws the live views: lists must start without loading it, and it has no column that
-moves below its row.
+They do not use rich: it is slow to import, and cannot move a column below its row.
 """
 
 import sys
@@ -9,7 +8,7 @@ from collections.abc import Iterable, Sequence
 from shutil import get_terminal_size
 from textwrap import wrap
 
-from starters.terminal import printable
+from starters.terminal import escape_controls
 
 _GAP = " " * 3
 _INDENT = " " * 4
@@ -18,28 +17,27 @@ _Row = Sequence[str]
 
 
 def table(head: _Row, rows: Iterable[_Row], output: str = "table", *, below: str = "") -> str:
-    """Rows below their head, each on one line.
+    """Return the header and one line for each row.
 
-    On a terminal that is too narrow, `output="table"` puts the column `below` on lines of its own under each
-    row, and then folds the longest cells of the others. `wide` never does, and nor does either in a file or a
-    pipe.
+    On a narrow terminal, `output="table"` moves the column `below` under each row, and then wraps the longest
+    other cells. Nothing wraps with `wide`, or in a file or a pipe.
     """
-    lines = [tuple(printable(" ".join(cell.split())) for cell in row) for row in (head, *rows)]
+    lines = [tuple(escape_controls(" ".join(cell.split())) for cell in row) for row in (head, *rows)]
     widths = _widths(lines)
     width = get_terminal_size().columns
     if output == "wide" or not sys.stdout.isatty() or _total(widths) <= width:
         return "\n".join(_line(row, widths) for row in lines)
     texts = [""] * len(lines)
     if below in head:
-        place = head.index(below)
-        texts = ["", *(row[place] for row in lines[1:])]
-        lines = [row[:place] + row[place + 1 :] for row in lines]
-    widths = _folded(lines, width)
-    shown = list[str]()
+        column = head.index(below)
+        texts = ["", *(row[column] for row in lines[1:])]
+        lines = [row[:column] + row[column + 1 :] for row in lines]
+    widths = _fit_widths(lines, width)
+    result = list[str]()
     for row, text in zip(lines, texts, strict=True):
-        shown += _fold(row, widths)
-        shown += _wrap(text, width, _INDENT)
-    return "\n".join(shown)
+        result += _wrap_row(row, widths)
+        result += _wrap(text, width, _INDENT)
+    return "\n".join(result)
 
 
 def _widths(lines: Sequence[_Row]) -> list[int]:
@@ -50,8 +48,8 @@ def _total(widths: Sequence[int]) -> int:
     return sum(widths) + len(_GAP) * (len(widths) - 1)
 
 
-def _folded(lines: Sequence[_Row], width: int) -> list[int]:
-    """Widths with which the table fits, unless a word would be cut; the first column stays whole."""
+def _fit_widths(lines: Sequence[_Row], width: int) -> list[int]:
+    """Return column widths that fit without cutting a word. The first column is never narrowed."""
     widths = _widths(lines)
     words = _widths([[max(cell.split() or [""], key=len) for cell in row] for row in lines])
     while _total(widths) > width:
@@ -62,7 +60,7 @@ def _folded(lines: Sequence[_Row], width: int) -> list[int]:
     return widths
 
 
-def _fold(row: _Row, widths: Sequence[int]) -> list[str]:
+def _wrap_row(row: _Row, widths: Sequence[int]) -> list[str]:
     cells = [_wrap(cell, width) or [""] for cell, width in zip(row, widths, strict=True)]
     height = max(map(len, cells))
     return [
@@ -71,7 +69,7 @@ def _fold(row: _Row, widths: Sequence[int]) -> list[str]:
 
 
 def _wrap(text: str, width: int, indent: str = "") -> list[str]:
-    """Lines of whole words; names with hyphens are words."""
+    """Wrap between words, but not at hyphens."""
     return wrap(text, width, initial_indent=indent, subsequent_indent=indent, break_on_hyphens=False)
 
 

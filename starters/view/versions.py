@@ -2,28 +2,28 @@
 
 from collections.abc import Mapping
 
-from starters.client.rollout import Rollout, names_of
+from starters.client.rollout import Rollout
 from starters.view.tables import table
 from wdrip.models.deployment import VersionState
-from wdrip.planning.rollout.plan import CLUSTER, VersionUse, advice
+from wdrip.planning.rollout.plan import CLUSTER, MAX_LISTED, VersionUse, describe_dependents, list_ids
 
 _HEAD = ("VERSION", "STATE", "WORKERS", "CLUSTERS", "OTHERS", "WHAT TO DO")
 
 
-def versions_table(found: Rollout, output: str = "table") -> str:
-    """A line for each version, newest first; then what has no version."""
-    rows = [_row(each) for each in found.versions]
-    if found.unversioned or found.former:
-        clusters = sum(each.type == CLUSTER for each in found.unversioned)
-        others = len(found.unversioned) - clusters
-        advised = "of wdrip 0.2.0 or earlier (`wdrip migrate`), or not begun yet"
-        rows.append(("none", "-", str(len(found.former)), str(clusters), str(others), advised))
+def versions_table(rollout: Rollout, output: str = "table") -> str:
+    """Return a line for each version, newest first; then what has no version."""
+    rows = [_row(use) for use in rollout.versions]
+    if rollout.unversioned or rollout.unversioned_workers:
+        clusters = sum(workflow.type == CLUSTER for workflow in rollout.unversioned)
+        others = len(rollout.unversioned) - clusters
+        hint = "of wdrip 0.2.0 or earlier (`wdrip migrate`), or not started yet"
+        rows.append(("none", "-", str(len(rollout.unversioned_workers)), str(clusters), str(others), hint))
     return table(_HEAD, rows, output, below="WHAT TO DO")
 
 
 def _row(use: VersionUse) -> tuple[str, ...]:
     counts = (len(use.workers), len(use.clusters), len(use.others))
-    return (use.version.build_id, _state(use), *map(str, counts), advice(use))
+    return (use.version.build_id, _state(use), *map(str, counts), describe_version(use))
 
 
 def _state(use: VersionUse) -> str:
@@ -32,18 +32,52 @@ def _state(use: VersionUse) -> str:
     return str(use.version.state)
 
 
-def version_contents(found: Rollout) -> list[Mapping[str, object]]:
-    """The same for programs."""
+def version_contents(rollout: Rollout) -> list[Mapping[str, object]]:
+    """Return the versions as data."""
     return [
         {
-            "version": each.version.build_id,
-            "state": str(each.version.state),
-            "percentage": each.percentage,
-            "workers": list(each.workers),
-            "clusters": names_of(each.clusters),
-            "others": names_of(each.others),
-            "may_stop": each.may_stop,
-            "stranded": each.stranded,
+            "version": use.version.build_id,
+            "state": str(use.version.state),
+            "percentage": use.percentage,
+            "workers": list(use.workers),
+            "clusters": [workflow.id for workflow in use.clusters],
+            "others": [workflow.id for workflow in use.others],
+            "may_stop": use.may_stop,
+            "stranded": use.stranded,
         }
-        for each in found.versions
+        for use in rollout.versions
     ]
+
+
+_ADVICE_IF_ACTIVE = {
+    VersionState.CURRENT: ("START A WORKER of it, or promote another version", "takes new workflows"),
+    VersionState.RAMPING: ("START A WORKER of it, or `undo`", "then `wdrip rollout promote`, or `undo`"),
+}
+"""Advice for a version that gets new workflows: without and with a running worker."""
+
+
+_ADVICE_IF_UNUSED = {
+    VersionState.INACTIVE: "waits for `wdrip rollout ramp` or `promote`",
+    VersionState.DRAINING: "leave its workers running until Temporal confirms that it is drained (minutes)",
+    VersionState.DRAINED: "its workers can be stopped",
+}
+"""Advice for a version that has running workers and no workflows."""
+
+
+def describe_version(use: VersionUse) -> str:
+    """Say in one sentence what the user must know about a version."""
+    if use.stranded:
+        return f"START A WORKER of it: {describe_dependents(use)} on it"
+    if use.failing:
+        return f"FAILS for {list_ids(use.failing)}: `wdrip rollout undo`, then `rescue`"
+    state = use.version.state
+    if state in _ADVICE_IF_ACTIVE:
+        return _ADVICE_IF_ACTIVE[state][bool(use.workers)]
+    if use.in_use:
+        waits = [
+            f"{workflow.id}: {workflow.operation}"
+            for workflow in use.clusters[:MAX_LISTED]
+            if workflow.operation
+        ]
+        return "leave its workers running" + (f" ({', '.join(waits)})" if waits else "")
+    return _ADVICE_IF_UNUSED[state] if use.workers else "nothing depends on it"

@@ -68,7 +68,7 @@ def phases(capsys: Output, clusters: list[str]) -> list[str]:
 def test_one_cluster_is_kept_again(lost: list[str], capsys: Output) -> None:
     assert phases(capsys, lost) == ["Running, not kept"] * 3
     assert adopt.main([lost[0]]) == 0
-    assert f"{lost[0]} is kept" in capsys.readouterr().err
+    assert f"{lost[0]} is managed" in capsys.readouterr().err
     assert phases(capsys, lost) == ["Running", *["Running, not kept"] * 2]
 
 
@@ -86,7 +86,7 @@ def test_all_are_kept_again_but_those_that_need_a_decision(
     write(person, lost[2], phase=phase)
     assert adopt.main(["--all"]) == 1
     said = capsys.readouterr().err
-    assert f"{lost[2]}: not adopted: nobody keeps {lost[2]}, which is {phase}" in said
+    assert f"{lost[2]}: not adopted: {lost[2]} ({phase}) is unmanaged" in said
     assert remedy.format(lost[2]) in said
     assert phases(capsys, lost) == ["Running", "Running", f"{phase}, not kept"]
 

@@ -276,7 +276,7 @@ def test_one_that_is_not_understood_is_listed_as_such(
     assert found[0] == [cluster, "wdrip/backup", NEWEST, path, "-", "-", "not-understood"]
     assert (found[1][2], found[1][-1]) == (OLDER, "structure")
     assert f"warning: {key} is not understood (sha256: Field required)" in err
-    assert f"backup {NEWEST} is left alone" in err
+    assert f"backup {NEWEST} is left unchanged" in err
     assert f"warning: {names.cluster_key(cluster)} is not understood (name: Field required)" in err
     assert get.main(["-r", "backup", "-n", cluster, "-o", "json"]) == 0
     last = json.loads(capsys.readouterr().out)["items"][-1]
@@ -304,7 +304,7 @@ def test_the_policy_is_shown_and_changed(cluster: str, capsys: Output) -> None:
 @pytest.mark.parametrize(
     ("change", "refused"),
     [
-        ("keep=0", "keep: would keep no backup"),
+        ("keep=0", "keep: would retain no backup"),
         ("kep=3", "kep: is unknown; did you mean `keep`?"),
         ("intervalSeconds=59", "intervalSeconds: is below a minute"),
         ("tiers=3", "tiers: "),
@@ -335,7 +335,7 @@ def test_a_backup_that_was_lost_is_downloaded_from_its_second_copy(
     assert backup.main(["download", cluster, "-w", str(target)]) == 0
 
     assert target.read_bytes() == content
-    assert f"{copied.path} is lost; the second copy is read" in capsys.readouterr().err
+    assert f"{copied.path} is lost; reading the second copy" in capsys.readouterr().err
 
 
 def test_a_backup_is_downloaded_whole_or_not_at_all(cluster: str, person: Person, capsys: Output) -> None:

@@ -67,7 +67,7 @@ def test_a_bucket_that_cannot_take_the_package_is_reported_before_it_is_built(
             ["--kubernetes", "1.20.2", "--from", "modules"],
             "--from: modules: no Kubernetes 1.20.2; there are 1.34",
         ),
-        (["--addon", "metrics-server", "--kubernetes", "1.37.3"], "--addon: an add-on is built in one way"),
+        (["--addon", "metrics-server", "--kubernetes", "1.37.3"], "--addon: an add-on has one package"),
         (["--from", "elsewhere"], "'elsewhere' is not one of 'official', 'modules', 'distribution'"),
     ],
 )

@@ -120,7 +120,8 @@ def test_an_answer_about_the_others_cluster_is_not_shown(
     captured = capsys.readouterr()
     assert captured.out == ""
     assert (
-        f"wdrip: --name: the workflow {staging.name} keeps another cluster (provider {PROD}, " in captured.err
+        f"wdrip: --name: the workflow {staging.name} manages another cluster (provider {PROD}, "
+        in captured.err
     )
 
 
@@ -146,7 +147,7 @@ def test_a_key_alone_does_not_make_two_contexts_one(
     text = person.config.read_text(encoding="utf-8").replace("wdrip-index", "wdrip-elsewhere")
     person.config.write_text(text, encoding="utf-8")
     assert delete.main(["-n", prod.name, "--yes"]) == 2
-    assert "keeps another cluster (" in refusal(capsys)
+    assert "manages another cluster (" in refusal(capsys)
     assert person.world.billed() != []
 
 
@@ -164,7 +165,7 @@ def test_a_backup_or_drill_of_the_others_cluster_is_not_joined(
 
     captured = capsys.readouterr()
     assert captured.out == ""
-    assert f"the running workflow {begun} is about another cluster {staging.name} (uid " in captured.err
+    assert f"the running workflow {begun} belongs to another cluster {staging.name} (uid " in captured.err
     person.world.lift_faults()
 
 
@@ -184,20 +185,20 @@ def test_what_a_joined_run_that_does_not_say_whose_it_is_made_of_the_others_clus
     what = "verify" if "verify" in arguments else "backup"
     begun = asyncio.run(_begin_prods(person, staging.name, what, memo=False))
     assert person.world.await_call(activity, 30)
-    start = backup_workflow._start
+    start = backup_workflow._start_or_join
 
     async def joined(*given: Any) -> Any:
         started = await start(*given)
         person.world.lift_faults()
         return started
 
-    monkeypatch.setattr(backup_workflow, "_start", joined)
+    monkeypatch.setattr(backup_workflow, "_start_or_join", joined)
 
     assert backup.main([*arguments, staging.name]) == 2
 
     captured = capsys.readouterr()
     assert captured.out == ""
-    assert f"the running workflow {begun} is about another cluster {staging.name} (uid " in captured.err
+    assert f"the running workflow {begun} belongs to another cluster {staging.name} (uid " in captured.err
 
 
 async def _begin_prods(person: Person, name: str, what: str, *, memo: bool = True) -> str:
@@ -244,7 +245,9 @@ def test_migrate_leaves_the_others_workflow_alone(
     asyncio.run(_as_of_before(person, prod))
     assert migrate.main(["-n", staging.name]) == 1
     err = capsys.readouterr().err
-    assert f"{staging.name}: not migrated: --name: the workflow {staging.name} keeps another cluster (" in err
+    assert (
+        f"{staging.name}: not migrated: --name: the workflow {staging.name} manages another cluster (" in err
+    )
 
 
 async def _as_of_before(person: Person, record: ClusterRecord) -> None:
@@ -276,8 +279,8 @@ def test_a_second_context_of_one_bucket_changes_nothing_and_names_the_first(
     verbs: dict[str, Callable[[str], int]] = {**VERBS, "backup": lambda name: backup.main(["-n", name])}
     assert verbs[verb](second.name) == 2
     assert refusal(capsys).startswith(
-        f"wdrip: provider: cluster `{second.name}` in bucket wdrip-index is kept with provider {PROD}, not "
-        f"with this context's {STAGING}; choose that provider's context"
+        f"wdrip: provider: cluster `{second.name}` in bucket wdrip-index is managed with provider {PROD}, "
+        f"not with this context's {STAGING}; choose that provider's context"
     )
     assert person.world.calls == before
 
@@ -308,7 +311,7 @@ def test_the_question_says_which_cluster_is_deleted(
     monkeypatch.setattr("sys.stdin", Terminal("no\n"))
     assert delete.main(["-n", prod.name]) == 2
     assert (
-        f"This permanently deletes cluster {prod.name} {meant}; its backups are kept. Type its name"
+        f"This permanently deletes cluster {prod.name} {meant}; its backups are retained. Type its name"
         in capsys.readouterr().err
     )
     assert person.world.billed() != []

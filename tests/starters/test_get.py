@@ -16,7 +16,7 @@ import yaml
 from cryptography import x509
 
 from starters import cli, get
-from starters.view.documents import camel
+from starters.view.documents import camel_case_keys
 from tests.starters.conftest import TOKEN, Person
 from tests.starters.test_frame import completed
 from tests.world.guide import guide_config
@@ -108,7 +108,9 @@ def test_a_cluster_is_shown_with_what_a_newer_version_wrote(
     person.bucket.put(key, json.dumps(document).encode())
     assert get.main(["-n", cluster, "-o", "json"]) == 0
     shown = json.loads(capsys.readouterr().out)
-    assert camel(document) == {key: value for key, value in shown.items() if key in camel(document)}
+    assert camel_case_keys(document) == {
+        key: value for key, value in shown.items() if key in camel_case_keys(document)
+    }
     assert get.main([]) == 0
     assert [cluster, "127.47.0.9/192.168.0.75", "Hibernating"] in [
         line.split() for line in capsys.readouterr().out.splitlines()

@@ -9,9 +9,9 @@ import pytest
 import yaml
 
 from starters import create, logs, scale
-from starters.client.operations import ask_operations
+from starters.client.operations import query_operations
 from starters.client.session import load_config
-from starters.run import say
+from starters.run import print_error
 from starters.view.tables import table
 from tests.starters.conftest import Person
 from tests.starters.test_status import record
@@ -77,7 +77,7 @@ def test_an_operation_selects_the_logs_of_its_time(person, name, capsys):
         names.cluster_key(name), person.world.index[name].model_dump_json(by_alias=True).encode()
     )
     assert scale.main(["-n", name, "--target-count", "3", "--wait"]) == 0
-    operation = asyncio.run(ask_operations(load_config(), name)).operations[-1]
+    operation = asyncio.run(query_operations(load_config(), name)).operations[-1]
     store(person, name, "earlier", b"earlier")
     store(person, name, "join-cluster", b"during", operation.finished)
     store(person, name, "later", b"later", operation.finished + timedelta(minutes=1))
@@ -117,6 +117,6 @@ def test_a_machines_text_cannot_control_the_terminal(offline, name, capsys):
     store(offline, name, "join-cluster", b"\x1b[2J[red]a\tb\r\nc\rd\xff" + "\u009b\u202e机".encode())
     assert logs.main([name]) == 0
     assert capsys.readouterr().out == "\\x1b[2J[red]a\tb\nc\\rd\\xff\\x9b\\u202e机\n"
-    say("it said \x1b[2J")
+    print_error("it said \x1b[2J")
     assert capsys.readouterr().err == "wdrip: it said \\x1b[2J\n"
     assert table(["WHY"], [["\x1b[2J"]]) == "WHY\n\\x1b[2J"

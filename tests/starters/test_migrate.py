@@ -67,12 +67,12 @@ def test_a_kept_cluster_is_brought_over_once(cluster: str, person: Person, capsy
 
     # Without a name all clusters are brought over; other tests' share the bucket.
     migrate.main([])
-    assert f"{cluster}: migrated; the former run was {before}" in capsys.readouterr().err
+    assert f"{cluster}: migrated; the previous run was {before}" in capsys.readouterr().err
     after = asyncio.run(_run_id(person, cluster))
     assert after != before
 
     assert migrate.main(["-n", cluster]) == 0
-    assert "is kept by this version already" in capsys.readouterr().err
+    assert "is already managed by this version" in capsys.readouterr().err
     assert asyncio.run(_run_id(person, cluster)) == after
     assert get.main(["-r", "operations", "-n", cluster, "-o", "json"]) == 0
     assert "migrate" in [each["what"] for each in json.loads(capsys.readouterr().out)["items"]]
@@ -101,8 +101,8 @@ def test_a_cluster_that_0_2_0_let_be_cancelled_is_named_with_the_remedy(
     asyncio.run(_terminate(person, cluster))
     assert migrate.main(["-n", cluster]) == 1
     said = capsys.readouterr().err
-    assert f"{cluster}: not migrated: nobody keeps {cluster}, which is Running: its workflow was" in said
-    assert f"`wdrip adopt {cluster}` keeps it again" in said
+    assert f"{cluster}: not migrated: {cluster} (Running) is unmanaged: its workflow was" in said
+    assert f"`wdrip adopt {cluster}` resumes managing it" in said
 
 
 async def _terminate(person: Person, name: str) -> None:
@@ -175,7 +175,7 @@ def test_a_worker_of_0_2_0_that_still_runs_is_refused(
             asked += 1
             return {"17@former": datetime.fromtimestamp(asked, UTC)}
 
-        monkeypatch.setattr(temporal, "former_workers", still_asking)
+        monkeypatch.setattr(temporal, "list_legacy_workers", still_asking)
         assert migrate.main([]) == 2
 
     assert "17@former of wdrip 0.2.0 still takes tasks" in capsys.readouterr().err

@@ -59,7 +59,7 @@ def _error(text: str) -> str:
     [
         (["-f", "x", "--yes"], "wdrip: --from: is x itself; leave it out to recover x in place"),
         (["--backup", "yesterday", "--yes"], "wdrip: --backup: `yesterday` is not a date; write it as"),
-        ([], "wdrip: --yes: there is no terminal to ask for consent; add --yes"),
+        ([], "wdrip: --yes: there is no terminal to ask for a confirmation; add --yes"),
         (
             ["--sizes", "small", "--yes"],
             "wdrip: Invalid value for '--sizes': 'small' is not one of 'now', 'backup'",
@@ -175,7 +175,7 @@ def test_what_nobody_answered_waits_for_approval(
     assert approve.main(["-n", cluster]) == 0
     shown = capsys.readouterr()
     assert shown.out == plan
-    assert "nothing was changed; the offer stays" in shown.err
+    assert "nothing was changed; the recovery still waits for approval" in shown.err
     assert "pause_backups" not in person.world.calls
 
     assert approve.main(["-n", cluster, "--yes"]) == 0
@@ -237,7 +237,7 @@ def test_onto_another_cluster_it_is_said_what_is_replaced() -> None:
         "verified: drill)",
         "what is lost: every change after 10:14",
         f"backup {NEWEST} is not used: it is bad",
-        "the present state of new is backed up first, and then replaced",
+        "the current state of new is backed up first, and then replaced",
         "if old runs again, both clusters will act on any LoadBalancer Services (not recorded), any cloud "
         "volumes (not recorded), any CronJobs (not recorded)",
         "older good backups: 20211002-1004",
@@ -286,8 +286,7 @@ def test_an_offer_says_how_large_the_cluster_was_is_and_becomes() -> None:
         "masters: 1 at the backup, 3 now",
         "node pool gone: 2 at the backup, deleted since",
         "node pool since: none at the backup, 1 now",
-        "the current sizes are kept, whatever the backup contains; --sizes backup restores those in the "
-        "backup",
+        "the current sizes are preserved; --sizes backup restores those of the backup",
     ]
     assert sized(choice=SizesChoice.BACKUP)[-2:] == [
         "the backup's sizes are restored: machines beyond them are deleted (--sizes backup)",

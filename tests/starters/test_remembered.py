@@ -6,8 +6,10 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from starters import get, status
-from starters.client.cluster_status import ClusterHealth, Facts, Overview, conclude
-from starters.client.management import Keeping
+from starters.client.cluster_status import Overview
+from starters.client.health import Facts, build_status
+from starters.client.management import ManagementState
+from starters.client.status_models import ClusterHealth
 from starters.view.status import tree
 from starters.view.status_table import status_table
 from tests.starters.test_status import KEPT, cluster, facts, member, rendered  # noqa: F401
@@ -23,16 +25,16 @@ from wdrip.planning.healing.symptoms import API_DOWN, refresh_memory, symptom
 MINUTE = timedelta(minutes=1)
 
 
-def shown(memory: Memory, at: datetime, keeping: Keeping = KEPT, **changes):
+def shown(memory: Memory, at: datetime, management: ManagementState = KEPT, **changes):
     found: Facts = facts(
         memory=memory,
         members=memory.last_members,
         machines=memory.machines,
-        looked=at,
+        observed_at=at,
         backups=None,
         **changes,
     )
-    return conclude(found, keeping, "local", datetime.now(UTC))
+    return build_status(found, management, "local", datetime.now(UTC))
 
 
 def healthy(at: datetime, instance: str = "i-1") -> Memory:
@@ -59,31 +61,31 @@ def test_a_deleted_master_is_not_shown_as_it_was():
     assert (master.health, master.last_health, master.machine) == (Health.UNKNOWN, Health.HEALTHY, "gone")
     assert (found.members_remembered, found.members_seen) == (True, now - 7 * MINUTE)
     text = rendered(tree(found), 200)
-    assert "masters: 0 of 1; etcd's members are remembered from 7 min ago" in text
+    assert "masters: 0 of 1; etcd's members were last observed 7 min ago" in text
     assert "✗ 192.168.0.1.i-1, cn-hangzhou-k, its machine is gone, was leader a1, health unknown" in text
-    assert "node pools: desired sizes are remembered from 2 min ago" in text
+    assert "node pools: desired sizes were last observed 2 min ago" in text
     assert ("✓" in text, ", healthy" in text) == (False, False)
     row = status_table(Overview([found], {}, {}), "table").splitlines()[1]
     assert " 0/1? " in row
-    assert row.endswith("?: etcd's members are remembered from 7 min ago")
+    assert row.endswith("?: etcd's members were last observed 7 min ago")
 
 
 @pytest.mark.parametrize(
-    ("minutes", "keeping", "progress"),
+    ("minutes", "management", "progress"),
     [
-        (3, Keeping(False, detail="no worker takes tasks"), None),
-        (3, Keeping(None, detail="Temporal does not answer"), None),
+        (3, ManagementState(False, detail="no worker takes tasks"), None),
+        (3, ManagementState(None, detail="Temporal does not answer"), None),
         (3, KEPT, Progress(phase=Phase.RUNNING, condition="NotSeen", waiting_for="it could not be observed")),
         (3, KEPT, Progress(phase=Phase.RECOVERING)),
         (45, KEPT, Progress(phase=Phase.RUNNING)),
     ],
 )
-def test_everything_is_remembered_while_nothing_observes_the_cluster(minutes, keeping, progress):
+def test_everything_is_remembered_while_nothing_observes_the_cluster(minutes, management, progress):
     at = datetime.now(UTC) - minutes * MINUTE
-    found = shown(healthy(at), at, keeping, progress=progress, objects=None)
+    found = shown(healthy(at), at, management, progress=progress, objects=None)
     assert found.health is not ClusterHealth.HEALTHY
     assert (found.stale, found.masters[0].health) == (True, Health.UNKNOWN)
-    assert f"etcd's members are remembered from {minutes} min ago" in rendered(tree(found), 200)
+    assert f"etcd's members were last observed {minutes} min ago" in rendered(tree(found), 200)
 
 
 @pytest.mark.parametrize(
@@ -132,7 +134,7 @@ def test_every_command_marks_the_members_of_a_dead_cluster(cluster, person, caps
     assert get.main(["etcd", cluster]) == 0
     said = capsys.readouterr()
     assert said.out.splitlines()[1].split()[2] == "unknown"
-    assert "warning: the members are remembered from 7 min ago" in said.err
+    assert "warning: the members were last observed 7 min ago" in said.err
     assert get.main(["etcd", cluster, "-o", "json"]) == 0
     (item,) = json.loads(capsys.readouterr().out)["items"]
     assert (item["health"], item["lastHealth"], item["remembered"]) == ("unknown", "healthy", True)

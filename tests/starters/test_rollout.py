@@ -87,7 +87,7 @@ def test_a_first_worker_of_a_fresh_namespace_takes_what_is_asked(
     with running(OLD):
         make(operator, name, capsys)
         found, problems = backend.check_versions(OLD)
-        assert found.words == f"version {OLD} is the current version"
+        assert found.message == f"version {OLD} is the current version"
         assert problems == []
         until(lambda: kept_by(capsys, OLD) == [name])
         assert line(capsys, OLD).endswith("takes new workflows")
@@ -99,7 +99,7 @@ def test_a_version_is_ramped_promoted_and_taken_back(
     with running(OLD):
         make(operator, name, capsys)
         with running(NEW):
-            assert f"{OLD} is current; move clusters to it" in backend.check_versions(NEW)[0].words
+            assert f"{OLD} is current; move clusters to it" in backend.check_versions(NEW)[0].message
             assert line(capsys, NEW).endswith("waits for `wdrip rollout ramp` or `promote`")
 
             assert rollout.main(["ramp", "100"]) == 0
@@ -115,7 +115,7 @@ def test_a_version_is_ramped_promoted_and_taken_back(
             assert rollout.main(["promote"]) == 0
             assert f"version {NEW} is current" in capsys.readouterr().err
             until(lambda: kept_by(capsys, NEW) == [name])
-            assert line(capsys, OLD).endswith("until Temporal has confirmed that nothing is left (minutes)")
+            assert line(capsys, OLD).endswith("until Temporal confirms that it is drained (minutes)")
             assert versions(capsys)[OLD]["mayStop"] is False
 
             assert rollout.main(["undo"]) == 0
@@ -138,7 +138,7 @@ def test_a_step_under_way_holds_its_version_and_says_so(
             assert rollout.main(["promote"]) == 0
             assert rollout.main(["status", "-w", "--timeout", "0.1"]) == 1
             assert "not every cluster has moved" in capsys.readouterr().err
-            until(lambda: f"keep its workers ({name}: LaunchMaster)" in line(capsys, OLD))
+            until(lambda: f"leave its workers running ({name}: LaunchMaster)" in line(capsys, OLD))
             operator.world.lift_faults()
             assert rollout.main(["status", "-w", "--timeout", "60"]) == 0
             until(lambda: operator.world.cluster.voting() == 3)
@@ -222,7 +222,7 @@ def test_what_another_version_cannot_continue_is_left_to_its_own(
 ) -> None:
     with running(OLD):
         make(operator, name, capsys)
-    monkeypatch.setattr("starters.client.rollout._PATIENCE_SECONDS", 5)
+    monkeypatch.setattr("starters.client.rollout._PROPAGATION_SECONDS", 5)
     describe = worker_deployment.describe_queue
     monkeypatch.setattr("worker.WORKFLOWS", [_AnotherCode])
     with running(NEW):
@@ -254,12 +254,12 @@ def _without(describe: Callable[..., object], build: str) -> Callable[..., objec
 def test_bad_input_is_refused_in_a_line(
     operator: Person, running: Running, capsys: Output, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("starters.client.rollout._PATIENCE_SECONDS", 0)
+    monkeypatch.setattr("starters.client.rollout._PROPAGATION_SECONDS", 0)
     with running(OLD):
         for arguments, words in (
             (["ramp", "0"], "is not in the range"),
             (["ramp", "10"], "no worker is running whose version is newer than the current one"),
-            (["promote", "--build-id", "0.9.9"], f"Temporal knows no version 0.9.9, but {OLD}"),
+            (["promote", "--build-id", "0.9.9"], f"Temporal knows no version 0.9.9; it knows {OLD}"),
             (["promote", "--build-id", OLD], f"version {OLD} is already current"),
             (["undo"], "there is no version before the current one"),
         ):

@@ -42,7 +42,7 @@ def test_no_command_moves_an_encrypted_cluster_to_a_version_without_encryption(
 ):
     def refused(*arguments):
         with monkeypatch.context() as patch:
-            patch.setattr("starters.client.rollout._PATIENCE_SECONDS", 0)
+            patch.setattr("starters.client.rollout._PROPAGATION_SECONDS", 0)
             assert rollout.main(arguments) == 2
         assert REFUSAL.format(old=OLD, name=name) in capsys.readouterr().err.splitlines()[-1]
 

@@ -85,7 +85,7 @@ def test_a_cluster_to_which_nothing_was_done_yet(cluster: str, capsys: Output) -
     assert get.main(["-r", "operations", "-n", cluster]) == 0
     captured = capsys.readouterr()
     assert len(captured.out.splitlines()) == 1
-    assert f"changed nothing since the create, which `wdrip watch -n {cluster}` shows" in captured.err
+    assert f"no operation has run since the create, which `wdrip watch -n {cluster}` shows" in captured.err
 
 
 @pytest.mark.parametrize("target", ["0", "-3", "three"])

@@ -71,7 +71,7 @@ def server(monkeypatch: pytest.MonkeyPatch) -> Server:
 
 @pytest.fixture
 def impatient(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(waiting, "SILENCE_SECONDS", 3.0)
+    monkeypatch.setattr(waiting, "MAX_OUTAGE_SECONDS", 3.0)
     monkeypatch.setattr(updates, "UNANSWERED_SECONDS", 0.5)
 
 
@@ -115,15 +115,20 @@ def test_a_request_is_not_repeated_to_a_later_run(person, cluster, server):
 @pytest.mark.parametrize(
     ("verb", "arguments", "last_call", "advice"),
     [
-        (backup, [], "start_workflow_execution", "the backup may have started, and then goes on"),
-        (backup, [], "get_workflow_execution_history", "the backup goes on while Temporal and a worker run"),
+        (backup, [], "start_workflow_execution", "the backup may have started; if so, it continues"),
+        (
+            backup,
+            [],
+            "get_workflow_execution_history",
+            "the backup continues while Temporal and a worker run",
+        ),
         (backup, ["verify"], "get_workflow_execution_history", "see its result with `wdrip get -r backup"),
         (watch, [], "query_workflow", "this stops no operation on"),
         (
             scale,
             ["--target-count", "3"],
             "execute_multi_operation",
-            "may have been accepted, and then goes on",
+            "may have been accepted; if so, it continues",
         ),
     ],
     ids=["start", "backup", "verify", "watch", "request"],
@@ -143,7 +148,7 @@ def test_a_backup_that_does_not_end_is_left_running(person, cluster, monkeypatch
     monkeypatch.setitem(backup_client._DEADLINES, "Backup", timedelta())
     person.world.fail("take_backup", Fault.HANGS)
     assert backup.main([cluster]) == 1
-    assert f"{cluster}/backup has not ended after 0 s; the backup goes on" in capsys.readouterr().err
+    assert f"{cluster}/backup has not ended after 0 s; the backup continues" in capsys.readouterr().err
 
 
 def test_an_accepted_request_is_not_reported_as_having_no_worker(person, name, server, monkeypatch):
@@ -176,8 +181,8 @@ def test_status_is_not_healthy_while_the_workflow_does_not_answer(cluster, serve
     server.failures["query_workflow"] = ALWAYS
     assert status.main([cluster, "--wait", "--timeout", "0.1"]) == 3
     said = capsys.readouterr()
-    assert "whether an operation is running is not known: context deadline exceeded" in said.out
-    assert f"wdrip goes on with it; follow it with `wdrip watch {cluster}`" in said.err
+    assert "cannot tell whether an operation is running: context deadline exceeded" in said.out
+    assert f"wdrip continues to work on it; follow it with `wdrip watch {cluster}`" in said.err
 
 
 def test_a_requested_backup_is_not_the_first_one_that_is_still_running(person, cluster, monkeypatch):
@@ -193,7 +198,7 @@ def test_a_requested_backup_is_not_the_first_one_that_is_still_running(person, c
             memo={names.MEMO_CLUSTER_UID: record.uid, MEMO_FIRST_BACKUP: True},
         )
 
-    result = backup_client._result
+    result = backup_client._wait_for_result
 
     async def after_joining(*arguments):
         person.world.lift_faults()
@@ -201,6 +206,6 @@ def test_a_requested_backup_is_not_the_first_one_that_is_still_running(person, c
 
     person.world.fail("take_backup", Fault.HANGS)
     asyncio.run(start_first())
-    monkeypatch.setattr(backup_client, "_result", after_joining)
+    monkeypatch.setattr(backup_client, "_wait_for_result", after_joining)
     assert backup.main([cluster]) == 0
     assert person.world.calls.count("take_backup") == 2

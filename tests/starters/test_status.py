@@ -14,8 +14,9 @@ from rich.console import Console
 from rich.tree import Tree
 
 from starters import create, get, scale, status
-from starters.client.cluster_status import ClusterHealth, ClusterStatus, Facts, conclude
-from starters.client.management import Keeping
+from starters.client.health import Facts, build_status
+from starters.client.management import ManagementState
+from starters.client.status_models import ClusterHealth, ClusterStatus
 from starters.view.status import tree
 from tests.starters.conftest import Person
 from tests.wdrip.backup_entries import entry
@@ -35,7 +36,7 @@ from wdrip.planning.pools.scale import DELETION_PROTECTED
 Output = pytest.CaptureFixture[str]
 
 NOW = datetime(2026, 1, 2, 12, tzinfo=UTC)
-KEPT = Keeping(True, by="1@host")
+KEPT = ManagementState(True, by="1@host")
 
 
 def machine(instance_id: str, ip: str, role: str = names.ROLE_MASTER) -> MachineRecord:
@@ -86,14 +87,14 @@ def facts(**changes: object) -> Facts:
         objects=objects(),
         members=(member(),),
         machines={"i-2": known},
-        looked=NOW,
+        observed_at=NOW,
         backups=backups(),
     )
     return replace(made, **changes)  # type: ignore[arg-type]
 
 
-def concluded(found: Facts, keeping: Keeping | None = KEPT) -> ClusterStatus:
-    return conclude(found, keeping, "local", NOW)
+def concluded(found: Facts, management: ManagementState | None = KEPT) -> ClusterStatus:
+    return build_status(found, management, "local", NOW)
 
 
 # --- what is concluded ----------------------------------------------------------------------------
@@ -117,10 +118,15 @@ def _running(**changes: object) -> Progress:
 
 
 @pytest.mark.parametrize(
-    ("found", "keeping", "health", "reason"),
+    ("found", "management", "health", "reason"),
     [
-        (facts(), Keeping(False, detail="nobody keeps c1"), ClusterHealth.UNHEALTHY, "nobody keeps c1"),
-        (facts(), Keeping(None, detail="is not known"), ClusterHealth.UNHEALTHY, "is not known"),
+        (
+            facts(),
+            ManagementState(False, detail="c1 is unmanaged"),
+            ClusterHealth.UNHEALTHY,
+            "c1 is unmanaged",
+        ),
+        (facts(), ManagementState(None, detail="is not known"), ClusterHealth.UNHEALTHY, "is not known"),
         (
             facts(members=(member(Health.UNHEALTHY),)),
             KEPT,
@@ -154,12 +160,12 @@ def _running(**changes: object) -> Progress:
             ClusterHealth.PROGRESSING,
             "Join",
         ),
-        (facts(objects=objects(3)), KEPT, ClusterHealth.PROGRESSING, "1 of 3 masters are there"),
+        (facts(objects=objects(3)), KEPT, ClusterHealth.PROGRESSING, "scaling up: 1 master, 3 desired"),
         (
             facts(objects=objects(workers=2)),
             KEPT,
             ClusterHealth.PROGRESSING,
-            "node pool p has 1 of 2 machines",
+            "node pool p has size 1, 2 desired",
         ),
         (
             facts(progress=_running(operation="create", phase=Phase.CREATING)),
@@ -170,9 +176,9 @@ def _running(**changes: object) -> Progress:
     ],
 )
 def test_status_says_what_is_wrong_and_what_is_being_done(
-    found: Facts, keeping: Keeping | None, health: ClusterHealth, reason: str
+    found: Facts, management: ManagementState | None, health: ClusterHealth, reason: str
 ) -> None:
-    shown = concluded(found, keeping)
+    shown = concluded(found, management)
     assert shown.health is health
     assert re.search(reason, shown.reasons[0])
 
@@ -185,9 +191,9 @@ def rendered(shown: Tree, width: int) -> str:
 
 
 def test_status_without_a_look_says_that_members_are_not_known() -> None:
-    shown = rendered(tree(concluded(facts(members=(), machines={}, looked=None))), 200)
+    shown = rendered(tree(concluded(facts(members=(), machines={}, observed_at=None))), 200)
     assert "masters: 1 of 1; etcd's members are not known" in shown
-    assert "p: an unknown number of 1 machines, autoscaling 1-5" in shown
+    assert "p: size unknown, 1 desired, autoscaling 1-5" in shown
 
 
 def test_status_tree_fits_into_80_columns_and_keeps_every_word() -> None:
@@ -255,7 +261,7 @@ def test_status_exit_code_is_the_health(cluster: str, person: Person, capsys: Ou
     assert status.main([cluster, "--wait"]) == 0
     out = capsys.readouterr().out
     assert out.startswith(f"✓ {cluster}  Running, Healthy\n")
-    assert "kept: yes, by " in out
+    assert "managed: yes, by " in out
     assert re.search(r"✓ \S+, cn-hangzhou-k, leader b2, healthy, Kubernetes 1\.20\.2", out)
 
     person.world.fail("launch_master", Fault.HANGS)
@@ -287,7 +293,7 @@ def test_status_answers_while_temporal_is_away(
     monkeypatch.setenv("TEMPORAL_ADDRESS", "127.0.0.1:1")
     assert status.main([cluster]) == 1
     out = capsys.readouterr().out
-    assert f"whether {cluster} is kept is not known: temporal.address: no Temporal server answers" in out
+    assert f"cannot tell whether {cluster} is managed: temporal.address: no Temporal server answers" in out
     assert "last good: " in out
 
 

@@ -1,14 +1,13 @@
-"""What a message offers in place of a name that does not exist."""
+"""Suggestions for a name that does not exist."""
 
 from collections.abc import Iterable
 from difflib import get_close_matches
 
-_LISTED = 8
-"""How many names a message has."""
+_MAX_LISTED = 8
 
 
-def alternatives(wanted: str, there: Iterable[str]) -> str:
-    """The names most like `wanted`, or the first ones; empty when there is none."""
-    known = sorted(there)
-    near = get_close_matches(wanted, known, n=_LISTED, cutoff=0.5) or known[:_LISTED]
-    return ", ".join(near) + (", …" if len(near) < len(known) else "")
+def alternatives(wanted: str, existing: Iterable[str]) -> str:
+    """List the names most similar to `wanted`, or else the first ones; empty if there are none."""
+    known = sorted(existing)
+    similar = get_close_matches(wanted, known, n=_MAX_LISTED, cutoff=0.5) or known[:_MAX_LISTED]
+    return ", ".join(similar) + (", …" if len(similar) < len(known) else "")

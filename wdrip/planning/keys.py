@@ -1,4 +1,4 @@
-"""Decisions about encryption keys: what to remind users of, and which workers a rotation waits for."""
+"""Decisions about encryption keys: whether a copy must be saved, and which workers a rotation waits for."""
 
 from collections.abc import Collection, Iterable
 
@@ -25,15 +25,15 @@ def reminders(index: KeyIndex | None, bucket: str) -> list[str]:
 
 
 def workers_without(fingerprint: str, running: Collection[str], reports: Iterable[WorkerKeys]) -> list[str]:
-    """The workers that are not known to have a key, each with the reason. running: their identities.
+    """Describe each worker that is not known to have the key. `running` are the identities of live workers.
 
-    A worker that reports counts as running, even if it polls another Temporal namespace.
+    A worker that reports its keys counts as running, even if it polls another Temporal namespace.
     """
     reported = {report.identity: fingerprint in report.fingerprints for report in reports}
     return [
         f"{identity} (its key file lacks the key)"
         if identity in reported
-        else f"{identity} (no answer yet; a version without `wdrip key`, or without this bucket, gives none)"
+        else f"{identity} (no answer yet; it may lack `wdrip key`, or not be configured for this bucket)"
         for identity in sorted({*running, *reported})
         if not reported.get(identity)
     ]

@@ -89,8 +89,8 @@ def test_a_cluster_that_nobody_keeps_is_told_with_the_remedy_which_works(
 ) -> None:
     terminate(person, cluster)
     told = (
-        f"nobody keeps {cluster}, which is Running: its workflow was terminated; "
-        f"`wdrip adopt {cluster}` keeps it again"
+        f"{cluster} (Running) is unmanaged: its workflow was terminated; "
+        f"`wdrip adopt {cluster}` resumes managing it"
     )
     assert get.main(["-n", cluster]) == 0
     captured = capsys.readouterr()
@@ -116,7 +116,7 @@ def test_a_cluster_that_temporal_does_not_know_is_not_kept(
     person.bucket.put(names.cluster_key(other), record.model_dump_json(by_alias=True).encode())
     assert shown(capsys, other).endswith("   Running, not kept")
     assert watch.main(["-n", other]) == 1
-    assert f"wdrip: nobody keeps {other}, which is Running: Temporal has no workflow for it" in (
+    assert f"wdrip: {other} (Running) is unmanaged: Temporal has no workflow for it" in (
         capsys.readouterr().err
     )
 
@@ -149,7 +149,7 @@ def test_the_list_comes_without_temporal(
     assert get.main(["-n", cluster]) == 0
     captured = capsys.readouterr()
     assert captured.out.splitlines()[1].endswith("   Running, kept?")
-    assert f"whether {cluster} is kept is not known: " in captured.err
+    assert f"cannot tell whether {cluster} is managed: " in captured.err
     assert "no Temporal server answers at 127.0.0.1:1" in captured.err
 
 

@@ -183,7 +183,7 @@ def test_the_reminder_ends_when_a_saved_copy_was_verified(team: Team, capsys):
     team.key_file.unlink()
     capsys.readouterr()
     assert key.main(["verify", str(saved)]) == 0
-    assert "opens everything: 1 cluster, 2 backups and 1 second copy" in capsys.readouterr().out
+    assert "decrypts everything: 1 cluster, 2 backups and 1 second copy" in capsys.readouterr().out
     assert key_reminders(team.bucket) == []
     before = team.objects()
     assert key.main(["verify", str(saved)]) == 0

@@ -94,7 +94,7 @@ def test_clusters_are_managed_again_after_the_workers_machine_and_temporal_were_
             running.enter_context(temporal.worker(names.TASK_QUEUE, world))
 
     said = capsys.readouterr().out
-    assert "opens everything: 1 cluster, 1 backup and 1 second copy" in said
+    assert "decrypts everything: 1 cluster, 1 backup and 1 second copy" in said
     assert re.search(r"^prod .* Running$", said, re.MULTILINE)
     assert [owner.installation for owner in world.owners.values()] == [world.installation]
     (cluster,) = yaml.safe_load(Path("prod.kubeconfig").read_text(encoding="utf-8"))["clusters"]

@@ -51,7 +51,7 @@ def test_everything_is_resealed_with_the_new_key_and_has_the_same_content(team: 
     assert team.keys.ids == [new.id, old.id]
     assert team.secrets(new) == secrets
     assert load_active_key(team.provider, team.bucket).id == new.id
-    assert "6 objects resealed" in capsys.readouterr().out
+    assert "6 objects re-encrypted" in capsys.readouterr().out
     assert not [place for _, place in team.objects() if "/locks/" in place]
     (reminder,) = key_reminders(team.bucket)
     assert "new encryption key" in reminder
@@ -103,8 +103,8 @@ def test_nothing_is_resealed_while_a_worker_runs_that_does_not_report_its_keys(
     monkeypatch.setattr(names, "TASK_QUEUE", f"wdrip-{uuid4().hex}")
     old, sealed = team.fill().keys, team.list_encrypted_objects()
     with backend.worker(names.TASK_QUEUE, World()):
-        config = key._open()[0]
-        while not key._workers(config):
+        config = key._open_bucket()[0]
+        while not key._list_workers(config):
             pass
         assert key.main(["rotate", "--timeout", "0"]) == 1
     said = error_line(capsys.readouterr().err)

@@ -3,7 +3,7 @@
 import socket
 from pathlib import Path
 
-from starters.local.ports import answers, kept_ports
+from starters.local.ports import is_listening, kept_ports
 
 
 def _listening() -> socket.socket:
@@ -31,5 +31,5 @@ def test_free_port_is_used_as_wanted(tmp_path: Path) -> None:
 def test_answers_only_where_something_listens() -> None:
     with _listening() as server:
         address = f"127.0.0.1:{server.getsockname()[1]}"
-        assert answers(address)
-    assert not answers(address)
+        assert is_listening(address)
+    assert not is_listening(address)

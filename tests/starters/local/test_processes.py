@@ -62,7 +62,7 @@ def test_stop_by_force_when_it_does_not_listen(program: Background) -> None:
 
 def test_death_before_ready_tells_the_log(program: Background) -> None:
     program.start([sys.executable, "-c", "raise SystemExit('port taken')"], {})
-    with pytest.raises(PermanentError, match="sleeper ended at once: port taken"):
+    with pytest.raises(PermanentError, match="sleeper exited during startup: port taken"):
         program.await_ready(lambda: False, seconds=20)
 
 

@@ -15,7 +15,7 @@ from temporalio.client import Client
 
 from starters import down, get, rollout, up
 from starters.local.access import write_access
-from starters.local.ports import answers, kept_ports
+from starters.local.ports import is_listening, kept_ports
 from starters.local.stack import LocalStack
 from tests.abandoned import if_killed
 from tests.localcloud.running import RunningCloud, running_cloud, wait_until
@@ -47,7 +47,7 @@ def cloud(tmp_path: Path) -> Iterator[RunningCloud]:
 
 
 def _pids(stack: LocalStack) -> dict[str, int | None]:
-    return {each.name: each.pid() for each in stack.programs}
+    return {each.name: each.pid() for each in stack.processes}
 
 
 def test_up_promotes_a_worker_of_other_code(
@@ -63,7 +63,7 @@ def test_up_promotes_a_worker_of_other_code(
     monkeypatch.setenv("WDRIP_BUILD_ID", "0.3.0-second")
     assert up.main(["--state", str(stack.state_dir)]) == 0
     said = capsys.readouterr().out
-    assert "version 0.3.0-second is current now, in place of 0.3.0-first" in said
+    assert "version 0.3.0-second is now current, replacing 0.3.0-first" in said
     assert rollout.main(["status"]) == 0
     assert "0.3.0-second   current" in capsys.readouterr().out
 
@@ -78,7 +78,7 @@ def test_up_is_idempotent_heals_and_down_asks_and_leaves_nothing(
     said = capsys.readouterr().out
     assert "machines      cannot start yet, they need " in said
     assert "Web UI http://127.0.0.1:" in said
-    (view,) = re.findall(r"clusters alone, without backups: (\S+)", said)
+    (view,) = re.findall(r"only the clusters' workflows: (\S+)", said)
     assert asyncio.run(_matching(stack, parse_qs(urlsplit(view).query)["query"][0])) == 0
     document = yaml.safe_load(stack.config.read_text(encoding="utf-8"))
     assert document["current-context"] == stack.name
@@ -106,7 +106,7 @@ def test_up_is_idempotent_heals_and_down_asks_and_leaves_nothing(
     assert all(_pids(stack).values())
     assert down.main(["--state", str(stack.state_dir), "--yes"]) == 0
     assert not any(Path(f"/proc/{pid}/cwd").exists() for pid in second.values())
-    assert not answers(document["temporal"]["address"])
+    assert not is_listening(document["temporal"]["address"])
     assert not stack.state_dir.exists()
     assert not stack.config.exists()
 

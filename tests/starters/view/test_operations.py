@@ -2,7 +2,8 @@
 
 from datetime import UTC, datetime, timedelta
 
-from starters.view.operations import logs_by_operation, operations_table
+from starters.client.logs import logs_by_operation
+from starters.view.operations import operations_table
 from wdrip import names
 from wdrip.models.base.log_reference import log_command
 from wdrip.models.cluster.operation import Operation

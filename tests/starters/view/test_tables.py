@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from starters.terminal import folded
+from starters.terminal import wrap_for_terminal
 from starters.view.tables import table
 
 HEAD = ("TIME", "OPERATION", "SUBJECT", "OUTCOME", "WHY")
@@ -55,13 +55,13 @@ def test_a_name_that_no_terminal_shows_stays_whole(terminal: pytest.MonkeyPatch)
 def test_sentences_and_questions_break_between_words(terminal: pytest.MonkeyPatch) -> None:
     terminal.setenv("COLUMNS", "80")
     question = f"This deletes cluster k8s (provider alibaba.prod, uid {'a' * 32}) for good. Go on?"
-    shown = folded(question, sys.stdout, answer=10).splitlines()
+    shown = wrap_for_terminal(question, sys.stdout, answer=10).splitlines()
     assert len(shown) == 2
     assert max(map(len, shown)) <= 70
     assert " ".join(each.strip() for each in shown) == question
-    assert folded(question, sys.stdout, answer=90), "a long name is typed on the next line"
+    assert wrap_for_terminal(question, sys.stdout, answer=90), "a long name is typed on the next line"
     terminal.setattr(sys.stdout, "isatty", lambda: False)
-    assert folded(question, sys.stdout) == question
+    assert wrap_for_terminal(question, sys.stdout) == question
 
 
 @pytest.mark.parametrize("output", ["table", "wide"])

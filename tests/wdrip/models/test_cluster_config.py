@@ -134,7 +134,7 @@ def test_a_dump_is_read_back_as_the_same_configuration() -> None:
         (
             "kubernetes.kubeadmToken",
             "ABCDEF.0123456789abcdef",
-            "kubernetes.kubeadmToken: is not a bootstrap token; make one with `wdrip token new`",
+            "kubernetes.kubeadmToken: is not a bootstrap token; generate one with `wdrip token new`",
         ),
         (
             "kubernetes.version",
@@ -165,7 +165,7 @@ def test_a_dump_is_read_back_as_the_same_configuration() -> None:
         ),
         ("registry", "https://registry", "registry: is not an image registry; write host and path without"),
         ("cloudType", "private", "cloudType: has a value that is not supported; choose 'public'"),
-        ("backup", {"keep": 0}, "backup.keep: would keep no backup; write 1 or more"),
+        ("backup", {"keep": 0}, "backup.keep: would retain no backup; write 1 or more"),
         ("backup", {"keep": "4"}, "backup.keep: must be a whole number; write digits only"),
         ("backup", {"intervalSeconds": 59}, "backup.intervalSeconds: is below a minute; write 60 or more"),
         ("backup", {"cron": "at noon"}, "backup.cron: must have five fields (minute hour day month weekday)"),

@@ -112,7 +112,7 @@ def test_a_file_that_others_can_read_is_warned_about(tmp_path: Path) -> None:
 
 
 def test_the_guides_placeholders_are_recognised(tmp_path: Path) -> None:
-    field = "providers[0].provider.value.accessKeyId: still has the guide's placeholder; replace it"
+    field = "providers[0].provider.value.accessKeyId: is still a placeholder; replace it"
     for text in ("{replace-with-your-own-accessKeyId}", '"{replace-with-your-own-accessKeyId}"', '""'):
         assert refusal(tmp_path, GUIDE.replace("LTAIexample", text)).startswith(field)
 

@@ -4,10 +4,10 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
+from starters.view.versions import describe_version
 from wdrip.errors import InvalidInput
 from wdrip.models.deployment import Deployment, LiveWorker, OpenWorkflow, Version, VersionState
 from wdrip.planning.rollout.plan import (
-    advice,
     arrival,
     is_settled,
     stranded_words,
@@ -47,29 +47,29 @@ NEW_B = version(B, VersionState.INACTIVE, ever=False)
 class TestArrival:
     def test_nothing_is_done_before_temporal_knows_the_version(self) -> None:
         found = arrival(Deployment(), [], A)
-        assert (found.words, found.settled, found.make_current) == ("", False, False)
+        assert (found.message, found.settled, found.make_current) == ("", False, False)
 
     def test_the_first_version_of_all_becomes_current(self) -> None:
         found = arrival(deployment(version(A, VersionState.INACTIVE, ever=False)), [worker(A)], A)
         assert found.make_current
-        assert found.words == f"version {A} is now the current version: there was none"
+        assert found.message == f"version {A} is now the current version: there was none"
 
     def test_a_second_one_does_not(self) -> None:
         found = arrival(deployment(CURRENT_A, NEW_B), [worker(A), worker(B)], B)
         assert not found.make_current
-        assert f"version {B} takes no new tasks: {A} is current" in found.words
+        assert f"version {B} takes no new tasks: {A} is current" in found.message
 
     def test_nor_the_first_while_a_worker_of_0_2_0_runs(self) -> None:
         """Its clusters' workflows would go to a worker that cannot continue them."""
         former = LiveWorker("17@host", "", NOW)
         found = arrival(deployment(version(A, VersionState.INACTIVE, ever=False)), [former, worker(A)], A)
         assert (found.make_current, found.settled) == (False, False)
-        assert "17@host of wdrip 0.2.0 is running" in found.words
+        assert "17@host of wdrip 0.2.0 is running" in found.message
 
     def test_a_ramping_one_says_its_share(self) -> None:
         ramping = version(B, VersionState.RAMPING)
         found = arrival(deployment(CURRENT_A, ramping, ramping=B, percentage=12.5), [worker(B)], B)
-        assert found.words == f"version {B} takes 12.5 % of the clusters; {A} is current"
+        assert found.message == f"version {B} takes 12.5 % of the clusters; {A} is current"
 
 
 class TestAdvice:
@@ -80,7 +80,7 @@ class TestAdvice:
             (VersionState.CURRENT, False, False, False, "START A WORKER of it, or promote another"),
             (VersionState.RAMPING, False, False, False, "START A WORKER of it, or `undo`"),
             (VersionState.RAMPING, True, True, False, "then `wdrip rollout promote`, or `undo`"),
-            (VersionState.DRAINING, True, True, False, "keep its workers (prod: Drain)"),
+            (VersionState.DRAINING, True, True, False, "leave its workers running (prod: Drain)"),
             (
                 VersionState.DRAINING,
                 True,
@@ -88,11 +88,11 @@ class TestAdvice:
                 False,
                 "START A WORKER of it: 1 cluster (prod) depends on it",
             ),
-            (VersionState.DRAINING, False, True, False, "keep its workers until Temporal has confirmed"),
+            (VersionState.DRAINING, False, True, False, "leave its workers running until Temporal confirms"),
             (VersionState.DRAINED, False, True, True, "its workers can be stopped"),
             (VersionState.DRAINED, False, False, True, "nothing depends on it"),
             # Temporal's look at what is drained is older than a workflow that is there.
-            (VersionState.DRAINED, True, True, False, "keep its workers"),
+            (VersionState.DRAINED, True, True, False, "leave its workers running"),
             (VersionState.INACTIVE, False, True, True, "waits for `wdrip rollout ramp` or `promote`"),
         ],
     )
@@ -103,7 +103,7 @@ class TestAdvice:
         workflows = [cluster("prod", A, "Drain")] if used else []
         (use,) = uses(deployment(version(A, state)), workers, workflows)
         assert use.may_stop is may_stop
-        assert advice(use).startswith(words)
+        assert describe_version(use).startswith(words)
 
     def test_a_backup_holds_a_version_as_a_cluster_does(self) -> None:
         backup = OpenWorkflow("prod/backup", "Backup", A)
@@ -129,7 +129,7 @@ class TestRescue:
         workflows = [cluster("left", A), cluster("well", B), failing, here, cluster("fine", C)]
         use = uses(found, [worker(B), worker(C)], workflows)
         assert [each.id for each in to_rescue(use, C)] == ["failing", "left"]
-        assert advice(use[1]) == "FAILS for failing: `wdrip rollout undo`, then `rescue`"
+        assert describe_version(use[1]) == "FAILS for failing: `wdrip rollout undo`, then `rescue`"
 
 
 class TestSettled:

@@ -7,7 +7,7 @@ from pydantic import Field, model_validator
 from wdrip.models.base.parsing import OneOf, StoredDocument, field_error
 
 MOST_CHARACTERS = 16_000
-"""Size of a policy as JSON. It is part of the cluster's configuration, which every step gets."""
+"""Size limit of a policy as JSON: it is part of the cluster's configuration, which every step receives."""
 
 _STAGES = ("RequestReceived", "ResponseStarted", "ResponseComplete", "Panic")
 
@@ -21,7 +21,7 @@ class AuditResources(StoredDocument):
 
 
 class AuditRule(StoredDocument):
-    """What is recorded of the requests that it matches; the first rule that matches counts."""
+    """What to record for matching requests; the first matching rule applies."""
 
     level: Annotated[str, OneOf(("None", "Metadata", "Request", "RequestResponse"))]
     users: list[str] = Field(default_factory=list)
@@ -45,7 +45,7 @@ class AuditPolicy(StoredDocument):
     omit_managed_fields: bool = Field(default=False, alias="omitManagedFields")
 
     @model_validator(mode="after")
-    def _usable(self) -> "AuditPolicy":
+    def _validate(self) -> "AuditPolicy":
         if not self.rules:
             raise field_error("is empty", "add a rule such as `- level: Metadata`", "rules")
         size = len(self.as_json())
@@ -54,5 +54,5 @@ class AuditPolicy(StoredDocument):
         return self
 
     def as_json(self) -> str:
-        """As the API server reads it."""
+        """Return the policy as the API server reads it."""
         return self.model_dump_json(exclude_defaults=True, by_alias=True)

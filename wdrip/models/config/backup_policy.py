@@ -11,7 +11,7 @@ from wdrip.models.base.patterns import BUCKET, anchor
 
 
 class BackupTiers(StoredDocument):
-    """Backups kept in addition to the newest ones: the last of each hour, day and ISO week, in UTC."""
+    """Backups retained in addition to the newest ones: the last of each hour, day and ISO week, in UTC."""
 
     hourly: Annotated[StrictInt, Field(ge=0)] = Field(0, description="For this many hours.")
     daily: Annotated[StrictInt, Field(ge=0)] = Field(0, description="For this many days.")
@@ -23,7 +23,7 @@ class CopyTarget(StoredDocument):
 
     bucket: str = Field(
         pattern=anchor(BUCKET),
-        description="Its name; created, private, if missing. Must not be the provider's own.",
+        description="Its name; created, private, if missing. Must differ from the provider's bucket.",
     )
     region: str = Field("", description="Its region, e.g. `cn-beijing`; by default the provider's.")
 
@@ -33,7 +33,7 @@ _Seconds = Annotated[StrictInt, Field(le=366 * 86_400)]
 
 
 class BackupPolicy(StoredDocument):
-    """How often a cluster is backed up and how long backups are kept."""
+    """How often a cluster is backed up and how long backups are retained."""
 
     interval_seconds: _Seconds = Field(
         600, alias="intervalSeconds", description="Seconds between two backups, at least 60."
@@ -43,35 +43,35 @@ class BackupPolicy(StoredDocument):
         description="Five cron fields in UTC, instead of the interval, e.g. `0 */2 * * *`.",
     )
     keep: StrictInt = Field(
-        4, description="How many of the newest backups are kept, at least 1; bad ones do not count."
+        4, description="How many of the newest backups are retained, at least 1; bad ones do not count."
     )
     tiers: BackupTiers = Field(default_factory=BackupTiers)
     max_age_seconds: _Seconds | None = Field(
         None,
         alias="maxAgeSeconds",
-        description="Age of the last good backup at which the cluster gets a condition; by default when two "
-        "were missed.",
+        description="Maximum age of the last good backup before wdrip reports `BackupTooOld`; by default "
+        "when two backups were missed.",
     )
     drill_every_seconds: _Seconds = Field(
         86_400,
         alias="drillEverySeconds",
-        description="How often the newest backup is restored as a drill, in seconds, at least 60.",
+        description="Seconds between two restore tests (drills) of the newest backup, at least 60.",
     )
     encrypt: Annotated[bool, Strict()] = Field(
         True,
-        description="Encrypt snapshots on the master, with a key that is in the bucket only in the cluster's "
-        "sealed secrets.",
+        description="Encrypt snapshots on the master, with a key that is stored only in the cluster's "
+        "encrypted secrets.",
     )
     copy_to: CopyTarget | None = Field(
         None,
         alias="copyTo",
         description="Copy each backup into a second bucket.",
-        # Versions that do not know it would keep more backups.
+        # Omitted when unset: versions that do not know the key would retain more backups.
         exclude_if=lambda target: target is None,
     )
 
     @model_validator(mode="after")
-    def _sensible(self) -> Self:
+    def _validate(self) -> Self:
         if self.interval_seconds < 60:
             raise field_error("is below a minute", "write 60 or more", "intervalSeconds")
         if self.cron is not None:
@@ -82,7 +82,7 @@ class BackupPolicy(StoredDocument):
                     str(error), "write e.g. `0 */2 * * *` for every second hour", "cron"
                 ) from None
         if self.keep < 1:
-            raise field_error("would keep no backup", "write 1 or more", "keep")
+            raise field_error("would retain no backup", "write 1 or more", "keep")
         if self.max_age_seconds is not None and self.max_age_seconds < 60:
             raise field_error("is below a minute", "write 60 or more", "maxAgeSeconds")
         if (
@@ -101,11 +101,10 @@ class BackupPolicy(StoredDocument):
 
     @property
     def is_understood(self) -> bool:
-        """Whether this version knows every setting in it."""
+        """True if this version knows every setting in it."""
         parts = (self, self.tiers, self.copy_to)
         return not any(part.model_extra for part in parts if part is not None)
 
     @property
     def interval(self) -> timedelta:
-        """`interval_seconds`."""
         return timedelta(seconds=self.interval_seconds)

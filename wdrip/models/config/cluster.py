@@ -1,4 +1,4 @@
-"""The cluster configuration that a person gives to `wdrip create --config`."""
+"""The cluster configuration that a user passes to `wdrip create --config`."""
 
 import re
 from ipaddress import IPv4Network, ip_address
@@ -27,7 +27,7 @@ from wdrip.models.config.manifests import Addons
 from wdrip.models.config.quorum_loss import QuorumLossPolicy
 
 MASTERS_EXPECTED = 7
-"""The most masters that the guide recommends; the pod range must have room for them."""
+"""The largest recommended number of masters; the pod range must have room for them."""
 
 DISK_TYPES = (
     "cloud_essd",
@@ -50,7 +50,7 @@ _VPC_PREFIXES = range(8, 25)
 """A VPC is /8 to /28; below /24 there is no room for a vSwitch per zone."""
 
 
-def _matching(pattern: str, problem: str, remedy: str) -> AfterValidator:
+def _must_match(pattern: str, problem: str, remedy: str) -> AfterValidator:
     compiled = re.compile(pattern)
 
     def check(value: str) -> str:
@@ -61,7 +61,7 @@ def _matching(pattern: str, problem: str, remedy: str) -> AfterValidator:
     return AfterValidator(check)
 
 
-def _range(value: object) -> IPv4Network:
+def _parse_range(value: object) -> IPv4Network:
     if isinstance(value, IPv4Network):
         return value
     remedy = "write an IPv4 range such as 172.16.0.0/16"
@@ -79,48 +79,48 @@ def _range(value: object) -> IPv4Network:
 
 Cidr = Annotated[
     IPv4Network,
-    BeforeValidator(_range),
+    BeforeValidator(_parse_range),
     PlainSerializer(str, return_type=str),
     WithJsonSchema({"type": "string", "format": "ipv4-cidr", "examples": ["172.16.0.0/16"]}),
 ]
-"""An IPv4 range; bits behind the prefix are cleared (`172.16.0.1/16` is read as 172.16.0.0/16)."""
+"""An IPv4 range; host bits are cleared (`172.16.0.1/16` is read as 172.16.0.0/16)."""
 
 _Region = Annotated[
-    str, _matching(patterns.REGION_OR_ZONE, "is not a region id", "write one such as cn-hangzhou")
+    str, _must_match(patterns.REGION_OR_ZONE, "is not a region id", "write one such as cn-hangzhou")
 ]
 _Zone = Annotated[
-    str, _matching(patterns.REGION_OR_ZONE, "is not a zone id", "write one such as cn-hangzhou-k")
+    str, _must_match(patterns.REGION_OR_ZONE, "is not a zone id", "write one such as cn-hangzhou-k")
 ]
 
 
-def _dns_name(value: str) -> str:
-    if len(value) > 253 or not all(re.fullmatch(patterns.DNS_LABEL, each) for each in value.split(".")):
+def _validate_dns_name(value: str) -> str:
+    if len(value) > 253 or not all(re.fullmatch(patterns.DNS_LABEL, label) for label in value.split(".")):
         raise field_error("is not a DNS name", "use lower-case letters, digits, hyphens and dots")
     return value
 
 
-def _address_or_name(value: str) -> str:
+def _validate_address_or_name(value: str) -> str:
     try:
         return str(ip_address(value))
     except ValueError:
-        return _dns_name(value)
+        return _validate_dns_name(value)
 
 
 def _version(example: str) -> AfterValidator:
-    return _matching(patterns.VERSION, "is not a version", f"write one such as {example}")
+    return _must_match(patterns.VERSION, "is not a version", f"write one such as {example}")
 
 
 class Disk(StoredDocument):
     """System disk of every machine."""
 
     size: Annotated[
-        str, _matching(r"[1-9]\d*(G|GB|GiB)?", "is not a size in GiB", "write one such as 40G")
+        str, _must_match(r"[1-9]\d*(G|GB|GiB)?", "is not a size in GiB", "write one such as 40G")
     ] = Field(description="Size in GiB, e.g. `40G`; 20G to 2048G.")
     type: Annotated[str, OneOf(DISK_TYPES)] = Field(description="Disk category, e.g. `cloud_essd`.")
 
     @field_validator("size")
     @classmethod
-    def _in_limits(cls, size: str) -> str:
+    def _validate_size(cls, size: str) -> str:
         if _gigabytes(size) not in patterns.DISK_GIGABYTES:
             first, last = patterns.DISK_GIGABYTES[0], patterns.DISK_GIGABYTES[-1]
             raise field_error(f"{size} is not a size that ECS offers", f"choose {first}G to {last}G")
@@ -142,22 +142,24 @@ class Iaas(StoredDocument):
     worker_count: Annotated[StrictInt, Field(ge=0, le=5000)] = Field(
         default=0,
         alias="workerCount",
-        description="Accepted for compatibility. A create makes only the master, with the empty node pool "
-        "`default-nodepool`; workers come when a node pool's desiredCapacity is raised.",
+        description="Accepted for compatibility. wdrip creates only the master and the empty node pool "
+        "`default-nodepool`; raise a node pool's desiredCapacity to add workers.",
     )
     image: Annotated[
         str,
-        _matching(patterns.IMAGE, "is not an image id", "take one of `DescribeImages`"),
+        _must_match(
+            patterns.IMAGE, "is not an image id", "choose one that the ECS call `DescribeImages` lists"
+        ),
     ] = Field(description="Image id, e.g. `centos_7_9_x64_20G_alibase_20210623.vhd`.")
     disk: Disk
     region: _Region = Field(description="Region id, e.g. `cn-hangzhou`.")
     zoneid: _Zone = Field(description="Zone of the first master, e.g. `cn-hangzhou-k`.")
     zones: list[_Zone] = Field(
         default_factory=list,
-        description="Further zones over which later masters are spread; each gets its own vSwitch.",
+        description="Additional zones over which later masters are spread; each gets its own vSwitch.",
     )
     instance: Annotated[
-        str, _matching(patterns.INSTANCE_TYPE, "is not an instance type", "write one such as ecs.c6.xlarge")
+        str, _must_match(patterns.INSTANCE_TYPE, "is not an instance type", "write one such as ecs.c6.xlarge")
     ] = Field(description="Instance type of the masters, e.g. `ecs.c6.xlarge`.")
     vpccidr: Cidr = Field(
         default=IPv4Network("192.168.0.0/16"),
@@ -170,8 +172,8 @@ class Iaas(StoredDocument):
         return tuple(dict.fromkeys((self.zoneid, *self.zones)))
 
     @model_validator(mode="after")
-    def _fit_together(self) -> Self:
-        for field, zone in (("zoneid", self.zoneid), *(("zones", each) for each in self.zones)):
+    def _validate(self) -> Self:
+        for field, zone in (("zoneid", self.zoneid), *(("zones", zone) for zone in self.zones)):
             if not zone.startswith(self.region):
                 raise field_error(
                     f"{zone} is not in region {self.region}", "choose a zone of that region", field
@@ -186,7 +188,7 @@ class Iaas(StoredDocument):
 
 
 class Kubernetes(StoredDocument):
-    """Kubernetes itself."""
+    """The version and settings of Kubernetes."""
 
     name: Annotated[str, OneOf(("kubernetes",))] = "kubernetes"
     version: Annotated[str, _version("1.20.4-aliyun.1")] = Field(
@@ -229,27 +231,31 @@ class Kubernetes(StoredDocument):
     encrypt_secrets: Annotated[bool, Strict()] = Field(
         default=False,
         alias="encryptSecrets",
-        description="Encrypt Secrets in etcd (`secretbox`), with a key that is in the cluster's sealed "
-        "secrets and in those of each backup.",
+        description="Encrypt Secrets in etcd (`secretbox`), with a key that is stored in the cluster's "
+        "encrypted secrets and in those of each backup.",
         exclude_if=lambda encrypt: not encrypt,
     )
 
     @property
     def has_arguments(self) -> bool:
-        """Whether it names arguments of the control plane's programs."""
-        return any(each.extra_args for each in (self.api_server, self.controller_manager, self.scheduler))
+        """True if any control plane component has extra arguments."""
+        return any(
+            component.extra_args for component in (self.api_server, self.controller_manager, self.scheduler)
+        )
 
     @model_validator(mode="after")
-    def _one_audit_policy(self) -> Self:
+    def _validate_audit_policy(self) -> Self:
         if self.audit_policy is not None and self.audit_policy_file is not None:
-            raise field_error("is given beside auditPolicy", "leave one of them out", "auditPolicyFile")
+            raise field_error(
+                "cannot be combined with auditPolicy", "leave one of them out", "auditPolicyFile"
+            )
         return self
 
     @model_validator(mode="after")
-    def _token_form(self) -> Self:
+    def _validate_token(self) -> Self:
         token = self.kubeadm_token
         if token is not None and not re.fullmatch(patterns.KUBEADM_TOKEN, token.get_secret_value()):
-            remedy = "make one with `wdrip token new` ([a-z0-9]{6}.[a-z0-9]{16})"
+            remedy = "generate one with `wdrip token new` ([a-z0-9]{6}.[a-z0-9]{16})"
             raise field_error("is not a bootstrap token", remedy, "kubeadmToken")
         return self
 
@@ -269,7 +275,7 @@ class Runtime(StoredDocument):
 
 
 class Network(StoredDocument):
-    """The cluster's inner network."""
+    """The pod and service networks."""
 
     mode: Annotated[str, OneOf(("ipvs", "iptables", "nftables"))] = Field(
         description="How kube-proxy balances services. If a machine's kernel or the version does not support "
@@ -282,7 +288,7 @@ class Network(StoredDocument):
     )
     podcidr: Cidr = Field(description="Range of the pods, e.g. `172.16.0.1/16` (host bits are cleared).")
     svccidr: Cidr = Field(description="Range of the services, e.g. `172.19.0.1/20` (host bits are cleared).")
-    domain: Annotated[str, AfterValidator(_dns_name)] = Field(
+    domain: Annotated[str, AfterValidator(_validate_dns_name)] = Field(
         description="DNS domain of the cluster, e.g. `cluster.domain`."
     )
     net_mask: StrictInt = Field(
@@ -291,12 +297,12 @@ class Network(StoredDocument):
 
     @property
     def is_ours(self) -> bool:
-        """Whether wdrip provides the pod network."""
+        """True if wdrip provides the pod network."""
         return self.plugin != "none"
 
     @field_validator("svccidr")
     @classmethod
-    def _holds_services(cls, svccidr: IPv4Network) -> IPv4Network:
+    def _validate_svccidr(cls, svccidr: IPv4Network) -> IPv4Network:
         if svccidr.prefixlen not in _SERVICE_PREFIXES:
             remedy = f"choose /{_SERVICE_PREFIXES[0]} to /{_SERVICE_PREFIXES[-1]}"
             raise field_error(f"a /{svccidr.prefixlen} is not a size for services", remedy)
@@ -304,51 +310,51 @@ class Network(StoredDocument):
 
     @field_validator("net_mask")
     @classmethod
-    def _holds_pods(cls, net_mask: int) -> int:
+    def _validate_net_mask(cls, net_mask: int) -> int:
         if net_mask not in _NODE_MASKS:
             remedy = f"choose {_NODE_MASKS[0]} to {_NODE_MASKS[-1]}"
             raise field_error(f"{net_mask} is not a size for a node's pods", remedy)
         return net_mask
 
     @model_validator(mode="after")
-    def _fit_together(self) -> Self:
+    def _validate(self) -> Self:
         if self.podcidr.overlaps(self.svccidr):
-            raise _overlap("podcidr", self.podcidr, f"service range {self.svccidr}", (self.svccidr,))
+            raise _overlap_error("podcidr", self.podcidr, f"service range {self.svccidr}", (self.svccidr,))
         return self
 
 
 class ClusterConfig(StoredDocument):
-    """A cluster as asked for: the file given to `wdrip create --config`."""
+    """The desired cluster: the file passed to `wdrip create --config`."""
 
     clusterid: Annotated[
         str,
-        _matching(
+        _must_match(
             patterns.CLUSTER_NAME,
             "is not a name that Kubernetes, ROS, ECS and OSS all accept",
             "use 2 to 54 lower-case letters, digits and inner hyphens, beginning with a letter",
         ),
-    ] = Field(description="The cluster's name, e.g. `kubernetes-id-001`; also its ROS stack's.")
+    ] = Field(description="The cluster's name, e.g. `kubernetes-id-001`; also the name of its ROS stack.")
     iaas: Iaas
     registry: Annotated[
         str,
-        _matching(
+        _must_match(
             patterns.REGISTRY,
             "is not an image registry",
             "write host and path without scheme, such as registry-vpc.cn-hangzhou.aliyuncs.com",
         ),
     ] = Field(description="Registry of the control plane's images, without scheme.")
     namespace: Annotated[
-        str, _matching(patterns.NAMESPACE, "is not a Kubernetes namespace", "write one such as default")
-    ] = Field(default="default", description="Accepted for compatibility with the guide; has no effect.")
+        str, _must_match(patterns.NAMESPACE, "is not a Kubernetes namespace", "write one such as default")
+    ] = Field(default="default", description="Accepted for compatibility; has no effect.")
     cloud_type: Annotated[str, OneOf(("public",))] = Field(
         default="public", alias="cloudType", description="Only the public cloud is supported."
     )
     kubernetes: Kubernetes
     etcd: Etcd
     runtime: Runtime
-    sans: list[Annotated[str, AfterValidator(_address_or_name)]] = Field(
+    sans: list[Annotated[str, AfterValidator(_validate_address_or_name)]] = Field(
         default_factory=list,
-        description="Further addresses and names in the API server's certificate, besides both endpoints.",
+        description="Additional addresses and names in the API server's certificate, besides both endpoints.",
     )
     network: Network
     addons: Addons = Field(default_factory=Addons)
@@ -361,43 +367,42 @@ class ClusterConfig(StoredDocument):
     certificates_after: AwareDatetime | None = Field(
         default=None,
         alias="certificatesAfter",
-        description="Renew masters' certificates that were made before this time, e.g. "
+        description="Renew masters' certificates that were issued before this time, e.g. "
         "`2026-12-21T08:00:00Z`; `wdrip certificates renew` sets it.",
     )
     quorum_loss: QuorumLossPolicy = Field(default_factory=QuorumLossPolicy, alias="quorumLoss")
 
     @classmethod
     def from_yaml(cls, text: str) -> Self:
-        """Read a configuration file.
+        """Parse a configuration file.
 
-        Raises InvalidInput with the first problem: the field in YAML words, what is wrong, the remedy. The
-        token never shows in it.
+        Raises InvalidInput with the YAML path of the field, the problem and the remedy, never with the token.
         """
         return read_yaml(cls, text, "configuration file")
 
     def token(self) -> str | None:
-        """The kubeadm token that the file named, in plain text; None when it named none."""
+        """Return the configured kubeadm token in plain text; None if there is none."""
         secret = self.kubernetes.kubeadm_token
         return secret.get_secret_value() if secret is not None else None
 
     def without_token(self) -> Self:
-        """The same configuration with nothing secret in it."""
+        """Return a copy that contains no secret."""
         return self.model_copy(
             update={"kubernetes": self.kubernetes.model_copy(update={"kubeadm_token": None})}
         )
 
     @model_validator(mode="after")
-    def _ranges_apart(self) -> Self:
+    def _validate_no_overlap(self) -> Self:
         vpc, network = self.iaas.vpccidr, self.network
         taken = (vpc, network.podcidr, network.svccidr)
         for field, cidr in (("podcidr", network.podcidr), ("svccidr", network.svccidr)):
             if cidr.overlaps(vpc):
-                others = tuple(each for each in taken if each is not cidr)
-                raise _overlap(f"network.{field}", cidr, f"VPC range {vpc}", others)
+                others = tuple(other for other in taken if other is not cidr)
+                raise _overlap_error(f"network.{field}", cidr, f"VPC range {vpc}", others)
         return self
 
     @model_validator(mode="after")
-    def _room_for_nodes(self) -> Self:
+    def _validate_node_capacity(self) -> Self:
         network, needed = self.network, MASTERS_EXPECTED + max(self.iaas.worker_count, 1)
         room = cidrs.node_capacity(network.podcidr, network.net_mask)
         if room < needed:
@@ -412,7 +417,7 @@ class ClusterConfig(StoredDocument):
         return self
 
 
-def _overlap(field: str, cidr: IPv4Network, other: str, taken: tuple[IPv4Network, ...]) -> Exception:
+def _overlap_error(field: str, cidr: IPv4Network, other: str, taken: tuple[IPv4Network, ...]) -> Exception:
     free = cidrs.find_free_range(cidr.prefixlen, taken)
     remedy = f"choose another range, such as {free}" if free is not None else "choose smaller ranges"
     return field_error(f"{cidr} overlaps {other}", remedy, field)

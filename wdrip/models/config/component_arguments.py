@@ -1,4 +1,4 @@
-"""What a person adds to the arguments of Kubernetes' own programs."""
+"""Extra arguments for the control plane components."""
 
 import re
 from typing import Annotated, Self
@@ -15,7 +15,7 @@ _PEM = re.compile(r"\s*-----BEGIN CERTIFICATE-----\s.+-----END CERTIFICATE-----\
 
 
 def _as_text(value: object) -> object:
-    """A flag's value as the program reads it: YAML writes numbers and truth values without quotes."""
+    """Convert a YAML number or boolean to the text that the component expects."""
     if isinstance(value, bool):
         return str(value).lower()
     if isinstance(value, int | float):
@@ -26,17 +26,17 @@ def _as_text(value: object) -> object:
 
 
 class Component(StoredDocument):
-    """One program of the control plane."""
+    """One control plane component."""
 
     extra_args: dict[str, Annotated[str, BeforeValidator(_as_text)]] = Field(
         default_factory=dict,
         alias="extraArgs",
-        description="Arguments by name, without leading hyphens, e.g. `profiling: false`. The program "
+        description="Arguments by name, without leading hyphens, e.g. `profiling: false`. The component "
         "must have them in this version; those that wdrip itself sets are rejected.",
     )
 
     @model_validator(mode="after")
-    def _names(self) -> Self:
+    def _validate_names(self) -> Self:
         for name in self.extra_args:
             if not _NAME.fullmatch(name):
                 remedy = "write it like `max-requests-inflight`, without leading hyphens"
@@ -56,11 +56,11 @@ class Oidc(StoredDocument):
     groups_claim: str = Field(default="", alias="groupsClaim")
     groups_prefix: str = Field(default="", alias="groupsPrefix")
     ca: str = Field(
-        default="", description="PEM of the authority that signed its certificate, if it is not a public one."
+        default="", description="PEM of the CA that signed its certificate, if it is not a public one."
     )
 
     @model_validator(mode="after")
-    def _usable(self) -> Self:
+    def _validate(self) -> Self:
         if not re.fullmatch(r"https://[^\s/]+\S*", self.issuer_url):
             raise field_error(
                 "is not an https address", "write one such as https://login.example", "issuerUrl"

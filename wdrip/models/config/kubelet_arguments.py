@@ -1,7 +1,7 @@
 """The kubelet flags that a node pool may set.
 
-Only these: with others, such as `--pod-manifest-path`, whoever may edit a NodePool would run anything as root
-on its machines, or keep the kubelet from joining. Source: the kubelet's flag reference.
+With other flags, such as `--pod-manifest-path`, any user who can edit a NodePool could run anything as root
+on its machines, or prevent the kubelet from joining. Source: the kubelet's flag reference.
 """
 
 from collections.abc import Iterable, Mapping
@@ -35,10 +35,10 @@ POOL_ARGUMENTS = frozenset((*_RESOURCES, *_EVICTION, *_IMAGES_AND_LOGS, *_OPERAT
 SINCE: Mapping[str, tuple[int, int]] = MappingProxyType(
     {"memory-manager-policy": (1, 21), "reserved-memory": (1, 21), "seccomp-default": (1, 22)}
 )
-"""The first Kubernetes whose kubelet has them, for those that 1.20 lacks: with an unknown flag it does not
-start."""
+"""The first Kubernetes version with each flag that 1.20 lacks. A kubelet does not start with an unknown
+flag."""
 
 
 def not_allowed(names: Iterable[str]) -> list[str]:
-    """Those of the names that no pool may set."""
+    """Return the given flags that no pool may set."""
     return [name for name in names if name not in POOL_ARGUMENTS]

@@ -1,4 +1,4 @@
-"""Manifests of a person's own add-ons, as files of YAML documents."""
+"""Manifests of the user's own add-ons, read from YAML files."""
 
 import gzip
 import json
@@ -14,10 +14,10 @@ from wdrip.errors import InvalidInput
 from wdrip.models.base.parsing import Document, StoredDocument
 
 MOST_BYTES = 20_000_000
-"""Of all manifests together, as JSON: far more than any published add-on has."""
+"""Size limit of all manifests together, as JSON; far more than any published add-on needs."""
 
 _FIRST = ("Namespace", "CustomResourceDefinition")
-"""Kinds that others need."""
+"""Kinds that are applied first, because other objects depend on them."""
 
 
 class Addons(StoredDocument):
@@ -38,7 +38,7 @@ class Addons(StoredDocument):
     manifests: list[str] = Field(
         default_factory=list,
         description="Files with manifests, relative to this one. They are applied once, when the "
-        "cluster is created; later changes in the cluster are kept.",
+        "cluster is created; later changes in the cluster are not reverted.",
     )
 
 
@@ -54,15 +54,16 @@ class Manifest(Document):
     def in_words(self) -> str:
         """E.g. `ccm.yaml: Deployment kube-system/ccm`."""
         metadata = self.content["metadata"]
-        place = f"{metadata['namespace']}/" if metadata.get("namespace") else ""
-        return f"{self.file}: {self.content['kind']} {place}{metadata['name']}"
+        where = f"{metadata['namespace']}/" if metadata.get("namespace") else ""
+        return f"{self.file}: {self.content['kind']} {where}{metadata['name']}"
 
 
 _MANIFESTS = TypeAdapter(list[Manifest])
 
 
 _TEXT = re.compile(r".*:|=$|\d{4}-\d\d-\d\d$")
-"""Text to kubectl, but not to PyYAML: it reads `22:22` as 1342 and a date as an object, and fails at `=`."""
+"""Values that kubectl reads as text. PyYAML reads `22:22` as 1342 and a date as an object, and fails at
+`=`."""
 
 
 class _Loader(yaml.CSafeLoader):
@@ -75,7 +76,7 @@ class _Loader(yaml.CSafeLoader):
 
 
 def read_manifests(field: str, name: str, text: str) -> Iterator[Manifest]:
-    """The objects of a file; those of a list, such as a `ConfigMapList`, one by one.
+    """Yield the objects of a file, and the items of a list such as a `ConfigMapList`.
 
     Raises InvalidInput that names `field` and the document, counted from 1.
     """
@@ -84,15 +85,15 @@ def read_manifests(field: str, name: str, text: str) -> Iterator[Manifest]:
         documents = list(yaml.load_all(text, _Loader))
     except yaml.YAMLError as error:
         mark = getattr(error, "problem_mark", None)
-        place = f" (line {mark.line + 1})" if mark else ""
-        raise InvalidInput(field, f"{name} is not YAML{place}", remedy) from None
+        where = f" (line {mark.line + 1})" if mark else ""
+        raise InvalidInput(field, f"{name} is not YAML{where}", remedy) from None
     for number, document in enumerate(documents, 1):
-        for each in _objects(document):
-            missing = _missing(each)
+        for item in _objects(document):
+            missing = _find_missing_field(item)
             if missing:
                 raise InvalidInput(field, f"document {number} of {name} has no {missing}", remedy)
             try:
-                content = json.loads(json.dumps(each))
+                content = json.loads(json.dumps(item))
             except (TypeError, ValueError, RecursionError):
                 problem = f"document {number} of {name} cannot be written as JSON"
                 raise InvalidInput(field, problem, remedy) from None
@@ -102,7 +103,7 @@ def read_manifests(field: str, name: str, text: str) -> Iterator[Manifest]:
 
 
 def packed(manifests: Sequence[Manifest]) -> bytes:
-    """For `unpacked`; those that others need come first. Raises InvalidInput when they are too large."""
+    """Return the manifests compressed, with Namespaces and CRDs first. Raises InvalidInput if too large."""
     ordered = sorted(manifests, key=lambda each: each.content["kind"] not in _FIRST)
     content = _MANIFESTS.dump_json(ordered)
     if len(content) > MOST_BYTES:
@@ -112,7 +113,6 @@ def packed(manifests: Sequence[Manifest]) -> bytes:
 
 
 def unpacked(content: bytes) -> list[Manifest]:
-    """What was `packed`."""
     return _MANIFESTS.validate_python(json.loads(gzip.decompress(content)))
 
 
@@ -123,14 +123,14 @@ def _objects(document: Any) -> Iterable[Any]:
     return () if document is None else (document,)
 
 
-def _missing(found: Any) -> str:
-    """The first field that every object has and this one lacks; empty when it is complete."""
-    if not isinstance(found, dict):
+def _find_missing_field(content: Any) -> str:
+    """Return the first required field that the object lacks; empty if it is complete."""
+    if not isinstance(content, dict):
         return "keys"
-    metadata = found.get("metadata")
+    metadata = content.get("metadata")
     fields = {
-        "apiVersion": found.get("apiVersion"),
-        "kind": found.get("kind"),
+        "apiVersion": content.get("apiVersion"),
+        "kind": content.get("kind"),
         "metadata.name": metadata.get("name") if isinstance(metadata, dict) else None,
     }
     return next((name for name, value in fields.items() if not isinstance(value, str) or not value), "")

@@ -1,4 +1,4 @@
-"""Add-ons that a cluster can have besides kubeadm's own: each is a package of its own."""
+"""Optional add-ons beyond kubeadm's own. Each has its own software package."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass
@@ -15,9 +15,9 @@ class OptionalAddon:
     field: str
     """Its key in the configuration, below `addons`."""
     name: str
-    """Also that of its workload in kube-system, and of its image."""
+    """Also the name of its workload in kube-system, and of its image."""
     version: str
-    """Of its program, without a leading `v`."""
+    """Upstream version, without a leading `v`."""
     kind: Literal["DaemonSet", "Deployment"]
 
     @property
@@ -43,19 +43,19 @@ ADDONS = frozenset(
     {
         "DaemonSet kube-proxy",
         "Deployment coredns",
-        *(f"{each.kind} {each.name}" for each in OPTIONAL_ADDONS),
+        *(f"{addon.kind} {addon.name}" for addon in OPTIONAL_ADDONS),
     }
 )
-"""The workloads of all add-ons that come with a cluster; kubeadm makes the first two."""
+"""The workloads of all add-ons that wdrip installs; kubeadm creates the first two."""
 
 
 def chosen(addons: Addons) -> tuple[OptionalAddon, ...]:
-    """Those that a configuration asks for."""
+    """Return the add-ons that the configuration enables."""
     wanted = {METRICS_SERVER: addons.metrics_server, NETWORK_POLICY: addons.network_policy}
     return tuple(addon for addon, is_wanted in wanted.items() if is_wanted)
 
 
 def with_packages(packages: Iterable[str]) -> tuple[OptionalAddon, ...]:
-    """The add-ons whose packages these are; those of another version of wdrip are left out."""
+    """Return the add-ons of these packages; packages of another wdrip version are ignored."""
     wanted = set(packages)
-    return tuple(each for each in OPTIONAL_ADDONS if each.package in wanted)
+    return tuple(addon for addon in OPTIONAL_ADDONS if addon.package in wanted)

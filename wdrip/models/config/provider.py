@@ -28,15 +28,15 @@ ENV_KEY_SECRET = "ALIBABA_CLOUD_ACCESS_KEY_SECRET"  # noqa: S105 - a variable's 
 _PLACEHOLDER = re.compile(r"\{?replace-with-your-own", re.IGNORECASE)
 
 
-def _credential(value: object) -> object:
-    # Unquoted, the guide's `{replace-with-your-own-…}` is a YAML mapping, not text.
+def _validate_credential(value: object) -> object:
+    # Unquoted, the sample's `{replace-with-your-own-…}` is a YAML mapping, not text.
     text = next(iter(value), "") if isinstance(value, dict) else value
     if isinstance(text, str) and (not text or _PLACEHOLDER.match(text)):
-        raise field_error("still has the guide's placeholder", "replace it with your own access key")
+        raise field_error("is still a placeholder", "replace it with your own access key")
     return value
 
 
-def _bucket(value: object) -> object:
+def _validate_bucket(value: object) -> object:
     if isinstance(value, str) and not re.fullmatch(patterns.BUCKET, value):
         raise field_error(
             "is not a bucket name", "use 3 to 63 lower-case letters, digits and hyphens, no hyphen at an end"
@@ -44,7 +44,7 @@ def _bucket(value: object) -> object:
     return value
 
 
-def _url(value: object) -> object:
+def _validate_url(value: object) -> object:
     if isinstance(value, str) and not re.fullmatch(patterns.SERVICE_URL, value):
         raise field_error(
             "is not a service address", "write scheme, host and port such as http://127.0.0.1:18001"
@@ -52,7 +52,7 @@ def _url(value: object) -> object:
     return value
 
 
-_Url = Annotated[str, BeforeValidator(_url)]
+_Url = Annotated[str, BeforeValidator(_validate_url)]
 
 
 class Endpoints(Document):
@@ -69,15 +69,15 @@ class Endpoints(Document):
 class ProviderValue(Document):
     """Account, bucket and region of one provider."""
 
-    access_key_id: Annotated[str | None, BeforeValidator(_credential)] = Field(
+    access_key_id: Annotated[str | None, BeforeValidator(_validate_credential)] = Field(
         default=None, alias="accessKeyId", description=f"AccessKey id; ${ENV_KEY_ID} overrides it."
     )
-    access_key_secret: Annotated[SecretStr | None, BeforeValidator(_credential)] = Field(
+    access_key_secret: Annotated[SecretStr | None, BeforeValidator(_validate_credential)] = Field(
         default=None,
         alias="accessKeySecret",
         description=f"AccessKey secret; ${ENV_KEY_SECRET} overrides it.",
     )
-    bucket_name: Annotated[str, BeforeValidator(_bucket)] = Field(
+    bucket_name: Annotated[str, BeforeValidator(_validate_bucket)] = Field(
         alias="bucketName",
         description="OSS bucket for index, packages and backups; created, private, if missing.",
     )
@@ -88,8 +88,8 @@ class ProviderValue(Document):
     encryption_key_file: str = Field(
         default=DEFAULT_KEY_FILE,
         alias="encryptionKeyFile",
-        description="Key that seals secrets in the bucket; created with mode 0600 by `wdrip key create`, or "
-        "by the bucket's first create. Without it no cluster can be recovered: save a copy with "
+        description="Key that encrypts secrets in the bucket; created with mode 0600 by `wdrip key create`, "
+        "or with the bucket's first cluster. Without it no cluster can be recovered: save a copy with "
         "`wdrip key export FILE`.",
     )
     version_policy: Literal["exact", "nearest"] = Field(
@@ -135,7 +135,7 @@ class Tls(Document):
         default=None, alias="serverName", description="Name in the server's certificate, if not its address."
     )
     server_ca_file: str | None = Field(
-        default=None, alias="serverCaFile", description="PEM file of the authority that signed it."
+        default=None, alias="serverCaFile", description="PEM file of the CA that signed it."
     )
     client_cert_file: str | None = Field(
         default=None, alias="clientCertFile", description="PEM file of the client's certificate (mTLS)."
@@ -184,7 +184,7 @@ class Provider:
     encryption_key_file: Path
     version_policy: Literal["exact", "nearest"]
     generates_key: bool = True
-    """Whether a bucket's first create may generate the key file. False in the container image."""
+    """True if a bucket's first create may generate the key file. False in the container image."""
 
     @property
     def oss_endpoint(self) -> str:
@@ -197,13 +197,13 @@ class Provider:
         return self.endpoints.oss_internal or f"https://oss-{self.region}-internal.aliyuncs.com"
 
     def elsewhere(self, bucket: str, region: str) -> "Provider":
-        """The same account with another bucket, which may be in another region (empty: the same).
+        """Return the same account with another bucket, optionally in another region (empty: the same).
 
-        Internal endpoints do not reach another region: everything goes to the public one.
+        Internal endpoints do not reach another region, so the public endpoint is used there.
         """
         if region in ("", self.region):
             return replace(self, bucket=bucket)
-        # A configured endpoint that does not name the region serves all.
+        # A configured endpoint that does not contain the region is used for all regions.
         public = self.oss_endpoint.replace(self.region, region).replace("-internal.", ".")
         endpoints = self.endpoints.model_copy(update={"oss": public, "oss_internal": public})
         return replace(self, bucket=bucket, region=region, endpoints=endpoints)
@@ -219,16 +219,16 @@ class WdripConfig:
     """Permission bits of the file."""
     environment: Mapping[str, str] = field(repr=False)
     context: str | None = None
-    """The context that a command names; None: the environment or the file does."""
+    """The value of --context; None if the environment or the file selects the context."""
 
     @classmethod
     def load(cls, environment: Mapping[str, str] | None = None, context: str | None = None) -> Self:
-        """Read the file that $WDRIP_CONFIG names, else `~/.wdrip/config`. context: as in the field.
+        """Read the file that $WDRIP_CONFIG names, or else `~/.wdrip/config`.
 
-        Raises InvalidInput when there is none, it cannot be read or something in it is wrong.
+        Raises InvalidInput if it is missing, unreadable or invalid.
         """
         environment = os.environ if environment is None else environment
-        path = _home(environment.get(ENV_CONFIG) or DEFAULT_PATH, environment)
+        path = _expand_home(environment.get(ENV_CONFIG) or DEFAULT_PATH, environment)
         try:
             text = path.read_text(encoding="utf-8")
             mode = stat.S_IMODE(path.stat().st_mode)
@@ -240,20 +240,20 @@ class WdripConfig:
         return cls(path, _parse(text, str(path)), mode, dict(environment), context)
 
     def warnings(self) -> list[str]:
-        """What a person should fix although wdrip can continue: secrets that others can read."""
+        """Return a warning for each file with secrets that other users can read."""
         modes = {self.path: self.mode}
         for entry in self.file.providers:
             with suppress(OSError, RuntimeError):
-                key_file = _home(entry.provider.value.encryption_key_file, self.environment)
+                key_file = _expand_home(entry.provider.value.encryption_key_file, self.environment)
                 modes[key_file] = key_file.stat().st_mode
         return [warning for path, mode in modes.items() for warning in permission_warnings(path, mode)]
 
     @property
     def current_provider_key(self) -> str:
-        """The provider key of the current context. Raises InvalidInput as `current_context` and when there is
-        no such context."""
+        """The provider key of the current context. Raises InvalidInput if that is not set or does not
+        exist."""
         name, where = self._current()
-        known = ", ".join(each.name for each in self.file.contexts) or "none"
+        known = ", ".join(entry.name for entry in self.file.contexts) or "none"
         for entry in self.file.contexts:
             if entry.name == name:
                 return entry.context.provider_key
@@ -261,27 +261,25 @@ class WdripConfig:
 
     @property
     def current_context(self) -> str:
-        """The context that the command, $WDRIP_CONTEXT or `current-context` names, the first that does.
-
-        Raises InvalidInput when none does.
-        """
+        """The first that is set of --context, $WDRIP_CONTEXT and `current-context`; else raises
+        InvalidInput."""
         return self._current()[0]
 
     def _current(self) -> tuple[str, str]:
-        """The context's name, and where it is set."""
-        places = (
+        """Return the context's name, and where it is set."""
+        sources = (
             ("--context", self.context),
             (ENV_CONTEXT, self.environment.get(ENV_CONTEXT)),
             ("current-context", self.file.current_context),
         )
-        for where, name in places:
+        for where, name in sources:
             if name:
                 return name, where
-        known = ", ".join(each.name for each in self.file.contexts) or "none"
+        known = ", ".join(entry.name for entry in self.file.contexts) or "none"
         raise InvalidInput("current-context", "is not set", f"name one of the contexts: {known}")
 
     def provider(self, key: str | None = None) -> Provider:
-        """The provider with this key, or the current context's.
+        """Return the provider with this key, or the current context's.
 
         Raises InvalidInput when there is none of that key or it has no access key.
         """
@@ -289,18 +287,18 @@ class WdripConfig:
         for index, entry in enumerate(self.file.providers):
             if entry.name == key:
                 return self._resolve(entry, f"providers[{index}].provider.value")
-        known = ", ".join(each.name for each in self.file.providers) or "none"
+        known = ", ".join(entry.name for entry in self.file.providers) or "none"
         raise InvalidInput("providers", f"there is no provider {key} in {self.path}", f"known: {known}")
 
     def _resolve(self, entry: ProviderEntry, where: str) -> Provider:
         value = entry.provider.value
         key_id = self.environment.get(ENV_KEY_ID) or value.access_key_id
         secret = self.environment.get(ENV_KEY_SECRET) or value.access_key_secret
-        for name, found, variable in (
+        for name, setting, variable in (
             ("accessKeyId", key_id, ENV_KEY_ID),
             ("accessKeySecret", secret, ENV_KEY_SECRET),
         ):
-            if not found:
+            if not setting:
                 raise InvalidInput(
                     f"{where}.{name}", "is missing", f"add it to {self.path} or set {variable}"
                 )
@@ -311,14 +309,14 @@ class WdripConfig:
             bucket=value.bucket_name,
             region=value.region,
             endpoints=value.endpoints,
-            encryption_key_file=_home(value.encryption_key_file, self.environment),
+            encryption_key_file=_expand_home(value.encryption_key_file, self.environment),
             version_policy=value.version_policy,
             generates_key=self.environment.get(ENV_GENERATE_KEY, "").lower() not in ("0", "false"),
         )
 
 
 def permission_warnings(path: Path, mode: int) -> list[str]:
-    """A warning if other users have access to a file with secrets. mode: as `stat` gives it."""
+    """Return a warning if other users have access to a file with secrets. `mode` is from `stat`."""
     if mode & (stat.S_IRWXG | stat.S_IRWXO):
         return [f"{path} contains secrets and others can read it; run `chmod 600 {path}`"]
     return []
@@ -326,12 +324,12 @@ def permission_warnings(path: Path, mode: int) -> list[str]:
 
 @lru_cache(maxsize=1)
 def _parse(text: str, path: str) -> ConfigFile:
-    """A worker reads the file for every client that an activity uses: only a changed one is parsed again."""
+    """Parse the file. Cached, because a worker reads it for every client that an activity creates."""
     return read_yaml(ConfigFile, text, path)
 
 
-def _home(path: str, environment: Mapping[str, str]) -> Path:
-    """`~/…` in the $HOME of `environment`, which in tests is not this process's."""
+def _expand_home(path: str, environment: Mapping[str, str]) -> Path:
+    """Expand `~/…` with the $HOME of `environment`, which in tests differs from this process's."""
     home = environment.get("HOME")
     if home and (path == "~" or path.startswith("~/")):
         return Path(home) / path[2:]

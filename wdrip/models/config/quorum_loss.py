@@ -16,13 +16,13 @@ class QuorumLossPolicy(StoredDocument):
     act_after_seconds: Annotated[StrictInt, Field(le=366 * 86_400)] | None = Field(
         None,
         alias="actAfterSeconds",
-        description="Recover without consent when the loss has lasted this long, at least 300; by default "
-        "wdrip waits for a person.",
+        description="Recover without approval once the quorum has been lost for this many seconds, at least "
+        "300; by default wdrip waits for `wdrip approve`.",
     )
 
     @model_validator(mode="after")
-    def _sensible(self) -> Self:
-        # Machines that were all restarted together come back by themselves within this time.
+    def _validate(self) -> Self:
+        # Machines that were all restarted together return on their own within this time.
         if self.act_after_seconds is not None and self.act_after_seconds < 300:
             raise field_error("is below five minutes", "write 300 or more", "actAfterSeconds")
         return self

@@ -1,7 +1,7 @@
 """Features that not every version of wdrip has: no cluster moves to a version that lacks one which it uses.
 
 A worker advertises `SUPPORTED` on its version in Temporal; 0.3 and earlier advertise nothing. Add an entry to
-`FEATURES` for anything that users can turn on and that the version before would mishandle.
+`FEATURES` for anything that users can turn on and that the previous version would mishandle.
 """
 
 from collections.abc import Callable, Collection, Mapping
@@ -20,7 +20,7 @@ class StoredCluster:
     objects: StoredObjects | None = None
     """None before the first pass."""
     keys: KeyIndex | None = None
-    """Of its bucket; None when the bucket records none."""
+    """The bucket's key index; None if it has none."""
 
 
 @dataclass(frozen=True)
@@ -35,7 +35,7 @@ class Feature:
 def _encrypts_secrets(cluster: StoredCluster) -> bool | None:
     if cluster.record.config.kubernetes.encrypt_secrets:
         return True
-    # A recovery may bring it along; the record has it only at the end.
+    # A recovery may enable it, and the record shows that only at the end.
     return None if cluster.record.phase is Phase.RECOVERING else False
 
 
@@ -71,7 +71,7 @@ FEATURES: Mapping[str, Feature] = {
     ),
     "pool-without-desired-capacity": Feature("a NodePool without desiredCapacity", _any_pool(_has_no_size)),
 }
-"""By the name that is advertised, which must never change."""
+"""By advertised name, which must never change."""
 
 SUPPORTED = frozenset(FEATURES)
 
@@ -79,10 +79,11 @@ SUPPORTED = frozenset(FEATURES)
 def obstacle(
     cluster: StoredCluster | str, *, present: Collection[str], target: Collection[str], force: bool = False
 ) -> str:
-    """Why a cluster must not move to a version, e.g. `uses kubernetes.encryptSecrets`; empty when it may.
+    """Return why a cluster must not move to a version, e.g. `uses kubernetes.encryptSecrets`; empty if it
+    may.
 
-    cluster: a text says why the bucket could not be read. present, target: what its own version and the other
-    one advertise. force: move it also when it is unknown whether it uses what it would lose.
+    `cluster` is an error message if the bucket could not be read. `present` and `target` are the features of
+    the two versions. `force` allows the move if the cluster's use of a missing feature is unknown.
     """
     used, unknown = [], []
     for name in sorted({*SUPPORTED, *present} - set(target)):

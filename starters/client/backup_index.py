@@ -1,0 +1,133 @@
+"""Reads a cluster's backups from the bucket, and warns of what is wrong with them."""
+
+from collections.abc import Mapping
+from contextlib import suppress
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING
+
+from starters.client.session import find_record, no_such_cluster
+from starters.log import log
+from wdrip import names
+from wdrip.errors import InvalidInput, WdripError
+from wdrip.models.backup.index import BackupEntry, BackupIndex, Verification, VerificationKind
+from wdrip.models.base.stored import NotUnderstoodError
+from wdrip.models.cluster.record import ClusterRecord, Phase
+from wdrip.planning.backup.buckets import describe_public_access, describe_versioning_costs
+from wdrip.planning.backup.health import evaluate_backup_health
+from wdrip.planning.backup.schedule import format_duration
+
+if TYPE_CHECKING:
+    from wdrip.clients.oss import Bucket
+
+
+def read_backups(bucket: "Bucket", cluster: str) -> BackupIndex:
+    """Return the cluster's backups, newest first, even if the cluster was deleted.
+
+    A backup whose object is missing or has the wrong size is marked bad. Logs warnings for bad or unreadable
+    backups, a damaged index and overdue backups. Raises InvalidInput if there is no such cluster.
+    """
+    from wdrip.clients.backup_store import BackupStore
+
+    log(f"oss get object from [oss://{bucket.name}/{names.backup_index_key(cluster)}]")
+    store = BackupStore(bucket, cluster)
+    index, damage = store.inspect_index()
+    if damage:
+        log(f"warning: {damage}; `wdrip backup verify -n {cluster}` rebuilds it")
+    record = None
+    try:
+        record = find_record(bucket, cluster)
+    except NotUnderstoodError as error:
+        # The backups can be listed without the cluster's entry.
+        log(f"warning: {error}")
+    for date in index.not_understood:
+        try:
+            store.entry(date)
+        except NotUnderstoodError as error:
+            log(f"warning: {error}; backup {date} is left unchanged")
+    if index.entries or index.not_understood:
+        sizes = store.sizes()
+        entries = (_check_size(entry, sizes.get(entry.path)) for entry in index.entries)
+        checked = index.with_entries(entries, index.not_understood)
+        _warn_of_problems(checked, record)
+        return checked
+    if record is None:
+        raise no_such_cluster(cluster)
+    log(f"cluster {cluster} has no backups yet; take one with `wdrip backup -n {cluster}`")
+    return index
+
+
+def read_backup_details(
+    bucket: "Bucket", index: BackupIndex, cluster: str, date: str
+) -> Mapping[str, object]:
+    """Return all details of one backup, with the log of its latest drill (empty without one).
+
+    Raises InvalidInput if there is no backup of that date that this version can read.
+    """
+    entry = index.dated(date)
+    if entry is None:
+        require_backup(bucket, cluster, date)
+        problem = f"backup {date} is not understood by this version"
+        raise InvalidInput("--backup", problem, "use the version of wdrip that took it")
+    drill = bucket.get(names.backup_drill_log_key(cluster, date)) or b""
+    return {**entry.model_dump(mode="json", by_alias=True), "drillLog": drill.decode(errors="replace")}
+
+
+def require_backup(bucket: "Bucket", cluster: str, date: str) -> None:
+    """Raise InvalidInput if the cluster has no backup of that date."""
+    from wdrip.clients.backup_store import BackupStore
+
+    index = BackupStore(bucket, cluster).index()
+    if index.dated(date) is None and date not in index.not_understood:
+        latest = ", ".join(entry.date for entry in index.entries[:3]) or "none"
+        raise InvalidInput(
+            "--backup",
+            f"cluster `{cluster}` has no backup of `{date}`",
+            f"choose one of `wdrip get -r backup {cluster}`; the latest: {latest}",
+        )
+
+
+def _check_size(entry: BackupEntry, size: int | None) -> BackupEntry:
+    mismatch = entry.mismatch(size)
+    if not mismatch:
+        return entry
+    if entry.is_copied:
+        log(f"warning: backup {entry.date}: {mismatch}; its second copy is used")
+        return entry
+    return entry.with_verdict(
+        Verification(
+            verified_at=datetime.now(UTC), kind=VerificationKind.STRUCTURE, ok=False, reason=mismatch
+        )
+    )
+
+
+def warn_of_bucket_settings(bucket: "Bucket") -> None:
+    """Warn of a bucket with backups that is public or has versioning."""
+    with suppress(WdripError):
+        # Only the bucket's owner can read its settings; other users can still list backups.
+        settings = bucket.settings()
+        for problem in (
+            describe_public_access(bucket.name, settings.acl),
+            describe_versioning_costs(bucket.name, settings.versioning),
+        ):
+            if problem:
+                log(f"warning: {problem}")
+
+
+def _warn_of_problems(index: BackupIndex, record: ClusterRecord | None) -> None:
+    """Name each bad backup, and warn when a running cluster's backups do not meet its policy."""
+    for entry in index.entries:
+        if entry.rejection:
+            log(f"warning: backup {entry.date} is bad: {entry.rejection}")
+    if record is None or record.phase is not Phase.RUNNING:
+        return
+    name, now = record.name, datetime.now(UTC)
+    earlier = [entry.date for entry in index.entries if entry.cluster_uid != record.uid]
+    if earlier:
+        log(
+            f"backups up to {earlier[0]} belong to an earlier cluster named {name}; to replace the current "
+            f"cluster with one, use command:  [ wdrip recover -n {name} -f {name} --backup DATE ]"
+        )
+    health = evaluate_backup_health(index.of_cluster(record.uid), record.config.backup, now, record.created)
+    if not health.ok:
+        age = f", {format_duration(now - health.last_good)} old" if health.last_good else ""
+        log(f"warning: {health.reason}: {health.message}{age}")

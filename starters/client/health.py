@@ -1,0 +1,261 @@
+"""Derives a cluster's health and status from what was read about it. Does no I/O."""
+
+from dataclasses import dataclass, field
+from datetime import datetime
+
+from starters.client.last_seen import STALE_AFTER, LastSeen, assess_freshness
+from starters.client.management import ManagementState
+from starters.client.status_models import BackupStatus, ClusterHealth, ClusterStatus, MasterStatus, PoolStatus
+from wdrip import names
+from wdrip.models.api.conditions import Reason
+from wdrip.models.api.stored_objects import StoredObjects
+from wdrip.models.backup.index import BackupEntry, BackupIndex, Quality
+from wdrip.models.cluster.progress import Progress, StepStatus
+from wdrip.models.cluster.record import ClusterRecord, Phase
+from wdrip.models.reconcile.members import EtcdMember, Health
+from wdrip.models.reconcile.memory import CertificateEnd, KnownMachine, Memory
+from wdrip.models.recovery.plan import Offer
+from wdrip.planning.backup.health import evaluate_backup_health
+from wdrip.planning.backup.schedule import format_duration
+from wdrip.planning.certificates import describe_expiry
+from wdrip.planning.etcd.consistency import describe_corrupt_alarm, describe_data_difference
+from wdrip.planning.etcd.space import describe_database_size, is_nearly_full
+
+
+@dataclass
+class Facts:
+    """What was read about a cluster."""
+
+    record: ClusterRecord
+    progress: Progress | None = None
+    """None if the workflow did not answer, or manages another cluster."""
+    offer: Offer | None = None
+    objects: StoredObjects | None = None
+    members: tuple[EtcdMember, ...] = ()
+    different_members: tuple[str, ...] = ()
+    machines: dict[str, KnownMachine] = field(default_factory=dict)
+    certificates: dict[str, CertificateEnd] = field(default_factory=dict)
+    deleted_addons: tuple[str, ...] = ()
+    observed_at: datetime | None = None
+    backups: BackupIndex | None = None
+    """None: could not be read."""
+    problems: list[str] = field(default_factory=list)
+    """Messages about what could not be read."""
+    query_error: str = ""
+    """Why the query of its workflow failed."""
+    memory: Memory = field(default_factory=Memory)
+    """As stored at `observed_at`."""
+
+
+def build_status(
+    facts: Facts, management: ManagementState | None, context: str, now: datetime
+) -> ClusterStatus:
+    """Return the cluster's status, derived from the facts."""
+    record, progress = facts.record, facts.progress
+    phase = progress.phase if progress and progress.phase is not Phase.PENDING else record.phase
+    observing = (
+        phase is Phase.RUNNING
+        and (management is None or bool(management.managed))
+        and not (progress and progress.condition == Reason.NOT_SEEN)
+    )
+    seen = assess_freshness(record, facts.memory, facts.observed_at, now, observing=observing)
+    masters = _build_masters(facts, seen)
+    desired = _desired_masters(facts)
+    problems, activity = _find_problems(facts, management, phase, now), _describe_activity(facts, phase)
+    if phase is Phase.RUNNING:
+        problems += _find_outages(facts, seen, now)
+        if facts.query_error and observing:
+            activity.append(f"cannot tell whether an operation is running: {facts.query_error}")
+    if problems:
+        health = ClusterHealth.UNHEALTHY
+    else:
+        health = ClusterHealth.PROGRESSING if activity else ClusterHealth.HEALTHY
+    entries = facts.backups.entries if facts.backups else ()
+    waiting = progress if progress and progress.waiting_for else None
+    return ClusterStatus(
+        name=record.name,
+        context=context,
+        provider=record.provider,
+        region=record.region,
+        health=health,
+        reasons=list(dict.fromkeys([*problems, *activity])),
+        phase=phase,
+        operation=_describe_operation(progress),
+        waiting_for=waiting.waiting_for if waiting else "",
+        waiting_since=waiting.waiting_since if waiting else None,
+        waiting_until=waiting.waiting_until if waiting else None,
+        then=waiting.then if waiting else "",
+        kept=management.managed if management else None,
+        kept_by=management.by if management else "",
+        endpoint=f"{record.endpoints.public or '-'}/{record.endpoints.private or '-'}",
+        asked=record.asked,
+        actual=record.actual,
+        package=record.package,
+        desired_masters=desired,
+        masters=masters,
+        members_seen=seen.members_seen if facts.members else None,
+        members_remembered=seen.members_stale,
+        observed_at=facts.observed_at,
+        stale=seen.stale,
+        api_server_down_since=seen.api_down_since,
+        database=describe_database_size(facts.members),
+        certificates=describe_expiry(facts.certificates, now),
+        deleted_addons=list(facts.deleted_addons),
+        pools=_build_pools(facts),
+        objects_seen=facts.objects.seen if facts.objects else None,
+        last_backup=_build_backup(next((entry for entry in entries if entry.good), None)),
+        last_verified_backup=_build_backup(
+            next((entry for entry in entries if entry.quality is Quality.VERIFIED), None)
+        ),
+        offer=_describe_offer(facts.offer),
+        warnings=[obstacle.message for obstacle in facts.memory.obstacles if not obstacle.serious],
+        notes=[*record.notes, *facts.problems],
+    )
+
+
+def _find_problems(
+    facts: Facts, management: ManagementState | None, phase: Phase, now: datetime
+) -> list[str]:
+    """Return the problems that make the cluster unhealthy."""
+    record, progress = facts.record, facts.progress
+    problems = []
+    if management is not None and not management.managed:
+        problems.append(management.detail)
+    if phase is Phase.FAILED or (progress and progress.failure):
+        problems.append((progress.failure if progress else "") or "it failed; see the notes")
+    if progress and progress.condition == Reason.APPROVAL_NEEDED:
+        problems.append(f"a recovery waits for approval: wdrip approve -n {record.name}")
+    # Retrying does not help while a webhook or a policy refuses a pool's step.
+    elif progress and (progress.needs_user or progress.condition == Reason.REQUEST_REFUSED):
+        problems.append(progress.wait_message)
+    if alarm := describe_corrupt_alarm(facts.members):
+        problems.append(alarm)
+    unhealthy = [member for member in facts.members if member.health is Health.UNHEALTHY]
+    problems += [f"etcd member {member.name or member.id} is not healthy" for member in unhealthy]
+    if any(map(is_nearly_full, facts.members)):
+        problems.append(f"etcd's database is nearly full: {describe_database_size(facts.members)}")
+    if difference := describe_data_difference(facts.members, facts.different_members):
+        problems.append(difference)
+    if any(report.ends <= now for report in facts.certificates.values()):
+        problems.append(f"certificates have expired: {describe_expiry(facts.certificates, now)}")
+    if phase is Phase.RUNNING and facts.backups is not None:
+        health = evaluate_backup_health(facts.backups, record.config.backup, now, record.created)
+        if not health.ok:
+            problems.append(f"{health.reason}: {health.message}")
+    return problems
+
+
+def _find_outages(facts: Facts, seen: LastSeen, now: datetime) -> list[str]:
+    """Return what is down or blocks wdrip, or why that is unknown."""
+    outages = []
+    if seen.api_down_since and not seen.stale:
+        outages.append(f"the API server has been down for {format_duration(now - seen.api_down_since)}")
+    elif seen.api_down_since:
+        outages.append("the API server was down when the cluster was last observed")
+    outages += [
+        f"the machine of master {master.instance_id} is {master.machine}"
+        for master in _build_masters(facts, seen)
+        if master.machine
+    ]
+    outages += [obstacle.message for obstacle in facts.memory.obstacles if obstacle.serious]
+    if facts.progress and facts.progress.condition == Reason.NOT_SEEN:
+        outages.append(facts.progress.wait_message)
+    elif (
+        facts.observed_at
+        and now - facts.observed_at > STALE_AFTER
+        and not _describe_operation(facts.progress)
+    ):
+        outages.append(f"the latest stored observation is {format_duration(now - facts.observed_at)} old")
+    return outages
+
+
+def _describe_activity(facts: Facts, phase: Phase) -> list[str]:
+    progress = facts.progress
+    activity = [] if phase in (Phase.RUNNING, Phase.DELETED, Phase.FAILED) else [f"it is {phase}"]
+    if progress and progress.waiting_for:
+        activity.append(progress.wait_message)
+    elif operation := _describe_operation(progress):
+        activity.append(operation)
+    desired = _desired_masters(facts)
+    count = sum(machine.role == names.ROLE_MASTER for machine in facts.record.machines)
+    if phase is Phase.RUNNING and desired is not None and desired != count:
+        direction = "up" if count < desired else "down"
+        activity.append(f"scaling {direction}: {count} master{'' if count == 1 else 's'}, {desired} desired")
+    if phase is Phase.RUNNING:
+        activity += [
+            f"node pool {pool.name} has size {pool.machines}, {pool.desired} desired"
+            for pool in _build_pools(facts)
+            if None not in (pool.desired, pool.machines) and pool.desired != pool.machines
+        ]
+    return activity
+
+
+def _describe_operation(progress: Progress | None) -> str:
+    """Return the titles of the running steps."""
+    running = [step.title for step in progress.steps if step.status is StepStatus.RUNNING] if progress else []
+    return ", ".join(running)
+
+
+def _desired_masters(facts: Facts) -> int | None:
+    replicas = facts.objects.master_set.spec.get("replicas") if facts.objects else None
+    return replicas if isinstance(replicas, int) else None
+
+
+def _build_masters(facts: Facts, seen: LastSeen) -> list[MasterStatus]:
+    record = facts.record
+    members = {member.name: member for member in facts.members if member.name}
+    version = (record.actual or record.asked).kubernetes
+    masters = []
+    for machine in record.machines:
+        if machine.role != names.ROLE_MASTER:
+            continue
+        status = MasterStatus(
+            instance_id=machine.instance_id,
+            private_ip=machine.private_ip,
+            zone_id=machine.zone_id,
+            version=version,
+            machine=seen.machines.get(machine.instance_id, ""),
+        )
+        member = members.get(names.node_name(machine.private_ip, machine.instance_id))
+        if member is not None:
+            status.member, status.last_health = member.id, member.health
+            status.health = Health.UNKNOWN if seen.members_stale else member.health
+            status.leader, status.learner = member.leader, member.learner
+        masters.append(status)
+    return masters
+
+
+def _build_pools(facts: Facts) -> list[PoolStatus]:
+    workers = [machine.instance_id for machine in facts.record.machines if machine.role == names.ROLE_WORKER]
+    by_pool = {worker: facts.machines[worker].node_pool for worker in workers if worker in facts.machines}
+    pools = []
+    for stored in facts.objects.node_pools if facts.objects else ():
+        limits = stored.spec.get("autoscaling") or {}
+        machines = sum(pool == stored.name for pool in by_pool.values()) if facts.observed_at else None
+        # In an autoscaled pool, machines above `desiredCapacity` stay for as long as pods need them.
+        needed = min(machines or 0, limits.get("max") or 0)
+        pools.append(
+            PoolStatus(
+                name=stored.name,
+                desired=max(stored.desired, needed),
+                machines=machines,
+                autoscaling=f"{limits.get('min')}-{limits.get('max')}" if limits else "",
+            )
+        )
+    known = {pool.name for pool in pools}
+    others = sum(by_pool.get(worker) not in known for worker in workers)
+    if others and not (pools and not facts.observed_at):
+        pools.append(PoolStatus(name="", machines=others))
+    return pools
+
+
+def _build_backup(entry: BackupEntry | None) -> BackupStatus | None:
+    if entry is None:
+        return None
+    return BackupStatus(date=entry.date, taken_at=entry.taken_at, quality=entry.quality)
+
+
+def _describe_offer(offer: Offer | None) -> str:
+    if offer is None or offer.approved_by:
+        return ""
+    return f"recovery from backup {offer.plan.backup.date}, which loses {offer.plan.loss}"

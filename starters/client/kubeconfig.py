@@ -1,0 +1,46 @@
+"""Signs a kubeconfig with the cluster's CA, and writes it."""
+
+from pathlib import Path
+
+from starters.client.session import open_bucket, require_record
+from starters.log import log
+from wdrip import names
+from wdrip.errors import InvalidInput, PermanentError
+from wdrip.models.config.provider import Provider
+from wdrip.security.kubeconfig_user import KubeconfigUser
+
+
+def write_kubeconfig(
+    provider: Provider, name: str | None, path: str | None, merge: bool, holder: KubeconfigUser
+) -> None:
+    if name is None:
+        raise InvalidInput("--name", "a kubeconfig belongs to one cluster", "add `-n NAME`")
+    if path is None:
+        raise InvalidInput("--write", "there is no file to write the kubeconfig to", "add `-w PATH`")
+    from wdrip.security.bundle import SecretsBundle
+    from wdrip.security.encryption import decrypt_object, load_key
+    from wdrip.security.kubeconfig import signed_kubeconfig, to_yaml, write
+
+    bucket = open_bucket(provider)
+    record = require_record(bucket, name)
+    key = names.secrets_key(name)
+    encrypted = bucket.get(key)
+    if encrypted is None or not record.endpoints.public:
+        raise PermanentError(
+            f"cluster {name} is {record.phase} and has no API server yet; see `wdrip watch -n {name}`"
+        )
+    bundle = SecretsBundle.from_bytes(decrypt_object(encrypted, load_key(provider), key))
+    log(f"sign kubernetes: [{name}]")
+    kubeconfig = signed_kubeconfig(name, names.api_server(record.endpoints.public), bundle, holder)
+    if path == "-":
+        if merge:
+            raise InvalidInput("--merge", "nothing can be merged into standard output", "leave it out")
+        print(to_yaml(kubeconfig), end="")
+        return
+    target = Path(path).expanduser()
+    try:
+        write(target, kubeconfig, merge=merge)
+    except OSError as error:
+        problem = f"{target} cannot be written ({error.strerror})"
+        raise InvalidInput("--write", problem, "name another file") from error
+    log(f"write kubeconfig to file [{target}]")

@@ -76,7 +76,7 @@ from wdrip.errors import PermanentError, WdripError
 from wdrip.models.config.provider import WdripConfig
 from wdrip.names import Queue
 from wdrip.planning.rollout import features
-from wdrip.planning.rollout.plan import Arrival, arrival, stranded_words, uses
+from wdrip.planning.rollout.plan import StartupDecision, decide_startup, describe_stranded, list_version_uses
 from wdrip.process_exit import exit_process
 from workflows.backup.copy import CopyBackup
 from workflows.backup.verify import VerifyBackup
@@ -296,29 +296,29 @@ async def watch_versions(client: Client, build: str) -> None:
         try:
             found, problems = await check_versions(client, build)
         except RPCError as error:
-            found = Arrival("", settled=False)
+            found = StartupDecision("", settled=False)
             problems = [f"the versions of wdrip's workers cannot be read: {error.message}"]
-        if found.words and found.words not in said:
-            _log.info("%s", found.words)
+        if found.message and found.message not in said:
+            _log.info("%s", found.message)
         for each in problems:
             if each not in said:
                 _log.warning("%s", each)
-        said = {found.words, *problems}
+        said = {found.message, *problems}
         await asyncio.sleep(_VERSION_SECONDS[found.settled])
 
 
-async def check_versions(client: Client, build: str) -> tuple[Arrival, list[str]]:
+async def check_versions(client: Client, build: str) -> tuple[StartupDecision, list[str]]:
     """What a worker of this build may take, and which versions lack a worker; makes this version the current
     one if there is none. Raises RPCError."""
     deployment, workers = await describe_deployment(client), await live_workers(client)
-    found = arrival(deployment, workers, build)
+    found = decide_startup(deployment, workers, build)
     if found.make_current:
         await set_current_version(client, deployment, build)
     if deployment.version(build) is not None:
         await advertise_features(client, build, features.SUPPORTED)
     if not deployment.current:
         return found, []
-    return found, stranded_words(uses(deployment, workers, await open_workflows(client)))
+    return found, describe_stranded(list_version_uses(deployment, workers, await open_workflows(client)))
 
 
 async def serve(config: WdripConfig, environment: Mapping[str, str]) -> None:

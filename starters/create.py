@@ -189,7 +189,7 @@ class _EncryptedUpload:
 
 def _pack_manifest_files(cluster: "ClusterConfig", folder: Path) -> bytes | None:
     """Read and pack the manifests that the configuration names; None if it names none."""
-    from wdrip.models.config.manifests import packed, read_manifests
+    from wdrip.models.config.manifests import pack_manifests, read_manifests
 
     files = [(f"addons.manifests[{number}]", name) for number, name in enumerate(cluster.addons.manifests)]
     manifests = [
@@ -197,7 +197,7 @@ def _pack_manifest_files(cluster: "ClusterConfig", folder: Path) -> bytes | None
         for field, name in files
         for manifest in read_manifests(field, name, _read_file(folder / name, field))
     ]
-    return packed(manifests) if manifests else None
+    return pack_manifests(manifests) if manifests else None
 
 
 def _with_audit_policy(cluster: "ClusterConfig", folder: Path) -> "ClusterConfig":

@@ -104,7 +104,7 @@ async def _migrate_one(
     from temporalio.service import RPCError, RPCStatusCode
 
     from starters.client.cluster import WORKFLOW, require_same_cluster
-    from starters.client.legacy_state import former_state
+    from starters.client.legacy_state import read_legacy_state
     from wdrip import names
     from wdrip.errors import PermanentError
     from wdrip.models.cluster.record import Phase
@@ -120,7 +120,7 @@ async def _migrate_one(
     if description.status is not WorkflowExecutionStatus.RUNNING:
         return _describe_missing_workflow(cluster, record, description.status)
     try:
-        state = former_state(history.events, datetime.now(UTC))
+        state = read_legacy_state(history.events, datetime.now(UTC))
     except ValueError as error:
         raise PermanentError(f"the state of its workflow cannot be read: {error}") from error
     if state is None:

@@ -18,7 +18,7 @@ from tests.abandoned import if_killed
 from wdrip import names
 
 
-def temporal_program() -> str:
+def find_temporal_binary() -> str:
     """Path of the `temporal` program that was installed with the test dependencies."""
     found = shutil.which("temporal", path=str(Path(sys.executable).parent)) or shutil.which("temporal")
     assert found, "the `temporal` program is not installed: run `make setup`"
@@ -41,7 +41,7 @@ async def temporal_server(*dynamic_config: str) -> AsyncIterator[WorkflowEnviron
     arguments = [part for setting in settings for part in ("--dynamic-config-value", setting)]
     with patch.dict(os.environ, TEMPORAL_ENVIRONMENT):
         environment = await WorkflowEnvironment.start_local(
-            dev_server_existing_path=temporal_program(),
+            dev_server_existing_path=find_temporal_binary(),
             dev_server_extra_args=arguments,
             dev_server_log_level="error",
             # Far more than it needs alone: other tests may run beside.

@@ -18,7 +18,7 @@ from temporalio.client import Client, WorkflowFailureError
 from temporalio.contrib.pydantic import pydantic_data_converter
 from temporalio.testing import WorkflowEnvironment
 
-from tests.temporal_server import temporal_program, temporal_server
+from tests.temporal_server import find_temporal_binary, temporal_server
 from tests.wdrip.clients.test_temporal import config
 from tests.world.activities import SimulatedActivities
 from tests.world.cloud import MemoryCloud, answer
@@ -294,7 +294,7 @@ async def test_the_process_says_in_a_line_that_no_server_answers(tmp_path: Path)
 
 async def test_a_namespace_without_search_attributes_is_refused_with_the_command_to_run() -> None:
     async with await WorkflowEnvironment.start_local(
-        dev_server_existing_path=temporal_program(),
+        dev_server_existing_path=find_temporal_binary(),
         dev_server_log_level="error",
         data_converter=pydantic_data_converter,
     ) as environment:

@@ -21,7 +21,7 @@ from wdrip.clients.kubernetes import objects
 from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.errors import PermanentError, TemporaryError, WdripError
 from wdrip.models.cluster.record import ClusterRecord
-from wdrip.models.config.optional_addon import NETWORK_POLICY, OptionalAddon, with_packages
+from wdrip.models.config.optional_addon import NETWORK_POLICY, OptionalAddon, addons_of_packages
 from wdrip.models.observation.addon import AddonHealth, addons_unknown
 from wdrip.nodes import operations
 from wdrip.planning.create import addons as planning
@@ -61,7 +61,7 @@ class Addons:
     def apply_addons(self, record: ClusterRecord) -> None:
         """Create the objects of the cluster's optional add-ons: once, so what people change stays changed."""
         with cluster_api(self._clients, record) as api:
-            for addon in with_packages(record.addon_packages):
+            for addon in addons_of_packages(record.addon_packages):
                 for each in self._objects(record, addon):
                     api.apply(each)
 
@@ -80,7 +80,7 @@ class Addons:
         Raises PermanentError that names the pod and the last line of its log, or why that cannot be read.
         """
         with cluster_api(self._clients, record) as api:
-            optional = {each.name: each.kind for each in with_packages(record.addon_packages)}
+            optional = {each.name: each.kind for each in addons_of_packages(record.addon_packages)}
             watch = _Watch(api, lambda: self._services(record), {**_REQUIRED, **optional})
             try:
                 wait_for("the add-ons to be Ready", watch.look, _REMEDY)

@@ -12,7 +12,7 @@ from activities.tasks import ManifestsTask
 from wdrip.clients.errors import NotFoundError
 from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.errors import PermanentError, TemporaryError
-from wdrip.models.config.manifests import Manifest, unpacked
+from wdrip.models.config.manifests import Manifest, unpack_manifests
 from wdrip.security.encryption import decrypt_object, load_key
 
 MAX_STALL_SECONDS = 60.0
@@ -41,7 +41,7 @@ class Manifests:
         if sealed is None:
             raise PermanentError("the manifests are no longer in transit; create the cluster again")
         key = load_key(self._clients.provider(record.provider))
-        manifests = unpacked(decrypt_object(sealed, key, task.reference))
+        manifests = unpack_manifests(decrypt_object(sealed, key, task.reference))
         with cluster_api(self._clients, record) as api:
             rejected = _applied(api, manifests)
         notes = [f"addons.manifests: {each}" for each in rejected[:_MOST_NAMED]]
@@ -63,15 +63,17 @@ def _applied(api: ClusterApi, manifests: list[Manifest]) -> list[str]:
             except (NotFoundError, TemporaryError) as error:
                 left.append((manifest, str(error)))
             except PermanentError as error:
-                rejected.append(f"{manifest.in_words}: {error}")
+                rejected.append(f"{manifest.description}: {error}")
         now = time.monotonic()
         if len(left) < len(waiting):
             progress = now
         if left and (now - progress > MAX_STALL_SECONDS or datetime.now(UTC) >= deadline()):
-            return [*rejected, *(f"{each.in_words}: {why}" for each, why in left)]
+            return [*rejected, *(f"{each.description}: {why}" for each, why in left)]
         waiting = left
         if waiting:
             manifest, why = waiting[0]
-            activity.heartbeat(Pending(seen=f"{len(waiting)} objects wait, first {manifest.in_words}: {why}"))
+            activity.heartbeat(
+                Pending(seen=f"{len(waiting)} objects wait, first {manifest.description}: {why}")
+            )
             pause(_BETWEEN)
     return rejected

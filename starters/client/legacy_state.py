@@ -23,7 +23,7 @@ _RECORDS = frozenset({"claim_name", "save_record"})
 """Activities whose input is the index entry."""
 
 
-def former_state(events: Iterable[HistoryEvent], now: datetime) -> ClusterState | None:
+def read_legacy_state(events: Iterable[HistoryEvent], now: datetime) -> ClusterState | None:
     """Return the state to continue with; None if this version wrote the history.
 
     A recovery offer is dropped: it is planned again on request, or when the quorum is lost. Raises ValueError

@@ -22,14 +22,14 @@ from wdrip.clients.temporal.worker_deployment import (
 )
 from wdrip.errors import InvalidInput
 from wdrip.models.deployment import Deployment, LiveWorker, OpenWorkflow
-from wdrip.planning.rollout.features import SUPPORTED, obstacle
+from wdrip.planning.rollout.features import SUPPORTED, find_obstacle
 from wdrip.planning.rollout.plan import (
     CLUSTER,
     VersionUse,
-    lacking_features,
-    leaving_ramp,
-    to_rescue,
-    uses,
+    find_clusters_leaving_ramp,
+    find_workflows_to_rescue,
+    list_version_uses,
+    missing_features_error,
     version_to_ramp,
     version_to_undo_to,
 )
@@ -78,7 +78,7 @@ async def describe_rollout(client: Client) -> Rollout:
         workflows = await open_workflows(client)
     return Rollout(
         deployment,
-        tuple(uses(deployment, workers, workflows)),
+        tuple(list_version_uses(deployment, workers, workflows)),
         tuple(workflow for workflow in workflows if not workflow.build_id),
         tuple(worker for worker in workers if not worker.build_id),
     )
@@ -90,7 +90,7 @@ async def ramp(client: Client, percentage: float, build_id: str, *, force: bool 
     Raises InvalidInput if there is no suitable version.
     """
     state, build = await _await_target_version(client, build_id, force)
-    going_back = leaving_ramp(state.versions, state.deployment, build, percentage)
+    going_back = find_clusters_leaving_ramp(state.versions, state.deployment, build, percentage)
     await _require_features(client, going_back, state.deployment.current, force)
     await _change_deployment(client, lambda latest: set_ramping_version(client, latest, build, percentage))
     await _signal_clusters(client)
@@ -130,7 +130,7 @@ async def undo(client: Client, build_id: str, *, force: bool = False) -> str:
     state = await describe_rollout(client)
     back = version_to_undo_to(state.versions, state.deployment, build_id)
     if back is None:
-        going_back = leaving_ramp(state.versions, state.deployment)
+        going_back = find_clusters_leaving_ramp(state.versions, state.deployment)
         await _require_features(client, going_back, state.deployment.current, force)
         await _end_ramp(client)
         await _signal_clusters(client)
@@ -142,7 +142,7 @@ async def undo(client: Client, build_id: str, *, force: bool = False) -> str:
 
 async def _require_features(client: Client, moving: Sequence[OpenWorkflow], build: str, force: bool) -> None:
     if obstacles := await _find_obstacles(client, moving, build, force):
-        raise lacking_features(build, obstacles)
+        raise missing_features_error(build, obstacles)
 
 
 async def _find_obstacles(
@@ -169,7 +169,7 @@ async def _find_obstacles(
         for workflow in moving
         for cluster in stored[workflow.cluster]
         if (
-            reason := obstacle(
+            reason := find_obstacle(
                 cluster, present=advertised[workflow.build_id], target=advertised[build], force=force
             )
         )
@@ -186,7 +186,7 @@ async def rescue(client: Client, *, force: bool = False) -> tuple[str, list[Resc
     if current is None or not current.workers:
         raise InvalidInput("worker", "no worker of the current version runs", "start one, then try again")
     build = current.version.build_id
-    workflows = to_rescue(state.versions, build)
+    workflows = find_workflows_to_rescue(state.versions, build)
     obstacles = await _find_obstacles(client, workflows, build, force)
     slots = asyncio.Semaphore(_MAX_PARALLEL)
 

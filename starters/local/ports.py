@@ -10,7 +10,7 @@ from pathlib import Path
 _FIRST, _COUNT = 10000, 10000
 
 
-def kept_ports(state_dir: Path, wanted: Mapping[str, int]) -> dict[str, int]:
+def load_or_assign_ports(state_dir: Path, wanted: Mapping[str, int]) -> dict[str, int]:
     """Return a port for each name: the stored one, else the wanted one if it is free (0: any), else any."""
     path = ports_file(state_dir)
     if path.exists():

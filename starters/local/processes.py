@@ -15,7 +15,7 @@ _LOG_TAIL_LINES = 5
 
 
 @dataclass(frozen=True)
-class Background:
+class BackgroundProcess:
     """One process of the stack. Its record is `<state>/<name>.json`, its output `<state>/logs/<name>.log`.
 
     Process IDs are reused, so the record also holds the start time (field 22 of /proc/PID/stat).

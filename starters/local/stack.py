@@ -16,12 +16,12 @@ from temporalio.client import Client
 
 from starters.client.rollout import describe_rollout, promote
 from starters.local.access import remove_access, temporal_address, write_access
-from starters.local.ports import is_listening, kept_ports, ports_file
-from starters.local.processes import Background
+from starters.local.ports import is_listening, load_or_assign_ports, ports_file
+from starters.local.processes import BackgroundProcess
 from wdrip import names
 from wdrip.clients.temporal.worker_deployment import describe_queue
 from wdrip.errors import InvalidInput, PermanentError
-from wdrip.planning.rollout.plan import VersionUse, stranded_words
+from wdrip.planning.rollout.plan import VersionUse, describe_stranded
 
 DEFAULT_STATE = Path("~/.wdrip/local")
 
@@ -61,7 +61,7 @@ class LocalStack:
         return "local-" + hashlib.sha256(str(self.state_dir).encode()).hexdigest()[:6]
 
     @property
-    def processes(self) -> tuple[Background, ...]:
+    def processes(self) -> tuple[BackgroundProcess, ...]:
         """The processes, in start order."""
         return self._temporal, self._cloud, self._worker
 
@@ -78,7 +78,7 @@ class LocalStack:
 
         started = self._start_temporal(ports, address)
         report(f"Temporal      {_describe_start(started)}  {address}  Web UI {web}")
-        report(f"              only the clusters' workflows: {clusters_view(web)}")
+        report(f"              only the clusters' workflows: {cluster_list_url(web)}")
         started = self._start_cloud()
         report(f"local cloud   {_describe_start(started)}  state in {self._cloud_dir}")
         current = write_access(
@@ -140,16 +140,16 @@ class LocalStack:
         return self.state_dir == DEFAULT_STATE.expanduser().resolve()
 
     @property
-    def _temporal(self) -> Background:
-        return Background("temporal", self.state_dir)
+    def _temporal(self) -> BackgroundProcess:
+        return BackgroundProcess("temporal", self.state_dir)
 
     @property
-    def _cloud(self) -> Background:
-        return Background("localcloud", self.state_dir)
+    def _cloud(self) -> BackgroundProcess:
+        return BackgroundProcess("localcloud", self.state_dir)
 
     @property
-    def _worker(self) -> Background:
-        return Background("worker", self.state_dir)
+    def _worker(self) -> BackgroundProcess:
+        return BackgroundProcess("worker", self.state_dir)
 
     @property
     def _cloud_dir(self) -> Path:
@@ -159,10 +159,10 @@ class LocalStack:
         # The default stack uses Temporal's default ports, so that the `temporal` CLI finds it. Other stacks
         # use other ports.
         usual = {"temporal": 7233, "webUi": 8233, "temporalMetrics": 9233}
-        return kept_ports(self.state_dir, usual if self._is_default else dict.fromkeys(usual, 0))
+        return load_or_assign_ports(self.state_dir, usual if self._is_default else dict.fromkeys(usual, 0))
 
     def _start_temporal(self, ports: dict[str, int], address: str) -> bool:
-        command = [temporal_program(), "server", "start-dev", "--ip", "127.0.0.1", "--log-level", "warn"]
+        command = [find_temporal_binary(), "server", "start-dev", "--ip", "127.0.0.1", "--log-level", "warn"]
         command += ["--ui-disable-news-fetch"]
         command += ["--port", str(ports["temporal"]), "--ui-port", str(ports["webUi"])]
         command += ["--metrics-port", str(ports["temporalMetrics"])]
@@ -218,7 +218,7 @@ class LocalStack:
             )
 
 
-def clusters_view(web: str) -> str:
+def cluster_list_url(web: str) -> str:
     """Return the Web UI link that lists only the clusters' workflows, without the many backups."""
     query = quote("`WorkflowType`='Cluster'")
     return f"{web}/namespaces/default/workflows?query={query}"
@@ -228,7 +228,7 @@ def _describe_start(started: bool) -> str:
     return "started" if started else "running"
 
 
-def temporal_program() -> str:
+def find_temporal_binary() -> str:
     """Return the path of the `temporal` binary. Raises PermanentError if it is not installed."""
     in_venv = Path(sys.executable).with_name("temporal")
     path = str(in_venv) if in_venv.exists() else shutil.which("temporal")
@@ -239,7 +239,7 @@ def temporal_program() -> str:
 
 def require_installed() -> None:
     """Raise PermanentError when this installation lacks what the local stack needs."""
-    temporal_program()
+    find_temporal_binary()
     missing = [name for name in _MODULES if find_spec(name) is None]
     if missing:
         raise _not_installed_error(f"what the local cloud needs ({', '.join(missing)})")
@@ -280,7 +280,7 @@ async def _roll_out(address: str, pid: int | None) -> list[str]:
         lines.append(f"version {build} is now current, replacing {state.deployment.current}")
     # Temporal lists a worker that has died for a while.
     others = [replace(use, workers=()) for use in state.versions if use is not own]
-    return lines + stranded_words(others)
+    return lines + describe_stranded(others)
 
 
 def _has_worker(use: VersionUse, pid: int | None) -> bool:

@@ -24,12 +24,12 @@ _MAX_POOLS = 20
 def print_plan(plan: RecoveryPlan, output: str) -> None:
     """Print the plan: as sentences, or as data when output is `json` or `yaml`."""
     if output in TABLES:
-        print(wrap_for_terminal(describe(plan), sys.stdout))
+        print(wrap_for_terminal(describe_plan(plan), sys.stdout))
     else:
         print(format_document("RecoveryPlan", plan.model_dump(mode="json", by_alias=True), output))
 
 
-def describe(plan: RecoveryPlan) -> str:
+def describe_plan(plan: RecoveryPlan) -> str:
     """Return the plan as sentences."""
     backup = plan.backup
     source = _source_name(plan)

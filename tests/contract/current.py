@@ -1,9 +1,9 @@
 """The internal names that the contract tests need from today's code. No other file here imports one."""
 
-from starters.client.legacy_state import former_state
+from starters.client.legacy_state import read_legacy_state
 from starters.client.status_models import ClusterStatus
 from starters.local.access import write_access
-from starters.local.ports import kept_ports
+from starters.local.ports import load_or_assign_ports
 from starters.local.processes import Background
 from tests.localcloud.running import running_cloud
 from tests.temporal_server import temporal_server
@@ -59,9 +59,9 @@ encrypt_bytes = encrypt_object
 decrypt_bytes = decrypt_object
 Bundle = SecretsBundle
 Pair = KeyPair
-stack_ports = kept_ports
+stack_ports = load_or_assign_ports
 StackProcess = Background
-migrate_state = former_state
+migrate_state = read_legacy_state
 start_cloud = running_cloud
 start_temporal = temporal_server
 versioning = deployment_config

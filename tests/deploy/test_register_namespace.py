@@ -5,7 +5,7 @@ from pathlib import Path
 from temporalio.api.operatorservice.v1 import ListSearchAttributesRequest
 from temporalio.testing import WorkflowEnvironment
 
-from starters.local.stack import temporal_program
+from starters.local.stack import find_temporal_binary
 from tests.deploy.fakes import FakeProgram, run
 
 _SERVER = {
@@ -74,8 +74,10 @@ def test_gives_up_on_a_silent_server(tmp_path: Path) -> None:
 
 
 async def test_works_with_the_real_server(tmp_path: Path) -> None:
-    (tmp_path / "temporal").symlink_to(temporal_program())
-    async with await WorkflowEnvironment.start_local(dev_server_existing_path=temporal_program()) as server:
+    (tmp_path / "temporal").symlink_to(find_temporal_binary())
+    async with await WorkflowEnvironment.start_local(
+        dev_server_existing_path=find_temporal_binary()
+    ) as server:
         address = server.client.service_client.config.target_host
         done = run("register-namespace.sh", tmp_path, {**_SERVER, "TEMPORAL_ADDRESS": address, "PAUSE": "1"})
 

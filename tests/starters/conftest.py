@@ -33,7 +33,7 @@ from wdrip import __version__, names
 from wdrip.clients.oss import Bucket
 from wdrip.models.config.provider import Provider, WdripConfig
 from wdrip.models.package import PackageIndex
-from wdrip.planning.rollout.plan import Arrival
+from wdrip.planning.rollout.plan import StartupDecision
 from wdrip.security.encryption import generate_key_file
 from worker import check_versions, running_workers
 
@@ -84,7 +84,7 @@ class Backend:
             world.lift_faults()
             self._await(workers.__aexit__(None, None, None))
 
-    def check_versions(self, build: str) -> tuple[Arrival, list[str]]:
+    def check_versions(self, build: str) -> tuple[StartupDecision, list[str]]:
         """What a worker of this version does some time after its start, and then once a minute."""
         assert self._client is not None
         return self._await(check_versions(self._client, build))

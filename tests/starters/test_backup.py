@@ -11,7 +11,7 @@ from temporalio.client import Client
 
 from starters import backup, get
 from tests.starters.conftest import Person
-from tests.starters.test_frame import completed
+from tests.starters.test_cli import completed
 from tests.wdrip.backup_entries import UID, entry
 from tests.world.guide import guide_config
 from tests.world.world import Fault

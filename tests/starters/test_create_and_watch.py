@@ -14,7 +14,7 @@ from tests.starters.conftest import TOKEN, Person
 from tests.world.world import Fault
 from wdrip import names
 from wdrip.errors import PermanentError
-from wdrip.models.config.manifests import unpacked
+from wdrip.models.config.manifests import unpack_manifests
 from wdrip.security.encryption import decrypt_object, load_key
 
 Output = pytest.CaptureFixture[str]
@@ -89,7 +89,7 @@ def test_manifests_reach_the_worker_sealed(person: Person, name: str) -> None:
     assert sealed is not None
     assert b"very-secret" not in sealed
     key = load_key(person.provider)
-    assert [each.in_words for each in unpacked(decrypt_object(sealed, key, reference))] == [
+    assert [each.description for each in unpack_manifests(decrypt_object(sealed, key, reference))] == [
         "ccm.yaml: Secret ccm"
     ]
 

@@ -18,7 +18,7 @@ from cryptography import x509
 from starters import cli, get
 from starters.view.documents import camel_case_keys
 from tests.starters.conftest import TOKEN, Person
-from tests.starters.test_frame import completed
+from tests.starters.test_cli import completed
 from tests.world.guide import guide_config
 from wdrip import names
 from wdrip.models.cluster.record import ClusterRecord, Endpoints, Phase, Versions

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from starters import approve, create, recover
-from starters.view.offers import describe, describe_sizes
+from starters.view.offers import describe_plan, describe_sizes
 from tests.starters.conftest import Person
 from tests.wdrip.backup_entries import entry
 from tests.world.world import Fault
@@ -232,7 +232,7 @@ def test_onto_another_cluster_it_is_said_what_is_replaced() -> None:
         wanted_masters=3,
         steps=list_stages(in_place=False),
     )
-    assert describe(plan).splitlines() == [
+    assert describe_plan(plan).splitlines() == [
         f"new becomes old: it is recovered from backup {OLDER} of old (20512 bytes, revision 100, "
         "verified: drill)",
         "what is lost: every change after 10:14",
@@ -261,7 +261,7 @@ def test_what_ends_with_the_loss_says_so_and_how_to_go_back_in_any_case(only_whi
         "if etcd has its quorum again before the old machines are stopped, nothing is recovered; to restore "
         f"the backup anyway: wdrip recover -n x --backup {OLDER}"
     )
-    assert (said in describe(plan).splitlines()) is only_while_lost
+    assert (said in describe_plan(plan).splitlines()) is only_while_lost
 
 
 def sized(source: str = "x", **changes: Any) -> list[str]:

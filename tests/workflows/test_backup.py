@@ -8,7 +8,7 @@ import pytest
 from temporalio.client import WorkflowFailureError, WorkflowHandle
 from temporalio.exceptions import ApplicationError, ChildWorkflowError
 
-from starters.local.stack import clusters_view
+from starters.local.stack import cluster_list_url
 from tests.workflows.test_memory import attributes
 from tests.world.stage import Stage
 from tests.world.world import Fault
@@ -114,7 +114,7 @@ async def test_the_link_that_up_prints_shows_clusters_without_their_backups(stag
     await running(stage)
     await backed_up(stage)
     own = f"{names.SEARCH_CLUSTER} = '{stage.name}'"
-    link = unquote(clusters_view("http://127.0.0.1:8233").partition("?query=")[2])
+    link = unquote(cluster_list_url("http://127.0.0.1:8233").partition("?query=")[2])
 
     async def shown(query: str) -> set[str]:
         return {each.id async for each in stage.client.list_workflows(query)}

@@ -17,7 +17,7 @@ def second_bucket(provider: Provider, bucket: str, region: str) -> Bucket:
             f"{bucket} is the bucket that has the backups already",
             "name another one, preferably in another region",
         )
-    return Bucket(provider.elsewhere(bucket, region))
+    return Bucket(provider.with_bucket(bucket, region))
 
 
 def require_second_bucket(provider: Provider, policy: BackupPolicy) -> None:

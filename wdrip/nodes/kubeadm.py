@@ -19,7 +19,7 @@ from wdrip.models.api.node_pool import Taint
 from wdrip.models.base.cidrs import pod_addresses
 from wdrip.models.base.version import minor
 from wdrip.models.config.cluster import Kubernetes
-from wdrip.models.config.kubelet_arguments import not_allowed
+from wdrip.models.config.kubelet_arguments import find_disallowed_flags
 from wdrip.nodes.api_server import api_server_arguments, api_server_volumes
 from wdrip.nodes.operations import (
     DISCOVERY_FILE,
@@ -263,7 +263,7 @@ def kubelet_may_set(label: str) -> bool:
 
 
 def _registration(node: NodeIdentity, version: str) -> _Document:
-    if wrong := not_allowed(node.kubelet_arguments):
+    if wrong := find_disallowed_flags(node.kubelet_arguments):
         raise InvalidInput("kubeletArguments", f"{wrong[0]!r} may not be set", "remove it")
     arguments = {"node-ip": node.ip, "provider-id": node.provider_id, **node.kubelet_arguments}
     if node.labels:

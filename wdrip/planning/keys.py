@@ -24,7 +24,9 @@ def reminders(index: KeyIndex | None, bucket: str) -> list[str]:
     return found
 
 
-def workers_without(fingerprint: str, running: Collection[str], reports: Iterable[WorkerKeys]) -> list[str]:
+def describe_workers_without_key(
+    fingerprint: str, running: Collection[str], reports: Iterable[WorkerKeys]
+) -> list[str]:
     """Describe each worker that is not known to have the key. `running` are the identities of live workers.
 
     A worker that reports its keys counts as running, even if it polls another Temporal namespace.

@@ -49,7 +49,7 @@ with workflow.unsafe.imports_passed_through():
         ScaleRequest,
     )
     from wdrip.models.cluster.settings import ConfigureRequest
-    from wdrip.models.config.optional_addon import chosen
+    from wdrip.models.config.optional_addon import enabled_addons
     from wdrip.models.reconcile.master_replicas import check_replicas
     from wdrip.models.recovery.plan import ApproveRequest, OfferResponse, RecoverRequest, WithdrawRequest
 from workflows.cluster.new_run import begin_new_run, is_new_run_due
@@ -615,7 +615,7 @@ class Cluster:
             actual=found.actual,
             package=found.package,
             software=found.software,
-            addon_packages=[each.package for each in chosen(request.config.addons)],
+            addon_packages=[each.package for each in enabled_addons(request.config.addons)],
             created=workflow.now(),
             updated=workflow.now(),
             notes=found.notes,

@@ -11,7 +11,7 @@ from temporalio import workflow
 with workflow.unsafe.imports_passed_through():
     from wdrip.models.cluster.requests import CreateRequest
     from wdrip.models.config.cluster import ClusterConfig
-    from wdrip.models.config.optional_addon import chosen
+    from wdrip.models.config.optional_addon import enabled_addons
 from workflows.common.progress import StepInfo
 
 
@@ -115,7 +115,7 @@ def first_master_steps(config: ClusterConfig) -> tuple[StepInfo, ...]:
 def create_steps(request: CreateRequest) -> tuple[StepInfo, ...]:
     """Those of CREATE_STEPS that this create takes."""
     left_out = set() if request.manifests_reference else {MANIFESTS.name}
-    if not chosen(request.config.addons):
+    if not enabled_addons(request.config.addons):
         left_out.add(OPTIONAL_ADDONS.name)
     if not request.config.network.is_ours:
         left_out |= {POD_NETWORK.name, READY.name, ADDONS.name}

@@ -11,7 +11,7 @@ from tests.world.cloud import MemoryCloud
 from wdrip import names
 from wdrip.errors import PermanentError
 from wdrip.models.cluster.record import ClusterRecord
-from wdrip.models.config.manifests import Manifest, packed
+from wdrip.models.config.manifests import Manifest, pack_manifests
 from wdrip.security.bundle import SecretsBundle
 from wdrip.security.encryption import encrypt_object, load_key
 
@@ -35,7 +35,7 @@ def task(cloud: MemoryCloud, record: ClusterRecord) -> ManifestsTask:
         manifest("CustomResourceDefinition", "customs"),
         manifest("Pod", "bad"),
     ]
-    cloud.oss.objects[REFERENCE] = encrypt_object(packed(found), key, REFERENCE)
+    cloud.oss.objects[REFERENCE] = encrypt_object(pack_manifests(found), key, REFERENCE)
     return ManifestsTask(record=record, reference=REFERENCE)
 
 
@@ -59,7 +59,7 @@ def test_an_object_whose_kind_never_comes_is_named_in_time(
 ) -> None:
     monkeypatch.setattr("activities.create.manifests.PATIENCE_SECONDS", 0.0)
     key = load_key(cloud.provider("alibaba.test"))
-    cloud.oss.objects[REFERENCE] = encrypt_object(packed([manifest("Custom", "one")]), key, REFERENCE)
+    cloud.oss.objects[REFERENCE] = encrypt_object(pack_manifests([manifest("Custom", "one")]), key, REFERENCE)
     notes = run(Manifests(cloud.clients()).apply_manifests, task)
     assert notes == ["addons.manifests: addon.yaml: Custom one: no kind Custom"]
 

@@ -13,7 +13,7 @@ from activities.create.first_master import kubeadm_input
 from activities.recovery.identity import RecoveryIdentity
 from activities.runtime.stage_activity import read_stage
 from activities.tasks import RecoverTask
-from starters.view.offers import describe
+from starters.view.offers import describe_plan
 from tests.activities.kept import kept
 from tests.activities.recovery.recoveries import ATTEMPT, NEWEST, OLD, Recovery, secrets_of
 from tests.activities.recovery.test_offers import offered
@@ -77,8 +77,8 @@ def test_secrets_are_encrypted_if_the_backup_or_the_target_has_it(
     files = files_of(recovery.opened(STAGED))
     path = api_server_of(recovery, task).get("encryption-provider-config")
     assert plan.recovered(recovery.record).config.kubernetes.encrypt_secrets == (old or new)
-    assert ("kubernetes.encryptSecrets" in describe(plan)) == (old != new)
-    assert ("kubectl replace" in describe(plan)) == (new and not old)
+    assert ("kubernetes.encryptSecrets" in describe_plan(plan)) == (old != new)
+    assert ("kubectl replace" in describe_plan(plan)) == (new and not old)
     if not old and not new:
         assert path is None
         assert not any(b"EncryptionConfiguration" in each for each in files.values())
@@ -124,7 +124,7 @@ def test_the_new_master_has_the_arguments_that_the_data_depends_on(recovery: Rec
         f"{arguments}.v: 4 at the backup, not set now; c1's stays",
         "kubernetes.oidc.clientId: kube at the backup, not set now; the backup's applies",
         "network.domain: old.domain at the backup, cluster.domain now; the backup's applies",
-    } <= set(describe(plan).splitlines())
+    } <= set(describe_plan(plan).splitlines())
 
 
 def test_a_plan_without_differences_has_no_field_that_earlier_versions_reject(recovery: Recovery) -> None:

@@ -3,7 +3,7 @@
 import socket
 from pathlib import Path
 
-from starters.local.ports import is_listening, kept_ports
+from starters.local.ports import is_listening, load_or_assign_ports
 
 
 def _listening() -> socket.socket:
@@ -16,16 +16,16 @@ def _listening() -> socket.socket:
 def test_taken_port_is_replaced_and_kept(tmp_path: Path) -> None:
     with _listening() as server:
         taken = server.getsockname()[1]
-        ports = kept_ports(tmp_path, {"temporal": taken, "webUi": taken})
+        ports = load_or_assign_ports(tmp_path, {"temporal": taken, "webUi": taken})
     assert taken not in ports.values()
     assert ports["temporal"] != ports["webUi"]
-    assert kept_ports(tmp_path, {"temporal": taken, "webUi": taken}) == ports
+    assert load_or_assign_ports(tmp_path, {"temporal": taken, "webUi": taken}) == ports
 
 
 def test_free_port_is_used_as_wanted(tmp_path: Path) -> None:
     with _listening() as server:
         number = server.getsockname()[1]
-    assert kept_ports(tmp_path, {"temporal": number}) == {"temporal": number}
+    assert load_or_assign_ports(tmp_path, {"temporal": number}) == {"temporal": number}
 
 
 def test_answers_only_where_something_listens() -> None:

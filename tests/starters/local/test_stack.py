@@ -15,7 +15,7 @@ from temporalio.client import Client
 
 from starters import down, get, rollout, up
 from starters.local.access import write_access
-from starters.local.ports import is_listening, kept_ports
+from starters.local.ports import is_listening, load_or_assign_ports
 from starters.local.stack import LocalStack
 from tests.abandoned import if_killed
 from tests.localcloud.running import RunningCloud, running_cloud, wait_until
@@ -136,7 +136,7 @@ def test_a_directory_of_something_else_is_left_alone(
 
 def test_down_names_the_clusters_that_it_would_delete(stack: LocalStack, cloud: RunningCloud) -> None:
     stack.state_dir.mkdir()
-    kept_ports(stack.state_dir, {"temporal": 0})
+    load_or_assign_ports(stack.state_dir, {"temporal": 0})
     write_access(stack.config, stack.name, cloud.context.state_dir, "127.0.0.1:1", stack.state_dir / "key")
     provider = WdripConfig.load({"WDRIP_CONFIG": str(stack.config)}).provider()
     bucket = Bucket(provider)

@@ -32,14 +32,14 @@ def test_the_first_bucket_is_no_second_one() -> None:
 
 
 def test_another_region_is_reached_over_the_public_network() -> None:
-    assert endpoints(PROVIDER.elsewhere("second", "")) == endpoints(PROVIDER)
+    assert endpoints(PROVIDER.with_bucket("second", "")) == endpoints(PROVIDER)
     public = "https://oss-cn-beijing.aliyuncs.com"
-    assert endpoints(PROVIDER.elsewhere("second", "cn-beijing")) == (public, public)
+    assert endpoints(PROVIDER.with_bucket("second", "cn-beijing")) == (public, public)
     within = replace(PROVIDER, endpoints=Endpoints(oss="https://oss-cn-hangzhou-internal.aliyuncs.com"))
-    assert endpoints(within.elsewhere("second", "cn-beijing")) == (public, public)
+    assert endpoints(within.with_bucket("second", "cn-beijing")) == (public, public)
 
 
 def test_an_endpoint_without_a_region_serves_all() -> None:
     own = Endpoints(oss="http://127.0.0.1:8080")
-    there = replace(PROVIDER, endpoints=own).elsewhere("second", "cn-beijing")
+    there = replace(PROVIDER, endpoints=own).with_bucket("second", "cn-beijing")
     assert (there.oss_endpoint, there.region, there.bucket) == (own.oss, "cn-beijing", "second")

@@ -105,7 +105,7 @@ def test_the_guides_policy_is_the_default() -> None:
 @pytest.mark.parametrize(
     ("document", "line"),
     [
-        ({"keep": 0}, "keep: would keep no backup; write 1 or more"),
+        ({"keep": 0}, "keep: would retain no backup; write 1 or more"),
         ({"intervalSeconds": 59}, "intervalSeconds: is below a minute; write 60 or more"),
         ({"maxAgeSeconds": 300}, "maxAgeSeconds: is shorter than the interval"),
         ({"maxAgeSeconds": 1}, "maxAgeSeconds: is below a minute"),

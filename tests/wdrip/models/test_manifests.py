@@ -3,7 +3,7 @@
 import pytest
 
 from wdrip.errors import InvalidInput
-from wdrip.models.config.manifests import packed, read_manifests, unpacked
+from wdrip.models.config.manifests import pack_manifests, read_manifests, unpack_manifests
 
 ADDON = """\
 # An add-on, as projects publish them.
@@ -27,8 +27,10 @@ items:
 
 
 def test_all_objects_are_packed_those_that_others_need_first() -> None:
-    found = unpacked(packed(list(read_manifests("addons.manifests[0]", "folder/ccm.yaml", ADDON))))
-    assert [each.in_words for each in found] == [
+    found = unpack_manifests(
+        pack_manifests(list(read_manifests("addons.manifests[0]", "folder/ccm.yaml", ADDON)))
+    )
+    assert [each.description for each in found] == [
         "ccm.yaml: Namespace one",
         "ccm.yaml: Deployment kube-system/ccm",
         "ccm.yaml: ConfigMap two",

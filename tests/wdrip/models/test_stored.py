@@ -290,7 +290,7 @@ def test_a_persons_file_may_not_have_keys_that_are_not_known(path: str) -> None:
         ("future", 1, "future"),
         ("config.iaas.disk.future", 1, "iaas.disk.future: is unknown"),
         ("config.network.mode", "ebpf", "network.mode: has a value that is not supported"),
-        ("config.backup", {"keep": 0}, "backup.keep: would keep no backup"),
+        ("config.backup", {"keep": 0}, "backup.keep: would retain no backup"),
     ],
 )
 def test_a_request_is_judged_as_strictly(path: str, value: object, words: str) -> None:

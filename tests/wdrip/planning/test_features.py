@@ -9,7 +9,7 @@ from tests.world.guide import guide_config
 from wdrip.models.api.stored_objects import StoredObject, StoredObjects
 from wdrip.models.cluster.record import ClusterRecord, Phase, Versions
 from wdrip.models.keys import KeyIndex
-from wdrip.planning.rollout.features import SUPPORTED, StoredCluster, obstacle
+from wdrip.planning.rollout.features import SUPPORTED, StoredCluster, find_obstacle
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 FIXED = {"infra": {"desiredCapacity": 0}}
@@ -34,7 +34,7 @@ def cluster(spec=FIXED, phase=Phase.RUNNING, **objects):
 
 
 def test_a_cluster_without_new_features_may_go_back():
-    assert obstacle(cluster(), present=SUPPORTED, target=()) == ""
+    assert find_obstacle(cluster(), present=SUPPORTED, target=()) == ""
 
 
 @pytest.mark.parametrize(
@@ -47,21 +47,21 @@ def test_a_cluster_without_new_features_may_go_back():
     ],
 )
 def test_a_pool_that_the_other_version_would_not_understand_is_an_obstacle(spec, field):
-    assert obstacle(cluster(spec), present=SUPPORTED, target=(), force=True).endswith(field)
-    assert obstacle(cluster(spec), present=SUPPORTED, target=SUPPORTED) == ""
+    assert find_obstacle(cluster(spec), present=SUPPORTED, target=(), force=True).endswith(field)
+    assert find_obstacle(cluster(spec), present=SUPPORTED, target=SUPPORTED) == ""
 
 
 @pytest.mark.parametrize(
     "stored", ["the bucket does not answer", cluster(phase=Phase.RECOVERING), cluster(left_out={"large": 1})]
 )
 def test_unknown_use_is_an_obstacle_where_the_cluster_would_lose_a_feature(stored):
-    assert obstacle(stored, present=SUPPORTED, target=()).startswith("may use")
-    assert obstacle(stored, present=SUPPORTED, target=(), force=True) == ""
-    assert obstacle(stored, present=(), target=()) == ""
+    assert find_obstacle(stored, present=SUPPORTED, target=()).startswith("may use")
+    assert find_obstacle(stored, present=SUPPORTED, target=(), force=True) == ""
+    assert find_obstacle(stored, present=(), target=()) == ""
 
 
 def test_a_feature_of_a_newer_version_than_the_command_counts_as_unknown():
-    found = obstacle(cluster(), present={*SUPPORTED, "upgrades"}, target=SUPPORTED)
+    found = find_obstacle(cluster(), present={*SUPPORTED, "upgrades"}, target=SUPPORTED)
     assert found.startswith("may use upgrades (unknown to this command)")
 
 
@@ -69,7 +69,7 @@ def test_a_key_is_an_obstacle_from_the_start_of_its_rotation():
     first = KeyIndex.of(["a"])
     finished = first.with_pending("b").with_active("b").model_copy(update={"resealing": False})
     found = [
-        obstacle(replace(cluster(), keys=keys), present=SUPPORTED, target=())
+        find_obstacle(replace(cluster(), keys=keys), present=SUPPORTED, target=())
         for keys in (first, first.with_pending("b"), finished)
     ]
     assert found == ["", "uses a rotated encryption key", "uses a rotated encryption key"]

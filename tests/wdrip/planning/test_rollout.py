@@ -8,11 +8,11 @@ from starters.view.versions import describe_version
 from wdrip.errors import InvalidInput
 from wdrip.models.deployment import Deployment, LiveWorker, OpenWorkflow, Version, VersionState
 from wdrip.planning.rollout.plan import (
-    arrival,
+    decide_startup,
+    describe_stranded,
+    find_workflows_to_rescue,
     is_settled,
-    stranded_words,
-    to_rescue,
-    uses,
+    list_version_uses,
     version_to_ramp,
     version_to_undo_to,
 )
@@ -46,29 +46,31 @@ NEW_B = version(B, VersionState.INACTIVE, ever=False)
 
 class TestArrival:
     def test_nothing_is_done_before_temporal_knows_the_version(self) -> None:
-        found = arrival(Deployment(), [], A)
+        found = decide_startup(Deployment(), [], A)
         assert (found.message, found.settled, found.make_current) == ("", False, False)
 
     def test_the_first_version_of_all_becomes_current(self) -> None:
-        found = arrival(deployment(version(A, VersionState.INACTIVE, ever=False)), [worker(A)], A)
+        found = decide_startup(deployment(version(A, VersionState.INACTIVE, ever=False)), [worker(A)], A)
         assert found.make_current
         assert found.message == f"version {A} is now the current version: there was none"
 
     def test_a_second_one_does_not(self) -> None:
-        found = arrival(deployment(CURRENT_A, NEW_B), [worker(A), worker(B)], B)
+        found = decide_startup(deployment(CURRENT_A, NEW_B), [worker(A), worker(B)], B)
         assert not found.make_current
         assert f"version {B} takes no new tasks: {A} is current" in found.message
 
     def test_nor_the_first_while_a_worker_of_0_2_0_runs(self) -> None:
         """Its clusters' workflows would go to a worker that cannot continue them."""
         former = LiveWorker("17@host", "", NOW)
-        found = arrival(deployment(version(A, VersionState.INACTIVE, ever=False)), [former, worker(A)], A)
+        found = decide_startup(
+            deployment(version(A, VersionState.INACTIVE, ever=False)), [former, worker(A)], A
+        )
         assert (found.make_current, found.settled) == (False, False)
         assert "17@host of wdrip 0.2.0 is running" in found.message
 
     def test_a_ramping_one_says_its_share(self) -> None:
         ramping = version(B, VersionState.RAMPING)
-        found = arrival(deployment(CURRENT_A, ramping, ramping=B, percentage=12.5), [worker(B)], B)
+        found = decide_startup(deployment(CURRENT_A, ramping, ramping=B, percentage=12.5), [worker(B)], B)
         assert found.message == f"version {B} takes 12.5 % of the clusters; {A} is current"
 
 
@@ -101,19 +103,21 @@ class TestAdvice:
     ) -> None:
         workers = [worker(A)] if works else []
         workflows = [cluster("prod", A, "Drain")] if used else []
-        (use,) = uses(deployment(version(A, state)), workers, workflows)
+        (use,) = list_version_uses(deployment(version(A, state)), workers, workflows)
         assert use.may_stop is may_stop
         assert describe_version(use).startswith(words)
 
     def test_a_backup_holds_a_version_as_a_cluster_does(self) -> None:
         backup = OpenWorkflow("prod/backup", "Backup", A)
-        (use,) = uses(deployment(version(A, VersionState.DRAINED)), [worker(A)], [backup])
+        (use,) = list_version_uses(deployment(version(A, VersionState.DRAINED)), [worker(A)], [backup])
         assert not use.may_stop
         assert use.others == (backup,)
 
     def test_many_clusters_are_counted_and_some_named(self) -> None:
         clusters = [cluster(f"c{number}", A) for number in range(8)]
-        (words,) = stranded_words(uses(deployment(version(A, VersionState.DRAINING)), [], clusters))
+        (words,) = describe_stranded(
+            list_version_uses(deployment(version(A, VersionState.DRAINING)), [], clusters)
+        )
         assert "8 clusters (c0, c1, c2, c3, c4, and 3 more) depend on it" in words
 
 
@@ -127,8 +131,8 @@ class TestRescue:
         failing = OpenWorkflow("failing", "Cluster", B, failing=True)
         here = OpenWorkflow("here", "Cluster", C, failing=True)
         workflows = [cluster("left", A), cluster("well", B), failing, here, cluster("fine", C)]
-        use = uses(found, [worker(B), worker(C)], workflows)
-        assert [each.id for each in to_rescue(use, C)] == ["failing", "left"]
+        use = list_version_uses(found, [worker(B), worker(C)], workflows)
+        assert [each.id for each in find_workflows_to_rescue(use, C)] == ["failing", "left"]
         assert describe_version(use[1]) == "FAILS for failing: `wdrip rollout undo`, then `rescue`"
 
 
@@ -140,44 +144,47 @@ class TestSettled:
     def test_by_where_a_cluster_is(self, percentage: float, on: str, settled: bool) -> None:
         others = (version(B, VersionState.RAMPING), version(C, VersionState.DRAINING))
         found = deployment(CURRENT_A, *others, ramping=B if percentage else "", percentage=percentage)
-        assert is_settled(found, uses(found, [], [cluster("prod", on)])) is settled
+        assert is_settled(found, list_version_uses(found, [], [cluster("prod", on)])) is settled
 
 
 class TestWhichVersion:
     def test_the_newest_with_a_worker_is_rolled_out(self) -> None:
         found = deployment(CURRENT_A, NEW_B, version(C, VersionState.INACTIVE, ever=False))
-        assert version_to_ramp(uses(found, [worker(B)], []), found, "").version.build_id == B
+        assert version_to_ramp(list_version_uses(found, [worker(B)], []), found, "").version.build_id == B
 
     def test_the_one_that_ramps_goes_on(self) -> None:
         newest = version(C, VersionState.INACTIVE, ever=False)
         found = deployment(CURRENT_A, version(B, VersionState.RAMPING), newest, ramping=B, percentage=10)
-        assert version_to_ramp(uses(found, [worker(B), worker(C)], []), found, "").version.build_id == B
+        assert (
+            version_to_ramp(list_version_uses(found, [worker(B), worker(C)], []), found, "").version.build_id
+            == B
+        )
 
     def test_an_older_one_only_by_its_name(self) -> None:
         found = deployment(version(A, VersionState.DRAINED), version(B, VersionState.CURRENT))
-        use = uses(found, [worker(A), worker(B)], [])
+        use = list_version_uses(found, [worker(A), worker(B)], [])
         with pytest.raises(InvalidInput, match="newer than the current one"):
             version_to_ramp(use, found, "")
         assert version_to_ramp(use, found, A).version.build_id == A
 
     def test_undo_ends_a_ramp_first(self) -> None:
         found = deployment(CURRENT_A, version(B, VersionState.RAMPING), ramping=B, percentage=10)
-        assert version_to_undo_to(uses(found, [worker(A), worker(B)], []), found, "") is None
+        assert version_to_undo_to(list_version_uses(found, [worker(A), worker(B)], []), found, "") is None
 
     def test_undo_goes_to_the_one_before_and_never_forward(self) -> None:
         before = (version(A, VersionState.DRAINED), version(B, VersionState.DRAINING))
         found = deployment(*before, version(C, VersionState.CURRENT))
-        back = version_to_undo_to(uses(found, [worker(A), worker(B), worker(C)], []), found, "")
+        back = version_to_undo_to(list_version_uses(found, [worker(A), worker(B), worker(C)], []), found, "")
         assert back is not None
         assert back.version.build_id == B
         at_the_first = deployment(CURRENT_A, version(B, VersionState.DRAINING))
         with pytest.raises(InvalidInput, match="no version before"):
-            version_to_undo_to(uses(at_the_first, [worker(A), worker(B)], []), at_the_first, "")
+            version_to_undo_to(list_version_uses(at_the_first, [worker(A), worker(B)], []), at_the_first, "")
 
     def test_never_to_one_that_was_never_rolled_out(self) -> None:
         found = deployment(version(A, VersionState.INACTIVE, ever=False), version(B, VersionState.CURRENT))
         with pytest.raises(InvalidInput, match="no version before"):
-            version_to_undo_to(uses(found, [worker(A), worker(B)], []), found, "")
+            version_to_undo_to(list_version_uses(found, [worker(A), worker(B)], []), found, "")
 
     def test_nothing_goes_to_a_version_without_a_worker(self) -> None:
         found = deployment(
@@ -185,7 +192,7 @@ class TestWhichVersion:
             version(B, VersionState.CURRENT),
             version(C, VersionState.INACTIVE),
         )
-        use = uses(found, [worker(B)], [])
+        use = list_version_uses(found, [worker(B)], [])
         with pytest.raises(InvalidInput, match="no worker of"):
             version_to_undo_to(use, found, "")
         with pytest.raises(InvalidInput, match="no worker of"):

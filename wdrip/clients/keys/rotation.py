@@ -36,7 +36,7 @@ from wdrip.models.base.stored import NotUnderstoodError, read_stored
 from wdrip.models.base.text import abbreviate_list
 from wdrip.models.config.provider import Provider
 from wdrip.models.keys import KeyIndex, KeyState, WorkerKeys
-from wdrip.planning.keys import workers_without
+from wdrip.planning.keys import describe_workers_without_key
 from wdrip.security.encryption import decrypt_object, encrypt_object, load_key, read_key_id
 from wdrip.security.key_file import FIELD, MasterKey, lock_key_file, replace_file
 
@@ -121,7 +121,7 @@ class Rotation:
             workers = self.list_workers()
             running = [identity for identity, runs in workers.items() if runs]
             reports = [report for report in self._reports() if workers.get(report.identity, True)]
-            return workers_without(fingerprint, running, reports)
+            return describe_workers_without_key(fingerprint, running, reports)
 
         remedy = f"copy {self._path} to the encryptionKeyFile of these workers, or upgrade or stop them"
         self._wait(f"workers to have key {fingerprint}", lacking, remedy)

@@ -6,7 +6,7 @@ from pydantic import Field, model_validator
 
 from wdrip.models.base.parsing import OneOf, StoredDocument, field_error
 
-MOST_CHARACTERS = 16_000
+MAX_CHARACTERS = 16_000
 """Size limit of a policy as JSON: it is part of the cluster's configuration, which every step receives."""
 
 _STAGES = ("RequestReceived", "ResponseStarted", "ResponseComplete", "Panic")
@@ -49,8 +49,8 @@ class AuditPolicy(StoredDocument):
         if not self.rules:
             raise field_error("is empty", "add a rule such as `- level: Metadata`", "rules")
         size = len(self.as_json())
-        if size > MOST_CHARACTERS:
-            raise field_error(f"the policy has {size} characters", f"shorten it to {MOST_CHARACTERS}")
+        if size > MAX_CHARACTERS:
+            raise field_error(f"the policy has {size} characters", f"shorten it to {MAX_CHARACTERS}")
         return self
 
     def as_json(self) -> str:

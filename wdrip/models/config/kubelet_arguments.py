@@ -39,6 +39,6 @@ SINCE: Mapping[str, tuple[int, int]] = MappingProxyType(
 flag."""
 
 
-def not_allowed(names: Iterable[str]) -> list[str]:
+def find_disallowed_flags(names: Iterable[str]) -> list[str]:
     """Return the given flags that no pool may set."""
     return [name for name in names if name not in POOL_ARGUMENTS]

@@ -13,7 +13,7 @@ from pydantic import Field, Strict, TypeAdapter
 from wdrip.errors import InvalidInput
 from wdrip.models.base.parsing import Document, StoredDocument
 
-MOST_BYTES = 20_000_000
+MAX_BYTES = 20_000_000
 """Size limit of all manifests together, as JSON; far more than any published add-on needs."""
 
 _FIRST = ("Namespace", "CustomResourceDefinition")
@@ -51,7 +51,7 @@ class Manifest(Document):
     """With `apiVersion`, `kind` and `metadata.name`."""
 
     @property
-    def in_words(self) -> str:
+    def description(self) -> str:
         """E.g. `ccm.yaml: Deployment kube-system/ccm`."""
         metadata = self.content["metadata"]
         where = f"{metadata['namespace']}/" if metadata.get("namespace") else ""
@@ -102,17 +102,17 @@ def read_manifests(field: str, name: str, text: str) -> Iterator[Manifest]:
         raise InvalidInput(field, f"{name} has no object", "leave it out")
 
 
-def packed(manifests: Sequence[Manifest]) -> bytes:
+def pack_manifests(manifests: Sequence[Manifest]) -> bytes:
     """Return the manifests compressed, with Namespaces and CRDs first. Raises InvalidInput if too large."""
     ordered = sorted(manifests, key=lambda each: each.content["kind"] not in _FIRST)
     content = _MANIFESTS.dump_json(ordered)
-    if len(content) > MOST_BYTES:
-        problem = f"has {len(content) / 1e6:.0f} MB of objects, more than {MOST_BYTES / 1e6:.0f}"
+    if len(content) > MAX_BYTES:
+        problem = f"has {len(content) / 1e6:.0f} MB of objects, more than {MAX_BYTES / 1e6:.0f}"
         raise InvalidInput("addons.manifests", problem, "apply some of them yourself afterwards")
     return gzip.compress(content, mtime=0)
 
 
-def unpacked(content: bytes) -> list[Manifest]:
+def unpack_manifests(content: bytes) -> list[Manifest]:
     return _MANIFESTS.validate_python(json.loads(gzip.decompress(content)))
 
 

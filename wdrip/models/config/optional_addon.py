@@ -49,13 +49,13 @@ ADDONS = frozenset(
 """The workloads of all add-ons that wdrip installs; kubeadm creates the first two."""
 
 
-def chosen(addons: Addons) -> tuple[OptionalAddon, ...]:
+def enabled_addons(addons: Addons) -> tuple[OptionalAddon, ...]:
     """Return the add-ons that the configuration enables."""
     wanted = {METRICS_SERVER: addons.metrics_server, NETWORK_POLICY: addons.network_policy}
     return tuple(addon for addon, is_wanted in wanted.items() if is_wanted)
 
 
-def with_packages(packages: Iterable[str]) -> tuple[OptionalAddon, ...]:
+def addons_of_packages(packages: Iterable[str]) -> tuple[OptionalAddon, ...]:
     """Return the add-ons of these packages; packages of another wdrip version are ignored."""
     wanted = set(packages)
     return tuple(addon for addon in OPTIONAL_ADDONS if addon.package in wanted)

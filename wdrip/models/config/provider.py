@@ -196,7 +196,7 @@ class Provider:
         """URL of OSS as the cluster's machines reach it: not over the public network, and free of charge."""
         return self.endpoints.oss_internal or f"https://oss-{self.region}-internal.aliyuncs.com"
 
-    def elsewhere(self, bucket: str, region: str) -> "Provider":
+    def with_bucket(self, bucket: str, region: str) -> "Provider":
         """Return the same account with another bucket, optionally in another region (empty: the same).
 
         Internal endpoints do not reach another region, so the public endpoint is used there.

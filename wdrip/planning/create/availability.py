@@ -5,7 +5,7 @@ from typing import Protocol
 
 from wdrip.errors import InvalidInput
 from wdrip.models.config.cluster import ClusterConfig
-from wdrip.planning.alternatives import alternatives
+from wdrip.planning.alternatives import suggest_alternatives
 
 
 class ZoneOffer(Protocol):
@@ -53,7 +53,7 @@ def require_zones(config: ClusterConfig, zones: Sequence[ZoneOffer]) -> None:
     for zone in iaas.all_zones:
         field = "iaas.zoneid" if zone == iaas.zoneid else "iaas.zones"
         if zone not in offers:
-            remedy = f"choose one of {alternatives(zone, offers)}"
+            remedy = f"choose one of {suggest_alternatives(zone, offers)}"
             raise InvalidInput(field, f"region {iaas.region} has no zone {zone}", remedy)
         _require_sold("iaas.instance", "instance type", iaas.instance, zone, offers[zone].instance_types)
         _require_sold("iaas.disk.type", "disk type", iaas.disk.type, zone, offers[zone].disk_types)
@@ -77,7 +77,7 @@ def require_instance_type(config: ClusterConfig, found: object | None, zones: Se
     if found is None:
         wanted, own = config.iaas.instance, config.iaas.all_zones
         sold = {each for zone in zones if zone.zone_id in own for each in zone.instance_types}
-        near = alternatives(wanted, sold)
+        near = suggest_alternatives(wanted, sold)
         choice = f"of {near}" if near else "that `aliyun ecs DescribeInstanceTypes` lists"
         raise InvalidInput("iaas.instance", f"there is no instance type {wanted}", f"choose one {choice}")
 
@@ -85,5 +85,7 @@ def require_instance_type(config: ClusterConfig, found: object | None, zones: Se
 def _require_sold(field: str, what: str, wanted: str, zone: str, sold: frozenset[str]) -> None:
     if sold and wanted not in sold:
         raise InvalidInput(
-            field, f"zone {zone} does not sell {what} {wanted}", f"choose one of {alternatives(wanted, sold)}"
+            field,
+            f"zone {zone} does not sell {what} {wanted}",
+            f"choose one of {suggest_alternatives(wanted, sold)}",
         )

@@ -11,7 +11,7 @@ import yaml
 from wdrip.errors import InvalidInput
 from wdrip.models.base.version import minor
 from wdrip.models.config.cluster import ClusterConfig
-from wdrip.models.config.optional_addon import METRICS_SERVER, NETWORK_POLICY, OptionalAddon, chosen
+from wdrip.models.config.optional_addon import METRICS_SERVER, NETWORK_POLICY, OptionalAddon, enabled_addons
 
 METRICS_SERVER_HOST = "metrics-server.kube-system.svc"
 """The name by which API servers verify it."""
@@ -26,7 +26,7 @@ def require_addons(config: ClusterConfig, kubernetes: str, packages: Collection[
     kubernetes: version of the cluster's package, e.g. `1.37.3`. packages: names of the add-ons' packages in
     the bucket.
     """
-    for addon in chosen(config.addons):
+    for addon in enabled_addons(config.addons):
         field = f"addons.{addon.field}"
         if minor(kubernetes) < _OLDEST:
             oldest = ".".join(map(str, _OLDEST))

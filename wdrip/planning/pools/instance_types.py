@@ -16,7 +16,7 @@ from typing import Protocol
 from wdrip.errors import InvalidInput
 from wdrip.models.api.node_pool import PoolInfrastructure
 from wdrip.models.package import ARCHITECTURE
-from wdrip.planning.alternatives import alternatives
+from wdrip.planning.alternatives import suggest_alternatives
 
 _LISTED = 3
 """How many neighbours in size a message names."""
@@ -105,7 +105,7 @@ def choose_types(
                 for each in type_offers
                 if each.architecture in _SUITABLE and _where(each.type_id, zones, sold)
             ]
-            remedy = f"choose one of {alternatives(named, there)}" if there else "choose other zones"
+            remedy = f"choose one of {suggest_alternatives(named, there)}" if there else "choose other zones"
             raise InvalidInput("spec.infra.instanceType", f"there is no instance type {named}", remedy)
         return (_named(known[named], infra, zones, sold),)
     sized = [offer for offer in type_offers if _fits(offer, infra)]

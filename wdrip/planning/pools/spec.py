@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from wdrip.models.api.node_pool import NodePoolSpec
 from wdrip.models.base import patterns
 from wdrip.models.base.version import minor
-from wdrip.models.config.kubelet_arguments import SINCE, not_allowed
+from wdrip.models.config.kubelet_arguments import SINCE, find_disallowed_flags
 
 MAX_BYTES = 6000
 """Of labels, taints and kubelet flags together: they travel to the machine in one command, for which Cloud
@@ -131,7 +131,7 @@ def _arguments(spec: NodePoolSpec, kubernetes: str) -> list[SpecProblem]:
             f"{name[:_LONGEST_SHOWN]!r} is not a flag that a pool may set",
             _SET_ELSEWHERE.get(name, "use one that docs/operations/node-pools.md lists, such as max-pods"),
         )
-        for name in not_allowed(spec.kubelet_arguments)
+        for name in find_disallowed_flags(spec.kubelet_arguments)
     ]
     unknown = [
         SpecProblem(field, f"the kubelet of Kubernetes {kubernetes} has no flag {name}", "remove it")

@@ -76,7 +76,7 @@ FEATURES: Mapping[str, Feature] = {
 SUPPORTED = frozenset(FEATURES)
 
 
-def obstacle(
+def find_obstacle(
     cluster: StoredCluster | str, *, present: Collection[str], target: Collection[str], force: bool = False
 ) -> str:
     """Return why a cluster must not move to a version, e.g. `uses kubernetes.encryptSecrets`; empty if it

@@ -18,7 +18,7 @@ _SEE_STATUS = "see `wdrip rollout status`"
 
 
 @dataclass(frozen=True)
-class Arrival:
+class StartupDecision:
     """What a starting worker does about its version."""
 
     message: str
@@ -29,12 +29,12 @@ class Arrival:
     """True if the worker must make its version current, because there is none."""
 
 
-def arrival(deployment: Deployment, workers: Iterable[LiveWorker], build: str) -> Arrival:
+def decide_startup(deployment: Deployment, workers: Iterable[LiveWorker], build: str) -> StartupDecision:
     """Decide whether a starting worker's version becomes current, and describe which tasks it gets."""
     if deployment.version(build) is None:
-        return Arrival("", settled=False)
+        return StartupDecision("", settled=False)
     if deployment.current == build:
-        return Arrival(f"version {build} is the current version")
+        return StartupDecision(f"version {build} is the current version")
     if not deployment.current:
         legacy = sorted(
             worker.identity
@@ -42,16 +42,20 @@ def arrival(deployment: Deployment, workers: Iterable[LiveWorker], build: str) -
             if not worker.build_id and names.is_legacy_worker(worker.identity)
         )
         if legacy:
-            return Arrival(
+            return StartupDecision(
                 f"version {build} takes no tasks yet: {', '.join(legacy)} of wdrip 0.2.0 is running, or has "
                 "only just stopped; stop it",
                 settled=False,
             )
-        return Arrival(f"version {build} is now the current version: there was none", make_current=True)
+        return StartupDecision(
+            f"version {build} is now the current version: there was none", make_current=True
+        )
     if deployment.ramping == build:
         share = f"{deployment.percentage:g} %"
-        return Arrival(f"version {build} takes {share} of the clusters; {deployment.current} is current")
-    return Arrival(
+        return StartupDecision(
+            f"version {build} takes {share} of the clusters; {deployment.current} is current"
+        )
+    return StartupDecision(
         f"version {build} takes no new tasks: {deployment.current} is current; move clusters to it "
         "with `wdrip rollout ramp PERCENT` or `wdrip rollout promote`"
     )
@@ -91,7 +95,7 @@ class VersionUse:
         return self.in_use and not self.workers
 
 
-def uses(
+def list_version_uses(
     deployment: Deployment, workers: Iterable[LiveWorker], workflows: Iterable[OpenWorkflow]
 ) -> list[VersionUse]:
     """Return every version with its workers and workflows, newest first."""
@@ -117,7 +121,7 @@ def _find_pinned(workflows: Iterable[OpenWorkflow], build: str, *, clusters: boo
     return sorted(pinned, key=lambda each: each.id)
 
 
-def stranded_words(versions: Iterable[VersionUse]) -> list[str]:
+def describe_stranded(versions: Iterable[VersionUse]) -> list[str]:
     """Return a warning for each version that has workflows but no running worker."""
     return [
         f"no worker of version {use.version.build_id} runs, and {describe_dependents(use)} on it: nothing is "
@@ -147,7 +151,7 @@ def _count(number: int, what: str) -> str:
     return f"{number} {what}{'' if number == 1 else 's'}"
 
 
-def to_rescue(versions: Iterable[VersionUse], current: str) -> list[OpenWorkflow]:
+def find_workflows_to_rescue(versions: Iterable[VersionUse], current: str) -> list[OpenWorkflow]:
     """Return the workflows of other versions that have no worker, or that are failing."""
     others = [use for use in versions if use.version.build_id != current]
     return [
@@ -166,7 +170,7 @@ def is_settled(deployment: Deployment, versions: Iterable[VersionUse]) -> bool:
     return all(use.version.build_id in wanted for use in versions if use.clusters)
 
 
-def leaving_ramp(
+def find_clusters_leaving_ramp(
     versions: Iterable[VersionUse], deployment: Deployment, build: str = "", percentage: float = 0
 ) -> list[OpenWorkflow]:
     """Return the clusters that may return to the current version if `build` now ramps at `percentage`."""
@@ -180,7 +184,7 @@ def leaving_ramp(
     ]
 
 
-def lacking_features(build: str, obstacles: Mapping[str, str]) -> InvalidInput:
+def missing_features_error(build: str, obstacles: Mapping[str, str]) -> InvalidInput:
     """Return the error that refuses a move. `obstacles` has a reason for each cluster, e.g. `uses …`."""
     listed = [f"cluster {name} {why}" for name, why in sorted(obstacles.items())[:MAX_LISTED]]
     more = f", and {len(obstacles) - MAX_LISTED} more" if len(obstacles) > MAX_LISTED else ""

@@ -12,7 +12,7 @@ import pytest
 from temporalio.api.history.v1 import HistoryEvent
 from temporalio.client import WorkflowHistory
 
-from starters.client.legacy_state import former_state
+from starters.client.legacy_state import read_legacy_state
 from wdrip.models.cluster.record import Phase
 from wdrip.models.reconcile.memory import Attempt, Memory, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
@@ -37,7 +37,7 @@ def _names(event: HistoryEvent) -> tuple[str, str]:
 
 
 def _read(events: Sequence[HistoryEvent]) -> ClusterState:
-    state = former_state(events, NOW)
+    state = read_legacy_state(events, NOW)
     assert state is not None
     return state
 
@@ -165,7 +165,7 @@ def test_a_history_of_this_version_needs_nothing() -> None:
     payload = events[0].workflow_execution_started_event_attributes.input.payloads[0]
     payload.data = json.dumps(ClusterState(cluster="c").model_dump(mode="json")).encode()
 
-    assert former_state(events, NOW) is None
+    assert read_legacy_state(events, NOW) is None
 
 
 def test_what_cannot_be_read_is_said() -> None:
@@ -174,4 +174,4 @@ def test_what_cannot_be_read_is_said() -> None:
     payload.metadata["encoding"] = b"binary/encrypted"
 
     with pytest.raises(ValueError, match="plain JSON"):
-        former_state(events, NOW)
+        read_legacy_state(events, NOW)

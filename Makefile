@@ -1,4 +1,4 @@
-# wdrip: everything a person or a CI run does here. `make help` lists the targets.
+# wdrip: everything that a developer or CI runs here. `make help` lists the targets.
 SHELL := /bin/bash
 .DEFAULT_GOAL := help
 BIN := .venv/bin
@@ -8,13 +8,13 @@ BIN := .venv/bin
 help: ## list the targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 14
 
-setup: ## make .venv with the pinned dependencies and the wdrip command
+setup: ## create .venv with the pinned dependencies and the wdrip command
 	@hack/setup.sh
 
-demo: setup ## a real cluster on this machine, by the guide's own commands; leaves it running
+demo: setup ## create a real cluster on this machine, and leave it running
 	@hack/demo.sh
 
-down: ## stop what `make demo` started and leave nothing of it
+down: ## stop what `make demo` started and remove its state
 	@hack/down.sh
 
 lint: setup ## ruff, mypy, import-linter, shellcheck
@@ -23,24 +23,26 @@ lint: setup ## ruff, mypy, import-linter, shellcheck
 format: setup ## let ruff format and fix what it can
 	@$(BIN)/ruff check --fix --quiet . ; $(BIN)/ruff format .
 
-test-fast: lint ## lint and every test that needs no real machine
+test-fast: setup ## lint and every test that needs no real machine
 	@hack/test.sh fast
 
-test: lint ## all that test-fast runs, and the shorter tests on real machines; fails when any part cannot run
+test: setup ## all that test-fast runs, and the shorter tests on real machines; fails when any part cannot run
 	@hack/test.sh all
 
-test-long: setup ## the longer tests on real machines; then random histories of the adversarial world for HOURS=1
-	@hack/test-long.sh $(or $(HOURS),1)
+test-long: setup ## the longer tests, in parts of at most 40 minutes: PART=list, PART="pools healing", PART=histories HOURS=8
+	@$(BIN)/python -m tests.long_parts --hours "$(HOURS)" -- $(PART)
 
 bench: setup ## the figures as a table; some of them: make bench PARTS="create backup"
 	@hack/bench.sh $(PARTS)
 
-docs: setup ## regenerate docs/configuration.md from the models
+docs: setup ## regenerate the references of configuration, commands and conditions
 	@$(BIN)/python hack/configuration_reference.py docs/configuration.md
+	@$(BIN)/python -m hack.command_reference docs/commands.md
+	@$(BIN)/python hack/conditions_reference.py docs/conditions.md
 
 lock: setup ## pin the dependencies again from requirements/*.in
 	@hack/lock.sh
 
-clean: ## remove .venv and what tools left in the tree (the cache of image and package stays)
+clean: ## remove .venv and what tools left in the tree (the cached image and packages stay)
 	@rm -rf .venv .mypy_cache .ruff_cache .pytest_cache .hypothesis .import_linter_cache build *.egg-info
 	@find . -name __pycache__ -type d -prune -exec rm -rf {} +

@@ -29,13 +29,13 @@ if [ ! -e "$policy" ]; then
   printf '#!/bin/sh\nexit 101\n' >"$policy"
   chmod 755 "$policy"
 fi
-said=$(mktemp)
-cleanup+=("$said")
+output=$(mktemp)
+cleanup+=("$output")
 install_missing() {
   "${apt[@]}" update && "${apt[@]}" install --yes --no-install-recommends "${missing[@]}"
 }
-if ! install_missing >"$said" 2>&1; then
-  cat "$said" >&2
+if ! install_missing >"$output" 2>&1; then
+  cat "$output" >&2
   echo "wdrip: installing ${missing[*]} failed" >&2
   exit 1
 fi

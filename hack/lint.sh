@@ -7,8 +7,8 @@ PATH="$PWD/.venv/bin:$PATH"
 ruff check --quiet .
 ruff format --quiet --check --diff .
 mypy --no-error-summary
-said=$(lint-imports --no-cache 2>&1) || {
-  echo "$said" >&2
+output=$(lint-imports --no-cache 2>&1) || {
+  echo "$output" >&2
   exit 1
 }
 find . -name .venv -prune -o -type f \( -name '*.sh' -o -path ./.ci/run \) -print0 |

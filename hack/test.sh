@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Runs the tests: `test.sh fast` those that need no real machine, `test.sh all` those first, then the rest.
+# `test.sh fast` runs lint and the tests that need no real machine; `test.sh all` then runs the shorter tests on
+# real machines.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -10,29 +11,54 @@ case "${1:-}" in
     exit 2
     ;;
 esac
-# Tests have deadlines, since they wait for real servers: a host that stands still for a while breaks some. What failed
-# must pass by itself, and both results are shown. Tests wait more than they compute: several run in parallel, each
-# process with its own servers and clouds. Two cores bear two clusters of real machines.
-run_tests() { # run_tests MARKS PROCESSES DISTRIBUTION
-  local code=0
-  .venv/bin/python -m pytest -m "$1" --numprocesses "$2" --dist "$3" --durations 15 || code=$?
+# Without bytecode, every process and subprocess would compile the tests again.
+unset PYTHONDONTWRITEBYTECODE
+pytest=(.venv/bin/python -m pytest)
+work=$(mktemp -d)
+background=()
+trap 'kill -- "${background[@]}" 2>/dev/null || true; rm -rf "$work"' EXIT
+
+# Starts a command in a process group of its own, so that it can be stopped as a whole.
+start_in_background() {
+  set -m
+  "$@" </dev/null &
+  set +m
+  background+=("-$!")
+}
+
+# A host that stalls can make real machines miss a deadline. So a test on machines, and no other, gets a second run.
+run_machine_tests() {
+  local code=0 arguments=(-m "machines and not long" --override-ini "cache_dir=$work/cache")
+  # Two cores are enough for two clusters.
+  "${pytest[@]}" "${arguments[@]}" --numprocesses 2 --dist loadfile --durations 15 || code=$?
   [ "$code" -eq 1 ] || return "$code"
+  .venv/bin/python -c 'import json, sys; print(*json.load(sys.stdin), sep="\n")' \
+    <"$work/cache/v/cache/lastfailed" >"$work/repeated"
   echo "wdrip: the failed tests run once more, one at a time, and must pass" >&2
-  .venv/bin/python -m pytest -m "$1" --last-failed --last-failed-no-failures none --exitfirst
+  code=0
+  "${pytest[@]}" "${arguments[@]}" --last-failed --last-failed-no-failures none --exitfirst || code=$?
+  echo "wdrip: these tests on machines failed in their first run:" >&2
+  sed 's/^/  /' "$work/repeated" >&2
+  return "$code"
 }
 
 hack/apt-install.sh curl iproute2 openssl procps
+start_in_background hack/lint.sh
+linting=$!
 if [ "$1" = all ]; then
-  # Two versions of Kubernetes take about half an hour of both cores when nothing is cached: they are built while the
-  # tests run that wait more than they compute. In a process group of its own, so that it can be ended as a whole.
-  set -m
-  nice -n 10 hack/prepare-machines.sh 1.20.2 1.37.3 &
+  # With nothing cached, two versions of Kubernetes take about half an hour of both cores.
+  start_in_background nice -n 10 hack/prepare-machines.sh 1.20.2 1.37.3
   preparing=$!
-  set +m
-  trap 'kill -- "-$preparing" 2>/dev/null || true' EXIT
 fi
-run_tests "not machines" 3 worksteal
+code=0
+# More processes than cores, because many tests wait for a server.
+"${pytest[@]}" -m "not machines" --numprocesses "${PROCESSES:-4}" --dist worksteal --durations 15 || code=$?
+wait "$linting" || {
+  echo "wdrip: lint failed: its findings are above the tests' output, and 'make lint' shows them again" >&2
+  exit 1
+}
+[ "$code" -eq 0 ] || exit "$code"
 if [ "$1" = all ]; then
   wait "$preparing"
-  run_tests "machines and not long" 2 loadfile
+  run_machine_tests
 fi

@@ -1,5 +1,7 @@
 """Settings that every test shares."""
 
+import gc
+
 import pytest
 from hypothesis import settings
 
@@ -14,6 +16,21 @@ settings.register_profile("wdrip", deadline=None)
 settings.load_profile("wdrip")
 
 
+# With Python's own thresholds, a fifth of the time goes into examining modules and collected tests.
+gc.set_threshold(50_000, 10, 10)
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    """Note the long tests for tests/test_long_parts.py, before `-m` deselects them."""
+    config.long_test_files = {item.path for item in items if item.get_closest_marker("long")}
+
+
+def pytest_collection_finish() -> None:
+    """Exempt what has been loaded from garbage collection: it lives until the end."""
+    gc.freeze()
+
+
 _outcome = pytest.StashKey[int]()
 
 
@@ -24,7 +41,7 @@ def pytest_sessionfinish(session: pytest.Session, exitstatus: int) -> None:
 
 @pytest.hookimpl(trylast=True)
 def pytest_unconfigure(config: pytest.Config) -> None:
-    """All is said: end as the programs do whose client of Temporal this process has used, see `exit_process`."""
+    """Exit as every process must that has used a Temporal client: see `exit_process`."""
     if not hasattr(config, "workerinput") and _outcome in config.stash:
         exit_process(config.stash[_outcome])
 

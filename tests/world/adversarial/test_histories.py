@@ -2,6 +2,7 @@
 
 Each seed gives the same histories every time; a failing one is printed as short as it can be made.
 WDRIP_WORLD_SEEDS has the first seed and how many, e.g. `17:1` to play those of seed 17 again.
+`make test-fast` plays seed 0; `make test-long PART=histories` plays ten fixed seeds, then new ones.
 """
 
 import os
@@ -19,7 +20,7 @@ from wdrip.models.reconcile.step_kind import StepKind
 HISTORIES = 100
 """Of one seed."""
 
-_FIRST, _COUNT = map(int, os.environ.get("WDRIP_WORLD_SEEDS", "0:10").split(":"))
+_FIRST, _COUNT = map(int, os.environ.get("WDRIP_WORLD_SEEDS", "0:1").split(":"))
 SEEDS = range(_FIRST, _FIRST + _COUNT)
 
 AFTER = st.sampled_from([0, 5, 20, 60, 150, 400, 1500])

@@ -1,0 +1,148 @@
+"""The parts of `make test-long`, and their runner: `python -m tests.long_parts [--hours HOURS] [PART...]`.
+
+Every test that is marked `long` is in exactly one part; tests/test_long_parts.py checks that.
+"""
+
+import argparse
+import os
+import subprocess
+import sys
+import time
+from dataclasses import dataclass
+from pathlib import Path
+
+from wdrip.package import GUIDE_VERSION, NEWEST_VERSION
+
+MAX_MINUTES = 40
+HISTORIES = "histories"
+_HISTORIES_MINUTES = 30
+_SEEDS_PER_RUN = 10
+_ROOT = Path(__file__).parents[1]
+_WORLD, _WORKFLOWS = "tests/world/adversarial", "tests/workflows/test_random_histories.py"
+
+
+@dataclass(frozen=True)
+class Part:
+    """The long tests under some paths, and the packages that they need."""
+
+    summary: str
+    minutes: int
+    """On two cores, with the packages cached."""
+    paths: tuple[str, ...]
+    versions: tuple[str, ...] = (GUIDE_VERSION,)
+    addons: tuple[str, ...] = ()
+
+
+def _e2e(*subjects: str) -> tuple[str, ...]:
+    return tuple(f"tests/e2e/test_{subject}.py" for subject in subjects)
+
+
+# The fixture `stack` always uploads the default version's package.
+_BOTH = (GUIDE_VERSION, NEWEST_VERSION)
+
+PARTS = {
+    "create": Part(
+        "interrupted creates, contexts, own network", 20, _e2e("interruptions", "contexts", "own_network")
+    ),
+    "nodes": Part(
+        "scripts on machines, built packages", 20, (*_e2e("node_operations"), "tests/wdrip"), _BOTH
+    ),
+    "masters": Part("1, 3, 5, 3 and 1 masters", 20, _e2e("masters")),
+    "faults": Part("slow or full disks, packet loss, reboot loops", 25, _e2e("faults_beneath")),
+    "healing": Part("broken, released and untagged machines", 30, _e2e("healing")),
+    "pools": Part("node pools and the autoscaler", 25, _e2e("node_pools")),
+    "recovery": Part("recovery in place and onto another cluster", 30, _e2e("recovery")),
+    "crashes": Part("worker, Temporal and cloud are killed during operations", 25, _e2e("crashes"), _BOTH),
+    "worst-day": Part("expired certificates, a full etcd, no bucket", 35, _e2e("worst_day"), _BOTH),
+    "policies": Part(
+        "other users' webhooks, finalizers and policies", 30, _e2e("other_peoples_rules"), _BOTH
+    ),
+    "add-ons": Part(
+        "optional add-ons, a webhook that blocks its own pod",
+        30,
+        _e2e("newest", "lived_in"),
+        _BOTH,
+        ("metrics-server", "network-policy"),
+    ),
+    "previous-minor": Part(
+        "the previous minor version", 15, _e2e("previous_minor"), (GUIDE_VERSION, "1.36.8")
+    ),
+    "releases": Part("clusters of earlier releases of wdrip", 20, _e2e("migrate", "released")),
+}
+
+
+def run_part(part: Part) -> bool:
+    """Build the part's packages and run its tests. True if they pass."""
+    commands = [
+        ["hack/prepare-machines.sh", *part.versions],
+        # It slows a disk down.
+        ["hack/apt-install.sh", "strace"],
+        *([sys.executable, "-m", "starters", "build", "--addon", addon] for addon in part.addons),
+    ]
+    # One cluster at a time: on two cores, a second one makes tests miss their deadlines.
+    return all(map(_run, commands)) and _run_pytest("-m", "long", "--durations", "10", *part.paths)
+
+
+def play_histories(seconds: float) -> bool:
+    """Play the fixed random histories, then new ones until the time is up. True if all pass."""
+    end, first = time.monotonic() + seconds, int(time.time())
+    passed = _play(_WORLD, WDRIP_WORLD_SEEDS="0:10") and _play(_WORKFLOWS, WDRIP_WORKFLOW_SEEDS="0:50")
+    while passed and time.monotonic() < end:
+        passed = _play(_WORLD, WDRIP_WORLD_SEEDS=f"{first}:{_SEEDS_PER_RUN}")
+        first += _SEEDS_PER_RUN
+    return passed
+
+
+def _play(path: str, **seeds: str) -> bool:
+    _log(" ".join(f"{name}={value}" for name, value in seeds.items()))
+    return _run_pytest(path, "--numprocesses", "2", "--quiet", **seeds)
+
+
+def _run_pytest(*arguments: str, **environment: str) -> bool:
+    return _run([sys.executable, "-m", "pytest", *arguments], **environment)
+
+
+def _run(command: list[str], **environment: str) -> bool:
+    return subprocess.run(command, cwd=_ROOT, env=os.environ | environment, check=False).returncode == 0
+
+
+def _log(message: str) -> None:
+    sys.stderr.write(f"wdrip: {message}\n")
+
+
+def _describe_parts() -> str:
+    rows = [(name, part.minutes, part.summary) for name, part in PARTS.items()]
+    rows.append((HISTORIES, _HISTORIES_MINUTES, "random histories, without machines; HOURS=n plays longer"))
+    return "".join(f"{name:<16}about {minutes} min  {summary}\n" for name, minutes, summary in rows)
+
+
+def main(arguments: list[str]) -> int:
+    """Return 0 if every part passes, 1 if one fails, 2 for wrong arguments."""
+    parser = argparse.ArgumentParser(prog="make test-long")
+    parser.add_argument("--hours", default="", help="how long to play random histories")
+    parser.add_argument("parts", nargs="*", help="default: all; `list` describes them")
+    given = parser.parse_args(arguments)
+    known = [*PARTS, HISTORIES]
+    if given.parts == ["list"]:
+        sys.stdout.write(_describe_parts())
+        return 0
+    if unknown := [name for name in given.parts if name not in known]:
+        _log(f"there is no part `{unknown[0]}`; use PART=list, or one of: {', '.join(known)}")
+        return 2
+    if given.hours and not given.hours.isdecimal():
+        _log(f"HOURS must be a whole number, not `{given.hours}`")
+        return 2
+    seconds = int(given.hours) * 3600 if given.hours else _HISTORIES_MINUTES * 60
+    results = []
+    for name in given.parts or known:
+        _log(f"part {name}")
+        start = time.monotonic()
+        passed = play_histories(seconds) if name == HISTORIES else run_part(PARTS[name])
+        results.append((name, passed, (time.monotonic() - start) / 60))
+    for name, passed, minutes in results:
+        _log(f"part {name}: {'passed' if passed else 'FAILED'} in {minutes:.0f} min")
+    return 0 if all(passed for _, passed, _ in results) else 1
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))

@@ -4,7 +4,7 @@
 #   WDRIP_UID=$(id -u) docker compose up --detach --build --wait
 #
 # Web UI: http://127.0.0.1:8080. The worker reads ${WDRIP_HOME:-~/.wdrip} (configuration and encryption key),
-# mounted read-only, as the user ${WDRIP_UID}: that file is its owner's alone, so set WDRIP_UID=$(id -u).
+# mounted read-only, as the user ${WDRIP_UID}: only the owner can read these files, so set WDRIP_UID=$(id -u).
 # Leave encryptionKeyFile at its default, or write it as ~/.wdrip/NAME: no other path is in the container.
 # If you ran wdrip 0.3.0 with WDRIP_UID=0, the only key may be in the worker's container, which `up` replaces.
 # Copy it out first, as docs/operations/encryption-key.md says.
@@ -12,7 +12,7 @@
 #
 # The first worker makes its version the current one. Upgrade as docs/operations/upgrading-wdrip.md says, with
 # the new version's worker (`worker-next`) beside the old one: a worker that is merely replaced leaves the
-# clusters of the old version without anybody who keeps them.
+# clusters of the old version unmanaged.
 name: wdrip
 
 x-database: &database

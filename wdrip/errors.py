@@ -1,42 +1,42 @@
-"""The two kinds of failure, and the one for bad input.
+"""wdrip's errors: temporary failures, permanent failures and invalid input.
 
-Every failure that crosses a boundary of wdrip is one of these three, so that a workflow can distinguish what
-to retry from what needs a person.
+Every failure that leaves a client or an activity is one of these three, so that a workflow can tell what to
+retry from what needs the user's action.
 """
 
 from collections.abc import Sequence
 
 
 class WdripError(Exception):
-    """A failure with a message written for the person who reads it."""
+    """A failure with a message for the user."""
 
 
 class PermanentError(WdripError):
-    """A retry cannot help; the message says what the person can do."""
+    """A retry cannot help. The message says what the user can do."""
 
 
 class QuorumBackError(PermanentError):
-    """The lost quorum that was the only reason for a recovery is back, and nothing was disturbed yet."""
+    """etcd regained its quorum, the only reason for the recovery, before the recovery changed anything."""
 
 
 class RecordGoneError(PermanentError):
-    """The index has no entry of the cluster, or an old one: whoever knows a newer one writes it again."""
+    """The cluster's index entry is missing or stale. A caller that has a newer one writes it again."""
 
 
 class TakenOverError(PermanentError):
-    """Another workflow keeps the cluster by now: the caller must not change it any more."""
+    """Another workflow manages the cluster now. The caller must not change it any more."""
 
 
 class OutdatedError(PermanentError):
-    """What a step would destroy was looked at too long ago: another pass decides."""
+    """The observation behind a destructive step is too old. The next reconcile pass decides again."""
 
 
 class StalledError(PermanentError):
-    """The same, after tries that failed: it counts as a failure when it happens repeatedly."""
+    """Like OutdatedError, but after failed tries. It counts as a failure if it happens repeatedly."""
 
 
 class TemporaryError(WdripError):
-    """Worth a retry, after `retry_after` seconds if the other side named a time."""
+    """A retry may help, after `retry_after` seconds if the server requested a delay."""
 
     def __init__(self, message: str, retry_after: float | None = None) -> None:
         super().__init__(message)
@@ -47,14 +47,14 @@ class UnreachableError(TemporaryError):
     """There was no connection: the call had no effect."""
 
     def refusal(self) -> "InvalidInput":
-        """The same for callers that do not wait: which part of the configuration to check."""
+        """Convert to InvalidInput for callers that do not retry. It names the configuration to check."""
         return InvalidInput(
             "endpoints", str(self), "check the network, and `region` and `endpoints` of the provider"
         )
 
 
 class InvalidInput(PermanentError):
-    """Bad input from a person: one line that names the field and the remedy."""
+    """Invalid input from a user. The message is one line with the field, the problem and the remedy."""
 
     def __init__(self, field: str, problem: str, remedy: str) -> None:
         super().__init__(f"{field}: {problem}; {remedy}")
@@ -64,7 +64,7 @@ class InvalidInput(PermanentError):
 
 
 class SeveralInvalid(InvalidInput):
-    """Several inputs are rejected at once; its own field, problem and remedy are the first one's."""
+    """Several invalid inputs, listed in `each`. Field, problem and remedy are those of the first."""
 
     def __init__(self, each: Sequence[InvalidInput]) -> None:
         first = each[0]

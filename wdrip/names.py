@@ -6,23 +6,23 @@ from datetime import UTC, datetime
 from enum import StrEnum
 
 TASK_QUEUE = "wdrip"
-"""The Temporal task queue of wdrip's workflows and of the steps that they carry out."""
+"""The Temporal task queue of wdrip's workflows and their steps."""
 
 
 class Queue(StrEnum):
     """The kinds of work that have slots of their own on each worker, so that none starves another."""
 
     STEPS = ""
-    """What changes something, on the workflows' own queue."""
+    """Activities that change something. They use the workflows' task queue."""
     PASSES = "passes"
     """Observing, deciding and other short reads."""
     WATCHES = "watches"
-    """Waiting for a change: thousands at a time, without a thread each."""
+    """Watches of clusters: thousands at a time, without a thread each."""
     BACKUPS = "backups"
     """Backups on schedule, and drills."""
 
     def task_queue(self, workflows: str) -> str:
-        """This kind's Temporal task queue, e.g. `wdrip-passes`, by the name of the workflows' queue."""
+        """Return the Temporal task queue, e.g. `wdrip-passes`, given the name of the workflows' queue."""
         return f"{workflows}-{self}" if self else workflows
 
 
@@ -44,7 +44,7 @@ SEARCH_ATTRIBUTES = (SEARCH_CLUSTER, SEARCH_REGION, SEARCH_PHASE, SEARCH_OPERATI
 QUERY_PROGRESS = "progress"
 QUERY_RECORD = "record"
 QUERY_OFFER = "offer"
-"""Queries of a cluster's workflow: what is done to it, its index entry, the recovery that awaits consent."""
+"""Queries of a cluster's workflow: its progress, its index entry, the recovery offer that awaits approval."""
 
 MEMO_CLUSTER_UID = "wdrip-cluster-uid"
 """Memo of workflows whose id has only the cluster's name: the uid of the cluster."""
@@ -68,11 +68,11 @@ TAG_NODE_POOL = "wdrip/nodepool"
 ROLE_MASTER = "master"
 ROLE_WORKER = "worker"
 ROLE_COMING = "coming"
-"""A master that a recovery builds and that gets no traffic yet."""
+"""A new master that a recovery is building. It gets no traffic yet."""
 ROLE_RETIRED = "retired"
-"""A machine that a recovery has replaced; it is stopped, and deleted when the new ones are complete."""
+"""A machine that a recovery has replaced. It is stopped, and deleted once the new masters are complete."""
 TAG_FORMER_ROLE = "wdrip/former-role"
-"""The role that a retired machine had; it gets it back when the recovery is undone."""
+"""The previous role of a retired machine. It is restored if the recovery is rolled back."""
 TAG_RECOVERY = "wdrip/recovery"
 """Which recovery built a machine, or retired it."""
 
@@ -80,14 +80,15 @@ API_PORT = 6443
 """Port of the API server on machines and on the load balancer (kubeadm's default)."""
 
 BACKUP_DATE = r"\d{8}-\d{4}"
-"""The form of a backup's date, `yyyymmdd-HHMM`, the folder of its objects in the bucket."""
+"""Pattern of a backup's date, `yyyymmdd-HHMM`, which is also its folder in the bucket."""
 
 BUCKET_PREFIX = "wdrip"
 CLUSTERS_PREFIX = f"{BUCKET_PREFIX}/clusters/"
 PACKAGES_PREFIX = f"{BUCKET_PREFIX}/packages/"
 PACKAGE_INDEX_KEY = f"{PACKAGES_PREFIX}index.json"
 NEUTRAL_REPOSITORY = "wdrip.local"
-"""Repository of every image in a package; a machine adds the cluster's own to those of Kubernetes."""
+"""Repository of every image in a package. A machine also tags the Kubernetes images with the cluster's
+repository."""
 TRANSIT_PREFIX = f"{BUCKET_PREFIX}/transit/"
 BACKUP_PREFIX = f"{BUCKET_PREFIX}/backup"
 SECRETS_PREFIX = f"{BUCKET_PREFIX}/secrets/"
@@ -98,22 +99,22 @@ _LOG_TIME = "%Y%m%d-%H%M%S"
 
 
 def worker_identity(process: int, host: str, version: str) -> str:
-    """A worker's identity in Temporal, e.g. `1234@host wdrip/0.3.0`."""
+    """Return a worker's identity in Temporal, e.g. `1234@host wdrip/0.3.0`."""
     return f"{process}@{host}{_WORKER_MARK}{version}"
 
 
 def is_legacy_worker(identity: str) -> bool:
-    """Whether a worker is of wdrip 0.2.0 or earlier: those had Temporal's own `process@host`."""
+    """True for a worker of wdrip 0.2.0 or earlier, which used Temporal's default identity `process@host`."""
     return _WORKER_MARK not in identity
 
 
 def cluster_workflow_id(cluster: str) -> str:
-    """The `Cluster` workflow's id: the cluster's name itself, so that Temporal refuses a second one."""
+    """ID of the `Cluster` workflow. It is the cluster's name, so Temporal rejects a second workflow."""
     return cluster
 
 
 def stack_name(cluster: str) -> str:
-    """The ROS stack of a cluster carries the cluster's name."""
+    """Name of the cluster's ROS stack."""
     return cluster
 
 
@@ -128,12 +129,12 @@ def stored_objects_key(cluster: str) -> str:
 
 
 def memory_key(cluster: str) -> str:
-    """Bucket key of what is remembered of the cluster from one pass to the next (JSON, no secrets)."""
+    """Bucket key of the state that one reconcile pass stores for the next (JSON, no secrets)."""
     return f"{BUCKET_PREFIX}/memory/{cluster}.json"
 
 
 def owners_prefix(uid: str) -> str:
-    """Prefix of the documents that say who keeps a cluster (JSON, no secrets)."""
+    """Prefix of the documents that record which workflow manages a cluster (JSON, no secrets)."""
     return f"{BUCKET_PREFIX}/owners/{uid}/"
 
 
@@ -143,9 +144,9 @@ def owner_key(uid: str, epoch: int) -> str:
 
 
 def owner_epoch(key: str) -> int:
-    """The epoch in an owner's key; 0 for another object."""
-    written = key.rpartition("/")[2]
-    return int(written) if written.isdecimal() else 0
+    """Return the epoch in an owner's key, or 0 for any other key."""
+    suffix = key.rpartition("/")[2]
+    return int(suffix) if suffix.isdecimal() else 0
 
 
 def logs_prefix(cluster: str) -> str:
@@ -159,36 +160,35 @@ def logs_folder(cluster: str, uid: str) -> str:
 
 
 def log_key(folder: str, at: datetime, subject: str, token: str) -> str:
-    """Bucket key of one log."""
     return f"{folder}{at:{_LOG_TIME}}-{subject}-{token}.log"
 
 
 def log_time(key: str) -> datetime | None:
-    """When a log was written, by its key; None for another object."""
-    written = "-".join(key.rpartition("/")[2].split("-")[:2])
+    """Return the time in a log's key, or None for any other key."""
+    stamp = "-".join(key.rpartition("/")[2].split("-")[:2])
     try:
-        return datetime.strptime(written, _LOG_TIME).replace(tzinfo=UTC)
+        return datetime.strptime(stamp, _LOG_TIME).replace(tzinfo=UTC)
     except ValueError:
         return None
 
 
 def secrets_key(cluster: str) -> str:
-    """Bucket key of the cluster's sealed secrets bundle."""
+    """Bucket key of the cluster's encrypted secrets bundle."""
     return f"{SECRETS_PREFIX}{cluster}.sealed"
 
 
 def recovery_secrets_prefix(cluster: str) -> str:
-    """Prefix of the sealed secrets that recoveries of a cluster keep temporarily."""
+    """Prefix of the encrypted secrets that are stored temporarily during a recovery."""
     return f"{SECRETS_PREFIX}{cluster}/"
 
 
 def staged_secrets_key(cluster: str, attempt_id: str) -> str:
-    """Bucket key of the sealed secrets that a recovery has prepared for the cluster."""
+    """Bucket key of the encrypted secrets that a recovery has prepared for the cluster."""
     return f"{recovery_secrets_prefix(cluster)}{attempt_id}.staged.sealed"
 
 
 def previous_secrets_key(cluster: str, attempt_id: str) -> str:
-    """Bucket key of the sealed secrets that a recovery replaced, as they were sealed."""
+    """Bucket key of an unchanged copy of the encrypted secrets that a recovery replaced."""
     return f"{recovery_secrets_prefix(cluster)}{attempt_id}.former.sealed"
 
 
@@ -203,7 +203,7 @@ def key_report_key(worker: str) -> str:
 
 
 def key_locks_prefix(subject: str) -> str:
-    """Prefix of the markers of those who are writing a cluster's sealed secrets (empty)."""
+    """Prefix of the lock markers (empty objects) of those that write a cluster's encrypted secrets."""
     return f"{BUCKET_PREFIX}/keys/locks/{subject}/"
 
 
@@ -213,7 +213,7 @@ def backup_folder(cluster: str) -> str:
 
 
 def backup_date(cluster: str, key: str) -> str:
-    """The date of the backup that an object of this key belongs to; empty when it belongs to none."""
+    """Return the date of the backup that this key belongs to; empty if it belongs to none."""
     date = key.removeprefix(backup_folder(cluster)).partition("/")[0]
     return date if key.startswith(backup_folder(cluster)) and re.fullmatch(BACKUP_DATE, date) else ""
 
@@ -224,7 +224,7 @@ def backup_index_key(cluster: str) -> str:
 
 
 def backup_drills_key(cluster: str) -> str:
-    """Bucket key of what is remembered about drills that failed (JSON, no secrets)."""
+    """Bucket key of the count of failed drills (JSON, no secrets)."""
     return f"{backup_folder(cluster)}drills.json"
 
 
@@ -249,38 +249,37 @@ def backup_objects_key(cluster: str, date: str) -> str:
 
 
 def backup_secrets_key(cluster: str, date: str) -> str:
-    """Bucket key of the cluster's sealed secrets as they were at the backup."""
+    """Bucket key of the cluster's encrypted secrets as they were at the backup."""
     return f"{backup_folder(cluster)}{date}/secrets.sealed"
 
 
 def backup_claim_key(cluster: str, date: str) -> str:
-    """Bucket key of the claim by which one backup owns the date (JSON, no secrets)."""
+    """Bucket key of the claim that reserves the date for one backup attempt (JSON, no secrets)."""
     return f"{backup_folder(cluster)}{date}/claim.json"
 
 
 def backup_drill_log_key(cluster: str, date: str) -> str:
-    """What the machine wrote during the backup's latest drill (text, no secrets)."""
+    """Bucket key of the log of the backup's latest drill (text, no secrets)."""
     return f"{backup_folder(cluster)}{date}/drill.log"
 
 
 def backup_hold_key(cluster: str, date: str, user: str = "") -> str:
-    """Bucket key of the mark that a backup is in use and must not be removed (empty). user: who uses it, if
-    not a drill."""
+    """Bucket key of the empty marker that protects a backup in use. `user` is empty for a drill."""
     return f"{backup_folder(cluster)}{date}/hold{'-' if user else ''}{user}"
 
 
 def backup_workflow_id(cluster: str) -> str:
-    """The `Backup` workflow's id: one per cluster, so that two at once are one."""
+    """ID of the `Backup` workflow. There is one per cluster, so concurrent requests share one backup."""
     return f"{cluster}/backup"
 
 
 def verify_workflow_id(cluster: str) -> str:
-    """The `VerifyBackup` workflow's id: one at a time per cluster, since it loads a master."""
+    """ID of the `VerifyBackup` workflow. One runs at a time per cluster, since it puts load on a master."""
     return f"{cluster}/verify"
 
 
 def copy_workflow_id(cluster: str) -> str:
-    """The `CopyBackup` workflow's id: one at a time per cluster."""
+    """ID of the `CopyBackup` workflow. One runs at a time per cluster."""
     return f"{cluster}/copy"
 
 
@@ -290,35 +289,34 @@ def backup_schedule_id(cluster: str) -> str:
 
 
 def recovery_workflow_id(cluster: str) -> str:
-    """The `Recover` workflow's id: one per cluster."""
+    """ID of the `Recover` workflow. One runs at a time per cluster."""
     return f"{cluster}/recover"
 
 
-LONGEST_HOST_NAME = 63
-"""Of a machine: one label of a DNS name. ECS takes 64 characters (RunInstances, HostName)."""
+MAX_HOST_NAME_LENGTH = 63
+"""The length of one DNS label. ECS accepts 64 characters (RunInstances, HostName)."""
 
-_LONGEST_PART = 30
-"""Characters of a machine's part, e.g. its pool, in the machine's name."""
+_MAX_PART_LENGTH = 30
 
 
 def machine_name(cluster: str, part: str, token: str = "") -> str:
-    """Name and host name of a machine: cluster, part (e.g. its pool), and the beginning of a token that makes
-    it unique.
+    """Return a machine's name and host name: the cluster, `part` (e.g. its pool) and the start of `token`.
 
-    Names of clusters and pools may be longer than a host name, and have two hyphens in a row, which ECS
-    rejects there: they are shortened, and the token keeps them apart.
+    Names of clusters and pools may be too long for a host name or contain consecutive hyphens, which ECS
+    rejects. They are shortened, and the token makes the result unique.
     """
-    tail = "-".join(filter(None, (_joined(part, _LONGEST_PART), token[:8])))
-    return f"{_joined(cluster, LONGEST_HOST_NAME - len(tail) - 1)}-{tail}"
+    tail = "-".join(filter(None, (_shorten(part, _MAX_PART_LENGTH), token[:8])))
+    return f"{_shorten(cluster, MAX_HOST_NAME_LENGTH - len(tail) - 1)}-{tail}"
 
 
-def _joined(text: str, longest: int) -> str:
-    """The text's beginning, with single hyphens and periods, and none at its ends."""
-    return re.sub(r"([-.])[-.]+", r"\1", text)[:longest].strip("-.")
+def _shorten(text: str, limit: int) -> str:
+    """Cut the text to `limit`, collapse repeated hyphens and periods, and strip them from its ends."""
+    return re.sub(r"([-.])[-.]+", r"\1", text)[:limit].strip("-.")
 
 
 def endpoint_name(cluster: str) -> str:
-    """The host name of the API server inside the cluster (resolved by each machine's own hosts file)."""
+    """Return the host name of the API server inside the cluster (resolved by each machine's own hosts
+    file)."""
     return f"apiserver.{cluster}.wdrip"
 
 
@@ -328,7 +326,7 @@ def api_server(host: str) -> str:
 
 
 def etcd_client_url(host: str) -> str:
-    """Where etcd on this host takes requests."""
+    """URL at which etcd on this host serves clients."""
     return f"https://{host}:2379"
 
 
@@ -343,7 +341,7 @@ def provider_id(region: str, instance_id: str) -> str:
 
 
 def client_token(cluster_uid: str, step: str) -> str:
-    """An idempotency token that stays the same however often a step is tried.
+    """Return an idempotency token that is the same for every retry of a step.
 
     `cluster_uid` tells two clusters of the same name apart, `step` two calls for one cluster. The result
     is 40 lower-case hex digits: ECS and ROS allow 64 characters of `[A-Za-z0-9_-]`.

@@ -1,4 +1,4 @@
-"""How a process that has used Temporal's client ends."""
+"""A safe exit for processes that have used Temporal's client."""
 
 import atexit
 import os
@@ -8,7 +8,7 @@ from typing import NoReturn
 
 
 def exit_process(code: int) -> NoReturn:
-    """End the process with this exit code, without tearing the interpreter down.
+    """Exit with this code without tearing down the interpreter.
 
     Temporal's client leaves native threads running for a moment; if the interpreter is torn down meanwhile,
     the process ends with SIGSEGV after all work is done (seen with temporalio 1.35, in one process of a few

@@ -14,7 +14,7 @@ attempts=${ATTEMPTS:-60}
 pause=${PAUSE:-2}
 
 # Runs a command until it succeeds, at most $attempts times.
-patiently() {
+retry() {
   what=$1
   shift
   attempt=1
@@ -28,7 +28,7 @@ patiently() {
   done
 }
 
-server_answers() {
+server_is_healthy() {
   temporal operator cluster health >/dev/null 2>&1
 }
 
@@ -51,9 +51,9 @@ ensure_attribute() {
     attribute_exists "$1"
 }
 
-patiently "Temporal at $TEMPORAL_ADDRESS" server_answers
-patiently "namespace $namespace" ensure_namespace
+retry "Temporal at $TEMPORAL_ADDRESS" server_is_healthy
+retry "namespace $namespace" ensure_namespace
 for attribute in $SEARCH_ATTRIBUTES; do
-  patiently "search attribute $attribute" ensure_attribute "$attribute"
+  retry "search attribute $attribute" ensure_attribute "$attribute"
 done
 echo "namespace $namespace is ready"

@@ -2,7 +2,7 @@
 # Creates Temporal's two databases and brings their schemas up to date. Safe to run again.
 #
 # Environment: POSTGRES_SEEDS host, DB_PORT, POSTGRES_USER, POSTGRES_PWD of the database server;
-# SCHEMA_DIR where the image keeps the schema files.
+# SCHEMA_DIR the directory of the schema files in the image.
 set -eu
 
 : "${POSTGRES_SEEDS:?host of the database server}"
@@ -10,7 +10,7 @@ set -eu
 : "${POSTGRES_PWD:?password of that user}"
 port=${DB_PORT:-5432}
 schemas=${SCHEMA_DIR:-/etc/temporal/schema/postgresql/v12}
-# The tool reads the password from SQL_PASSWORD, so that it is no process argument.
+# The tool reads the password from SQL_PASSWORD, so that it is not a process argument.
 export SQL_PASSWORD="$POSTGRES_PWD"
 
 sql_tool() {

@@ -17,7 +17,7 @@ its outcome unknown."""
 
 
 def sdk_config(provider: Provider, endpoint: str | None) -> Any:
-    """The SDK's `Config` for a provider; without `endpoint` the SDK derives the region's own address.
+    """Return the SDK's `Config` for a provider; without `endpoint` the SDK derives the region's own address.
 
     The SDK's retries stay off (its back-off would block, and its conditions miss most failures): Temporal
     retries. HTTP_PROXY and HTTPS_PROXY are honoured; the SDK ignores NO_PROXY.
@@ -39,40 +39,39 @@ def sdk_config(provider: Provider, endpoint: str | None) -> Any:
 
 
 def parse_time(text: str | None) -> datetime | None:
-    """A time as ECS (`2021-10-02T15:31Z`) or ROS (`2021-10-02T15:31:42`, UTC without a suffix) writes it."""
+    """Parse a time of ECS (`2021-10-02T15:31Z`) or ROS (`2021-10-02T15:31:42`, UTC without a suffix)."""
     return datetime.fromisoformat(text.rstrip("Z")).replace(tzinfo=UTC) if text else None
 
 
 class CloudCalls:
-    """Calls of one provider's APIs; see `wdrip.clients.throttling`."""
+    """Calls one provider's APIs, subject to `wdrip.clients.throttling`."""
 
     def __init__(self, provider: Provider) -> None:
         self._account = (provider.access_key_id, provider.region)
         self._labels = {"provider": provider.key, "region": provider.region}
 
-    def __call__(self, operation: Callable[[Any], Any], request: Any, doing: str) -> Any:
-        """The body of the response to one request. Raises wdrip's errors; `doing` completes "cannot …"."""
+    def __call__(self, operation: Callable[[Any], Any], request: Any, action: str) -> Any:
+        """Send one request and return the response body. Raises wdrip's errors; `action` follows "cannot"."""
         from temporalio import activity
 
         api = type(request).__name__.removesuffix("Request")
         workflow_id = (activity.in_activity() and activity.info().workflow_id) or ""
         try:
             # Backups and recoveries have workflows below their cluster's.
-            throttling(*self._account).require_open(api, cluster=workflow_id.partition("/")[0])
+            throttling(*self._account).admit(api, cluster=workflow_id.partition("/")[0])
         except ThrottledError:
-            self._measure("postponed")
+            self._count_throttled("postponed")
             raise
         try:
-            with translate_errors(doing):
+            with translate_errors(action):
                 return operation(request).body
         except ThrottledError as error:
-            self._measure("refused")
-            error.retry_after = throttling(*self._account).close(api, error.named)
+            self._count_throttled("refused")
+            error.retry_after = throttling(*self._account).record_throttled(api, error.requested_delay)
             raise
 
-    def _measure(self, outcome: str) -> None:
-        """Count a call that the cloud refused, or that was postponed since it would; only a worker has
-        metrics."""
+    def _count_throttled(self, outcome: str) -> None:
+        """Count a call that the cloud throttled or wdrip postponed. Only a worker has metrics."""
         from temporalio import activity
 
         if activity.in_activity():

@@ -1,8 +1,8 @@
-"""A cluster's backups in the bucket: entries, the index of them, and the claimed dates.
+"""A cluster's backups in the bucket: their entries, the index, and the claims on dates.
 
-The source of truth is each backup's own entry beside its snapshot. The index lists them in one object that
-can be read at once, and is rewritten whenever an entry is added or removed; losing it loses nothing. An entry
-that this version does not understand is listed by its date, and never counts as missing.
+The source of truth is the entry beside each snapshot. The index lists all entries in one object and is
+rewritten whenever one is added or removed, so a lost index can be rebuilt. An entry that this version cannot
+parse is listed by its date, and never counts as missing.
 """
 
 import json
@@ -25,92 +25,92 @@ from wdrip.planning.backup.schedule import next_date
 _log = getLogger(__name__)
 
 IN_FLIGHT = timedelta(hours=2)
-"""How long a date without an entry, or one that is held, counts as in progress: far longer than a backup or a
-drill may take."""
+"""How long a claim without an entry, or a hold, counts as in progress: far longer than a backup or a
+drill."""
 
-_REWRITES = 5
-"""How often the index is rewritten because an entry was added or removed meanwhile, which is rare."""
+_MAX_REWRITES = 5
+"""Limit of index rewrites after concurrent changes of the entries, which are rare."""
 
 
 class BackupStore:
-    """Backups of one cluster."""
-
     def __init__(self, bucket: Bucket, cluster: str, *, indexed: bool = True) -> None:
-        """indexed: False for a bucket of second copies, which has no index: nothing there is rewritten."""
+        """`indexed` is False for a bucket of second copies, which has no index: nothing there is
+        overwritten."""
         self._bucket = bucket
         self._cluster = cluster
         self.indexed = indexed
 
     def index(self) -> BackupIndex:
-        """The backups, newest first; from their own entries when the index is missing or damaged."""
+        """Return the backups, newest first. If the index is missing or damaged, read their entries
+        instead."""
         return self.inspect_index()[0]
 
     def inspect_index(self) -> tuple[BackupIndex, str]:
-        """`index`, and what is wrong with the one in the bucket; empty when nothing is."""
-        written, problem = self._written()
-        if written is None or problem:
-            index = self._reread(written, (), self._entry_dates())
-            return index, "" if written is None and index == BackupIndex() else problem
-        # This version may understand what the one that wrote it did not.
-        return self._reread(written, written.entries, written.not_understood), ""
+        """Return `index()` and the problem with the stored index, which is empty if there is none."""
+        stored, problem = self._read_index()
+        if stored is None or problem:
+            index = self._refresh_index(stored, (), self._entry_dates())
+            return index, "" if stored is None and index == BackupIndex() else problem
+        # This version may be able to parse entries that the index's writer could not.
+        return self._refresh_index(stored, stored.entries, stored.not_understood), ""
 
     def scan_entries(self) -> BackupIndex:
-        """The backups by their own entries, whatever the index says."""
-        return self._reread(self._written()[0], (), self._entry_dates())
+        """Build the index from the backups' entries, ignoring those in the stored index."""
+        return self._refresh_index(self._read_index()[0], (), self._entry_dates())
 
     def unreadable_dates(self) -> tuple[str, ...]:
-        """Dates, newest first, whose own entry this version cannot read, whatever the index says."""
-        return tuple(date for date in reversed(self._entry_dates()) if not self._is_read(date))
+        """Return the dates, newest first, whose entry this version cannot parse, ignoring the index."""
+        return tuple(date for date in reversed(self._entry_dates()) if not self._is_readable(date))
 
     def sizes(self) -> dict[str, int]:
-        """Every object of the cluster's backups: bytes by key."""
-        return {each.key: each.size for each in self._listed()}
+        """Return the size in bytes of every backup object, by key."""
+        return {info.key: info.size for info in self._list_objects()}
 
     def entry(self, date: str) -> BackupEntry | None:
-        """A backup's own entry; None when there is none.
-
-        Raises NotUnderstoodError when there is one that this version cannot read.
-        """
+        """Return a backup's entry, or None if it has none. Raises NotUnderstoodError if it cannot be
+        parsed."""
         key = names.backup_entry_key(self._cluster, date)
         found = self._bucket.get(key)
         if found is None:
             return None
         try:
-            return self._parsed(date, found)
+            return self._parse_entry(date, found)
         except NotUnderstoodError:
-            # No version writes anything but JSON: it is damaged, and the index may have a copy.
-            known = None if is_json(found) or (written := self._written()[0]) is None else written.dated(date)
+            # Every version writes JSON, so anything else is damaged, and the index may have a copy.
+            known = (
+                None if is_json(found) or (written := self._read_index()[0]) is None else written.dated(date)
+            )
             if known is None:
                 raise
             return known
 
     def write_entry(self, entry: BackupEntry) -> None:
-        """Write a backup's own entry, then the index, if there is one. Its objects must be there."""
+        """Write a backup's entry, then the index if there is one. The backup's objects must already exist."""
         key = names.backup_entry_key(self._cluster, entry.date)
         self._bucket.put(key, entry.model_dump_json(indent=2).encode())
         if self.indexed:
             self.rewrite_index()
 
-    def record_verification(self, date: str, verdict: Verification) -> BackupEntry | None:
-        """Write a verdict into a backup's entry and the index; None when the backup is gone."""
+    def record_verification(self, date: str, result: Verification) -> BackupEntry | None:
+        """Record a verification result in a backup's entry and the index. None if the backup is gone."""
         entry = self.entry(date)
         if entry is None:
             return None
-        judged = entry.with_verdict(verdict)
-        self.write_entry(judged)
-        return judged
+        updated = entry.with_verdict(result)
+        self.write_entry(updated)
+        return updated
 
     def store_drill_log(self, date: str, log: str) -> None:
-        """Keep the log of the backup's latest drill beside it."""
+        """Store the log of the backup's latest drill beside it."""
         self._bucket.put(names.backup_drill_log_key(self._cluster, date), log.encode())
 
     def hold(self, date: str, user: str) -> None:
-        """Protect the backup from retention for `IN_FLIGHT`. user: several may use it, each until its end."""
+        """Protect the backup from retention for `IN_FLIGHT`. Each `user` has a hold of its own."""
         self._bucket.put(names.backup_hold_key(self._cluster, date, user), b"")
 
     @contextmanager
     def use(self, date: str, user: str = "") -> Iterator[None]:
-        """While in use, the backup is protected from retention."""
+        """Protect the backup from retention until the context ends."""
         self.hold(date, user)
         try:
             yield
@@ -118,7 +118,7 @@ class BackupStore:
             self._bucket.delete(names.backup_hold_key(self._cluster, date, user))
 
     def failed_drills(self, uid: str) -> FailedDrills | None:
-        """The drills of this very cluster since its last successful one; None when there are none."""
+        """Return the failed drills of the cluster with this UID since its last successful one, if any."""
         key = names.backup_drills_key(self._cluster)
         found = self._bucket.get(key)
         with suppress(NotUnderstoodError):
@@ -127,26 +127,26 @@ class BackupStore:
         return None
 
     def begin_drill(self, uid: str, now: datetime) -> None:
-        """Count a drill as failed until it has succeeded: its machine or worker may not live to say so."""
+        """Count a drill as failed until it succeeds: its machine or worker may die without reporting."""
         before = self.failed_drills(uid)
         failed = FailedDrills(cluster_uid=uid, count=before.count + 1 if before else 1, last=now)
         self._bucket.put(names.backup_drills_key(self._cluster), failed.model_dump_json(indent=2).encode())
 
     def end_drill(self) -> None:
-        """A drill has succeeded."""
+        """Reset the count of failed drills after a successful one."""
         self._bucket.delete(names.backup_drills_key(self._cluster))
 
     def rewrite_index(self) -> BackupIndex:
-        """Rebuild the index from the existing entries, and name those that are not understood.
+        """Rebuild the index from the existing entries, and list those that cannot be parsed.
 
         Of two concurrent writers at least one sees the other's entry, since each checks again after writing.
         Raises PermanentError when entries change faster than that.
         """
-        (before, problem), dates = self._written(), self._entry_dates()
+        (before, problem), dates = self._read_index(), self._entry_dates()
         if dates and problem:
             _log.warning("%s; it is written again from the backups' own entries", problem)
-        for _ in range(_REWRITES):
-            index = self._reread(before, (), dates)
+        for _ in range(_MAX_REWRITES):
+            index = self._refresh_index(before, (), dates)
             text = index.model_dump_json(indent=2).encode()
             self._bucket.put(names.backup_index_key(self._cluster), text)
             written, dates = dates, self._entry_dates()
@@ -155,69 +155,70 @@ class BackupStore:
         raise PermanentError(f"backups of {self._cluster} change faster than their index can be written")
 
     def claim(self, attempt_id: str, now: datetime) -> tuple[str, BackupClaim]:
-        """A date for this attempt and how far it got: the same when asked again, never another attempt's."""
-        for date in self._dates_of(names.backup_claim_key):
-            found = self._claim_at(date)
+        """Claim a date for this attempt and return it with the attempt's progress. Idempotent."""
+        for date in self._dates_with(names.backup_claim_key):
+            found = self._read_claim(date)
             if found is not None and found.attempt_id == attempt_id:
                 return date, found
         claim = BackupClaim(attempt_id=attempt_id)
         while True:
             date = next_date(now, self._dates())
-            if self._bucket.create(names.backup_claim_key(self._cluster, date), _text(claim)):
+            if self._bucket.create(names.backup_claim_key(self._cluster, date), _serialize_claim(claim)):
                 return date, claim
-            # Another attempt's, or our own whose response was lost.
-            found = self._claim_at(date)
+            # The claim belongs to another attempt, or to this one if the response was lost.
+            found = self._read_claim(date)
             if found is not None and found.attempt_id == attempt_id:
                 return date, found
 
     def claim_copy(self, date: str, uid: str) -> BackupClaim:
-        """The claim of a second copy of that date, with its upload: the same when asked again.
+        """Claim the second copy of this date and start its upload. Idempotent.
 
-        uid: of the cluster; another one's claim has another `attempt_id`.
+        `uid` is the cluster's. The claim of another cluster has a different `attempt_id`.
         """
-        found = self._claim_at(date)
+        found = self._read_claim(date)
         if found is None:
             path = names.backup_key(self._cluster, date)
             found = BackupClaim(attempt_id=uid, upload_id=self._bucket.begin_parts(path))
-            if not self._bucket.create(names.backup_claim_key(self._cluster, date), _text(found)):
+            if not self._bucket.create(names.backup_claim_key(self._cluster, date), _serialize_claim(found)):
                 self._bucket.abort_parts(path, found.upload_id)
-                return self._claim_at(date) or found
+                return self._read_claim(date) or found
         return found
 
     def update_claim(self, date: str, claim: BackupClaim) -> None:
-        """Record how far the backup of that date has got."""
-        self._bucket.put(names.backup_claim_key(self._cluster, date), _text(claim))
+        """Record the progress of the backup of this date."""
+        self._bucket.put(names.backup_claim_key(self._cluster, date), _serialize_claim(claim))
 
     def sizes_and_busy_dates(self, now: datetime) -> tuple[dict[str, int], set[str]]:
-        """Every object as `sizes` gives them, and the dates that were then being backed up (claimed recently,
-        without an entry) or recently held.
+        """Return `sizes()`, and the dates that were recently held, or claimed and have no entry yet.
 
-        Both are from one list: a backup that begins between two would have objects and not be in use.
+        Both come from one listing: a backup that starts between two listings would have objects but not be
+        busy.
         """
-        listed = tuple(self._listed())
-        sizes = {each.key: each.size for each in listed}
+        listed = tuple(self._list_objects())
+        sizes = {info.key: info.size for info in listed}
 
-        def is_used(note: ObjectInfo, date: str) -> bool:
-            claimed = note.key == names.backup_claim_key(self._cluster, date)
-            entered = names.backup_entry_key(self._cluster, date) in sizes
-            held = note.key.startswith(names.backup_hold_key(self._cluster, date))
-            return held or (claimed and not entered)
+        def is_used(marker: ObjectInfo, date: str) -> bool:
+            claimed = marker.key == names.backup_claim_key(self._cluster, date)
+            has_entry = names.backup_entry_key(self._cluster, date) in sizes
+            held = marker.key.startswith(names.backup_hold_key(self._cluster, date))
+            return held or (claimed and not has_entry)
 
-        recent = ((each, self._date(each.key)) for each in listed if now - each.modified < IN_FLIGHT)
-        return sizes, {date for note, date in recent if is_used(note, date)}
+        recent = ((info, self._date(info.key)) for info in listed if now - info.modified < IN_FLIGHT)
+        return sizes, {date for marker, date in recent if is_used(marker, date)}
 
     def finishing_dates(self, now: datetime) -> list[str]:
-        """Dates of the backups that may be copying the cluster's secrets: sent, and not entered yet."""
+        """Return the dates of backups that are uploaded but have no entry yet. They may be copying the
+        secrets."""
         sizes, dates = self.sizes_and_busy_dates(now)
         open_dates = (
             date for date in sorted(dates) if names.backup_entry_key(self._cluster, date) not in sizes
         )
-        return [date for date in open_dates if (claim := self._claim_at(date)) and claim.sent]
+        return [date for date in open_dates if (claim := self._read_claim(date)) and claim.sent]
 
     def require_complete(self, keys: Collection[str], index: BackupIndex, in_flight: Collection[str]) -> None:
-        """Raise TemporaryError when a list of the bucket lacks an object that exists and without which a
-        backup counts as lost, or as none. keys: the list. index: of the backups' own entries."""
-        expected = {each.path for each in index.entries if not each.is_copied}
+        """Raise TemporaryError if the listing `keys` omits an existing snapshot or entry, so that a backup
+        would count as lost or incomplete. `index` must come from `scan_entries`."""
+        expected = {entry.path for entry in index.entries if not entry.is_copied}
         dates = {self._date(key) for key in keys} - {"", *in_flight}
         expected |= {names.backup_entry_key(self._cluster, date) for date in dates}
         for key in sorted(expected - set(keys)):
@@ -227,30 +228,29 @@ class BackupStore:
                 )
 
     def delete(self, key: str) -> None:
-        """Delete one object of the cluster's backups; a claim together with the parts that it had
-        uploaded."""
+        """Delete one backup object. Deleting a claim also aborts its multipart upload."""
         date = self._date(key)
         if key == names.backup_claim_key(self._cluster, date):
-            claim = self._claim_at(date)
+            claim = self._read_claim(date)
             if claim is not None and claim.upload_id:
-                # A completed upload no longer exists, which is as good.
+                # This has no effect if the upload was completed.
                 self._bucket.abort_parts(names.backup_key(self._cluster, date), claim.upload_id)
         self._bucket.delete(key)
 
-    def _is_read(self, date: str) -> bool:
-        """Whether the backup's own entry is understood, or gone."""
+    def _is_readable(self, date: str) -> bool:
+        """True if the backup's entry can be parsed or does not exist."""
         found = self._bucket.get(names.backup_entry_key(self._cluster, date))
         with suppress(NotUnderstoodError):
-            return found is None or bool(self._parsed(date, found))
+            return found is None or bool(self._parse_entry(date, found))
         return False
 
-    def _parsed(self, date: str, content: bytes) -> BackupEntry:
+    def _parse_entry(self, date: str, content: bytes) -> BackupEntry:
         key = names.backup_entry_key(self._cluster, date)
         entry = read_stored(BackupEntry, content, key)
         if (entry.name, entry.date) != (self._cluster, date):
             raise NotUnderstoodError(f"{key} has the entry of another backup: {entry.date} of {entry.name}")
         if entry.model_extra and self._bucket.head(entry.path) is None:
-            # The fields may say where its snapshot is: it must not count as lost.
+            # The unknown fields may point to another location of the snapshot, so it must not count as lost.
             newer = ", ".join(sorted(entry.model_extra))[:100]
             raise NotUnderstoodError(
                 f"{key} is not understood: it has fields of a newer version of wdrip ({newer}), and there is "
@@ -258,16 +258,17 @@ class BackupStore:
             )
         return entry
 
-    def _claim_at(self, date: str) -> BackupClaim | None:
-        """The claim of that date; None when there is none, or it is not understood and so another's."""
+    def _read_claim(self, date: str) -> BackupClaim | None:
+        """Return the claim on this date. None if there is none, or if it cannot be parsed and so is not
+        ours."""
         key = names.backup_claim_key(self._cluster, date)
         found = self._bucket.get(key)
         with suppress(NotUnderstoodError):
             return None if found is None else read_stored(BackupClaim, found, key)
         return None
 
-    def _written(self) -> tuple[BackupIndex | None, str]:
-        """The index in the bucket as far as it is understood, and what is wrong with it."""
+    def _read_index(self) -> tuple[BackupIndex | None, str]:
+        """Return the readable part of the stored index, and its problem if it has one."""
         key = names.backup_index_key(self._cluster)
         found = self._bucket.get(key)
         if found is None:
@@ -275,18 +276,18 @@ class BackupStore:
         try:
             index = BackupIndex.model_validate_json(found)
         except ValidationError:
-            return _salvaged(found, self._cluster), f"{key} is damaged"
-        own = all(each.name == self._cluster for each in index.entries)
-        # Without the list it would count as an index of no backups.
+            return _salvage_index(found, self._cluster), f"{key} is damaged"
+        own = all(entry.name == self._cluster for entry in index.entries)
+        # Without `entries` it would look like an index with no backups.
         if not own or "entries" not in index.model_fields_set:
-            return _salvaged(found, self._cluster), f"{key} is damaged"
+            return _salvage_index(found, self._cluster), f"{key} is damaged"
         return index, ""
 
-    def _reread(
+    def _refresh_index(
         self, index: BackupIndex | None, known: Iterable[BackupEntry], dates: Collection[str]
     ) -> BackupIndex:
-        """The index with those known entries, and the entries at these dates as they are now."""
-        entries, not_understood = [each for each in known if each.date not in dates], []
+        """Return the index with the `known` entries, and with the entries at `dates` read again."""
+        entries, not_understood = [cached for cached in known if cached.date not in dates], []
         for date in dates:
             try:
                 entry = self.entry(date)
@@ -298,39 +299,39 @@ class BackupStore:
         return (index or BackupIndex()).with_entries(entries, not_understood)
 
     def _entry_dates(self) -> tuple[str, ...]:
-        return self._dates_of(names.backup_entry_key)
+        return self._dates_with(names.backup_entry_key)
 
-    def _dates_of(self, key_of: Callable[[str, str], str]) -> tuple[str, ...]:
-        """Dates that have an object of that name."""
+    def _dates_with(self, key_of: Callable[[str, str], str]) -> tuple[str, ...]:
+        """Return the dates for which the object `key_of(cluster, date)` exists."""
         keys = self.sizes()
         return tuple(date for date in self._dates() if key_of(self._cluster, date) in keys)
 
     def _dates(self) -> list[str]:
-        """Every date that has an object, oldest first."""
-        return sorted({self._date(each.key) for each in self._listed()} - {""})
+        """Return every date that has an object, oldest first."""
+        return sorted({self._date(info.key) for info in self._list_objects()} - {""})
 
     def _date(self, key: str) -> str:
         return names.backup_date(self._cluster, key)
 
-    def _listed(self) -> Iterator[ObjectInfo]:
+    def _list_objects(self) -> Iterator[ObjectInfo]:
         return self._bucket.list(names.backup_folder(self._cluster))
 
 
-def _salvaged(text: bytes, cluster: str) -> BackupIndex:
-    """The readable part of an index that is not understood as a whole."""
+def _salvage_index(text: bytes, cluster: str) -> BackupIndex:
+    """Return the readable part of an index that cannot be parsed as a whole."""
     document: Any = json.loads(text) if is_json(text) else None
-    written = document.pop("entries", ()) if isinstance(document, dict) else None
-    if not isinstance(written, list | tuple):
+    items = document.pop("entries", ()) if isinstance(document, dict) else None
+    if not isinstance(items, list | tuple):
         return BackupIndex()
     entries = {}
-    for each in written:
+    for item in items:
         with suppress(ValidationError):
-            entry = BackupEntry.model_validate_json(json.dumps(each))
+            entry = BackupEntry.model_validate_json(json.dumps(item))
             entries[entry.date] = entry
     document.pop("not_understood", None)
-    own = [each for each in entries.values() if each.name == cluster]
+    own = [entry for entry in entries.values() if entry.name == cluster]
     return BackupIndex.model_validate({**document, "entries": BackupIndex.of(own).entries})
 
 
-def _text(claim: BackupClaim) -> bytes:
+def _serialize_claim(claim: BackupClaim) -> bytes:
     return claim.model_dump_json(indent=2).encode()

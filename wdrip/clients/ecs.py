@@ -4,6 +4,7 @@ import base64
 import hashlib
 import json
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime
 from functools import cached_property
@@ -14,16 +15,16 @@ from wdrip.clients.errors import NotFoundError, TokenUsedUpError
 from wdrip.errors import PermanentError
 from wdrip.models.config.provider import Provider
 
-_PAGE = 100
+_PAGE_SIZE = 100
 """Maximum of instances per page, and of ids per request (DescribeInstances)."""
 
-_TAGGED = 50
+_MAX_TAGGED_PER_CALL = 50
 """Maximum of machines per call (TagResources, ResourceId)."""
 
-_TOKENS = 20
+_MAX_CLIENT_TOKENS = 20
 """Client tokens that one request may use up by failed calls."""
 
-_TYPES_PAGE = 100
+_TYPES_PAGE_SIZE = 100
 """Instance types per page (DescribeInstanceTypes, MaxResults)."""
 
 _UNFINISHED = frozenset({"Pending", "Scheduled", "Running", "Stopping"})
@@ -50,7 +51,7 @@ _UNDELIVERED_CODES = frozenset(
 
 @dataclass(frozen=True)
 class Zone:
-    """A zone of the region and what is sold there."""
+    """A zone of the region, with the instance and disk types that it offers."""
 
     zone_id: str
     instance_types: frozenset[str]
@@ -71,7 +72,7 @@ class Image:
 
 @dataclass(frozen=True)
 class InstanceType:
-    """A size of machine."""
+    """An ECS instance type."""
 
     type_id: str
     cpu: int
@@ -81,7 +82,7 @@ class InstanceType:
     architecture: str = ""
     """`X86` or `ARM`; empty when ECS does not say."""
     gpus: int = 0
-    """Of NVIDIA."""
+    """Number of NVIDIA GPUs."""
 
 
 @dataclass(frozen=True)
@@ -101,7 +102,7 @@ class Instance:
     tags: Mapping[str, str]
     created: datetime | None
     protected: bool = False
-    """Its deletion protection is on: ECS rejects deleting it through the API."""
+    """True if deletion protection is on, so that ECS rejects deleting it through the API."""
 
 
 @dataclass(frozen=True)
@@ -114,21 +115,21 @@ class CommandResult:
     exit_code: int | None
     """None while it runs, and when it never ran."""
     output: str
-    """Its output; the last 24 KB."""
+    """The last 24 KB of the output."""
     dropped: int
     """How many bytes of output were cut off."""
     error_code: str
-    """Why it did not run to its end, e.g. `ClientNotResponse`; otherwise empty."""
+    """Why it did not complete, e.g. `ClientNotResponse`; otherwise empty."""
     error_info: str
 
     @property
     def finished(self) -> bool:
-        """Whether it has ended, with any result."""
+        """True if it has ended, with any result."""
         return self.status not in _UNFINISHED
 
     @property
     def started(self) -> bool:
-        """Whether the machine has started it: a sign of life, with any result."""
+        """True if the machine has started the command. With any result, that proves that it is alive."""
         return self.status not in _UNDELIVERED and self.error_code not in _UNDELIVERED_CODES
 
 
@@ -141,7 +142,7 @@ class EcsClient:
         self._call = CloudCalls(provider)
 
     def zones(self) -> list[Zone]:
-        """The region's zones. Raises NotFoundError when there is no such region."""
+        """Return the region's zones. Raises NotFoundError when there is no such region."""
         request = self._models.DescribeZonesRequest(
             region_id=self._region, instance_charge_type="PostPaid", verbose=True
         )
@@ -149,50 +150,51 @@ class EcsClient:
         return [
             Zone(
                 zone_id=zone.zone_id,
-                instance_types=frozenset(_inner(zone.available_instance_types, "instance_types")),
-                disk_types=frozenset(_inner(zone.available_disk_categories, "disk_categories")),
+                instance_types=frozenset(_unwrap(zone.available_instance_types, "instance_types")),
+                disk_types=frozenset(_unwrap(zone.available_disk_categories, "disk_categories")),
             )
-            for zone in _inner(body.zones, "zone")
+            for zone in _unwrap(body.zones, "zone")
         ]
 
     def image(self, image_id: str) -> Image | None:
-        """The image with this id; None when the account has none in this region."""
+        """Return the image with this id; None if the account has none in this region."""
         request = self._models.DescribeImagesRequest(
             region_id=self._region, image_id=image_id, show_expired=True
         )
-        body = self._call(self._ecs.describe_images, request, f"look for image {image_id}")
+        body = self._call(self._ecs.describe_images, request, f"look up image {image_id}")
         return next(
             (
                 Image(image.image_id, image.image_name or "", image.status or "", image.size or 0)
-                for image in _inner(body.images, "image")
+                for image in _unwrap(body.images, "image")
             ),
             None,
         )
 
     def instance_type(self, type_id: str) -> InstanceType | None:
-        """The instance type of this name; None when ECS does not know it."""
+        """Return the instance type of this name; None if ECS does not know it."""
         request = self._models.DescribeInstanceTypesRequest(instance_types=[type_id])
         try:
-            body = self._call(self._ecs.describe_instance_types, request, f"look for instance type {type_id}")
+            body = self._call(self._ecs.describe_instance_types, request, f"look up instance type {type_id}")
         except NotFoundError:
             return None
         return next(
             (
-                _instance_type(entry)
-                for entry in _inner(body.instance_types, "instance_type")
+                _parse_instance_type(entry)
+                for entry in _unwrap(body.instance_types, "instance_type")
                 if entry.instance_type_id == type_id
             ),
             None,
         )
 
     def instance_types(self) -> list[InstanceType]:
-        """Every instance type of the region."""
         found: list[InstanceType] = []
         token: str | None = None
         while True:
-            request = self._models.DescribeInstanceTypesRequest(max_results=_TYPES_PAGE, next_token=token)
+            request = self._models.DescribeInstanceTypesRequest(
+                max_results=_TYPES_PAGE_SIZE, next_token=token
+            )
             body = self._call(self._ecs.describe_instance_types, request, "list the instance types")
-            found += map(_instance_type, _inner(body.instance_types, "instance_type"))
+            found += map(_parse_instance_type, _unwrap(body.instance_types, "instance_type"))
             token = body.next_token
             if not token:
                 return found
@@ -237,37 +239,33 @@ class EcsClient:
             tag=[models.RunInstancesRequestTag(key=key, value=value) for key, value in tags.items()],
             client_token=client_token,
         )
-        body = self._call_once(
+        body = self._call_idempotent(
             self._ecs.run_instances, request, f"start machine {name} ({type_id} in {zone_id})"
         )
         return str(body.instance_id_sets.instance_id_set[0])
 
     def instance(self, instance_id: str) -> Instance | None:
-        """The machine with this id; None when it is gone, or not listed yet (right after its launch)."""
+        """Return the machine with this id; None if it is gone, or not listed yet (right after its launch)."""
         return next(iter(self.instances(ids=[instance_id])), None)
 
     def instances(
         self, *, ids: Sequence[str] | None = None, tags: Mapping[str, str] | None = None
     ) -> list[Instance]:
-        """The machines with these ids and all these tags, as far as they are given.
-
-        An empty list of ids matches nothing.
-        """
+        """List the machines that match all given IDs and tags. An empty list of IDs matches nothing."""
         if ids is None:
-            return list(self._pages(None, tags or {}))
-        batches = (ids[start : start + _PAGE] for start in range(0, len(ids), _PAGE))
-        return [each for batch in batches for each in self._pages(batch, tags or {})]
+            return list(self._list_instances(None, tags or {}))
+        batches = (ids[start : start + _PAGE_SIZE] for start in range(0, len(ids), _PAGE_SIZE))
+        return [instance for batch in batches for instance in self._list_instances(batch, tags or {})]
 
     def start_instance(self, instance_id: str) -> None:
-        """Start a stopped machine."""
         request = self._models.StartInstanceRequest(instance_id=instance_id)
         self._call(self._ecs.start_instance, request, f"start machine {instance_id}")
 
     def stop_instance(self, instance_id: str, *, force: bool = False, keep_capacity: bool = False) -> None:
-        """Stop a machine; `force` is like pulling the plug.
+        """Stop a machine. `force` is like cutting the power.
 
-        keep_capacity: it keeps processors and memory, and is billed for them; else it may find them sold when
-        it starts again, if the account's default is the economical mode.
+        With `keep_capacity` its CPUs and memory stay reserved and billed. Otherwise, if the account defaults
+        to economical mode, they may be sold out when it starts again.
         """
         request = self._models.StopInstanceRequest(
             instance_id=instance_id,
@@ -277,22 +275,19 @@ class EcsClient:
         self._call(self._ecs.stop_instance, request, f"stop machine {instance_id}")
 
     def reboot_instance(self, instance_id: str, *, force: bool = False) -> None:
-        """Reboot a running machine."""
         request = self._models.RebootInstanceRequest(instance_id=instance_id, force_stop=force)
         self._call(self._ecs.reboot_instance, request, f"restart machine {instance_id}")
 
     def delete_instance(self, instance_id: str) -> None:
         """Delete a machine with its system disk, running or not; one that is gone counts as deleted."""
         request = self._models.DeleteInstanceRequest(instance_id=instance_id, force=True)
-        try:
+        with suppress(NotFoundError):
             self._call(self._ecs.delete_instance, request, f"delete machine {instance_id}")
-        except NotFoundError:
-            return
 
     def tag_instances(self, instance_ids: Sequence[str], tags: Mapping[str, str]) -> None:
         """Set these tags on machines, replacing the values of existing keys."""
-        for start in range(0, len(instance_ids), _TAGGED):
-            batch = list(instance_ids[start : start + _TAGGED])
+        for start in range(0, len(instance_ids), _MAX_TAGGED_PER_CALL):
+            batch = list(instance_ids[start : start + _MAX_TAGGED_PER_CALL])
             request = self._models.TagResourcesRequest(
                 region_id=self._region,
                 resource_type="instance",
@@ -304,10 +299,10 @@ class EcsClient:
             self._call(self._ecs.tag_resources, request, f"tag machines {', '.join(batch)}")
 
     def system_disk_gigabytes(self, instance_id: str) -> int:
-        """The size of a machine's system disk. Raises NotFoundError when ECS shows none."""
+        """Return the size of a machine's system disk. Raises NotFoundError when ECS shows none."""
         request = self._models.DescribeDisksRequest(region_id=self._region, instance_id=instance_id)
         body = self._call(self._ecs.describe_disks, request, f"read the disks of {instance_id}")
-        sizes = [int(disk.size) for disk in _inner(body.disks, "disk") if disk.type == "system"]
+        sizes = [int(disk.size) for disk in _unwrap(body.disks, "disk") if disk.type == "system"]
         if not sizes:
             raise NotFoundError(f"machine {instance_id} has no system disk")
         return sizes[0]
@@ -322,16 +317,18 @@ class EcsClient:
             system_disk=models.ReplaceSystemDiskRequestSystemDisk(size=gigabytes),
             client_token=client_token,
         )
-        self._call_once(self._ecs.replace_system_disk, request, f"replace the system disk of {instance_id}")
+        self._call_idempotent(
+            self._ecs.replace_system_disk, request, f"replace the system disk of {instance_id}"
+        )
 
     def assistant_ready(self, instance_id: str) -> bool:
-        """Whether the machine's Cloud Assistant is connected, so that commands reach it."""
+        """True if the machine's Cloud Assistant is connected, so that commands reach it."""
         request = self._models.DescribeCloudAssistantStatusRequest(
             region_id=self._region, instance_id=[instance_id]
         )
-        doing = f"read the Cloud Assistant status of {instance_id}"
-        body = self._call(self._ecs.describe_cloud_assistant_status, request, doing)
-        found = _inner(body.instance_cloud_assistant_status_set, "instance_cloud_assistant_status")
+        action = f"read the Cloud Assistant status of {instance_id}"
+        body = self._call(self._ecs.describe_cloud_assistant_status, request, action)
+        found = _unwrap(body.instance_cloud_assistant_status_set, "instance_cloud_assistant_status")
         # The API returns the text "true", not a boolean.
         return any(
             entry.instance_id == instance_id and str(entry.cloud_assistant_status).lower() == "true"
@@ -359,22 +356,22 @@ class EcsClient:
         return str(self._call(self._ecs.run_command, request, f"run {name} on {instance_id}").invoke_id)
 
     def command_result(self, invocation_id: str, instance_id: str) -> CommandResult | None:
-        """The state of an invocation on a machine; None when Cloud Assistant does not know it (yet)."""
+        """Return the state of an invocation on a machine; None if Cloud Assistant does not know it (yet)."""
         request = self._models.DescribeInvocationResultsRequest(
             region_id=self._region,
             invoke_id=invocation_id,
             instance_id=instance_id,
             content_encoding="Base64",
         )
-        doing = f"read the result of {invocation_id} on {instance_id}"
+        action = f"read the result of {invocation_id} on {instance_id}"
         try:
-            body = self._call(self._ecs.describe_invocation_results, request, doing)
+            body = self._call(self._ecs.describe_invocation_results, request, action)
         except NotFoundError:
             return None
-        results = _inner(getattr(body.invocation, "invocation_results", None), "invocation_result")
-        return next((_result(entry) for entry in results if entry.instance_id == instance_id), None)
+        results = _unwrap(getattr(body.invocation, "invocation_results", None), "invocation_result")
+        return next((_parse_result(entry) for entry in results if entry.instance_id == instance_id), None)
 
-    def _pages(self, ids: Sequence[str] | None, tags: Mapping[str, str]) -> Iterator[Instance]:
+    def _list_instances(self, ids: Sequence[str] | None, tags: Mapping[str, str]) -> Iterator[Instance]:
         models = self._models
         token: str | None = None
         while True:
@@ -382,27 +379,27 @@ class EcsClient:
                 region_id=self._region,
                 instance_ids=None if ids is None else json.dumps(list(ids)),
                 tag=[models.DescribeInstancesRequestTag(key=key, value=tags[key]) for key in tags] or None,
-                max_results=_PAGE,
+                max_results=_PAGE_SIZE,
                 next_token=token,
             )
             body = self._call(self._ecs.describe_instances, request, "list machines")
-            yield from (_instance(entry) for entry in _inner(body.instances, "instance"))
+            yield from (_parse_instance(entry) for entry in _unwrap(body.instances, "instance"))
             token = body.next_token
             if not token:
                 return
 
-    def _call_once(self, operation: Callable[[Any], Any], request: Any, doing: str) -> Any:
-        """`call` of something that must not happen twice.
+    def _call_idempotent(self, operation: Callable[[Any], Any], request: Any, action: str) -> Any:
+        """Make a call that must take effect only once.
 
-        ECS does not take the token of a call that failed again. Each next token follows from the one before,
-        so that a repetition, which begins with the first, comes to the one that had its effect.
+        ECS does not accept the client token of a failed call again. Each further token is derived from the
+        previous one, so a retry, which starts with the first, reaches the token of the call that took effect.
         """
-        for _ in range(_TOKENS - 1):
+        for _ in range(_MAX_CLIENT_TOKENS - 1):
             try:
-                return self._call(operation, request, doing)
+                return self._call(operation, request, action)
             except TokenUsedUpError:
                 request.client_token = hashlib.sha256(request.client_token.encode()).hexdigest()
-        return self._call(operation, request, doing)
+        return self._call(operation, request, action)
 
     @cached_property
     def _ecs(self) -> Any:
@@ -417,27 +414,26 @@ class EcsClient:
         return models
 
 
-def _instance_type(entry: Any) -> InstanceType:
-    """One entry of DescribeInstanceTypes."""
-    # The only other maker, e.g. `AMD S7150`.
-    is_amds = "AMD" in (entry.gpuspec or "")
+def _parse_instance_type(entry: Any) -> InstanceType:
+    # The only other GPU vendor, e.g. `AMD S7150`.
+    is_amd = "AMD" in (entry.gpuspec or "")
     return InstanceType(
         entry.instance_type_id,
         entry.cpu_core_count,
         entry.memory_size,
         entry.cpu_architecture or "",
-        0 if is_amds else entry.gpuamount or 0,
+        0 if is_amd else entry.gpuamount or 0,
     )
 
 
-def _inner(holder: Any, name: str) -> list[Any]:
+def _unwrap(wrapper: Any, name: str) -> list[Any]:
     """ECS wraps every list in an object (`{"Zones": {"Zone": [...]}}`) and may omit either."""
-    return list(getattr(holder, name, None) or [])
+    return list(getattr(wrapper, name, None) or [])
 
 
-def _instance(entry: Any) -> Instance:
+def _parse_instance(entry: Any) -> Instance:
     vpc = entry.vpc_attributes
-    addresses = _inner(getattr(vpc, "private_ip_address", None), "ip_address")
+    addresses = _unwrap(getattr(vpc, "private_ip_address", None), "ip_address")
     return Instance(
         instance_id=entry.instance_id,
         name=entry.instance_name or "",
@@ -447,13 +443,13 @@ def _instance(entry: Any) -> Instance:
         type_id=entry.instance_type or "",
         image_id=entry.image_id or "",
         vpc_id=getattr(vpc, "vpc_id", None) or "",
-        tags={tag.tag_key: tag.tag_value or "" for tag in _inner(entry.tags, "tag")},
+        tags={tag.tag_key: tag.tag_value or "" for tag in _unwrap(entry.tags, "tag")},
         created=parse_time(entry.creation_time),
         protected=bool(entry.deletion_protection),
     )
 
 
-def _result(entry: Any) -> CommandResult:
+def _parse_result(entry: Any) -> CommandResult:
     finished = entry.invocation_status not in _UNFINISHED
     # Before the end Cloud Assistant reports exit code 0 or nothing, depending on the agent's version.
     ran = finished and entry.invocation_status in ("Success", "Failed")
@@ -461,14 +457,14 @@ def _result(entry: Any) -> CommandResult:
         instance_id=entry.instance_id,
         status=entry.invocation_status,
         exit_code=entry.exit_code if ran else None,
-        output=_output(entry.output or ""),
+        output=_decode_output(entry.output or ""),
         dropped=entry.dropped or 0,
         error_code=entry.error_code or "",
         error_info=entry.error_info or "",
     )
 
 
-def _output(encoded: str) -> str:
+def _decode_output(encoded: str) -> str:
     try:
         # The cut to 24 KB may fall inside a character.
         return base64.b64decode(encoded, validate=True).decode("utf-8", errors="replace")

@@ -1,4 +1,4 @@
-"""What an error of a cloud SDK means: retry, report to the person, or a case that callers handle.
+"""Converts the exceptions of the cloud and Kubernetes SDKs to wdrip's errors.
 
 Sources of the codes: the error tables of the RunInstances, Cloud Assistant, ROS and OSS references, and the
 retry rules of the Terraform provider for Alibaba Cloud.
@@ -14,7 +14,7 @@ from wdrip.errors import InvalidInput, PermanentError, TemporaryError, Unreachab
 from wdrip.models.observation.refusal import Refusal, find_refusal
 
 THROTTLE_SECONDS = 15.0
-"""Wait after throttling without a given time: limits are per minute, so four attempts cover one."""
+"""Delay after throttling if the server requests none. Limits are per minute, so four attempts cover one."""
 
 _THROTTLED = re.compile(r"Throttling(?!\.Concurrent)|QpsLimitExceeded|RateLimitExceeded")
 _BUSY = re.compile(
@@ -27,19 +27,19 @@ _BUSY = re.compile(
 )
 """Codes of temporary conditions: load, another operation, a state in transition."""
 
-_ELSEWHERE = re.compile(
+_TRY_ELSEWHERE = re.compile(
     r"^(CategoryNotSupported|ImageNotSupportInstanceType|InstanceType\.Offline|NodeControllerUnavailable"
     r"|Invalid(System)?DiskCategory\.(Value)?NotSupported|InvalidParameter\.Conflict|InvalidPrivateIpAddress"
     r"|OperationDenied\.(NoStock|ZoneNotAllowed|ZoneSystemCategoryNotMatch|CloudSSDNotSupported)"
     r"|Zone\.Not(OnSale|Open)|InvalidVpcZone\.NotSupported|InvalidResourceType\.NotSupported"
     r"|ResourceNotAvailable)$"
-    # Whatever is wrong with this very instance type, e.g. `NotSupportDiskCategory`.
+    # Any problem of this particular instance type, e.g. `NotSupportDiskCategory`.
     r"|^InvalidInstanceType\.(?!.*(NotFound|Malformed|Unauthorized))"
 )
 """Codes for which another zone or instance type may work."""
 
-_OWN_QUOTA = re.compile(r"^QuotaExceed(\.ElasticQuota|ed\.PrivateIpAddress)$")
-"""Quotas that each instance type and each vSwitch has for itself."""
+_LOCAL_QUOTA = re.compile(r"^QuotaExceed(\.ElasticQuota|ed\.PrivateIpAddress)$")
+"""Quotas that apply per instance type or per vSwitch."""
 _QUOTA = re.compile(
     r"Quota(Exceed|\.)|QuotaExceed|LimitExceed|ExceedQuota|ExceedLimit|^NumberExceed|MaxEniQueueNumberExceeded"
     r"|StackLimitExceeded|TooManyBuckets"
@@ -50,7 +50,7 @@ _ACCOUNT = re.compile(
 )
 """Codes of an account that owes money, is not verified, or is restricted."""
 _LOCKED = re.compile(r"LockedForSecurity|DeletionProtection|EniLinked")
-_ABSENT = re.compile(r"NotFound|NotExists?$|NoSuch(Key|Bucket|Resource|Upload|Version)|InstanceNotExists")
+_NOT_FOUND = re.compile(r"NotFound|NotExists?$|NoSuch(Key|Bucket|Resource|Upload|Version)|InstanceNotExists")
 _SKEW = re.compile(r"InvalidTimeStamp|RequestTimeTooSkewed")
 _UNKNOWN_KEY = re.compile(r"InvalidAccessKeyId|AccessKeyDisabled|InvalidSecurityToken|SecurityTokenExpired")
 _WRONG_SECRET = re.compile(r"SignatureDoesNotMatch|IncompleteSignature")
@@ -63,7 +63,7 @@ _OTHER_REGION = re.compile(r"signing region", re.IGNORECASE)
 """OSS has no separate code for a request that was signed for another region."""
 
 _SERVER = re.compile(r"HTTPS?Connection(?:Pool)?\(host=\\?'([^'\\]+)\\?', port=(\d+)\)")
-"""How urllib3 names the server. The SDKs keep only the text of its exceptions."""
+"""How urllib3 names the server. The SDKs pass on only the text of its exceptions."""
 
 _NO_CONNECTION = {
     r"Connection refused": "nothing listens there",
@@ -73,31 +73,30 @@ _NO_CONNECTION = {
     r"SSLError|CERTIFICATE_VERIFY_FAILED": "no trusted TLS connection is possible",
     r"NewConnectionError": "there is no route to it",
 }
-"""Why there was no connection, by the text of the exception; the first match counts."""
+"""Why the connection failed, by the text of the exception. The first match wins."""
 
 _NO_ANSWER = {
     r"Read timed out|ReadTimeout": "no answer in time",
     r"RemoteDisconnected|Connection aborted|ConnectionReset|IncompleteRead": "the connection closed "
     "before the answer",
 }
-"""Why the outcome of a call is unknown, likewise."""
+"""Why the outcome of a call is unknown, by the text of the exception."""
 
-_FOREIGN = frozenset(
+_SDK_MODULES = frozenset(
     {"Tea", "darabonba", "alibabacloud_tea_openapi", "oss2", "requests", "urllib3", "kubernetes"}
 )
 
 
 class ThrottledError(TemporaryError):
-    """The API takes no more calls for a while."""
+    """The API accepts no more calls for a while."""
 
-    def __init__(self, message: str, named: float | None = None) -> None:
-        """named: after how many seconds the other side takes calls again, if it said so."""
-        super().__init__(message, THROTTLE_SECONDS if named is None else named)
-        self.named = named
+    def __init__(self, message: str, requested_delay: float | None = None) -> None:
+        super().__init__(message, THROTTLE_SECONDS if requested_delay is None else requested_delay)
+        self.requested_delay = requested_delay
 
 
 class UnreadableError(TemporaryError):
-    """There is an answer, but no complete one that makes sense: whether the server is healthy is unknown."""
+    """The response is incomplete or invalid, so the health of the server is unknown."""
 
 
 class ConflictError(TemporaryError):
@@ -105,7 +104,7 @@ class ConflictError(TemporaryError):
 
 
 class EtcdCheckError(TemporaryError):
-    """An API server answers that its check of etcd fails."""
+    """An API server reports that its etcd health check fails."""
 
 
 class NotFoundError(PermanentError):
@@ -125,7 +124,7 @@ class ForbiddenError(PermanentError):
 
 
 class OutOfStockError(PermanentError):
-    """The zone does not sell this instance or disk type now, or not together; others may work."""
+    """The zone cannot provide this instance type, disk type or combination now. Others may work."""
 
 
 class QuotaExceededError(PermanentError):
@@ -133,20 +132,20 @@ class QuotaExceededError(PermanentError):
 
 
 class TokenUsedUpError(PermanentError):
-    """The first call with this client token failed, and nothing was made: the call needs another token."""
+    """The first call with this client token failed without effect. A retry needs another token."""
 
 
 class NothingToChangeError(PermanentError):
     """An update that would change nothing (ROS answers `NotSupported`)."""
 
 
-_ELSEWHERE_REMEDY = "; choose another zone or instance type"
+_TRY_ELSEWHERE_REMEDY = "; choose another zone or instance type"
 _QUOTA_REMEDY = "request more quota"
-_MEANINGS: tuple[tuple[re.Pattern[str], type[WdripError], str], ...] = (
+_ERROR_CLASSES: tuple[tuple[re.Pattern[str], type[WdripError], str], ...] = (
     (re.compile(r"ConcurrentLimit"), TemporaryError, ""),
     (re.compile(r"^IdempotentFailed$"), TokenUsedUpError, ""),
-    (_OWN_QUOTA, OutOfStockError, f"{_ELSEWHERE_REMEDY}, or {_QUOTA_REMEDY}"),
-    (_ELSEWHERE, OutOfStockError, _ELSEWHERE_REMEDY),
+    (_LOCAL_QUOTA, OutOfStockError, f"{_TRY_ELSEWHERE_REMEDY}, or {_QUOTA_REMEDY}"),
+    (_TRY_ELSEWHERE, OutOfStockError, _TRY_ELSEWHERE_REMEDY),
     (_QUOTA, QuotaExceededError, f"; {_QUOTA_REMEDY} or release resources"),
     (_ACCOUNT, PermanentError, "; settle it in the Alibaba Cloud console: bills, balance, verification"),
     (_LOCKED, PermanentError, "; release it in the ECS console"),
@@ -156,11 +155,11 @@ _MEANINGS: tuple[tuple[re.Pattern[str], type[WdripError], str], ...] = (
     (re.compile(r"^Conflict$"), ConflictError, ""),
     (_BUSY, TemporaryError, ""),
 )
-"""What codes mean, and the remedy to add; the first match counts."""
+"""Error class and remedy by error code. The first match wins."""
 
 
-def classify(error: BaseException, doing: str) -> WdripError:
-    """The wdrip error for an SDK's exception; `doing` completes "cannot …" and says what was tried.
+def classify(error: BaseException, action: str) -> WdripError:
+    """Convert an SDK's exception to a wdrip error whose message starts with "cannot `action`".
 
     Recognises the exceptions of the Alibaba SDKs (Tea), oss2, the Kubernetes client and the network by their
     attributes, so that no SDK has to be imported. One without code and status is a TemporaryError: the
@@ -169,18 +168,23 @@ def classify(error: BaseException, doing: str) -> WdripError:
     """
     if isinstance(error, WdripError):
         return error
-    if _status(error) <= 0 and (why := _reason(error, _NO_CONNECTION)):
-        return UnreachableError(f"cannot {doing}: {_server(error)} cannot be reached, {why}")
-    if _status(error) <= 0 and (why := _reason(error, _NO_ANSWER)):
-        return TemporaryError(f"cannot {doing}: {why} from {_server(error)}")
-    if refusal := find_refusal(_kubernetes(error, "message")):
-        return _refused(refusal, _status(error), doing)
-    return of_code(_code(error), _status(error), _message(error), doing, _retry_after(error))
+    if _status(error) <= 0 and (why := _match_reason(error, _NO_CONNECTION)):
+        return UnreachableError(f"cannot {action}: {_server(error)} cannot be reached, {why}")
+    if _status(error) <= 0 and (why := _match_reason(error, _NO_ANSWER)):
+        return TemporaryError(f"cannot {action}: {why} from {_server(error)}")
+    if refusal := find_refusal(_status_field(error, "message")):
+        return _classify_refusal(refusal, _status(error), action)
+    code, message = _code(error), _message(error)
+    text = f"cannot {action}: {' '.join(part for part in (code, message) if part)}"
+    return _find_configuration_error(code, message) or _classify_code(
+        code, _status(error), text, _retry_after(error)
+    )
 
 
-def _refused(refusal: Refusal, status: int, doing: str) -> WdripError:
-    """A webhook chooses the status of its denial, so that must not be read as "not found" or "exists"."""
-    text = refusal.describe(f"cannot {doing}: ")
+def _classify_refusal(refusal: Refusal, status: int, action: str) -> WdripError:
+    """Return a webhook chooses the status code of its denial, so the code does not mean "not found" or
+    "exists"."""
+    text = refusal.describe(f"cannot {action}: ")
     if status == 429:
         return ThrottledError(text)
     if status >= 500:
@@ -189,25 +193,19 @@ def _refused(refusal: Refusal, status: int, doing: str) -> WdripError:
 
 
 def extract_refusal(error: BaseException) -> Refusal | None:
-    """The refusal that an error of `ClusterApi` reports; None for an outage or any other failure."""
+    """Return the admission or RBAC refusal in an error of `ClusterApi`; None for any other failure."""
     return find_refusal(str(error))
 
 
-def of_code(code: str, status: int, message: str, doing: str, retry_after: float | None = None) -> WdripError:
-    """The wdrip error for an error response: the cloud's `code`, HTTP `status` (0: none) and `message`."""
-    text = f"cannot {doing}: {' '.join(part for part in (code, message) if part)}"
-    return _wrong_access(code, message) or _meaning(code, status, text, retry_after)
-
-
-def _meaning(code: str, status: int, text: str, retry_after: float | None) -> WdripError:
+def _classify_code(code: str, status: int, text: str, retry_after: float | None) -> WdripError:
     if _THROTTLED.search(code) or status == 429 or retry_after is not None:
         return ThrottledError(text, retry_after)
-    for codes, kind, remedy in _MEANINGS:
+    for codes, kind, remedy in _ERROR_CLASSES:
         if codes.search(code):
             return kind(text + remedy)
     if status >= 500 or status <= 0:
         return TemporaryError(text)
-    if _ABSENT.search(code) or (status == 404 and not _BAD_REQUEST.search(code)):
+    if _NOT_FOUND.search(code) or (status == 404 and not _BAD_REQUEST.search(code)):
         return NotFoundError(text)
     if _FORBIDDEN.search(code):
         # An API server also uses this code for refusals, which no permission of the cloud changes.
@@ -216,8 +214,8 @@ def _meaning(code: str, status: int, text: str, retry_after: float | None) -> Wd
     return PermanentError(text)
 
 
-def _wrong_access(code: str, message: str) -> InvalidInput | None:
-    """What is wrong with this machine's clock or with the provider's configuration, if that is the cause."""
+def _find_configuration_error(code: str, message: str) -> InvalidInput | None:
+    """Return an error if the cause is this machine's clock or the provider's configuration."""
     if _SKEW.search(code):
         remedy = "correct the clock (e.g. with NTP): requests are rejected when it is 15 minutes off"
         return InvalidInput("system clock", f"{code}: this machine's time differs from the cloud's", remedy)
@@ -235,49 +233,51 @@ def _wrong_access(code: str, message: str) -> InvalidInput | None:
 
 
 @contextmanager
-def translate_errors(doing: str) -> Iterator[None]:
-    """SDK and network exceptions inside become wdrip's errors; `doing` completes "cannot …"."""
+def translate_errors(action: str) -> Iterator[None]:
+    """Convert SDK and network exceptions to wdrip's errors, see `classify`."""
     try:
         yield
     except Exception as error:
-        if isinstance(error, WdripError) or not _is_foreign(error):
+        if isinstance(error, WdripError) or not _is_sdk_or_network_error(error):
             raise
         # Without the cause: an SDK's exception may contain the request with its signature.
-        raise classify(error, doing) from None
+        raise classify(error, action) from None
 
 
-def _is_foreign(error: Exception) -> bool:
-    """Whether the error comes from an SDK or the network; our own bugs must not look temporary."""
-    return isinstance(error, OSError) or type(error).__module__.partition(".")[0] in _FOREIGN
+def _is_sdk_or_network_error(error: Exception) -> bool:
+    """Other exceptions are bugs in wdrip, and must not be reported as temporary."""
+    return isinstance(error, OSError) or type(error).__module__.partition(".")[0] in _SDK_MODULES
 
 
-def _reason(error: BaseException, reasons: Mapping[str, str]) -> str:
+def _match_reason(error: BaseException, reasons: Mapping[str, str]) -> str:
     text = str(error)
-    return next((words for expression, words in reasons.items() if re.search(expression, text)), "")
+    return next(
+        (description for expression, description in reasons.items() if re.search(expression, text)), ""
+    )
 
 
 def _server(error: BaseException) -> str:
-    """`host:port` of the server, if the exception has it."""
+    """Return `host:port` of the server, if the exception has it."""
     found = _SERVER.search(str(error))
     return ":".join(found.groups()) if found else "the server"
 
 
-def _attribute(error: BaseException, *names: str) -> Any:
+def _first_attribute(error: BaseException, *names: str) -> Any:
     return next((value for name in names if (value := getattr(error, name, None)) not in (None, "")), None)
 
 
 def _code(error: BaseException) -> str:
-    """Tea and oss2: `code`. The Kubernetes client's `reason` is HTTP's; the API server's is in the body."""
+    """Return the error code: `code` in Tea and oss2, the `reason` in the body for an API server."""
     return str(
-        _attribute(error, "code")
-        or _kubernetes(error, "reason")
-        or _attribute(error, "reason")
+        _first_attribute(error, "code")
+        or _status_field(error, "reason")
+        or _first_attribute(error, "reason")
         or type(error).__name__
     )
 
 
-def _kubernetes(error: BaseException, field: str) -> str:
-    """A field of the Status object in an API server's error; empty when there is none."""
+def _status_field(error: BaseException, field: str) -> str:
+    """Return a field of the Status object in an API server's error; empty if there is none."""
     try:
         status = json.loads(getattr(error, "body", None) or "{}")
     except (ValueError, TypeError):
@@ -286,20 +286,20 @@ def _kubernetes(error: BaseException, field: str) -> str:
 
 
 def _status(error: BaseException) -> int:
-    status = _attribute(error, "status_code", "status")
+    status = _first_attribute(error, "status_code", "status")
     return int(status) if isinstance(status, int) or (isinstance(status, str) and status.isdigit()) else 0
 
 
 def _message(error: BaseException) -> str:
-    """Without the SDK's own prefix and suffix: `code: 403, <message> request id: <id>`."""
+    """Return the message without the SDK's wrapping: `code: 403, <message> request id: <id>`."""
     data = getattr(error, "data", None)
-    inner = _attribute(error, "inner_exception")
-    said = data.get("Message") if isinstance(data, dict) else _kubernetes(error, "message")
-    text = str(said or _attribute(error, "message") or inner or error)
+    inner = _first_attribute(error, "inner_exception")
+    detail = data.get("Message") if isinstance(data, dict) else _status_field(error, "message")
+    text = str(detail or _first_attribute(error, "message") or inner or error)
     return re.sub(r"^code: \d+, | request id: .*$", "", text.strip().splitlines()[0] if text.strip() else "")
 
 
 def _retry_after(error: BaseException) -> float | None:
-    """Tea's ThrottlingException has milliseconds."""
+    """Return the requested delay in seconds. Tea's ThrottlingException has it in milliseconds."""
     milliseconds = getattr(error, "retry_after", None)
     return float(milliseconds) / 1000 if isinstance(milliseconds, int | float) and milliseconds > 0 else None

@@ -1,4 +1,4 @@
-"""Reads from the buckets what decides which features clusters use. No worker has to run for it."""
+"""Reads the stored documents that show which features clusters use. This needs no running worker."""
 
 from collections.abc import Callable, Collection
 from concurrent.futures import ThreadPoolExecutor
@@ -15,13 +15,13 @@ from wdrip.models.config.provider import WdripConfig
 from wdrip.models.keys import KeyIndex
 from wdrip.planning.rollout.features import StoredCluster
 
-_AT_ONCE = 10
+_PARALLEL_READS = 10
 
 
 def read_stored_clusters(
     load_config: Callable[[], WdripConfig], clusters: Collection[str]
 ) -> dict[str, list[StoredCluster | str]]:
-    """By name, what the buckets of all providers have of each cluster, or why that is unknown.
+    """Return, by cluster name, its documents in each provider's bucket, or why they cannot be read.
 
     One Temporal namespace may serve several providers, and a workflow's id does not say which.
     """
@@ -34,20 +34,22 @@ def read_stored_clusters(
     for entry in config.file.providers:
         try:
             bucket = Bucket(config.provider(entry.name))
-            indexed = {each.key for each in bucket.list(names.CLUSTERS_PREFIX)}
+            indexed = {info.key for info in bucket.list(names.CLUSTERS_PREFIX)}
             keys = read_index(bucket)
         except WdripError as error:
             problems.append(str(error))
             continue
-        here = [name for name in clusters if names.cluster_key(name) in indexed]
-        with ThreadPoolExecutor(_AT_ONCE) as pool:
-            for name, stored in zip(here, pool.map(partial(_read, bucket, keys), here), strict=True):
+        present = [name for name in clusters if names.cluster_key(name) in indexed]
+        with ThreadPoolExecutor(_PARALLEL_READS) as pool:
+            for name, stored in zip(
+                present, pool.map(partial(_read_cluster, bucket, keys), present), strict=True
+            ):
                 found[name].append(stored)
     missing = problems[0] if problems else f"no bucket of {config.path} has its index entry"
     return {name: stored or [missing] for name, stored in found.items()}
 
 
-def _read(bucket: Bucket, keys: KeyIndex | None, name: str) -> StoredCluster | str:
+def _read_cluster(bucket: Bucket, keys: KeyIndex | None, name: str) -> StoredCluster | str:
     record_key, objects_key = names.cluster_key(name), names.stored_objects_key(name)
     try:
         entry, copy = bucket.get(record_key), bucket.get(objects_key)

@@ -45,7 +45,7 @@ class ObjectInfo:
 
 @dataclass(frozen=True)
 class BucketSettings:
-    """What the owner of a bucket can change, and wdrip depends on."""
+    """The settings of a bucket that wdrip depends on and that its owner can change."""
 
     acl: str = "private"
     """`private`, `public-read` or `public-read-write`."""
@@ -60,7 +60,7 @@ class ObjectContent:
     etag: str
     """Empty when there is no such object."""
     content: bytes | None
-    """None when there is no such object, or when it is the one that was known."""
+    """None if there is no such object, or if it is unchanged."""
 
 
 class Bucket:
@@ -71,7 +71,6 @@ class Bucket:
 
     @property
     def name(self) -> str:
-        """The bucket's name."""
         return self._provider.bucket
 
     def ensure(self) -> bool:
@@ -80,59 +79,59 @@ class Bucket:
         Raises InvalidInput when the bucket belongs to someone else, or its versioning is suspended.
         """
         try:
-            # Only the owner may read them.
-            self._require_versions(self.settings())
+            # Only the bucket's owner may read its settings.
+            self._reject_suspended_versioning(self.settings())
         except NotFoundError:
             return self._create_bucket(f"create bucket {self.name}")
         except ForbiddenError as error:
-            raise self._foreign() from error
+            raise self._not_owned_error() from error
         return False
 
     def settings(self) -> BucketSettings:
-        """The bucket's ACL and versioning. Raises NotFoundError when there is no such bucket."""
+        """Return the bucket's ACL and versioning. Raises NotFoundError when there is no such bucket."""
         with translate_errors(f"read the settings of bucket {self.name}"):
             info = self._oss.get_bucket_info()
         return BucketSettings(info.acl.grant, info.versioning_status or "")
 
     def put(self, key: str, content: bytes) -> str:
         """Write an object, replacing an existing one; returns its ETag."""
-        with translate_errors(f"write {self._name(key)}"):
-            etag: str = self._oss.put_object(key, content, headers=_encrypted()).etag
+        with translate_errors(f"write {self._url(key)}"):
+            etag: str = self._oss.put_object(key, content, headers=_encryption_headers()).etag
             return etag
 
     def create(self, key: str, content: bytes) -> bool:
         """Write an object only if none of that key exists; False when one does. Atomic.
 
         In a bucket with versioning, OSS ignores the condition. There the oldest version since the last
-        deletion counts, and whoever wrote a later one removes it again. Raises InvalidInput when versioning
+        deletion counts, and the writer of a later one deletes it again. Raises InvalidInput when versioning
         is suspended: then a second writer would replace the first one's object without a trace.
         """
         settings = self.settings()
-        self._require_versions(settings)
+        self._reject_suspended_versioning(settings)
         if settings.versioning and self.head(key) is not None:
             return False
         try:
-            with translate_errors(f"write {self._name(key)}"):
-                headers = {**_encrypted(), "x-oss-forbid-overwrite": "true"}
+            with translate_errors(f"write {self._url(key)}"):
+                headers = {**_encryption_headers(), "x-oss-forbid-overwrite": "true"}
                 version = self._oss.put_object(key, content, headers=headers).versionid
         except (AlreadyExistsError, ImmutableError):
             return False
-        return not version or self._kept_if_first(key, version)
+        return not version or self._delete_unless_first(key, version)
 
     def get(self, key: str) -> bytes | None:
-        """An object's content; None when there is no such object or no such bucket."""
+        """Return an object's content, or None if the object or the bucket does not exist."""
         try:
-            with translate_errors(f"read {self._name(key)}"):
+            with translate_errors(f"read {self._url(key)}"):
                 content: bytes = self._oss.get_object(key).read()
                 return content
         except NotFoundError:
             return None
 
     def get_first(self, key: str) -> bytes | None:
-        """What `create` wrote, even if a later writer did not live to remove its own version; None when there
-        is no such object."""
+        """Return the content that `create` wrote, even if a later writer crashed before it deleted its own
+        version. None if there is no such object."""
         try:
-            with translate_errors(f"read {self._name(key)}"):
+            with translate_errors(f"read {self._url(key)}"):
                 found = self._oss.get_object(key)
                 content: bytes = found.read()
                 first = self._first_version(key) if found.versionid else ""
@@ -143,11 +142,11 @@ class Bucket:
             return None
 
     def read(self, key: str, known: str = "") -> ObjectContent:
-        """An object with its ETag; without its content when that has the ETag `known`."""
+        """Return an object and its ETag. The content is omitted if the ETag equals `known`."""
         from oss2.exceptions import NotModified
 
         try:
-            with translate_errors(f"read {self._name(key)}"):
+            with translate_errors(f"read {self._url(key)}"):
                 try:
                     found = self._oss.get_object(
                         key, headers={"If-None-Match": f'"{known}"'} if known else {}
@@ -159,9 +158,9 @@ class Bucket:
             return ObjectContent("", None)
 
     def head(self, key: str) -> ObjectInfo | None:
-        """An object's size, time and sha256; None when there is no such object."""
+        """Return an object's size, time and sha256, or None if it does not exist."""
         try:
-            with translate_errors(f"read {self._name(key)}"):
+            with translate_errors(f"read {self._url(key)}"):
                 head = self._oss.head_object(key)
         except NotFoundError:
             return None
@@ -170,18 +169,16 @@ class Bucket:
 
     def delete(self, key: str) -> None:
         """Delete an object; a missing one counts as deleted."""
-        try:
-            with translate_errors(f"delete {self._name(key)}"):
-                self._oss.delete_object(key)
-        except NotFoundError:
-            return
+        with suppress(NotFoundError), translate_errors(f"delete {self._url(key)}"):
+            self._oss.delete_object(key)
 
     def list(self, prefix: str) -> Iterator[ObjectInfo]:
-        """All objects whose key begins with `prefix`, in the keys' order; none when there is no bucket."""
+        """List the objects whose key starts with `prefix`, sorted by key. Empty if the bucket does not
+        exist."""
         token = ""
         while True:
             try:
-                with translate_errors(f"list {self._name(prefix)}"):
+                with translate_errors(f"list {self._url(prefix)}"):
                     page = self._oss.list_objects_v2(prefix=prefix, continuation_token=token, max_keys=1000)
             except NotFoundError:
                 return
@@ -194,39 +191,39 @@ class Bucket:
     def upload(self, key: str, path: Path) -> ObjectInfo:
         """Write a file of any size, with its sha256 as metadata; larger ones in parts.
 
-        Raises PermanentError when the object did not arrive complete (its length is not the file's).
+        Raises PermanentError if the size of the uploaded object differs from the file's.
         """
         digest = _file_sha256(path)
-        headers = {**_encrypted(), _SHA256: digest}
-        with translate_errors(f"upload {path} to {self._name(key)}"):
+        headers = {**_encryption_headers(), _SHA256: digest}
+        with translate_errors(f"upload {path} to {self._url(key)}"):
             if path.stat().st_size <= PART_BYTES:
                 self._oss.put_object_from_file(key, str(path), headers=headers)
             else:
                 self._upload_parts(key, path, headers)
         written = self.head(key)
         if written is None or written.size != path.stat().st_size:
-            raise PermanentError(f"{path} did not arrive complete in {self._name(key)}; upload it again")
+            raise PermanentError(f"{path} was not uploaded completely to {self._url(key)}; upload it again")
         return written
 
     def download(self, key: str, path: Path) -> None:
         """Write the object to a file. Raises NotFoundError when there is none."""
-        with translate_errors(f"download {self._name(key)}"):
+        with translate_errors(f"download {self._url(key)}"):
             self._oss.get_object_to_file(key, str(path))
 
     def presigned_get(self, key: str, seconds: int, *, internal: bool = True) -> str:
-        """A URL by which anyone can read the object for `seconds`; by default one for machines in a VPC."""
-        return self._presigned("GET", key, seconds, internal=internal)
+        """Return a URL that allows reading the object for `seconds`; by default for machines in a VPC."""
+        return self._presign("GET", key, seconds, internal=internal)
 
     def begin_parts(self, key: str) -> str:
         """Start a multipart upload; returns its id. Its parts are billed until it is completed or aborted."""
-        with translate_errors(f"start an upload to {self._name(key)}"):
-            upload_id: str = self._oss.init_multipart_upload(key, headers=_encrypted()).upload_id
+        with translate_errors(f"start an upload to {self._url(key)}"):
+            upload_id: str = self._oss.init_multipart_upload(key, headers=_encryption_headers()).upload_id
             return upload_id
 
     def presigned_part(self, key: str, upload_id: str, number: int, seconds: int) -> str:
-        """A URL by which a machine in a VPC can write one part (from 1) of an upload."""
+        """Return a URL to which a machine in a VPC can upload one part. Numbers start at 1."""
         parameters = {"partNumber": str(number), "uploadId": upload_id}
-        return self._presigned("PUT", key, seconds, parameters=parameters)
+        return self._presign("PUT", key, seconds, parameters=parameters)
 
     def complete_parts(self, key: str, upload_id: str, etags: Mapping[int, str]) -> None:
         """Assemble the object from the parts with these ETags, by number; OSS rejects it if one differs.
@@ -236,18 +233,15 @@ class Bucket:
         from oss2.models import PartInfo
 
         parts = [PartInfo(number, etag.upper()) for number, etag in sorted(etags.items())]
-        with translate_errors(f"complete the upload to {self._name(key)}"):
+        with translate_errors(f"complete the upload to {self._url(key)}"):
             self._oss.complete_multipart_upload(key, upload_id, parts)
 
     def abort_parts(self, key: str, upload_id: str) -> None:
         """Discard the parts of an upload; a missing one counts as discarded."""
-        try:
-            with translate_errors(f"abort the upload to {self._name(key)}"):
-                self._oss.abort_multipart_upload(key, upload_id)
-        except NotFoundError:
-            return
+        with suppress(NotFoundError), translate_errors(f"abort the upload to {self._url(key)}"):
+            self._oss.abort_multipart_upload(key, upload_id)
 
-    def _presigned(
+    def _presign(
         self,
         method: str,
         key: str,
@@ -257,23 +251,23 @@ class Bucket:
         internal: bool = True,
     ) -> str:
         bucket = self._client(self._provider.oss_internal_endpoint) if internal else self._oss
-        with translate_errors(f"sign a URL of {self._name(key)}"):
+        with translate_errors(f"sign a URL of {self._url(key)}"):
             url: str = bucket.sign_url(method, key, seconds, params=dict(parameters), slash_safe=True)
             return url
 
-    def _kept_if_first(self, key: str, version: str) -> bool:
-        """Whether it is the object's first version; otherwise it is removed."""
-        with translate_errors(f"compare the versions of {self._name(key)}"):
+    def _delete_unless_first(self, key: str, version: str) -> bool:
+        """Return True if this is the object's first version. Otherwise delete this version."""
+        with translate_errors(f"compare the versions of {self._url(key)}"):
             if self._first_version(key) == version:
                 return True
             self._oss.delete_object(key, params={"versionId": version})
         return False
 
     def _first_version(self, key: str) -> str:
-        """Id of the oldest version since the object was last deleted; empty when there is none."""
+        """Return the ID of the oldest version since the object was last deleted; empty if there is none."""
         first, after = "", dict[str, str]()
         while True:
-            # One at a time: of a longer page, the SDK does not say where a deletion was between versions.
+            # One at a time: in a longer page, the SDK does not show where a deletion lies between versions.
             page = self._oss.list_object_versions(prefix=key, max_keys=1, **after)
             if not page.versions or page.versions[0].key != key:
                 return first
@@ -282,7 +276,7 @@ class Bucket:
                 return first
             after = {"key_marker": page.next_key_marker, "versionid_marker": page.next_versionid_marker}
 
-    def _require_versions(self, settings: BucketSettings) -> None:
+    def _reject_suspended_versioning(self, settings: BucketSettings) -> None:
         if settings.versioning == "Suspended":
             raise InvalidInput(
                 "bucketName",
@@ -290,19 +284,19 @@ class Bucket:
                 f"enable it again: `ossutil bucket-versioning --method put oss://{self.name} enabled`",
             )
 
-    def _create_bucket(self, doing: str) -> bool:
+    def _create_bucket(self, action: str) -> bool:
         try:
-            with translate_errors(doing):
+            with translate_errors(action):
                 self._oss.create_bucket("private")
         except AlreadyExistsError as error:
-            raise self._foreign() from error
+            raise self._not_owned_error() from error
         return True
 
-    def _foreign(self) -> InvalidInput:
+    def _not_owned_error(self) -> InvalidInput:
         return InvalidInput(
             "bucketName",
             f"bucket {self.name} belongs to someone else, or the access key is not allowed to use it",
-            "choose another name: bucket names are unique over all accounts",
+            "choose another name: bucket names are unique across all accounts",
         )
 
     def _upload_parts(self, key: str, path: Path, headers: dict[str, str]) -> None:
@@ -325,7 +319,7 @@ class Bucket:
                 self._oss.abort_multipart_upload(key, upload)
             raise
 
-    def _name(self, key: str) -> str:
+    def _url(self, key: str) -> str:
         return f"oss://{self.name}/{key}"
 
     @cached_property
@@ -347,24 +341,24 @@ class Bucket:
             provider.bucket,
             connect_timeout=TIMEOUT_SECONDS,
             region=provider.region,
-            enable_crc=_fast_crc(),
+            enable_crc=_has_fast_crc(),
             is_path_style=_is_address(endpoint),
         )
 
 
 def _is_address(endpoint: str) -> bool:
-    """Whether the host is an address: the bucket is then the first part of the path, not a sub-domain."""
+    """True if the host is an IP address. The bucket name is then part of the path, not a subdomain."""
     host = urlsplit(endpoint).hostname or ""
     return host == "localhost" or host.replace(".", "").isdigit() or ":" in host
 
 
-def _fast_crc() -> bool:
-    """Whether crcmod has its C extension. In Python it does about 2 MB/s, so oss2's check of a transfer would
+def _has_fast_crc() -> bool:
+    """True if crcmod has its C extension. In Python it does about 2 MB/s, so oss2's check of a transfer would
     take minutes for a package; lengths are always checked, and sha256 where the content matters."""
     return find_spec("crcmod._crcfunext") is not None
 
 
-def _encrypted() -> dict[str, str]:
+def _encryption_headers() -> dict[str, str]:
     return {"x-oss-server-side-encryption": "AES256"}
 
 

@@ -1,6 +1,6 @@
-"""The owners of clusters, as the bucket lists them.
+"""The owners of clusters, as recorded in the bucket.
 
-An epoch is taken by creating its object, which succeeds once (`Bucket.create`).
+An owner acquires an epoch by creating its object, which succeeds only once (`Bucket.create`).
 """
 
 from wdrip import names
@@ -10,8 +10,8 @@ from wdrip.models.cluster.owner import Owner
 
 
 def find_owner(bucket: Bucket, uid: str) -> Owner | None:
-    """Whoever has the highest epoch; None for a cluster that is older than owners."""
-    epochs = [names.owner_epoch(each.key) for each in bucket.list(names.owners_prefix(uid))]
+    """Return the owner with the highest epoch. None for a cluster created before owners were recorded."""
+    epochs = [names.owner_epoch(info.key) for info in bucket.list(names.owners_prefix(uid))]
     if not any(epochs):
         return None
     key = names.owner_key(uid, max(epochs))
@@ -20,15 +20,16 @@ def find_owner(bucket: Bucket, uid: str) -> Owner | None:
 
 
 def write_owner(bucket: Bucket, uid: str, owner: Owner) -> bool:
-    """Take the epoch; False when somebody has it already."""
+    """Acquire the owner's epoch. False if it is already taken."""
     return bucket.create(names.owner_key(uid, owner.epoch), owner.model_dump_json().encode())
 
 
 def remove_owners(bucket: Bucket, uid: str) -> None:
-    """Forget who kept a deleted cluster.
+    """Delete the owner records of a deleted cluster.
 
-    After a takeover the latest stays: a former owner that comes back must not list the cluster again.
+    After a takeover the latest record remains, so that a previous owner cannot add the cluster to the index
+    again.
     """
-    keys = sorted(each.key for each in bucket.list(names.owners_prefix(uid)))
+    keys = sorted(info.key for info in bucket.list(names.owners_prefix(uid)))
     for key in keys[:-1] or keys:
         bucket.delete(key)

@@ -2,6 +2,7 @@
 
 import json
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import datetime
 from functools import cached_property
@@ -33,17 +34,17 @@ class Stack:
 
     @property
     def in_progress(self) -> bool:
-        """Whether an operation is running."""
+        """True if an operation is running."""
         return self.status.endswith("_IN_PROGRESS")
 
     @property
     def created(self) -> bool:
-        """Whether it exists as requested; a rolled-back create does not count."""
+        """True if it exists as requested; a rolled-back create does not count."""
         return self.status in ("CREATE_COMPLETE", "UPDATE_COMPLETE", "CHECK_COMPLETE")
 
     @property
     def deleted(self) -> bool:
-        """Whether it is completely deleted."""
+        """True if it is completely deleted."""
         return self.status == "DELETE_COMPLETE"
 
 
@@ -63,7 +64,7 @@ class StackResource:
 
 @dataclass(frozen=True)
 class StackEvent:
-    """One thing that happened to a stack or a resource of it."""
+    """An event of a stack or of one of its resources."""
 
     event_id: str
     name: str
@@ -91,8 +92,8 @@ class RosClient:
     ) -> str:
         """Start the creation of a stack; returns its id. The same `client_token` returns the same stack.
 
-        A failed stack is kept, so that its reasons can be read; wdrip deletes it itself. Raises
-        AlreadyExistsError when there is a stack of that name.
+        A failed stack is not rolled back, so that its errors can be read; wdrip deletes it later.
+        Raises AlreadyExistsError when there is a stack of that name.
         """
         request = self._models.CreateStackRequest(
             region_id=self._region,
@@ -126,7 +127,7 @@ class RosClient:
         self._call(self._ros.update_stack, request, f"update stack {stack_id}")
 
     def stack(self, stack_id: str) -> Stack | None:
-        """The stack with this id, also after its deletion; None when ROS does not know it."""
+        """Return the stack with this id, also after its deletion; None if ROS does not know it."""
         request = self._models.GetStackRequest(region_id=self._region, stack_id=stack_id)
         try:
             body = self._call(self._ros.get_stack, request, f"read stack {stack_id}")
@@ -140,20 +141,23 @@ class RosClient:
             reason=body.status_reason or "",
             outputs=outputs,
             tags={tag.key: tag.value for tag in body.tags or []},
-            parameters={each.parameter_key: each.parameter_value or "" for each in body.parameters or []},
+            parameters={
+                parameter.parameter_key: parameter.parameter_value or ""
+                for parameter in body.parameters or []
+            },
         )
 
     def find_stack(self, name: str) -> str | None:
-        """The id of the stack of that name that is not deleted; None when there is none."""
+        """Return the id of the stack of that name that is not deleted, or None."""
         request = self._models.ListStacksRequest(
             region_id=self._region, stack_name=[name], page_size=_EVENTS_PER_PAGE
         )
-        body = self._call(self._ros.list_stacks, request, f"look for stack {name}")
+        body = self._call(self._ros.list_stacks, request, f"look up stack {name}")
         existing = (entry for entry in body.stacks or [] if entry.status != "DELETE_COMPLETE")
         return next((str(entry.stack_id) for entry in existing if entry.stack_name == name), None)
 
     def resources(self, stack_id: str) -> list[StackResource]:
-        """All resources of a stack; none when ROS does not know the stack."""
+        """Return all resources of a stack; none when ROS does not know the stack."""
         request = self._models.ListStackResourcesRequest(region_id=self._region, stack_id=stack_id)
         try:
             body = self._call(
@@ -174,7 +178,7 @@ class RosClient:
         ]
 
     def events(self, stack_id: str) -> list[StackEvent]:
-        """All events of a stack, newest first, as ROS returns them."""
+        """Return all events of a stack, newest first, as ROS returns them."""
         events: list[StackEvent] = []
         for page in range(1, 1000):
             request = self._models.ListStackEventsRequest(
@@ -182,13 +186,13 @@ class RosClient:
             )
             body = self._call(self._ros.list_stack_events, request, f"list the events of stack {stack_id}")
             found = body.events or []
-            events.extend(_event(entry) for entry in found)
+            events.extend(_parse_event(entry) for entry in found)
             if len(found) < _EVENTS_PER_PAGE:
                 break
         return events
 
     def failures(self, stack_id: str) -> list[str]:
-        """Why a stack failed: `<logical id> (<type>): <reason>` of each failed resource, oldest first."""
+        """Return `<logical id> (<type>): <reason>` for each failed resource of a stack, oldest first."""
         failed = [event for event in self.events(stack_id) if event.status.endswith("_FAILED")]
         resources = [event for event in failed if event.type != "ALIYUN::ROS::Stack"]
         return [f"{event.name} ({event.type}): {event.reason}" for event in reversed(resources or failed)]
@@ -196,10 +200,8 @@ class RosClient:
     def delete_stack(self, stack_id: str) -> None:
         """Start the deletion of a stack and all its resources; one that is gone counts as deleted."""
         request = self._models.DeleteStackRequest(region_id=self._region, stack_id=stack_id)
-        try:
+        with suppress(NotFoundError):
             self._call(self._ros.delete_stack, request, f"delete stack {stack_id}")
-        except NotFoundError:
-            return
 
     def validate_template(self, template: Mapping[str, Any]) -> None:
         """Validate a template with ROS. Raises PermanentError with the problem when it is not valid."""
@@ -225,7 +227,7 @@ class RosClient:
         return [model(parameter_key=key, parameter_value=value) for key, value in parameters.items()]
 
 
-def _event(entry: Any) -> StackEvent:
+def _parse_event(entry: Any) -> StackEvent:
     return StackEvent(
         event_id=entry.event_id,
         name=entry.logical_resource_id,

@@ -1,4 +1,4 @@
-"""Second copies of backups, in a bucket of their own: where they are, and when they are read."""
+"""Second copies of backups, which are stored in a separate bucket."""
 
 from collections.abc import Callable
 
@@ -10,11 +10,11 @@ from wdrip.models.config.provider import Provider
 
 
 def second_bucket(provider: Provider, bucket: str, region: str) -> Bucket:
-    """The bucket of second copies. Raises InvalidInput when it is the provider's own."""
+    """Return the bucket of second copies. Raises InvalidInput when it is the provider's own."""
     if bucket == provider.bucket:
         raise InvalidInput(
             "backup.copyTo.bucket",
-            f"{bucket} is the bucket that has the backups already",
+            f"{bucket} is the primary bucket of the backups",
             "name another one, preferably in another region",
         )
     return Bucket(provider.with_bucket(bucket, region))
@@ -35,15 +35,14 @@ def require_second_bucket(provider: Provider, policy: BackupPolicy) -> None:
 
 
 def select_source_bucket(entry: BackupEntry, first: Bucket, second: Callable[[SecondCopy], Bucket]) -> Bucket:
-    """The bucket to read the backup from: `first`, unless its object is missing or truncated there and whole
-    in the second copy."""
+    """Return `first`, unless the snapshot is missing or truncated there and complete in the second copy."""
     copy = entry.second_copy
-    if copy is None or copy.copied_at is None or not _mismatch(first, entry):
+    if copy is None or copy.copied_at is None or not _describe_mismatch(first, entry):
         return first
     other = second(copy)
-    return first if _mismatch(other, entry) else other
+    return first if _describe_mismatch(other, entry) else other
 
 
-def _mismatch(bucket: Bucket, entry: BackupEntry) -> str:
+def _describe_mismatch(bucket: Bucket, entry: BackupEntry) -> str:
     found = bucket.head(entry.path)
     return entry.mismatch(None if found is None else found.size)

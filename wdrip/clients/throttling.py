@@ -1,11 +1,11 @@
-"""Calls that the cloud would refuse anyway are not made, and one busy cluster leaves room for the others.
+"""Client-side throttling: skips calls that the cloud would reject, and shares the rest among clusters.
 
-Alibaba Cloud limits the calls to each API per account, region and minute, and refuses everything for the rest
-of a minute in which the limit was reached. So after one refusal all clusters of the account wait for the next
-minute. They begin in random order, spread over a few seconds, so that none is always the last.
+Alibaba Cloud limits the calls to each API per account, region and minute. Once the limit is reached, it
+rejects all calls for the rest of the minute. So after one rejection, all clusters of the account wait for the
+next minute. They then start in random order over a few seconds, so that none is always the last.
 
-For some minutes after a refusal, each cluster has its share of half the calls that were possible. It gets no
-more in the first half of a minute; the rest is for whoever calls.
+For some minutes after a rejection, half of the limit is divided among the clusters. In the first half of a
+minute a cluster gets only its share. After that, calls are first come, first served.
 """
 
 import math
@@ -21,73 +21,74 @@ _MINUTE = 60.0
 _SPREAD_SECONDS = 5.0
 
 _SHARED_MINUTES = 5
-"""How long after a refusal the calls are shared."""
+"""How long the shares apply after a rejection."""
 
-_LEAST_SHARE = 5
-"""Enough for a pass. Other programs may have used up the account's calls, and this process made only one."""
+_MIN_SHARE = 5
+"""Enough for a reconcile pass. The observed limit can be as low as 1 if other clients used up the account's
+calls."""
 
 
 @dataclass
-class _Api:
+class _ApiUsage:
     """One API's calls, as far as this process knows."""
 
-    closed: float = 0.0
-    """Until when it refuses calls."""
+    blocked_until: float = 0.0
     minute: int = 0
-    made: Counter[str] = field(default_factory=Counter)
-    """Calls in that minute, by cluster; 0 of those that only wanted to call."""
+    calls: Counter[str] = field(default_factory=Counter)
+    """Calls in that minute by cluster; 0 for a cluster whose calls were all postponed."""
     limit: int = 0
-    """How many calls it took in the last minute in which it refused one."""
-    refused: int = -_SHARED_MINUTES
-    """That minute."""
+    """Calls that the API accepted in `throttled_minute`, the last minute in which it rejected one."""
+    throttled_minute: int = -_SHARED_MINUTES
     share: float = math.inf
-    """Of each cluster, in the first half of this minute; one that calls alone shares with nobody."""
+    """Calls that each cluster may make in the first half of this minute. Unlimited for a single cluster."""
 
-    def begin(self, minute: int) -> None:
-        """Count from now on for this minute."""
+    def start_minute(self, minute: int) -> None:
         if minute > self.minute:
-            clusters = len(self.made.keys() - {""})
-            self.share = max(_LEAST_SHARE, self.limit // 2 // clusters) if clusters > 1 else math.inf
-            self.minute, self.made = minute, Counter()
+            clusters = len(self.calls.keys() - {""})
+            self.share = max(_MIN_SHARE, self.limit // 2 // clusters) if clusters > 1 else math.inf
+            self.minute, self.calls = minute, Counter()
 
     def is_used_up(self, cluster: str) -> bool:
-        """Whether the cluster has had its share."""
-        return self.minute - self.refused <= _SHARED_MINUTES and self.made[cluster] >= self.share
+        """True if the cluster has used up its share."""
+        return self.minute - self.throttled_minute <= _SHARED_MINUTES and self.calls[cluster] >= self.share
 
 
 class Throttling:
-    """Which APIs refuse the calls of one account in one region, as far as this process knows."""
+    """The throttling state of one account's APIs in one region, as far as this process knows it."""
 
     def __init__(self) -> None:
-        self._apis = defaultdict[str, _Api](_Api)
+        self._apis = defaultdict[str, _ApiUsage](_ApiUsage)
 
-    def require_open(self, api: str, cluster: str = "") -> None:
-        """Count a call. Raise ThrottledError while the API refuses calls, or has to be left to others."""
-        found, now = self._apis[api], time.time()
-        found.begin(int(now // _MINUTE))
-        found.made[cluster] += 0
-        if (left := found.closed - now) > 0:
-            raise ThrottledError(f"{api} is throttled for all clusters of this account", _spread(left))
-        if (left := _MINUTE / 2 - now % _MINUTE) > 0 and found.is_used_up(cluster):
-            words = f"{api} is throttled, and other clusters of this account come first"
-            raise ThrottledError(words, _spread(left))
-        found.made[cluster] += 1
+    def admit(self, api: str, cluster: str = "") -> None:
+        """Count a call. Raise ThrottledError if the API is throttled or the cluster has used up its share."""
+        usage, now = self._apis[api], time.time()
+        usage.start_minute(int(now // _MINUTE))
+        usage.calls[cluster] += 0
+        if (left := usage.blocked_until - now) > 0:
+            raise ThrottledError(f"{api} is throttled for all clusters of this account", _add_jitter(left))
+        if (left := _MINUTE / 2 - now % _MINUTE) > 0 and usage.is_used_up(cluster):
+            message = f"{api} is throttled, and other clusters of this account come first"
+            raise ThrottledError(message, _add_jitter(left))
+        usage.calls[cluster] += 1
 
-    def close(self, api: str, named: float | None) -> float:
-        """Note that the cloud refused a call, and return after how many seconds to call again. named: the
-        seconds that the cloud named; more than a minute is not believed."""
-        found, now = self._apis[api], time.time()
-        seconds = _MINUTE - now % _MINUTE if named is None else min(named, _MINUTE)
-        found.closed, found.refused, found.limit = now + seconds, found.minute, found.made.total()
-        return _spread(seconds)
+    def record_throttled(self, api: str, requested_delay: float | None) -> float:
+        """Record that the cloud rejected a call, and return the seconds to wait, about a minute at most."""
+        usage, now = self._apis[api], time.time()
+        seconds = _MINUTE - now % _MINUTE if requested_delay is None else min(requested_delay, _MINUTE)
+        usage.blocked_until, usage.throttled_minute, usage.limit = (
+            now + seconds,
+            usage.minute,
+            usage.calls.total(),
+        )
+        return _add_jitter(seconds)
 
 
-def _spread(seconds: float) -> float:
+def _add_jitter(seconds: float) -> float:
     return seconds + random.uniform(0, _SPREAD_SECONDS)  # noqa: S311 - nothing secret
 
 
 @lru_cache(maxsize=256)
 def throttling(account: str, region: str) -> Throttling:
-    """What all clients of this account (access key id) and region share."""
+    """Return the state that all clients of this account (access key ID) and region share."""
     del account, region
     return Throttling()

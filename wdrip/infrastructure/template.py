@@ -33,7 +33,7 @@ _TRUST_ECS = {
 
 
 def stack_template(config: ClusterConfig) -> dict[str, Any]:
-    """The template of the cluster, as a mapping for CreateStack."""
+    """Return the template of the cluster, as a mapping for CreateStack."""
     return {
         "ROSTemplateFormatVersion": "2015-09-01",
         "Description": "wdrip: network, load balancer and roles of a self-managed Kubernetes cluster",
@@ -51,7 +51,7 @@ def stack_template(config: ClusterConfig) -> dict[str, Any]:
         "Conditions": {"HasMasters": {"Fn::Not": {"Fn::Equals": [_ref("MasterInstanceIds"), ""]}}},
         "Resources": {
             **_network(config),
-            **_way_out(config),
+            **_outbound_access(config),
             **_load_balancer(config),
             **_roles(config.clusterid),
         },
@@ -65,7 +65,7 @@ def stack_parameters(cluster: str, master_ids: Iterable[str] = ()) -> dict[str, 
 
 
 def parse_stack_outputs(stack_id: str, outputs: Mapping[str, Any]) -> InfrastructureOutputs:
-    """The finished stack's outputs (`OutputKey` to `OutputValue`) as a model. Raises KeyError when one is
+    """Convert a finished stack's outputs (`OutputKey` to `OutputValue`). Raises KeyError if one is
     missing."""
     return InfrastructureOutputs(
         stack_id=stack_id,
@@ -79,8 +79,8 @@ def parse_stack_outputs(stack_id: str, outputs: Mapping[str, Any]) -> Infrastruc
     )
 
 
-def _resource(kind: str, properties: Mapping[str, Any], **more: Any) -> dict[str, Any]:
-    return {"Type": f"ALIYUN::{kind}", "Properties": dict(properties), **more}
+def _resource(kind: str, properties: Mapping[str, Any], **attributes: Any) -> dict[str, Any]:
+    return {"Type": f"ALIYUN::{kind}", "Properties": dict(properties), **attributes}
 
 
 def _ref(name: str) -> dict[str, str]:
@@ -160,7 +160,7 @@ def _network(config: ClusterConfig) -> dict[str, Any]:
     }
 
 
-def _way_out(config: ClusterConfig) -> dict[str, Any]:
+def _outbound_access(config: ClusterConfig) -> dict[str, Any]:
     vswitches = [_vswitch(zone) for zone in config.iaas.all_zones]
     return {
         "NatGateway": _resource(
@@ -259,7 +259,8 @@ def _address(suffix: str) -> dict[str, Any]:
 
 
 def _role_name(cluster: str, role: str) -> str:
-    """Unique in the account; if the cluster's name is too long, a hash replaces its end."""
+    """Return a name that is unique in the account. If the cluster's name is too long, a hash replaces its
+    end."""
     name = f"{cluster}-{role}-role"
     if len(name) <= _ROLE_NAME_LENGTH:
         return name
@@ -288,7 +289,7 @@ def _outputs(config: ClusterConfig) -> dict[str, Any]:
         "VpcId": _ref("Vpc"),
         "VSwitchIds": {zone: _ref(_vswitch(zone)) for zone in config.iaas.all_zones},
         "SecurityGroupId": _ref("SecurityGroup"),
-        # For people, and for the version before, which needs it.
+        # For users, and for the previous version of wdrip, which requires it.
         "LoadBalancerId": _ref("ApiLoadBalancer"),
         "PublicEndpoint": _attribute("ApiAddress", "EipAddress"),
         "PrivateEndpoint": _attribute("ApiLoadBalancer", "IpAddress"),

@@ -1,4 +1,4 @@
-"""The versions of wdrip's workers in Temporal, the workers of each, and what still depends on it."""
+"""The versions of wdrip's Temporal workers, their running workers, and the workflows pinned to them."""
 
 from dataclasses import dataclass, field
 from datetime import datetime
@@ -6,7 +6,7 @@ from enum import StrEnum
 
 
 class VersionState(StrEnum):
-    """The state of a version, in the words of `temporal worker deployment describe`."""
+    """The state of a version, as `temporal worker deployment describe` shows it."""
 
     CURRENT = "current"
     """New workflows start on it, and clusters' workflows move to it."""
@@ -27,9 +27,9 @@ class LiveWorker:
     identity: str
     """E.g. `1234@host wdrip/0.3.0`."""
     build_id: str
-    """Empty: it is unversioned, as those of wdrip 0.2.0 and earlier are."""
+    """Empty for an unversioned worker, as in wdrip 0.2.0 and earlier."""
     until: datetime
-    """Until then it may be running although it has not polled again; after that it has stopped."""
+    """The worker counts as stopped if it has not polled again by this time."""
 
 
 @dataclass(frozen=True)
@@ -37,15 +37,13 @@ class Queue:
     """The queue of workflow tasks."""
 
     workers: tuple[LiveWorker, ...]
-    """Those that polled in the last minutes; one may have stopped since."""
+    """The workers that polled in the last minutes. Some may have stopped since."""
     accepting_builds: frozenset[str]
-    """Build ids that get new workflows; the empty one: unversioned workers."""
+    """Build IDs that receive new workflows. The empty ID stands for unversioned workers."""
 
 
 @dataclass(frozen=True)
 class Version:
-    """A version of the deployment."""
-
     build_id: str
     state: VersionState
     created: datetime
@@ -61,19 +59,19 @@ class Deployment:
     versions: tuple[Version, ...] = ()
     """Newest first."""
     current: str = ""
-    """Build id; empty: none, and no versioned worker gets anything."""
+    """Build ID. If it is empty, no versioned worker receives tasks."""
     ramping: str = ""
     """Build id; empty: none."""
     percentage: float = 0.0
     """Share of the ramping version, 0 to 100."""
     propagated: bool = True
-    """Whether every task queue has the latest change: before that, a workflow does not see it."""
+    """True once the latest change has reached every task queue. Before that, workflows do not see it."""
     token: bytes = field(default=b"", repr=False)
-    """Makes a change fail if someone else has changed the deployment since."""
+    """Conflict token: a change fails if the deployment was modified since it was read."""
 
     def version(self, build_id: str) -> Version | None:
-        """The version of this build; None when Temporal does not know it."""
-        return next((each for each in self.versions if each.build_id == build_id), None)
+        """Return the version with this build ID, or None if Temporal does not know it."""
+        return next((known for known in self.versions if known.build_id == build_id), None)
 
 
 @dataclass(frozen=True)
@@ -86,11 +84,11 @@ class OpenWorkflow:
     build_id: str
     """The version that it is pinned to; empty: none yet, or it is a workflow of wdrip 0.2.0 or earlier."""
     operation: str = ""
-    """Of a cluster: its current operation, in one word."""
+    """For a `Cluster` workflow, its current operation in one word."""
     failing: bool = False
-    """Whether its tasks fail one after the other, so that it does not go on."""
+    """True if its workflow tasks fail repeatedly, so that it makes no progress."""
 
     @property
     def cluster(self) -> str:
-        """The name of the cluster that it works on, with which its id begins."""
+        """The name of its cluster, which is the first part of its ID."""
         return self.id.partition("/")[0]

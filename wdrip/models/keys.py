@@ -1,4 +1,4 @@
-"""What a bucket records about the encryption keys of its sealed objects: fingerprints, never a key."""
+"""What a bucket records about its encryption keys: only fingerprints, never a key."""
 
 from collections.abc import Collection, Iterable
 from datetime import datetime
@@ -13,11 +13,11 @@ class KeyState(StoredEnum):
     """What a key is used for."""
 
     ACTIVE = "active"
-    """It seals new objects."""
+    """It encrypts new objects."""
     PENDING = "pending"
-    """A rotation has added it. It seals nothing until every worker has it."""
+    """A rotation has added it. It encrypts nothing until every worker has it."""
     RETIRED = "retired"
-    """A rotation has replaced it. It still opens what could not be resealed."""
+    """A rotation has replaced it. It still decrypts the objects that could not be re-encrypted."""
 
 
 class KeyEntry(Stored):
@@ -34,18 +34,18 @@ class KeyEntry(Stored):
 class KeyIndex(Stored):
     """`wdrip/keys/index/<revision>`: the keys of a bucket, oldest first.
 
-    Several are active only if workers of an earlier version sealed clusters with different keys.
+    Several are active only if workers of an earlier version encrypted clusters with different keys.
     """
 
     model_config = ConfigDict(frozen=True)
 
     keys: tuple[KeyEntry, ...] = ()
     resealing: bool = False
-    """True from the activation of a new key until no object is left to reseal."""
+    """True from the activation of a new key until all objects are re-encrypted."""
 
     @classmethod
     def of(cls, fingerprints: Iterable[str]) -> Self:
-        """An index in which these keys are active."""
+        """Return an index in which these keys are active."""
         return cls(keys=tuple(KeyEntry(fingerprint=name) for name in sorted(set(fingerprints))))
 
     def fingerprints(self, *states: KeyState) -> list[str]:
@@ -54,7 +54,7 @@ class KeyIndex(Stored):
 
     @property
     def active(self) -> list[str]:
-        """Fingerprints of the keys that seal."""
+        """Fingerprints of the keys that encrypt new objects."""
         return self.fingerprints(KeyState.ACTIVE)
 
     @property
@@ -69,18 +69,18 @@ class KeyIndex(Stored):
         return new[-1] if new else ""
 
     def with_pending(self, fingerprint: str) -> Self:
-        """This index with a new key that seals nothing yet."""
+        """Return a copy with a new key that does not encrypt anything yet."""
         added = KeyEntry(fingerprint=fingerprint, state=KeyState.PENDING)
         return self.model_copy(update={"keys": (*self.keys, added)})
 
     def with_active(self, fingerprint: str) -> Self:
-        """This index with that key active, all others retired, and the objects still to be resealed."""
+        """Return a copy in which this key is active, all others are retired, and re-encryption is due."""
         states = {True: KeyState.ACTIVE, False: KeyState.RETIRED}
         keys = [key.model_copy(update={"state": states[key.fingerprint == fingerprint]}) for key in self.keys]
         return self.model_copy(update={"keys": tuple(keys), "resealing": True})
 
     def with_verified(self, fingerprints: Collection[str], now: datetime) -> Self:
-        """This index after those keys were found in a saved copy."""
+        """Return a copy that records that these keys were found in a saved key file."""
         keys = [
             key.model_copy(update={"verified_at": key.verified_at or now})
             if key.fingerprint in fingerprints
@@ -96,5 +96,5 @@ class WorkerKeys(Stored):
     model_config = ConfigDict(frozen=True)
 
     identity: str
-    """As Temporal lists the worker."""
+    """The worker's identity in Temporal."""
     fingerprints: tuple[str, ...] = ()

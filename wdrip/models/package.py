@@ -19,7 +19,7 @@ ARCHITECTURE = "amd64"
 
 
 class PackageVersions(Stored):
-    """Upstream versions of the programs in a package, without a leading `v`."""
+    """Upstream versions of the components in a package, without a leading `v`."""
 
     kubernetes: str
     etcd: str
@@ -33,20 +33,18 @@ class PackageVersions(Stored):
 
 
 class PackagedLicence(Stored):
-    """A component of the package's programs or images, and its licence."""
+    """A component of the package's binaries or images, and its licence."""
 
     what: str
     """A Go module by its path, a Debian package as `debian:NAME`, or a project."""
     version: str
     licence: str
-    """SPDX identifiers of what its texts are."""
+    """SPDX identifiers of its licence texts."""
     texts: list[str] = Field(default_factory=list)
     """The texts, as paths in the package."""
 
 
 class PackageFile(Stored):
-    """One file inside a package."""
-
     path: str
     """Relative path, e.g. `bin/kubeadm`."""
     size: int
@@ -67,12 +65,12 @@ class PackageManifest(Stored):
     modules; `distribution`, built from the distribution's source (until 0.2.0: `source`)."""
     versions: PackageVersions
     minimum_glibc: str | None = None
-    """The oldest C library with which the dynamically linked programs start; null when all are static."""
+    """The oldest glibc that the dynamically linked binaries work with; null if all are static."""
     images: list[str] = Field(default_factory=list)
     """Container images by complete name, e.g. `wdrip.local/pause:3.2`."""
     arguments: dict[str, list[str]] = Field(default_factory=dict)
-    """The names of the arguments that each program of the control plane takes, e.g. `v` of `kube-apiserver`.
-    Only in the bucket's copy, and only if it was uploaded since wdrip records this."""
+    """The flag names that each control plane component accepts, e.g. `v` for `kube-apiserver`. Only the
+    bucket's copy has them, and not if an early version of wdrip uploaded it."""
     files: list[PackageFile] = Field(default_factory=list)
     """Every other file of the package, by path."""
     licences: list[PackagedLicence] = Field(default_factory=list)
@@ -85,7 +83,7 @@ class AddonManifest(Stored):
     """e.g. `metrics-server-v0.9.1-linux-amd64`."""
     architecture: str
     version: str
-    """Of the add-on's program, without a leading `v`."""
+    """Version of the add-on, without a leading `v`."""
     image: str
     """The container image by complete name, e.g. `wdrip.local/metrics-server:v0.9.1`."""
     files: list[PackageFile] = Field(default_factory=list)
@@ -94,7 +92,7 @@ class AddonManifest(Stored):
 
 
 class _Entry(Stored):
-    """Where an archive is and how to check that it arrived whole."""
+    """The location of an archive, and the size and digest with which to verify a download."""
 
     name: str
     key: str
@@ -123,7 +121,6 @@ class AddonEntry(_Entry):
 
     version: str
     image: str
-    """As in its manifest."""
 
 
 class PackageIndex(Stored):
@@ -131,44 +128,44 @@ class PackageIndex(Stored):
 
     packages: list[PackageEntry] = Field(default_factory=list)
     addons: list[AddonEntry] = Field(default_factory=list)
-    """Of optional add-ons: apart from the others, since no cluster can run on one of these."""
+    """Packages of optional add-ons. They are listed separately, since no cluster can run on one."""
     not_understood: list[Any] = Field(default_factory=list)
-    """Other entries of the index, which are kept: another version may understand them."""
+    """Entries that this version cannot parse. They are preserved for other versions."""
 
     @model_validator(mode="before")
     @classmethod
-    def _apart(cls, document: Any) -> Any:
-        """An entry that is not understood does not affect the others."""
+    def _split_unknown_entries(cls, document: Any) -> Any:
+        """Set invalid entries aside, so that they do not affect the others."""
         if not isinstance(document, dict) or not isinstance(document.get("packages"), list):
             return document
         understood, others = [], []
-        for each in document["packages"]:
+        for entry in document["packages"]:
             try:
-                understood.append(PackageEntry.model_validate(each))
+                understood.append(PackageEntry.model_validate(entry))
             except ValidationError:
-                others.append(each)
+                others.append(entry)
         return {**document, "packages": understood, "not_understood": others}
 
     @model_serializer(mode="wrap")
-    def _together(self, serialize: SerializerFunctionWrapHandler) -> dict[str, Any]:
+    def _merge_unknown_entries(self, serialize: SerializerFunctionWrapHandler) -> dict[str, Any]:
         document: dict[str, Any] = serialize(self)
         document["packages"] += document.pop("not_understood")
         return document
 
     def named(self, name: str) -> PackageEntry:
-        """The package of that name; raises PermanentError that lists those that exist."""
+        """Return the package with this name. Raises PermanentError that lists the available ones."""
         for entry in self.packages:
             if entry.name == name:
                 return entry
-        there = ", ".join(entry.name for entry in self.packages) or "none"
+        available = ", ".join(entry.name for entry in self.packages) or "none"
         version = name.removeprefix("kubernetes-v").partition("-")[0]
         raise PermanentError(
-            f"no package {name} in the bucket (available: {there}); "
+            f"no package {name} in the bucket (available: {available}); "
             f"make it with `wdrip build --upload --kubernetes {version}`"
         )
 
     def addon(self, package: str) -> AddonEntry:
-        """The optional add-on's package of that name; raises PermanentError that says how to make it."""
+        """Return the add-on package with this name. Raises PermanentError that says how to build it."""
         for entry in self.addons:
             if entry.name == package:
                 return entry
@@ -178,15 +175,15 @@ class PackageIndex(Stored):
         )
 
     def with_entry(self, entry: PackageEntry | AddonEntry) -> "PackageIndex":
-        """This index with `entry`, replacing an older one of the same name."""
+        """Return a copy with `entry`, which replaces an entry of the same name."""
         if isinstance(entry, AddonEntry):
-            return self.model_copy(update={"addons": _replaced(self.addons, entry)})
-        return self.model_copy(update={"packages": _replaced(self.packages, entry)})
+            return self.model_copy(update={"addons": _replace_entry(self.addons, entry)})
+        return self.model_copy(update={"packages": _replace_entry(self.packages, entry)})
 
 
-_One = TypeVar("_One", bound=_Entry)
+_AnyEntry = TypeVar("_AnyEntry", bound=_Entry)
 
 
-def _replaced(entries: Sequence[_One], entry: _One) -> list[_One]:
+def _replace_entry(entries: Sequence[_AnyEntry], entry: _AnyEntry) -> list[_AnyEntry]:
     others = [other for other in entries if other.name != entry.name]
-    return sorted([*others, entry], key=lambda one: one.name)
+    return sorted([*others, entry], key=lambda item: item.name)

@@ -3,10 +3,10 @@
 from wdrip.package.build import BuiltPackage, build_package, package_name
 
 NEWEST_VERSION = "1.37.3"
-"""The newest Kubernetes that the tests run on real machines; of a package when no version is asked for."""
+"""The default Kubernetes version of a package, and the newest that the tests run on real machines."""
 
 GUIDE_VERSION = "1.20.2"
-"""The available Kubernetes that is nearest to the mission guide's own; the tests run it, too."""
+"""The oldest supported Kubernetes version. The tests run it, too."""
 
 __all__ = [
     "GUIDE_VERSION",

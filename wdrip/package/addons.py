@@ -1,4 +1,4 @@
-"""The packages of optional add-ons: an image of a program that is built from published modules."""
+"""Builds the packages of optional add-ons. Each holds one image, built from published Go modules."""
 
 import tempfile
 from collections.abc import Callable, Mapping, Sequence
@@ -10,14 +10,14 @@ from wdrip.models.config.optional_addon import METRICS_SERVER, NETWORK_POLICY, O
 from wdrip.models.package import AddonEntry, AddonManifest, PackagedLicence
 from wdrip.names import PACKAGES_PREFIX
 from wdrip.package.archive import Member, write_package_archive
-from wdrip.package.build import MANIFEST, described
+from wdrip.package.build import MANIFEST, describe_members
 from wdrip.package.components import (
     ARCHITECTURE,
     ImageWriter,
+    binary_image,
     debian_files,
     debian_versions,
     layer_image,
-    program_image,
     recipe,
 )
 from wdrip.package.debian import DebianArchive
@@ -39,7 +39,7 @@ class BuiltAddon:
 
     @property
     def entry(self) -> AddonEntry:
-        """This package's line in the bucket's index."""
+        """This package's entry in the bucket's index."""
         return AddonEntry(
             name=self.manifest.name,
             key=f"{PACKAGES_PREFIX}{self.manifest.name}-{self.sha256[:12]}.tar.gz",
@@ -53,8 +53,6 @@ class BuiltAddon:
 
 @dataclass(frozen=True)
 class _Parts:
-    """What a package is put together from."""
-
     image: ImageWriter
     licences: Sequence[PackagedLicence]
     licence_texts: Mapping[str, Path]
@@ -62,32 +60,32 @@ class _Parts:
 
 
 def _metrics_server(cache: Path, version: str, go: Go, report: Report) -> _Parts:
-    program = "metrics-server"
-    project = _project(program, f"sigs.k8s.io/{program}", version, "k8s.io/client-go/pkg/version.gitVersion")
+    binary = "metrics-server"
+    project = _project(binary, f"sigs.k8s.io/{binary}", version, "k8s.io/client-go/pkg/version.gitVersion")
     built = build_project(cache, project, go, report)
-    return _Parts(program_image(built / program, f"/{program}"), *read_licences(built))
+    return _Parts(binary_image(built / binary, f"/{binary}"), *read_licences(built))
 
 
 def _network_policy(cache: Path, version: str, go: Go, report: Report) -> _Parts:
-    program, module = "kube-router", "github.com/cloudnativelabs/kube-router/v2"
+    binary, module = "kube-router", "github.com/cloudnativelabs/kube-router/v2"
     built = build_project(
-        cache, _project(program, module, version, f"{module}/pkg/version.Version"), go, report
+        cache, _project(binary, module, version, f"{module}/pkg/version.Version"), go, report
     )
     tools = debian_files(cache, "proxy-tools", TOOLS, DebianArchive(cache / "apt", report), report)
-    layer = packet_filter_layer(tools, built / program, program)
+    layer = packet_filter_layer(tools, built / binary, binary)
     licences, texts = read_licences(built)
     packaged, files = describe(debian_licences(tools, debian_versions(tools).items()))
-    return _Parts(layer_image(layer, f"/usr/local/bin/{program}"), [*licences, *packaged], {**texts, **files})
+    return _Parts(layer_image(layer, f"/usr/local/bin/{binary}"), [*licences, *packaged], {**texts, **files})
 
 
-def _project(program: str, module: str, version: str, variable: str) -> Project:
-    """The module's one program. variable: in which it has its version."""
+def _project(binary: str, module: str, version: str, variable: str) -> Project:
+    """Describe a module with one binary. `variable` is the Go variable that holds its version."""
     return Project(
-        name=program,
+        name=binary,
         module=module,
         version=version,
-        programs={program: f"{module}/cmd/{program}"},
-        version_arguments={program: ("--version",)},
+        programs={binary: f"{module}/cmd/{binary}"},
+        version_arguments={binary: ("--version",)},
         variables={variable: f"v{version}"},
     )
 
@@ -96,19 +94,19 @@ _RECIPES: Mapping[OptionalAddon, Callable[[Path, str, Go, Report], _Parts]] = Ma
     {METRICS_SERVER: _metrics_server, NETWORK_POLICY: _network_policy}
 )
 
-_MADE_BY = tuple(
+_BUILDER_FILES = tuple(
     Path(__file__).with_name(f"{module}.py")
     for module in ("addons", "archive", "build", "container_image", "golang", "packet_filter_layer")
 )
-"""A change of these is a change of what they make."""
+"""These files are part of the cache key, since they determine the result."""
 
 
 def build_addon(
     cache: Path, addon: OptionalAddon, report: Report, toolchain: Callable[[Path, Report], Go] = Go
 ) -> BuiltAddon:
-    """The add-on's package, made now unless `cache` has it. Raises PermanentError when it cannot be built."""
+    """Build the add-on's package unless `cache` has it. Raises PermanentError if it cannot be built."""
     directory = cached(
-        cache / "packages" / f"{addon.package}-{recipe(*_MADE_BY)}",
+        cache / "packages" / f"{addon.package}-{recipe(*_BUILDER_FILES)}",
         lambda target: _assemble(target, cache, addon, toolchain(cache, report), report),
         report,
     )
@@ -129,7 +127,7 @@ def _assemble(target: Path, cache: Path, addon: OptionalAddon, go: Go, report: R
             architecture=ARCHITECTURE,
             version=addon.version,
             image=addon.image,
-            files=described(members),
+            files=describe_members(members),
             licences=list(parts.licences),
         )
         text = manifest.model_dump_json(indent=1).encode()

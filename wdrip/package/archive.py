@@ -1,4 +1,4 @@
-"""Tar archives that come out byte for byte the same from the same files."""
+"""Reproducible tar archives: the same files give the same bytes."""
 
 import gzip
 import io
@@ -13,7 +13,7 @@ MODIFIED = 1577836800
 
 COMPRESSION_LEVEL = 6
 """gzip level of packages. Measured on 620 MB (two cores): level 1 takes 12 s and gives 207 MB, 3: 15 s and
-196 MB, 6: 26 s and 182 MB. Unpacking takes 5 s with each of them, so every machine gains by the smallest."""
+196 MB, 6: 26 s and 182 MB. Unpacking takes 5 s with each of them, so the smallest is best for machines."""
 
 
 @dataclass(frozen=True)
@@ -44,7 +44,7 @@ def write_tar(target: IO[bytes], members: Members) -> None:
     """Writes members sorted by path, owned by root, with one fixed time; parent directories come first."""
     with tarfile.open(fileobj=target, mode="w", format=tarfile.PAX_FORMAT) as archive:
         written: set[str] = set()
-        for path in sorted(members, key=_position):
+        for path in sorted(members, key=_sort_key):
             _add_parents(archive, path, written)
             member = members[path]
             header = _header(path, member)
@@ -58,9 +58,9 @@ def write_tar(target: IO[bytes], members: Members) -> None:
                 archive.addfile(header, io.BytesIO(content_bytes))
 
 
-def _position(path: str) -> str:
-    """The sandbox image comes before the others: a machine needs its name to start containerd, which then
-    imports them while they are still unpacked."""
+def _sort_key(path: str) -> str:
+    """Put the pause image first: a machine needs its name to start containerd, which can then import the
+    other images while they are being unpacked."""
     return "images/" if path == "images/pause.tar" else path
 
 
@@ -89,7 +89,7 @@ def write_package_archive(target: Path, members: Members, level: int = COMPRESSI
 
 
 def tree_members(root: Path, prefix: str = "") -> dict[str, Member]:
-    """The files and links below `root`, with their permission bits, as members below `prefix`."""
+    """Return the files and links below `root`, with their permission bits, as members below `prefix`."""
     found: dict[str, Member] = {}
     for path in sorted(root.rglob("*")):
         name = prefix + path.relative_to(root).as_posix()

@@ -1,4 +1,4 @@
-"""Puts a software package together: `wdrip build`."""
+"""Assembles a software package for `wdrip build`."""
 
 import os
 import re
@@ -29,7 +29,7 @@ MANIFEST = "manifest.json"
 
 _HERE = Path(__file__).parent
 
-_READERS = {"__init__.py", "addons.py", "extract.py", "publish.py"}
+_NOT_IN_CACHE_KEY = {"__init__.py", "addons.py", "extract.py", "publish.py"}
 
 _VERSION = re.compile(r"v?(\d+\.\d+\.\d+)")
 
@@ -45,9 +45,9 @@ class BuiltPackage:
 
     @property
     def entry(self) -> PackageEntry:
-        """This package's line in the bucket's index.
+        """This package's entry in the bucket's index.
 
-        The key carries the archive's digest: another build never changes what a machine is just fetching.
+        The key contains the archive's digest, so another build never replaces what a machine is downloading.
         """
         return PackageEntry(
             name=self.manifest.name,
@@ -68,28 +68,26 @@ def package_name(version: str) -> str:
 def build_package(
     cache: Path, version: str, report: Report, source: Source | None = None, sources: Sources | None = None
 ) -> BuiltPackage:
-    """The package of a Kubernetes version (`1.20.2` or `v1.20.2`), made now unless `cache` has it.
+    """Build the package of a Kubernetes version (`1.20.2` or `v1.20.2`) unless `cache` has it.
 
-    Without `source`, one that is in the cache is used, else the first available one of `SOURCES`. `report`
-    gets a line for each thing that happens.
-
-    Raises InvalidInput for what is not a version, for an unknown one, and for one that no source has;
-    PermanentError when the package cannot be made here, TemporaryError when the network failed.
+    Without `source`, a cached package is used, or else the first available of `SOURCES`. `report` receives
+    progress messages. Raises InvalidInput for a version that is malformed, unsupported or unavailable,
+    PermanentError if the package cannot be built on this host, and TemporaryError if the network failed.
     """
     matched = _VERSION.fullmatch(version)
     if matched is None:
-        raise InvalidInput("--kubernetes", f"{version!r} is no Kubernetes version", "write it like 1.20.2")
+        raise InvalidInput("--kubernetes", f"{version!r} is not a Kubernetes version", "write it like 1.20.2")
     number = matched[1]
     companions(number)
     sources = sources or open_sources(cache, report)
-    taken = _cached_source(cache, number, source)
-    if taken is None:
-        taken = sources.choose(number, source)
+    chosen = _find_cached_source(cache, number, source)
+    if chosen is None:
+        chosen = sources.choose(number, source)
     else:
-        report(f"Kubernetes {number}: in the cache, from {taken}")
+        report(f"Kubernetes {number}: in the cache, from {chosen}")
     directory = cached(
-        _directory(cache, number, taken),
-        lambda target: _assemble(target, sources.collect(number, taken), report),
+        _cache_directory(cache, number, chosen),
+        lambda target: _assemble(target, sources.collect(number, chosen), report),
         report,
     )
     manifest = PackageManifest.model_validate_json((directory / MANIFEST).read_bytes())
@@ -98,21 +96,21 @@ def build_package(
 
 
 def open_sources(cache: Path, report: Report) -> Sources:
-    """The sources on this host; official downloads come through the mirror in the environment."""
+    """Return the package sources. Official downloads use the mirror that the environment sets."""
     mirror = os.environ.get(official.MIRROR, "")
     return Sources(cache, report, official.OfficialSite(cache, report, mirror=mirror))
 
 
-def _directory(cache: Path, version: str, source: Source) -> Path:
-    # Any change of the builder is a change of what it makes; the others only read what is made.
+def _cache_directory(cache: Path, version: str, source: Source) -> Path:
+    # The builder's source files are part of the cache key, since they determine the result.
     builder = sorted(path for path in _HERE.iterdir() if path.suffix in {".py", ".sh", ".c"})
-    builder = [path for path in builder if path.name not in _READERS]
+    builder = [path for path in builder if path.name not in _NOT_IN_CACHE_KEY]
     return cache / "packages" / f"{package_name(version)}-{source}-{recipe(*builder)}"
 
 
-def _cached_source(cache: Path, version: str, wanted: Source | None) -> Source | None:
-    candidates = SOURCES if wanted is None else (wanted,)
-    return next((source for source in candidates if _directory(cache, version, source).is_dir()), None)
+def _find_cached_source(cache: Path, version: str, requested: Source | None) -> Source | None:
+    candidates = SOURCES if requested is None else (requested,)
+    return next((source for source in candidates if _cache_directory(cache, version, source).is_dir()), None)
 
 
 def _assemble(target: Path, parts: Components, report: Report) -> None:
@@ -120,9 +118,9 @@ def _assemble(target: Path, parts: Components, report: Report) -> None:
     report("packing; one or two minutes")
     started = time.monotonic()
     name = package_name(parts.versions.kubernetes)
-    members = {f"bin/{program}": Member(path, mode=0o755) for program, path in parts.programs.items()}
+    members = {f"bin/{binary}": Member(path, mode=0o755) for binary, path in parts.binaries.items()}
     members |= {f"cni/{plugin}": Member(path, mode=0o755) for plugin, path in parts.plugins.items()}
-    programs = [*parts.programs.values(), *parts.plugins.values()]
+    executables = [*parts.binaries.values(), *parts.plugins.values()]
     with tempfile.TemporaryDirectory(dir=target) as scratch:
         images = _write_images(Path(scratch), parts)
         members |= {f"images/{path.name}": Member(path) for path in images.values()}
@@ -132,9 +130,9 @@ def _assemble(target: Path, parts: Components, report: Report) -> None:
             architecture=ARCHITECTURE,
             origin=parts.origin,
             versions=parts.versions,
-            minimum_glibc=minimum_glibc(programs),
+            minimum_glibc=minimum_glibc(executables),
             images=sorted(images),
-            files=described(members),
+            files=describe_members(members),
             licences=list(parts.licences),
         )
         text = manifest.model_dump_json(indent=1).encode()
@@ -147,9 +145,9 @@ def _assemble(target: Path, parts: Components, report: Report) -> None:
 
 
 def _write_images(directory: Path, parts: Components) -> dict[str, Path]:
-    """The docker-archives in `directory`, by the complete name of the image in each."""
+    """Write the docker-archives into `directory`, and return their paths by full image name."""
     written: dict[str, Path] = {}
-    for name in image_names(parts.programs["kubeadm"], parts.versions.kubernetes):
+    for name in image_names(parts.binaries["kubeadm"], parts.versions.kubernetes):
         short = name.rpartition("/")[2].partition(":")[0]
         if short == "coredns" and (version := parts.versions.coredns) and not name.endswith(version):
             # The cluster's configuration names this one.
@@ -160,17 +158,17 @@ def _write_images(directory: Path, parts: Components) -> dict[str, Path]:
     missing = set(REQUIRED_IMAGES) - {path.stem for path in written.values()}
     if missing:
         raise PermanentError(
-            f"no image for {', '.join(sorted(missing))}: kubeadm names other images than known"
+            f"no image for {', '.join(sorted(missing))}: kubeadm lists images that wdrip does not know"
         )
     return written
 
 
-def described(members: Members) -> list[PackageFile]:
-    """The members as the manifest names them. Each must have a file behind it."""
-    return [_described(path, member) for path, member in sorted(members.items())]
+def describe_members(members: Members) -> list[PackageFile]:
+    """Return the manifest entries of the members. Each member must be a file on disk."""
+    return [_describe_member(path, member) for path, member in sorted(members.items())]
 
 
-def _described(path: str, member: Member) -> PackageFile:
+def _describe_member(path: str, member: Member) -> PackageFile:
     if not isinstance(member.source, Path):
-        raise TypeError(f"{path} has no file behind it")
+        raise TypeError(f"{path} is not a file on disk")
     return PackageFile(path=path, size=member.source.stat().st_size, sha256=sha256_of(member.source))

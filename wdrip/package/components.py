@@ -23,8 +23,8 @@ from wdrip.package.store import Report, cached
 ARCHITECTURE = "amd64"
 """The one architecture that packages are made for."""
 
-KUBERNETES_PROGRAMS = ("kubeadm", "kubectl", "kubelet")
-RUNTIME_PROGRAMS = ("containerd", "containerd-shim-runc-v2", "ctr")
+KUBERNETES_BINARIES = ("kubeadm", "kubectl", "kubelet")
+RUNTIME_BINARIES = ("containerd", "containerd-shim-runc-v2", "ctr")
 PLUGINS = ("bridge", "host-local", "loopback", "portmap")
 """CNI plugins that the pod network and containerd's own defaults use."""
 
@@ -32,8 +32,8 @@ CONTROL_PLANE = ("kube-apiserver", "kube-controller-manager", "kube-scheduler")
 REQUIRED_IMAGES = (*CONTROL_PLANE, "kube-proxy", "pause")
 
 Source = Literal["official", "modules", "distribution"]
-"""Where the parts come from: the projects' own downloads, built from published Go modules, or the
-distribution's programs with Kubernetes built from its source."""
+"""Where the components come from: the projects' official downloads, a build from published Go modules, or a
+build from Debian's source packages."""
 
 _PAUSE_SOURCE = Path(__file__).with_name("pause.c")
 
@@ -43,11 +43,11 @@ ImageWriter = Callable[[Path, str], None]
 
 @dataclass(frozen=True)
 class Components:
-    """What a package is put together from; paths are files in the cache."""
+    """The inputs of a package. Paths are files in the cache."""
 
     origin: Source
     versions: PackageVersions
-    programs: Mapping[str, Path]
+    binaries: Mapping[str, Path]
     plugins: Mapping[str, Path]
     images: Mapping[str, ImageWriter]
     """Writers by the image's short name, e.g. `kube-proxy`."""
@@ -56,13 +56,13 @@ class Components:
     """Files by their path in the package."""
 
 
-def etcd_programs(version: str) -> tuple[str, ...]:
-    """etcd's programs in this version of it: `etcdutl` came with 3.5."""
+def etcd_binaries(version: str) -> tuple[str, ...]:
+    """Return the binaries of this etcd version. `etcdutl` was added in 3.5."""
     return ("etcd", "etcdctl", "etcdutl") if minor(version) >= (3, 5) else ("etcd", "etcdctl")
 
 
 def recipe(*parts: object) -> str:
-    """12 hex digits that change with any part; a Path stands for its content."""
+    """Return a cache key of 12 hex digits that changes with any part. A Path stands for its content."""
     digest = hashlib.sha256()
     for part in parts:
         content = part.read_bytes() if isinstance(part, Path) else str(part).encode()
@@ -71,29 +71,26 @@ def recipe(*parts: object) -> str:
 
 
 def image_names(kubeadm: Path, version: str) -> list[str]:
-    """Complete names of the images that this kubeadm wants, in the neutral repository.
-
-    Raises PermanentError when it cannot say.
-    """
+    """List the full names of the images that this kubeadm needs, in NEUTRAL_REPOSITORY. Raises
+    PermanentError."""
     command = [
         *(str(kubeadm), "config", "images", "list"),
         *("--kubernetes-version", f"v{version}", "--image-repository", NEUTRAL_REPOSITORY),
     ]
     try:
-        done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
-    except OSError as problem:
-        raise PermanentError(
-            f"kubeadm does not run here ({problem}); build on linux/{ARCHITECTURE}"
-        ) from problem
-    if done.returncode != 0:
-        raise PermanentError(f"kubeadm does not name its images: {done.stderr.strip()[-500:]}")
-    return done.stdout.split()
+        result = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
+    except OSError as error:
+        raise PermanentError(f"kubeadm does not run here ({error}); build on linux/{ARCHITECTURE}") from error
+    if result.returncode != 0:
+        raise PermanentError(f"kubeadm cannot list its images: {result.stderr.strip()[-500:]}")
+    return result.stdout.split()
 
 
 def debian_files(
     cache: Path, name: str, packages: tuple[str, ...], archive: DebianArchive, report: Report
 ) -> Path:
-    """The root of the files of Debian packages, fetched unless the cache has them. Raises PermanentError."""
+    """Download and unpack Debian packages unless they are cached, and return their root. Raises
+    PermanentError."""
 
     def extract(target: Path) -> None:
         report(f"fetching from Debian: {', '.join(packages)}")
@@ -110,29 +107,29 @@ def debian_versions(root: Path) -> dict[str, str]:
     return dict(line.split(" ", 1) for line in lines)
 
 
-def pause_program(cache: Path, report: Report) -> Path:
-    """The static program of the pause image; compiled now unless the cache has it. Raises PermanentError."""
+def pause_binary(cache: Path, report: Report) -> Path:
+    """Compile the static binary of the pause image unless it is cached. Raises PermanentError."""
 
     def compile_pause(target: Path) -> None:
         install_tools(("gcc", "libc6-dev"), report)
         command = ["gcc", "-Os", "-static", "-s", "-o", str(target / "pause"), str(_PAUSE_SOURCE)]
-        done = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
-        if done.returncode != 0:
-            raise PermanentError(f"compiling {_PAUSE_SOURCE.name} failed:\n{done.stderr.strip()[-500:]}")
+        result = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
+        if result.returncode != 0:
+            raise PermanentError(f"compiling {_PAUSE_SOURCE.name} failed:\n{result.stderr.strip()[-500:]}")
 
     return cached(cache / "pause" / recipe(_PAUSE_SOURCE), compile_pause, report) / "pause"
 
 
-def program_image(program: Path, path: str) -> ImageWriter:
-    """An image of nothing but a static program, at `path` inside."""
-    return layer_image({path.lstrip("/"): Member(program, mode=0o755)}, path)
+def binary_image(binary: Path, path: str) -> ImageWriter:
+    """Return the writer of an image that contains only a static binary, at `path`."""
+    return layer_image({path.lstrip("/"): Member(binary, mode=0o755)}, path)
 
 
 def layer_image(layer: Members, entrypoint: str) -> ImageWriter:
-    """An image of one layer."""
+    """Return the writer of an image with one layer."""
     return lambda target, name: write_image(target, ContainerImage(name, layer, (entrypoint,)), ARCHITECTURE)
 
 
 def renamed_image(source: Path) -> ImageWriter:
-    """A published docker-archive under our name."""
+    """Return a writer that copies a published docker-archive under another name."""
     return lambda target, name: write_renamed(target, source, name)

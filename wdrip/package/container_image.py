@@ -66,23 +66,23 @@ def _unpack(source: Path, root: Path) -> None:
     # Not Python's tarfile: in the 3.11.2 of Debian 12 it would follow whatever path a member names.
     command = ["tar", "--extract", "--no-same-owner", "--no-same-permissions"]
     command += ["--file", str(source), "--directory", str(root)]
-    done = subprocess.run(command, capture_output=True, text=True, check=False)
-    if done.returncode != 0:
-        raise PermanentError(f"{source.name} is no docker-archive: {done.stderr.splitlines()[0]}")
+    result = subprocess.run(command, capture_output=True, text=True, check=False)
+    if result.returncode != 0:
+        raise PermanentError(f"{source.name} is not a docker-archive: {result.stderr.splitlines()[0]}")
 
 
 def write_renamed(target: Path, source: Path, name: str) -> None:
     """Copies a docker-archive of one image to `target` under another name.
 
-    Raises PermanentError when `source` holds several images or is no docker-archive.
+    Raises PermanentError when `source` holds several images or is not a docker-archive.
     """
     with tempfile.TemporaryDirectory(dir=target.parent) as scratch:
         root = Path(scratch)
         _unpack(source, root)
         try:
             manifest = json.loads((root / "manifest.json").read_text())
-        except (OSError, ValueError) as problem:
-            raise PermanentError(f"{source.name} is no docker-archive: {problem}") from problem
+        except (OSError, ValueError) as error:
+            raise PermanentError(f"{source.name} is not a docker-archive: {error}") from error
         if not isinstance(manifest, list) or len(manifest) != 1:
             raise PermanentError(f"{source.name} does not hold exactly one image")
         members = tree_members(root)

@@ -1,6 +1,6 @@
-"""Packages and sources of the Debian release whose programs go into a package.
+"""Packages and sources of the Debian release whose binaries go into a package.
 
-Everything happens in directories of ours with this host's own archive entries: nothing is installed on the
+apt runs in wdrip's own directories, with this host's archive entries. Nothing is installed on the
 host (etcd's package, for one, would start a service), and source entries need not be enabled there.
 """
 
@@ -13,34 +13,40 @@ from pathlib import Path
 from wdrip.errors import PermanentError
 
 CODENAME = "bookworm"
-"""Debian 12: the release with Kubernetes 1.20.2, Go 1.19 and a containerd that speaks to it."""
+"""Debian 12: the release with Kubernetes 1.20.2, Go 1.19 and a compatible containerd."""
 
 KEYRING = "/usr/share/keyrings/debian-archive-keyring.gpg"
 """Debian's own keys (package debian-archive-keyring)."""
 
 Report = Callable[[str], None]
 
-_DEADLINE = 900
+_TIMEOUT_SECONDS = 900
 """Seconds for one apt or dpkg command; the largest fetch is about 90 MB."""
 
 
 def run_command(command: Sequence[str], what: str, cwd: Path | None = None) -> str:
-    """Standard output of a command; raises PermanentError with the end of its errors when it fails."""
+    """Run a command and return its output. Raises PermanentError with its last error lines if it fails."""
     environment = {**os.environ, "DEBIAN_FRONTEND": "noninteractive", "LC_ALL": "C.UTF-8"}
     try:
-        done = subprocess.run(
-            command, cwd=cwd, env=environment, capture_output=True, text=True, timeout=_DEADLINE, check=False
+        result = subprocess.run(
+            command,
+            cwd=cwd,
+            env=environment,
+            capture_output=True,
+            text=True,
+            timeout=_TIMEOUT_SECONDS,
+            check=False,
         )
     except FileNotFoundError as missing:
         raise PermanentError(f"{what}: {command[0]} is missing; a Debian 12 host is needed") from missing
-    except subprocess.TimeoutExpired as late:
+    except subprocess.TimeoutExpired as error:
         raise PermanentError(
-            f"{what}: no end after {_DEADLINE} s; is the Debian archive reachable?"
-        ) from late
-    if done.returncode != 0:
-        tail = "\n".join((done.stderr.strip() or done.stdout.strip()).splitlines()[-5:])
-        raise PermanentError(f"{what} failed with exit code {done.returncode}:\n{tail}")
-    return done.stdout
+            f"{what}: timed out after {_TIMEOUT_SECONDS} s; is the Debian archive reachable?"
+        ) from error
+    if result.returncode != 0:
+        tail = "\n".join((result.stderr.strip() or result.stdout.strip()).splitlines()[-5:])
+        raise PermanentError(f"{what} failed with exit code {result.returncode}:\n{tail}")
+    return result.stdout
 
 
 class DebianArchive:
@@ -79,7 +85,8 @@ class DebianArchive:
         self._updated = True
 
     def extract(self, packages: Sequence[str], target: Path) -> dict[str, str]:
-        """Unpacks the packages' files into `target`, running none of their scripts; their upstream versions.
+        """Unpack the packages into `target` without running their scripts, and return their upstream
+        versions.
 
         apt checks the archive's signature and every file's hash. Raises PermanentError.
         """
@@ -110,7 +117,7 @@ class DebianArchive:
         )
         description = next(iter(downloads.glob("*.dsc")), None)
         if description is None:
-            raise PermanentError(f"apt-get source {package} brought no .dsc file")
+            raise PermanentError(f"apt-get source {package} downloaded no .dsc file")
         shutil.rmtree(target, ignore_errors=True)
         # apt has checked the hashes against the signed index; the uploader's own signature adds nothing.
         unpack = ["dpkg-source", "--no-check", "--extract", description.name, str(target)]
@@ -119,10 +126,7 @@ class DebianArchive:
 
 
 def upstream_version(version: str) -> str:
-    """Upstream's part of a Debian version.
-
-    `1.6.20~ds1-1+deb12u3` is 1.6.20; `1.20.5+really1.20.2-1` is 1.20.2.
-    """
+    """Return the upstream part: 1.6.20 for `1.6.20~ds1-1+deb12u3`, 1.20.2 for `1.20.5+really1.20.2-1`."""
     without_epoch = version.partition(":")[2] or version
     without_revision = without_epoch.rpartition("-")[0] or without_epoch
     if "+really" in without_revision:
@@ -145,8 +149,8 @@ def host_entries() -> list[str]:
     for line in lines.splitlines():
         name, component, uri, release = line.split()
         if name.split("-")[0] == CODENAME and component == "main":
-            place = f"[signed-by={KEYRING}] {uri} {release} main"
-            entries |= {f"deb {place}", f"deb-src {place}"}
+            location = f"[signed-by={KEYRING}] {uri} {release} main"
+            entries |= {f"deb {location}", f"deb-src {location}"}
     if not entries:
         raise PermanentError(
             f"this host has no package source for Debian 12 ({CODENAME}); run this on Debian 12, "
@@ -156,8 +160,9 @@ def host_entries() -> list[str]:
 
 
 def install_tools(packages: Sequence[str], report: Report) -> None:
-    """Installs build tools on this host when missing; raises PermanentError when that takes another user."""
-    missing = [name for name in packages if not _installed(name)]
+    """Install missing build tools on this host. Raises PermanentError if some are missing and this is not
+    root."""
+    missing = [name for name in packages if not _is_installed(name)]
     if not missing:
         return
     if os.geteuid() != 0:
@@ -176,12 +181,12 @@ def installed_version(package: str) -> str:
     return upstream_version(run_command(query, f"asking for the version of {package}"))
 
 
-def _installed(package: str) -> bool:
+def _is_installed(package: str) -> bool:
     query = ["dpkg-query", "--show", "--showformat=${db:Status-Status}", package]
     try:
-        done = subprocess.run(query, capture_output=True, text=True, timeout=60, check=False)
+        result = subprocess.run(query, capture_output=True, text=True, timeout=60, check=False)
     except FileNotFoundError as missing:
         raise PermanentError(
             "dpkg-query is missing; the build from source needs a Debian 12 host"
         ) from missing
-    return done.stdout == "installed"
+    return result.stdout == "installed"

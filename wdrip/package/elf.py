@@ -1,4 +1,4 @@
-"""What a program asks of the machine's C library."""
+"""Finds out which C library a binary needs."""
 
 import mmap
 import re
@@ -13,21 +13,22 @@ _SYMBOL_VERSION = re.compile(rb"GLIBC_(\d+)\.(\d+)\b")
 _ELF64 = b"\x7fELF\x02\x01"
 """Magic number, 64 bit, little endian."""
 _PROGRAM_HEADERS = struct.Struct("<32xQ14xHH")
-"""Of the ELF header: offset, entry size and number of the program headers."""
+"""Fields of the ELF header: offset, entry size and number of the program headers."""
 _INTERPRETER = 3
 
 
-def minimum_glibc(programs: Iterable[Path]) -> str | None:
-    """The oldest glibc, e.g. `2.34`, that has every symbol version the programs name; None when none does.
+def minimum_glibc(binaries: Iterable[Path]) -> str | None:
+    """Return the oldest glibc, e.g. `2.34`, with every symbol version that the binaries use; None if they use
+    none.
 
-    Symbol versions stand as plain strings in a dynamically linked ELF file. A static program that has the C
-    library inside names them, too, and asks nothing of the machine.
+    Symbol versions are plain strings in a dynamically linked ELF file. A static binary contains them too, but
+    needs nothing from the machine.
     """
     found: set[tuple[int, int]] = set()
-    for program in programs:
-        if program.stat().st_size == 0 or is_static(program):
+    for binary in binaries:
+        if binary.stat().st_size == 0 or is_static(binary):
             continue
-        with program.open("rb") as file, mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ) as content:
+        with binary.open("rb") as file, mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ) as content:
             found |= {(int(match[1]), int(match[2])) for match in _SYMBOL_VERSION.finditer(content)}
     if not found:
         return None
@@ -35,9 +36,9 @@ def minimum_glibc(programs: Iterable[Path]) -> str | None:
     return f"{major}.{minor}"
 
 
-def is_static(program: Path) -> bool:
-    """Whether this is a 64-bit ELF program that starts without the machine's dynamic loader."""
-    with program.open("rb") as file:
+def is_static(binary: Path) -> bool:
+    """True for a 64-bit ELF binary that starts without the dynamic loader."""
+    with binary.open("rb") as file:
         header = file.read(_PROGRAM_HEADERS.size)
         if not header.startswith(_ELF64) or len(header) < _PROGRAM_HEADERS.size:
             return False
@@ -48,9 +49,7 @@ def is_static(program: Path) -> bool:
     return _INTERPRETER not in kinds
 
 
-def require_static(program: Path) -> None:
-    """Raises PermanentError when the program needs a dynamic loader, or is no program."""
-    if not is_static(program):
-        raise PermanentError(
-            f"{program.name} came out dynamically linked; every machine would need its libraries"
-        )
+def require_static(binary: Path) -> None:
+    """Raise PermanentError if the file needs a dynamic loader or is not an executable."""
+    if not is_static(binary):
+        raise PermanentError(f"{binary.name} is dynamically linked; every machine would need its libraries")

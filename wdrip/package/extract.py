@@ -1,5 +1,4 @@
-"""Takes single programs out of a package: one for the person's own machine, e.g. kubectl, and those of the
-control plane to ask them which arguments they take."""
+"""Extracts binaries from a package: for the user (e.g. kubectl), or to read the control plane's flags."""
 
 import json
 import re
@@ -21,17 +20,17 @@ _ARGUMENT = re.compile(r"(?m)^\s+(?:-\w, )?--([a-z][a-z0-9-]*)")
 _ARGUMENTS = "arguments.json"
 
 
-def extract_program(built: BuiltPackage, program: str, target: Path) -> None:
-    """Writes a program of the package to `target`, executable; a running older one keeps its own file.
+def extract_program(built: BuiltPackage, binary: str, target: Path) -> None:
+    """Write a binary of the package to `target` as an executable. A running older one is not disturbed.
 
-    Raises InvalidInput when the package has no such program, PermanentError when `target` cannot be written.
+    Raises InvalidInput if the package has no such binary, and PermanentError if `target` cannot be written.
     """
-    there = [path.path for path in built.manifest.files if path.path.startswith("bin/")]
-    wanted = f"bin/{program}"
-    if wanted not in there:
-        names = ", ".join(path.removeprefix("bin/") for path in there)
-        raise InvalidInput("--extract", f"the package holds no program {program}", f"choose one of {names}")
-    # A person's link stays one, and a device or a pipe is no place for a program.
+    available = [path.path for path in built.manifest.files if path.path.startswith("bin/")]
+    wanted = f"bin/{binary}"
+    if wanted not in available:
+        names = ", ".join(path.removeprefix("bin/") for path in available)
+        raise InvalidInput("--extract", f"the package has no binary {binary}", f"choose one of {names}")
+    # Do not replace the user's symbolic link, or a device or pipe.
     target = target.resolve()
     if target.exists() and not target.is_file():
         raise InvalidInput("--extract", f"{target} is not a file", "name a new file, or one to replace")
@@ -40,80 +39,78 @@ def extract_program(built: BuiltPackage, program: str, target: Path) -> None:
             tarfile.open(built.archive, "r:gz") as archive,
             tempfile.TemporaryDirectory(dir=target.parent) as folder,
         ):
-            # Members stand sorted, programs first: reading on to the end would be wasted.
+            # Members are sorted, with binaries first, so stop reading at the match.
             member = next(member for member in archive if member.name == wanted)
-            part = Path(folder) / program
+            part = Path(folder) / binary
             _write(archive, member, part)
             part.rename(target)
-    except OSError as problem:
-        raise PermanentError(f"cannot write {target}: {problem}") from problem
+    except OSError as error:
+        raise PermanentError(f"cannot write {target}: {error}") from error
 
 
 def with_arguments(built: BuiltPackage, report: Report) -> BuiltPackage:
-    """The package with `arguments` in its manifest: what each program of the control plane takes.
+    """Return the package with `arguments` in its manifest: the flags of each control plane component.
 
-    Those that a program keeps for compatibility only are not among them: its `--help` hides them. Asked once,
-    and kept beside the package. Raises PermanentError when a program is not there or does not run here.
+    Deprecated flags are not included, because `--help` hides them. The result is cached beside the package.
+    Raises PermanentError if a component is missing or does not run on this host.
     """
 
-    def ask(folder: Path) -> None:
-        report("asking the control plane's programs for their arguments; some seconds")
+    def read_arguments(folder: Path) -> None:
+        report("reading the flags of the control plane components; this takes a few seconds")
         (folder / _ARGUMENTS).write_text(json.dumps(_arguments(built.archive, folder)))
 
     directory = built.archive.parent.with_name(f"{built.manifest.name}-{built.sha256[:12]}-arguments")
-    found = json.loads((cached(directory, ask, report) / _ARGUMENTS).read_text())
+    found = json.loads((cached(directory, read_arguments, report) / _ARGUMENTS).read_text())
     return replace(built, manifest=built.manifest.model_copy(update={"arguments": found}))
 
 
 def _arguments(package: Path, scratch: Path) -> dict[str, list[str]]:
-    """Names without hyphens, sorted, by program."""
+    """Return the sorted flag names, without hyphens, by component."""
     with tempfile.TemporaryDirectory(dir=scratch) as folder:
         extract_control_plane(package, Path(folder))
-        return {program: _asked(Path(folder) / program) for program in CONTROL_PLANE}
+        return {binary: _read_flags(Path(folder) / binary) for binary in CONTROL_PLANE}
 
 
 def extract_control_plane(package: Path, folder: Path) -> None:
-    """Writes the control plane's programs, which the package has as images, into the folder.
-
-    Raises PermanentError when it lacks one.
-    """
-    missing = {f"images/{program}.tar": program for program in CONTROL_PLANE}
+    """Extract the control plane binaries from their images into the folder. Raises PermanentError if one is
+    missing."""
+    missing = {f"images/{binary}.tar": binary for binary in CONTROL_PLANE}
     with tarfile.open(package, "r:gz") as archive:
         for member in archive:
-            if program := missing.pop(member.name, None):
+            if binary := missing.pop(member.name, None):
                 image = folder / "image.tar"
                 _write(archive, member, image)
-                _write_from_image(image, program, folder / program)
+                _write_from_image(image, binary, folder / binary)
                 image.unlink()
     if missing:
         raise PermanentError(f"{package.name} lacks images of the control plane")
 
 
-def _asked(program: Path) -> list[str]:
-    """What the program's own `--help` names."""
+def _read_flags(binary: Path) -> list[str]:
+    """Return the flags that the binary's `--help` lists."""
     try:
-        done = subprocess.run(
-            [str(program), "--help"], capture_output=True, text=True, timeout=_HELP_SECONDS, check=False
+        result = subprocess.run(
+            [str(binary), "--help"], capture_output=True, text=True, timeout=_HELP_SECONDS, check=False
         )
-    except (OSError, subprocess.TimeoutExpired) as problem:
-        raise PermanentError(f"{program.name} does not name its arguments: {problem}") from problem
-    found = sorted(set(_ARGUMENT.findall(done.stdout)))
+    except (OSError, subprocess.TimeoutExpired) as error:
+        raise PermanentError(f"{binary.name} cannot list its flags: {error}") from error
+    found = sorted(set(_ARGUMENT.findall(result.stdout)))
     if not found:
-        raise PermanentError(f"{program.name} does not name its arguments: {done.stderr.strip()[-500:]}")
+        raise PermanentError(f"{binary.name} cannot list its flags: {result.stderr.strip()[-500:]}")
     return found
 
 
-def _write_from_image(image: Path, program: str, target: Path) -> None:
-    """Writes a program of a docker-archive to `target`, as its last layer has it."""
+def _write_from_image(image: Path, binary: str, target: Path) -> None:
+    """Write a binary to `target` from the topmost layer of a docker-archive that has it."""
     with tarfile.open(image) as archive:
         manifest = json.load(_content(archive, "manifest.json"))
         for layer in reversed(manifest[0]["Layers"]):
             with tarfile.open(fileobj=_content(archive, layer)) as files:
                 for member in files:
-                    if member.isfile() and member.name.rpartition("/")[2] == program:
+                    if member.isfile() and member.name.rpartition("/")[2] == binary:
                         _write(files, member, target)
                         return
-    raise PermanentError(f"the image of {program} does not hold it")
+    raise PermanentError(f"the image of {binary} does not contain its binary")
 
 
 def _write(archive: tarfile.TarFile, member: tarfile.TarInfo, target: Path) -> None:

@@ -14,31 +14,33 @@ from wdrip.package.versions import companions
 
 
 def estimate_minutes() -> int:
-    """Minutes that a first build takes here: the other programs take half as long as Kubernetes."""
+    """Estimate the minutes of a first build. The other components take half as long as Kubernetes."""
     return round(kubernetes_source.estimate_minutes() * 1.5)
 
 
 def collect(cache: Path, report: Report) -> Components:
     """Builds what the cache does not have. Raises PermanentError."""
     version = kubernetes_source.VERSION
-    programs = etcd_source.build_etcd(cache, report)
-    kubernetes = _built_kubernetes(cache, DebianArchive(cache / "apt", report), report)
-    programs |= {name: kubernetes / name for name in kubernetes_source.PROGRAMS}
+    binaries = etcd_source.build_etcd(cache, report)
+    kubernetes = _build_kubernetes(cache, DebianArchive(cache / "apt", report), report)
+    binaries |= {name: kubernetes / name for name in kubernetes_source.PROGRAMS}
     table = replace(companions(version), etcd=installed_version(etcd_source.SOURCE))
     licences = [
         Found("k8s.io/kubernetes", version, declared="Apache-2.0"),
         *debian_licences(Path("/"), [(etcd_source.SOURCE, table.etcd)]),
     ]
-    others = [each for each in from_modules.projects(version, table) if not each.programs.keys() & programs]
+    others = [
+        project for project in from_modules.projects(version, table) if not project.programs.keys() & binaries
+    ]
     versions = PackageVersions(kubernetes=version, **vars(table))
-    prebuilt = from_modules.Prebuilt(programs, licences)
+    prebuilt = from_modules.Prebuilt(binaries, licences)
     return from_modules.components(
         cache, Go(cache, report), report, "distribution", versions, others, prebuilt
     )
 
 
-def _built_kubernetes(cache: Path, archive: DebianArchive, report: Report) -> Path:
-    """The directory of Kubernetes' programs built from source; built now unless the cache has it."""
+def _build_kubernetes(cache: Path, archive: DebianArchive, report: Report) -> Path:
+    """Build Kubernetes from source unless it is cached, and return the directory of its binaries."""
     digest = recipe(Path(kubernetes_source.__file__))
     directory = cache / "kubernetes" / f"{kubernetes_source.VERSION}-source-{digest}"
     work = directory.with_name(f"{directory.name}.work")

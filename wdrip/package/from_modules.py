@@ -1,4 +1,4 @@
-"""The source `modules`: every Go program built from published module versions."""
+"""The source `modules`: every Go binary built from published module versions."""
 
 import os
 from collections.abc import Callable, Mapping, Sequence
@@ -10,17 +10,17 @@ from wdrip.models.package import PackagedLicence, PackageVersions
 from wdrip.package import golang
 from wdrip.package.components import (
     CONTROL_PLANE,
-    KUBERNETES_PROGRAMS,
+    KUBERNETES_BINARIES,
     PLUGINS,
-    RUNTIME_PROGRAMS,
+    RUNTIME_BINARIES,
     Components,
     ImageWriter,
     Source,
+    binary_image,
     debian_files,
     debian_versions,
     layer_image,
-    pause_program,
-    program_image,
+    pause_binary,
     recipe,
 )
 from wdrip.package.debian import DebianArchive, install_tools, installed_version
@@ -30,12 +30,13 @@ from wdrip.package.packet_filter_layer import TOOLS, packet_filter_layer
 from wdrip.package.store import Report, cached
 from wdrip.package.versions import COMPANIONS, Companions, companions
 
-MINORS = tuple(each for each in COMPANIONS if each != "1.20")
-"""What this source has. 1.20 is older than every Go that its dependencies of today accept."""
+MINORS = tuple(release for release in COMPANIONS if release != "1.20")
+"""The minor versions that this source can build. 1.20 is too old for any Go that its current dependencies
+accept."""
 
 _CPU_MINUTES = 26
-"""Measured with cold caches, all projects together: from 17 to 28, by the processor. Fetching and packing
-take two minutes more."""
+"""For all projects with cold caches; measured 17 to 28, depending on the CPU. Downloading and packing add two
+minutes."""
 
 _ETCD_MAIN = """package main
 
@@ -59,10 +60,10 @@ _LATER_DNS_PLUGINS = (
     *("etcd", "geoip", "grpc_server", "header", "https", "https3", "local", "minimal", "multisocket"),
     *("proxyproto", "quic", "timeouts", "tsig", "view"),
 )
-"""CoreDNS' own but azure, clouddns, nomad, route53 and trace, which bring along the software of other clouds
-and of services that collect traces. The later ones are not in the CoreDNS of Kubernetes 1.20."""
+"""All of CoreDNS' own plugins except azure, clouddns, nomad, route53 and trace, which pull in the SDKs of
+other clouds and of tracing services. The later ones are not in the CoreDNS of Kubernetes 1.20."""
 
-_JSON_WITH_TODAYS_GO = ("github.com/json-iterator/go@v1.1.12", "github.com/modern-go/reflect2@v1.0.2")
+_JSON_MODULE_UPGRADES = ("github.com/json-iterator/go@v1.1.12", "github.com/modern-go/reflect2@v1.0.2")
 """Earlier versions, which Kubernetes' client had in 2020, crash when built with Go 1.18 or newer."""
 
 _DNS_MAIN = """package main
@@ -79,24 +80,24 @@ _RUNC_TOOLS = ("gcc", "libc6-dev", "libseccomp-dev", "pkg-config")
 
 
 class Prebuilt(NamedTuple):
-    """Programs, by name, that were not built from modules."""
+    """Binaries, by name, that were not built from modules."""
 
-    programs: Mapping[str, Path]
+    binaries: Mapping[str, Path]
     licences: Sequence[Found]
 
 
 def estimate_minutes() -> int:
-    """Minutes that a first build takes here when nothing else runs."""
+    """Estimate the minutes of a first build on this host when it is otherwise idle."""
     return round(_CPU_MINUTES / (os.cpu_count() or 1)) + 2
 
 
 def kubernetes(version: str) -> Project:
-    """Kubernetes' seven programs."""
-    major, second, _ = version.split(".")
+    """Describe the build of Kubernetes' seven binaries."""
+    major, minor_number, _ = version.split(".")
     stamps = {
         "gitVersion": f"v{version}",
         "gitMajor": major,
-        "gitMinor": second,
+        "gitMinor": minor_number,
         "gitTreeState": "clean",
         "gitCommit": "published-module",
     }
@@ -105,21 +106,21 @@ def kubernetes(version: str) -> Project:
         for package in ("k8s.io/component-base/version", "k8s.io/client-go/pkg/version")
         for name, value in stamps.items()
     }
-    names = (*KUBERNETES_PROGRAMS, *CONTROL_PLANE, "kube-proxy")
-    questions = {"kubeadm": ("version", "-o", "short"), "kubectl": ("version", "--client")}
+    names = (*KUBERNETES_BINARIES, *CONTROL_PLANE, "kube-proxy")
+    version_flags = {"kubeadm": ("version", "-o", "short"), "kubectl": ("version", "--client")}
     return Project(
         name="kubernetes",
         module="k8s.io/kubernetes",
         version=version,
         programs={name: f"k8s.io/kubernetes/cmd/{name}" for name in names},
-        version_arguments={name: questions.get(name, ("--version",)) for name in names},
+        version_arguments={name: version_flags.get(name, ("--version",)) for name in names},
         variables=variables,
         staging=True,
     )
 
 
 def etcd(version: str) -> Project:
-    """etcd, whose server publishes no main package, and its two tools."""
+    """Describe the build of etcd and its two tools. The server module has no main package."""
     return Project(
         name="etcd",
         module="go.etcd.io/etcd/server/v3",
@@ -136,13 +137,12 @@ def etcd(version: str) -> Project:
 
 
 def containerd(version: str) -> Project:
-    """containerd, its shim and ctr."""
     module = "github.com/containerd/containerd" + ("" if version.startswith("1.") else "/v2")
     return Project(
         name="containerd",
         module=module,
         version=version,
-        programs={name: f"{module}/cmd/{name}" for name in RUNTIME_PROGRAMS},
+        programs={name: f"{module}/cmd/{name}" for name in RUNTIME_BINARIES},
         version_arguments={
             "containerd": ("--version",),
             "containerd-shim-runc-v2": ("-v",),
@@ -154,7 +154,7 @@ def containerd(version: str) -> Project:
 
 
 def runc(version: str) -> Project:
-    """runc, the one with C in it: its own start code, and libseccomp."""
+    """Describe the build of runc, the only project with C code: its own startup code, and libseccomp."""
     return Project(
         name="runc",
         module="github.com/opencontainers/runc",
@@ -167,7 +167,6 @@ def runc(version: str) -> Project:
 
 
 def cni_plugins(version: str) -> Project:
-    """The CNI project's plugins that the pod network uses."""
     module = "github.com/containernetworking/plugins"
     folders = {"bridge": "main", "host-local": "ipam", "loopback": "main", "portmap": "meta"}
     return Project(
@@ -181,7 +180,6 @@ def cni_plugins(version: str) -> Project:
 
 
 def crictl(version: str) -> Project:
-    """crictl, for the person at the machine."""
     return Project(
         name="crictl",
         module="sigs.k8s.io/cri-tools",
@@ -193,7 +191,6 @@ def crictl(version: str) -> Project:
 
 
 def coredns(version: str) -> Project:
-    """CoreDNS with the plugins that make sense here."""
     is_old = minor(version) < (1, 8)
     names = _DNS_PLUGINS if is_old else sorted((*_DNS_PLUGINS, *_LATER_DNS_PLUGINS))
     plugins = [f"{_DNS}/plugin/{name}" for name in names]
@@ -206,12 +203,13 @@ def coredns(version: str) -> Project:
         version_arguments={"coredns": ("-version",)},
         imports=(f"{_DNS}/coremain", *plugins),
         mains={"coredns": _DNS_MAIN.format(plugins="\n".join(f'\t_ "{path}"' for path in paths))},
-        newer=_JSON_WITH_TODAYS_GO if is_old else (),
+        newer=_JSON_MODULE_UPGRADES if is_old else (),
     )
 
 
 def projects(version: str, table: Companions) -> list[Project]:
-    """Everything to build for a Kubernetes version, the small ones first: what is wrong shows early."""
+    """List the projects to build for a Kubernetes version, small ones first, so that a failure shows
+    early."""
     small = [runc(table.runc), cni_plugins(table.cni), etcd(table.etcd), containerd(table.containerd)]
     if table.crictl is not None:
         small.append(crictl(table.crictl))
@@ -239,11 +237,12 @@ def components(
     to_build: Sequence[Project],
     prebuilt: Prebuilt,
 ) -> Components:
-    """A package's programs and images, of these projects and what is built already. Raises PermanentError."""
+    """Build the projects, and combine them with the prebuilt binaries and the images. Raises
+    PermanentError."""
     archive = DebianArchive(cache / "apt", report)
     tools = debian_files(cache, "proxy-tools", TOOLS, archive, report)
-    pause = pause_program(cache, report)
-    built = dict(prebuilt.programs)
+    pause = pause_binary(cache, report)
+    built = dict(prebuilt.binaries)
     licences: list[PackagedLicence] = []
     texts: dict[str, Path] = {}
     for project in to_build:
@@ -252,32 +251,31 @@ def components(
         described, files = read_licences(directory)
         licences += described
         texts |= files
-    packaged, files = describe([*prebuilt.licences, *_from_debian(tools)])
+    packaged, files = describe([*prebuilt.licences, *_debian_licences(tools)])
     images: dict[str, ImageWriter] = {
-        name: program_image(built[name], f"/usr/local/bin/{name}") for name in CONTROL_PLANE
+        name: binary_image(built[name], f"/usr/local/bin/{name}") for name in CONTROL_PLANE
     }
     images["kube-proxy"] = layer_image(
         packet_filter_layer(tools, built["kube-proxy"], "kube-proxy"), "/usr/local/bin/kube-proxy"
     )
-    images["coredns"] = program_image(built["coredns"], "/coredns")
-    images["pause"] = program_image(pause, "/pause")
+    images["coredns"] = binary_image(built["coredns"], "/coredns")
+    images["pause"] = binary_image(pause, "/pause")
     in_images = {*CONTROL_PLANE, "kube-proxy", "coredns"}
     return Components(
         origin=origin,
         versions=versions,
-        programs={
+        binaries={
             name: path for name, path in built.items() if name not in in_images and name not in PLUGINS
         },
         plugins={name: built[name] for name in PLUGINS},
         images=images,
-        licences=_without_repetition([*licences, *packaged]),
+        licences=_deduplicate([*licences, *packaged]),
         licence_texts={**texts, **files},
     )
 
 
 def build_project(cache: Path, project: Project, go: Go, report: Report) -> Path:
-    """The directory with the project's programs and licences; built now unless the cache has it. Raises
-    PermanentError."""
+    """Build the project unless it is cached, and return its directory. Raises PermanentError."""
     key = recipe(project, golang.GO, Path(golang.__file__))
     if project.external_linker:
         install_tools(_RUNC_TOOLS, report)
@@ -288,8 +286,8 @@ def build_project(cache: Path, project: Project, go: Go, report: Report) -> Path
     )
 
 
-def _from_debian(tools: Path) -> list[Found]:
-    """Of the packages in kube-proxy's image, and of the libraries that are inside runc and pause."""
+def _debian_licences(tools: Path) -> list[Found]:
+    """Return the licences of the packages in kube-proxy's image and of the libraries in runc and pause."""
     linked = [
         Found(f"debian:{name}", installed_version(name), (Path(f"/usr/share/doc/{name}/copyright"),))
         for name in ("libseccomp-dev", "libc6-dev")
@@ -297,6 +295,6 @@ def _from_debian(tools: Path) -> list[Found]:
     return [*linked, *debian_licences(tools, debian_versions(tools).items())]
 
 
-def _without_repetition(licences: list[PackagedLicence]) -> list[PackagedLicence]:
-    by_name = {(each.what, each.version): each for each in licences}
+def _deduplicate(licences: list[PackagedLicence]) -> list[PackagedLicence]:
+    by_name = {(licence.what, licence.version): licence for licence in licences}
     return [by_name[name] for name in sorted(by_name)]

@@ -7,14 +7,14 @@ from wdrip.package import official
 from wdrip.package.components import (
     ARCHITECTURE,
     CONTROL_PLANE,
-    KUBERNETES_PROGRAMS,
+    KUBERNETES_BINARIES,
     PLUGINS,
-    RUNTIME_PROGRAMS,
+    RUNTIME_BINARIES,
     Components,
     ImageWriter,
-    etcd_programs,
-    pause_program,
-    program_image,
+    binary_image,
+    etcd_binaries,
+    pause_binary,
     recipe,
     renamed_image,
 )
@@ -26,10 +26,10 @@ _ARCHIVED_IMAGES = (*CONTROL_PLANE, "kube-proxy")
 
 
 def collect(cache: Path, version: str, site: official.OfficialSite, report: Report) -> Components:
-    """Everything from the projects' own downloads (`pause` is compiled).
+    """Download all components. Only `pause` is compiled.
 
-    Raises InvalidInput for a version that was never released, PermanentError, TemporaryError when the network
-    failed in the middle.
+    Raises InvalidInput for a version that was never released, TemporaryError if the network fails, and
+    PermanentError for other failures.
     """
     table = companions(version)
     server = site.fetch(official.kubernetes_server(version, ARCHITECTURE))
@@ -43,13 +43,13 @@ def collect(cache: Path, version: str, site: official.OfficialSite, report: Repo
     def unpack(target: Path) -> None:
         report("unpacking the downloads")
         inside = "kubernetes/server/bin"
-        wanted = {f"{inside}/{name}": name for name in KUBERNETES_PROGRAMS}
+        wanted = {f"{inside}/{name}": name for name in KUBERNETES_BINARIES}
         wanted |= {f"{inside}/{name}.tar": f"{name}.tar" for name in _ARCHIVED_IMAGES}
         official.unpack(server, wanted, target)
-        official.unpack(runtime, {f"bin/{name}": name for name in RUNTIME_PROGRAMS}, target)
+        official.unpack(runtime, {f"bin/{name}": name for name in RUNTIME_BINARIES}, target)
         official.unpack(cni, {name: name for name in PLUGINS}, target)
         folder = f"etcd-v{table.etcd}-linux-{ARCHITECTURE}"
-        official.unpack(etcd, {f"{folder}/{name}": name for name in etcd_programs(table.etcd)}, target)
+        official.unpack(etcd, {f"{folder}/{name}": name for name in etcd_binaries(table.etcd)}, target)
         official.unpack(coredns, {"coredns": "coredns"}, target)
         if crictl is not None:
             official.unpack(crictl, {"crictl": "crictl"}, target)
@@ -58,17 +58,17 @@ def collect(cache: Path, version: str, site: official.OfficialSite, report: Repo
     key = recipe(version, table, Path(__file__))
     parts = cached(cache / "kubernetes" / f"{version}-official-{key}", unpack, report)
     images: dict[str, ImageWriter] = {name: renamed_image(parts / f"{name}.tar") for name in _ARCHIVED_IMAGES}
-    images["coredns"] = program_image(parts / "coredns", "/coredns")
-    images["pause"] = program_image(pause_program(cache, report), "/pause")
-    names = (*KUBERNETES_PROGRAMS, *RUNTIME_PROGRAMS, *etcd_programs(table.etcd), "runc")
-    programs = {name: parts / name for name in names}
+    images["coredns"] = binary_image(parts / "coredns", "/coredns")
+    images["pause"] = binary_image(pause_binary(cache, report), "/pause")
+    names = (*KUBERNETES_BINARIES, *RUNTIME_BINARIES, *etcd_binaries(table.etcd), "runc")
+    binaries = {name: parts / name for name in names}
     if table.crictl is not None:
-        programs["crictl"] = parts / "crictl"
-    licences, texts = describe(_projects(version, table))
+        binaries["crictl"] = parts / "crictl"
+    licences, texts = describe(_project_licences(version, table))
     return Components(
         origin="official",
         versions=PackageVersions(kubernetes=version, **vars(table)),
-        programs=programs,
+        binaries=binaries,
         plugins={name: parts / name for name in PLUGINS},
         images=images,
         licences=licences,
@@ -76,8 +76,8 @@ def collect(cache: Path, version: str, site: official.OfficialSite, report: Repo
     )
 
 
-def _projects(version: str, table: Companions) -> list[Found]:
-    """All of them publish under one licence; what is linked into their programs, they publish themselves."""
+def _project_licences(version: str, table: Companions) -> list[Found]:
+    """Return all projects use Apache-2.0. They publish the licences of their dependencies themselves."""
     projects = {
         "k8s.io/kubernetes": version,
         "go.etcd.io/etcd": table.etcd,
@@ -87,4 +87,8 @@ def _projects(version: str, table: Companions) -> list[Found]:
         "github.com/coredns/coredns": table.coredns,
         "sigs.k8s.io/cri-tools": table.crictl,
     }
-    return [Found(what, each, declared="Apache-2.0") for what, each in projects.items() if each is not None]
+    return [
+        Found(what, release, declared="Apache-2.0")
+        for what, release in projects.items()
+        if release is not None
+    ]

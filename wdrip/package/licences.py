@@ -1,4 +1,4 @@
-"""Licences of what a package holds: what they are called, and their texts."""
+"""The licences of a package's contents: their SPDX names and their texts."""
 
 import hashlib
 import json
@@ -11,14 +11,14 @@ from pathlib import Path
 from wdrip.models.package import PackagedLicence
 
 LICENCES = "licences.json"
-"""In a directory of built programs: what is in them, each with the names of its texts beside this file."""
+"""File in a directory of built binaries that lists their components and the paths of their licence texts."""
 
 TEXTS = "licences"
 """Directory of the texts, in a package and beside `LICENCES`."""
 
 _FILE = re.compile(r"(LICEN[CS]E|COPYING|COPYRIGHT|NOTICE|PATENTS)([-._].*)?(?<!\.go)", re.IGNORECASE)
 
-# Looked for in order, with blanks of any kind between the words.
+# Searched in this order, ignoring differences in whitespace.
 _KNOWN = (
     ("Apache-2.0", "Apache License Version 2.0"),
     ("Apache-2.0", "Licensed under the Apache License, Version 2.0"),
@@ -43,33 +43,33 @@ _DECLARED = re.compile(r"^License: *(\S+)", re.MULTILINE)
 
 @dataclass(frozen=True)
 class Found:
-    """One thing that is packed: its name and version, and the files that say its licence."""
+    """A packaged component: its name, its version and its licence files."""
 
     what: str
     version: str
     files: tuple[Path, ...] = ()
     declared: str = ""
-    """SPDX identifier, where no file says it."""
+    """SPDX identifier, for a component without a licence file."""
 
 
 def licence_name(text: str) -> str:
-    """SPDX identifiers in a licence text; `UNNAMED` when it is none of the usual ones.
+    """Return the SPDX identifiers of a licence text, or `UNNAMED` if it is not a common licence.
 
-    Debian's copyright files say it themselves, in Debian's own short names.
+    Debian's copyright files declare their licences, with Debian's own short names.
     """
     if text.startswith("Format:") and (declared := _DECLARED.findall(text)):
         return " AND ".join(dict.fromkeys(declared))
-    words = " ".join(text.split()).lower()
-    return next((name for name, sign in _KNOWN if sign.lower() in words), UNNAMED)
+    normalized = " ".join(text.split()).lower()
+    return next((name for name, phrase in _KNOWN if phrase.lower() in normalized), UNNAMED)
 
 
 def module_licences(modules: Iterable[Sequence[str]]) -> list[Found]:
-    """Of Go modules, each as path, version, directory."""
+    """Find the licences of Go modules, each given as (path, version, directory)."""
     return [Found(path, version, _licence_files(Path(directory))) for path, version, directory in modules]
 
 
 def debian_licences(root: Path, versions: Iterable[tuple[str, str]]) -> list[Found]:
-    """Of Debian packages unpacked below `root`, each as (name, version)."""
+    """Find the licences of Debian packages unpacked below `root`, each given as (name, version)."""
     return [
         Found(f"debian:{name}", version, tuple(root.glob(f"usr/share/doc/{name}/copyright")))
         for name, version in versions
@@ -77,12 +77,13 @@ def debian_licences(root: Path, versions: Iterable[tuple[str, str]]) -> list[Fou
 
 
 def describe(found: Sequence[Found]) -> tuple[list[PackagedLicence], dict[str, Path]]:
-    """The entries of a manifest, and the files of their texts by path in the package; equal texts once."""
+    """Return the manifest entries, and the licence files by path in the package. Equal texts are stored
+    once."""
     entries = []
     texts: dict[str, Path] = {}
-    for each in found:
-        paths, names = [], [each.declared]
-        for file in each.files:
+    for component in found:
+        paths, names = [], [component.declared]
+        for file in component.files:
             content = file.read_bytes()
             path = f"{TEXTS}/{hashlib.sha256(content).hexdigest()[:16]}.txt"
             paths.append(path)
@@ -90,7 +91,9 @@ def describe(found: Sequence[Found]) -> tuple[list[PackagedLicence], dict[str, P
             names.append(licence_name(content.decode(errors="replace")))
         known = dict.fromkeys(name for name in names if name not in {"", UNNAMED})
         licence = " AND ".join(known) or UNNAMED
-        entries.append(PackagedLicence(what=each.what, version=each.version, licence=licence, texts=paths))
+        entries.append(
+            PackagedLicence(what=component.what, version=component.version, licence=licence, texts=paths)
+        )
     return entries, texts
 
 
@@ -104,11 +107,11 @@ def write_licences(target: Path, found: Sequence[Found]) -> None:
 
 
 def read_licences(directory: Path) -> tuple[list[PackagedLicence], dict[str, Path]]:
-    """What `write_licences` wrote: the entries, and the texts by their path in a package."""
+    """Read what `write_licences` wrote: the entries, and the licence files by path in the package."""
     entries = [
-        PackagedLicence.model_validate(each) for each in json.loads((directory / LICENCES).read_text())
+        PackagedLicence.model_validate(entry) for entry in json.loads((directory / LICENCES).read_text())
     ]
-    return entries, {path: directory / path for each in entries for path in each.texts}
+    return entries, {path: directory / path for entry in entries for path in entry.texts}
 
 
 def _licence_files(directory: Path) -> tuple[Path, ...]:

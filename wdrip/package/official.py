@@ -1,7 +1,4 @@
-"""The projects' own downloads: any version, in seconds, where they can be reached.
-
-Every file is checked against the checksum that its project publishes beside it.
-"""
+"""Downloads the projects' official releases. Each file is verified against its published checksum."""
 
 import hashlib
 import re
@@ -26,16 +23,16 @@ Opener = Callable[[str, float], AbstractContextManager[IO[bytes]]]
 """Opens a URL for reading, with a time limit in seconds for each wait; raises OSError when it cannot."""
 
 REACH_DEADLINE = 5.0
-"""Seconds to wait for a first answer when there is another source."""
+"""Seconds to wait for a first response when another source is available."""
 
 PATIENT_DEADLINE = 60.0
-"""Seconds to wait for it when no other source may be used."""
+"""Seconds to wait for a first response when no other source may be used."""
 
 MIRROR = "WDRIP_DOWNLOAD_MIRROR"
 """Environment variable: an address that serves the projects' files below their hosts' names, e.g.
 `https://mirror.example/github.com/…`."""
 
-_STALL = 60.0
+_STALL_SECONDS = 60.0
 """Seconds without a byte after which a download has failed."""
 
 _CHUNK = 1 << 20
@@ -54,7 +51,6 @@ class Download:
 
     @property
     def name(self) -> str:
-        """File name, the last part of the URL."""
         return self.url.rpartition("/")[2]
 
 
@@ -64,137 +60,133 @@ def _release(project: str, tag: str, name: str, checksums: str) -> Download:
 
 
 def kubernetes_server(version: str, architecture: str) -> Download:
-    """All of Kubernetes' server side: programs and images."""
+    """Locate the archive with Kubernetes' server binaries and images."""
     url = f"{_KUBERNETES}/v{version}/kubernetes-server-linux-{architecture}.tar.gz"
     return Download(url, f"{url}.sha512", "sha512")
 
 
 def containerd(version: str, architecture: str) -> Download:
-    """containerd with ctr and the runc shim, static."""
+    """Locate the static build of containerd, with ctr and the runc shim."""
     name = f"containerd-static-{version}-linux-{architecture}.tar.gz"
     return _release("containerd/containerd", f"v{version}", name, f"{name}.sha256sum")
 
 
 def runc(version: str, architecture: str) -> Download:
-    """runc, a bare program."""
     return _release("opencontainers/runc", f"v{version}", f"runc.{architecture}", "runc.sha256sum")
 
 
 def cni(version: str, architecture: str) -> Download:
-    """The CNI project's plugins."""
     name = f"cni-plugins-linux-{architecture}-v{version}.tgz"
     return _release("containernetworking/plugins", f"v{version}", name, f"{name}.sha256")
 
 
 def etcd(version: str, architecture: str) -> Download:
-    """etcd and its tools."""
     return _release(
         "etcd-io/etcd", f"v{version}", f"etcd-v{version}-linux-{architecture}.tar.gz", "SHA256SUMS"
     )
 
 
 def crictl(version: str, architecture: str) -> Download:
-    """crictl, a bare program in an archive."""
     name = f"crictl-v{version}-linux-{architecture}.tar.gz"
     return _release("kubernetes-sigs/cri-tools", f"v{version}", name, f"{name}.sha256")
 
 
 def coredns(version: str, architecture: str) -> Download:
-    """CoreDNS, a bare program in an archive."""
     name = f"coredns_{version}_linux_{architecture}.tgz"
     return _release("coredns/coredns", f"v{version}", name, f"{name}.sha256")
 
 
 def _open(url: str, timeout: float) -> AbstractContextManager[IO[bytes]]:
-    # Only the https addresses above come here, or the person's own mirror of them.
+    # Only the https addresses above come here, or the user's mirror of them.
     opened: AbstractContextManager[IO[bytes]] = urllib.request.urlopen(url, timeout=timeout)  # noqa: S310
     return opened
 
 
 class OfficialSite:
-    """Fetches published files into the cache. `opener` is the way out to the network.
+    """Downloads published files into the cache, through `opener`.
 
-    `mirror`: where the files are instead, below the names of their hosts; empty for the projects' own sites.
-    Raises InvalidInput when it is no https address.
+    `mirror` is a URL that serves the files below their hosts' names; empty for the projects' own sites.
+    Raises InvalidInput if it is not an HTTP(S) URL.
     """
 
     def __init__(self, cache: Path, report: Report, opener: Opener = _open, mirror: str = "") -> None:
         if mirror and not mirror.startswith(("https://", "http://")):
-            raise InvalidInput(MIRROR, f"{mirror!r} is no address", "write it like https://mirror.example")
+            raise InvalidInput(MIRROR, f"{mirror!r} is not a URL", "write it like https://mirror.example")
         self._downloads = cache / "downloads"
         self._report = report
         self._opener = opener
         self._mirror = mirror.rstrip("/")
 
-    def _located(self, url: str) -> str:
+    def _mirror_url(self, url: str) -> str:
         return f"{self._mirror}/{url.removeprefix('https://')}" if self._mirror else url
 
     def _open(self, url: str, timeout: float) -> AbstractContextManager[IO[bytes]]:
-        return self._opener(self._located(url), timeout)
+        return self._opener(self._mirror_url(url), timeout)
 
     def unreachable(self, version: str, architecture: str, deadline: float = REACH_DEADLINE) -> str | None:
-        """Why the downloads cannot be used from here, in words; None when they can.
+        """Return why the downloads are unreachable from this host, or None if they are reachable.
 
-        Asks both sites at once for one small file each and waits `deadline` seconds at most, name resolution
-        included. Raises InvalidInput when the site says that it has no such Kubernetes version.
+        Requests one small file from both sites in parallel, and waits at most `deadline` seconds, including
+        name resolution. Raises InvalidInput if this Kubernetes version is not published.
         """
-        asked = [kubernetes_server(version, architecture), runc(companions(version).runc, architecture)]
-        answers: list[SimpleQueue[Exception | None]] = [SimpleQueue() for _ in asked]
-        for download, answer in zip(asked, answers, strict=True):
-            # A daemon: the system's resolver cannot be made to give up and must not hold up the end.
-            threading.Thread(target=self._try, args=(download, answer, deadline), daemon=True).start()
+        probes = [kubernetes_server(version, architecture), runc(companions(version).runc, architecture)]
+        answers: list[SimpleQueue[Exception | None]] = [SimpleQueue() for _ in probes]
+        for download, answer in zip(probes, answers, strict=True):
+            # A daemon thread: the system's resolver cannot be interrupted and must not delay the exit.
+            threading.Thread(target=self._probe, args=(download, answer, deadline), daemon=True).start()
         until = time.monotonic() + deadline
-        for download, answer in zip(asked, answers, strict=True):
+        for download, answer in zip(probes, answers, strict=True):
             try:
-                problem = answer.get(timeout=max(0.0, until - time.monotonic()))
+                error = answer.get(timeout=max(0.0, until - time.monotonic()))
             except Empty:
-                return f"{self._located(download.checksum_url)}: no answer within {deadline:.0f} s"
-            if isinstance(problem, OSError):
-                return f"{self._located(download.checksum_url)}: {getattr(problem, 'reason', problem)}"
-            if problem is not None:
-                raise problem
+                return f"{self._mirror_url(download.checksum_url)}: no answer within {deadline:.0f} s"
+            if isinstance(error, OSError):
+                return f"{self._mirror_url(download.checksum_url)}: {getattr(error, 'reason', error)}"
+            if error is not None:
+                raise error
         return None
 
-    def _try(self, download: Download, answer: "SimpleQueue[Exception | None]", deadline: float) -> None:
+    def _probe(self, download: Download, answer: "SimpleQueue[Exception | None]", deadline: float) -> None:
         try:
             self._checksum(download, deadline)
-        except Exception as problem:  # noqa: BLE001 - reported to the thread that asked
-            answer.put(problem)
+        except Exception as error:  # noqa: BLE001 - reported to the thread that asked
+            answer.put(error)
         else:
             answer.put(None)
 
     def fetch(self, download: Download) -> Path:
-        """The file, from the cache or the network, its checksum verified.
+        """Return the file from the cache or the network, after verifying its checksum.
 
         Raises PermanentError when the checksum differs, TemporaryError when the network fails.
         """
         try:
-            expected = self._checksum(download, _STALL)
-        except OSError as problem:
-            raise TemporaryError(
-                f"cannot fetch {download.checksum_url}: {problem}; run it again"
-            ) from problem
+            expected = self._checksum(download, _STALL_SECONDS)
+        except OSError as error:
+            raise TemporaryError(f"cannot fetch {download.checksum_url}: {error}; run it again") from error
         directory = self._downloads / f"{download.algorithm}-{expected[:32]}"
         return (
-            cached(directory, lambda part: self._get(download, expected, part), self._report) / download.name
+            cached(directory, lambda part: self._download(download, expected, part), self._report)
+            / download.name
         )
 
     def _checksum(self, download: Download, timeout: float) -> str:
         try:
             with self._open(download.checksum_url, timeout) as answer:
                 listing = answer.read(_CHUNK).decode("ascii", errors="replace")
-        except urllib.error.HTTPError as refused:
-            if refused.code == 404:
+        except urllib.error.HTTPError as http_error:
+            if http_error.code == 404:
+                newest = self._describe_newest_patch(download)
                 raise InvalidInput(
                     "--kubernetes",
-                    f"{self._located(download.url)} is not published{self._newest(download)}",
+                    f"{self._mirror_url(download.url)} is not published{newest}",
                     "choose a version that the project has released",
-                ) from refused
+                ) from http_error
             raise
         return published_checksum(listing, download)
 
-    def _newest(self, download: Download) -> str:
-        """The newest patch of the same minor, where the download is Kubernetes' and the site says it."""
+    def _describe_newest_patch(self, download: Download) -> str:
+        """Name the newest patch release of this Kubernetes minor version; empty if unknown or not
+        Kubernetes."""
         found = re.fullmatch(rf"{re.escape(_KUBERNETES)}/v(\d+\.\d+)\..*", download.url)
         if found is None:
             return ""
@@ -205,36 +197,39 @@ class OfficialSite:
             return ""
         return f"; the newest {found[1]} is {newest.removeprefix('v')}"
 
-    def _get(self, download: Download, expected: str, part: Path) -> None:
-        self._report(f"fetching {self._located(download.url)}")
+    def _download(self, download: Download, expected: str, part: Path) -> None:
+        self._report(f"fetching {self._mirror_url(download.url)}")
         digest = hashlib.new(download.algorithm)
         size = 0
         try:
-            with self._open(download.url, _STALL) as answer, (part / download.name).open("wb") as file:
+            with (
+                self._open(download.url, _STALL_SECONDS) as answer,
+                (part / download.name).open("wb") as file,
+            ):
                 while chunk := answer.read(_CHUNK):
                     digest.update(chunk)
                     file.write(chunk)
                     size += len(chunk)
-        except (urllib.error.URLError, HTTPException, TimeoutError, ConnectionError) as problem:
-            raise TemporaryError(f"fetching {download.url} broke off: {problem}; run it again") from problem
+        except (urllib.error.URLError, HTTPException, TimeoutError, ConnectionError) as error:
+            raise TemporaryError(f"fetching {download.url} was interrupted: {error}; run it again") from error
         got = digest.hexdigest()
         if got != expected:
             raise PermanentError(
                 f"{download.url} is not what its project published: {download.algorithm} {got}, published "
-                f"{expected}; try again, and if it stays so, do not use this network"
+                f"{expected}; try again, and if it happens again, do not use this network"
             )
         self._report(f"fetched {download.name}: {size / 1e6:.0f} MB, checksum as published")
 
 
 def published_checksum(listing: str, download: Download) -> str:
-    """The file's checksum in a published listing. Raises PermanentError when the listing has none."""
+    """Return the file's checksum in a published listing. Raises PermanentError when the listing has none."""
     digits = hashlib.new(download.algorithm).digest_size * 2
     lines = [line.split() for line in listing.splitlines() if line.strip()]
-    for words in lines:
-        named = len(words) > 1 and words[1].removeprefix("*").rpartition("/")[2] == download.name
-        alone = len(words) == 1 and len(lines) == 1
-        if (named or alone) and re.fullmatch(f"[0-9a-f]{{{digits}}}", words[0]):
-            return words[0]
+    for fields in lines:
+        named = len(fields) > 1 and fields[1].removeprefix("*").rpartition("/")[2] == download.name
+        alone = len(fields) == 1 and len(lines) == 1
+        if (named or alone) and re.fullmatch(f"[0-9a-f]{{{digits}}}", fields[0]):
+            return fields[0]
     raise PermanentError(f"{download.checksum_url} holds no {download.algorithm} of {download.name}")
 
 

@@ -1,4 +1,4 @@
-"""The layer of an image whose program sets packet filters: kube-proxy's, with the tools that it calls."""
+"""The image layer of a binary that sets packet filters, such as kube-proxy, with the tools that it calls."""
 
 from pathlib import Path
 
@@ -29,20 +29,20 @@ TOOLS = (
 )
 """Debian packages whose files the layer holds: iptables, nft, ipset, conntrack, their libraries, a shell."""
 
-_LEFT_OUT = ("usr/share/", "usr/lib/x86_64-linux-gnu/gconv/", "etc/", "usr/include/")
+_EXCLUDED = ("usr/share/", "usr/lib/x86_64-linux-gnu/gconv/", "etc/", "usr/include/")
 """Documentation, character sets and configuration that none of the tools reads."""
 
 _PROTOCOLS = b"tcp 6 TCP\nudp 17 UDP\nsctp 132 SCTP\n"
-"""/etc/protocols. Without it nft lists `6` where kube-proxy has written `tcp`. kube-proxy then takes its own
-entries for old ones at its next full synchronisation and removes them: no Service answers any more."""
+"""/etc/protocols. Without it nft lists `6` where kube-proxy wrote `tcp`. At its next full sync, kube-proxy
+then considers its own entries stale and removes them, and no Service responds any more."""
 
 _START = Path(__file__).with_name("with-iptables.sh")
 
 
-def packet_filter_layer(tools: Path, program: Path, name: str) -> dict[str, Member]:
-    """Members of the layer, from the unpacked Debian packages in `tools` and the program, which starts as
+def packet_filter_layer(tools: Path, binary: Path, name: str) -> dict[str, Member]:
+    """Return the layer's members: the unpacked Debian packages in `tools`, and the binary as
     `/usr/local/bin/NAME`."""
-    layer = {path: member for path, member in tree_members(tools).items() if not path.startswith(_LEFT_OUT)}
+    layer = {path: member for path, member in tree_members(tools).items() if not path.startswith(_EXCLUDED)}
     for applet in ("sh", "grep"):
         layer[f"bin/{applet}"] = Member(link="busybox")
     for backend in ("nft", "legacy"):
@@ -50,7 +50,7 @@ def packet_filter_layer(tools: Path, program: Path, name: str) -> dict[str, Memb
             for tool in ("", "-save", "-restore"):
                 path = f"usr/local/lib/iptables/{backend}/{family}{tool}"
                 layer[path] = Member(link=f"/usr/sbin/{family}-{backend}{tool}")
-    layer[f"usr/local/lib/{name}"] = Member(program, mode=0o755)
+    layer[f"usr/local/lib/{name}"] = Member(binary, mode=0o755)
     layer[f"usr/local/bin/{name}"] = Member(_START, mode=0o755)
     layer["etc/protocols"] = Member(_PROTOCOLS)
     # Directories that a runtime mounts over must exist in a layer that brings no base system.

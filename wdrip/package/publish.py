@@ -10,18 +10,17 @@ from wdrip.package.store import Report
 
 
 def publish(built: BuiltPackage | BuiltAddon, bucket: Bucket, report: Report) -> None:
-    """Uploads the package unless the bucket has it, then names it in the index.
+    """Upload the package unless the bucket has it, then add it to the index.
 
-    The bucket is created when missing. The index is written last, so it never names what is not there. OSS
-    has no conditional overwrite: of two uploads that end in the same moment one may miss its line in the
-    index; running it again, which uploads nothing, adds the line. Raises PermanentError when the package did
-    not arrive.
+    The bucket is created if it is missing. The index is written last, so it never lists a missing package.
+    OSS has no conditional overwrite: of two simultaneous uploads, one may lose its index entry. Running it
+    again adds the entry without uploading. Raises PermanentError if the upload is incomplete.
     """
     entry = built.entry
     bucket.ensure()
-    there = bucket.head(entry.key)
-    if there is not None and (there.size, there.sha256) == (entry.size, entry.sha256):
-        report(f"oss://{bucket.name}/{entry.key} is there already")
+    existing = bucket.head(entry.key)
+    if existing is not None and (existing.size, existing.sha256) == (entry.size, entry.sha256):
+        report(f"oss://{bucket.name}/{entry.key} already exists")
     else:
         report(f"uploading {entry.name}, {entry.size / 1e6:.0f} MB, to oss://{bucket.name}/{entry.key}")
         written = bucket.upload(entry.key, built.archive)
@@ -35,14 +34,14 @@ def publish(built: BuiltPackage | BuiltAddon, bucket: Bucket, report: Report) ->
 
 
 def published(bucket: Bucket) -> PackageIndex:
-    """The packages in the bucket. Raises PermanentError when its index is damaged."""
+    """Return the packages in the bucket. Raises PermanentError when its index is damaged."""
     content = bucket.get(PACKAGE_INDEX_KEY)
     if content is None:
         return PackageIndex()
     try:
         return PackageIndex.model_validate_json(content)
-    except ValueError as problem:
+    except ValueError as error:
         raise PermanentError(
-            f"oss://{bucket.name}/{PACKAGE_INDEX_KEY} is no package index; delete it and upload "
+            f"oss://{bucket.name}/{PACKAGE_INDEX_KEY} is not a package index; delete it and upload "
             "every package again"
-        ) from problem
+        ) from error

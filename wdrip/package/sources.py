@@ -14,7 +14,7 @@ from wdrip.package import from_distribution, from_modules, from_official, kubern
 from wdrip.package.components import ARCHITECTURE, Components, Source
 from wdrip.package.official import MIRROR, PATIENT_DEADLINE, REACH_DEADLINE, OfficialSite
 from wdrip.package.store import Report
-from wdrip.package.versions import listed, minor_of
+from wdrip.package.versions import minor_of
 
 SOURCES: tuple[Source, ...] = get_args(Source)
 """In the order in which they are tried."""
@@ -30,21 +30,21 @@ class Sources:
     build_modules: Callable[[Path, str, Report], Components] = from_modules.collect
     build_distribution: Callable[[Path, Report], Components] = from_distribution.collect
 
-    def choose(self, version: str, wanted: Source | None) -> Source:
-        """The source to use for a version; it is also reported.
+    def choose(self, version: str, requested: Source | None) -> Source:
+        """Choose and report the source for a version.
 
-        Raises InvalidInput when the wanted source, or without one every source, does not have it;
-        TemporaryError when the wanted one cannot be reached.
+        Raises InvalidInput if the requested source lacks the version, or all do if none is requested. Raises
+        TemporaryError if the requested source is unreachable.
         """
-        if wanted is not None:
-            self._require(version, wanted)
-            self.report(f"Kubernetes {version}: {self._described(wanted)}")
-            return wanted
+        if requested is not None:
+            self._require(version, requested)
+            self.report(f"Kubernetes {version}: {self._describe_source(requested)}")
+            return requested
         obstacles = {}
         for source in SOURCES:
-            obstacle = self._obstacle(version, source)
+            obstacle = self._find_obstacle(version, source)
             if obstacle is None:
-                self.report(f"Kubernetes {version}: {self._described(source)}")
+                self.report(f"Kubernetes {version}: {self._describe_source(source)}")
                 return source
             obstacles[source] = obstacle
             self.report(f"not from {source}: {obstacle}")
@@ -56,7 +56,7 @@ class Sources:
         )
 
     def collect(self, version: str, source: Source) -> Components:
-        """The parts from that source. Raises the source's own errors."""
+        """Return the parts from that source. Raises the source's own errors."""
         if source == "official":
             return from_official.collect(self.cache, version, self.site, self.report)
         if source == "modules":
@@ -72,20 +72,20 @@ class Sources:
                     f"with {MIRROR}, or choose another --from"
                 )
             return
-        obstacle = _lacks(version, source)
+        obstacle = _explain_missing_version(version, source)
         if obstacle is not None:
             raise InvalidInput("--from", f"{source}: {obstacle}", "choose one of these, or another --from")
 
-    def _obstacle(self, version: str, source: Source) -> str | None:
+    def _find_obstacle(self, version: str, source: Source) -> str | None:
         if source != "official":
-            return _lacks(version, source)
+            return _explain_missing_version(version, source)
         try:
             obstacle = self.site.unreachable(version, ARCHITECTURE, REACH_DEADLINE)
-        except InvalidInput as refused:
-            return refused.problem
+        except InvalidInput as error:
+            return error.problem
         return None if obstacle is None else f"cannot be reached ({obstacle})"
 
-    def _described(self, source: Source) -> str:
+    def _describe_source(self, source: Source) -> str:
         if source == "official":
             return "from the official downloads; about a minute on a fast connection"
         if source == "modules":
@@ -98,10 +98,10 @@ class Sources:
         return f"built from the distribution's source; about {minutes} minutes the first time"
 
 
-def _lacks(version: str, source: Source) -> str | None:
-    """Why a source that builds does not have a version, with those that it has; None when it may have it."""
+def _explain_missing_version(version: str, source: Source) -> str | None:
+    """Return why a source cannot build this version, and which it can; None if it may be able to."""
     if source == "modules":
         known = minor_of(version) in from_modules.MINORS
-        return None if known else f"no Kubernetes {version}; there are {listed(from_modules.MINORS)}"
+        return None if known else f"no Kubernetes {version}; there are {', '.join(from_modules.MINORS)}"
     known = version == kubernetes_source.VERSION
     return None if known else f"no Kubernetes {version}; there is {kubernetes_source.VERSION}"

@@ -1,7 +1,7 @@
-"""The cache of what was fetched and built: each result is a directory that is complete or absent.
+"""The cache of downloads and builds. Each result is a directory that is either complete or absent.
 
-A directory's name carries a digest of what it was made from, so nothing in it ever changes; `checksums.json`
-inside tells whether it is still whole.
+A directory's name contains a digest of its inputs, so its content never changes. `checksums.json` inside
+shows whether it is still intact.
 """
 
 import fcntl
@@ -20,24 +20,23 @@ CHECKSUMS = "checksums.json"
 
 Report = Callable[[str], None]
 
-_LOCK_DEADLINE = 3600
-"""Seconds to wait for another run that makes the same thing; the longest, a build on one core, takes less."""
+_LOCK_TIMEOUT_SECONDS = 3600
+"""How long to wait for another run that builds the same thing. The slowest build, on one core, takes less."""
 
 
 def sha256_of(path: Path) -> str:
-    """Hex digest of a file."""
     with path.open("rb") as content:
         return hashlib.file_digest(content, "sha256").hexdigest()
 
 
 def recorded_sha256(path: Path) -> str:
-    """Digest of a file directly in a cached directory, as noted when it was made."""
+    """Return the digest that was recorded for a file at the top of a cached directory."""
     checksums: dict[str, str] = json.loads((path.parent / CHECKSUMS).read_text())
     return checksums[path.name]
 
 
 def damaged(directory: Path) -> str | None:
-    """What is wrong with a cached directory, in words; None when every file is as it was made."""
+    """Describe the damage to a cached directory; None if every file matches its checksum."""
     try:
         checksums: dict[str, str] = json.loads((directory / CHECKSUMS).read_text())
         for name, expected in checksums.items():
@@ -49,10 +48,10 @@ def damaged(directory: Path) -> str | None:
 
 
 def cached(directory: Path, build: Callable[[Path], None], report: Report) -> Path:
-    """`directory`, made by `build(temporary directory)` unless it is there and whole.
+    """Return `directory`. Unless it exists and is intact, create it with `build(temporary directory)`.
 
-    Runs at the same time wait for each other. A damaged directory is reported and made again. Raises what
-    `build` raises (a full disk as PermanentError); then nothing appears under the name.
+    Concurrent runs wait for each other. A damaged directory is reported and rebuilt. If `build` raises an
+    error (a full disk becomes PermanentError), the directory is not created.
     """
     directory.parent.mkdir(parents=True, exist_ok=True)
     with exclusive(directory, report):
@@ -67,10 +66,10 @@ def cached(directory: Path, build: Callable[[Path], None], report: Report) -> Pa
 
 
 @contextmanager
-def exclusive(directory: Path, report: Report, deadline: float = _LOCK_DEADLINE) -> Iterator[None]:
-    """Holds the one lock for making `directory`; waits for another run at most `deadline` seconds, saying so.
+def exclusive(directory: Path, report: Report, deadline: float = _LOCK_TIMEOUT_SECONDS) -> Iterator[None]:
+    """Hold the lock for building `directory`. Wait at most `deadline` seconds for another run, and report it.
 
-    The kernel drops the lock when its holder dies, so a killed run blocks nobody.
+    The kernel releases the lock when its holder dies, so a killed run blocks no other.
     """
     with (directory.parent / f".{directory.name}.lock").open("w") as handle:
         until = time.monotonic() + deadline

@@ -15,7 +15,7 @@ Sources, row by row:
   are imported instead.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass
 from types import MappingProxyType
 
@@ -24,7 +24,8 @@ from wdrip.errors import InvalidInput
 
 @dataclass(frozen=True)
 class Companions:
-    """Versions, without a leading `v`, of what goes with a Kubernetes minor version."""
+    """Versions, without a leading `v`, of the components that are packaged with a Kubernetes minor
+    version."""
 
     etcd: str
     coredns: str
@@ -35,7 +36,7 @@ class Companions:
     crictl: str | None
 
 
-def _today(etcd: str, pause: str) -> Companions:
+def _current_companions(etcd: str, pause: str) -> Companions:
     return Companions(
         etcd=etcd,
         coredns="1.14.6",
@@ -58,32 +59,27 @@ COMPANIONS: Mapping[str, Companions] = MappingProxyType(
             cni="1.10.0",
             crictl=None,
         ),
-        "1.34": _today(etcd="3.6.17", pause="3.10.1"),
-        "1.35": _today(etcd="3.6.17", pause="3.10.1"),
-        "1.36": _today(etcd="3.6.17", pause="3.10.2"),
-        "1.37": _today(etcd="3.7.4", pause="3.10.2"),
+        "1.34": _current_companions(etcd="3.6.17", pause="3.10.1"),
+        "1.35": _current_companions(etcd="3.6.17", pause="3.10.1"),
+        "1.36": _current_companions(etcd="3.6.17", pause="3.10.2"),
+        "1.37": _current_companions(etcd="3.7.4", pause="3.10.2"),
     }
 )
-"""By minor version, e.g. `1.37`: every one that a package can be made of."""
+"""By minor version, e.g. `1.37`. These are all versions that can be packaged."""
 
 
 def minor_of(version: str) -> str:
-    """`1.37` of `1.37.3`."""
+    """Return `1.37` for `1.37.3`."""
     return version.rpartition(".")[0]
 
 
 def companions(version: str) -> Companions:
-    """What goes with a Kubernetes version, e.g. `1.37.3`. Raises InvalidInput that lists what is known."""
+    """Return the component versions for a Kubernetes version. Raises InvalidInput if it is not supported."""
     found = COMPANIONS.get(minor_of(version))
     if found is None:
         raise InvalidInput(
             "--kubernetes",
-            f"nothing is known of what goes with Kubernetes {version}",
-            f"choose one of {listed(COMPANIONS)}",
+            f"Kubernetes {version} is not supported",
+            f"choose one of {', '.join(COMPANIONS)}",
         )
     return found
-
-
-def listed(minors: Iterable[str]) -> str:
-    """Minor versions in words, e.g. `1.20, 1.34, 1.35`."""
-    return ", ".join(minors)

@@ -1,1 +1,1 @@
-"""Keys, certificates and sealed bundles."""
+"""Keys, certificates and the encryption of secrets."""

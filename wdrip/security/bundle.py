@@ -15,7 +15,7 @@ from wdrip.errors import PermanentError
 from wdrip.security import pki
 from wdrip.security.pki import KeyPair
 
-_AUTHORITIES = ("cluster_ca", "front_proxy_ca", "etcd_ca")
+_CAS = ("cluster_ca", "front_proxy_ca", "etcd_ca")
 _TEXTS = ("service_account_key", "kubeadm_token")
 _SECRETBOX_KEY = "secretbox_key"
 _SECRETBOX_KEY_BYTES = 32
@@ -23,7 +23,7 @@ _SECRETBOX_KEY_BYTES = 32
 
 @dataclass(frozen=True, repr=False)
 class SecretsBundle:
-    """Authorities, service account key, bootstrap token. Stored sealed in the bucket, never in a payload."""
+    """CAs, service account key and bootstrap token. Stored encrypted in the bucket, never in a payload."""
 
     cluster_ca: KeyPair
     front_proxy_ca: KeyPair
@@ -33,20 +33,20 @@ class SecretsBundle:
     kubeadm_token: str
     """Bootstrap token with which machines join."""
     stored: Mapping[str, Any] = field(default_factory=dict, compare=False)
-    """The document that it was read from; what a newer version added is written back."""
+    """The document that it was read from. Fields that a newer version added are written back."""
     secretbox_key: str = ""
     """Base64 of the key with which the API servers encrypt Secrets in etcd; empty when they do not."""
 
     @property
     def backup_key(self) -> str:
-        """The key that backups are encrypted with (64 hex digits), derived one-way from the key of etcd's
-        authority, which no machine has."""
+        """The key that encrypts backups (64 hex digits), derived one-way from the etcd CA's key, which no
+        machine has."""
         purpose = b"wdrip/backup-encryption/1"
         return hmac.new(self.etcd_ca.key.encode(), purpose, hashlib.sha256).hexdigest()
 
     @classmethod
     def new(cls, kubeadm_token: str) -> Self:
-        """New authorities and keys."""
+        """Generate new CAs and keys."""
         return cls(
             cluster_ca=pki.new_ca("kubernetes"),
             front_proxy_ca=pki.new_ca("front-proxy-ca"),
@@ -56,7 +56,7 @@ class SecretsBundle:
         )
 
     def for_encryption(self, encrypt_secrets: bool) -> Self:
-        """The bundle of a cluster with that `kubernetes.encryptSecrets`: it gets a key if it needs one.
+        """Return the bundle for this value of `kubernetes.encryptSecrets`, generating a key if it needs one.
 
         Raises PermanentError when it has a key that the API server would not use.
         """
@@ -71,7 +71,7 @@ class SecretsBundle:
         return replace(self, secretbox_key=key)
 
     def encryption_configuration(self) -> str:
-        """The file for kube-apiserver's `--encryption-provider-config`; empty when there is no key."""
+        """Return the file for kube-apiserver's `--encryption-provider-config`; empty if there is no key."""
         if not self.secretbox_key:
             return ""
         providers = [
@@ -87,24 +87,23 @@ class SecretsBundle:
         return yaml.safe_dump(document, sort_keys=False)
 
     def to_bytes(self) -> bytes:
-        """Plain JSON, to be sealed immediately."""
-        authorities = {name: self._pair(name, getattr(self, name)) for name in _AUTHORITIES}
+        """Serialize as plain JSON, which must be encrypted immediately."""
+        cas = {name: self._serialize_pair(name, getattr(self, name)) for name in _CAS}
         texts = {name: getattr(self, name) for name in _TEXTS}
         if self.secretbox_key:
             texts[_SECRETBOX_KEY] = self.secretbox_key
-        return json.dumps({**self.stored, **authorities, **texts}).encode()
+        return json.dumps({**self.stored, **cas, **texts}).encode()
 
-    def _pair(self, name: str, pair: KeyPair) -> dict[str, Any]:
+    def _serialize_pair(self, name: str, pair: KeyPair) -> dict[str, Any]:
         return {**self.stored.get(name, {}), **asdict(pair)}
 
     @classmethod
     def from_bytes(cls, content: bytes) -> Self:
-        """The bundle that `to_bytes` of this or another version wrote. Raises PermanentError when it is not
-        one."""
+        """Parse what `to_bytes` of any version wrote. Raises PermanentError if it is not a bundle."""
         try:
             stored = json.loads(content)
             known: dict[str, Any] = {name: stored[name] for name in _TEXTS}
-            for name in _AUTHORITIES:
+            for name in _CAS:
                 known[name] = KeyPair(stored[name]["certificate"], stored[name]["key"])
             return cls(**known, stored=stored, secretbox_key=stored.get(_SECRETBOX_KEY, ""))
         except (ValueError, KeyError, TypeError):

@@ -9,11 +9,11 @@ from wdrip.errors import PermanentError
 
 
 def encrypt_for_machine(content: bytes, certificate_pem: str) -> bytes:
-    """CMS EnvelopedData (DER, AES-256-CBC) of `content` for the RSA key of the machine's certificate.
+    """Encrypt `content` as CMS EnvelopedData (DER, AES-256-CBC) for the RSA key of the machine's certificate.
 
-    `openssl cms -decrypt -inform DER` opens it on the machine. CMS does not authenticate the content: the
-    machine compares the content's sha256, which it gets separately.
-    Raises PermanentError when the certificate is not one with an RSA key.
+    `openssl cms -decrypt -inform DER` decrypts it on the machine. CMS does not authenticate the content, so
+    the machine compares its sha256, which it gets separately. Raises PermanentError if the key is not an RSA
+    key.
     """
     try:
         certificate = x509.load_pem_x509_certificate(certificate_pem.encode())

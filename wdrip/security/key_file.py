@@ -1,7 +1,7 @@
 """The key file: one 256-bit key in base64 on each line.
 
 A rotation adds a line and removes none. wdrip 0.3.0 reads the first line only, so a new key is appended and
-moves to the top once everything is sealed with it.
+moves to the top once everything is encrypted with it.
 """
 
 import base64
@@ -24,14 +24,14 @@ KEY_BYTES = 32
 MAX_FILE_BYTES = 64 * 1024
 
 LOSS = (
-    "without it nothing that is sealed in the bucket can be opened, so there is no kubeconfig, no new "
+    "without it the secrets in the bucket cannot be decrypted, so there is no kubeconfig, no new "
     "machine and no recovery of the clusters there"
 )
 
-_MIN_FRAGMENT = 16
+_MIN_KEY_FRAGMENT = 16
 """Shorter text after a key is a user's note, which earlier releases ignored, and not a damaged key."""
 _KEY_CHARACTERS = 43
-"""Of 32 bytes in base64, without the final `=`."""
+"""Length of 32 bytes in base64, without the final `=`."""
 _BASE64 = "A-Za-z0-9+/"
 _COMMENT = re.compile(r"#[^\r\n]*")
 
@@ -42,11 +42,10 @@ class MasterKey:
 
     key: bytes
     others: tuple[bytes, ...] = ()
-    """The other keys of its file. They open objects and seal none."""
+    """The other keys of the file. They are used only to decrypt."""
 
     @classmethod
     def generate(cls) -> Self:
-        """A new random key."""
         return cls(os.urandom(KEY_BYTES))
 
     @property
@@ -60,21 +59,21 @@ class MasterKey:
         return [_fingerprint(key) for key in (self.key, *self.others)]
 
     def select(self, fingerprint: str) -> Self:
-        """The same keys, with the one of that fingerprint sealing. It must be in `ids`."""
+        """Return the same keys, with this one used to encrypt. The fingerprint must be in `ids`."""
         keys = dict(zip(self.ids, (self.key, *self.others), strict=True))
         return type(self)(keys.pop(fingerprint), tuple(keys.values()))
 
     def with_key(self, other: Self) -> Self:
-        """These keys, followed by another one."""
+        """Return these keys with another one appended."""
         return type(self)(self.key, (*self.others, other.key))
 
     def text(self) -> str:
-        """The content of a key file."""
+        """Return the content of a key file."""
         return "".join(f"{base64.b64encode(key).decode()}\n" for key in (self.key, *self.others))
 
 
 def read_keys(path: Path, field: str = FIELD) -> MasterKey:
-    """The keys in a file. Raises InvalidInput about `field` if it is missing, unreadable or damaged."""
+    """Read the keys in a file. Raises InvalidInput about `field` if it is missing, unreadable or damaged."""
     try:
         with path.open("rb") as file:
             return parse_keys(file.read(MAX_FILE_BYTES + 1), str(path), field)
@@ -86,30 +85,30 @@ def read_keys(path: Path, field: str = FIELD) -> MasterKey:
 
 
 def parse_keys(content: bytes, source: str, field: str = FIELD) -> MasterKey:
-    """The keys in a file's content. Raises InvalidInput, which never quotes the content.
+    """Parse the content of a key file. Raises InvalidInput, which never quotes the content.
 
     Editors, mail and password managers change encodings and whitespace and add quotes, so only the base64
     characters count: each key ends at its `=`.
     """
 
-    def damaged(problem: str) -> InvalidInput:
+    def damage_error(problem: str) -> InvalidInput:
         return InvalidInput(field, f"{source} {problem}", "restore it from a complete copy of the key file")
 
     if len(content) > MAX_FILE_BYTES:
-        raise damaged("is too large for a key file")
+        raise damage_error("is too large for a key file")
     *pieces, rest = _COMMENT.sub("", _decode(content)).split("=")
     keys: list[bytes] = []
     for number, piece in enumerate(pieces, start=1):
         encoded = re.sub(f"[^{_BASE64}]", "", piece)
-        if keys and len(encoded) < _MIN_FRAGMENT:
+        if keys and len(encoded) < _MIN_KEY_FRAGMENT:
             continue
         if len(encoded) != _KEY_CHARACTERS:
-            raise damaged(f"is damaged: key {number} is not {KEY_BYTES} bytes in base64")
+            raise damage_error(f"is damaged: key {number} is not {KEY_BYTES} bytes in base64")
         keys.append(base64.b64decode(f"{encoded}="))
-    if re.fullmatch(f"[{_BASE64}]+", rest.strip()) and (not keys or len(rest.strip()) >= _MIN_FRAGMENT):
-        raise damaged(f"is truncated: key {len(keys) + 1} is incomplete")
+    if re.fullmatch(f"[{_BASE64}]+", rest.strip()) and (not keys or len(rest.strip()) >= _MIN_KEY_FRAGMENT):
+        raise damage_error(f"is truncated: key {len(keys) + 1} is incomplete")
     if not keys:
-        raise damaged(f"has no key of {KEY_BYTES} bytes in base64" if content.strip() else "is empty")
+        raise damage_error(f"has no key of {KEY_BYTES} bytes in base64" if content.strip() else "is empty")
     first, *others = dict.fromkeys(keys)
     return MasterKey(first, tuple(others))
 
@@ -124,13 +123,13 @@ def is_missing(path: Path) -> bool:
 
 
 def missing_file_error(path: Path, detail: str = "", field: str = FIELD) -> InvalidInput:
-    """The error for a key file that does not exist. detail: appended to the remedy."""
+    """Return the error for a key file that does not exist. `detail` is appended to the remedy."""
     remedy = f"restore it from a copy, e.g. of the worker's machine: {LOSS}{detail}"
     return InvalidInput(field, f"{path} is missing", remedy if field == FIELD else "name the saved copy")
 
 
 def create_file(path: Path, keys: MasterKey) -> bool:
-    """Write a new key file with mode 0600, whole or not at all; False if the path exists. Raises OSError."""
+    """Write a new key file with mode 0600, atomically; False if the path exists. Raises OSError."""
     temporary = path.with_name(f"{path.name}.{keys.id}.{os.getpid()}.new")
     try:
         _write(temporary, keys.text())
@@ -139,7 +138,7 @@ def create_file(path: Path, keys: MasterKey) -> bool:
         return False
     finally:
         temporary.unlink(missing_ok=True)
-    _sync(path.parent)
+    _sync_directory(path.parent)
     return True
 
 
@@ -157,7 +156,7 @@ def replace_file(path: Path, keys: MasterKey) -> None:
             os.chown(temporary, before.st_uid, before.st_gid)
         temporary.chmod(before.st_mode & 0o777)
         temporary.replace(path)
-        _sync(path.parent)
+        _sync_directory(path.parent)
     except OSError as error:
         with suppress(OSError):
             temporary.unlink()
@@ -207,7 +206,7 @@ def _write(path: Path, text: str) -> None:
 
 
 def _publish(temporary: Path, path: Path) -> None:
-    """Give a file a name that no file has. Raises FileExistsError."""
+    """Move the file to `path` without replacing an existing file. Raises FileExistsError."""
     try:
         # A link fails if the name exists; a rename would replace another writer's key.
         os.link(temporary, path)
@@ -219,7 +218,7 @@ def _publish(temporary: Path, path: Path) -> None:
         temporary.replace(path)
 
 
-def _sync(folder: Path) -> None:
+def _sync_directory(folder: Path) -> None:
     """Make a new name survive a power failure: the bucket is about to depend on it."""
     descriptor = os.open(folder, os.O_RDONLY)
     try:

@@ -1,4 +1,4 @@
-"""kubeconfig files: built from the cluster's own authority, written for one reader, merged on request."""
+"""Builds, writes and merges kubeconfig files."""
 
 import base64
 import os
@@ -12,19 +12,17 @@ from wdrip.security import pki
 from wdrip.security.bundle import SecretsBundle
 from wdrip.security.kubeconfig_user import KubeconfigUser
 
-_LISTS = ("clusters", "users", "contexts")
-_FIELDS = {"apiVersion", "kind", *_LISTS, "current-context", "preferences", "extensions"}
+_SECTIONS = ("clusters", "users", "contexts")
+_FIELDS = {"apiVersion", "kind", *_SECTIONS, "current-context", "preferences", "extensions"}
 
 
 def signed_kubeconfig(
-    cluster: str, server: str, bundle: SecretsBundle, holder: KubeconfigUser
+    cluster: str, server: str, bundle: SecretsBundle, user_info: KubeconfigUser
 ) -> dict[str, Any]:
-    """A kubeconfig with a certificate that is signed now.
-
-    server: URL of the API server, e.g. `https://47.96.27.46:6443`.
-    """
-    user = f"{cluster}-admin" if holder.user == KubeconfigUser.user else f"{cluster}-{holder.user}"
-    pair = pki.issue_client(bundle.cluster_ca, holder.user, holder.groups, holder.lifetime)
+    """Return a kubeconfig with a new client certificate. `server` is a URL such as
+    `https://47.96.27.46:6443`."""
+    user = f"{cluster}-admin" if user_info.user == KubeconfigUser.user else f"{cluster}-{user_info.user}"
+    pair = pki.issue_client(bundle.cluster_ca, user_info.user, user_info.groups, user_info.lifetime)
     return {
         "apiVersion": "v1",
         "kind": "Config",
@@ -52,8 +50,8 @@ def signed_kubeconfig(
 
 
 def merge_kubeconfig(existing: str, kubeconfig: dict[str, Any]) -> dict[str, Any]:
-    """`kubeconfig` merged into the text of another: its entries replace those of the same name, its context
-    becomes current, everything else is kept.
+    """Merge `kubeconfig` into the text of another. Its entries replace those of the same name, its context
+    becomes current, and everything else is preserved.
 
     Raises InvalidInput when the text is not a kubeconfig.
     """
@@ -69,42 +67,44 @@ def merge_kubeconfig(existing: str, kubeconfig: dict[str, Any]) -> dict[str, Any
         **document,
         "current-context": kubeconfig["current-context"],
     }
-    for each in _LISTS:
-        new = kubeconfig[each]
+    for section in _SECTIONS:
+        new = kubeconfig[section]
         taken = {entry["name"] for entry in new}
-        result[each] = [entry for entry in document.get(each) or [] if entry.get("name") not in taken] + new
+        result[section] = [
+            entry for entry in document.get(section) or [] if entry.get("name") not in taken
+        ] + new
     return result
 
 
 def _is_kubeconfig(document: Any) -> bool:
-    """Whether it has a kubeconfig's fields and no others, as e.g. a cluster's configuration has."""
+    """True if it has only kubeconfig fields, unlike a cluster's configuration, for example."""
     if not isinstance(document, dict) or not document.keys() <= _FIELDS:
         return False
-    lists = [document.get(each) or [] for each in _LISTS]
+    lists = [document.get(section) or [] for section in _SECTIONS]
     return document.get("kind", "Config") == "Config" and all(
-        isinstance(each, list) and all(isinstance(entry, dict) for entry in each) for each in lists
+        isinstance(items, list) and all(isinstance(entry, dict) for entry in items) for items in lists
     )
 
 
 def write(path: Path, kubeconfig: dict[str, Any], *, merge: bool = False) -> None:
-    """Write `kubeconfig` (mode 0600, whole or not at all); with `merge` into an existing file.
+    """Write `kubeconfig` atomically with mode 0600. With `merge`, merge it into an existing file.
 
-    Raises InvalidInput when the folder does not exist, when the file to merge into is not a kubeconfig, or
-    when a file to be replaced holds something else than this cluster; OSError when it cannot be written.
+    Raises InvalidInput if the folder does not exist, if the existing file is not a kubeconfig, or if it would
+    be replaced although it has entries of other clusters. Raises OSError if it cannot be written.
     """
     if not path.parent.is_dir():
         raise InvalidInput("--write", f"there is no folder {path.parent}", "make it, or name another file")
     if path.is_file():
-        existing = _text_in(path)
+        existing = _read_text(path)
         if merge:
             kubeconfig = merge_kubeconfig(existing, kubeconfig)
         else:
-            _refuse_to_replace(path, existing, kubeconfig)
+            _require_no_other_entries(path, existing, kubeconfig)
     if path.exists() and not path.is_file():
         # A pipe or a device such as /dev/stdout is written to; replacing it would break it.
         path.write_text(to_yaml(kubeconfig), encoding="utf-8")
         return
-    # A person's link stays one.
+    # Do not replace the user's symbolic link.
     path = path.resolve()
     temporary = path.with_name(f".{path.name}.{os.getpid()}")
     descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
@@ -114,22 +114,23 @@ def write(path: Path, kubeconfig: dict[str, Any], *, merge: bool = False) -> Non
 
 
 def to_yaml(kubeconfig: dict[str, Any]) -> str:
-    """The kubeconfig as YAML."""
     return str(yaml.safe_dump(kubeconfig, sort_keys=False))
 
 
-def _text_in(path: Path) -> str:
+def _read_text(path: Path) -> str:
     try:
         return path.read_text(encoding="utf-8")
     except UnicodeDecodeError:
         raise InvalidInput("--write", f"{path} is not a text file", "name another file") from None
 
 
-def _refuse_to_replace(path: Path, existing: str, kubeconfig: dict[str, Any]) -> None:
-    """Raise InvalidInput unless the file holds this cluster's own entries at most."""
-    own = {entry["name"] for each in _LISTS for entry in kubeconfig[each]}
+def _require_no_other_entries(path: Path, existing: str, kubeconfig: dict[str, Any]) -> None:
+    """Raise InvalidInput if the file has entries that do not belong to this cluster."""
+    own = {entry["name"] for section in _SECTIONS for entry in kubeconfig[section]}
     found = merge_kubeconfig(existing, kubeconfig)
-    others = [entry["name"] for each in _LISTS for entry in found[each] if entry.get("name") not in own]
+    others = [
+        entry["name"] for section in _SECTIONS for entry in found[section] if entry.get("name") not in own
+    ]
     if others:
         raise InvalidInput(
             "--write",

@@ -1,12 +1,11 @@
-"""Who a kubeconfig is for."""
+"""The user for whom a kubeconfig is issued."""
 
 from dataclasses import dataclass
 from datetime import timedelta
 
 from wdrip.errors import InvalidInput
 
-LONGEST = timedelta(days=365)
-"""For which a person may have a certificate."""
+MAX_LIFETIME = timedelta(days=365)
 
 
 @dataclass(frozen=True)
@@ -16,9 +15,10 @@ class KubeconfigUser:
     user: str = "kubernetes-admin"
     groups: tuple[str, ...] = ("system:masters",)
     lifetime: timedelta = timedelta(days=1)
-    """Nobody can withdraw a certificate from the API server, so it expires soon."""
+    """The API server cannot revoke a certificate, so the default is short."""
 
     def __post_init__(self) -> None:
-        """Raise InvalidInput for more than a year."""
-        if self.lifetime > LONGEST:
-            raise InvalidInput("--ttl", "is above a year", "get a new kubeconfig when this one has expired")
+        if self.lifetime > MAX_LIFETIME:
+            raise InvalidInput(
+                "--ttl", "is longer than a year", "get a new kubeconfig when this one has expired"
+            )

@@ -28,10 +28,10 @@ def master_archive(
     private_ip: str,
     configured: Mapping[str, str] = MappingProxyType({}),
 ) -> bytes:
-    """Tar of MASTER_SECRET_FILES for one master, and of the files that its configuration names.
+    """Return a tar of MASTER_SECRET_FILES for one master, and of the files that its configuration names.
 
-    etcd's certificates are issued here, for this machine only: the key of etcd's authority stays in the
-    bundle. kubeadm needs the keys of the other authorities on the machine.
+    etcd's certificates are issued here, for this machine only: the key of the etcd CA stays in the bundle.
+    kubeadm needs the keys of the other CAs on the machine.
     """
     hosts = (private_ip, "127.0.0.1", "localhost", node_name)
     lifetime = pki.ETCD_LIFETIME
@@ -57,13 +57,13 @@ def master_archive(
         **_bootstrap_certificate(bundle),
         **_kubelet_certificate(bundle, node_name, private_ip),
     }
-    # By the bundle, not by the configuration: a joining master takes its arguments from the cluster.
+    # The bundle decides, not the configuration: a joining master takes its arguments from the cluster.
     encryption = {ENCRYPTION_FILE: bundle.encryption_configuration()} if bundle.secretbox_key else {}
     return _archive({name: files[name] for name in MASTER_SECRET_FILES} | dict(configured) | encryption)
 
 
 def worker_archive(bundle: SecretsBundle, node_name: str, private_ip: str) -> bytes:
-    """Tar of WORKER_SECRET_FILES: enough to join, nothing that signs."""
+    """Return a tar of WORKER_SECRET_FILES: what a worker node needs to join, without any signing key."""
     files = {
         "etc/kubernetes/pki/ca.crt": bundle.cluster_ca.certificate,
         **_bootstrap_certificate(bundle),
@@ -73,7 +73,8 @@ def worker_archive(bundle: SecretsBundle, node_name: str, private_ip: str) -> by
 
 
 def kubelet_archive(bundle: SecretsBundle, node_name: str) -> bytes:
-    """Tar of KUBELET_CLIENT_FILE: with it the kubelet can report, and gets its next certificate by itself."""
+    """Return a tar of KUBELET_CLIENT_FILE, with which a kubelet can connect and then renew its
+    certificate."""
     pair = pki.issue_client(
         bundle.cluster_ca, f"system:node:{node_name}", ("system:nodes",), pki.SESSION_LIFETIME
     )
@@ -86,7 +87,8 @@ def _bootstrap_certificate(bundle: SecretsBundle) -> dict[str, str]:
 
 
 def _kubelet_certificate(bundle: SecretsBundle, node_name: str, private_ip: str) -> dict[str, str]:
-    """Valid as long as the authority, since a kubelet renews only its client certificate."""
+    """Issue a serving certificate that lasts as long as the CA: a kubelet renews only its client
+    certificate."""
     pair = pki.issue_server(bundle.cluster_ca, node_name, (private_ip, node_name), pki.CA_LIFETIME)
     return {KUBELET_CERTIFICATE_FILE: pair.certificate, KUBELET_KEY_FILE: pair.key}
 

@@ -14,15 +14,14 @@ from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 CA_LIFETIME = timedelta(days=3650)
-"""Ten years, like kubeadm's authorities."""
+"""Ten years, like kubeadm's CAs."""
 
 ETCD_LIFETIME = CA_LIFETIME
-"""etcd's certificates are valid as long as their authority: nothing renews them, and an expired one stops the
-cluster."""
+"""etcd's certificates last as long as their CA: nothing renews them, and an expired one stops the cluster."""
 
 SESSION_LIFETIME = timedelta(days=1)
-"""Of wdrip's own certificate, which never leaves the worker. Longer than any activity. With an hour, a master
-whose clock is set to local time would reject wdrip."""
+"""For wdrip's own client certificate, which never leaves the worker. It is longer than any activity. With one
+hour, a master whose clock is set to local time would reject the certificate."""
 
 BOOTSTRAP_LIFETIME = timedelta(hours=1)
 """How long a machine may join with its certificate: joining follows within minutes, and another attempt gets
@@ -45,12 +44,11 @@ class KeyPair:
 
 
 def new_private_key() -> rsa.RSAPrivateKey:
-    """A new RSA key."""
     return rsa.generate_private_key(public_exponent=65537, key_size=_KEY_BITS)
 
 
 def private_pem(key: rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey) -> str:
-    """The key as PEM in its traditional form (PKCS#1 for RSA), as kubeadm writes it."""
+    """Return the key as PEM in its traditional form (PKCS#1 for RSA), as kubeadm writes it."""
     return key.private_bytes(
         serialization.Encoding.PEM,
         serialization.PrivateFormat.TraditionalOpenSSL,
@@ -59,7 +57,7 @@ def private_pem(key: rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey) -> str:
 
 
 def public_pem(private: str) -> str:
-    """The public half of a PEM private key, as PEM."""
+    """Return the public key of a PEM private key, as PEM."""
     return (
         _load_key(private)
         .public_key()
@@ -69,7 +67,7 @@ def public_pem(private: str) -> str:
 
 
 def new_ca(common_name: str) -> KeyPair:
-    """A self-signed certificate authority."""
+    """Generate a self-signed CA."""
     key = new_private_key()
     subject = _subject(common_name, ())
     certificate = (
@@ -82,41 +80,38 @@ def new_ca(common_name: str) -> KeyPair:
 
 
 def issue_server_and_client(
-    authority: KeyPair, common_name: str, hosts: Iterable[str], lifetime: timedelta
+    ca: KeyPair, common_name: str, hosts: Iterable[str], lifetime: timedelta
 ) -> KeyPair:
-    """A certificate for both ends of a connection, as etcd members use between themselves.
-
-    hosts: addresses and DNS names that it is valid for.
-    """
-    return _issue(authority, common_name, (), hosts, (_SERVER, _CLIENT), lifetime)
+    """Issue a certificate for both ends of a connection, as etcd peers use. `hosts` are IPs and DNS names."""
+    return _issue(ca, common_name, (), hosts, (_SERVER, _CLIENT), lifetime)
 
 
-def issue_server(authority: KeyPair, common_name: str, hosts: Iterable[str], lifetime: timedelta) -> KeyPair:
-    """A certificate for a server only: nobody can be a client with it. hosts: addresses and DNS names."""
-    return _issue(authority, common_name, (), hosts, (_SERVER,), lifetime)
+def issue_server(ca: KeyPair, common_name: str, hosts: Iterable[str], lifetime: timedelta) -> KeyPair:
+    """Issue a certificate that is valid only for a server. `hosts` are IP addresses and DNS names."""
+    return _issue(ca, common_name, (), hosts, (_SERVER,), lifetime)
 
 
 def issue_client(
-    authority: KeyPair,
+    ca: KeyPair,
     common_name: str,
     organizations: Sequence[str],
     lifetime: timedelta,
 ) -> KeyPair:
-    """A client certificate; Kubernetes reads user and groups from common name and organizations."""
-    return _issue(authority, common_name, organizations, (), (_CLIENT,), lifetime)
+    """Issue a client certificate. Kubernetes reads user and groups from common name and organizations."""
+    return _issue(ca, common_name, organizations, (), (_CLIENT,), lifetime)
 
 
-def issue_session(authority: KeyPair, common_name: str, organizations: Sequence[str]) -> KeyPair:
-    """A client certificate for one session of this process.
+def issue_session(ca: KeyPair, common_name: str, organizations: Sequence[str]) -> KeyPair:
+    """Issue a client certificate for one API session of this process.
 
-    Its elliptic key costs a thousandth of an RSA key's 0.1 s: there are several sessions a second.
+    There are several sessions a second, so it has an ECDSA key: generating one takes 0.1 ms, RSA takes 0.1 s.
     """
     key = ec.generate_private_key(ec.SECP256R1())
-    return _issue(authority, common_name, organizations, (), (_CLIENT,), SESSION_LIFETIME, key)
+    return _issue(ca, common_name, organizations, (), (_CLIENT,), SESSION_LIFETIME, key)
 
 
 def _issue(
-    authority: KeyPair,
+    ca: KeyPair,
     common_name: str,
     organizations: Sequence[str],
     hosts: Iterable[str],
@@ -125,9 +120,9 @@ def _issue(
     key: rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey | None = None,
 ) -> KeyPair:
     key = key or new_private_key()
-    issuer = x509.load_pem_x509_certificate(authority.certificate.encode())
+    issuer = x509.load_pem_x509_certificate(ca.certificate.encode())
     builder = (
-        # Like kubeadm's: valid since its authority is, so that no server whose clock is behind rejects it.
+        # As in kubeadm, valid from the CA's start, so that a server whose clock is behind accepts it.
         _builder(
             _subject(common_name, organizations), issuer.subject, key, issuer.not_valid_before_utc, lifetime
         )
@@ -138,7 +133,7 @@ def _issue(
     names = [_general_name(host) for host in hosts]
     if names:
         builder = builder.add_extension(x509.SubjectAlternativeName(names), critical=False)
-    certificate = builder.sign(_load_key(authority.key), hashes.SHA256())
+    certificate = builder.sign(_load_key(ca.key), hashes.SHA256())
     return KeyPair(_pem(certificate), private_pem(key))
 
 
@@ -161,7 +156,7 @@ def _builder(
 
 
 def _subject(common_name: str, organizations: Sequence[str]) -> x509.Name:
-    groups = [x509.NameAttribute(NameOID.ORGANIZATION_NAME, each) for each in organizations]
+    groups = [x509.NameAttribute(NameOID.ORGANIZATION_NAME, group) for group in organizations]
     return x509.Name([*groups, x509.NameAttribute(NameOID.COMMON_NAME, common_name)])
 
 
@@ -187,7 +182,7 @@ def _key_usage(*, signs_certificates: bool) -> x509.KeyUsage:
 
 
 def _load_key(pem: str) -> rsa.RSAPrivateKey:
-    """A key of our own, whose numbers need no check: it takes 40 ms, and every session signs with one."""
+    """Load one of wdrip's own keys. RSA validation is skipped: it takes 40 ms, and every session signs."""
     key = serialization.load_pem_private_key(pem.encode(), password=None, unsafe_skip_rsa_key_validation=True)
     if not isinstance(key, rsa.RSAPrivateKey):
         raise TypeError("not an RSA key")

@@ -41,7 +41,7 @@ _COMPILED = tuple((re.compile(pattern, re.DOTALL), replacement) for pattern, rep
 
 
 def redact(log: str) -> str:
-    """The log with everything that looks like a secret replaced by HIDDEN."""
+    """Replace everything in the log that looks like a secret with HIDDEN."""
     for pattern, replacement in _COMPILED:
         log = pattern.sub(replacement, log)
     return log

@@ -1,4 +1,4 @@
-"""Opens snapshots that a master encrypted with `openssl enc -aes-256-cbc -md sha256`."""
+"""Decrypts snapshots that a master encrypted with `openssl enc -aes-256-cbc -md sha256`."""
 
 import hashlib
 from pathlib import Path
@@ -13,10 +13,10 @@ _CHUNK = 1 << 20
 
 
 def decrypt(source: Path, target: Path, password: str) -> None:
-    """Write the plain content of `source` to `target`.
+    """Decrypt `source` into `target`.
 
-    Raises PermanentError when `source` was not encrypted so, and for most other passwords: only a hash of the
-    content proves that it was the right one.
+    Raises PermanentError if `source` has another format, and for most wrong passwords. Only a hash of the
+    content proves that the password was right.
     """
     with source.open("rb") as encrypted, target.open("wb") as plain:
         header = encrypted.read(16)

@@ -23,6 +23,7 @@ from wdrip.clients.errors import (
     extract_refusal,
 )
 from wdrip.clients.kubernetes import api as kubernetes
+from wdrip.clients.kubernetes import transport
 from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.clients.kubernetes.objects import node_state
 from wdrip.errors import PermanentError, TemporaryError
@@ -229,7 +230,7 @@ def test_a_server_whose_machine_hangs_is_given_up_soon(
         begun = time.monotonic()
         with ClusterApi.open(url, bundle) as api, pytest.raises(TemporaryError):
             api.check_health()
-    assert time.monotonic() - begun < kubernetes.REQUEST_SECONDS / 2
+    assert time.monotonic() - begun < transport.REQUEST_SECONDS / 2
 
 
 def test_no_key_stays_on_disk(
@@ -530,15 +531,17 @@ def test_a_service_whose_ports_are_none_is_left_to_the_api_server(
 @pytest.mark.parametrize("text", ["<html>Please log in</html>", "[]", "", "[" * 100_000])
 def test_what_no_api_server_sends_is_named(server: ApiServer, api: ClusterApi, text: str) -> None:
     server.answers["GET /api/v1/nodes"] = (200, text)
-    with pytest.raises(UnreadableError, match="cannot list the cluster's nodes: this is not what"):
+    with pytest.raises(
+        UnreadableError, match="cannot list the cluster's nodes: not a valid API server response"
+    ):
         api.list_nodes()
 
 
-@pytest.mark.parametrize("limit", ["ANSWER_SECONDS", "MOST_BYTES"])
+@pytest.mark.parametrize("limit", ["RESPONSE_SECONDS", "MAX_BYTES"])
 def test_an_answer_without_an_end_takes_neither_a_thread_for_ever_nor_all_memory(
     server: ApiServer, api: ClusterApi, monkeypatch: pytest.MonkeyPatch, limit: str
 ) -> None:
-    monkeypatch.setattr(kubernetes, limit, 1)
+    monkeypatch.setattr(transport, limit, 1)
 
     def send(stream: IO[bytes]) -> None:
         stream.write(b"HTTP/1.1 200 OK\r\n\r\n")
@@ -549,7 +552,7 @@ def test_an_answer_without_an_end_takes_neither_a_thread_for_ever_nor_all_memory
                 time.sleep(0.05)
 
     server.answers["GET /api/v1/nodes"] = (200, send)
-    with pytest.raises(UnreadableError, match="the answer has no end"):
+    with pytest.raises(UnreadableError, match="the response did not end"):
         api.list_nodes()
 
 

@@ -1,4 +1,4 @@
-"""Finds the sealed secrets of clusters and backups in a bucket and in its buckets of second copies."""
+"""Finds the encrypted secrets of clusters and backups, in a bucket and in its buckets of second copies."""
 
 from collections.abc import Iterable
 from contextlib import suppress
@@ -15,19 +15,17 @@ _BACKUPS = f"{names.BACKUP_PREFIX}/"
 
 @dataclass(frozen=True)
 class EncryptedObject:
-    """Secrets of a cluster: its own, a backup's, or those that a recovery has set aside."""
+    """The encrypted secrets of a cluster, of a backup, or of a recovery in progress."""
 
     bucket: Bucket
     key: str
 
     @property
     def url(self) -> str:
-        """For messages."""
         return f"oss://{self.bucket.name}/{self.key}"
 
     @property
     def cluster(self) -> str:
-        """The cluster's name."""
         inside = self.key.removeprefix(names.SECRETS_PREFIX).removeprefix(_BACKUPS)
         return inside.partition("/")[0] if "/" in inside else inside.removesuffix(".sealed")
 
@@ -38,31 +36,31 @@ class EncryptedObject:
 
     @property
     def purpose(self) -> str:
-        """The bucket key that it is sealed for: copies are bound to the key of their original."""
+        """The bucket key that the encryption is bound to. A copy is bound to the key of its original."""
         return self.key if self.key.endswith(".staged.sealed") else names.secrets_key(self.cluster)
 
 
 def cluster_secrets(bucket: Bucket, cluster: str = "") -> list[EncryptedObject]:
-    """The secrets of one cluster, or of all, including those of recoveries in progress."""
-    found = _sealed(bucket, f"{names.SECRETS_PREFIX}{cluster}")
-    return [sealed for sealed in found if cluster in ("", sealed.cluster)]
+    """List the secrets of one cluster or of all, including those of recoveries in progress."""
+    found = _list_encrypted(bucket, f"{names.SECRETS_PREFIX}{cluster}")
+    return [encrypted for encrypted in found if cluster in ("", encrypted.cluster)]
 
 
 def backup_secrets(bucket: Bucket, cluster: str = "") -> list[EncryptedObject]:
-    """The secrets in the backups of one cluster, or of all, oldest first for each cluster."""
-    return _sealed(bucket, names.backup_folder(cluster) if cluster else _BACKUPS)
+    """List the secrets in the backups of one cluster or of all, oldest first for each cluster."""
+    return _list_encrypted(bucket, names.backup_folder(cluster) if cluster else _BACKUPS)
 
 
 def cluster_names(bucket: Bucket) -> list[str]:
-    """Names of all clusters that have an index entry, secrets or backups."""
+    """List the names of all clusters that have an index entry, secrets or backups."""
     entries = (found.key.removeprefix(names.CLUSTERS_PREFIX) for found in bucket.list(names.CLUSTERS_PREFIX))
     folders = (found.key.removeprefix(_BACKUPS).partition("/")[0] for found in bucket.list(_BACKUPS))
-    with_secrets = (sealed.cluster for sealed in cluster_secrets(bucket))
+    with_secrets = (encrypted.cluster for encrypted in cluster_secrets(bucket))
     return sorted({*(entry.removesuffix(".json") for entry in entries), *folders, *with_secrets} - {""})
 
 
 def find_record(bucket: Bucket, cluster: str) -> ClusterRecord | None:
-    """The cluster's index entry; None if it has none that this version can read."""
+    """Return the cluster's index entry; None if it has none that this version can read."""
     key = names.cluster_key(cluster)
     content = bucket.get(key)
     with suppress(NotUnderstoodError):
@@ -71,7 +69,7 @@ def find_record(bucket: Bucket, cluster: str) -> ClusterRecord | None:
 
 
 def copy_locations(bucket: Bucket, cluster: str) -> Iterable[tuple[str, str]]:
-    """Name and region of each bucket that the cluster's policy or one of its backups names for copies."""
+    """Return name and region of each bucket of second copies that the cluster's policy or backups name."""
     copies = (entry.second_copy for entry in BackupStore(bucket, cluster).index().entries)
     regions = {copy.bucket: copy.region for copy in copies if copy is not None}
     record = find_record(bucket, cluster)
@@ -80,7 +78,7 @@ def copy_locations(bucket: Bucket, cluster: str) -> Iterable[tuple[str, str]]:
     return sorted((name, region) for name, region in regions.items() if name != bucket.name)
 
 
-def _sealed(bucket: Bucket, prefix: str) -> list[EncryptedObject]:
+def _list_encrypted(bucket: Bucket, prefix: str) -> list[EncryptedObject]:
     return [
         EncryptedObject(bucket, found.key) for found in bucket.list(prefix) if found.key.endswith(".sealed")
     ]

@@ -20,11 +20,11 @@ _log = getLogger(__name__)
 
 
 def read_index(bucket: Bucket) -> KeyIndex | None:
-    """The latest revision; None if there is none or it is damaged.
+    """Return the latest revision; None if there is none or it is damaged.
 
     Raises NotUnderstoodError if a newer version wrote one that this version cannot read.
     """
-    return _latest(bucket)[1]
+    return _read_latest(bucket)[1]
 
 
 def update_index(bucket: Bucket, change: Callable[[KeyIndex | None], KeyIndex]) -> KeyIndex:
@@ -33,7 +33,7 @@ def update_index(bucket: Bucket, change: Callable[[KeyIndex | None], KeyIndex]) 
     If another writer was faster, `change` is called again with that writer's revision.
     """
     for _ in range(_WRITE_ATTEMPTS):
-        revision, before = _latest(bucket)
+        revision, before = _read_latest(bucket)
         after = change(before)
         content = after.model_dump_json(indent=2).encode()
         if after == before or bucket.create(names.key_index_key(revision + 1), content):
@@ -42,22 +42,23 @@ def update_index(bucket: Bucket, change: Callable[[KeyIndex | None], KeyIndex]) 
 
 
 def key_reminders(bucket: Bucket) -> list[str]:
-    """Lines for `wdrip status`: an unverified key, an unfinished rotation. Never raises WdripError."""
+    """Return warnings for `wdrip status` about an unverified key or unfinished rotation. Never raises
+    WdripError."""
     try:
         index = read_index(bucket)
-        if index is None and not _has_sealed_objects(bucket):
+        if index is None and not _has_encrypted_objects(bucket):
             return []
     except WdripError as error:
         return [f"whether the encryption key of bucket {bucket.name} was saved is unknown: {error}"]
     return reminders(index, bucket.name)
 
 
-def _has_sealed_objects(bucket: Bucket) -> bool:
+def _has_encrypted_objects(bucket: Bucket) -> bool:
     prefixes = (names.SECRETS_PREFIX, f"{names.BACKUP_PREFIX}/")
     return any(found.key.endswith(".sealed") for prefix in prefixes for found in bucket.list(prefix))
 
 
-def _latest(bucket: Bucket) -> tuple[int, KeyIndex | None]:
+def _read_latest(bucket: Bucket) -> tuple[int, KeyIndex | None]:
     listed = (found.key.removeprefix(names.KEY_INDEX_PREFIX) for found in bucket.list(names.KEY_INDEX_PREFIX))
     revision = max((int(name) for name in listed if name.isdecimal()), default=0)
     key = names.key_index_key(revision)
@@ -65,6 +66,8 @@ def _latest(bucket: Bucket) -> tuple[int, KeyIndex | None]:
     if content is None:
         return revision, None
     if not is_json(content):
-        _log.warning("oss://%s/%s is damaged; the keys are derived from the sealed objects", bucket.name, key)
+        _log.warning(
+            "oss://%s/%s is damaged; the keys are derived from the encrypted objects", bucket.name, key
+        )
         return revision, None
     return revision, read_stored(KeyIndex, content, key)

@@ -1,4 +1,4 @@
-"""The master key of a bucket: generated once, before anything is sealed, and named by the bucket."""
+"""The master key of a bucket. It is generated once, and the bucket records its fingerprint."""
 
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -21,30 +21,33 @@ _log = getLogger(__name__)
 
 
 class WrongKeyError(InvalidInput):
-    """A key file is intact, and lacks the key that the bucket is sealed with."""
+    """The key file is intact, but lacks the bucket's active key."""
 
 
 def resolve_key_index(bucket: Bucket) -> KeyIndex | None:
-    """The keys that the bucket names, or else those of its sealed objects; None if it has no key yet."""
+    """Return the bucket's key index, or derive one from its encrypted objects. None if it has no key yet."""
     try:
         return read_index(bucket) or derive_index(bucket)
     except NotUnderstoodError as error:
         # A recovery must not depend on this document.
-        _log.warning("%s; the keys are derived from the sealed objects", error)
+        _log.warning("%s; the keys are derived from the encrypted objects", error)
         return derive_index(bucket)
 
 
 def derive_index(bucket: Bucket) -> KeyIndex | None:
-    """The keys of a bucket that an earlier version wrote: those of its clusters or, if it has only backups,
-    those of each cluster's newest one."""
-    newest = cluster_secrets(bucket) or {sealed.cluster: sealed for sealed in backup_secrets(bucket)}.values()
+    """Derive the key index of a bucket that an earlier version wrote: from its clusters' secrets or, if it
+    has only backups, from each cluster's newest backup."""
+    newest = (
+        cluster_secrets(bucket)
+        or {encrypted.cluster: encrypted for encrypted in backup_secrets(bucket)}.values()
+    )
     with ThreadPoolExecutor(PARALLEL_READS) as pool:
-        found = set(pool.map(lambda sealed: read_key_id(bucket.get(sealed.key) or b""), newest)) - {""}
+        found = set(pool.map(lambda encrypted: read_key_id(bucket.get(encrypted.key) or b""), newest)) - {""}
     return KeyIndex.of(found) if found else None
 
 
 def record_index(bucket: Bucket, index: KeyIndex) -> KeyIndex:
-    """Store the bucket's first index; returns the one that the bucket has now."""
+    """Store the bucket's first index unless it has one. Return the index that it has now."""
     try:
         return update_index(bucket, lambda latest: latest or index)
     except NotUnderstoodError:
@@ -54,11 +57,12 @@ def record_index(bucket: Bucket, index: KeyIndex) -> KeyIndex:
 def require_active_key(
     keys: MasterKey, index: KeyIndex, source: Path | str, bucket: str, field: str = FIELD
 ) -> MasterKey:
-    """The keys of a file, with the bucket's active one sealing. Raises InvalidInput if the file lacks it."""
+    """Return `keys` with the bucket's active key selected. Raises InvalidInput if that key is not among
+    them."""
     for fingerprint in keys.ids:
         if fingerprint in index.active:
             return keys.select(fingerprint)
-    difference = f"is sealed with key {' or '.join(index.active)}, the file has {', '.join(keys.ids)}"
+    difference = f"is encrypted with key {' or '.join(index.active)}, the file has {', '.join(keys.ids)}"
     if set(keys.ids) & set(index.fingerprints(KeyState.RETIRED)):
         raise WrongKeyError(
             field,
@@ -73,7 +77,7 @@ def require_active_key(
 
 
 def require_key(provider: Provider, bucket: Bucket) -> MasterKey:
-    """The provider's keys, checked against the bucket; nothing is written.
+    """Load the provider's keys and check them against the bucket, without writing anything.
 
     Raises InvalidInput if the file is missing or damaged, or lacks the bucket's active key.
     """
@@ -84,9 +88,9 @@ def require_key(provider: Provider, bucket: Bucket) -> MasterKey:
 
 
 def load_active_key(provider: Provider, bucket: Bucket) -> MasterKey:
-    """The key with which to seal an object now. A bucket without a key takes the file's first.
+    """Load the key with which to encrypt now. A bucket without a key adopts the first key of the file.
 
-    Raises InvalidInput as `require_key`.
+    Raises InvalidInput like `require_key`.
     """
     keys, path = load_key(provider), provider.encryption_key_file
     index = resolve_key_index(bucket) or KeyIndex.of([keys.id])
@@ -96,7 +100,7 @@ def load_active_key(provider: Provider, bucket: Bucket) -> MasterKey:
 
 
 def ensure_key(provider: Provider, bucket: Bucket, say: Callable[[str], None] = _log.warning) -> MasterKey:
-    """As `load_active_key`, but generates the key file if the bucket has no key yet. say: is given the notice."""
+    """Like `load_active_key`, but generate the key file if the bucket has no key yet, and tell `say`."""
     path = provider.encryption_key_file
     if is_missing(path):
         require_bucket_without_key(path, bucket)
@@ -108,7 +112,7 @@ def ensure_key(provider: Provider, bucket: Bucket, say: Callable[[str], None] = 
 
 
 def require_bucket_without_key(path: Path, bucket: Bucket) -> None:
-    """Raise InvalidInput if the bucket has a key, so that the missing file `path` cannot be generated."""
+    """Raise InvalidInput if the bucket has a key: the missing file `path` must not be generated then."""
     require_nothing_encrypted(path, bucket)
     index = resolve_key_index(bucket)
     if index is not None:
@@ -116,20 +120,20 @@ def require_bucket_without_key(path: Path, bucket: Bucket) -> None:
             FIELD,
             f"{path} is missing, and bucket {bucket.name} has key {' and '.join(index.active)}",
             "copy that key file here; if it is lost, `wdrip key create --replace` creates another, since "
-            "nothing is sealed with it",
+            "nothing is encrypted with it",
         )
 
 
 def require_nothing_encrypted(path: Path, bucket: Bucket) -> None:
-    """Raise InvalidInput about the missing file `path` if the bucket has sealed secrets."""
-    sealed = list_encrypted_objects(bucket)
-    if sealed:
-        more = f" and {len(sealed) - 1} more" if len(sealed) > 1 else ""
-        raise missing_file_error(path, f"; bucket {bucket.name} has {sealed[0]}{more}")
+    """Raise InvalidInput about the missing file `path` if the bucket has encrypted secrets."""
+    encrypted = list_encrypted_objects(bucket)
+    if encrypted:
+        more = f" and {len(encrypted) - 1} more" if len(encrypted) > 1 else ""
+        raise missing_file_error(path, f"; bucket {bucket.name} has {encrypted[0]}{more}")
 
 
 def generation_disabled_error(path: Path) -> InvalidInput:
-    """The error of a process that must not generate the missing key."""
+    """Return the error for a missing key file in a process that must not generate one."""
     return InvalidInput(
         FIELD,
         f"{path} is missing, and a key that was generated in a container would be lost with the container",
@@ -139,7 +143,7 @@ def generation_disabled_error(path: Path) -> InvalidInput:
 
 
 def creation_notice(path: Path) -> str:
-    """What a user must learn when a key is generated."""
+    """Return the warning that the user must see when a key is generated."""
     return (
         f"created the encryption key {path}. It is the only copy, and {LOSS}. Run `wdrip key export FILE`, "
         "store FILE on another machine, and check it with `wdrip key verify FILE`"
@@ -147,13 +151,13 @@ def creation_notice(path: Path) -> str:
 
 
 def usable_fingerprints(provider: Provider, bucket: Bucket) -> frozenset[str]:
-    """The values of `BackupEntry.key_id` that do not rule a backup out. An entry names the key of its time: a
-    rotation reseals the backup's secrets and leaves the entry alone."""
+    """Return the values of `BackupEntry.key_id` that the key file may be able to decrypt. They include
+    retired keys, because a rotation re-encrypts a backup's secrets without updating its entry."""
     index = resolve_key_index(bucket) or KeyIndex()
     own = frozenset(load_key(provider).ids)
     return own.union(index.fingerprints(KeyState.RETIRED)) if own.intersection(index.active) else own
 
 
 def list_encrypted_objects(bucket: Bucket) -> list[str]:
-    """Bucket keys of the sealed secrets of clusters and of their backups."""
-    return [sealed.key for sealed in (*cluster_secrets(bucket), *backup_secrets(bucket))]
+    """Return the bucket keys of the encrypted secrets of all clusters and backups."""
+    return [encrypted.key for encrypted in (*cluster_secrets(bucket), *backup_secrets(bucket))]

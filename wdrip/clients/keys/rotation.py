@@ -1,11 +1,11 @@
-"""Replaces the key that a bucket's secrets are sealed with.
+"""Rotates the key that encrypts the secrets in a bucket.
 
 1. The new key is added to the key file, and then to the bucket's index as pending.
 2. Once every running worker reports that it has the key, the key becomes active.
-3. Every sealed object is resealed, and the index says that the rotation is finished.
+3. Every object is re-encrypted, and the index records that the rotation is finished.
 
-Each write is atomic and no key is ever removed from the file, so the file opens every object at any moment.
-The index records the step, and a rotation that is run again continues there.
+Each write is atomic and no key is ever removed from the file, so the file can always decrypt every object.
+The index records the current step, and an interrupted rotation continues there.
 """
 
 import hashlib
@@ -51,11 +51,11 @@ ListWorkers = Callable[[], dict[str, bool]]
 
 @dataclass
 class ReencryptionResult:
-    """What a run has done to the sealed objects."""
+    """How many objects a rotation re-encrypted, and which it could not."""
 
     count: int = 0
     left: dict[str, str] = field(default_factory=dict)
-    """Why an object cannot be resealed, by its URL."""
+    """Why an object cannot be re-encrypted, by its URL."""
 
 
 @dataclass
@@ -72,7 +72,7 @@ class Rotation:
 
     def __post_init__(self) -> None:
         self._path = self.provider.encryption_key_file
-        # A run that holds the file's lock knows that markers of this name are of a dead process.
+        # Derived from host and path: a run that holds the file's lock knows that such a marker is stale.
         self._holder = hashlib.sha256(f"{socket.gethostname()}:{self._path}".encode()).hexdigest()[:16]
         self._lock = rotation_lock(self.bucket, _BUCKET_LOCK, self._holder)
 
@@ -85,11 +85,12 @@ class Rotation:
             try:
                 held.enter_context(self._lock.hold())
             except LockedError:
-                raise self._concurrent() from None
+                raise self._concurrent_rotation_error() from None
             yield
 
     def add_key(self) -> tuple[str, bool]:
-        """The new key's fingerprint, and whether this run generated it."""
+        """Add a new key, or resume with the pending one. Return its fingerprint and whether this run
+        generated it."""
         keys, before = self._require_keys()
         if before.rotating_to:
             return before.rotating_to, False
@@ -100,70 +101,72 @@ class Rotation:
         def with_new_key(latest: KeyIndex | None) -> KeyIndex:
             latest = latest or before
             if latest.rotating_to == new.id:
-                # This run's own write, whose reply was lost.
+                # This run's own write, whose response was lost.
                 return latest
             if latest.rotating_to or latest.active != before.active:
-                raise self._concurrent()
+                raise self._concurrent_rotation_error()
             return latest.with_pending(new.id)
 
         update_index(self.bucket, with_new_key)
         return new.id, True
 
     def activate(self, fingerprint: str) -> None:
-        """Wait until every running worker has the key, and let it seal from now on.
+        """Wait until every running worker has the key, then make it the active key.
 
-        Raises PermanentError, which names the workers, when the time is up.
+        Raises PermanentError that names the workers if the timeout expires.
         """
-        # Whatever appears from now on was written by a worker that is running.
+        # Any report that appears from now on comes from a running worker.
         self._delete_reports()
 
-        def lacking() -> list[str]:
+        def find_workers_without_key() -> list[str]:
             workers = self.list_workers()
             running = [identity for identity, runs in workers.items() if runs]
-            reports = [report for report in self._reports() if workers.get(report.identity, True)]
+            reports = [report for report in self._read_reports() if workers.get(report.identity, True)]
             return describe_workers_without_key(fingerprint, running, reports)
 
         remedy = f"copy {self._path} to the encryptionKeyFile of these workers, or upgrade or stop them"
-        self._wait(f"workers to have key {fingerprint}", lacking, remedy)
-        self._update(fingerprint, lambda index: index.with_active(fingerprint))
+        self._wait(f"workers to have key {fingerprint}", find_workers_without_key, remedy)
+        self._update_index(fingerprint, lambda index: index.with_active(fingerprint))
         # A worker may have started between the last check and the activation.
-        self._wait(f"workers to have key {fingerprint}", lacking, remedy)
+        self._wait(f"workers to have key {fingerprint}", find_workers_without_key, remedy)
 
     def reencrypt(self, fingerprint: str) -> ReencryptionResult:
-        """Seal every object with the active key, and finish the rotation.
+        """Encrypt every object with the active key, and finish the rotation.
 
-        Raises PermanentError if a cluster is still busy, or a bucket silent, when the time is up.
+        Raises PermanentError if a cluster is still busy or a bucket is unreachable when the timeout expires.
         """
         keys, result = load_key(self.provider).select(fingerprint), ReencryptionResult()
         remaining = cluster_names(self.bucket)
 
-        def busy() -> list[str]:
+        def reencrypt_remaining() -> list[str]:
             reasons = []
             for cluster in list(remaining):
                 try:
-                    self._reseal_cluster(cluster, keys, result)
+                    self._reencrypt_cluster(cluster, keys, result)
                     remaining.remove(cluster)
                 except TemporaryError as error:
                     reasons.append(f"{cluster} ({error})")
             return reasons
 
-        self._wait("the secrets of clusters", busy, "everything still opens with the key file")
+        self._wait(
+            "the secrets of clusters", reencrypt_remaining, "the key file can still decrypt everything"
+        )
         if (in_file := load_key(self.provider)).id != fingerprint:
             replace_file(self._path, in_file.select(fingerprint))
         self._delete_reports()
-        self._update(fingerprint, lambda index: index.model_copy(update={"resealing": False}))
+        self._update_index(fingerprint, lambda index: index.model_copy(update={"resealing": False}))
         return result
 
-    def _reseal_cluster(self, cluster: str, keys: MasterKey, result: ReencryptionResult) -> None:
-        """Originals before their copies, so that no copy with the old key appears behind this run."""
+    def _reencrypt_cluster(self, cluster: str, keys: MasterKey, result: ReencryptionResult) -> None:
+        """Re-encrypt originals before their copies, so that no copy with the old key appears afterwards."""
         with rotation_lock(self.bucket, cluster, self._holder).hold() as lock:
-            for sealed in cluster_secrets(self.bucket, cluster):
-                self._reseal(sealed, keys, result, lock)
-        # Asked before the list: a backup that reaches this point later copies the resealed original.
+            for encrypted in cluster_secrets(self.bucket, cluster):
+                self._reencrypt_object(encrypted, keys, result, lock)
+        # Read before the listing: a backup that gets this far later copies the re-encrypted original.
         copying = BackupStore(self.bucket, cluster).finishing_dates(datetime.now(UTC))
-        for sealed in backup_secrets(self.bucket, cluster):
-            if sealed.date not in copying:
-                self._reseal(sealed, keys, result)
+        for encrypted in backup_secrets(self.bucket, cluster):
+            if encrypted.date not in copying:
+                self._reencrypt_object(encrypted, keys, result)
         if copying:
             raise TemporaryError(f"backup {copying[0]} is being finished")
         for name, region in copy_locations(self.bucket, cluster):
@@ -171,37 +174,43 @@ class Rotation:
             with rotation_lock(self.bucket, cluster, self._holder).hold():
                 pass
             try:
-                for sealed in backup_secrets(self.open_bucket(name, region), cluster):
-                    self._reseal(sealed, keys, result)
+                for encrypted in backup_secrets(self.open_bucket(name, region), cluster):
+                    self._reencrypt_object(encrypted, keys, result)
             except ForbiddenError as error:
                 result.left[f"oss://{name}/{names.backup_folder(cluster)}"] = str(error)
 
-    def _reseal(
-        self, sealed: EncryptedObject, keys: MasterKey, result: ReencryptionResult, lock: Lock | None = None
+    def _reencrypt_object(
+        self,
+        encrypted: EncryptedObject,
+        keys: MasterKey,
+        result: ReencryptionResult,
+        lock: Lock | None = None,
     ) -> None:
-        self._renew()
-        bucket = sealed.bucket
-        content = bucket.get(sealed.key)
+        self._renew_lock()
+        bucket = encrypted.bucket
+        content = bucket.get(encrypted.key)
         if content is None or read_key_id(content) == keys.id:
             return
         try:
-            resealed = encrypt_object(decrypt_object(content, keys, sealed.purpose), keys, sealed.purpose)
+            reencrypted = encrypt_object(
+                decrypt_object(content, keys, encrypted.purpose), keys, encrypted.purpose
+            )
         except PermanentError:
             known = read_key_id(content) in ("", *keys.ids)
-            result.left[sealed.url] = "damaged" if known else "sealed with a key that the file lacks"
+            result.left[encrypted.url] = "damaged" if known else "encrypted with a key that the file lacks"
             return
         if lock is not None:
             lock.require_fresh()
         try:
-            bucket.put(sealed.key, resealed)
+            bucket.put(encrypted.key, reencrypted)
         except ImmutableError:
-            result.left[sealed.url] = "immutable"
+            result.left[encrypted.url] = "immutable"
             return
-        if sealed.date and [found.key for found in bucket.list(sealed.key.rpartition("/")[0] + "/")] == [
-            sealed.key
-        ]:
+        if encrypted.date and [
+            found.key for found in bucket.list(encrypted.key.rpartition("/")[0] + "/")
+        ] == [encrypted.key]:
             # Retention removed the backup between the read and the write.
-            bucket.delete(sealed.key)
+            bucket.delete(encrypted.key)
             return
         result.count += 1
 
@@ -211,31 +220,31 @@ class Rotation:
             problem = f"bucket {self.bucket.name} has no key to rotate"
             raise InvalidInput("bucketName", problem, "create one with `wdrip key create`")
         require_active_key(keys, index, self._path, self.bucket.name)
-        lacking = [fingerprint for fingerprint in index.required if fingerprint not in keys.ids]
-        if index.rotating_to in lacking:
+        missing = [fingerprint for fingerprint in index.required if fingerprint not in keys.ids]
+        if index.rotating_to in missing:
             raise InvalidInput(
                 FIELD,
                 f"a rotation to key {index.rotating_to} was begun with another key file, and "
                 f"{self._path} lacks that key",
                 "copy that file here or continue there; if it is lost, run `wdrip key rotate --abort`",
             )
-        if lacking:
+        if missing:
             raise InvalidInput(
                 FIELD,
-                f"clusters of bucket {self.bucket.name} are sealed with key {abbreviate_list(lacking)}, which "
-                f"{self._path} lacks",
+                f"clusters of bucket {self.bucket.name} are encrypted with key {abbreviate_list(missing)}, "
+                f"which {self._path} lacks",
                 "append the lines of that key file to this one",
             )
         return keys, index
 
-    def _update(self, fingerprint: str, change: Callable[[KeyIndex], KeyIndex]) -> None:
-        def checked(latest: KeyIndex | None) -> KeyIndex:
+    def _update_index(self, fingerprint: str, change: Callable[[KeyIndex], KeyIndex]) -> None:
+        def checked_change(latest: KeyIndex | None) -> KeyIndex:
             if latest is None or fingerprint not in latest.required:
-                raise self._concurrent()
+                raise self._concurrent_rotation_error()
             return change(latest)
 
-        self._renew()
-        update_index(self.bucket, checked)
+        self._renew_lock()
+        update_index(self.bucket, checked_change)
 
     def _wait(self, subject: str, blockers: Callable[[], list[str]], remedy: str) -> None:
         deadline, reported = time.monotonic() + self.timeout, list[str]()
@@ -249,15 +258,15 @@ class Rotation:
                 self.say(f"waiting up to {self.timeout:.0f} s for {subject}: {abbreviate_list(found, 5)}")
                 reported = found
             time.sleep(PAUSE_SECONDS)
-            self._renew()
+            self._renew_lock()
 
-    def _renew(self) -> None:
+    def _renew_lock(self) -> None:
         try:
             self._lock.renew()
         except LockedError:
-            raise self._concurrent() from None
+            raise self._concurrent_rotation_error() from None
 
-    def _reports(self) -> Iterator[WorkerKeys]:
+    def _read_reports(self) -> Iterator[WorkerKeys]:
         for found in self.bucket.list(names.KEY_REPORTS_PREFIX):
             content = self.bucket.get(found.key)
             with suppress(NotUnderstoodError):
@@ -268,7 +277,7 @@ class Rotation:
         for found in list(self.bucket.list(names.KEY_REPORTS_PREFIX)):
             self.bucket.delete(found.key)
 
-    def _concurrent(self) -> WdripError:
+    def _concurrent_rotation_error(self) -> WdripError:
         return InvalidInput(
             "bucketName",
             f"another `wdrip key rotate` is running on bucket {self.bucket.name}",
@@ -277,25 +286,25 @@ class Rotation:
 
 
 def abort_rotation(bucket: Bucket, keys: Callable[[], MasterKey]) -> tuple[str, bool]:
-    """Withdraw the new key of a rotation; returns its fingerprint, and whether it may have sealed objects.
+    """Withdraw the new key of a rotation. Return its fingerprint and whether it may have encrypted objects.
 
-    One that seals already is withdrawn only if the key file (`keys`) lacks it and has the one before: a lost
-    key must not lock the clusters that the saved key still opens.
-    Raises InvalidInput if there is nothing to withdraw. A rotation that still runs fails at its next step.
+    A key that is already active is withdrawn only if the key file (`keys`) lacks it and has the previous one:
+    a lost key must not lock the clusters that the saved key still decrypts. Raises InvalidInput if there is
+    nothing to withdraw. A rotation that is still running fails at its next step.
     """
     index = resolve_key_index(bucket)
     fingerprint = index.rotating_to if index else ""
 
-    def withdrawn(latest: KeyIndex | None) -> KeyIndex:
+    def withdraw(latest: KeyIndex | None) -> KeyIndex:
         if latest is None or not latest.rotating_to or latest.rotating_to != fingerprint:
             raise InvalidInput("--abort", f"bucket {bucket.name} has no unfinished rotation", "leave it out")
         if not latest.resealing:
             return latest.model_copy(update={"keys": latest.keys[:-1]})
-        here, previous = keys().ids, latest.fingerprints(KeyState.RETIRED)[-1]
-        if fingerprint in here or previous not in here:
-            problem = f"key {fingerprint} already seals objects"
+        in_file, previous = keys().ids, latest.fingerprints(KeyState.RETIRED)[-1]
+        if fingerprint in in_file or previous not in in_file:
+            problem = f"key {fingerprint} already encrypts objects"
             raise InvalidInput("--abort", problem, "finish the rotation with the key file that has it")
         return latest.with_active(previous).model_copy(update={"resealing": False})
 
-    update_index(bucket, withdrawn)
+    update_index(bucket, withdraw)
     return fingerprint, index is not None and index.resealing

@@ -1,8 +1,8 @@
-"""Locks in the bucket that separate a key rotation from everything else that writes sealed secrets.
+"""Locks in the bucket that exclude a key rotation from all other writers of encrypted secrets.
 
-A rotation reads an object and writes it back, and OSS has no conditional write: unlocked, it could undo the
-identity that a recovery adopted in between. Each party writes a marker and then lists the others' markers, so
-of two at least one sees the other. Workers do not exclude each other; the cluster's workflow orders them.
+A rotation reads an object and writes it back, and OSS has no conditional write. Without a lock, it could
+overwrite the secrets that a recovery stored in between. Each party writes a marker and then lists the others,
+so of two parties at least one sees the other. Workers do not exclude each other: the workflow orders them.
 """
 
 import time
@@ -29,7 +29,7 @@ class LockedError(TemporaryError):
 
 
 class Lock:
-    """A marker in the bucket."""
+    """A lock with a lease, held as a marker object in the bucket."""
 
     def __init__(self, bucket: Bucket, subject: str, holder: str) -> None:
         self._bucket = bucket
@@ -75,22 +75,22 @@ class Lock:
             if now is not None and now - modified > LEASE:
                 continue
             if by_rotation:
-                raise LockedError(f"`wdrip key rotate` is resealing the secrets of {self._subject}")
+                raise LockedError(f"`wdrip key rotate` is re-encrypting the secrets of {self._subject}")
             if self._holder.startswith(_ROTATION):
                 raise LockedError(f"a worker is writing the secrets of {self._subject}")
         self._renewed = began
 
 
 def rotation_lock(bucket: Bucket, subject: str, holder: str) -> Lock:
-    """A rotation's lock on a cluster's secrets. holder: the same for a rotation that is run again."""
+    """Return a rotation's lock on a cluster's secrets. `holder` is the same when a rotation is resumed."""
     return Lock(bucket, subject, f"{_ROTATION}{holder}")
 
 
 @contextmanager
 def lock_secrets(bucket: Bucket, cluster: str, activity: str) -> Iterator[None]:
-    """Exclude a rotation while a worker reads and writes the cluster's sealed secrets.
+    """Exclude a rotation while a worker reads and writes the cluster's encrypted secrets.
 
-    Raises TemporaryError while a rotation reseals them, which takes a few requests.
+    Raises TemporaryError while a rotation re-encrypts them, which takes a few requests.
     """
     with Lock(bucket, cluster, activity).hold():
         yield

@@ -1,4 +1,4 @@
-"""Proves that a set of keys opens every cluster and backup of a bucket, including second copies."""
+"""Verifies that a set of keys decrypts every cluster and backup of a bucket, including second copies."""
 
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -21,44 +21,44 @@ from wdrip.security.encryption import decrypt_object, read_key_id
 from wdrip.security.key_file import MasterKey
 
 OpenBucket = Callable[[str, str], Bucket]
-"""A bucket of second copies, by name and region."""
+"""Returns a bucket of second copies, given its name and region."""
 
 
 @dataclass
 class Verification:
-    """The result of trying the keys on every sealed object."""
+    """The result of trying the keys on every encrypted object."""
 
     clusters: int = 0
     backups: int = 0
     copies: int = 0
     undecrypted: list[str] = field(default_factory=list)
-    """Objects that need a key which was not given, and buckets that could not be read: the proof fails."""
+    """Objects that need a missing key, and buckets that cannot be read. Either fails the verification."""
     damaged: list[str] = field(default_factory=list)
-    """Objects that are missing or that no key would open."""
+    """Objects that are missing or that no key could decrypt."""
 
 
 def verify_keys(keys: MasterKey, bucket: Bucket, open_bucket: OpenBucket) -> Verification:
-    """Decrypt every sealed object. Raises WdripError if the first bucket cannot be read."""
+    """Decrypt every object. Raises WdripError if the first bucket cannot be read."""
     result = Verification()
     with ThreadPoolExecutor(PARALLEL_READS) as pool:
 
-        def count_opened(objects: list[EncryptedObject]) -> int:
-            contents = pool.map(lambda sealed: sealed.bucket.get(sealed.key), objects)
-            return sum(_opens(keys, *pair, result) for pair in zip(objects, contents, strict=True))
+        def count_decrypted(objects: list[EncryptedObject]) -> int:
+            contents = pool.map(lambda encrypted: encrypted.bucket.get(encrypted.key), objects)
+            return sum(_try_decrypt(keys, *pair, result) for pair in zip(objects, contents, strict=True))
 
         for cluster in cluster_names(bucket):
             secrets = cluster_secrets(bucket, cluster)
-            own = [sealed for sealed in secrets if sealed.key == names.secrets_key(cluster)]
-            result.clusters += count_opened(own)
-            count_opened([sealed for sealed in secrets if sealed not in own])
-            result.backups += count_opened(backup_secrets(bucket, cluster))
-            result.damaged += _missing(bucket, cluster, has_secrets=bool(own))
+            own = [encrypted for encrypted in secrets if encrypted.key == names.secrets_key(cluster)]
+            result.clusters += count_decrypted(own)
+            count_decrypted([encrypted for encrypted in secrets if encrypted not in own])
+            result.backups += count_decrypted(backup_secrets(bucket, cluster))
+            result.damaged += _find_missing_secrets(bucket, cluster, has_secrets=bool(own))
             for name, region in copy_locations(bucket, cluster):
                 try:
                     second = open_bucket(name, region)
                     # A bucket that does not exist lists as empty.
                     second.settings()
-                    result.copies += count_opened(backup_secrets(second, cluster))
+                    result.copies += count_decrypted(backup_secrets(second, cluster))
                 except WdripError as error:
                     result.undecrypted.append(
                         f"the copies of {cluster} in bucket {name} cannot be read: {error}"
@@ -66,24 +66,28 @@ def verify_keys(keys: MasterKey, bucket: Bucket, open_bucket: OpenBucket) -> Ver
     return result
 
 
-def _opens(keys: MasterKey, sealed: EncryptedObject, content: bytes | None, result: Verification) -> bool:
+def _try_decrypt(
+    keys: MasterKey, encrypted: EncryptedObject, content: bytes | None, result: Verification
+) -> bool:
     if content is None:
         # Retention or a recovery has removed it since it was listed.
         return False
     fingerprint = read_key_id(content)
     if fingerprint and fingerprint not in keys.ids:
-        result.undecrypted.append(f"{sealed.url} is sealed with key {fingerprint}, which the file lacks")
+        result.undecrypted.append(
+            f"{encrypted.url} is encrypted with key {fingerprint}, which the file lacks"
+        )
         return False
     try:
-        decrypt_object(content, keys, sealed.purpose)
+        decrypt_object(content, keys, encrypted.purpose)
     except PermanentError as error:
-        result.damaged.append(str(error).replace(sealed.purpose, sealed.url, 1))
+        result.damaged.append(str(error).replace(encrypted.purpose, encrypted.url, 1))
         return False
     return True
 
 
-def _missing(bucket: Bucket, cluster: str, *, has_secrets: bool) -> list[str]:
-    """Secrets that a running cluster or a complete backup must have, and lacks."""
+def _find_missing_secrets(bucket: Bucket, cluster: str, *, has_secrets: bool) -> list[str]:
+    """Describe the secrets that a running cluster or a complete backup should have but does not."""
     listed = {found.key for found in bucket.list(names.backup_folder(cluster))}
     dates = sorted({names.backup_date(cluster, key) for key in listed} - {""})
     keys = [

@@ -1,4 +1,4 @@
-"""A worker's check that it has the encryption key of each of its buckets, and its answer to a rotation."""
+"""A worker checks that it has the encryption key of each bucket, and reports its keys during a rotation."""
 
 import asyncio
 from collections.abc import Mapping
@@ -26,7 +26,7 @@ from wdrip.security.encryption import load_key
 from wdrip.security.key_file import FIELD, is_missing
 
 CHECK_SECONDS = 10.0
-"""Pause between checks: also how long a rotation waits for a worker's answer."""
+"""Interval between checks, and so the time that a rotation waits for a worker's report."""
 
 _TIMEOUT_SECONDS = 20
 
@@ -38,14 +38,14 @@ class KeyWatch:
     """Checks a worker's keys at its start and while it runs.
 
     The worker needs the key of every provider in its configuration or, with $WDRIP_CONTEXT, of that one.
-    A bucket that does not answer proves nothing, and is asked again.
+    An unreachable bucket proves nothing, and is checked again later.
     """
 
     def __init__(self, environment: Mapping[str, str], identity: str) -> None:
         self._environment = environment
         self._identity = identity
         self._confirmed = set[str]()
-        # Not the loop's default executor: a stopping worker must not wait for a silent bucket.
+        # Not the loop's default executor: a stopping worker must not wait for an unreachable bucket.
         self._threads = ThreadPoolExecutor(thread_name_prefix="keys")
 
     async def require(self) -> None:
@@ -57,20 +57,20 @@ class KeyWatch:
         if (
             needed
             and not needed[0].generates_key
-            and all(is_missing(it.encryption_key_file) for it in needed)
+            and all(is_missing(provider.encryption_key_file) for provider in needed)
         ):
-            raise _not_ready(needed[0].key, generation_disabled_error(needed[0].encryption_key_file))
-        for key, error in (await self._problems(needed)).items():
-            if not _is_refusal(error):
+            raise _not_ready_error(needed[0].key, generation_disabled_error(needed[0].encryption_key_file))
+        for key, error in (await self._check_all(needed)).items():
+            if not _is_key_error(error):
                 continue
             if not self._confirmed:
-                raise _not_ready(key, error)
+                raise _not_ready_error(key, error)
             _log.warning("%s", _describe(key, error))
 
     async def watch(self) -> None:
-        """Log each new problem. Raises PermanentError when the worker has the key of none of its buckets.
+        """Log each new problem. Raises PermanentError once the worker has the key of none of its buckets.
 
-        A key file that disappears does not end the worker: taking backups needs no key.
+        A key file that disappears does not stop the worker: taking backups needs no key.
         """
         logged = set[str]()
         while True:
@@ -81,23 +81,23 @@ class KeyWatch:
             except InvalidInput:
                 # Every activity reports a broken configuration.
                 continue
-            problems = await self._problems([*needed, *others])
+            problems = await self._check_all([*needed, *others])
             if needed and all(
                 self._is_fatal(provider.key, problems.get(provider.key)) for provider in needed
             ):
-                raise _not_ready(needed[0].key, problems[needed[0].key])
+                raise _not_ready_error(needed[0].key, problems[needed[0].key])
             lines = {key: _describe(key, error) for key, error in problems.items()}
             lines |= {warning: warning for warning in config.warnings()}
             # By subject: the text of a bucket's error differs with each request.
             current = {
-                f"{subject}/{_is_refusal(problems.get(subject))}": line for subject, line in lines.items()
+                f"{subject}/{_is_key_error(problems.get(subject))}": line for subject, line in lines.items()
             }
             for subject in current.keys() - logged:
                 _log.warning("%s", current[subject])
             logged = set(current)
 
     def _providers(self, config: WdripConfig) -> tuple[list[Provider], list[Provider]]:
-        """The providers whose key is needed, and the others whose key file is here."""
+        """Return the providers whose key is required, and the other providers whose key file exists."""
         only = None
         # Activities name their provider, so a worker does not depend on the context.
         with suppress(InvalidInput):
@@ -113,8 +113,8 @@ class KeyWatch:
                     others.append(provider)
         return needed, others
 
-    async def _problems(self, providers: list[Provider]) -> dict[str, WdripError]:
-        async def problem(provider: Provider) -> WdripError | None:
+    async def _check_all(self, providers: list[Provider]) -> dict[str, WdripError]:
+        async def find_problem(provider: Provider) -> WdripError | None:
             check = asyncio.get_running_loop().run_in_executor(self._threads, self._check, provider)
             try:
                 await asyncio.wait_for(check, _TIMEOUT_SECONDS)
@@ -122,17 +122,17 @@ class KeyWatch:
                 return TemporaryError(f"bucket {provider.bucket} does not answer")
             except WdripError as error:
                 return error
-            except Exception as error:  # noqa: BLE001 - a fault of this check must not stop the healing of clusters
+            except Exception as error:  # noqa: BLE001 - a bug here must not stop healing
                 return TemporaryError(f"unexpected {type(error).__name__}: {error}")
             return None
 
-        found = await asyncio.gather(*(problem(provider) for provider in providers))
+        found = await asyncio.gather(*(find_problem(provider) for provider in providers))
         return {provider.key: error for provider, error in zip(providers, found, strict=True) if error}
 
     def _check(self, provider: Provider) -> None:
         bucket, path = _bucket(provider), provider.encryption_key_file
         if not is_missing(path):
-            # A damaged file is refused even if the bucket does not answer.
+            # A damaged file is rejected even if the bucket is unreachable.
             load_key(provider)
         stored = None
         with suppress(NotUnderstoodError):
@@ -157,18 +157,18 @@ class KeyWatch:
             bucket.put(names.key_report_key(self._identity), report.model_dump_json().encode())
 
     def _is_fatal(self, provider: str, error: WdripError | None) -> bool:
-        return isinstance(error, WrongKeyError) or (_is_refusal(error) and provider not in self._confirmed)
+        return isinstance(error, WrongKeyError) or (_is_key_error(error) and provider not in self._confirmed)
 
 
-def _is_refusal(error: WdripError | None) -> bool:
+def _is_key_error(error: WdripError | None) -> bool:
     return isinstance(error, InvalidInput) and error.field == FIELD
 
 
 def _describe(provider: str, error: WdripError) -> str:
-    if _is_refusal(error):
-        return f"the secrets of provider {provider} cannot be opened: {error}"
+    if _is_key_error(error):
+        return f"the secrets of provider {provider} cannot be decrypted: {error}"
     return f"the encryption key of provider {provider} could not be compared with its bucket: {error}"
 
 
-def _not_ready(provider: str, error: WdripError) -> PermanentError:
+def _not_ready_error(provider: str, error: WdripError) -> PermanentError:
     return PermanentError(f"not ready: provider {provider}: {error}")

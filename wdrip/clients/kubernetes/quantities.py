@@ -1,4 +1,4 @@
-"""Kubernetes' notation of amounts, e.g. `100m`, `2`, `8Gi`, `1e3`."""
+"""Kubernetes resource quantities, e.g. `100m`, `2`, `8Gi`, `1e3`."""
 
 from decimal import ROUND_CEILING, Decimal
 from functools import lru_cache
@@ -7,7 +7,7 @@ from functools import lru_cache
 # Thousands of Nodes and pods have the same few amounts.
 @lru_cache(maxsize=1024)
 def parse_amount(resource: str, quantity: str) -> int:
-    """The whole number that `Amounts` holds for it: `cpu` in thousandths, anything else in units; rounded up.
+    """Convert a quantity to an integer, rounded up: `cpu` in millicores, anything else in base units.
 
     Raises ValueError when `quantity` is not a quantity.
     """

@@ -1,9 +1,9 @@
-"""One cluster's objects as streams: listed from the API server's cache, then watched.
+"""Lists and watches one cluster's objects, from the API server's cache.
 
-Asynchronous, unlike `wdrip.clients.kubernetes.api`: a worker follows a thousand clusters without a thread each.
-The Kubernetes package's own `Watch` opens a second client for each watch, connects again without a pause and
-does not bound what it reads, so only its client is used. Whole objects are read as a streaming list where
-the server has them, which saves it memory; the rows of a table are small, and always listed.
+Asynchronous, unlike `ClusterApi`: a worker watches a thousand clusters without a thread for each. The
+Kubernetes package's own `Watch` opens a second client for each watch, reconnects without a delay and does not
+limit what it reads, so only its client is used. Whole objects are read as a streaming list if the server
+supports it, which saves the server memory. The rows of a table are small, and always use a plain list.
 """
 
 import asyncio
@@ -18,6 +18,7 @@ from urllib.parse import urlsplit
 from urllib.request import getproxies, proxy_bypass
 
 from wdrip.clients.kubernetes import api as kubernetes
+from wdrip.clients.kubernetes import transport
 from wdrip.errors import TemporaryError
 from wdrip.security import pki
 from wdrip.security.bundle import SecretsBundle
@@ -31,51 +32,51 @@ Json = dict[str, Any]
 ETCD_CHECK = kubernetes.ETCD_CHECK
 
 REACH_SECONDS = 5
-"""Time limit of the check of etcd, and of a connection."""
+"""Time limit of the health check, and of establishing a connection."""
 
 LIST_SECONDS = 15
 """Time limit of a list, and until a watch begins."""
 
 STREAMING_LIST_SECONDS = 5
-"""Time limit of a streaming list: a server that takes it for a usual watch never says that it is complete."""
+"""Time limit of a streaming list: a server that treats it as a normal watch never marks it as complete."""
 
 WATCH_SECONDS = 120
-"""After this time the server ends a watch. Two seconds before it sends a bookmark: older versions send no
+"""The server ends a watch after this time. It sends a bookmark two seconds earlier; older versions send no
 others."""
 
 LONGEST_WATCH_SECONDS = WATCH_SECONDS + 30
-"""A watch that the server has not ended by then is dead, also one that still sends something."""
+"""A watch that the server has not ended by then counts as broken, even if it still sends data."""
 
 MOST_BYTES = 32 * 2**20
-"""Of one list: 50,000 Nodes as a table. Parsed, it may take 25 times as much."""
+"""Limit of one list: 50,000 Nodes as a table. Once parsed, it may take 25 times as much memory."""
 
-MOST_EVENT_BYTES = 4 * 2**20
-"""Of one event: etcd takes objects of up to 1.5 MB."""
+MAX_EVENT_BYTES = 4 * 2**20
+"""Limit of one event. etcd accepts objects of up to 1.5 MB."""
 
 
 class StreamProblem(StrEnum):
-    """Why a stream is not current. None is final: the stream is opened again."""
+    """Why a stream is not up to date. No problem is final: the stream is always opened again."""
 
     UNREACHABLE = "Unreachable"
     """No connection, or it broke."""
     NOT_RESPONDING = "Silent"
-    """The server accepts connections and does not answer."""
+    """The server accepts connections but does not respond."""
     UNTRUSTED = "Untrusted"
-    """Who answers has no certificate of the cluster's authority."""
+    """The server's certificate is not signed by the cluster's CA."""
     REFUSED = "Refused"
     """The server does not accept wdrip's certificate or the request."""
     THROTTLED = "Throttled"
     """The server asks for a pause."""
     FAILING = "Failing"
-    """The server answers that it is not well, e.g. because it has lost etcd."""
+    """The server reports an error of its own, e.g. because it has lost etcd."""
     UNREADABLE = "Unreadable"
-    """What the server sends is not what an API server sends."""
+    """The response is not a valid API server response."""
     FLOODED = "Flooded"
-    """More events than anybody can follow: the objects are listed from time to time instead."""
+    """Too many events to process. The objects are listed periodically instead."""
     NOT_SERVED = "NotServed"
     """The server does not know this kind of object."""
     EXPIRED = "Expired"
-    """The server no longer knows the version from which to go on."""
+    """The server no longer has the resourceVersion from which to continue."""
 
 
 class StreamError(TemporaryError):
@@ -88,16 +89,17 @@ class StreamError(TemporaryError):
 
 @dataclass(frozen=True)
 class Kind:
-    """Objects that can be followed."""
+    """A kind of object to watch."""
 
     path: str
     selector: str = ""
     table: bool = False
-    """As `kubectl get` shows them: a row instead of the kilobytes that each kubelet writes about its Node."""
+    """Read rows as `kubectl get` shows them, instead of the kilobytes that each kubelet writes about its
+    Node."""
 
     @property
     def may_be_unknown(self) -> bool:
-        """Whether an API server need not know it: wdrip's own definitions may have been deleted."""
+        """True for wdrip's own kinds, whose CRDs may have been deleted."""
         return self.path.startswith("/apis/")
 
 
@@ -109,39 +111,36 @@ UNASSIGNED_PODS = Kind(kubernetes.PODS, selector="fieldSelector=spec.nodeName%3D
 
 @dataclass(frozen=True)
 class WatchedObject:
-    """An object in a stream."""
-
     name: str
     """With its namespace, where it has one."""
     version: str
-    """From which a watch can go on."""
+    """The resourceVersion from which a watch can continue."""
     item: Json | None
-    """None: it is gone. Of a Node: only `status`, e.g. `NotReady,SchedulingDisabled`."""
+    """None if it was deleted. For a Node only `status`, e.g. `NotReady,SchedulingDisabled`."""
 
 
 class ClusterStream:
-    """Raises StreamError only."""
+    """An asynchronous session with one API server. Raises only StreamError."""
 
     def __init__(self, api: "ApiClient") -> None:
         self._api = api
         self._has_streaming_lists = True
-        """Until one fails."""
 
     @classmethod
     @asynccontextmanager
     async def open(cls, server: str, bundle: SecretsBundle) -> AsyncIterator["ClusterStream"]:
-        """A session with the API server at the URL `server`, as a cluster administrator."""
+        """Open a session with the API server at the URL `server`, as a cluster administrator."""
         from kubernetes.aio.client import ApiClient, Configuration
 
-        pair = pki.issue_session(bundle.cluster_ca, kubernetes.SESSION, kubernetes.ADMINISTRATORS)
+        pair = pki.issue_session(bundle.cluster_ca, transport.SESSION, transport.ADMINISTRATORS)
         # The certificate is read from files, when the client is made.
         with tempfile.TemporaryDirectory(prefix="wdrip-") as folder:
             configuration = Configuration(
                 host=server,
-                proxy=_proxy(server),
+                proxy=_find_proxy(server),
                 ca_cert_data=bundle.cluster_ca.certificate,
-                cert_file=kubernetes.write_secret(folder, "client.crt", pair.certificate),
-                key_file=kubernetes.write_secret(folder, "client.key", pair.key),
+                cert_file=transport.write_secret(folder, "client.crt", pair.certificate),
+                key_file=transport.write_secret(folder, "client.key", pair.key),
                 # It would read the environment and ~/.netrc for every request, in threads that may be busy.
                 client_session_kwargs={"read_bufsize": 2**16, "trust_env": False},
             )
@@ -150,23 +149,24 @@ class ClusterStream:
             yield cls(api)
 
     async def check_health(self) -> None:
-        """Return if the API server reads from etcd: without etcd it still answers from its cache."""
-        async with self._answer(ETCD_CHECK, REACH_SECONDS) as answer:
-            text = await _text(answer)
+        """Raise StreamError unless the API server can read from etcd. Without etcd it still serves its
+        cache."""
+        async with self._request(ETCD_CHECK, REACH_SECONDS) as response:
+            text = await _read_body(response)
             with reject_malformed():
-                # Whatever else listens there may answer as well, e.g. with a page that asks for a password.
+                # Another service may be listening there, e.g. one that returns a login page.
                 if text != b"ok":
                     raise ValueError(ETCD_CHECK)
 
     async def get(self, path: str) -> Json:
-        """One object. After a failure its connection is closed, so the next call may reach another master."""
-        async with self._answer(path, REACH_SECONDS) as answer:
-            text = await _text(answer)
+        """Read one object. A failure closes the connection, so the next call may reach another master."""
+        async with self._request(path, REACH_SECONDS) as response:
+            text = await _read_body(response)
             with reject_malformed():
                 return dict(json.loads(text).items())
 
     async def read(self, kind: Kind) -> tuple[list[WatchedObject], str]:
-        """All objects as the server's cache has them, and the version from which to watch."""
+        """Return all objects from the server's cache, and the resourceVersion from which to watch."""
         if self._has_streaming_lists and not kind.table:
             try:
                 return await self._stream_list(kind)
@@ -178,69 +178,69 @@ class ClusterStream:
         return await self._list(kind)
 
     async def _stream_list(self, kind: Kind) -> tuple[list[WatchedObject], str]:
-        """A watch that begins with all objects, and is closed at the bookmark that follows them."""
+        """List by a watch that starts with all objects, and close it at the bookmark that follows them."""
         query = (
             "watch=1&allowWatchBookmarks=true&sendInitialEvents=true&resourceVersionMatch=NotOlderThan"
             f"&timeoutSeconds={STREAMING_LIST_SECONDS}&resourceVersion=0"
         )
         objects, size = dict[str, WatchedObject](), 0
-        async with self._answer(_path(kind) + query, STREAMING_LIST_SECONDS, kind) as answer:
-            async for line in _lines(answer):
+        async with self._request(_query_prefix(kind) + query, STREAMING_LIST_SECONDS, kind) as response:
+            async for line in _read_lines(response):
                 size += len(line)
                 if size > MOST_BYTES:
                     break
                 with reject_malformed():
-                    change, found = _event(line)
+                    change, found = _parse_event(line)
                     metadata = found["metadata"]
                     if change != "BOOKMARK":
-                        seen = _of_object(found, change == "DELETED")
+                        seen = _from_object(found, change == "DELETED")
                         objects[seen.name] = seen
                     elif metadata.get("annotations", {}).get("k8s.io/initial-events-end") == "true":
-                        existing = [each for each in objects.values() if each.item is not None]
+                        existing = [watched for watched in objects.values() if watched.item is not None]
                         return existing, str(metadata["resourceVersion"])
         raise StreamError(StreamProblem.UNREADABLE, "a streaming list that is not complete")
 
     async def _list(self, kind: Kind) -> tuple[list[WatchedObject], str]:
-        async with self._answer(f"{_path(kind)}resourceVersion=0", LIST_SECONDS, kind) as answer:
-            text = await _text(answer)
+        async with self._request(f"{_query_prefix(kind)}resourceVersion=0", LIST_SECONDS, kind) as response:
+            text = await _read_body(response)
             with reject_malformed():
                 found = json.loads(text)
                 version = str(found["metadata"]["resourceVersion"])
                 if kind.table:
-                    return [_of_row(row, version) for row in found["rows"] or ()], version
-                return [_of_object(each) for each in found["items"] or ()], version
+                    return [_from_row(row, version) for row in found["rows"] or ()], version
+                return [_from_object(item) for item in found["items"] or ()], version
 
     async def watch(self, kind: Kind, version: str) -> AsyncGenerator[WatchedObject | str, None]:
-        """What changes after that version, and now and then the latest version alone; ends when the server
-        ends it."""
+        """Yield the changes after `version`, and the resourceVersion of each bookmark, until the server ends
+        the watch."""
         query = f"watch=1&allowWatchBookmarks=true&timeoutSeconds={WATCH_SECONDS}&resourceVersion={version}"
-        async with self._answer(_path(kind) + query, LIST_SECONDS, kind, endless=True) as answer:
-            async for line in _lines(answer):
+        async with self._request(_query_prefix(kind) + query, LIST_SECONDS, kind, endless=True) as response:
+            async for line in _read_lines(response):
                 with reject_malformed():
-                    change, found = _event(line)
+                    change, found = _parse_event(line)
                     if change == "BOOKMARK":
                         seen: WatchedObject | str = str(found["metadata"]["resourceVersion"])
                     elif kind.table:
                         (row,) = found["rows"]
-                        seen = _of_row(row, str(found["metadata"]["resourceVersion"]), change == "DELETED")
+                        seen = _from_row(row, str(found["metadata"]["resourceVersion"]), change == "DELETED")
                     else:
-                        seen = _of_object(found, change == "DELETED")
+                        seen = _from_object(found, change == "DELETED")
                 yield seen
 
     @asynccontextmanager
-    async def _answer(
+    async def _request(
         self, path: str, seconds: float, kind: Kind | None = None, *, endless: bool = False
     ) -> AsyncIterator["ClientResponse"]:
-        """An answer with status 200, of which only the head has been read.
+        """Send a GET request and yield the response with status 200, before its body is read.
 
-        seconds: time limit until the context ends; endless: until the answer begins, then
-        LONGEST_WATCH_SECONDS.
+        `seconds` limits the whole context. With `endless`, it limits the time until the response starts, and
+        LONGEST_WATCH_SECONDS applies after that.
         """
         from aiohttp import ClientTimeout
 
-        accept = kubernetes.TABLE if kind and kind.table else "application/json"
+        accept = transport.TABLE if kind and kind.table else "application/json"
         limits: Any = ClientTimeout(total=None, sock_connect=REACH_SECONDS)
-        with _named():
+        with _translate_errors():
             async with asyncio.timeout(seconds) as limit:
                 found = await self._api.call_api(
                     "GET",
@@ -248,82 +248,82 @@ class ClusterStream:
                     header_params={"Accept": accept, "Accept-Encoding": "gzip"},
                     _request_timeout=limits,
                 )
-                answer: ClientResponse = found.response
+                response: ClientResponse = found.response
                 try:
-                    if answer.status != 200:
-                        raise await _refused(answer, kind)
+                    if response.status != 200:
+                        raise await _error_from_response(response, kind)
                     if endless:
                         limit.reschedule(asyncio.get_running_loop().time() + LONGEST_WATCH_SECONDS)
-                    yield answer
+                    yield response
                 finally:
-                    answer.close()
+                    response.close()
 
 
-def _proxy(server: str) -> str | None:
-    """Through which HTTPS_PROXY and NO_PROXY lead to the server."""
+def _find_proxy(server: str) -> str | None:
+    """Return the proxy for the server according to HTTPS_PROXY and NO_PROXY."""
     return None if proxy_bypass(urlsplit(server).netloc) else getproxies().get("https")
 
 
-def _path(kind: Kind) -> str:
-    """With the beginning of a query."""
+def _query_prefix(kind: Kind) -> str:
+    """Return the kind's path and the start of a query, to which parameters can be appended."""
     columns = "includeObject=None&" if kind.table else ""
     return f"{kind.path}?{columns}{kind.selector and kind.selector + '&'}"
 
 
-def _event(line: bytes) -> tuple[str, Json]:
-    """Its type and object. Raises StreamError when it reports an error."""
+def _parse_event(line: bytes) -> tuple[str, Json]:
+    """Return the event's type and object. Raises StreamError for an ERROR event."""
     event = json.loads(line)
     change, found = event["type"], event["object"]
     if change == "ERROR":
-        raise _refusal(found["code"], found.get("message") or "")
+        raise _error_from_status(found["code"], found.get("message") or "")
     return change, found
 
 
-def _of_object(item: Json, gone: bool = False) -> WatchedObject:
+def _from_object(item: Json, gone: bool = False) -> WatchedObject:
     metadata = item["metadata"]
     name = "/".join(filter(None, (metadata.get("namespace"), metadata["name"])))
     return WatchedObject(name, str(metadata["resourceVersion"]), None if gone else item)
 
 
-def _of_row(row: Json, version: str, gone: bool = False) -> WatchedObject:
+def _from_row(row: Json, version: str, gone: bool = False) -> WatchedObject:
     """Name and status are the first columns of a Node in every version."""
     name, status = row["cells"][:2]
     return WatchedObject(str(name), version, None if gone else {"status": str(status)})
 
 
-async def _text(answer: "ClientResponse") -> bytes:
+async def _read_body(response: "ClientResponse") -> bytes:
     parts, size = list[bytes](), 0
-    async for part in answer.content.iter_any():
+    async for part in response.content.iter_any():
         size += len(part)
         if size > MOST_BYTES:
-            raise StreamError(StreamProblem.UNREADABLE, f"an answer of more than {MOST_BYTES} bytes")
+            raise StreamError(StreamProblem.UNREADABLE, f"a response of more than {MOST_BYTES} bytes")
         parts.append(part)
     return b"".join(parts)
 
 
-async def _lines(answer: "ClientResponse") -> AsyncIterator[bytes]:
+async def _read_lines(response: "ClientResponse") -> AsyncIterator[bytes]:
     rest = b""
-    async for part in answer.content.iter_any():
+    async for part in response.content.iter_any():
         *lines, rest = (rest + part).split(b"\n")
         for line in filter(None, lines):
             yield line
-        if len(rest) > MOST_EVENT_BYTES:
-            raise StreamError(StreamProblem.UNREADABLE, f"an event of more than {MOST_EVENT_BYTES} bytes")
-        # A server that always has more to say must not keep the others waiting.
+        if len(rest) > MAX_EVENT_BYTES:
+            raise StreamError(StreamProblem.UNREADABLE, f"an event of more than {MAX_EVENT_BYTES} bytes")
+        # Yield to the event loop, so that a server that never stops sending does not starve other streams.
         await asyncio.sleep(0)
 
 
-async def _refused(answer: "ClientResponse", kind: Kind | None) -> StreamError:
-    pause = answer.headers.get("Retry-After", "")
-    text = (await answer.content.read(300)).decode(errors="replace")
-    odd = (404, 410) if kind is None else () if kind.may_be_unknown else (404,)
-    if answer.status in odd:
-        return StreamError(StreamProblem.UNREADABLE, f"{answer.status} {text}")
+async def _error_from_response(response: "ClientResponse", kind: Kind | None) -> StreamError:
+    pause = response.headers.get("Retry-After", "")
+    text = (await response.content.read(300)).decode(errors="replace")
+    unexpected = (404, 410) if kind is None else () if kind.may_be_unknown else (404,)
+    if response.status in unexpected:
+        return StreamError(StreamProblem.UNREADABLE, f"{response.status} {text}")
     # API servers send seconds. A date, which others may send, would depend on two clocks.
-    return _refusal(answer.status, text, float(pause) if pause.isdecimal() else None)
+    return _error_from_status(response.status, text, float(pause) if pause.isdecimal() else None)
 
 
-def _refusal(status: int, text: str, pause: float | None = None) -> StreamError:
+def _error_from_status(status: int, text: str, pause: float | None = None) -> StreamError:
     found = {404: StreamProblem.NOT_SERVED, 410: StreamProblem.EXPIRED, 429: StreamProblem.THROTTLED}.get(
         status
     )
@@ -336,18 +336,17 @@ def _refusal(status: int, text: str, pause: float | None = None) -> StreamError:
 
 @contextmanager
 def reject_malformed() -> Iterator[None]:
-    """Whatever goes wrong with the content inside is the sender's fault. Nothing of it is reported: it may be
-    secret."""
+    """Convert errors from parsing a response to StreamError, without its content, which may be secret."""
     try:
         yield
     except (ValueError, TypeError, LookupError, AttributeError, RecursionError) as error:
-        words = f"this is not what an API server sends ({type(error).__name__})"
-        raise StreamError(StreamProblem.UNREADABLE, words) from None
+        message = f"not a valid API server response ({type(error).__name__})"
+        raise StreamError(StreamProblem.UNREADABLE, message) from None
 
 
 @contextmanager
-def _named() -> Iterator[None]:
-    """The client's exceptions inside become StreamErrors."""
+def _translate_errors() -> Iterator[None]:
+    """Convert the HTTP client's exceptions to StreamError."""
     import ssl
 
     from aiohttp import ClientConnectorCertificateError, ClientError, ClientResponseError, ClientSSLError

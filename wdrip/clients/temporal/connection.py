@@ -1,8 +1,8 @@
-"""The connection to the Temporal server, the same for commands and workers.
+"""The connection to the Temporal server, for both commands and workers.
 
-What names the server, the first that does: Temporal's own environment variables, a profile of its
-`temporal.toml` that $TEMPORAL_PROFILE or $TEMPORAL_CONFIG_FILE chooses, the section `temporal` of wdrip's
-configuration, the default profile of `temporal.toml`.
+Settings are taken in this order of precedence: Temporal's environment variables; the profile of
+`temporal.toml` that $TEMPORAL_PROFILE or $TEMPORAL_CONFIG_FILE selects; the section `temporal` of wdrip's
+configuration; the default profile of `temporal.toml`.
 """
 
 import asyncio
@@ -29,69 +29,77 @@ if TYPE_CHECKING:
 _Connection = TypeVar("_Connection")
 
 _CONNECT_SECONDS = 10
-_CHOOSES_A_PROFILE = ("TEMPORAL_PROFILE", "TEMPORAL_CONFIG_FILE")
+_PROFILE_VARIABLES = ("TEMPORAL_PROFILE", "TEMPORAL_CONFIG_FILE")
 _REFUSED = re.compile(r"code: (?:Unauthenticated|PermissionDenied), message: \"(?P<why>[^\"]*)\"")
-_NO_TLS_THERE = "InvalidMessage(InvalidContentType)"
+_SERVER_WITHOUT_TLS = "InvalidMessage(InvalidContentType)"
 _BAD_TLS = re.compile(
     r"InvalidCertificate\((?P<why>.*?)\) }|AlertReceived\((?P<alert>\w+)\)"
     r"|[Cc]ertificate|[Cc]lient cert|PrivateKey|TLS"
 )
-_CUT_OFF = re.compile(r"broken ?pipe|connection ?reset|stream closed|h2 protocol error", re.IGNORECASE)
+_CONNECTION_CLOSED = re.compile(
+    r"broken ?pipe|connection ?reset|stream closed|h2 protocol error", re.IGNORECASE
+)
 
 
-async def connect(config: WdripConfig, **more: Any) -> "Client":
-    """A client for the Temporal server. more: further arguments of `Client.connect`.
+async def connect(config: WdripConfig, **options: Any) -> "Client":
+    """Connect to the Temporal server. `options` are passed to `Client.connect`.
 
-    It asks, also workers of other versions. A worker gives its own `data_converter`: what it does not know of
-    a request must not be ignored.
+    The default data converter ignores unknown fields in responses. A worker passes its own `data_converter`,
+    because it must not ignore unknown fields in a request.
 
-    Raises InvalidInput, which names what of the configuration to look at, when the server does not answer,
-    refuses the API key or the certificates, or a file of theirs cannot be read.
+    Raises InvalidInput that names the setting to check if the server is unreachable, rejects the API key or
+    the certificates, or if a certificate file cannot be read.
     """
     from temporalio.client import Client
 
     from wdrip.clients.temporal.data_converter import answers_converter
 
-    settings = {**connect_settings(config), "data_converter": answers_converter, **more}
-    return await _connected(Client.connect(**settings), settings)
+    settings = {**connect_settings(config), "data_converter": answers_converter, **options}
+    return await _await_connection(Client.connect(**settings), settings)
 
 
 async def connect_service(config: WdripConfig) -> Service:
-    """The server's own calls, for questions only: the SDK's client takes long to import.
+    """Connect to the raw gRPC service for read-only calls. This avoids the slow import of the SDK's client.
 
-    Raises InvalidInput as `connect`.
+    Raises InvalidInput like `connect`.
     """
     settings = connect_settings(config)
     namespace = settings["namespace"]
     connection = {name: value for name, value in settings.items() if name != "namespace"}
-    client = await _connected(ServiceClient.connect(ConnectConfig(**connection)), settings)
+    client = await _await_connection(ServiceClient.connect(ConnectConfig(**connection)), settings)
     return Service(namespace, client.workflow_service)
 
 
-async def _connected(attempt: Coroutine[Any, Any, _Connection], settings: Mapping[str, Any]) -> _Connection:
+async def _await_connection(
+    attempt: Coroutine[Any, Any, _Connection], settings: Mapping[str, Any]
+) -> _Connection:
     try:
         return await asyncio.wait_for(attempt, _CONNECT_SECONDS)
     except (RuntimeError, ValueError, TimeoutError) as error:
-        raise _in_words(str(error), settings["target_host"], tls=bool(settings.get("tls"))) from error
+        raise _explain_connection_error(
+            str(error), settings["target_host"], tls=bool(settings.get("tls"))
+        ) from error
 
 
 def connect_settings(config: WdripConfig) -> dict[str, Any]:
-    """Arguments of `Client.connect`. Raises InvalidInput when a file of them cannot be read."""
+    """Return the arguments for `Client.connect`. Raises InvalidInput if a file that they name cannot be
+    read."""
     environment = config.environment
-    own = _settings_of(config.file.temporal)
-    ambient = _profile(environment)
-    if any(environment.get(name) for name in _CHOOSES_A_PROFILE):
+    own = _section_settings(config.file.temporal)
+    ambient = _load_profile(environment)
+    if any(environment.get(name) for name in _PROFILE_VARIABLES):
         found = {**own, **ambient}
     else:
-        found = {**ambient, **own, **_profile(environment, disable_file=True)}
+        found = {**ambient, **own, **_load_profile(environment, disable_file=True)}
     defaults = Temporal()
     return {"target_host": defaults.address, "namespace": defaults.namespace, **found}
 
 
 def installation(config: WdripConfig) -> str:
-    """Where the workflows of this configuration run, e.g. `default at 127.0.0.1:7233 on host-1`.
+    """Describe where this configuration's workflows run, e.g. `default at 127.0.0.1:7233 on host-1`.
 
-    A server's address is the same after its database was lost; one of this machine needs the machine's name.
+    The address stays the same if the server's database is lost. A local address is qualified by the host
+    name.
     """
     settings = connect_settings(config)
     target = str(settings["target_host"])
@@ -101,7 +109,7 @@ def installation(config: WdripConfig) -> str:
 
 
 async def namespace_id(service: HasService) -> str:
-    """Temporal's id of the namespace; empty if this client may not read it.
+    """Return Temporal's ID of the namespace; empty if this client may not read it.
 
     Raises TemporaryError when the server does not answer.
     """
@@ -125,15 +133,15 @@ def is_this_installation(config: WdripConfig, owner: Owner) -> bool:
     Blocks: call it in a thread. Raises WdripError when Temporal has to be asked and does not answer.
     """
 
-    async def ask() -> str:
+    async def read_namespace_id() -> str:
         return await namespace_id(await connect_service(config))
 
     if has_address(owner, installation(config)):
         return True
-    return bool(owner.namespace_id) and owner.namespace_id == asyncio.run(ask())
+    return bool(owner.namespace_id) and owner.namespace_id == asyncio.run(read_namespace_id())
 
 
-def _profile(environment: Mapping[str, str], *, disable_file: bool = False) -> dict[str, Any]:
+def _load_profile(environment: Mapping[str, str], *, disable_file: bool = False) -> dict[str, Any]:
     try:
         found = ClientConfig.load_client_connect_config(
             disable_file=disable_file, override_env_vars=dict(environment)
@@ -144,8 +152,8 @@ def _profile(environment: Mapping[str, str], *, disable_file: bool = False) -> d
     return dict(found)
 
 
-def _settings_of(section: Temporal) -> dict[str, Any]:
-    """What the section says, and nothing of what it leaves out."""
+def _section_settings(section: Temporal) -> dict[str, Any]:
+    """Return only the settings that the section sets explicitly."""
     found: dict[str, Any] = {}
     if "address" in section.model_fields_set:
         found["target_host"] = section.address
@@ -156,15 +164,15 @@ def _settings_of(section: Temporal) -> dict[str, Any]:
     if section.tls is not None:
         tls = section.tls
         found["tls"] = TLSConfig(
-            server_root_ca_cert=_content("serverCaFile", tls.server_ca_file),
+            server_root_ca_cert=_read_pem_file("serverCaFile", tls.server_ca_file),
             domain=tls.server_name,
-            client_cert=_content("clientCertFile", tls.client_cert_file),
-            client_private_key=_content("clientKeyFile", tls.client_key_file),
+            client_cert=_read_pem_file("clientCertFile", tls.client_cert_file),
+            client_private_key=_read_pem_file("clientKeyFile", tls.client_key_file),
         )
     return found
 
 
-def _content(field: str, path: str | None) -> bytes | None:
+def _read_pem_file(field: str, path: str | None) -> bytes | None:
     if path is None:
         return None
     try:
@@ -174,27 +182,27 @@ def _content(field: str, path: str | None) -> bytes | None:
         raise InvalidInput(f"temporal.tls.{field}", problem, "name a PEM file") from error
 
 
-def _in_words(said: str, target: str, *, tls: bool) -> InvalidInput:
-    if refused := _REFUSED.search(said):
+def _explain_connection_error(message: str, target: str, *, tls: bool) -> InvalidInput:
+    if refused := _REFUSED.search(message):
         return InvalidInput(
             "temporal.apiKey",
             f"{target} refuses it ({refused['why'].rstrip('.')})",
             "write a valid one there or in TEMPORAL_API_KEY, and the namespace that it is for",
         )
-    if _NO_TLS_THERE in said:
+    if _SERVER_WITHOUT_TLS in message:
         return InvalidInput(
             "temporal.tls",
-            f"{target} does not speak TLS",
+            f"{target} does not use TLS",
             "leave `tls` and `apiKey` out, or name a TLS port",
         )
-    if found := _BAD_TLS.search(said):
-        why = found["why"] or found["alert"] or said.rpartition(": ")[2]
+    if found := _BAD_TLS.search(message):
+        why = found["why"] or found["alert"] or message.rpartition(": ")[2]
         return InvalidInput(
             "temporal.tls",
             f"no TLS connection to {target}: {why}",
-            "look at `serverCaFile`, `serverName`, `clientCertFile` and `clientKeyFile`",
+            "check `serverCaFile`, `serverName`, `clientCertFile` and `clientKeyFile`",
         )
-    if _CUT_OFF.search(said) and not tls:
+    if _CONNECTION_CLOSED.search(message) and not tls:
         return InvalidInput(
             "temporal.tls",
             f"{target} ends a connection without TLS",

@@ -1,4 +1,4 @@
-"""The data converter of clients that only ask: it reads answers of workers of other versions."""
+"""The data converter of commands. It tolerates responses from workers of other versions."""
 
 from dataclasses import replace
 from typing import Any
@@ -22,7 +22,9 @@ class _Converter(CompositePayloadConverter):
     def __init__(self) -> None:
         json = _Json()
         others = DefaultPayloadConverter.default_encoding_payload_converters
-        super().__init__(*(json if each.encoding == json.encoding else each for each in others))
+        super().__init__(
+            *(json if converter.encoding == json.encoding else converter for converter in others)
+        )
 
 
 answers_converter = replace(pydantic_data_converter, payload_converter_class=_Converter)

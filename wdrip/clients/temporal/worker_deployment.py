@@ -1,4 +1,4 @@
-"""wdrip's Worker Deployment in Temporal: which versions there are, and which takes new workflows."""
+"""wdrip's Worker Deployment in Temporal: its versions, and which of them receives new workflows."""
 
 import asyncio
 import json
@@ -41,20 +41,21 @@ if TYPE_CHECKING:
     from temporalio.client import Client
 
 _BUSY_SECONDS = 15.0
-"""Temporal answers one question about a deployment at a time and refuses the others: they are asked again."""
+"""Temporal serves one request about a deployment at a time and rejects the others. They are retried this
+long."""
 _BUSY_PAUSE_SECONDS = 0.5
-_CALL = timedelta(seconds=10)
-_POLL = timedelta(seconds=75)
-"""A worker asks at least this often: a long poll takes up to 60 s (SDK), the rest is for slow networks."""
+_CALL_TIMEOUT = timedelta(seconds=10)
+_MAX_POLL_INTERVAL = timedelta(seconds=75)
+"""A worker polls at least this often: a long poll takes up to 60 s (SDK), the rest is for slow networks."""
 
 _FEATURES = "features"
 """Key in a version's metadata."""
 
-_Answer = TypeVar("_Answer")
+_Response = TypeVar("_Response")
 
 _PROBLEMS_ATTRIBUTE = "TemporalReportedProblems"
 _VERSION_ATTRIBUTE = "TemporalWorkerDeploymentVersion"
-_SPREADING = RoutingConfigUpdateState.ROUTING_CONFIG_UPDATE_STATE_IN_PROGRESS
+_PROPAGATING = RoutingConfigUpdateState.ROUTING_CONFIG_UPDATE_STATE_IN_PROGRESS
 _STATES = {
     WorkerDeploymentVersionStatus.WORKER_DEPLOYMENT_VERSION_STATUS_CURRENT: VersionState.CURRENT,
     WorkerDeploymentVersionStatus.WORKER_DEPLOYMENT_VERSION_STATUS_RAMPING: VersionState.RAMPING,
@@ -64,64 +65,72 @@ _STATES = {
 
 
 async def describe_queue(client: HasService) -> Queue:
-    """Who asked for workflow tasks in the last minutes, and whose version takes new ones. Raises RPCError."""
-    answer = await client.workflow_service.describe_task_queue(
+    """Return the recent pollers of workflow tasks and the versions that receive new ones. Raises RPCError."""
+    response = await client.workflow_service.describe_task_queue(
         DescribeTaskQueueRequest(
             namespace=client.namespace,
             task_queue=TaskQueue(name=names.TASK_QUEUE),
             task_queue_type=TaskQueueType.TASK_QUEUE_TYPE_WORKFLOW,
         ),
-        timeout=_CALL,
+        timeout=_CALL_TIMEOUT,
     )
-    routing = answer.versioning_info
+    routing = response.versioning_info
     accepting_builds = {routing.current_deployment_version.build_id}
     if routing.ramping_version_percentage:
         accepting_builds.add(routing.ramping_deployment_version.build_id)
     workers = [
         LiveWorker(
-            identity=each.identity,
-            build_id=each.deployment_options.build_id,
-            until=each.last_access_time.ToDatetime(UTC) + _POLL,
+            identity=poller.identity,
+            build_id=poller.deployment_options.build_id,
+            until=poller.last_access_time.ToDatetime(UTC) + _MAX_POLL_INTERVAL,
         )
-        for each in answer.pollers
+        for poller in response.pollers
     ]
     return Queue(tuple(workers), frozenset(accepting_builds))
 
 
 async def live_workers(client: HasService) -> list[LiveWorker]:
-    """Those that have not certainly stopped. Raises RPCError."""
+    """Return the workers that may still be running. Raises RPCError."""
     now = datetime.now(UTC)
-    return [each for each in (await describe_queue(client)).workers if each.until > now]
+    return [worker for worker in (await describe_queue(client)).workers if worker.until > now]
 
 
 async def describe_deployment(client: "Client") -> Deployment:
-    """The deployment as it is; without versions when no versioned worker has ever come. Raises RPCError."""
+    """Read the deployment. It has no versions until a versioned worker has started. Raises RPCError."""
     request = DescribeWorkerDeploymentRequest(namespace=client.namespace, deployment_name=names.DEPLOYMENT)
-    answer = await _found(lambda: client.workflow_service.describe_worker_deployment(request, timeout=_CALL))
-    if answer is None:
+    response = await _call_until_not_busy(
+        lambda: client.workflow_service.describe_worker_deployment(request, timeout=_CALL_TIMEOUT)
+    )
+    if response is None:
         return Deployment()
-    found = answer.worker_deployment_info
+    found = response.worker_deployment_info
     routing = found.routing_config
-    versions = [_version(each) for each in found.version_summaries]
+    versions = [_parse_version(summary) for summary in found.version_summaries]
     return Deployment(
-        versions=tuple(sorted(versions, key=lambda each: (each.created, each.build_id), reverse=True)),
+        versions=tuple(
+            sorted(versions, key=lambda version: (version.created, version.build_id), reverse=True)
+        ),
         current=routing.current_deployment_version.build_id,
         ramping=routing.ramping_deployment_version.build_id,
         percentage=routing.ramping_version_percentage,
-        propagated=found.routing_config_update_state != _SPREADING,
-        token=answer.conflict_token,
+        propagated=found.routing_config_update_state != _PROPAGATING,
+        token=response.conflict_token,
     )
 
 
 async def get_features(client: "Client", build_id: str) -> frozenset[str]:
-    """The features that a version advertises. Raises RPCError."""
+    """Return the features that a version advertises. Raises RPCError."""
     request = DescribeWorkerDeploymentVersionRequest(
         namespace=client.namespace,
         deployment_version=WorkerDeploymentVersion(deployment_name=names.DEPLOYMENT, build_id=build_id),
     )
     service = client.workflow_service
-    answer = await _found(lambda: service.describe_worker_deployment_version(request, timeout=_CALL))
-    if answer is None or _FEATURES not in (entries := answer.worker_deployment_version_info.metadata.entries):
+    response = await _call_until_not_busy(
+        lambda: service.describe_worker_deployment_version(request, timeout=_CALL_TIMEOUT)
+    )
+    if response is None or _FEATURES not in (
+        entries := response.worker_deployment_version_info.metadata.entries
+    ):
         return frozenset()
     try:
         return frozenset(map(str, json.loads(entries[_FEATURES].data)))
@@ -130,7 +139,7 @@ async def get_features(client: "Client", build_id: str) -> frozenset[str]:
 
 
 async def advertise_features(client: "Client", build_id: str, features: Collection[str]) -> None:
-    """Record the features of a version that Temporal knows, unless it has them. Raises RPCError."""
+    """Record the features of an existing version, unless they are already recorded. Raises RPCError."""
     if await get_features(client, build_id) == set(features):
         return
     payload = Payload(metadata={"encoding": b"json/plain"}, data=json.dumps(sorted(features)).encode())
@@ -141,11 +150,14 @@ async def advertise_features(client: "Client", build_id: str, features: Collecti
         identity=client.identity,
     )
     service = client.workflow_service
-    await _found(lambda: service.update_worker_deployment_version_metadata(request, timeout=_CALL))
+    await _call_until_not_busy(
+        lambda: service.update_worker_deployment_version_metadata(request, timeout=_CALL_TIMEOUT)
+    )
 
 
-async def _found(call: Callable[[], Awaitable[_Answer]]) -> _Answer | None:
-    """The answer about a deployment or version, asked again while Temporal is busy; None: it has no such."""
+async def _call_until_not_busy(call: Callable[[], Awaitable[_Response]]) -> _Response | None:
+    """Make a call about a deployment or version, and retry while Temporal is busy. None if it is not
+    found."""
     deadline = asyncio.get_running_loop().time() + _BUSY_SECONDS
     while True:
         try:
@@ -162,12 +174,11 @@ async def _found(call: Callable[[], Awaitable[_Answer]]) -> _Answer | None:
 async def set_current_version(
     client: "Client", deployment: Deployment, build_id: str, *, back: bool = False
 ) -> None:
-    """Let new workflows start on this version, and clusters' workflows go over to it.
+    """Start new workflows on this version, and let the clusters' workflows move to it.
 
-    back: the version is an earlier one, which may not know every queue of the present one.
-
-    Raises RPCError, also when somebody else has changed the deployment since it was described, or when no
-    worker of that version takes tasks of every queue.
+    `back` is set for an earlier version, which may not poll every task queue of the current one. Raises
+    RPCError, also if the deployment was modified since it was read, or if the version does not poll every
+    queue.
     """
     await client.workflow_service.set_worker_deployment_current_version(
         SetWorkerDeploymentCurrentVersionRequest(
@@ -178,16 +189,16 @@ async def set_current_version(
             identity=client.identity,
             ignore_missing_task_queues=back,
         ),
-        timeout=_CALL,
+        timeout=_CALL_TIMEOUT,
     )
 
 
 async def set_ramping_version(
     client: "Client", deployment: Deployment, build_id: str, percentage: float
 ) -> None:
-    """Let this version take a share of what the current one would take; empty: none takes a share.
+    """Send a share of new workflows to this version. An empty `build_id` ends the ramp.
 
-    Raises RPCError as `set_current_version`.
+    Raises RPCError like `set_current_version`.
     """
     await client.workflow_service.set_worker_deployment_ramping_version(
         SetWorkerDeploymentRampingVersionRequest(
@@ -198,26 +209,28 @@ async def set_ramping_version(
             conflict_token=deployment.token,
             identity=client.identity,
         ),
-        timeout=_CALL,
+        timeout=_CALL_TIMEOUT,
     )
 
 
 async def move_workflow(client: "Client", workflow_id: str, build_id: str) -> None:
-    """Let a pinned workflow go on, in the same run, on another version, if its code continues the history.
+    """Move the current run of a pinned workflow to another version, whose code must replay its history.
 
     The workflow is pinned to that version as soon as a task of it has succeeded there. Raises RPCError.
     """
     version = WorkerDeploymentVersion(deployment_name=names.DEPLOYMENT, build_id=build_id)
     target = VersioningOverride.OneTimeOverride(target_deployment_version=version)
-    await _override(client, workflow_id, VersioningOverride(one_time=target))
+    await _set_versioning_override(client, workflow_id, VersioningOverride(one_time=target))
 
 
 async def cancel_workflow_move(client: "Client", workflow_id: str) -> None:
-    """Let it wait for a worker of its own version again. Raises RPCError."""
-    await _override(client, workflow_id, None)
+    """Cancel `move_workflow`: the workflow waits for a worker of its own version again. Raises RPCError."""
+    await _set_versioning_override(client, workflow_id, None)
 
 
-async def _override(client: "Client", workflow_id: str, wanted: VersioningOverride | None) -> None:
+async def _set_versioning_override(
+    client: "Client", workflow_id: str, wanted: VersioningOverride | None
+) -> None:
     await client.workflow_service.update_workflow_execution_options(
         UpdateWorkflowExecutionOptionsRequest(
             namespace=client.namespace,
@@ -225,40 +238,37 @@ async def _override(client: "Client", workflow_id: str, wanted: VersioningOverri
             workflow_execution_options=WorkflowExecutionOptions(versioning_override=wanted),
             update_mask=FieldMask(paths=["versioning_override"]),
         ),
-        timeout=_CALL,
+        timeout=_CALL_TIMEOUT,
     )
 
 
 async def get_pinned_build(client: "Client", workflow_id: str) -> str:
-    """The version that a workflow is pinned to; empty when it has ended. Raises RPCError."""
+    """Return the version that a workflow is pinned to; empty if it has ended. Raises RPCError."""
     found = await describe_workflow(client, workflow_id)
     running = found and found.status == WorkflowExecutionStatus.WORKFLOW_EXECUTION_STATUS_RUNNING
     return pinned_build(found) if found and running else ""
 
 
 async def open_workflows(client: "Client") -> list[OpenWorkflow]:
-    """wdrip's workflows that have not ended, as the visibility store lists them: a few seconds late.
-
-    Raises RPCError.
-    """
+    """List wdrip's running workflows. The visibility store is a few seconds behind. Raises RPCError."""
     query = f"ExecutionStatus = 'Running' AND TaskQueue = '{names.TASK_QUEUE}'"
     found = list[OpenWorkflow]()
-    async for each in client.list_workflows(query, rpc_timeout=_CALL):
-        version = _keyword(each.search_attributes.get(_VERSION_ATTRIBUTE))
+    async for workflow in client.list_workflows(query, rpc_timeout=_CALL_TIMEOUT):
+        version = _keyword(workflow.search_attributes.get(_VERSION_ATTRIBUTE))
         found.append(
             OpenWorkflow(
-                id=each.id,
-                type=each.workflow_type,
+                id=workflow.id,
+                type=workflow.workflow_type,
                 build_id=version.removeprefix(f"{names.DEPLOYMENT}:"),
-                operation=_keyword(each.search_attributes.get(names.SEARCH_OPERATION)),
-                failing=bool(each.search_attributes.get(_PROBLEMS_ATTRIBUTE)),
+                operation=_keyword(workflow.search_attributes.get(names.SEARCH_OPERATION)),
+                failing=bool(workflow.search_attributes.get(_PROBLEMS_ATTRIBUTE)),
             )
         )
     return found
 
 
 def pinned_build(workflow: WorkflowExecutionInfo) -> str:
-    """The build id of the version that a workflow is pinned to; empty: none, or not yet."""
+    """Return the build id of the version that a workflow is pinned to; empty: none, or not yet."""
     return workflow.versioning_info.deployment_version.build_id
 
 
@@ -266,14 +276,14 @@ def _keyword(values: object) -> str:
     return str(values[0]) if isinstance(values, list | tuple) and values else ""
 
 
-def _version(found: WorkerDeploymentInfo.WorkerDeploymentVersionSummary) -> Version:
+def _parse_version(found: WorkerDeploymentInfo.WorkerDeploymentVersionSummary) -> Version:
     return Version(
         build_id=found.deployment_version.build_id,
         state=_STATES.get(found.status, VersionState.INACTIVE),
         created=found.create_time.ToDatetime(UTC),
-        activated=_moment(found.first_activation_time),
+        activated=_to_datetime(found.first_activation_time),
     )
 
 
-def _moment(stamp: Timestamp) -> datetime | None:
+def _to_datetime(stamp: Timestamp) -> datetime | None:
     return stamp.ToDatetime(UTC) if stamp.seconds else None

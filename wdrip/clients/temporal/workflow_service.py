@@ -1,4 +1,4 @@
-"""Questions to a Temporal server about workflows, by its own calls."""
+"""Describes and queries workflows through Temporal's raw gRPC service."""
 
 from dataclasses import dataclass
 from datetime import timedelta
@@ -13,7 +13,7 @@ from temporalio.service import RPCError, RPCStatusCode, WorkflowService
 
 from wdrip.models.base.answer import read_answer
 
-_CALL = timedelta(seconds=10)
+_CALL_TIMEOUT = timedelta(seconds=10)
 
 _Answer = TypeVar("_Answer", bound=BaseModel)
 
@@ -23,29 +23,30 @@ class HasService(Protocol):
 
     @property
     def namespace(self) -> str:
-        """The namespace that is asked about."""
+        """The namespace of all requests."""
 
     @property
     def workflow_service(self) -> WorkflowService:
-        """The server's calls."""
+        """The raw gRPC service."""
 
 
 @dataclass(frozen=True)
 class Service:
-    """The server's calls, and the namespace that is asked about."""
+    """The raw gRPC service and the namespace of its requests."""
 
     namespace: str
     workflow_service: WorkflowService
 
 
 async def describe_workflow(service: HasService, workflow_id: str) -> WorkflowExecutionInfo | None:
-    """The workflow's latest run; None: there is none. Raises RPCError when the server does not answer."""
+    """Return the workflow's latest run; None: there is none. Raises RPCError when the server does not
+    answer."""
     request = DescribeWorkflowExecutionRequest(
         namespace=service.namespace, execution=WorkflowExecution(workflow_id=workflow_id)
     )
     try:
         answer = await service.workflow_service.describe_workflow_execution(
-            request, retry=True, timeout=_CALL
+            request, retry=True, timeout=_CALL_TIMEOUT
         )
     except RPCError as error:
         if error.status == RPCStatusCode.NOT_FOUND:
@@ -57,10 +58,10 @@ async def describe_workflow(service: HasService, workflow_id: str) -> WorkflowEx
 async def query_workflow(
     service: HasService, workflow_id: str, query: str, answer: type[_Answer], within: timedelta
 ) -> _Answer:
-    """The workflow's answer to a query.
+    """Query a workflow and parse the result as `answer`.
 
-    Raises RPCError when the server or the worker does not answer, PermanentError when a worker of another
-    version gives an answer that this one does not understand.
+    Raises RPCError if the server or the worker does not respond, and PermanentError if the result comes from
+    a worker of another version and cannot be parsed.
     """
     request = QueryWorkflowRequest(
         namespace=service.namespace,

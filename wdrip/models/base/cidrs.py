@@ -1,4 +1,4 @@
-"""Arithmetic of IPv4 ranges: reading, overlap, and how many nodes a pod range has room for."""
+"""IPv4 range arithmetic: parsing, overlaps, and how many nodes fit into a pod range."""
 
 from collections.abc import Iterable
 from ipaddress import IPv4Network
@@ -18,7 +18,7 @@ _VPC_SPACES = tuple(IPv4Network(text) for text in ("192.168.0.0/16", "172.16.0.0
 
 
 def parse_cidr(text: str) -> IPv4Network:
-    """The range that contains an address with prefix length: `172.16.0.1/16` is 172.16.0.0/16.
+    """Return the network of an address with a prefix length: `172.16.0.1/16` is 172.16.0.0/16.
 
     Raises ValueError when `text` is not an IPv4 address, a slash and a prefix length.
     """
@@ -29,30 +29,27 @@ def parse_cidr(text: str) -> IPv4Network:
 
 
 def find_reserved_use(network: IPv4Network) -> str | None:
-    """The use of the first reserved range that `network` overlaps, e.g. `for loopback`."""
+    """Return the purpose of the first reserved range that `network` overlaps, e.g. `for loopback`."""
     return next((use for reserved, use in _RESERVED.items() if network.overlaps(reserved)), None)
 
 
 def is_vpc_space(network: IPv4Network) -> bool:
-    """Whether a VPC may have this range: inside a private space of RFC 1918."""
+    """True if a VPC may use this range, which must be inside a private range of RFC 1918."""
     return any(network.subnet_of(space) for space in _VPC_SPACES)
 
 
 def node_capacity(pod_range: IPv4Network, node_mask: int) -> int:
-    """How many nodes get a pod range of prefix length `node_mask` out of `pod_range`; 0 when none does."""
+    """Return how many node ranges of prefix length `node_mask` fit into `pod_range`."""
     return 0 if node_mask < pod_range.prefixlen else 1 << (node_mask - pod_range.prefixlen)
 
 
 def pod_addresses(node_mask: int) -> int:
-    """How many pods get an address on a node whose pod range has this prefix length.
-
-    Three are the network's, the bridge's and the broadcast address.
-    """
+    """Return the number of pod addresses in a node range, without network, bridge and broadcast address."""
     return max(1, (1 << (32 - node_mask)) - 3)
 
 
 def find_free_range(prefix_length: int, taken: Iterable[IPv4Network]) -> IPv4Network | None:
-    """The first private range of this size that overlaps none of `taken`, looking in 172.16.0.0/12 first."""
+    """Return the first private range of this size that overlaps none of `taken`; 172.16.0.0/12 first."""
     taken = list(taken)
     for space in (IPv4Network("172.16.0.0/12"), IPv4Network("10.0.0.0/8"), IPv4Network("192.168.0.0/16")):
         if space.prefixlen > prefix_length:
@@ -71,7 +68,7 @@ def _first_free(space: IPv4Network, prefix_length: int, taken: list[IPv4Network]
         blocking = [network for network in taken if candidate.overlaps(network)]
         if not blocking:
             return candidate
-        # After the largest obstacle, at the next multiple of the size.
-        behind = max(int(network.broadcast_address) for network in blocking) + 1
-        start = max(start + size, -(-behind // size) * size)
+        # Continue after the last overlapping range, at the next multiple of the size.
+        after = max(int(network.broadcast_address) for network in blocking) + 1
+        start = max(start + size, -(-after // size) * size)
     return None

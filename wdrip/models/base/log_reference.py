@@ -14,21 +14,21 @@ QUOTE_BYTES = 440
 
 
 def log_id(key: str) -> str:
-    """The ID of the log at that bucket key, e.g. `20260102-101500-join-cluster-ab12`."""
+    """Return the ID of the log at this bucket key, e.g. `20260102-101500-join-cluster-ab12`."""
     return key.rpartition("/")[2].removesuffix(".log")
 
 
 def log_script(key: str) -> str:
-    """The script that wrote the log, e.g. `join-cluster`."""
+    """Return the script that wrote the log, e.g. `join-cluster`."""
     return "-".join(log_id(key).split("-")[2:-1])
 
 
 def log_command(key: str) -> str:
-    """The command that prints the log, in backticks."""
+    """Return the command that prints the log, in backticks."""
     cluster = key.removeprefix(names.LOGS_PREFIX).partition("/")[0]
     return f"`wdrip logs {cluster} {log_id(key)}`"
 
 
 def append_log_reference(message: str, key: str) -> str:
-    """The message with a reference to its log. key: empty if the log could not be stored."""
+    """Append the command that prints the log. `key` is empty if the log could not be stored."""
     return f"{message}; log: {log_command(key) if key else NOT_STORED}"

@@ -1,7 +1,6 @@
-"""The forms of what people write, each as one regular expression of the whole text.
+"""Regular expressions for user input. Each must match the whole text.
 
-The configuration file, the specs of the custom resources and their definitions check against the same ones; a
-definition needs them with anchors (`anchor`).
+The configuration file, the custom resources and their CRDs use the same ones. A CRD needs them anchored.
 """
 
 DNS_LABEL = r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?"
@@ -11,8 +10,8 @@ NAMESPACE = r"[a-z]([a-z0-9-]{0,61}[a-z0-9])?"
 """A Kubernetes namespace."""
 
 CLUSTER_NAME = r"[a-z][a-z0-9-]{0,52}[a-z0-9]"
-"""A security group's name has at least 2 characters (ECS CreateSecurityGroup). Longer names would hardly fit
-into those of machines (`names.machine_name`)."""
+"""A security group's name has at least 2 characters (ECS CreateSecurityGroup). A longer name would not fit
+into machine names (`names.machine_name`)."""
 
 REGION_OR_ZONE = r"[a-z]{2}(-[a-z0-9]+)+"
 """A region or zone, e.g. `cn-hangzhou` or `cn-hangzhou-k`."""
@@ -22,7 +21,8 @@ IMAGE = r"[A-Za-z0-9][A-Za-z0-9_.:-]{1,127}"
 IMAGE_OR_NONE = rf"({IMAGE})?"
 
 DISK_GIGABYTES = range(20, 2049)
-"""Sizes of a system disk that every category but its smallest performance levels allows (RunInstances)."""
+"""System disk sizes that every disk category allows, except at its lowest performance levels
+(RunInstances)."""
 DISK_SIZE = r"(2[0-9]|[3-9][0-9]|[1-9][0-9]{2}|1[0-9]{3}|20[0-3][0-9]|204[0-8])(G|GB|GiB)?"
 """A size within DISK_GIGABYTES, e.g. `40G`."""
 
@@ -32,7 +32,7 @@ REGISTRY = r"[a-z0-9]([a-z0-9.-]*[a-z0-9])?(:\d{1,5})?(/[a-z0-9]+([._-]+[a-z0-9]
 VERSION = r"v?\d+\.\d+\.\d+([-+][0-9A-Za-z][0-9A-Za-z.+-]*)?"
 """A version of Kubernetes, etcd or a runtime, e.g. `1.20.4-aliyun.1`."""
 
-KUBEADM_TOKEN = r"[a-z0-9]{6}\.[a-z0-9]{16}"  # noqa: S105 - the form of one
+KUBEADM_TOKEN = r"[a-z0-9]{6}\.[a-z0-9]{16}"  # noqa: S105 - a pattern, not a token
 """A bootstrap token (Kubernetes: `bootstrap.kubernetes.io/token`)."""
 
 LABEL_VALUE = r"([A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?)?"
@@ -50,5 +50,5 @@ SERVICE_URL = r"https?://[^/\s?#]+/?"
 
 
 def anchor(pattern: str) -> str:
-    """The pattern for readers that search in a text: JSON schemas and pydantic."""
+    """Anchor the pattern for JSON schemas and pydantic, which would otherwise match any part of a text."""
     return f"^{pattern}$"

@@ -1,7 +1,7 @@
-"""Documents in the bucket: read by other versions than the one that wrote them.
+"""Documents in the bucket, which may be read by another version than the one that wrote them.
 
-What a newer version added is kept and written back: fields by `Stored`, values of enumerations by
-`StoredEnum`. A document that is not understood never counts as missing: `read_stored` says why.
+What a newer version added is preserved and written back: fields by `Stored`, enum values by `StoredEnum`. A
+document that cannot be parsed never counts as missing: `read_stored` raises an error.
 """
 
 import json
@@ -14,13 +14,13 @@ from wdrip.errors import PermanentError
 
 
 class Stored(BaseModel):
-    """A document in the bucket, or part of one. Unknown fields are kept and written back."""
+    """A document in the bucket, or part of one. Unknown fields are preserved and written back."""
 
     model_config = ConfigDict(extra="allow", hide_input_in_errors=True)
 
 
 class StoredEnum(StrEnum):
-    """An enumeration in a stored document. An unknown value is kept, as a member that equals its text."""
+    """An enum in a stored document. An unknown value is preserved as a member that equals its text."""
 
     @classmethod
     def _missing_(cls, value: object) -> Self | None:
@@ -39,7 +39,7 @@ class NotUnderstoodError(PermanentError):
 
 
 def read_stored(model: type[Document], content: bytes, key: str) -> Document:
-    """The document stored under `key`.
+    """Parse the document stored under `key`.
 
     Raises NotUnderstoodError, which names the key and the first problem, but none of the content.
     """
@@ -57,7 +57,7 @@ def read_stored(model: type[Document], content: bytes, key: str) -> Document:
 
 
 def is_json(content: bytes) -> bool:
-    """Whether another version may understand it."""
+    """True if the content is valid JSON, which another version may be able to read."""
     try:
         json.loads(content)
     except ValueError:

@@ -1,7 +1,7 @@
-"""Texts that are kept: in a workflow's state and history, in the index, in a status.
+"""Length limits for text that is stored in a workflow's state and history, in the index, or in a status.
 
-A writer may pass a whole log. The models cut it, so that nothing kept grows with it: the state of a workflow
-is one payload, and Temporal accepts 2 MB.
+A caller may pass a whole log. The models truncate it, because the state of a workflow is one payload, and
+Temporal accepts 2 MB.
 """
 
 from collections.abc import Sequence
@@ -12,32 +12,32 @@ from pydantic import AfterValidator, PlainSerializer
 from wdrip.models.base.log_reference import QUOTE_BYTES, REFERENCE
 
 MAX_TEXT_LENGTH = 300
-"""Characters of a text that is kept."""
+"""Characters of a stored text."""
 
 MAX_FAILURE_BYTES = 840
-"""Limit of a text that refers to a log. A cut text in Chinese takes as much, so no payload grows."""
+"""Limit of a text that refers to a log. A truncated Chinese text is as large, so no payload grows."""
 
-_END = 190
-"""Characters kept of the end of a longer one."""
+_TAIL_LENGTH = 190
+"""Characters that remain of the end of a truncated text."""
 
 
 def truncate(text: str) -> str:
-    """The text, or the beginning and the end of one that is too long, with the length of the original.
+    """Replace the middle of a text that is too long with a note of its original length.
 
     The first reference to a log and the script's reason before it are never cut, whatever surrounds them.
     """
     if len(text) <= MAX_TEXT_LENGTH:
         return text
     if found := REFERENCE.search(text):
-        return _shortened_around(text, found.start(), found.end())
+        return _truncate_around(text, found.start(), found.end())
     mark = f" …({len(text)} characters, cut)… "
-    return f"{text[: MAX_TEXT_LENGTH - _END - len(mark)]}{mark}{text[-_END:]}"
+    return f"{text[: MAX_TEXT_LENGTH - _TAIL_LENGTH - len(mark)]}{mark}{text[-_TAIL_LENGTH:]}"
 
 
-def _shortened_around(text: str, start: int, end: int) -> str:
+def _truncate_around(text: str, start: int, end: int) -> str:
     if _size(text) <= MAX_FAILURE_BYTES:
         return text
-    quote = _encoded(text[:start])[-QUOTE_BYTES:].decode(errors="ignore")
+    quote = _encode(text[:start])[-QUOTE_BYTES:].decode(errors="ignore")
     before, whole, after = text[: start - len(quote)], quote + text[start:end], text[end:]
     room = MAX_FAILURE_BYTES - _size(whole)
     before = truncate_bytes(before, max(room // 2, room - _size(after)))
@@ -45,8 +45,8 @@ def _shortened_around(text: str, start: int, end: int) -> str:
 
 
 def truncate_bytes(text: str, limit: int) -> str:
-    """The text, without its middle if it takes more than `limit` bytes in UTF-8."""
-    encoded, mark = _encoded(text), " … "
+    """Remove the middle of a text that takes more than `limit` bytes in UTF-8."""
+    encoded, mark = _encode(text), " … "
     if len(encoded) <= limit:
         return text
     half = (limit - _size(mark)) // 2
@@ -55,23 +55,19 @@ def truncate_bytes(text: str, limit: int) -> str:
     return encoded[:half].decode(errors="ignore") + mark + encoded[-half:].decode(errors="ignore")
 
 
-def _encoded(text: str) -> bytes:
+def _encode(text: str) -> bytes:
     return text.encode(errors="replace")
 
 
 def _size(text: str) -> int:
-    return len(_encoded(text))
+    return len(_encode(text))
 
 
-def abbreviate_list(names: Sequence[str], most: int = 3) -> str:
-    """`a, b, c and 5 more`."""
-    return ", ".join(names[:most]) + (f" and {len(names) - most} more" if len(names) > most else "")
+def abbreviate_list(names: Sequence[str], limit: int = 3) -> str:
+    """Join the first names and count the rest, e.g. `a, b, c and 5 more`."""
+    return ", ".join(names[:limit]) + (f" and {len(names) - limit} more" if len(names) > limit else "")
 
 
-def _cut(text: str) -> str:
-    return truncate(text)
-
-
-Text = Annotated[str, AfterValidator(_cut), PlainSerializer(_cut, return_type=str)]
-"""A text cut by `truncate`: when it is validated, and again when it is serialized, because
-models are also copied with changes that are not validated."""
+Text = Annotated[str, AfterValidator(truncate), PlainSerializer(truncate, return_type=str)]
+"""A string that is truncated when it is validated, and again when it is serialized, because models are also
+copied with changes that are not validated."""

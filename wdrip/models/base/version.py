@@ -1,4 +1,4 @@
-"""What the numbers of a version say."""
+"""Parsing of version numbers."""
 
 import re
 
@@ -6,7 +6,7 @@ _NUMBERS = re.compile(r"v?(\d+)\.(\d+)(?:\.(\d+))?(?![\d])")
 
 
 def parse_version(version: str) -> tuple[int, int, int]:
-    """Major, minor and patch, e.g. (1, 20, 4) of `v1.20.4-aliyun.1`; a missing patch is 0.
+    """Return major, minor and patch, e.g. (1, 20, 4) for `v1.20.4-aliyun.1`. A missing patch is 0.
 
     Raises ValueError when it is not a version.
     """
@@ -17,5 +17,5 @@ def parse_version(version: str) -> tuple[int, int, int]:
 
 
 def minor(version: str) -> tuple[int, int]:
-    """Major and minor, e.g. (1, 20): what compatibility depends on. Raises as `parse_version`."""
+    """Return major and minor, e.g. (1, 20), on which compatibility depends. Raises like `parse_version`."""
     return parse_version(version)[:2]

@@ -1,7 +1,7 @@
 """The state that one run of a cluster's workflow passes to the next, which may be an older or newer version.
 
-What the reading version does not know is dropped where it is not essential: otherwise a roll-out could not be
-rolled back. Nothing is dropped of the cluster's identity and of what a person asked for.
+The reading version drops what it cannot parse, unless that is essential: otherwise a rollout could not be
+rolled back. The cluster's identity and the user's requests are never dropped.
 """
 
 import copy
@@ -10,35 +10,37 @@ from typing import Any, TypeVar
 
 from pydantic import BaseModel, ConfigDict, ValidationError
 
-_ROUNDS = 20
+_MAX_ROUNDS = 20
 """Dropping something can reveal a further problem; each round drops at least one."""
 
 _Loc = tuple[int | str, ...]
-_Whole = TypeVar("_Whole", bound=BaseModel)
+_Model = TypeVar("_Model", bound=BaseModel)
 
 
 class WorkflowState(BaseModel):
-    """A part of that state which is read without what this version does not know."""
+    """A part of that state. Unknown fields are ignored when it is read."""
 
     model_config = ConfigDict(extra="ignore", frozen=True)
 
 
 def read_workflow_state(
     document: object,
-    validate: Callable[[object], _Whole],
+    validate: Callable[[object], _Model],
     *,
     memory: Collection[_Loc],
     needed: Collection[_Loc],
     notes: Collection[str],
-) -> _Whole:
-    """The model, without unknown fields and without parts of the memory that are not understood.
+) -> _Model:
+    """Validate the state, dropping unknown fields and the optional parts that cannot be parsed.
 
-    memory: the parts that can be forgotten, as paths; the field below such a path is left out whole, since
-    half of it may say what is not true. needed: fields of them without which the model would say something
-    else. notes: names of lists in them whose items stand for themselves, so that one alone is left out.
-    Raises ValidationError for anything else.
+    memory: paths of the optional parts. An invalid field below such a path is dropped as a whole, since a
+    part of it could be misleading.
+    needed: fields in those parts that must not be dropped, because the state would then mean something else.
+    notes: names of lists in those parts whose items are independent, so that a single item can be dropped.
+
+    Raises ValidationError for any other problem.
     """
-    for round_ in range(_ROUNDS):
+    for round_ in range(_MAX_ROUNDS):
         try:
             return validate(document)
         except ValidationError as error:
@@ -46,49 +48,55 @@ def read_workflow_state(
                 document = copy.deepcopy(document)
             problems = error.errors(include_url=False, include_input=False, include_context=False)
             # The last items of a list first: the indexes of the others stay the same.
-            found = {_left_out(each["loc"], each["type"], memory, notes) for each in problems}
-            wanted = sorted(found - {(), *needed}, key=_order, reverse=True)
-            removed = [_remove(document, loc) for loc in wanted]
+            found = {
+                _find_part_to_drop(problem["loc"], problem["type"], memory, notes) for problem in problems
+            }
+            to_drop = sorted(found - {(), *needed}, key=_sort_key, reverse=True)
+            removed = [_remove(document, loc) for loc in to_drop]
             if not any(removed):
                 raise
     return validate(document)
 
 
-def _order(loc: _Loc) -> list[tuple[int, str]]:
+def _sort_key(loc: _Loc) -> list[tuple[int, str]]:
     return [(part, "") if isinstance(part, int) else (-1, part) for part in loc]
 
 
-def _left_out(loc: _Loc, kind: str, memory: Collection[_Loc], notes: Collection[str]) -> _Loc:
-    """Which part to drop because of a problem there; empty: none."""
+def _find_part_to_drop(loc: _Loc, kind: str, memory: Collection[_Loc], notes: Collection[str]) -> _Loc:
+    """Return the path to drop because of a problem at `loc`; empty if nothing may be dropped."""
     if kind == "extra_forbidden":
         return loc
     for number, part in enumerate(loc[:-1]):
-        if part in notes and isinstance(loc[number + 1], int) and _below(loc[:number], memory) is not None:
+        if (
+            part in notes
+            and isinstance(loc[number + 1], int)
+            and _find_enclosing_path(loc[:number], memory) is not None
+        ):
             return loc[: number + 2]
-    below = _below(loc[:-1], memory)
+    below = _find_enclosing_path(loc[:-1], memory)
     return () if below is None else loc[: len(below) + 1]
 
 
-def _below(loc: _Loc, memory: Collection[_Loc]) -> _Loc | None:
-    """The longest of the paths that contain `loc`."""
-    paths = [each for each in memory if loc[: len(each)] == each]
+def _find_enclosing_path(loc: _Loc, memory: Collection[_Loc]) -> _Loc | None:
+    """Return the longest of the paths that contain `loc`."""
+    paths = [path for path in memory if loc[: len(path)] == path]
     return max(paths, key=len, default=None)
 
 
 def _remove(document: object, loc: _Loc) -> bool:
-    """Take it out of the document; whether it was there."""
+    """Remove the value at `loc` from the document. True if it was there."""
     *path, last = loc
-    place: Any = document
+    parent: Any = document
     for part in path:
-        inside = (isinstance(place, dict) and part in place) or (
-            isinstance(place, list) and isinstance(part, int) and part < len(place)
+        inside = (isinstance(parent, dict) and part in parent) or (
+            isinstance(parent, list) and isinstance(part, int) and part < len(parent)
         )
-        # Names of a union's members are in no document.
-        place = place[part] if inside else place
-    if isinstance(place, dict) and last in place:
-        del place[last]
+        # A location also contains the names of union members, which are not keys of the document.
+        parent = parent[part] if inside else parent
+    if isinstance(parent, dict) and last in parent:
+        del parent[last]
         return True
-    if isinstance(place, list) and isinstance(last, int) and last < len(place):
-        del place[last]
+    if isinstance(parent, list) and isinstance(last, int) and last < len(parent):
+        del parent[last]
         return True
     return False

@@ -1,0 +1,1 @@
+"""The encryption keys of a bucket: their index, verification and rotation."""

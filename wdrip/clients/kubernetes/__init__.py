@@ -1,0 +1,1 @@
+"""Clients for a cluster's API server, and converters for its objects."""

@@ -1,0 +1,157 @@
+"""Converts Nodes, with their leases, Events and CSINodes."""
+
+import re
+from collections.abc import Iterable, Mapping
+from datetime import datetime, timedelta
+from itertools import pairwise
+from types import MappingProxyType
+
+from wdrip import names
+from wdrip.clients.kubernetes.objects.fields import (
+    Json,
+    deleted_at,
+    find_condition,
+    get_list,
+    get_map,
+    parse_time,
+)
+from wdrip.clients.kubernetes.quantities import parse_amount
+from wdrip.models.observation.cluster import NodeState
+from wdrip.models.observation.workload import (
+    ATTACHABLE_VOLUMES_PREFIX,
+    INSTANCE_TYPE,
+    REGION,
+    SCALE_DOWN_DISABLED,
+    ZONE,
+    NodeCapacity,
+    NodeTaint,
+)
+from wdrip.models.reconcile.members import Health
+
+FIELD_MANAGER = "wdrip"
+"""The name under which the API server records which fields wdrip set."""
+
+_NETWORK_NOT_READY = re.compile(r"(container )?runtime network not ready: NetworkReady=false")
+"""Start of the Ready condition's message if the pod network is the only reason. Several reasons are in
+brackets."""
+
+_HEALTH = {"True": Health.HEALTHY, "False": Health.UNHEALTHY}
+CRASH_LOOP_STARTS = 5
+"""This many consecutive starts of a kubelet are not explained by a user, a reboot or a remediation."""
+
+MAX_CRASH_INTERVAL = timedelta(seconds=150)
+"""Longest time between two such starts: a machine in a reboot loop takes minutes for each round. After
+rebooting a machine itself, wdrip waits longer than this."""
+
+_MIN_STABLE_RUN = timedelta(minutes=1)
+"""A kubelet has recovered if it has run longer than this, and longer than between any of its crashes."""
+
+KUBELET_STARTED, OUT_OF_MEMORY = "Starting", "SystemOOM"
+"""Reasons of kubelets' Events."""
+
+_VICTIM = re.compile(r"victim process: ([^,]+)")
+
+
+def node_state(
+    node: Json, lease_renewed: datetime | None = None, *, manages_pod_network: bool = True
+) -> NodeState:
+    """Convert a Node. `lease_renewed` is when its lease was last renewed, or None if that was not read.
+
+    Without `manages_pod_network`, a Node that lacks only its pod network counts as ready.
+    """
+    condition = find_condition(node, "Ready")
+    ready = _HEALTH.get(condition.get("status", ""), Health.UNKNOWN)
+    if not manages_pod_network and _NETWORK_NOT_READY.match(condition.get("message") or ""):
+        ready = Health.HEALTHY
+    labels, cordon = node["metadata"].get("labels") or {}, _find_wdrip_cordon(node)
+    return NodeState(
+        name=node["metadata"]["name"],
+        ready=ready,
+        not_ready="" if ready is Health.HEALTHY else condition.get("message", ""),
+        ready_changed=parse_time(condition.get("lastTransitionTime")),
+        unschedulable=bool(node.get("spec", {}).get("unschedulable")),
+        cordoned_by_wdrip=bool(cordon),
+        cordoned=parse_time(cordon.get("time")),
+        created=parse_time(node["metadata"].get("creationTimestamp")),
+        lease_renewed=lease_renewed,
+        node_pool=labels.get(names.TAG_NODE_POOL, ""),
+        topology_labels=tuple(key for key in (REGION, ZONE, INSTANCE_TYPE) if key in labels),
+        deleted=deleted_at(node),
+        finalizers=tuple(node["metadata"].get("finalizers") or ()),
+        volumes_attached=tuple(
+            volume["name"] for volume in get_list(get_map(node, "status"), "volumesAttached")
+        ),
+    )
+
+
+def _find_wdrip_cordon(node: Json) -> Json:
+    """Return the managedFields entry that shows that wdrip cordoned the Node; empty if it did not. wdrip does
+    not modify an existing cordon, so a user's cordon remains the user's."""
+    entries = (
+        get_list(node["metadata"], "managedFields") if get_map(node, "spec").get("unschedulable") else []
+    )
+    own = (entry for entry in entries if entry.get("manager") == FIELD_MANAGER)
+    return next((entry for entry in own if "f:unschedulable" in get_map(entry, "fieldsV1", "f:spec")), {})
+
+
+def lease_renewal(lease: Json) -> datetime | None:
+    """Return when the lease was last renewed."""
+    return parse_time(lease.get("spec", {}).get("renewTime"))
+
+
+def is_crashing(starts: Iterable[datetime], lease_renewed: datetime | None) -> bool:
+    """True if a kubelet, or its machine, is in a restart loop. Lease and Events use the same machine's
+    clock."""
+    last = sorted(starts)[-CRASH_LOOP_STARTS:]
+    if lease_renewed is None or len(last) < CRASH_LOOP_STARTS:
+        return False
+    longest = max(later - earlier for earlier, later in pairwise(last))
+    return longest <= MAX_CRASH_INTERVAL and lease_renewed - last[-1] < max(longest, _MIN_STABLE_RUN)
+
+
+def oom_victims_by_node(events: Iterable[Json]) -> dict[str, tuple[str, ...]]:
+    """Return the processes that the OOM killer has killed, by Node name."""
+    found: dict[str, set[str]] = {}
+    for event in events:
+        processes = _VICTIM.findall(event.get("message") or "")
+        found.setdefault(event["involvedObject"]["name"], set()).update(processes)
+    return {name: tuple(sorted(processes)) for name, processes in found.items()}
+
+
+def starts_by_node(events: Iterable[Json]) -> dict[str, list[datetime]]:
+    """Return the start times of each kubelet, by Node name."""
+    found: dict[str, list[datetime]] = {}
+    for event in events:
+        if (at := parse_time(event.get("lastTimestamp") or event.get("eventTime"))) is not None:
+            found.setdefault(event["involvedObject"]["name"], []).append(at)
+    return found
+
+
+def node_room(node: Json, pool: str, attachable: Mapping[str, int] = MappingProxyType({})) -> NodeCapacity:
+    """Convert a Node to what the scheduler needs to know. `attachable` comes from `attachable_volumes`."""
+    spec, status = node.get("spec", {}), node.get("status", {})
+    allocatable = {key: parse_amount(key, value) for key, value in status.get("allocatable", {}).items()}
+    return NodeCapacity(
+        name=node["metadata"]["name"],
+        pool=pool,
+        ready=find_condition(node, "Ready").get("status") == "True",
+        unschedulable=bool(spec.get("unschedulable")),
+        allocatable={**allocatable, **attachable},
+        labels=node["metadata"].get("labels") or {},
+        taints=tuple(
+            NodeTaint(key=taint["key"], value=taint.get("value", ""), effect=taint["effect"])
+            for taint in spec.get("taints") or ()
+        ),
+        created=parse_time(node["metadata"].get("creationTimestamp")),
+        ready_since=parse_time(find_condition(node, "Ready").get("lastTransitionTime")),
+        scale_down_disabled=(node["metadata"].get("annotations") or {}).get(SCALE_DOWN_DISABLED) == "true",
+    )
+
+
+def attachable_volumes(csi_node: Json) -> dict[str, int]:
+    """Return a Node's volume limit for each CSI driver that has one, see ATTACHABLE_VOLUMES_PREFIX."""
+    return {
+        f"{ATTACHABLE_VOLUMES_PREFIX}{driver['name']}": driver["allocatable"]["count"]
+        for driver in get_list(get_map(csi_node, "spec"), "drivers")
+        if get_map(driver, "allocatable").get("count") is not None
+    }

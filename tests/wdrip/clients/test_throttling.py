@@ -25,50 +25,50 @@ def now(monkeypatch: pytest.MonkeyPatch) -> list[float]:
 
 def test_an_api_that_was_refused_is_closed_until_the_minute_ends(now: list[float]) -> None:
     found = Throttling()
-    found.require_open("GetStack")
-    assert 40 <= found.close("GetStack", None) <= 45
+    found.admit("GetStack")
+    assert 40 <= found.record_throttled("GetStack", None) <= 45
     with pytest.raises(ThrottledError) as closed:
-        found.require_open("GetStack")
+        found.admit("GetStack")
     assert 40 <= (closed.value.retry_after or 0) <= 45
-    found.require_open("DescribeInstances")
+    found.admit("DescribeInstances")
     now.append(MINUTE + 60)
-    found.require_open("GetStack")
+    found.admit("GetStack")
 
 
 def test_the_time_that_the_cloud_named_counts(now: list[float]) -> None:
     found = Throttling()
-    assert 2 <= found.close("GetStack", 2.0) <= 7
+    assert 2 <= found.record_throttled("GetStack", 2.0) <= 7
     now.append(MINUTE + 22.1)
-    found.require_open("GetStack")
+    found.admit("GetStack")
 
 
 def test_a_time_that_cannot_be_meant_is_not_believed(now: list[float]) -> None:
     found = Throttling()
-    assert found.close("GetStack", 1e9) <= 65
+    assert found.record_throttled("GetStack", 1e9) <= 65
     now.append(MINUTE + 90)
-    found.require_open("GetStack")
+    found.admit("GetStack")
 
 
 def test_a_busy_cluster_leaves_room_for_the_others(now: list[float]) -> None:
     found = Throttling()
     for cluster in ("quiet", *["busy"] * 19):
-        found.require_open("GetStack", cluster)
-    found.close("GetStack", None)
+        found.admit("GetStack", cluster)
+    found.record_throttled("GetStack", None)
     # Of the twenty that were possible ten are shared by two.
     now.append(MINUTE + 65)
     for _ in range(5):
-        found.require_open("GetStack", "busy")
+        found.admit("GetStack", "busy")
     with pytest.raises(ThrottledError, match="other clusters") as later:
-        found.require_open("GetStack", "busy")
+        found.admit("GetStack", "busy")
     assert 25 <= (later.value.retry_after or 0) <= 30
-    found.require_open("GetStack", "quiet")
+    found.admit("GetStack", "quiet")
     now.append(MINUTE + 95)
     for _ in range(20):
-        found.require_open("GetStack", "busy")
+        found.admit("GetStack", "busy")
     # Nothing was refused for a while.
     now.append(MINUTE + 600)
     for _ in range(100):
-        found.require_open("GetStack", "busy")
+        found.admit("GetStack", "busy")
 
 
 def test_clients_of_one_account_and_region_know_it_together() -> None:
@@ -89,7 +89,7 @@ def test_the_backups_of_a_cluster_share_its_calls(now: list[float]) -> None:
 
     for workflow_id in ("quiet", *(f"busy/backup/{number}" for number in range(19))):
         call(workflow_id)
-    throttling("shared", "cn-hangzhou").close("object", None)
+    throttling("shared", "cn-hangzhou").record_throttled("object", None)
     now.append(MINUTE + 65)
     for number in range(5):
         call(f"busy/backup/{number}")
@@ -105,8 +105,8 @@ def test_a_refusal_that_others_caused_stops_no_pass_in_the_next_minutes(
     """Other programs use the same account, so that this process saw hardly any call succeed."""
     found = Throttling()
     for cluster in ("one", *others):
-        found.require_open("DescribeInstances", cluster)
-    found.close("DescribeInstances", None)
+        found.admit("DescribeInstances", cluster)
+    found.record_throttled("DescribeInstances", None)
     now.append(MINUTE + 65)
     for _ in range(calls):
-        found.require_open("DescribeInstances", "one")
+        found.admit("DescribeInstances", "one")

@@ -206,9 +206,8 @@ class Rotation:
         except ImmutableError:
             result.left[encrypted.url] = "immutable"
             return
-        if encrypted.date and [
-            found.key for found in bucket.list(encrypted.key.rpartition("/")[0] + "/")
-        ] == [encrypted.key]:
+        folder = encrypted.key.rpartition("/")[0] + "/"
+        if encrypted.date and [found.key for found in bucket.list(folder)] == [encrypted.key]:
             # Retention removed the backup between the read and the write.
             bucket.delete(encrypted.key)
             return

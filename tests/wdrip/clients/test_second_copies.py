@@ -27,7 +27,7 @@ def endpoints(provider: Provider) -> tuple[str, str]:
 
 
 def test_the_first_bucket_is_no_second_one() -> None:
-    with pytest.raises(InvalidInput, match="already"):
+    with pytest.raises(InvalidInput, match="primary bucket"):
         second_bucket(PROVIDER, "first", "cn-beijing")
 
 

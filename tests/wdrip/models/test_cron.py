@@ -69,9 +69,9 @@ def test_what_was_last_never_is_later_and_is_its_own_last(
         ("* * * * 7", "has the day of week outside 0-6"),
         ("5-1 * * * *", "has the minute outside"),
         ("*/0 * * * *", "has the minute outside"),
-        ("a * * * *", "not understood: a"),
-        ("1,, * * * *", "not understood"),
-        ("-1 * * * *", "not understood: -1"),
+        ("a * * * *", "invalid syntax: a"),
+        ("1,, * * * *", "invalid syntax"),
+        ("-1 * * * *", "invalid syntax: -1"),
         ("0 0 31 2 *", "never comes"),
     ],
 )

@@ -119,7 +119,9 @@ def test_a_patch_that_was_never_released_is_refused_by_the_official_source_with_
 def test_an_unknown_minor_version_is_refused_with_those_that_are_known(
     packages: Packages, source: Source | None
 ) -> None:
-    with pytest.raises(InvalidInput, match=r"1\.28\.1; choose one of 1\.20, 1\.34, 1\.35, 1\.36, 1\.37"):
+    with pytest.raises(
+        InvalidInput, match=r"1\.28\.1 is not supported; choose one of 1\.20, 1\.34, 1\.35, 1\.36, 1\.37"
+    ):
         packages.take("1.28.1", source)
     assert packages.downloads.asked == []
 

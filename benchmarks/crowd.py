@@ -36,8 +36,9 @@ from tests.temporal_server import temporal_server
 from tests.world.guide import guide_config
 from tests.world.stage import Stage
 from wdrip import names
-from wdrip.clients.kubernetes.api import ADMINISTRATORS, ClusterApi
+from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.clients.kubernetes.stream import ClusterStream
+from wdrip.clients.kubernetes.transport import ADMINISTRATORS
 from wdrip.clients.ros import Stack
 from wdrip.errors import WdripError
 from wdrip.models.api.resources import (

@@ -62,7 +62,7 @@ def command(
     built from the distribution's source (1.20.2). No other version is substituted. Progress is on stderr.
     """
     from wdrip.package import NEWEST_VERSION, build_package
-    from wdrip.package.extract import extract_program, with_arguments
+    from wdrip.package.extract import extract_binary, with_arguments
 
     # Treat SIGTERM like Ctrl-C, so that running compilers are stopped too.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
@@ -74,7 +74,7 @@ def command(
     bucket = _open_checked_bucket() if upload else None
     package = build_package(_cache_dir(), version or NEWEST_VERSION, _print_progress, source)
     if extract:
-        extract_program(package, *extract)
+        extract_binary(package, *extract)
     if bucket:
         _upload(with_arguments(package, _print_progress), bucket)
     print(package.archive)
@@ -96,10 +96,10 @@ def _build_addon(name: str, upload: bool) -> int:
 def _open_checked_bucket() -> "Bucket":
     """Open the bucket and check access to it before the long build."""
     from starters.client.session import load_config, open_bucket
-    from wdrip.package.publish import published
+    from wdrip.package.publish import read_package_index
 
     bucket = open_bucket(load_config().provider())
-    published(bucket)
+    read_package_index(bucket)
     return bucket
 
 

@@ -11,7 +11,7 @@ import time
 from dataclasses import dataclass
 from pathlib import Path
 
-from wdrip.package import GUIDE_VERSION, NEWEST_VERSION
+from wdrip.package import NEWEST_VERSION, OLDEST_VERSION
 
 MAX_MINUTES = 40
 HISTORIES = "histories"
@@ -29,7 +29,7 @@ class Part:
     minutes: int
     """On two cores, with the packages cached."""
     paths: tuple[str, ...]
-    versions: tuple[str, ...] = (GUIDE_VERSION,)
+    versions: tuple[str, ...] = (OLDEST_VERSION,)
     addons: tuple[str, ...] = ()
 
 
@@ -38,7 +38,7 @@ def _e2e(*subjects: str) -> tuple[str, ...]:
 
 
 # The fixture `stack` always uploads the default version's package.
-_BOTH = (GUIDE_VERSION, NEWEST_VERSION)
+_BOTH = (OLDEST_VERSION, NEWEST_VERSION)
 
 PARTS = {
     "create": Part(
@@ -65,7 +65,7 @@ PARTS = {
         ("metrics-server", "network-policy"),
     ),
     "previous-minor": Part(
-        "the previous minor version", 15, _e2e("previous_minor"), (GUIDE_VERSION, "1.36.8")
+        "the previous minor version", 15, _e2e("previous_minor"), (OLDEST_VERSION, "1.36.8")
     ),
     "releases": Part("clusters of earlier releases of wdrip", 20, _e2e("migrate", "released")),
 }

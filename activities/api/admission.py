@@ -6,7 +6,8 @@ from functools import partial
 
 from activities.support.parallel import run_parallel
 from wdrip.clients.errors import extract_refusal
-from wdrip.clients.kubernetes.api import NODES, SYSTEM, ClusterApi, Json
+from wdrip.clients.kubernetes.api import NODES, SYSTEM, ClusterApi
+from wdrip.clients.kubernetes.transport import Json
 from wdrip.errors import PermanentError, TemporaryError, WdripError
 from wdrip.models.observation.addon import AddonHealth
 from wdrip.planning.recovery.admission import (

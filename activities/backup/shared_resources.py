@@ -7,7 +7,7 @@ from functools import partial
 from activities.api.session import cluster_api
 from activities.support.clients import Clients
 from activities.support.parallel import run_parallel
-from wdrip.clients.kubernetes.api import Json
+from wdrip.clients.kubernetes.transport import Json
 from wdrip.errors import WdripError
 from wdrip.models.backup.shared_resources import ObjectSample, SharedResources
 from wdrip.models.cluster.record import ClusterRecord

@@ -6,7 +6,8 @@ from logging import getLogger
 from typing import Self, TypeVar
 
 from wdrip.clients.errors import ThrottledError
-from wdrip.clients.kubernetes.api import REACH_SECONDS, REQUEST_SECONDS, ClusterApi
+from wdrip.clients.kubernetes.api import REACH_SECONDS, ClusterApi
+from wdrip.clients.kubernetes.transport import REQUEST_SECONDS
 from wdrip.errors import WdripError
 from wdrip.models.observation.cluster import ApiRead
 

@@ -11,7 +11,8 @@ from activities.observation.loads import read_loads
 from activities.observation.reads import ApiReads
 from wdrip import names
 from wdrip.clients.kubernetes import objects
-from wdrip.clients.kubernetes.api import ClusterApi, Json
+from wdrip.clients.kubernetes.api import ClusterApi
+from wdrip.clients.kubernetes.transport import Json
 from wdrip.errors import InvalidInput
 from wdrip.models.api.resources import MASTER_SET_CRD, NODE_POOL_CRD
 from wdrip.models.api.stored_objects import StoredObject, StoredObjects
@@ -68,7 +69,7 @@ class ApiView:
         """The Nodes as the scheduler sees them; `pools`: name of a Node to its pool."""
         named = [(each["metadata"]["name"], each) for each in self.raw_nodes]
         return tuple(
-            objects.node_room(each, pools.get(name, ""), self.attachable.get(name, {}))
+            objects.node_capacity(each, pools.get(name, ""), self.attachable.get(name, {}))
             for name, each in named
         )
 

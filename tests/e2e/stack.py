@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 
 from localcloud.client import AdminClient
 from wdrip.models.config.provider import Provider, WdripConfig
-from wdrip.package import GUIDE_VERSION
+from wdrip.package import OLDEST_VERSION
 
 BIN = Path(sys.executable).parent
 _COMMAND_SECONDS = 300
@@ -67,7 +67,7 @@ class Stack:
         """Run `wdrip …`. Asserts the exit code `fails`."""
         return self._run([str(BIN / "wdrip"), *arguments], fails, seconds)
 
-    def build(self, version: str = GUIDE_VERSION) -> None:
+    def build(self, version: str = OLDEST_VERSION) -> None:
         """Put the package of that Kubernetes version into the bucket, and take its kubectl."""
         kubectl = ("--extract", "kubectl", str(self.kubectl_program))
         self.wdrip("build", "--kubernetes", version, "--upload", *kubectl, seconds=1800)

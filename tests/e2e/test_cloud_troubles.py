@@ -14,7 +14,7 @@ from wdrip import names
 from wdrip.clients.oss import Bucket
 from wdrip.models.package import PackageIndex
 from wdrip.nodes.exit_codes import ExitCode
-from wdrip.package import GUIDE_VERSION
+from wdrip.package import OLDEST_VERSION
 
 Output = pytest.CaptureFixture[str]
 
@@ -199,7 +199,7 @@ def corrupted_package(stack: Stack) -> Any:
     content[len(content) // 2] ^= 1
     bucket.put(key, bytes(content))
     yield
-    stack.wdrip("build", "--kubernetes", GUIDE_VERSION, "--upload")
+    stack.wdrip("build", "--kubernetes", OLDEST_VERSION, "--upload")
 
 
 @pytest.mark.machines

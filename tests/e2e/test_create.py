@@ -24,7 +24,7 @@ from wdrip import names
 from wdrip.clients.oss import Bucket
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.addon import AddonHealth
-from wdrip.package import GUIDE_VERSION
+from wdrip.package import OLDEST_VERSION
 
 pytestmark = [pytest.mark.machines, pytest.mark.timeout(900)]
 
@@ -196,5 +196,5 @@ def test_it_grows_to_three_masters_and_loses_no_write(stack: Stack, created: tup
         cluster.await_masters(3, JOINED_SECONDS)
     assert writer.acknowledged > 100
     assert writer.lost() == []
-    cluster.kubectl("apply", "-f", "-", stdin=WEB.replace("{version}", GUIDE_VERSION))
+    cluster.kubectl("apply", "-f", "-", stdin=WEB.replace("{version}", OLDEST_VERSION))
     assert len(reach_by_name(cluster)) == 3

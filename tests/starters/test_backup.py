@@ -309,7 +309,10 @@ def test_the_policy_is_shown_and_changed(cluster: str, capsys: Output) -> None:
         ("intervalSeconds=59", "intervalSeconds: is below a minute"),
         ("tiers=3", "tiers: "),
         ("copyTo.region=cn-beijing", "copyTo.bucket: is missing"),
-        ("copyTo.bucket=wdrip-index", "backup.copyTo.bucket: wdrip-index is the bucket that has the backups"),
+        (
+            "copyTo.bucket=wdrip-index",
+            "backup.copyTo.bucket: wdrip-index is the primary bucket of the backups",
+        ),
         ("keep", "--set: `keep` is not KEY=VALUE"),
         ("keep.a=3", "--set: `keep.a=3` is not KEY=VALUE"),
     ],

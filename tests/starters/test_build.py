@@ -57,7 +57,7 @@ def test_a_bucket_that_cannot_take_the_package_is_reported_before_it_is_built(
 @pytest.mark.parametrize(
     ("arguments", "problem"),
     [
-        (["--kubernetes", "latest"], "--kubernetes: 'latest' is no Kubernetes version"),
+        (["--kubernetes", "latest"], "--kubernetes: 'latest' is not a Kubernetes version"),
         (["--kubernetes", "1.28.3"], "choose one of 1.20, 1.34, 1.35, 1.36, 1.37"),
         (
             ["--kubernetes", "1.37.3", "--from", "distribution"],

@@ -5,11 +5,11 @@ from wdrip.package.build import BuiltPackage, build_package, package_name
 NEWEST_VERSION = "1.37.3"
 """The default Kubernetes version of a package, and the newest that the tests run on real machines."""
 
-GUIDE_VERSION = "1.20.2"
+OLDEST_VERSION = "1.20.2"
 """The oldest supported Kubernetes version. The tests run it, too."""
 
 __all__ = [
-    "GUIDE_VERSION",
+    "OLDEST_VERSION",
     "NEWEST_VERSION",
     "BuiltPackage",
     "build_package",

@@ -20,7 +20,7 @@ _ARGUMENT = re.compile(r"(?m)^\s+(?:-\w, )?--([a-z][a-z0-9-]*)")
 _ARGUMENTS = "arguments.json"
 
 
-def extract_program(built: BuiltPackage, binary: str, target: Path) -> None:
+def extract_binary(built: BuiltPackage, binary: str, target: Path) -> None:
     """Write a binary of the package to `target` as an executable. A running older one is not disturbed.
 
     Raises InvalidInput if the package has no such binary, and PermanentError if `target` cannot be written.

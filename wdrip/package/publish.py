@@ -29,11 +29,11 @@ def publish(built: BuiltPackage | BuiltAddon, bucket: Bucket, report: Report) ->
                 f"{built.archive} has changed since it was built; run wdrip build again, then upload"
             )
     bucket.put(entry.manifest_key, built.manifest.model_dump_json(indent=1).encode())
-    index = published(bucket).with_entry(entry)
+    index = read_package_index(bucket).with_entry(entry)
     bucket.put(PACKAGE_INDEX_KEY, index.model_dump_json(indent=1).encode())
 
 
-def published(bucket: Bucket) -> PackageIndex:
+def read_package_index(bucket: Bucket) -> PackageIndex:
     """Return the packages in the bucket. Raises PermanentError when its index is damaged."""
     content = bucket.get(PACKAGE_INDEX_KEY)
     if content is None:

@@ -35,7 +35,7 @@ def recorded_sha256(path: Path) -> str:
     return checksums[path.name]
 
 
-def damaged(directory: Path) -> str | None:
+def find_damage(directory: Path) -> str | None:
     """Describe the damage to a cached directory; None if every file matches its checksum."""
     try:
         checksums: dict[str, str] = json.loads((directory / CHECKSUMS).read_text())
@@ -56,7 +56,7 @@ def cached(directory: Path, build: Callable[[Path], None], report: Report) -> Pa
     directory.parent.mkdir(parents=True, exist_ok=True)
     with exclusive(directory, report):
         if directory.exists():
-            problem = damaged(directory)
+            problem = find_damage(directory)
             if problem is None:
                 return directory
             report(f"{directory.name} in the cache is damaged ({problem}); making it again")

@@ -10,7 +10,8 @@ from activities.observation.join_check import find_join_problems
 from tests.activities.reconcile.test_idle import MASTERS, cloud, look, record  # noqa: F401 - fixtures
 from tests.activities.scripted import ScriptedApi, node_item, pod_item, pool_item
 from wdrip.clients.errors import EtcdCheckError, ForbiddenError, ThrottledError, UnreadableError
-from wdrip.clients.kubernetes.api import REACH_SECONDS, REQUEST_SECONDS
+from wdrip.clients.kubernetes.api import REACH_SECONDS
+from wdrip.clients.kubernetes.transport import REQUEST_SECONDS
 from wdrip.errors import TemporaryError
 from wdrip.models.observation.cluster import LEADER_LEASES, ApiRead
 from wdrip.models.reconcile.members import Health

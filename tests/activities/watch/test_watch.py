@@ -381,8 +381,8 @@ async def test_bad_servers_have_a_name_stay_small_and_heal(
     before = await cluster.seen()
     if name in ("silent", "stalling"):
         monkeypatch.setattr(cluster_stream, "REACH_SECONDS", 1)
-    monkeypatch.setattr(cluster_stream, "LONGEST_WATCH_SECONDS", 1)
-    monkeypatch.setattr(cluster_stream, "MOST_BYTES", 2**20)
+    monkeypatch.setattr(cluster_stream, "MAX_WATCH_SECONDS", 1)
+    monkeypatch.setattr(cluster_stream, "MAX_BYTES", 2**20)
     monkeypatch.setattr(cluster_stream, "MOST_EVENT_BYTES", 2**20)
     monkeypatch.setattr(following, "MAX_EVENTS", 100)
     cluster.server.misbehave = {
@@ -416,7 +416,7 @@ async def test_whole_objects_are_streamed_or_else_listed_for_the_rest_of_the_ses
 ) -> None:
     seconds = 1 if server in ("ignored", "stalled") else 2 * ENOUGH_SECONDS
     monkeypatch.setattr(cluster_stream, "STREAMING_LIST_SECONDS", seconds)
-    monkeypatch.setattr(cluster_stream, "MOST_BYTES", 2**16)
+    monkeypatch.setattr(cluster_stream, "MAX_BYTES", 2**16)
     stub, streamed = cluster.server, list[bool]()
     stub.streaming_lists = server
     added = IRRELEVANT.replace(b"DELETED", b"ADDED")

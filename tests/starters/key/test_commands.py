@@ -95,7 +95,9 @@ def test_a_second_key_cannot_seal_into_the_bucket(team: Team, bucket_of):
         team.add_backup("gone")
     other, before = team.another_machine(), team.objects()
     generate_key_file(other.key_file)
-    with pytest.raises(InvalidInput, match=f"sealed with key {team.keys.id}, the file has {other.keys.id}"):
+    with pytest.raises(
+        InvalidInput, match=f"encrypted with key {team.keys.id}, the file has {other.keys.id}"
+    ):
         load_active_key(other.provider, other.bucket)
     assert team.objects() == before
     assert load_active_key(team.provider, team.bucket).id == team.keys.id
@@ -210,7 +212,7 @@ def test_verify_fails_if_one_object_needs_another_key(team: Team, capsys, where)
     place = names.secrets_key("prod") if where == "cluster" else names.backup_secrets_key("prod", DATE)
     bucket.put(place, team.sealed("prod", b"secrets", OTHER))
     assert key.main(["verify", str(saved)]) == 1
-    assert f"oss://{bucket.name}/{place} is sealed with key {OTHER.id}" in capsys.readouterr().err
+    assert f"oss://{bucket.name}/{place} is encrypted with key {OTHER.id}" in capsys.readouterr().err
     assert key_reminders(team.bucket)
 
 

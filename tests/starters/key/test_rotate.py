@@ -217,7 +217,7 @@ def test_a_recovery_cannot_write_between_the_read_and_the_write_of_a_rotation(te
 
     monkeypatch.setattr(Bucket, "put", put_after_a_recovery)
     assert key.main(["rotate"]) == 0
-    assert refused == ["`wdrip key rotate` is resealing the secrets of prod"]
+    assert refused == ["`wdrip key rotate` is re-encrypting the secrets of prod"]
 
 
 def test_a_rotation_waits_for_a_recovery_that_writes_and_reseals_other_clusters(team: Team, capsys):

@@ -92,7 +92,7 @@ def test_a_running_worker_stops_when_the_bucket_gets_another_key(team: Team):
     with other.worker() as worker:
         worker.line_with(" ready: task queue")
         assert key.main(["create"]) == 0
-        assert f"is sealed with key {team.keys.id}" in worker.line_with("not ready")
+        assert f"is encrypted with key {team.keys.id}" in worker.line_with("not ready")
         assert worker.process.wait() == 1
 
 

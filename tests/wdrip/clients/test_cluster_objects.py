@@ -75,7 +75,7 @@ def test_a_node_as_the_scheduler_sees_it() -> None:
         "spec": {"taints": [{"key": "k", "effect": "NoSchedule"}]},
         "status": {"allocatable": {"cpu": "4", "memory": "1Gi", "pods": "110"}},
     }
-    room = objects.node_room(node, "pool")
+    room = objects.node_capacity(node, "pool")
     assert room.allocatable == {"cpu": 4000, "memory": 2**30, "pods": 110}
     assert (room.pool, room.ready, room.labels, room.taints[0].value) == ("pool", False, {"a": "b"}, "")
 

@@ -220,7 +220,7 @@ async def test_a_server_that_wants_tls_is_named(tmp_path: Path) -> None:
 async def test_a_server_without_tls_is_named(tmp_path: Path) -> None:
     async with server() as address:
         said = await _said(tmp_path, {"address": address, "apiKey": "secret"})
-    assert said.startswith(f"temporal.tls: {address} does not speak TLS; ")
+    assert said.startswith(f"temporal.tls: {address} does not use TLS; ")
     assert "secret" not in said
 
 

@@ -86,7 +86,11 @@ def test_a_dump_is_read_back_as_the_same_configuration() -> None:
         ("clusterid", MISSING, "clusterid: is missing; add it as in the README's file"),
         ("iaas.disk.size", MISSING, "iaas.disk.size: is missing; add it as in the README's file"),
         ("network.podCidr", "10.0.0.0/16", "network.podCidr: is unknown; did you mean `podcidr`?"),
-        ("kubernetes.version", 1.20, "kubernetes.version: must be text; write a text, in quotes if it looks"),
+        (
+            "kubernetes.version",
+            1.20,
+            "kubernetes.version: must be text; write a string, in quotes if it looks",
+        ),
         ("iaas.workerCount", "one", "iaas.workerCount: must be a whole number; write digits only"),
         ("iaas.workerCount", True, "iaas.workerCount: must be a whole number; write digits only"),
         ("iaas.workerCount", -1, "iaas.workerCount: input should be greater than or equal to 0"),

@@ -72,7 +72,7 @@ def test_what_was_last_never_is_later_and_is_its_own_last(
         ("a * * * *", "invalid syntax: a"),
         ("1,, * * * *", "invalid syntax"),
         ("-1 * * * *", "invalid syntax: -1"),
-        ("0 0 31 2 *", "never comes"),
+        ("0 0 31 2 *", "matches no date"),
     ],
 )
 def test_what_cron_does_not_know_is_refused(expression: str, problem: str) -> None:

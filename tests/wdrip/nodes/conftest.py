@@ -7,9 +7,9 @@ import pytest
 
 from localcloud.images import default_cache
 from tests.wdrip.nodes.sandbox import Sandbox
-from wdrip.package import GUIDE_VERSION, NEWEST_VERSION, build_package
-from wdrip.package.components import etcd_programs
-from wdrip.package.extract import extract_program
+from wdrip.package import NEWEST_VERSION, OLDEST_VERSION, build_package
+from wdrip.package.components import etcd_binaries
+from wdrip.package.extract import extract_binary
 from wdrip.security.bundle import SecretsBundle
 
 
@@ -23,13 +23,13 @@ def sandbox(tmp_path: Path) -> Iterator[Sandbox]:
         sandbox.close()
 
 
-@pytest.fixture(scope="module", params=[GUIDE_VERSION, pytest.param(NEWEST_VERSION, marks=pytest.mark.long)])
+@pytest.fixture(scope="module", params=[OLDEST_VERSION, pytest.param(NEWEST_VERSION, marks=pytest.mark.long)])
 def programs(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Path:
     """etcd's programs in the package of that Kubernetes; since 3.6 snapshots are etcdutl's."""
     folder = tmp_path_factory.mktemp("programs")
     built = build_package(default_cache(), request.param, print)
-    for program in etcd_programs(built.manifest.versions.etcd):
-        extract_program(built, program, folder / program)
+    for program in etcd_binaries(built.manifest.versions.etcd):
+        extract_binary(built, program, folder / program)
     return folder
 
 

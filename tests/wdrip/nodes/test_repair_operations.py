@@ -25,8 +25,8 @@ from wdrip.nodes import repair_operations as repairs
 from wdrip.nodes.exit_codes import ExitCode
 from wdrip.nodes.kubeadm import init_config
 from wdrip.nodes.operations import BOOTSTRAP_GROUP
-from wdrip.package import GUIDE_VERSION, NEWEST_VERSION, build_package
-from wdrip.package.extract import extract_program
+from wdrip.package import NEWEST_VERSION, OLDEST_VERSION, build_package
+from wdrip.package.extract import extract_binary
 
 IP = "192.168.0.77"
 MANIFESTS = "/etc/kubernetes/manifests"
@@ -149,7 +149,7 @@ def extract_api_server(archive: Path, target: Path) -> None:
 @pytest.fixture(
     scope="module",
     params=[
-        pytest.param(GUIDE_VERSION, marks=pytest.mark.machines),
+        pytest.param(OLDEST_VERSION, marks=pytest.mark.machines),
         pytest.param(NEWEST_VERSION, marks=[pytest.mark.machines, pytest.mark.long]),
     ],
 )
@@ -158,7 +158,7 @@ def master(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFact
     folder = tmp_path_factory.mktemp("programs")
     built = build_package(default_cache(), request.param, print)
     for program in ("kubeadm", "kubectl", "etcd"):
-        extract_program(built, program, folder / program)
+        extract_binary(built, program, folder / program)
     extract_api_server(built.archive, folder / "kube-apiserver")
     master = Master(folder)
     try:

@@ -37,7 +37,7 @@ def test_a_program_is_static_when_it_names_no_dynamic_loader(tmp_path: Path) -> 
     script.write_bytes(b"#!/bin/sh\n")
     assert [is_static(path) for path in (static, dynamic, script)] == [True, False, False]
     require_static(static)
-    with pytest.raises(PermanentError, match="dynamic came out dynamically linked"):
+    with pytest.raises(PermanentError, match="dynamic is dynamically linked"):
         require_static(dynamic)
 
 

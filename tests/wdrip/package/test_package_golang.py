@@ -185,7 +185,7 @@ def test_a_program_that_came_out_dynamic_is_refused(
     go: FakeGo, kubeadm: Project, tmp_path: Path, said: list[str]
 ) -> None:
     go.program_says("v1.37.3")
-    with pytest.raises(PermanentError, match="kubeadm came out dynamically linked"):
+    with pytest.raises(PermanentError, match="kubeadm is dynamically linked"):
         build(go, kubeadm, tmp_path, said)
 
 

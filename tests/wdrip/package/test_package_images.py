@@ -74,7 +74,7 @@ def test_no_other_description_keeps_the_published_name(tmp_path: Path) -> None:
 def test_what_is_no_archive_is_refused(tmp_path: Path) -> None:
     source = tmp_path / "page.tar"
     source.write_text("<html>not found</html>")
-    with pytest.raises(PermanentError, match=r"page\.tar is no docker-archive: tar: "):
+    with pytest.raises(PermanentError, match=r"page\.tar is not a docker-archive: tar: "):
         write_renamed(tmp_path / "target.tar", source, "wdrip.local/a:1")
 
 
@@ -84,7 +84,7 @@ def test_no_member_leaves_the_scratch_directory(tmp_path: Path) -> None:
     with tarfile.open(source, "w") as archive:
         for name in ("../../outside", str(tmp_path / "absolute")):
             archive.addfile(tarfile.TarInfo(name))
-    with pytest.raises(PermanentError, match="no docker-archive"):
+    with pytest.raises(PermanentError, match="not a docker-archive"):
         write_renamed(source.parent / "target.tar", source, "wdrip.local/a:1")
     assert [path.name for path in tmp_path.iterdir()] == ["work"]
 
@@ -92,7 +92,7 @@ def test_no_member_leaves_the_scratch_directory(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("members", "problem"),
     [
-        ({"something": Member(b"else")}, "no docker-archive"),
+        ({"something": Member(b"else")}, "not a docker-archive"),
         ({"manifest.json": Member(b"[{}, {}]")}, "exactly one image"),
     ],
 )

@@ -88,7 +88,7 @@ def test_a_mirror_serves_every_file_below_the_names_of_the_projects_hosts(
 
 
 def test_a_mirror_that_is_no_address_is_refused_with_the_name_of_the_variable(tmp_path: Path) -> None:
-    with pytest.raises(InvalidInput, match=r"WDRIP_DOWNLOAD_MIRROR: 'mirror\.test' is no address"):
+    with pytest.raises(InvalidInput, match=r"WDRIP_DOWNLOAD_MIRROR: 'mirror\.test' is not a URL"):
         OfficialSite(tmp_path, quiet, mirror="mirror.test")
 
 
@@ -116,7 +116,7 @@ def test_a_broken_connection_is_worth_another_try(tmp_path: Path, downloads: Dow
             raise ConnectionResetError("reset by peer")
         return downloads.open(url, timeout)
 
-    with pytest.raises(TemporaryError, match="broke off: reset by peer"):
+    with pytest.raises(TemporaryError, match="was interrupted: reset by peer"):
         OfficialSite(tmp_path, quiet, break_off).fetch(RUNC)  # type: ignore[arg-type]
 
 

@@ -7,12 +7,12 @@ from pathlib import Path
 import pytest
 
 from localcloud.images import default_cache
-from wdrip.package import GUIDE_VERSION, NEWEST_VERSION, BuiltPackage, build_package
+from wdrip.package import NEWEST_VERSION, OLDEST_VERSION, BuiltPackage, build_package
 
 pytestmark = [pytest.mark.machines, pytest.mark.timeout(3600)]
 
 
-@pytest.fixture(scope="module", params=[GUIDE_VERSION, pytest.param(NEWEST_VERSION, marks=pytest.mark.long)])
+@pytest.fixture(scope="module", params=[OLDEST_VERSION, pytest.param(NEWEST_VERSION, marks=pytest.mark.long)])
 def built(request: pytest.FixtureRequest) -> BuiltPackage:
     return build_package(default_cache(), request.param, print)
 

@@ -143,6 +143,6 @@ def test_an_upload_that_breaks_off_names_nothing_in_the_index(
 
 def test_a_damaged_index_is_not_overwritten(bucket: MemoryBucket, built: BuiltPackage) -> None:
     bucket.put(PACKAGE_INDEX_KEY, b"<xml>")
-    with pytest.raises(PermanentError, match="is no package index"):
+    with pytest.raises(PermanentError, match="is not a package index"):
         send(built, bucket)
     assert bucket.objects[PACKAGE_INDEX_KEY] == b"<xml>"

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from wdrip.errors import PermanentError
-from wdrip.package.store import cached, damaged, exclusive, recorded_sha256, sha256_of
+from wdrip.package.store import cached, exclusive, find_damage, recorded_sha256, sha256_of
 
 
 class Builder:
@@ -74,7 +74,7 @@ def test_a_damaged_result_is_made_anew_and_said_to_be(tmp_path: Path, damage: st
     cached(directory, builder, said.append)
     assert builder.runs == 2
     assert (directory / "bin/tool").read_text() == "tool"
-    assert damaged(directory) is None
+    assert find_damage(directory) is None
     assert "damaged" in said[0]
 
 

@@ -44,10 +44,10 @@ WATCH_SECONDS = 120
 """The server ends a watch after this time. It sends a bookmark two seconds earlier; older versions send no
 others."""
 
-LONGEST_WATCH_SECONDS = WATCH_SECONDS + 30
+MAX_WATCH_SECONDS = WATCH_SECONDS + 30
 """A watch that the server has not ended by then counts as broken, even if it still sends data."""
 
-MOST_BYTES = 32 * 2**20
+MAX_BYTES = 32 * 2**20
 """Limit of one list: 50,000 Nodes as a table. Once parsed, it may take 25 times as much memory."""
 
 MAX_EVENT_BYTES = 4 * 2**20
@@ -187,7 +187,7 @@ class ClusterStream:
         async with self._request(_query_prefix(kind) + query, STREAMING_LIST_SECONDS, kind) as response:
             async for line in _read_lines(response):
                 size += len(line)
-                if size > MOST_BYTES:
+                if size > MAX_BYTES:
                     break
                 with reject_malformed():
                     change, found = _parse_event(line)
@@ -234,7 +234,7 @@ class ClusterStream:
         """Send a GET request and yield the response with status 200, before its body is read.
 
         `seconds` limits the whole context. With `endless`, it limits the time until the response starts, and
-        LONGEST_WATCH_SECONDS applies after that.
+        MAX_WATCH_SECONDS applies after that.
         """
         from aiohttp import ClientTimeout
 
@@ -253,7 +253,7 @@ class ClusterStream:
                     if response.status != 200:
                         raise await _error_from_response(response, kind)
                     if endless:
-                        limit.reschedule(asyncio.get_running_loop().time() + LONGEST_WATCH_SECONDS)
+                        limit.reschedule(asyncio.get_running_loop().time() + MAX_WATCH_SECONDS)
                     yield response
                 finally:
                     response.close()
@@ -295,8 +295,8 @@ async def _read_body(response: "ClientResponse") -> bytes:
     parts, size = list[bytes](), 0
     async for part in response.content.iter_any():
         size += len(part)
-        if size > MOST_BYTES:
-            raise StreamError(StreamProblem.UNREADABLE, f"a response of more than {MOST_BYTES} bytes")
+        if size > MAX_BYTES:
+            raise StreamError(StreamProblem.UNREADABLE, f"a response of more than {MAX_BYTES} bytes")
         parts.append(part)
     return b"".join(parts)
 

@@ -10,7 +10,7 @@ from tests.world.guide import CONFIG
 from wdrip.errors import InvalidInput
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.package import PackageEntry, PackageVersions
-from wdrip.package import GUIDE_VERSION
+from wdrip.package import OLDEST_VERSION
 from wdrip.package.versions import COMPANIONS
 from wdrip.planning.create.versions import BUILT_MINORS, choose_package
 
@@ -127,7 +127,7 @@ def test_exact_takes_nothing_else_and_lists_what_there_is(asked: ClusterConfig, 
     assert str(refused.value).startswith(line)
 
 
-@pytest.mark.parametrize(("asked", "build"), [("1.36.8", "1.36.8"), ("1.20.4-aliyun.1", GUIDE_VERSION)])
+@pytest.mark.parametrize(("asked", "build"), [("1.36.8", "1.36.8"), ("1.20.4-aliyun.1", OLDEST_VERSION)])
 def test_another_minor_version_is_never_nearest(asked: str, build: str) -> None:
     minor = asked[:4]
     with pytest.raises(InvalidInput) as refused:

@@ -127,7 +127,9 @@ def starts_by_node(events: Iterable[Json]) -> dict[str, list[datetime]]:
     return found
 
 
-def node_room(node: Json, pool: str, attachable: Mapping[str, int] = MappingProxyType({})) -> NodeCapacity:
+def node_capacity(
+    node: Json, pool: str, attachable: Mapping[str, int] = MappingProxyType({})
+) -> NodeCapacity:
     """Convert a Node to what the scheduler needs to know. `attachable` comes from `attachable_volumes`."""
     spec, status = node.get("spec", {}), node.get("status", {})
     allocatable = {key: parse_amount(key, value) for key, value in status.get("allocatable", {}).items()}

@@ -36,7 +36,7 @@ def test_another_key_is_named_in_the_refusal() -> None:
 
 
 def test_an_object_moved_to_another_name_is_refused() -> None:
-    with pytest.raises(PermanentError, match="b is damaged, or is not the object"):
+    with pytest.raises(PermanentError, match="b is damaged, or was encrypted for another location"):
         decrypt_object(encrypt_object(b"x", KEY, "a"), KEY, "b")
 
 
@@ -51,7 +51,7 @@ def test_a_flipped_bit_is_refused(part: str) -> None:
 
 @pytest.mark.parametrize("damaged", [b"", b"{}", b"[]", b"not json", b'{"version": 1, "keyId": "x"}'])
 def test_what_is_no_sealed_object_is_refused(damaged: bytes) -> None:
-    with pytest.raises(PermanentError, match="a is damaged: not a sealed object"):
+    with pytest.raises(PermanentError, match="a is damaged: not an encrypted object"):
         decrypt_object(damaged, KEY, "a")
 
 

@@ -1,5 +1,6 @@
 """What `pip install` gets: dependencies within ranges, the local stack as an extra, licence and scripts."""
 
+import re
 import shutil
 import subprocess
 import sys
@@ -13,6 +14,7 @@ from packaging.requirements import Requirement
 from packaging.version import Version
 
 from starters.local import stack
+from wdrip import __version__
 from wdrip.errors import PermanentError
 
 ROOT = Path(__file__).parents[1]
@@ -30,34 +32,35 @@ def _pinned(file: str) -> dict[str, Version]:
     [(PROJECT["dependencies"], "runtime.txt"), (PROJECT["optional-dependencies"]["local"], "dev.txt")],
     ids=["wdrip", "local"],
 )
-def test_each_dependency_has_a_range_that_holds_the_tested_version(
+def test_each_dependency_has_a_range_that_contains_the_tested_version(
     requirements: list[str], file: str
 ) -> None:
     pinned = _pinned(file)
-    for each in map(Requirement, requirements):
-        assert {one.operator for one in each.specifier} == {">=", "<"}, each
-        assert pinned[each.name] in each.specifier, each
+    for requirement in map(Requirement, requirements):
+        assert {bound.operator for bound in requirement.specifier} == {">=", "<"}, requirement
+        assert pinned[requirement.name] in requirement.specifier, requirement
 
 
 def test_the_wheel_has_the_command_the_local_cloud_and_the_licence(tmp_path: Path) -> None:
     source = tmp_path / "source"
-    left_out = shutil.ignore_patterns(
+    ignored = shutil.ignore_patterns(
         ".git", ".venv", "*.egg-info", "tests", "build", ".*cache*", "__pycache__"
     )
-    shutil.copytree(ROOT, source, ignore=left_out)
+    shutil.copytree(ROOT, source, ignore=ignored)
     command = ["pip", "wheel", "--no-deps", "--no-build-isolation", "--wheel-dir", str(tmp_path), str(source)]
     subprocess.run([sys.executable, "-m", *command], check=True, capture_output=True)
     (wheel,) = tmp_path.glob("wdrip-*.whl")
     with zipfile.ZipFile(wheel) as archive:
         files = archive.namelist()
-        (path,) = (each for each in files if each.endswith(".dist-info/METADATA"))
+        (path,) = (file for file in files if file.endswith(".dist-info/METADATA"))
         metadata = Parser().parsestr(archive.read(path).decode())
     assert metadata.get_all("Provides-Extra") == ["local"]
     assert metadata["License-Expression"] == "Apache-2.0"
-    assert any(each.endswith("licenses/LICENSE") for each in files)
-    top = {each.split("/")[0] for each in files if ".dist-info/" not in each}
+    assert any(file.endswith("licenses/LICENSE") for file in files)
+    top = {file.split("/")[0] for file in files if ".dist-info/" not in file}
     assert top == {"activities", "localcloud", "starters", "wdrip", "workflows", "worker.py"}
     assert "wdrip/nodes/scripts/lib/snapshot.sh" in files
+    assert "wdrip/models/_moved/cluster_config.py" in files, "the import paths of 0.3.0"
 
 
 def test_up_says_how_to_install_what_it_lacks(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
@@ -69,9 +72,11 @@ def test_up_says_how_to_install_what_it_lacks(monkeypatch: pytest.MonkeyPatch, t
 
 
 @pytest.mark.parametrize("name", ["LICENSE", "CHANGELOG.md", "SECURITY.md", "CONTRIBUTING.md"])
-def test_the_files_that_people_look_for_are_there(name: str) -> None:
+def test_the_files_that_users_expect_exist(name: str) -> None:
     assert (ROOT / name).read_text(encoding="utf-8").strip()
 
 
 def test_the_changelog_has_this_version() -> None:
-    assert f"## {PROJECT['version']}\n" in (ROOT / "CHANGELOG.md").read_text(encoding="utf-8")
+    assert PROJECT["version"] == __version__
+    changelog = (ROOT / "CHANGELOG.md").read_text(encoding="utf-8")
+    assert re.search(rf"^## {re.escape(__version__)}\b", changelog, re.MULTILINE)

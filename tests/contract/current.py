@@ -4,7 +4,7 @@ from starters.client.legacy_state import read_legacy_state
 from starters.client.status_models import ClusterStatus
 from starters.local.access import write_access
 from starters.local.ports import load_or_assign_ports
-from starters.local.processes import Background
+from starters.local.processes import BackgroundProcess
 from tests.localcloud.running import running_cloud
 from tests.temporal_server import temporal_server
 from wdrip.clients.oss import Bucket
@@ -60,7 +60,7 @@ decrypt_bytes = decrypt_object
 Bundle = SecretsBundle
 Pair = KeyPair
 stack_ports = load_or_assign_ports
-StackProcess = Background
+StackProcess = BackgroundProcess
 migrate_state = read_legacy_state
 start_cloud = running_cloud
 start_temporal = temporal_server

@@ -1,6 +1,8 @@
 """What `current.py` is for the releases that are older than that file. Only `record.py` uses it."""
 
 import importlib
+import re
+from pathlib import Path
 
 
 def _find(*paths):
@@ -37,6 +39,7 @@ STATUS_MODEL = _find(
     "starters.client.status_models:ClusterStatus", "starters.client.cluster_status:ClusterStatus"
 )
 CRDS = [_find(f"wdrip.models.resources:{kind}_definition")() for kind in ("master_set", "node_pool")]
+FEATURE_NAMES = _find("wdrip.planning.features:SUPPORTED") or ()
 
 create_key_file = _find("wdrip.security.sealing:make_key", "wdrip.security.sealing:_create")
 read_key_file = _find("wdrip.security.sealing:key_from")
@@ -45,3 +48,38 @@ Bundle = _find("wdrip.security.bundle:SecretsBundle")
 Pair = _find("wdrip.security.pki:KeyPair")
 stack_ports = _find("starters.local.ports:kept_ports")
 StackProcess = _find("starters.local.processes:Background")
+
+_CONDITION_TYPES = """
+Ready Accepted BackedUp AddOnsRecovered AddOnsPresent CertificatesValid MemorySuffices ControllersRunning
+Joinable EtcdHasSpace EtcdConsistent EtcdReportsAgree ApiReadable WritesAccepted NodesRemoved DrainBlocked
+PodsUnplaced DeletionBlocked SizeContested WritesRefused
+"""
+_NOT_REASONS = """
+Act AlwaysPullImages Available CSINode Cluster ControlPlane CrashLoopBackOff DaemonSet Decision Delete
+Deployment DoesNotExist Empty Exists Failed False GaveUp GoesOn Gt Ignore In Kubernetes Launch LookUp Lt
+LaunchFailures MachineState Master NoExecute NoSchedule Node Nodes NotIn Overruled Pending Place PoolMachines
+PreferNoSchedule Running Settled Starting StepKind Stop Stopped Stopping Succeeded Target True Unknown Wait
+"""
+_FILES_WITH_REASONS = (
+    "wdrip/planning/**/*.py",
+    *(
+        f"wdrip/models/{name}.py"
+        for name in ("addon", "decision", "masters_target", "node_pool", "quorum_loss")
+    ),
+    "*/*/reconcile.py",
+)
+
+
+def conditions():
+    """Return the condition types and reasons. They were string literals, spread over the planners."""
+    files = [
+        file for pattern in _FILES_WITH_REASONS for file in Path().glob(pattern) if "tests" not in file.parts
+    ]
+    words = {word for file in files for word in re.findall(r'"([A-Z]+[a-z][A-Za-z]*)"', file.read_text())}
+    types = words & set(_CONDITION_TYPES.split())
+    reasons = words - set(_NOT_REASONS.split()) - (types - {"Ready", "DrainBlocked"})
+    return types, reasons, {}
+
+
+def task_queues():
+    return [queue.beside("wdrip") for queue in _find("wdrip.names:Queue")]

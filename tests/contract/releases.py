@@ -8,6 +8,7 @@ RELEASED = Path(__file__).with_name("released")
 
 CLUSTER, UID, BACKUP_DATE = "prod", "uid-1", "20240102-0304"
 KEY_FILE = "test-key.txt"
+HISTORIES = "histories.json.xz"
 SECRETS = f"wdrip/secrets/{CLUSTER}.sealed"
 DOCUMENTS = {
     "record": f"bucket/wdrip/clusters/{CLUSTER}.json",

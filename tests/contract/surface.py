@@ -1,8 +1,8 @@
 """Describe the public surface of the wdrip on `sys.path` as plain lines, one fact each.
 
-`record.py` runs this file against the code of a release, and `test_surface.py` against today's. So it
-uses only import paths that every release has. A line never depends on an internal name: a public class is
-called by the path under which it was first recorded, and an internal one is spelled out field by field.
+`record.py` runs this with the code of a release, and `test_surface.py` with today's. A line never depends on
+an internal name: a public class is called by the import path under which it was first recorded, and an
+internal one is spelled out field by field.
 """
 
 import dataclasses
@@ -11,7 +11,6 @@ import functools
 import importlib
 import inspect
 import json
-import pkgutil
 import re
 import sys
 import types
@@ -23,6 +22,9 @@ import click
 from pydantic import BaseModel
 from pydantic_core import to_jsonable_python
 from temporalio import activity, workflow
+
+from tests.contract import current
+from tests.contract.names import describe_names
 
 PACKAGES = ("wdrip", "workflows", "activities", "starters", "localcloud", "worker")
 PUBLIC_MODULES = ("wdrip.errors", "localcloud.client")
@@ -41,12 +43,6 @@ def load(path):
         return getattr(importlib.import_module(module), name, None)
     except ModuleNotFoundError:
         return None
-
-
-def modules_of(package):
-    """Import and return every module of a package."""
-    found = pkgutil.walk_packages(importlib.import_module(package).__path__, f"{package}.")
-    return [importlib.import_module(module.name) for module in found if "__main__" not in module.name]
 
 
 def is_ours(value):
@@ -200,7 +196,7 @@ class Surface:
             for key in accepted_keys(cls) - fields.keys():
                 self.add(label, "also reads", key)
             for key in fields.keys() - accepted_keys(cls):
-                self.add(label, "cannot read", key)
+                # A field that is written under a name that is not read is as good as gone.
                 self.lines = {line for line in self.lines if not line.startswith(f"{label}.{key}:")}
             self.add(label, "requires", as_json(sorted(k for k, f in fields.items() if f.is_required())))
             if cls.model_config.get("extra") == "allow":
@@ -321,9 +317,12 @@ class Surface:
             self.add_payloads(f"activity {definition.name}", definition.arg_types, definition.ret_type)
         for file, path in CONFIG_FILES.items():
             self.add_type(f"config {file}", load(path))
-        for crd in crds():
+        for kind, model in current.MODELS.items():
+            self.add_type(f"stored {kind}", model)
+        self.add_type("model of the output of status", current.STATUS_MODEL)
+        for crd in current.CRDS:
             self.add_crd(crd)
-        return self.lines
+        return self.lines | describe_names()
 
 
 @functools.cache
@@ -337,17 +336,6 @@ def accepted_keys(model):
         if config.get("validate_by_name") or config.get("populate_by_name"):
             keys.add(name)
     return keys
-
-
-def crds():
-    """Return the CRDs. The functions that build them are internal, so they are found by their result."""
-    built = [
-        function()
-        for module in modules_of("wdrip.models")
-        for function in vars(module).values()
-        if inspect.isfunction(function) and is_ours(function) and not inspect.signature(function).parameters
-    ]
-    return [crd for crd in built if isinstance(crd, dict) and crd.get("kind") == "CustomResourceDefinition"]
 
 
 if __name__ == "__main__":

@@ -24,7 +24,7 @@ from tests.contract.releases import BACKUP_DATE, CLUSTER, DOCUMENTS, KEY_FILE, S
 from worker import WORKFLOWS
 
 TIME = "2024-01-02T03:04:05Z"
-SHA256 = "ab" * 32
+SHA256 = "0a" * 32
 CERTIFICATE = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n"
 
 VALUES = {
@@ -49,7 +49,6 @@ VALUES = {
     "BackupIndex.not_understood": ["20240101-0000"],
     "PackageIndex.not_understood": [],
     "PackageVersions.kubernetes": "1.20.2",
-    "KeptObject.spec": {"replicas": 3, "infra": {"desiredCapacity": 2}},
     "Disk.size": "50G",
     "Disk.type": "cloud_ssd",
     "Iaas.zoneid": "cn-hangzhou-k",
@@ -104,6 +103,8 @@ def sample(annotation, name, default=None, metadata=()):
     if origin is typing.Literal:
         choices = list(arguments)
     elif origin is not None and issubclass(origin, abc.Mapping):
+        if name == "spec":
+            return {"replicas": 3, "infra": {"desiredCapacity": 2}}
         return {"1" if arguments[0] is int else "i-1": sample(arguments[1], name)}
     elif origin is tuple and arguments[-1] is not Ellipsis:
         return [sample(argument, name) for argument in arguments]

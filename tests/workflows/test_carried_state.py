@@ -1,9 +1,8 @@
-"""What a run of a cluster's workflow leaves is read by the version before the one that wrote it."""
+"""The state of a cluster's workflow stays readable by the version before the one that wrote it."""
 
 import json
 from collections.abc import Mapping
 from datetime import UTC, datetime
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -36,7 +35,7 @@ def attempt(subject: str) -> Attempt:
 
 
 def state() -> ClusterState:
-    """One in which something is remembered of every kind that matters."""
+    """Return a state with attempts, an observation, a request, backup health and an operation."""
     found = ClusterState(cluster="c1", record=record([]), bucket="b")
     found.progress = Progress(phase=Phase.RUNNING, steps=[Step(name="a", title="A")])
     reconcile = found.reconcile
@@ -50,8 +49,8 @@ def state() -> ClusterState:
     return found
 
 
-def kept_memory() -> StoredMemory:
-    """What lies in the bucket beside it."""
+def stored_memory() -> StoredMemory:
+    """Return the memory that the bucket holds beside that state."""
     member = EtcdMember(id="1", peer_url="https://192.168.0.1:2380")
     memory = Memory(
         attempts=tuple(attempt(f"i-{number}") for number in range(12)),
@@ -63,7 +62,7 @@ def kept_memory() -> StoredMemory:
 
 
 def newer(model: object) -> Any:
-    """The document of a version in which every model has one more field."""
+    """Return the JSON that a version would write in which every model has one more field."""
     if isinstance(model, BaseModel):
         fields = {name: newer(getattr(model, name)) for name in type(model).model_fields}
         aliases = {name: field.alias or name for name, field in type(model).model_fields.items()}
@@ -71,7 +70,7 @@ def newer(model: object) -> Any:
     if isinstance(model, Mapping):
         return {key: newer(value) for key, value in model.items()}
     if isinstance(model, list | tuple):
-        return [newer(each) for each in model]
+        return [newer(item) for item in model]
     return model
 
 
@@ -79,55 +78,44 @@ def read(document: object) -> ClusterState:
     return ClusterState.model_validate_json(json.dumps(document, default=str))
 
 
-def test_a_state_that_is_understood_is_read_as_it_is() -> None:
+def test_a_state_of_this_version_is_read_unchanged() -> None:
     assert read(state().model_dump(mode="json", by_alias=True)) == state()
 
 
-def test_a_state_that_0_3_0_wrote_is_read_whole() -> None:
-    text = (Path(__file__).parent / "released/state-0.3.0.json").read_text(encoding="utf-8")
-    found = ClusterState.model_validate_json(text)
-    assert found.record
-    assert found.unwritten == SizesTask(cluster=found.record.key.any_copy, in_place=True, masters=3)
-    assert found.offer
-    assert found.retiring
-    assert found.reconcile.seed
-    assert found.reconcile.scale
-
-
-async def test_sizes_that_are_still_to_be_written_are_read_by_0_3_0_after_a_roll_back() -> None:
+async def test_unwritten_sizes_are_readable_by_0_3_0_after_a_rollback() -> None:
     given = state()
     assert given.record
     given.unwritten = SizesTask(cluster=given.record.key, in_place=True, masters=3)
     payloads = await pydantic_data_converter.encode([given])
     written = json.loads(payloads[0].data)
-    # It knows them by the record, and drops the key.
+    # 0.3.0 reads the record and ignores the key.
     assert written["unwritten"]["record"] == written["record"]
     assert (await pydantic_data_converter.decode(payloads, [ClusterState]))[0].record == given.record
 
 
-def test_fields_of_a_newer_version_are_left_out_wherever_they_are() -> None:
+def test_fields_of_a_newer_version_are_dropped_at_every_depth() -> None:
     found = read(newer(state()))
     assert found.reconcile == state().reconcile
     assert found.progress == state().progress
     assert found.record
-    # The index entry keeps them: it is written back.
+    # The index entry preserves them, because it is written back.
     assert found.record.model_dump()["of_a_newer_version"] == {"a": [1]}
 
 
-def test_an_attempt_with_a_step_of_a_newer_version_is_left_out_alone() -> None:
+def test_only_the_attempt_with_an_unknown_step_is_dropped() -> None:
     document = state().model_dump(mode="json", by_alias=True)
     for number in (2, 3, 10):
         document["reconcile"]["attempts"][number]["step"] = "Levitate"
     document["reconcile"]["operations"].append({"what": "levitate", "in": "a form of its own"})
     found = read(document).reconcile
-    assert [each.subject for each in found.attempts] == [
+    assert [item.subject for item in found.attempts] == [
         f"i-{number}" for number in range(12) if number not in (2, 3, 10)
     ]
     assert found.operations == state().reconcile.operations
     assert found.looked == state().reconcile.looked
 
 
-def test_half_of_what_was_looked_at_is_never_taken_for_all_of_it() -> None:
+def test_a_partly_understood_observation_is_dropped_whole() -> None:
     document = state().model_dump(mode="json", by_alias=True)
     document["reconcile"]["looked"]["api"] = "radiant"
     document["reconcile"]["backups"]["ok"] = "mostly"
@@ -136,12 +124,12 @@ def test_half_of_what_was_looked_at_is_never_taken_for_all_of_it() -> None:
     assert found.attempts == state().reconcile.attempts
 
 
-def test_an_offer_that_this_version_does_not_know_whole_is_left_out_unless_it_is_approved() -> None:
+def test_a_partly_understood_offer_is_dropped_unless_it_is_approved() -> None:
     found = state()
     found.offer = Offer(request=RecoverRequest(), plan=PLAN, at=NOW)
     document = newer(found)
-    assert read(document).offer is None, "what it does not know may change what the plan does"
-    document["offer"]["approved_by"] = "somebody"
+    assert read(document).offer is None, "an unknown field may change what the plan does"
+    document["offer"]["approved_by"] = "a user"
     offer = read(document).offer
     assert offer
     assert offer.request == found.offer.request
@@ -149,35 +137,35 @@ def test_an_offer_that_this_version_does_not_know_whole_is_left_out_unless_it_is
     document["offer"]["plan"]["steps"] = ["levitate"]
     left = read(document)
     assert (left.offer, left.reconcile) == (None, found.reconcile)
-    document["offer"]["approved_by"] = "somebody"
+    document["offer"]["approved_by"] = "a user"
     with pytest.raises(ValidationError, match="steps"):
         read(document)
 
 
-def test_the_memory_in_the_bucket_is_read_without_what_is_of_a_newer_version() -> None:
-    document = newer(kept_memory())
+def test_stored_memory_is_read_without_the_parts_of_a_newer_version() -> None:
+    document = newer(stored_memory())
     for number in (2, 3, 10):
         document["memory"]["attempts"][number]["step"] = "Levitate"
     document["memory"]["last_members"][1]["health"] = "radiant"
     found = read_stored(StoredMemory, json.dumps(document, default=str).encode(), "key")
     assert len(found.memory.attempts) == 9
-    assert found.memory.last_members == (), "half a membership is none"
-    assert found.memory.machines == kept_memory().memory.machines
+    assert found.memory.last_members == (), "a partial list of members must not be used"
+    assert found.memory.machines == stored_memory().memory.machines
     assert (found.version, found.cluster_uid) == (7, "u")
 
 
 @pytest.mark.parametrize(
     "path", [("record", "name"), ("reconcile", "scale", "target"), ("cluster",), ("progress", "phase")]
 )
-def test_what_says_which_cluster_and_what_was_asked_is_never_left_out(path: tuple[str, ...]) -> None:
-    document = place = state().model_dump(mode="json", by_alias=True)
+def test_the_identity_of_the_cluster_and_requests_are_never_dropped(path: tuple[str, ...]) -> None:
+    document = parent = state().model_dump(mode="json", by_alias=True)
     for part in path[:-1]:
-        place = place[part]
-    place[path[-1]] = {"in": "a form of its own"}
+        parent = parent[part]
+    parent[path[-1]] = {"in": "a form of its own"}
     with pytest.raises(ValidationError):
         read(document)
 
 
-def test_a_schedule_of_a_newer_version_backs_up_with_this_one() -> None:
+def test_a_backup_request_of_a_newer_schedule_is_read() -> None:
     request = BackupRequest(cluster="c1", provider="p", uid="u", reason="on schedule")
     assert BackupRequest.model_validate(newer(request)) == request

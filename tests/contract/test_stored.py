@@ -1,0 +1,146 @@
+"""What a release has stored opens whole, and is written back so that the release can read it again.
+
+The files were written by each release's own code, with every field set: see `write_stored.py`.
+"""
+
+import dataclasses
+import enum
+import json
+import shutil
+from datetime import UTC, datetime
+
+import pytest
+import yaml
+from pydantic import BaseModel, SecretStr
+from pydantic_core import to_jsonable_python
+from temporalio.api.history.v1 import HistoryEvent
+from temporalio.contrib.pydantic import pydantic_data_converter
+
+from tests.contract import current
+from tests.contract.releases import DOCUMENTS, KEY_FILE, RELEASED, SECRETS, releases_with
+from tests.contract.write_stored import write_all
+
+V0_2_0 = RELEASED / "01-0.2.0-e799969"
+
+every_release = pytest.mark.parametrize("release", releases_with("bucket"), ids=lambda folder: folder.name)
+JSON_DOCUMENTS = [
+    pytest.param(release, kind, id=f"{release.name}-{kind}")
+    for kind, file in DOCUMENTS.items()
+    for release in releases_with(file)
+    if not file.endswith(".yaml") and (release, kind) != (V0_2_0, "state")
+]
+
+
+def known_content(value):
+    """Return a model as JSON, without the unknown fields and enum values that it only preserves."""
+    if isinstance(value, BaseModel):
+        fields = type(value).model_fields.items()
+        return {
+            field.serialization_alias or name: known_content(getattr(value, name)) for name, field in fields
+        }
+    if isinstance(value, dict):
+        return {str(key): known_content(nested) for key, nested in value.items()}
+    if isinstance(value, list | tuple):
+        return [known_content(item) for item in value]
+    if isinstance(value, enum.Enum) and value not in list(type(value)):
+        return "an unknown value"
+    return value.get_secret_value() if isinstance(value, SecretStr) else to_jsonable_python(value)
+
+
+def leaves(value, path=""):
+    """Return the values of a JSON document by their paths."""
+    if not isinstance(value, dict | list):
+        return {path: value}
+    items = value.items() if isinstance(value, dict) else enumerate(value)
+    return {leaf: found for key, nested in items for leaf, found in leaves(nested, f"{path}.{key}").items()}
+
+
+def lost(stored, found):
+    """Return the paths of the stored values that are missing from `found`, or differ there."""
+    present = leaves(found)
+    return [path for path, value in leaves(stored).items() if present.get(path, ...) != value]
+
+
+def read_json(release, kind):
+    return json.loads((release / DOCUMENTS[kind]).read_text())
+
+
+@pytest.mark.parametrize(("release", "kind"), JSON_DOCUMENTS)
+def test_a_stored_document_opens_whole_and_is_written_back_whole(release, kind):
+    stored = read_json(release, kind)
+
+    model = current.MODELS[kind].model_validate_json(json.dumps(stored))
+
+    # Temporal's converter always uses aliases. The bucket's writers leave that to the model.
+    written = model.model_dump_json(by_alias=True) if kind == "state" else model.model_dump_json()
+    assert lost(stored, json.loads(written)) == []
+    if kind == "state":
+        # Only 0.3.0 reads this copy of the record. Later versions read the key, `unwritten.cluster`.
+        record = stored["unwritten"].pop("record")
+        assert known_content(model)["unwritten"]["cluster"]["uid"] == record["uid"]
+    assert lost(stored, known_content(model)) == []
+
+
+async def test_the_state_of_0_2_0_is_migrated_with_all_that_the_next_pass_cannot_observe_again():
+    stored = read_json(V0_2_0, "state")
+    started = HistoryEvent()
+    payloads = await pydantic_data_converter.encode([stored])
+    started.workflow_execution_started_event_attributes.input.payloads.extend(payloads)
+    now = datetime.fromisoformat(stored["record"]["updated"]).astimezone(UTC)
+
+    state = known_content(current.migrate_state([started], now))
+
+    keeping = stored.pop("keeping")
+    # `wdrip migrate` refuses a cluster that is being created, and an offer is planned again.
+    assert {path.split(".")[1] for path in lost(stored, state)} == {
+        "create",
+        "progress",
+        "offer",
+        "lost_since",
+    }
+    needed = {"seed": keeping["memory"], "scale": keeping["scale"], "operations": keeping["operations"]}
+    assert lost(needed, state["reconcile"]) == []
+
+
+@every_release
+def test_configuration_files_open_whole(release):
+    files = [release / DOCUMENTS[kind] for kind in ("access", "cluster-config")]
+
+    for file, model in zip(files, current.read_config_files(*files), strict=True):
+        assert lost(yaml.safe_load(file.read_text()), known_content(model)) == []
+
+
+@every_release
+def test_encrypted_secrets_open_whole_with_the_key_file(release):
+    encrypted = (release / "bucket" / SECRETS).read_bytes()
+    key = current.read_key_file(release / KEY_FILE)
+
+    content = current.decrypt_bytes(encrypted, key, SECRETS)
+    bundle = current.Bundle.from_bytes(content)
+
+    assert json.loads(dataclasses.replace(bundle, stored={}).to_bytes()) == json.loads(content)
+    assert bundle.backup_key == (release / "snapshot-password.txt").read_text().strip()
+    envelope, written = json.loads(encrypted), json.loads(current.encrypt_bytes(content, key, SECRETS))
+    assert lost(envelope, written) == [".dataKey", ".content"], "only the random parts differ"
+    assert written.keys() == envelope.keys()
+
+
+@every_release
+def test_a_local_stack_keeps_its_ports(release, tmp_path):
+    shutil.copytree(release / "local", tmp_path, dirs_exist_ok=True)
+    ports = json.loads((release / "local" / "ports.json").read_text())
+
+    assert current.stack_ports(tmp_path, dict.fromkeys(ports, 0)) == ports
+
+
+def test_this_code_can_be_recorded_and_writes_every_field_of_the_last_release(tmp_path):
+    release = releases_with("bucket")[-1]
+
+    write_all(tmp_path)
+
+    assert current.MODELS.keys() == DOCUMENTS.keys()
+    for file in release.rglob("*.json"):
+        written = tmp_path / file.relative_to(release)
+        missing = leaves(json.loads(file.read_text())).keys() - leaves(json.loads(written.read_text())).keys()
+        assert not missing, written.name
+    assert len((tmp_path / KEY_FILE).read_text()) == len((release / KEY_FILE).read_text())

@@ -1,1 +1,1 @@
-"""Backups: taken, verified, retained and removed, and the health of a cluster's backups."""
+"""Activities that take, verify, copy and delete backups, and check their health."""

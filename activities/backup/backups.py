@@ -1,4 +1,4 @@
-"""Backups of a cluster: taken, verified, entered in the index, and removed when there are enough."""
+"""Takes a cluster's backups, adds them to the index, and deletes those that the policy no longer needs."""
 
 from contextlib import suppress
 
@@ -37,34 +37,30 @@ from wdrip.security.encryption import read_key_id
 
 
 class Backups:
-    """Takes and removes backups."""
-
     def __init__(self, clients: Clients) -> None:
         self._clients = clients
 
     @activity.defn(no_thread_cancel_exception=True)
     def find_cluster(self, request: BackupRequest) -> OwnedRef:
-        """The cluster, if it can be backed up. Raises InvalidInput when there is none, or another
-        installation keeps it."""
+        """Return a reference to the cluster. Raises as `read_running_cluster` does."""
         record = read_running_cluster(self._clients, request)
         return OwnedRef(**dict(record.ref()), epoch=record.epoch)
 
     @activity.defn(no_thread_cancel_exception=True)
     def take_backup(self, task: BackupTask) -> BackupEntry:
-        """Take a backup, check it, send it, and write its index entry.
+        """Take a snapshot, verify it, upload it, and write its index entry.
 
-        Repeated with the same attempt id, it continues where it was; a backup already entered is returned
-        unchanged. The entry is written last: objects without one are garbage, which retention removes.
-
-        Raises PermanentError when the snapshot turns out to be damaged, or does not arrive whole.
+        A retry with the same attempt id resumes, or returns the finished backup. The entry is written last:
+        objects without an entry are garbage, which retention deletes. Raises PermanentError if the snapshot
+        is damaged or its upload is incomplete.
         """
         record = read_record(self._clients, task.cluster)
         store = self._store(record)
-        beyond = _hold_newest(store, record.uid) if task.from_survivor else None
+        min_revision = _hold_newest(store, record.uid) if task.from_survivor else None
         date, claim = store.claim(task.attempt_id, clock.now())
-        entry = store.entry(date) or self._taken(record, store, date, claim, beyond)
+        entry = store.entry(date) or self._create_backup(record, store, date, claim, min_revision)
         if task.from_survivor:
-            # Whoever recovers from the wrong backup notices it only afterwards.
+            # A user notices a recovery from the wrong backup only afterwards, and then needs this one.
             store.hold(date, "replaced")
         if not entry.good:
             raise PermanentError(
@@ -74,9 +70,10 @@ class Backups:
 
     @activity.defn(no_thread_cancel_exception=True)
     def retain_backups(self, cluster: ClusterKey) -> RetentionResult:
-        """Remove surplus backups, and objects that never became a backup; nothing that is not understood.
+        """Apply the retention policy to the cluster's backups; see `apply_retention`.
 
-        Raises PermanentError while etcd is split: newer backups may be of the side that is given up.
+        Raises PermanentError while etcd is split: the newer backups may be from the side that will be
+        discarded.
         """
         record = read_record(self._clients, cluster)
         if read_memory(self._clients, cluster).memory.split:
@@ -97,58 +94,70 @@ class Backups:
     def _store(self, record: ClusterRecord) -> BackupStore:
         return BackupStore(self._clients.bucket(record.provider), record.name)
 
-    def _taken(
-        self, record: ClusterRecord, store: BackupStore, date: str, claim: BackupClaim, beyond: int | None
+    def _create_backup(
+        self,
+        record: ClusterRecord,
+        store: BackupStore,
+        date: str,
+        claim: BackupClaim,
+        min_revision: int | None,
     ) -> BackupEntry:
-        """Take and send the snapshot of that date, and enter it. beyond: see `Snapshots.source`."""
+        """Take and upload the snapshot, and write its entry. min_revision: see `Snapshots.choose_source`."""
         bucket = self._clients.bucket(record.provider)
         snapshots = Snapshots(self._clients.ecs(record.provider), bucket, record)
-        sent, removed = claim.sent, False
+        sent, discarded = claim.sent, False
         if sent is None:
-            claim, machine, taken = self._snapshot(snapshots, store, date, claim, beyond)
-            removed = taken.has_arrived
+            claim, machine, snapshot = self._take_snapshot(snapshots, store, date, claim, min_revision)
+            discarded = snapshot.is_uploaded
             sent = UploadedSnapshot(
                 member=machine.node_name,
                 taken_at=claim.taken_at or clock.now(),
-                facts=taken.facts,
-                ciphertext=taken.ciphertext,
-                etags=snapshots.send(machine, date, claim.upload_id, taken),
+                facts=snapshot.facts,
+                ciphertext=snapshot.ciphertext,
+                etags=snapshots.upload(machine, date, claim.upload_id, snapshot),
             )
             claim = claim.model_copy(update={"sent": sent})
             store.update_claim(date, claim)
-        snapshots.complete(date, claim.upload_id, sent.etags, sent.stored.size)
+        snapshots.complete_upload(date, claim.upload_id, sent.etags, sent.stored.size)
         key_id = self._save_config(record, date)
-        entry = self._entry(record, date, sent, key_id)
-        # Without a marker etcd took no write, and a recovery may be waiting: the lists would only time out.
+        entry = self._build_entry(record, date, sent, key_id)
+        # No marker means that etcd accepts no writes. Listing would only time out and delay a recovery.
         shared = list_shared_resources(self._clients, record) if sent.facts.marker else None
-        copy = self._planned_copy(record, store, entry)
+        copy = self._plan_copy(record, store, entry)
         entry = entry.model_copy(update={"second_copy": copy, "shared_resources": shared})
         store.write_entry(entry)
-        if not removed:
+        if not discarded:
             snapshots.discard(claim.instance_id, date)
         return entry
 
-    def _snapshot(
-        self, snapshots: Snapshots, store: BackupStore, date: str, claim: BackupClaim, beyond: int | None
+    def _take_snapshot(
+        self,
+        snapshots: Snapshots,
+        store: BackupStore,
+        date: str,
+        claim: BackupClaim,
+        min_revision: int | None,
     ) -> tuple[BackupClaim, MachineState, LocalSnapshot]:
-        """Take the snapshot of that date, on the machine that is in the returned claim.
+        """Take the snapshot. The returned claim names the machine that has it.
 
-        The cloud limits the commands on machines per day. So the first try trusts what is remembered of
-        etcd's members; only if it fails, they are queried.
+        The cloud has a daily quota of commands on machines. So the first try uses the last known etcd
+        members, and they are queried only if that fails.
         """
-        chosen, memory = claim.instance_id, Memory()
+        instance_id, memory = claim.instance_id, Memory()
         with suppress(PermanentError):
             memory = read_memory(self._clients, snapshots.record.key).memory
-        if not chosen and beyond is None:
+        if not instance_id and min_revision is None:
             with suppress(PermanentError):
-                if likely := snapshots.likely_source(memory):
-                    claim = _claimed(claim, likely, date, snapshots, store)
+                if likely := snapshots.guess_source(memory):
+                    claim = _assign_machine(claim, likely, date, snapshots, store)
                     return claim, likely, snapshots.take(likely, date, claim.upload_id, quorum=True)
-        machine, quorum = snapshots.source(chosen, beyond, memory.different_members)
-        claim = _claimed(claim, machine, date, snapshots, store)
+        machine, quorum = snapshots.choose_source(instance_id, min_revision, memory.different_members)
+        claim = _assign_machine(claim, machine, date, snapshots, store)
         return claim, machine, snapshots.take(machine, date, claim.upload_id, quorum=quorum)
 
-    def _entry(self, record: ClusterRecord, date: str, sent: UploadedSnapshot, key_id: str) -> BackupEntry:
+    def _build_entry(
+        self, record: ClusterRecord, date: str, sent: UploadedSnapshot, key_id: str
+    ) -> BackupEntry:
         now = clock.now()
         return BackupEntry(
             **sent.facts.model_dump(),
@@ -162,13 +171,11 @@ class Backups:
             ciphertext=sent.ciphertext,
             key_id=key_id,
             uploaded_at=now,
-            # Hash and structure were checked before the upload, and what arrived is what was sent.
+            # Hash and structure were checked before the upload, and the upload was checked by MD5.
             verdicts=(Verification(verified_at=now, kind=VerificationKind.STRUCTURE, ok=True),),
         )
 
-    def _planned_copy(
-        self, record: ClusterRecord, store: BackupStore, entry: BackupEntry
-    ) -> SecondCopy | None:
+    def _plan_copy(self, record: ClusterRecord, store: BackupStore, entry: BackupEntry) -> SecondCopy | None:
         target = record.config.backup.copy_to
         if target is None:
             return None
@@ -177,89 +184,92 @@ class Backups:
         return SecondCopy(bucket=target.bucket, region=region, due_since=since)
 
     def _save_config(self, record: ClusterRecord, date: str) -> str:
-        """Store what else a recovery needs beside the snapshot; the secrets stay sealed. Returns the id of
-        the key that they are sealed with."""
+        """Store the record, objects and encrypted secrets with the snapshot. Return the encryption key's
+        id."""
         bucket = self._clients.bucket(record.provider)
-        sealed = bucket.get(names.secrets_key(record.name))
-        if sealed is None:
+        secrets = bucket.get(names.secrets_key(record.name))
+        if secrets is None:
             raise PermanentError(f"{names.secrets_key(record.name)} is missing from the bucket")
-        bucket.put(names.backup_secrets_key(record.name, date), sealed)
+        bucket.put(names.backup_secrets_key(record.name, date), secrets)
         objects = bucket.get(names.stored_objects_key(record.name))
         if objects is not None:
             bucket.put(names.backup_objects_key(record.name, date), objects)
         text = record.model_dump_json(by_alias=True, indent=2).encode()
         bucket.put(names.backup_config_key(record.name, date), text)
-        return read_key_id(sealed)
+        return read_key_id(secrets)
 
 
 def apply_retention(store: BackupStore, record: ClusterRecord) -> RetentionResult:
-    """Remove the surplus backups of a store, and objects that never became a backup.
+    """Delete the backups that the policy no longer needs, and the objects of unfinished backups.
 
-    Those that a retention policy of the bucket protects stay until it ends. Raises TemporaryError when the
-    bucket's list of them is incomplete.
+    Entries that this version cannot read are preserved. So are objects under a retention policy of the
+    bucket, until it expires. Raises TemporaryError if the bucket's listing is incomplete.
     """
-    # Not the index: whatever an index lacks would be treated as garbage.
+    # Read the entries themselves: a backup missing from the index would be treated as garbage.
     index = store.scan_entries()
     unread = store.unreadable_dates()
     policy = record.config.backup
     sizes, in_flight = store.sizes_and_busy_dates(clock.now())
     store.require_complete(sizes, index, in_flight)
-    chosen = plan_retention(record.name, record.uid, index, sizes, policy, in_flight, unread)
-    gone: set[str] = set()
-    # Entries are removed first, so that none is ever without its snapshot. The protection of the oldest ends
-    # first, and that of a backup's entry last, because it was written last.
+    plan = plan_retention(record.name, record.uid, index, sizes, policy, in_flight, unread)
+    deleted: set[str] = set()
+    # Delete entries first, so that no entry is left without its snapshot. The oldest backup's protection
+    # expires first; within a backup the entry's expires last, because it was written last.
     with suppress(ImmutableError):
-        for date in sorted(each.date for each in (*chosen.removed, *chosen.lost)):
+        for date in sorted(entry.date for entry in (*plan.removed, *plan.lost)):
             store.delete(names.backup_entry_key(record.name, date))
-            gone.add(date)
-    if store.indexed and (gone or store.index() != index):
+            deleted.add(date)
+    if store.indexed and (deleted or store.index() != index):
         store.rewrite_index()
-    protected = {each.date for each in index.entries} - gone
-    for key in chosen.keys_to_delete:
+    protected = {entry.date for entry in index.entries} - deleted
+    for key in plan.keys_to_delete:
         if names.backup_date(record.name, key) not in protected:
             with suppress(ImmutableError):
                 store.delete(key)
     return RetentionResult(
-        removed=tuple(each.date for each in chosen.removed if each.date in gone),
-        lost=tuple(each.date for each in chosen.lost if each.date in gone),
+        removed=tuple(entry.date for entry in plan.removed if entry.date in deleted),
+        lost=tuple(entry.date for entry in plan.lost if entry.date in deleted),
         not_understood=unread,
     )
 
 
 def read_running_cluster(clients: Clients, request: BackupRequest) -> ClusterRecord:
-    """The record of the cluster as the index has it now. Raises InvalidInput unless it is Running, is the
-    cluster that the request means, and is kept by this installation."""
+    """Read the cluster's record from the bucket.
+
+    Raises InvalidInput unless the cluster is Running, matches the request, and is managed by this
+    installation.
+    """
     key, bucket = names.cluster_key(request.cluster), clients.bucket(request.provider)
-    found = bucket.get(key)
-    if found is None:
+    document = bucket.get(key)
+    if document is None:
         raise InvalidInput("name", f"there is no cluster {request.cluster}", "see `wdrip get`")
-    record = read_stored(ClusterRecord, found, key)
-    another = find_mismatch(request.cluster, request, record.ref(clients.provider(request.provider).bucket))
-    if another is not None:
-        raise another
+    record = read_stored(ClusterRecord, document, key)
+    problem = find_mismatch(request.cluster, request, record.ref(clients.provider(request.provider).bucket))
+    if problem is not None:
+        raise problem
     if record.phase is not Phase.RUNNING:
         raise InvalidInput(
             "name", f"cluster {request.cluster} is {record.phase}", f"wait until it is {Phase.RUNNING}"
         )
-    # A schedule may be older than the epoch with which this installation keeps the cluster.
+    # A schedule may carry an older epoch than the one with which this installation manages the cluster.
     if request.epoch != record.epoch and (owner := find_owner(bucket, record.uid)):
         require_installation(record.name, owner, clients.installation())
     return record
 
 
-def _claimed(
+def _assign_machine(
     claim: BackupClaim, machine: MachineState, date: str, snapshots: Snapshots, store: BackupStore
 ) -> BackupClaim:
-    """The claim, stored, with an upload for this machine's snapshot."""
+    """Begin an upload for this machine's snapshot, and store it in the claim. Return the new claim."""
     if machine.instance_id == claim.instance_id and claim.taken_at is not None:
         return claim
-    # Parts of another machine's snapshot do not match this one's.
+    # Parts uploaded from another machine belong to a different snapshot.
     if claim.upload_id:
-        snapshots.abort(date, claim.upload_id)
+        snapshots.abort_upload(date, claim.upload_id)
     new = {
         "instance_id": machine.instance_id,
         "taken_at": clock.now(),
-        "upload_id": snapshots.begin(date),
+        "upload_id": snapshots.begin_upload(date),
     }
     claim = claim.model_copy(update=new)
     store.update_claim(date, claim)
@@ -267,9 +277,11 @@ def _claimed(
 
 
 def _hold_newest(store: BackupStore, cluster_uid: str) -> int:
-    """Hold the newest good backup of this very cluster, since etcd may have nothing newer to save, or not
-    answer; returns its revision, 0 when there is none."""
-    newest = next((each for each in store.index().of_cluster(cluster_uid).entries if each.good), None)
+    """Protect the newest good backup from retention, and return its revision (0 if there is none).
+
+    etcd may be down or have nothing newer, so this may be the last backup of the cluster.
+    """
+    newest = next((entry for entry in store.index().of_cluster(cluster_uid).entries if entry.good), None)
     if newest is None:
         return 0
     store.hold(newest.date, "replaced")

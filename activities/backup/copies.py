@@ -1,7 +1,8 @@
-"""Second copies of backups, in a bucket of their own.
+"""Copies backups to a second bucket.
 
-A copy has the same keys as the backup, so a provider with that bucket can list and restore it when the first
-bucket is lost. It has no index, and only a key rotation writes anything in it twice: it may be immutable.
+A copy has the same keys as its backup, so a provider configured with the second bucket can list and restore
+it if the first is lost. The second bucket may be immutable: it has no index, and only a key rotation
+overwrites objects in it.
 """
 
 from contextlib import suppress
@@ -30,17 +31,15 @@ from wdrip.nodes.backup_operations import PARTS_AHEAD, copy_snapshot, parse_uplo
 
 
 class Copies:
-    """Writes and removes second copies."""
-
     def __init__(self, clients: Clients) -> None:
         self._clients = clients
 
     @activity.defn(no_thread_cancel_exception=True)
     def copy_backup(self, task: CopyTask) -> None:
-        """Let a master copy a backup into the second bucket, and note it in the backup's entry.
+        """Copy a backup to the second bucket through a master, and record that in the backup's entry.
 
-        Repeated, it continues where it was. Raises PermanentError when the backup is gone or damaged, or the
-        second bucket has another cluster's backup in its place.
+        A retry resumes. Raises PermanentError if the backup is gone or damaged, or if the second bucket has
+        another cluster's backup under the same key.
         """
         record = read_record(self._clients, task.cluster)
         first = self._clients.bucket(record.provider)
@@ -53,23 +52,25 @@ class Copies:
         copies = BackupStore(second, record.name, indexed=False)
         copied = copies.entry(task.date)
         if copied is None:
-            # Copying may take longer than the policy keeps a backup.
+            # Hold the backup: retention might otherwise delete it during a long copy.
             with store.use(task.date, "copy"):
                 self._copy(record, entry, first, second)
-            # Immutable already: the SDK repeated a write whose reply was lost.
+            # ImmutableError means that it exists: the SDK retried a write whose reply was lost.
             with suppress(ImmutableError):
                 copies.write_entry(entry.model_copy(update={"second_copy": None}))
         elif copied.cluster_uid != entry.cluster_uid:
-            raise _taken(second, entry)
-        # A drill may have judged it meanwhile.
+            raise _conflict_error(second, entry)
+        # A drill may have changed the entry in the meantime.
         entry = store.entry(task.date) or entry
         done = entry.second_copy and entry.second_copy.model_copy(update={"copied_at": clock.now()})
         store.write_entry(entry.model_copy(update={"second_copy": done}))
 
     @activity.defn(no_thread_cancel_exception=True)
     def retain_copies(self, cluster: ClusterKey) -> RetentionResult:
-        """Remove surplus copies, by the same policy as the backups, but only by what the second bucket has:
-        whatever happens to the first, its copies stay. All stay while etcd is split."""
+        """Apply the retention policy to the copies, unless etcd is split.
+
+        Only the second bucket is read, so damage to the first never deletes a copy.
+        """
         record = read_record(self._clients, cluster)
         target = record.config.backup.copy_to
         if target is None or read_memory(self._clients, cluster).memory.split:
@@ -78,29 +79,29 @@ class Copies:
         return apply_retention(BackupStore(second, record.name, indexed=False), record)
 
     def _copy(self, record: ClusterRecord, entry: BackupEntry, first: Bucket, second: Bucket) -> None:
-        """Everything that a recovery needs, but the entry."""
+        """Copy everything that a recovery needs, except the entry."""
         claim = BackupStore(second, record.name, indexed=False).claim_copy(entry.date, record.uid)
         if claim.attempt_id != record.uid:
-            raise _taken(second, entry)
+            raise _conflict_error(second, entry)
         found = second.head(entry.path)
         if found is None or found.size != entry.stored.size:
-            self._send(record, entry, first, second, claim.upload_id)
+            self._copy_snapshot(record, entry, first, second, claim.upload_id)
         with lock_secrets(first, record.name, "copy"):
-            for key_of in (names.backup_config_key, names.backup_secrets_key, names.backup_objects_key):
-                key = key_of(record.name, entry.date)
+            for make_key in (names.backup_config_key, names.backup_secrets_key, names.backup_objects_key):
+                key = make_key(record.name, entry.date)
                 content = first.get(key)
                 if content is not None:
                     second.create(key, content)
 
-    def _send(
+    def _copy_snapshot(
         self, record: ClusterRecord, entry: BackupEntry, first: Bucket, second: Bucket, upload_id: str
     ) -> None:
         ecs, etags = self._clients.ecs(record.provider), dict[int, str]()
-        machine = self._machine(record, first)
-        while left := remaining_parts(entry.stored.size, etags):
+        machine = self._choose_master(record, first)
+        while remaining := remaining_parts(entry.stored.size, etags):
             urls = {
                 part: second.presigned_part(entry.path, upload_id, part, URL_SECONDS)
-                for part in left[:PARTS_AHEAD]
+                for part in remaining[:PARTS_AHEAD]
             }
             url = first.presigned_get(entry.path, URL_SECONDS)
             output = run_operation(ecs, machine.instance_id, copy_snapshot(entry, url, upload_id, urls))
@@ -110,16 +111,16 @@ class Copies:
                 raise PermanentError(
                     f"{machine.instance_id} reported nothing about what it copied: {error}"
                 ) from error
-        Snapshots(ecs, second, record).complete(entry.date, upload_id, etags, entry.stored.size)
+        Snapshots(ecs, second, record).complete_upload(entry.date, upload_id, etags, entry.stored.size)
 
-    def _machine(self, record: ClusterRecord, first: Bucket) -> MachineState:
-        """A master, by what is remembered of etcd's members: commands on machines are limited per day."""
+    def _choose_master(self, record: ClusterRecord, first: Bucket) -> MachineState:
+        """Prefer the last known etcd members to a query: commands on machines have a daily quota."""
         snapshots = Snapshots(self._clients.ecs(record.provider), first, record)
-        likely = snapshots.likely_source(read_memory(self._clients, record.key).memory)
-        return likely or snapshots.source()[0]
+        likely = snapshots.guess_source(read_memory(self._clients, record.key).memory)
+        return likely or snapshots.choose_source()[0]
 
 
-def _taken(second: Bucket, entry: BackupEntry) -> PermanentError:
+def _conflict_error(second: Bucket, entry: BackupEntry) -> PermanentError:
     return PermanentError(
         f"bucket {second.name} has a backup {entry.date} of another cluster named {entry.name}; choose "
         "another bucket in `backup.copyTo`"

@@ -1,4 +1,4 @@
-"""Drills: a backup is restored into a separate etcd, and the verdict is stored beside it."""
+"""Drills (restore tests): restore a backup into a temporary etcd, and store the result in its entry."""
 
 from temporalio import activity
 
@@ -10,6 +10,7 @@ from activities.support import clock
 from activities.support.clients import Clients
 from activities.tasks import VerifyTask
 from wdrip.clients.backup_store import BackupStore
+from wdrip.clients.oss import Bucket
 from wdrip.errors import InvalidInput, PermanentError
 from wdrip.models.backup.index import BackupEntry, BackupIndex, Quality, Verification, VerificationKind
 from wdrip.models.backup.requests import BackupRequest, VerifyResult
@@ -19,14 +20,12 @@ from wdrip.security.redaction import redact
 
 
 class Drills:
-    """Verifies that backups restore."""
-
     def __init__(self, clients: Clients) -> None:
         self._clients = clients
 
     @activity.defn(no_thread_cancel_exception=True)
     def find_due_drill(self, request: BackupRequest) -> str:
-        """The date of the backup whose drill is due by the cluster's policy; empty: none."""
+        """Return the date of the backup that is due for a drill, or an empty string."""
         record = read_running_cluster(self._clients, request)
         store = self._store(record)
         index, failed = store.index().of_cluster(record.uid), store.failed_drills(record.uid)
@@ -35,12 +34,11 @@ class Drills:
 
     @activity.defn(no_thread_cancel_exception=True)
     def verify_backup(self, task: VerifyTask) -> VerifyResult:
-        """Let a healthy master restore a backup, and write the verdict into its entry and the index.
+        """Restore a backup on a healthy master, and write the result to its entry and the index.
 
-        A bad backup is a result. A missing or damaged index is rebuilt.
-
-        Raises InvalidInput when there is no such backup, TemporaryError when no master is suitable,
-        PermanentError when the machine could not finish the drill, which says nothing about the backup.
+        A bad backup is a result, not an error. A missing or damaged index is rebuilt. Raises InvalidInput if
+        there is no such backup, TemporaryError if no master is suitable, and PermanentError if the machine
+        could not finish the drill (which does not make the backup bad).
         """
         record = read_record(self._clients, task.cluster)
         store = self._store(record)
@@ -49,38 +47,41 @@ class Drills:
             index = store.rewrite_index()
             if index.not_understood:
                 damage += f" (not understood, and left unchanged: {', '.join(index.not_understood)})"
-        entry = _chosen(index, task)
+        entry = _choose_backup(index, task)
         if activity.info().attempt == 1:
             store.begin_drill(record.uid, clock.now())
         with store.use(entry.date):
-            verdict, log = self._verdict(record, entry)
-            judged = store.record_verification(entry.date, verdict)
-        if judged is None:
+            result, log = self._run_drill(record, entry)
+            verified = store.record_verification(entry.date, result)
+        if verified is None:
             raise PermanentError(f"backup {entry.date} of {entry.name} was removed during the drill")
         store.store_drill_log(entry.date, redact(log))
-        if judged.quality is Quality.VERIFIED:
+        if verified.quality is Quality.VERIFIED:
             store.end_drill()
-        return VerifyResult(entry=judged, mended=damage)
+        return VerifyResult(entry=verified, mended=damage)
 
-    def _verdict(self, record: ClusterRecord, entry: BackupEntry) -> tuple[Verification, str]:
-        """The verdict, and the machine's log."""
+    def _run_drill(self, record: ClusterRecord, entry: BackupEntry) -> tuple[Verification, str]:
+        """Return the result and the machine's log."""
         bucket = find_backup_bucket(self._clients, record.provider, entry)
-        found = bucket.head(entry.path)
-        mismatch = entry.mismatch(None if found is None else found.size)
-        if mismatch:
-            now = clock.now()
-            return Verification(
-                verified_at=now, kind=VerificationKind.DRILL, ok=False, reason=mismatch
-            ), mismatch
+        if failure := check_object_size(bucket, entry):
+            return failure, failure.reason
         snapshots = Snapshots(self._clients.ecs(record.provider), bucket, record)
-        machine, _ = snapshots.source()
+        machine, _ = snapshots.choose_source()
         return snapshots.verify(machine, entry)
 
     def _store(self, record: ClusterRecord) -> BackupStore:
         return BackupStore(self._clients.bucket(record.provider), record.name)
 
 
-def _chosen(index: BackupIndex, task: VerifyTask) -> BackupEntry:
+def check_object_size(bucket: Bucket, entry: BackupEntry) -> Verification | None:
+    """Return a failed drill result if the backup's object is missing or has the wrong size."""
+    found = bucket.head(entry.path)
+    if reason := entry.mismatch(None if found is None else found.size):
+        return Verification(verified_at=clock.now(), kind=VerificationKind.DRILL, ok=False, reason=reason)
+    return None
+
+
+def _choose_backup(index: BackupIndex, task: VerifyTask) -> BackupEntry:
     name = task.cluster.name
     if task.date in index.not_understood or (index.not_understood and not index.entries):
         raise InvalidInput(
@@ -88,11 +89,11 @@ def _chosen(index: BackupIndex, task: VerifyTask) -> BackupEntry:
             f"backup {task.date or index.not_understood[0]} of {name} is not understood by this version",
             "use the version of wdrip that took it",
         )
-    # Of a cluster that has none yet, an earlier one's may be there.
-    within = index if task.date else index.of_cluster(task.cluster.uid)
-    if not within.entries:
+    # The index may also list the backups of an earlier cluster with the same name.
+    candidates = index if task.date else index.of_cluster(task.cluster.uid)
+    if not candidates.entries:
         raise InvalidInput("name", f"{name} has no backups", f"take one with `wdrip backup -n {name}`")
-    found = index.dated(task.date) if task.date else within.entries[0]
+    found = index.dated(task.date) if task.date else candidates.entries[0]
     if found is None:
         raise InvalidInput(
             "backup", f"{name} has no backup {task.date}", f"choose one of `wdrip get -r backup -n {name}`"

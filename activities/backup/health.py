@@ -1,4 +1,4 @@
-"""One check of a cluster's backups: its schedule, its latest attempt, its index."""
+"""Checks the health of a cluster's backups from its schedule, latest attempt and index."""
 
 import asyncio
 from contextlib import suppress
@@ -28,8 +28,8 @@ from wdrip.models.cluster.record import ClusterKey, ClusterRecord
 from wdrip.planning.backup.buckets import describe_public_access
 from wdrip.planning.backup.health import evaluate_backup_health, find_due_backup
 
-_CALL = timedelta(seconds=10)
-_ENDED_BADLY = (
+_RPC_TIMEOUT = timedelta(seconds=10)
+_UNSUCCESSFUL = (
     WorkflowExecutionStatus.FAILED,
     WorkflowExecutionStatus.CANCELED,
     WorkflowExecutionStatus.TERMINATED,
@@ -38,17 +38,14 @@ _ENDED_BADLY = (
 
 
 class BackupHealthChecks:
-    """Checks backups. Asynchronous, unlike other activities, because Temporal's client is."""
+    """Unlike most activities, this one is asynchronous, because Temporal's client is."""
 
     def __init__(self, clients: Clients) -> None:
         self._clients = clients
 
     @activity.defn(name="look_at_backups")
     async def check_backups(self, cluster: ClusterKey) -> BackupHealth:
-        """Whether the cluster's backups meet its policy; also reported as metrics.
-
-        Raises TemporaryError when the bucket does not answer.
-        """
+        """Check the backups against the policy and record metrics. Raises TemporaryError if OSS is down."""
         client = activity.client()
         record = await asyncio.to_thread(read_record, self._clients, cluster)
         schedule = await find_schedule(client, cluster)
@@ -63,31 +60,34 @@ class BackupHealthChecks:
             schedule.info.created_at if schedule else record.created,
             scheduled=schedule is not None,
             paused=schedule is not None and schedule.schedule.state.paused,
-            failure=await _failure(client, attempt, index),
-            exposed=await asyncio.to_thread(self._exposed, record, bucket),
+            failure=await _describe_failure(client, attempt, index),
+            exposed=await asyncio.to_thread(self._describe_public_access, record, bucket),
         ).model_copy(
             update={
                 "left_paused": schedule is not None and is_paused_by_recovery(schedule),
                 "schedule_current": schedule is not None and await is_current(client, schedule, record),
-                "due": await _due(record, index, schedule, attempt),
+                "due": await _find_due_backup(record, index, schedule, attempt),
             }
         )
-        _measure(record.name, health)
+        _record_metrics(record.name, health)
         return health
 
-    def _exposed(self, record: ClusterRecord, first: Bucket) -> str:
-        """See `describe_public_access`; of the second bucket when the first is private."""
-        found, target = describe_public_access(first.name, first.settings().acl), record.config.backup.copy_to
-        if found or target is None:
-            return found
+    def _describe_public_access(self, record: ClusterRecord, first: Bucket) -> str:
+        """Describe public access to the first bucket or, if that is private, to the second."""
+        problem, target = (
+            describe_public_access(first.name, first.settings().acl),
+            record.config.backup.copy_to,
+        )
+        if problem or target is None:
+            return problem
         with suppress(WdripError):
-            # One that does not answer gets no copies, which is reported as such.
+            # An unreachable second bucket is reported separately, as missing copies.
             second = self._clients.second_bucket(record.provider, target)
             return describe_public_access(second.name, second.settings().acl)
         return ""
 
 
-async def _due(
+async def _find_due_backup(
     record: ClusterRecord,
     index: BackupIndex,
     schedule: ScheduleDescription | None,
@@ -98,34 +98,40 @@ async def _due(
     now, attempted = clock.now(), None
     if attempt is not None and attempt.status is WorkflowExecutionStatus.RUNNING:
         attempted = now
-    # The workflow's id has only the name, which an earlier cluster may have had.
+    # The workflow id contains only the cluster's name, so the run may be an earlier cluster's.
     elif attempt is not None and await attempt.memo_value(names.MEMO_CLUSTER_UID, record.uid) == record.uid:
         attempted = attempt.start_time
     written = max(schedule.info.created_at, schedule.info.last_updated_at or schedule.info.created_at)
     return find_due_backup(index, record.config.backup, now, written, attempted)
 
 
-async def _failure(client: Client, found: WorkflowExecutionDescription | None, index: BackupIndex) -> str:
-    """Why the latest attempt failed; empty when it did not, or when there is a newer backup."""
-    if found is None:
+async def _describe_failure(
+    client: Client, attempt: WorkflowExecutionDescription | None, index: BackupIndex
+) -> str:
+    """Return why the latest attempt failed; empty if it did not, or if a good backup followed."""
+    if attempt is None:
         return ""
-    if found.status not in _ENDED_BADLY or found.close_time is None or _newer(index, found.close_time):
+    if (
+        attempt.status not in _UNSUCCESSFUL
+        or attempt.close_time is None
+        or _has_backup_after(index, attempt.close_time)
+    ):
         return ""
-    if found.status is not WorkflowExecutionStatus.FAILED:
-        return f"it was {found.status.name.lower().replace('_', ' ')}"
+    if attempt.status is not WorkflowExecutionStatus.FAILED:
+        return f"it was {attempt.status.name.lower().replace('_', ' ')}"
     try:
-        await client.get_workflow_handle(found.id, run_id=found.run_id).result(rpc_timeout=_CALL)
+        await client.get_workflow_handle(attempt.id, run_id=attempt.run_id).result(rpc_timeout=_RPC_TIMEOUT)
     except WorkflowFailureError as error:
         return error.cause.message if isinstance(error.cause, FailureError) else str(error.cause)
     return ""
 
 
-def _newer(index: BackupIndex, moment: datetime) -> bool:
+def _has_backup_after(index: BackupIndex, moment: datetime) -> bool:
     return any(entry.good and entry.uploaded_at > moment for entry in index.entries)
 
 
-def _measure(cluster: str, health: BackupHealth) -> None:
-    """A time and a count: both are correct even when several workers have checked the cluster."""
+def _record_metrics(cluster: str, health: BackupHealth) -> None:
+    """A timestamp and a counter: both stay correct when several Temporal workers check one cluster."""
     meter = activity.metric_meter()
     if health.last_good is not None:
         meter.create_gauge(

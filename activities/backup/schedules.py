@@ -1,4 +1,4 @@
-"""The Temporal schedule by which a cluster is backed up."""
+"""Manages the Temporal schedule that backs up a cluster."""
 
 import asyncio
 from collections.abc import Iterator
@@ -39,19 +39,18 @@ from wdrip.models.cluster.record import ClusterKey, ClusterRecord
 from wdrip.planning.backup.schedule import build_backup_spec
 
 WORKFLOW = "ScheduledBackup"
-"""The workflow that a schedule starts; addressed by name, since workflows are a layer above activities."""
+"""The workflow that a schedule starts. Referenced by name, because activities must not import workflows."""
 
-_BY_RECOVERY = "paused by recovery "
-"""Beginning of the note of a schedule that a recovery paused."""
+_RECOVERY_NOTE_PREFIX = "paused by recovery "
 
-_CALL = timedelta(seconds=10)
+_RPC_TIMEOUT = timedelta(seconds=10)
 
 
 class BackupSchedules:
-    """Makes and removes schedules. Asynchronous, unlike other activities, because Temporal's client is.
+    """Unlike most activities, these are asynchronous, because Temporal's client is.
 
-    A schedule's id contains only the cluster's name; one that backs up another provider's cluster of that
-    name is never touched.
+    A schedule's id contains only the cluster's name. The schedule of another provider's cluster with the same
+    name is never changed.
     """
 
     def __init__(self, clients: Clients) -> None:
@@ -59,30 +58,30 @@ class BackupSchedules:
 
     @activity.defn
     async def schedule_backups(self, cluster: ClusterKey) -> None:
-        """Create or update the cluster's schedule. A person's pause stays, with its note. One that a recovery
-        made ends: the caller knows that none is running.
+        """Create or update the cluster's schedule.
 
-        Raises PermanentError when the id is taken by the schedule of another provider's cluster.
+        A user's pause is preserved, with its note. A recovery's pause is ended: the caller knows that no
+        recovery is running. Raises PermanentError if another provider's cluster uses the schedule id.
         """
         record = await asyncio.to_thread(read_record, self._clients, cluster)
         client = activity.client()
         schedule_id = names.backup_schedule_id(record.name)
-        schedule = _schedule(record, activity.info().task_queue)
+        schedule = _build_schedule(record, activity.info().task_queue)
         try:
-            await client.create_schedule(schedule_id, schedule, rpc_timeout=_CALL)
+            await client.create_schedule(schedule_id, schedule, rpc_timeout=_RPC_TIMEOUT)
         except ScheduleAlreadyRunningError:
             if await find_schedule(client, cluster) is None:
                 raise PermanentError(
                     f"schedule {schedule_id} backs up another provider's cluster; {NAMESPACE_HINT}"
                 ) from None
 
-            def updated(found: ScheduleUpdateInput) -> ScheduleUpdate:
+            def build_update(found: ScheduleUpdateInput) -> ScheduleUpdate:
                 before = found.description.schedule.state
                 if before.paused and not is_paused_by_recovery(found.description):
                     schedule.state.paused, schedule.state.note = True, before.note
                 return ScheduleUpdate(schedule)
 
-            await client.get_schedule_handle(schedule_id).update(updated, rpc_timeout=_CALL)
+            await client.get_schedule_handle(schedule_id).update(build_update, rpc_timeout=_RPC_TIMEOUT)
 
     @activity.defn
     async def start_first_backup(self, cluster: ClusterKey) -> None:
@@ -91,20 +90,20 @@ class BackupSchedules:
         with suppress(WorkflowAlreadyStartedError):
             await activity.client().start_workflow(
                 "Backup",
-                _request(record).model_copy(update={"reason": "after its creation"}),
+                _build_request(record).model_copy(update={"reason": "after its creation"}),
                 id=names.backup_workflow_id(record.name),
                 task_queue=activity.info().task_queue,
                 memo={names.MEMO_CLUSTER_UID: record.uid, MEMO_FIRST_BACKUP: True},
                 static_summary=f"First backup of {record.name}",
-                rpc_timeout=_CALL,
+                rpc_timeout=_RPC_TIMEOUT,
             )
 
     @activity.defn
     async def restart_backups(self, cluster: ClusterKey) -> None:
-        """Start the overdue backup, and replace the schedule that did not. A paused one is left alone.
+        """Start the overdue backup, and recreate the schedule that missed it, unless that is paused.
 
-        The backup does not go through the schedule, and the schedule is deleted rather than updated: one that
-        is stuck may ignore both a trigger and an update.
+        A stuck schedule may ignore both a trigger and an update, so the backup is started directly and the
+        schedule is deleted.
         """
         client = activity.client()
         found = await find_schedule(client, cluster)
@@ -114,30 +113,30 @@ class BackupSchedules:
         with suppress(WorkflowAlreadyStartedError):
             await client.start_workflow(
                 WORKFLOW,
-                _request(record).model_copy(update={"reason": "that was overdue"}),
+                _build_request(record).model_copy(update={"reason": "that was overdue"}),
                 # A retry has the same id; a stuck run of an earlier restart does not.
                 id=f"{names.backup_workflow_id(record.name)}/overdue-{activity.info().scheduled_time:%FT%TZ}",
                 task_queue=activity.info().task_queue,
                 id_reuse_policy=WorkflowIDReusePolicy.REJECT_DUPLICATE,
                 static_summary=f"Overdue backup of {record.name}",
-                rpc_timeout=_CALL,
+                rpc_timeout=_RPC_TIMEOUT,
             )
         if found is not None:
             with _ignore_not_found():
-                await client.get_schedule_handle(found.id).delete(rpc_timeout=_CALL)
+                await client.get_schedule_handle(found.id).delete(rpc_timeout=_RPC_TIMEOUT)
         await self.schedule_backups(cluster)
 
     @activity.defn
     async def pause_backups(self, task: RecoverTask) -> None:
-        """Pause the schedule for a recovery; one that somebody else paused is left unchanged."""
+        """Pause the schedule for a recovery. A schedule that is already paused keeps its note."""
         found = await find_schedule(activity.client(), task.cluster)
         if found is not None and not found.schedule.state.paused:
             handle = activity.client().get_schedule_handle(found.id)
-            await handle.pause(note=_recovery_note(task), rpc_timeout=_CALL)
+            await handle.pause(note=_recovery_note(task), rpc_timeout=_RPC_TIMEOUT)
 
     @activity.defn
     async def resume_backups(self, task: RecoverTask) -> None:
-        """Resume the schedule that this recovery paused; a missing one is created again."""
+        """Resume the schedule if this recovery paused it, or create it if it is missing."""
         found = await find_schedule(activity.client(), task.cluster)
         if found is None:
             await self.schedule_backups(task.cluster)
@@ -146,25 +145,25 @@ class BackupSchedules:
         if state.paused and state.note == _recovery_note(task):
             record = await asyncio.to_thread(read_record, self._clients, task.cluster)
             note = build_backup_spec(record.name, record.config.backup).note
-            await activity.client().get_schedule_handle(found.id).unpause(note=note, rpc_timeout=_CALL)
+            await activity.client().get_schedule_handle(found.id).unpause(note=note, rpc_timeout=_RPC_TIMEOUT)
 
     @activity.defn
     async def unschedule_backups(self, record: ClusterRecord) -> None:
-        """Delete the cluster's schedule; a missing one, or one of a later cluster, counts as deleted.
+        """Delete the cluster's schedule, unless it belongs to a later cluster with the same name.
 
-        A first backup that is still running is ended: it would retry for half an hour without its machine,
-        and block the backups of the next cluster of that name.
+        A first backup that is still running is terminated: without its machine it would retry for half an
+        hour, and block the backups of the next cluster with that name.
         """
         await _end_first_backup(activity.client(), record)
         found = await find_schedule(activity.client(), record.key)
         if found is None:
             return
-        # A schedule of an earlier version has no uid.
-        if (await _asked(activity.client(), found)).get("uid") not in (None, "", record.uid):
+        # Schedules written by earlier versions have no uid.
+        if (await _read_request(activity.client(), found)).get("uid") not in (None, "", record.uid):
             return
         handle = activity.client().get_schedule_handle(found.id)
         with _ignore_not_found():
-            await handle.delete(rpc_timeout=_CALL)
+            await handle.delete(rpc_timeout=_RPC_TIMEOUT)
 
 
 @contextmanager
@@ -177,9 +176,11 @@ def _ignore_not_found() -> Iterator[None]:
 
 
 async def find_attempt(client: Client, cluster: str) -> WorkflowExecutionDescription | None:
-    """The latest `Backup` workflow of a cluster of that name; None if Temporal has none."""
+    """Return the latest `Backup` workflow for this cluster name, or None."""
     with _ignore_not_found():
-        return await client.get_workflow_handle(names.backup_workflow_id(cluster)).describe(rpc_timeout=_CALL)
+        return await client.get_workflow_handle(names.backup_workflow_id(cluster)).describe(
+            rpc_timeout=_RPC_TIMEOUT
+        )
     return None
 
 
@@ -191,65 +192,62 @@ async def _end_first_backup(client: Client, record: ClusterRecord) -> None:
     if memo.get(MEMO_FIRST_BACKUP) and memo.get(names.MEMO_CLUSTER_UID) == record.uid:
         with _ignore_not_found():
             await client.get_workflow_handle(found.id, run_id=found.run_id).terminate(
-                reason="the cluster's backups have ended", rpc_timeout=_CALL
+                reason="the cluster's backups have ended", rpc_timeout=_RPC_TIMEOUT
             )
 
 
 async def find_schedule(client: Client, cluster: ClusterKey) -> ScheduleDescription | None:
-    """The cluster's schedule; None when there is none, or when the one with that id belongs to another
-    provider."""
+    """Return the cluster's schedule; None if there is none, or if it belongs to another provider."""
     handle = client.get_schedule_handle(names.backup_schedule_id(cluster.name))
-    try:
-        found = await handle.describe(rpc_timeout=_CALL)
-    except RPCError as error:
-        if error.status is not RPCStatusCode.NOT_FOUND:
-            raise
-        return None
-    provider = (await _asked(client, found)).get("provider", cluster.provider)
-    return found if provider == cluster.provider else None
+    with _ignore_not_found():
+        found = await handle.describe(rpc_timeout=_RPC_TIMEOUT)
+        provider = (await _read_request(client, found)).get("provider", cluster.provider)
+        return found if provider == cluster.provider else None
+    return None
 
 
-def is_paused_by_recovery(found: ScheduleDescription) -> bool:
-    """Whether a recovery paused the schedule; after its end nobody else resumes it."""
-    state = found.schedule.state
-    return state.paused and (state.note or "").startswith(_BY_RECOVERY)
+def is_paused_by_recovery(description: ScheduleDescription) -> bool:
+    """True if a recovery paused the schedule. Nothing else resumes it after that recovery has ended."""
+    state = description.schedule.state
+    return state.paused and (state.note or "").startswith(_RECOVERY_NOTE_PREFIX)
 
 
-async def is_current(client: Client, found: ScheduleDescription, record: ClusterRecord) -> bool:
-    """Whether the schedule is as `schedule_backups` would write it now: an earlier version wrote another
-    request, and the policy may have changed."""
-    summary = getattr(found.schedule.action, "static_summary", None)
-    said = await client.data_converter.decode([summary], [str]) if isinstance(summary, Payload) else [summary]
-    if said != [build_backup_spec(record.name, record.config.backup).note]:
+async def is_current(client: Client, description: ScheduleDescription, record: ClusterRecord) -> bool:
+    """False if the policy has changed, or an earlier version wrote the schedule with a different request."""
+    summary = getattr(description.schedule.action, "static_summary", None)
+    notes = (
+        await client.data_converter.decode([summary], [str]) if isinstance(summary, Payload) else [summary]
+    )
+    if notes != [build_backup_spec(record.name, record.config.backup).note]:
         return False
-    return await _asked(client, found) == _request(record).model_dump(mode="json")
+    return await _read_request(client, description) == _build_request(record).model_dump(mode="json")
 
 
-async def _asked(client: Client, found: ScheduleDescription) -> dict[str, Any]:
-    """The schedule's request; read raw, since another version may have written it."""
-    action = found.schedule.action
+async def _read_request(client: Client, description: ScheduleDescription) -> dict[str, Any]:
+    """Return the schedule's request without validating it: another version may have written it."""
+    action = description.schedule.action
     if not isinstance(action, ScheduleActionStartWorkflow) or not action.args:
         return {}
-    asked: dict[str, Any] = (await client.data_converter.decode(action.args, [dict]))[0]
-    return asked
+    request: dict[str, Any] = (await client.data_converter.decode(action.args, [dict]))[0]
+    return request
 
 
-def _request(record: ClusterRecord) -> BackupRequest:
+def _build_request(record: ClusterRecord) -> BackupRequest:
     ref = record.ref().model_dump()
     return BackupRequest(cluster=record.name, reason="on schedule", epoch=record.epoch, **ref)
 
 
 def _recovery_note(task: RecoverTask) -> str:
-    return _BY_RECOVERY + task.attempt_id
+    return _RECOVERY_NOTE_PREFIX + task.attempt_id
 
 
-def _schedule(record: ClusterRecord, task_queue: str) -> Schedule:
+def _build_schedule(record: ClusterRecord, task_queue: str) -> Schedule:
     spec = build_backup_spec(record.name, record.config.backup)
     intervals = [ScheduleIntervalSpec(every=spec.interval, offset=spec.offset)] if spec.interval else []
     return Schedule(
         action=ScheduleActionStartWorkflow(
             WORKFLOW,
-            _request(record),
+            _build_request(record),
             id=f"{names.backup_workflow_id(record.name)}/scheduled",
             task_queue=task_queue,
             static_summary=spec.note,

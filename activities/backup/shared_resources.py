@@ -1,4 +1,4 @@
-"""Lists what a copy of a cluster would share with it, for the entry of a backup."""
+"""Records, with a backup, the objects that a restored copy of the cluster would share with the original."""
 
 import logging
 from collections.abc import Callable
@@ -15,11 +15,11 @@ from wdrip.models.cluster.record import ClusterRecord
 _log = logging.getLogger(__name__)
 
 _UNREADABLE = (WdripError, ValueError, TypeError, LookupError, AttributeError)
-"""No answer of the API server may fail a backup, which needs only etcd."""
+"""No response of the API server may fail a backup, which needs only etcd."""
 
 
 def list_shared_resources(clients: Clients, record: ClusterRecord) -> SharedResources | None:
-    """Each kind is known or unknown by itself; None when the API server does not answer."""
+    """List each kind separately, so that one may fail alone. Return None if the API server is down."""
     try:
         with cluster_api(clients, record) as api:
             api.check_health()
@@ -39,7 +39,7 @@ def _sample(
     cluster: str, list_all: Callable[[], list[Json]], is_shared: Callable[[Json], bool]
 ) -> ObjectSample | None:
     try:
-        return ObjectSample.of(_name(each["metadata"]) for each in list_all() if is_shared(each["spec"]))
+        return ObjectSample.of(_name(item["metadata"]) for item in list_all() if is_shared(item["spec"]))
     except _UNREADABLE as error:
         _warn(cluster, error)
         return None
@@ -50,7 +50,7 @@ def _is_load_balancer(spec: Json) -> bool:
 
 
 def _is_cloud_volume(spec: Json) -> bool:
-    """Any driver may keep its data outside the node."""
+    """Assume that any volume driver stores its data outside the node."""
     return "local" not in spec and "hostPath" not in spec
 
 
@@ -63,4 +63,4 @@ def _name(metadata: Json) -> str:
 
 
 def _warn(cluster: str, error: Exception) -> None:
-    _log.warning("the backup of %s does not record all that a copy would share with it: %s", cluster, error)
+    _log.warning("the backup of %s has an incomplete list of shared resources: %s", cluster, error)

@@ -1,4 +1,4 @@
-"""A snapshot on its way from an etcd member to the bucket; it never passes through the worker."""
+"""Moves snapshots between an etcd member and the bucket. They never pass through the Temporal worker."""
 
 from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
@@ -35,83 +35,86 @@ from wdrip.planning.backup.source import choose_backup_member, choose_surviving_
 from wdrip.planning.etcd.quorum import has_quorum
 
 URL_SECONDS = 3600
-"""How long a machine may use a URL: a part of 512 MiB at 1 MB/s needs nine minutes, and may be retried."""
+"""Lifetime of a pre-signed URL. A part of 512 MiB takes nine minutes at 1 MB/s, and may be retried."""
 
 
 @dataclass(frozen=True)
 class LocalSnapshot:
-    """A snapshot on its machine."""
+    """A snapshot on the machine that took it."""
 
     facts: SnapshotFacts
     ciphertext: ObjectFacts | None
-    """What is sent, if the snapshot is encrypted."""
-    arrived: dict[int, str]
-    """ETags, by number, of the parts that were sent when it was taken."""
+    """The encrypted file, if the snapshot is encrypted."""
+    etags: dict[int, str]
+    """By part number, for the parts that were uploaded while the snapshot was taken."""
 
     @property
     def stored(self) -> ObjectFacts:
-        """The object that the parts form."""
+        """The object that the parts make up."""
         return self.ciphertext or self.facts
 
     @property
-    def has_arrived(self) -> bool:
-        """Whether everything was sent; then the machine has removed its copy."""
-        return not remaining_parts(self.stored.size, self.arrived)
+    def is_uploaded(self) -> bool:
+        """True if every part was uploaded. The machine has then deleted its file."""
+        return not remaining_parts(self.stored.size, self.etags)
 
 
 @dataclass(frozen=True)
 class Snapshots:
-    """Snapshots of one cluster: how its machines and the bucket are reached."""
+    """Takes, uploads and verifies the snapshots of one cluster."""
 
     ecs: EcsClient
     bucket: Bucket
     record: ClusterRecord
 
-    def likely_source(self, memory: Memory) -> MachineState | None:
-        """The machine to take a snapshot on by what is remembered of etcd's members; None when that is not
-        enough. The machine itself finds out whether its member still takes writes."""
+    def guess_source(self, memory: Memory) -> MachineState | None:
+        """Choose the machine for a snapshot from the last known etcd members; None if they have no quorum.
+
+        The machine itself checks whether its member still accepts writes.
+        """
         machines = machines_in_service(self.ecs, self.record)
-        running = {each.node_name: each for each in machines if each.status == "Running"}
+        running = {machine.node_name: machine for machine in machines if machine.status == "Running"}
         missing = {"health": Health.UNKNOWN}
-        here = [
-            each if each.name in running else each.model_copy(update=missing) for each in memory.last_members
+        members = [
+            member if member.name in running else member.model_copy(update=missing)
+            for member in memory.last_members
         ]
-        chosen = choose_backup_member(here, memory.different_members) if has_quorum(here) else None
+        chosen = choose_backup_member(members, memory.different_members) if has_quorum(members) else None
         return running[chosen.name] if chosen else None
 
-    def source(
-        self, chosen: str = "", beyond: int | None = None, different: Collection[str] = ()
+    def choose_source(
+        self, preferred: str = "", min_revision: int | None = None, different: Collection[str] = ()
     ) -> tuple[MachineState, bool]:
-        """The machine to take a snapshot on, and whether etcd has its quorum: `chosen` (an instance id) while
-        its member is healthy.
+        """Query etcd and choose the machine for a snapshot. Also return whether etcd has its quorum.
 
-        beyond: without a quorum, the answering member with the highest revision is used, if that is above
-        this revision. different: see `choose_backup_member`. Raises TemporaryError when no member is suitable,
-        PermanentError when none has a higher revision.
+        preferred: an instance id, used if its member is suitable. min_revision: if given, a lost quorum is
+        accepted, and the member must have a higher revision. different: see `choose_backup_member`. Raises
+        TemporaryError if no member is suitable, PermanentError if none has a higher revision.
         """
         machines = machines_in_service(self.ecs, self.record)
         members = read_members(self.ecs, machines)
         if members is None:
-            words = "no master lists etcd's members, so no backup can be taken"
-            # There is nothing to wait for when the quorum is permanently lost.
-            raise TemporaryError(words) if beyond is None else PermanentError(words)
-        on = {machine.node_name: machine for machine in machines if machine.status == "Running"}
-        fit = [each for each in members if each.name in on]
-        before = [each for each in fit if on[each.name].instance_id == chosen]
-        if beyond is not None and not has_quorum(members):
-            return on[choose_surviving_member(before or fit, beyond, different).name], False
-        return on[choose_backup_member(before or fit, different).name], True
+            message = "no master lists etcd's members, so no backup can be taken"
+            # After a permanent loss of the quorum, a retry cannot help.
+            raise TemporaryError(message) if min_revision is None else PermanentError(message)
+        running = {machine.node_name: machine for machine in machines if machine.status == "Running"}
+        reachable = [member for member in members if member.name in running]
+        previous = [member for member in reachable if running[member.name].instance_id == preferred]
+        if min_revision is not None and not has_quorum(members):
+            return running[
+                choose_surviving_member(previous or reachable, min_revision, different).name
+            ], False
+        return running[choose_backup_member(previous or reachable, different).name], True
 
-    def begin(self, date: str) -> str:
-        """Begin the upload; its id."""
+    def begin_upload(self, date: str) -> str:
+        """Begin a multipart upload and return its id."""
         return self.bucket.begin_parts(self._key(date))
 
-    def abort(self, date: str, upload_id: str) -> None:
-        """Discard the parts of an upload that have arrived."""
+    def abort_upload(self, date: str, upload_id: str) -> None:
         self.bucket.abort_parts(self._key(date), upload_id)
 
     def take(self, machine: MachineState, date: str, upload_id: str, *, quorum: bool) -> LocalSnapshot:
-        """Take the snapshot, or read the facts of the one already taken for this date."""
+        """Take the snapshot, or return the one that the machine has already taken for this date."""
         encrypt = self.record.config.backup.encrypt
         operation = take_snapshot(
             date,
@@ -134,13 +137,13 @@ class Snapshots:
                 f"{machine.instance_id} reported nothing about its snapshot: {error}"
             ) from error
 
-    def send(
+    def upload(
         self, machine: MachineState, date: str, upload_id: str, snapshot: LocalSnapshot
     ) -> dict[int, str]:
-        """Send the parts that have not arrived from the machine; returns the ETags of all."""
-        size, etags = snapshot.stored.size, dict(snapshot.arrived)
-        while left := remaining_parts(size, etags):
-            urls = self._urls(date, upload_id, left[:PARTS_PER_COMMAND])
+        """Upload the missing parts from the machine. Return the ETags of all parts."""
+        size, etags = snapshot.stored.size, dict(snapshot.etags)
+        while remaining := remaining_parts(size, etags):
+            urls = self._urls(date, upload_id, remaining[:PARTS_PER_COMMAND])
             operation = upload_parts(date, upload_id, urls, size, encrypted=snapshot.ciphertext is not None)
             output = run_operation(self.ecs, machine.instance_id, operation)
             try:
@@ -151,13 +154,10 @@ class Snapshots:
                 ) from error
         return etags
 
-    def complete(self, date: str, upload_id: str, etags: Mapping[int, str], size: int) -> None:
-        """Let the bucket assemble the parts, and check that the object is complete.
-
-        Raises PermanentError when it is not.
-        """
+    def complete_upload(self, date: str, upload_id: str, etags: Mapping[int, str], size: int) -> None:
+        """Assemble the parts in the bucket. Raises PermanentError if the object is incomplete."""
         key = self._key(date)
-        # The upload is unknown when an earlier attempt completed it: nothing else can have made this object.
+        # NotFoundError means that an earlier attempt completed the upload.
         with suppress(NotFoundError):
             self.bucket.complete_parts(key, upload_id, etags)
         found = self.bucket.head(key)
@@ -165,16 +165,16 @@ class Snapshots:
             raise PermanentError(f"{key} did not arrive complete in the bucket; take another backup")
 
     def verify(self, machine: MachineState, entry: BackupEntry) -> tuple[Verification, str]:
-        """Fetch the backup on the machine and verify that it restores; also returns the log of that."""
+        """Download and restore the backup on the machine. Return the result and the log."""
         url = self.bucket.presigned_get(entry.path, URL_SECONDS)
         output = run_operation(self.ecs, machine.instance_id, verify_snapshot(entry, url))
         try:
             return parse_verification(output, clock.now()), output
         except ValueError as error:
-            raise PermanentError(f"{machine.instance_id} gave no verdict: {error}") from error
+            raise PermanentError(f"{machine.instance_id} reported no verification result: {error}") from error
 
     def discard(self, instance_id: str, date: str) -> None:
-        """Remove the machine's copy. If that fails, a later snapshot on the machine removes it."""
+        """Delete the machine's snapshot file. If that fails, a later backup on the machine deletes it."""
         start_unattended(self.ecs, instance_id, discard_snapshot(date))
 
     def _urls(self, date: str, upload_id: str, parts: Iterable[int]) -> dict[int, str]:

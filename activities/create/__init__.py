@@ -1,1 +1,1 @@
-"""From a configuration to a running cluster."""
+"""Activities that turn a configuration into a running cluster."""

@@ -1,4 +1,4 @@
-"""The cluster's add-ons: applied and awaited at the end of a create, checked after a recovery."""
+"""Applies and awaits the add-ons at the end of a create, and checks them after a recovery."""
 
 import time
 from collections.abc import Callable, Mapping
@@ -26,29 +26,32 @@ from wdrip.models.observation.addon import AddonHealth, addons_unknown
 from wdrip.nodes import operations
 from wdrip.planning.create import addons as planning
 from wdrip.planning.create.addons import DNS, PROXY, AddonProblem
-from wdrip.planning.create.optional_addons import METRICS_SERVER_HOST, metrics_server, network_policy
+from wdrip.planning.create.optional_addons import (
+    METRICS_SERVER_HOST,
+    render_metrics_server,
+    render_network_policy,
+)
 from wdrip.security import pki
 from wdrip.security.redaction import redact
 
 _REQUIRED = {PROXY: "DaemonSet"}
-"""What kubeadm always makes; CoreDNS only where the package contains it."""
+"""Kind by name of the add-ons that kubeadm always creates. CoreDNS exists only if the package has it."""
 _PROXY_CONFIG = "config.conf"
 """kube-proxy's configuration in its ConfigMap."""
-_BETWEEN = 0.5
-_TRY_SECONDS = 15
-"""For resolving a name and reaching a Service, each answer waited for a few seconds."""
+_POLL_SECONDS = 0.5
+_SERVICE_CHECK_SECONDS = 15
+"""Time allowed for resolving a name and reaching a Service; each takes at most a few seconds."""
 _REMEDY = "create it with --keep-on-failure to inspect it"
 
 
 @dataclass(frozen=True)
-class _Seen:
-    """One observation: what is not healthy, and the containers' present runs."""
+class _Observation:
+    """One observation of the add-ons."""
 
-    troubles: tuple[AddonProblem, ...]
+    problems: tuple[AddonProblem, ...]
     runs: frozenset[str]
-    patience: float
-    dns: bool
-    """Whether the cluster has CoreDNS."""
+    steady_seconds: float
+    has_dns: bool
 
 
 class Addons:
@@ -59,161 +62,161 @@ class Addons:
 
     @activity.defn(no_thread_cancel_exception=True)
     def apply_addons(self, record: ClusterRecord) -> None:
-        """Create the objects of the cluster's optional add-ons: once, so what people change stays changed."""
+        """Create the objects of the optional add-ons. This runs once, so users' later changes are
+        preserved."""
         with cluster_api(self._clients, record) as api:
             for addon in addons_of_packages(record.addon_packages):
-                for each in self._objects(record, addon):
-                    api.apply(each)
+                for manifest in self._build_objects(record, addon):
+                    api.apply(manifest)
 
-    def _objects(self, record: ClusterRecord, addon: OptionalAddon) -> list[dict[str, Any]]:
+    def _build_objects(self, record: ClusterRecord, addon: OptionalAddon) -> list[dict[str, Any]]:
         if addon == NETWORK_POLICY:
-            return network_policy(str(record.config.network.svccidr))
-        authority = read_bundle(self._clients, record).cluster_ca
-        own = pki.issue_server(authority, METRICS_SERVER_HOST, (METRICS_SERVER_HOST,), pki.CA_LIFETIME)
-        return metrics_server(authority.certificate, own.certificate, own.key)
+            return render_network_policy(str(record.config.network.svccidr))
+        ca = read_bundle(self._clients, record).cluster_ca
+        server = pki.issue_server(ca, METRICS_SERVER_HOST, (METRICS_SERVER_HOST,), pki.CA_LIFETIME)
+        return render_metrics_server(ca.certificate, server.certificate, server.key)
 
     @activity.defn(no_thread_cancel_exception=True)
     def await_addons(self, record: ClusterRecord) -> list[str]:
-        """Wait until kubeadm's add-ons, as far as the cluster has them, and the optional ones are healthy and
-        Services work; returns a note where kube-proxy works in another mode than asked.
+        """Wait until the add-ons are healthy and Services work. Return a note if kube-proxy's mode differs.
 
-        Raises PermanentError that names the pod and the last line of its log, or why that cannot be read.
+        Raises PermanentError with the failing pod and the last line of its log.
         """
         with cluster_api(self._clients, record) as api:
-            optional = {each.name: each.kind for each in addons_of_packages(record.addon_packages)}
-            watch = _Watch(api, lambda: self._services(record), {**_REQUIRED, **optional})
+            optional = {addon.name: addon.kind for addon in addons_of_packages(record.addon_packages)}
+            watch = _AddonWatch(api, lambda: self._check_services(record), {**_REQUIRED, **optional})
             try:
-                wait_for("the add-ons to be Ready", watch.look, _REMEDY)
+                wait_for("the add-ons to be Ready", watch.poll, _REMEDY)
             except PermanentError as error:
-                if not watch.troubles:
+                if not watch.problems:
                     raise
-                # A pod's name shows its add-on, and room is scarce when there are several.
-                short = len(watch.troubles) > 1
-                troubles = [
-                    _described(api, replace(each, addon="") if short and each.pod else each)
-                    for each in watch.troubles
+                # With several problems the message is short of space, and a pod's name shows its add-on.
+                short = len(watch.problems) > 1
+                messages = [
+                    _describe_with_log(api, replace(problem, addon="") if short and problem.pod else problem)
+                    for problem in watch.problems
                 ]
-                raise PermanentError(planning.describe_create_failure(troubles, _REMEDY)) from error
-            return _proxy_note(api, record)
+                raise PermanentError(planning.describe_create_failure(messages, _REMEDY)) from error
+            return _describe_proxy_fallback(api, record)
 
     @activity.defn(no_thread_cancel_exception=True)
     def note_proxy_mode(self, record: ClusterRecord) -> list[str]:
-        """The note of `await_addons`, for a cluster whose add-ons are not awaited."""
+        """Return the note of `await_addons`, for a cluster whose add-ons are not awaited."""
         with cluster_api(self._clients, record) as api:
-            return _proxy_note(api, record)
+            return _describe_proxy_fallback(api, record)
 
     @activity.defn(name="look_at_addons", no_thread_cancel_exception=True)
     def check_addons(self, task: AddonsTask) -> AddonHealth:
-        """Whether all in kube-system are healthy and Services work, after at most `task.required_steady_seconds` seconds.
-        An admission rule from which the cluster cannot free itself is reported first."""
+        """Wait up to `task.patience` seconds for kube-system and Services to be healthy; return the result.
+
+        An admission rule that deadlocks the cluster is reported first.
+        """
         end = time.monotonic() + task.patience
         record = read_record(self._clients, task.cluster).with_network(task.network)
         with cluster_api(self._clients, record) as api:
-            watch = _Watch(api, lambda: self._services(record))
-            seen = watch.look()
+            watch = _AddonWatch(api, lambda: self._check_services(record))
+            seen = watch.poll()
             while isinstance(seen, Pending) and time.monotonic() < end:
                 activity.heartbeat(seen)
-                pause(_BETWEEN)
-                seen = watch.look()
-            if blocked := find_blocking_rule(api):
-                return blocked
+                pause(_POLL_SECONDS)
+                seen = watch.poll()
+            if blockage := find_blocking_rule(api):
+                return blockage
             if not isinstance(seen, Pending):
                 return planning.report_healthy()
-            if watch.troubles:
-                logs = [_described(api, each) for each in watch.troubles[: planning.MAX_LISTED_ADDONS]]
-                rest = [each.in_words() for each in watch.troubles[planning.MAX_LISTED_ADDONS :]]
-                return planning.report_unhealthy([*logs, *rest])
+            if watch.problems:
+                limit = planning.MAX_LISTED_ADDONS
+                detailed = [_describe_with_log(api, problem) for problem in watch.problems[:limit]]
+                rest = [problem.describe() for problem in watch.problems[limit:]]
+                return planning.report_unhealthy([*detailed, *rest])
             return addons_unknown(seen.seen)
 
-    def _services(self, record: ClusterRecord) -> str:
-        """What a master finds wrong with names and Services; empty when they work, or there is no DNS."""
+    def _check_services(self, record: ClusterRecord) -> str:
+        """Test DNS and Services from a master. Return the problem; empty if they work or there is no DNS."""
         ecs = self._clients.ecs(record.provider)
-        masters = (each for each in machines_in_service(ecs, record) if each.role == names.ROLE_MASTER)
-        master = next((each for each in masters if each.status == "Running"), None)
+        masters = (
+            machine for machine in machines_in_service(ecs, record) if machine.role == names.ROLE_MASTER
+        )
+        master = next((machine for machine in masters if machine.status == "Running"), None)
         if master is None:
-            return "no master runs that could be asked"
-        trial = operations.try_services(record.config.network.domain)
-        found = query_machine(ecs, master.instance_id, trial, _TRY_SECONDS)
+            return "no master is running that could check them"
+        operation = operations.try_services(record.config.network.domain)
+        found = query_machine(ecs, master.instance_id, operation, _SERVICE_CHECK_SECONDS)
         if found.output is None:
-            return f"{master.instance_id} did not try them within {_TRY_SECONDS} s"
+            return f"{master.instance_id} did not check them within {_SERVICE_CHECK_SECONDS} s"
         try:
-            verdict = operations.parse_services_result(found.output)
+            result = operations.parse_services_result(found.output)
         except ValueError as error:
             return f"{master.instance_id}: {error}"
-        return "" if verdict == "ok" or verdict.startswith("none") else verdict
+        return "" if result == "ok" or result.startswith("none") else result
 
 
-class _Watch:
-    """Observes repeatedly, until the add-ons have kept running long enough."""
+class _AddonWatch:
+    """Polls the add-ons until they have run without a restart for long enough."""
 
     def __init__(
-        self, api: ClusterApi, services: Callable[[], str], required: Mapping[str, str] | None = None
+        self, api: ClusterApi, check_services: Callable[[], str], required: Mapping[str, str] | None = None
     ) -> None:
-        """services: what is wrong with them, called when all else is healthy. required: kind by name of the
-        add-ons that must exist; only these and CoreDNS are checked. None: check all that there are."""
+        """check_services: called when all else is healthy. required: kind by name of the add-ons that must
+        exist; only these and CoreDNS are checked. None checks all that exist."""
         self._api = api
-        self._services = services
+        self._check_services = check_services
         self._required = required
         self._runs: frozenset[str] | None = None
         self._since = 0.0
-        self.troubles: tuple[AddonProblem, ...] = ()
+        self.problems: tuple[AddonProblem, ...] = ()
 
-    def look(self) -> bool | Pending:
-        """True once they are healthy."""
+    def poll(self) -> bool | Pending:
+        """Return True once the add-ons are healthy."""
         try:
-            seen = self._seen()
+            seen = self._observe()
         except TemporaryError as error:
             self._runs = None
             return Pending(seen=str(error))
-        self.troubles, now = seen.troubles, time.monotonic()
-        if seen.troubles:
+        self.problems, now = seen.problems, time.monotonic()
+        if seen.problems:
             self._runs = None
-            return Pending(
-                seen="; ".join(each.in_words() for each in seen.troubles[: planning.MAX_LISTED_ADDONS])
-            )
+            listed = seen.problems[: planning.MAX_LISTED_ADDONS]
+            return Pending(seen="; ".join(problem.describe() for problem in listed))
         if seen.runs != self._runs:
             self._runs, self._since = seen.runs, now
-        if now - self._since >= seen.patience:
-            return not seen.dns or self._services_work()
-        return Pending(seen=f"all are Ready, for less than {seen.patience:.0f} s")
+        if now - self._since < seen.steady_seconds:
+            return Look(seen=f"all are Ready, for less than {seen.steady_seconds:.0f} s")
+        if seen.has_dns and (message := self._check_services()):
+            self.problems = (AddonProblem("Services", message),)
+            return Look(seen=message)
+        return True
 
-    def _services_work(self) -> bool | Pending:
-        problem = self._services()
-        if not problem:
-            return True
-        self.troubles = (AddonProblem("Services", problem),)
-        return Pending(seen=problem)
-
-    def _seen(self) -> _Seen:
+    def _observe(self) -> _Observation:
         api = self._api
-        addons = [objects.daemon_set_addon(each) for each in api.list_system_objects("daemonsets")]
-        addons += [objects.deployment_addon(each) for each in api.list_system_objects("deployments")]
+        addons = [objects.daemon_set_addon(item) for item in api.list_system_objects("daemonsets")]
+        addons += [objects.deployment_addon(item) for item in api.list_system_objects("deployments")]
         if self._required is not None:
-            addons = [each for each in addons if each.name in (*self._required, DNS)]
-        pods = [objects.addon_pod(each) for each in api.list_system_pods()]
+            addons = [addon for addon in addons if addon.name in (*self._required, DNS)]
+        pods = [objects.addon_pod(pod) for pod in api.list_system_pods()]
         nodes = api.nodes()
         ready = {node.name for node in nodes if node.is_ready}
         addons, pods = planning.exclude_nodes(addons, pods, {node.name for node in nodes if node.deleted})
-        return _Seen(
+        return _Observation(
             planning.find_problems(addons, pods, ready, self._required),
             planning.list_container_runs(addons, pods),
             planning.required_steady_seconds(addons, pods),
-            any(each.name == DNS for each in addons),
+            any(addon.name == DNS for addon in addons),
         )
 
 
-def _proxy_note(api: ClusterApi, record: ClusterRecord) -> list[str]:
+def _describe_proxy_fallback(api: ClusterApi, record: ClusterRecord) -> list[str]:
     found = api.system_object("configmaps", PROXY) or {}
     config = found.get("data", {}).get(_PROXY_CONFIG, "")
     return planning.describe_proxy_fallback(record.config.network.mode, config) if config else []
 
 
-def _described(api: ClusterApi, trouble: AddonProblem) -> str:
-    """The trouble, with the container's last log line or why that cannot be read."""
-    if not trouble.container:
-        return trouble.in_words()
+def _describe_with_log(api: ClusterApi, problem: AddonProblem) -> str:
+    """Describe the problem, with the container's last log line or why that cannot be read."""
+    if not problem.container:
+        return problem.describe()
     try:
-        log = api.system_log(trouble.pod, trouble.container, previous=trouble.previous)
+        log = api.system_log(problem.pod, problem.container, previous=problem.previous)
     except WdripError as error:
-        return trouble.in_words(f"unknown, {error}")
-    return trouble.in_words(planning.find_exit_reason(redact(log)) or "it wrote none")
+        return problem.describe(f"unknown, {error}")
+    return problem.describe(planning.find_exit_reason(redact(log)) or "it wrote none")

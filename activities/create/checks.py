@@ -1,7 +1,7 @@
-"""What is wrong with a configuration, as far as the cloud's lists show.
+"""Checks a configuration against what the cloud and the bucket offer.
 
-A person's own command asks first, so that a typo starts no workflow; the worker asks again, with
-its own access.
+`wdrip create` runs these checks first, so that a typo starts no workflow. The Temporal worker repeats them
+with its own credentials.
 """
 
 from activities.store.packages import read_manifest, read_package_index
@@ -19,7 +19,7 @@ from wdrip.planning.create.versions import PackageChoice, choose_package
 
 
 def require_offered(config: ClusterConfig, provider: Provider, ecs: EcsClient) -> None:
-    """Raise InvalidInput unless ECS sells the machine that is asked for, where it is asked for."""
+    """Raise InvalidInput unless ECS offers the requested instance type, disk and image in these zones."""
     availability.require_region(config, provider.region)
     try:
         zones = ecs.zones()
@@ -43,11 +43,14 @@ def require_new(cluster: str, bucket: Bucket) -> None:
 
 
 def require_software(config: ClusterConfig, provider: Provider, bucket: Bucket) -> PackageChoice:
-    """The package for the requested versions. Raises InvalidInput when none fits, its programs lack a
-    requested argument, or an add-on's package is missing."""
+    """Choose the package for the requested versions.
+
+    Raises InvalidInput if none fits, a component lacks a requested argument, or an add-on's package is
+    missing.
+    """
     index = read_package_index(bucket)
     choice = choose_package(config, index.packages, provider.version_policy)
-    require_addons(config, choice.package.versions.kubernetes, [each.name for each in index.addons])
+    require_addons(config, choice.package.versions.kubernetes, [addon.name for addon in index.addons])
     _require_arguments(config, bucket, choice.package)
     return choice
 

@@ -1,4 +1,4 @@
-"""From a running machine to a control plane of one: everything through Cloud Assistant."""
+"""Turns a running machine into the first master, through Cloud Assistant."""
 
 from temporalio import activity
 
@@ -16,17 +16,14 @@ from wdrip.nodes.operations import NodeOperation
 
 
 class Bootstrap:
-    """Carries out operations on a cluster's machines. Each is idempotent on the machine itself.
-
-    All raise PermanentError with the last words of the operation's log when it failed.
-    """
+    """Runs idempotent operations on a machine. A failure raises PermanentError with the end of the log."""
 
     def __init__(self, clients: Clients) -> None:
         self._clients = clients
 
     @activity.defn(no_thread_cancel_exception=True)
     def prepare_identity(self, task: NodeTask) -> str:
-        """The machine's certificate (PEM), of a key that never leaves it."""
+        """Create a key that never leaves the machine, and return its certificate (PEM)."""
         return bootstrap.prepare_identity(self._clients, task)
 
     @activity.defn(no_thread_cancel_exception=True)
@@ -36,18 +33,18 @@ class Bootstrap:
 
     @activity.defn(no_thread_cancel_exception=True)
     def hand_over_secrets(self, task: HandoverTask) -> None:
-        """Put the cluster's keys on the machine, encrypted on the way to the machine's own key."""
+        """Deliver the cluster's keys to the machine, encrypted for the machine's own key."""
         bootstrap.hand_over_secrets(self._clients, task)
 
     @activity.defn(no_thread_cancel_exception=True)
     def start_first_etcd(self, task: NodeTask) -> None:
-        """Start etcd with TLS as a cluster of one and wait until it is healthy."""
+        """Start a one-member etcd with TLS, and wait until it is healthy."""
         ip = task.machine.private_ip
         self._run(task, operations.start_first_etcd(task.machine.node_name, ip, task.record.uid))
 
     @activity.defn(no_thread_cancel_exception=True)
     def init_control_plane(self, task: InitTask) -> str | None:
-        """`kubeadm init`, until the API server is healthy. Returns nothing; 0.3.0 returned a text."""
+        """Run `kubeadm init` and wait for the API server. Returns None; 0.3.0 returned a string."""
         endpoint = names.endpoint_name(task.record.name)
         # A master uses its own API server: a layer-4 backend may not reach its own balancer.
         self._run(task, operations.set_endpoint_address(endpoint, task.machine.private_ip))
@@ -56,15 +53,17 @@ class Bootstrap:
 
     @activity.defn(no_thread_cancel_exception=True)
     def configure_pod_network(self, task: NodeTask) -> None:
-        """Give the machine its CNI configuration, from the pod range of its node."""
+        """Write the machine's CNI configuration from its Node's pod range."""
         network = task.record.config.network
         name, pod_cidr = task.machine.node_name, str(network.podcidr)
         self._run(task, operations.configure_pod_network(name, pod_cidr, network.net_mask))
 
     @activity.defn(no_thread_cancel_exception=True)
     def collect_diagnostics(self, task: NodeTask) -> str:
-        """The ends of the machine's logs, and where the logs are kept, or why they cannot be read: never
-        fails permanently, since it explains another failure."""
+        """Return the last lines of the machine's logs and where they are stored, or why they are unreadable.
+
+        Never fails permanently, because it only explains another failure.
+        """
         try:
             logs = self._run(task, operations.collect_diagnostics())
             return describe_failure(f"the logs of {task.machine.instance_id} end", "diagnostics", logs)
@@ -78,7 +77,7 @@ class Bootstrap:
 
 
 def kubeadm_yaml(task: InitTask) -> str:
-    """The configuration of `kubeadm init` on that machine."""
+    """Render the configuration of `kubeadm init` for the task's machine."""
     record, endpoints = task.record, (task.outputs.private_endpoint, task.outputs.public_endpoint)
     return init_config(kubeadm_input(record.config, record.kubernetes_version, task.machine, endpoints))
 
@@ -86,7 +85,7 @@ def kubeadm_yaml(task: InitTask) -> str:
 def kubeadm_input(
     config: ClusterConfig, version: str, machine: MachineRecord, endpoints: tuple[str, ...]
 ) -> KubeadmInput:
-    """What decides the first control plane node's configuration. version: of the package, e.g. `v1.37.3`."""
+    """Collect the inputs of the first master's configuration. version: the package's, e.g. `v1.37.3`."""
     network = config.network
     return KubeadmInput(
         cluster_name=config.clusterid,

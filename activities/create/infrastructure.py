@@ -1,4 +1,4 @@
-"""The cluster's ROS stack: network, load balancer, roles, and which machines are behind the balancer."""
+"""Manages the cluster's ROS stack: network, RAM roles, and the load balancer with its backends."""
 
 import hashlib
 
@@ -14,21 +14,18 @@ from wdrip.errors import PermanentError
 from wdrip.infrastructure.template import parse_stack_outputs, stack_parameters, stack_template
 from wdrip.models.cluster.record import ClusterRecord, InfrastructureOutputs
 
-_LOOK_AT_STACK = "check the stack's events in the ROS console, then create the cluster again"
+_REMEDY = "check the stack's events in the ROS console, then create the cluster again"
 
 
 class Infrastructure:
-    """Creates and changes the stack. Client tokens make every call safe to repeat."""
+    """Client tokens make every call safe to retry."""
 
     def __init__(self, clients: Clients) -> None:
         self._clients = clients
 
     @activity.defn(no_thread_cancel_exception=True)
     def create_stack(self, record: ClusterRecord) -> str:
-        """Request the stack; returns its id.
-
-        Raises PermanentError when another stack has the name.
-        """
+        """Request the stack and return its id. Raises PermanentError if another stack has the name."""
         ros = self._clients.ros(record.provider)
         name = names.stack_name(record.name)
         try:
@@ -40,7 +37,7 @@ class Infrastructure:
                 {names.TAG_CLUSTER: record.name, names.TAG_CLUSTER_UID: record.uid},
             )
         except AlreadyExistsError:
-            # Possibly an earlier attempt's, whose token the service has forgotten.
+            # An earlier attempt may have created it, with a client token that has expired since.
             found = find_own_stack(ros, record)
             if found:
                 return found.stack_id
@@ -50,7 +47,7 @@ class Infrastructure:
 
     @activity.defn(no_thread_cancel_exception=True)
     def await_stack(self, record: ClusterRecord) -> InfrastructureOutputs:
-        """Wait until the stack is complete; raise PermanentError with its own reasons when it failed."""
+        """Wait until the stack is complete. Raises PermanentError with ROS's reasons if it fails."""
         stack = self._await(self._clients.ros(record.provider), record.stack_id)
         return parse_stack_outputs(stack.stack_id, stack.outputs)
 
@@ -73,12 +70,10 @@ class Infrastructure:
         self._await(ros, task.stack_id)
 
     def _await(self, ros: RosClient, stack_id: str) -> Stack:
-        def complete() -> Stack | Pending:
+        def check_complete() -> Stack | Pending:
             stack = ros.stack(stack_id)
             if stack is None:
-                raise PermanentError(
-                    f"stack {stack_id} is gone; somebody deleted it; create the cluster again"
-                )
+                raise PermanentError(f"stack {stack_id} was deleted; create the cluster again")
             if stack.created:
                 return stack
             if not stack.in_progress:
@@ -87,11 +82,11 @@ class Infrastructure:
             done = sum(resource.status.endswith("_COMPLETE") for resource in resources)
             return Pending(seen=f"{stack.status}, {done} of {len(resources)} resources complete")
 
-        return wait_for(f"stack {stack_id} to be complete", complete, _LOOK_AT_STACK)
+        return wait_for(f"stack {stack_id} to be complete", check_complete, _REMEDY)
 
 
 def find_own_stack(ros: RosClient, record: ClusterRecord) -> Stack | None:
-    """The stack that was made for this very cluster, not for another of the same name."""
+    """Return the stack with this cluster's uid; None if there is none, or it is another cluster's."""
     stack_id = record.stack_id or ros.find_stack(names.stack_name(record.name))
     stack = ros.stack(stack_id) if stack_id else None
     if stack is None or stack.deleted or stack.tags.get(names.TAG_CLUSTER_UID) != record.uid:
@@ -100,9 +95,9 @@ def find_own_stack(ros: RosClient, record: ClusterRecord) -> Stack | None:
 
 
 def describe_stack_failure(ros: RosClient, stack: Stack) -> str:
-    """The status of a failed stack, with its own reasons and the remedy."""
+    """Return the status of a failed stack, with its reasons and what to do."""
     failures = ros.failures(stack.stack_id)
-    return f"{stack.status}: {'; '.join(failures) or stack.reason}; {_LOOK_AT_STACK}"
+    return f"{stack.status}: {'; '.join(failures) or stack.reason}; {_REMEDY}"
 
 
 def _digest(text: str) -> str:

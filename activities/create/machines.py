@@ -1,4 +1,4 @@
-"""The first master's ECS machine."""
+"""Launches the first master's ECS instance."""
 
 from temporalio import activity
 
@@ -10,16 +10,14 @@ from wdrip.models.cluster.record import MachineRecord
 
 
 class Machines:
-    """Starts the machine and waits for it."""
-
     def __init__(self, clients: Clients) -> None:
         self._clients = clients
 
     @activity.defn(no_thread_cancel_exception=True)
     def start_first_master(self, task: MachineTask) -> str:
-        """Request the first master; returns its instance id. A repetition returns the same machine.
+        """Launch the first master and return its instance id. A retry returns the same machine.
 
-        Raises PermanentError when the zone is out of stock or a quota is used up, with the remedy.
+        Raises PermanentError if the zone is out of stock or a quota is used up.
         """
         record, iaas = task.record, task.record.config.iaas
         return self._clients.ecs(record.provider).run_instance(

@@ -1,4 +1,4 @@
-"""A person's own add-ons, applied to the new cluster once."""
+"""Applies the user's own manifests (`addons.manifests`) to a new cluster, once."""
 
 import time
 from datetime import UTC, datetime
@@ -16,64 +16,63 @@ from wdrip.models.config.manifests import Manifest, unpack_manifests
 from wdrip.security.encryption import decrypt_object, load_key
 
 MAX_STALL_SECONDS = 60.0
-"""How long an object may lack its kind, its namespace or a webhook while no other one succeeds."""
-_MANAGER = "wdrip-manifests"
-"""Not wdrip's own field manager: a manifest that changes one field of an add-on would remove the others."""
-_BETWEEN = 1.0
-_MOST_NAMED = 5
-"""Objects that the notes name, each with its reason."""
+"""How long to retry objects whose kind, namespace or webhook is missing, while no other object succeeds."""
+_FIELD_MANAGER = "wdrip-manifests"
+"""Not wdrip's own field manager: a manifest that sets one field of an add-on would remove the other
+fields."""
+_RETRY_SECONDS = 1.0
+_MAX_LISTED = 5
+"""How many rejected objects the notes list."""
 
 
 class Manifests:
-    """Applies them through the public endpoint."""
-
     def __init__(self, clients: Clients) -> None:
         self._clients = clients
 
     @activity.defn(no_thread_cancel_exception=True)
     def apply_manifests(self, task: ManifestsTask) -> list[str]:
-        """Apply every object that the API server accepts; returns a note for each that it rejects.
+        """Apply every object that the API server accepts, and return notes on the others.
 
-        Raises PermanentError when the manifests are no longer in transit.
+        Raises PermanentError if the uploaded manifests are gone from the bucket.
         """
         record = task.record
-        sealed = self._clients.bucket(record.provider).get(task.reference)
-        if sealed is None:
-            raise PermanentError("the manifests are no longer in transit; create the cluster again")
+        encrypted = self._clients.bucket(record.provider).get(task.reference)
+        if encrypted is None:
+            raise PermanentError("the uploaded manifests are gone from the bucket; create the cluster again")
         key = load_key(self._clients.provider(record.provider))
-        manifests = unpack_manifests(decrypt_object(sealed, key, task.reference))
+        manifests = unpack_manifests(decrypt_object(encrypted, key, task.reference))
         with cluster_api(self._clients, record) as api:
-            rejected = _applied(api, manifests)
-        notes = [f"addons.manifests: {each}" for each in rejected[:_MOST_NAMED]]
-        if len(rejected) > _MOST_NAMED:
-            notes.append(f"addons.manifests: {len(rejected) - _MOST_NAMED} more objects were not applied")
+            rejected = _apply_all(api, manifests)
+        notes = [f"addons.manifests: {message}" for message in rejected[:_MAX_LISTED]]
+        if len(rejected) > _MAX_LISTED:
+            notes.append(f"addons.manifests: {len(rejected) - _MAX_LISTED} more objects were not applied")
         return notes
 
 
-def _applied(api: ClusterApi, manifests: list[Manifest]) -> list[str]:
-    """Apply them, in several rounds since some need others; returns what was not applied and why."""
+def _apply_all(api: ClusterApi, manifests: list[Manifest]) -> list[str]:
+    """Apply the objects in rounds, because some depend on others. Return a message for each failure."""
     rejected: list[str] = []
-    waiting = [(each, "") for each in manifests]
-    progress = time.monotonic()
+    waiting = [(manifest, "") for manifest in manifests]
+    last_progress = time.monotonic()
     while waiting:
-        left = []
+        failed = []
         for manifest, _ in waiting:
             try:
-                api.apply(manifest.content, _MANAGER)
+                api.apply(manifest.content, _FIELD_MANAGER)
             except (NotFoundError, TemporaryError) as error:
-                left.append((manifest, str(error)))
+                failed.append((manifest, str(error)))
             except PermanentError as error:
                 rejected.append(f"{manifest.description}: {error}")
         now = time.monotonic()
-        if len(left) < len(waiting):
-            progress = now
-        if left and (now - progress > MAX_STALL_SECONDS or datetime.now(UTC) >= deadline()):
-            return [*rejected, *(f"{each.description}: {why}" for each, why in left)]
-        waiting = left
+        if len(failed) < len(waiting):
+            last_progress = now
+        if failed and (now - last_progress > MAX_STALL_SECONDS or datetime.now(UTC) >= deadline()):
+            return [*rejected, *(f"{manifest.description}: {error_text}" for manifest, error_text in failed)]
+        waiting = failed
         if waiting:
-            manifest, why = waiting[0]
+            manifest, error_text = waiting[0]
             activity.heartbeat(
-                Pending(seen=f"{len(waiting)} objects wait, first {manifest.description}: {why}")
+                Look(seen=f"{len(waiting)} objects wait, first {manifest.description}: {error_text}")
             )
-            pause(_BETWEEN)
+            pause(_RETRY_SECONDS)
     return rejected

@@ -1,4 +1,4 @@
-"""The cluster's own API, reached through its public endpoint."""
+"""Waits for the first Node, and installs wdrip's CRDs and default objects in a new cluster."""
 
 from temporalio import activity
 
@@ -12,20 +12,18 @@ from wdrip.models.cluster.record import ClusterRecord
 
 
 class Kubernetes:
-    """Reads the cluster's nodes and defines wdrip's own kinds in it."""
-
     def __init__(self, clients: Clients) -> None:
         self._clients = clients
 
     @activity.defn(no_thread_cancel_exception=True)
     def await_node_ready(self, task: NodeTask) -> None:
-        """Wait until the machine's Node is Ready, seen through the public endpoint as a person will."""
+        """Wait until the machine's Node is Ready, as a user sees it through the public endpoint."""
         with cluster_api(self._clients, task.record) as api:
             await_node(api, task.machine.node_name)
 
     @activity.defn(name="define_objects", no_thread_cancel_exception=True)
     def create_default_objects(self, record: ClusterRecord) -> None:
-        """Define MasterSet and NodePool and create the default objects; a person's changes stay."""
+        """Install the CRDs, and create the default MasterSet and NodePool unless they exist."""
         with cluster_api(self._clients, record) as api:
             install_crds(api)
             api.create_if_missing("mastersets", resources.master_set())
@@ -33,14 +31,13 @@ class Kubernetes:
 
 
 def install_crds(api: ClusterApi) -> None:
-    """Define MasterSet and NodePool, or update their definitions to this version; wait until they are
-    served."""
-    definitions = (resources.master_set_crd(), resources.node_pool_crd())
-    for definition in definitions:
-        api.apply_crd(definition)
+    """Create or update the MasterSet and NodePool CRDs, and wait until they are served."""
+    crds = (resources.master_set_crd(), resources.node_pool_crd())
+    for crd in crds:
+        api.apply_crd(crd)
 
-    def established() -> bool | Pending:
-        missing = [name for each in definitions if not api.is_established(name := each["metadata"]["name"])]
+    def check_established() -> bool | Pending:
+        missing = [name for crd in crds if not api.is_established(name := crd["metadata"]["name"])]
         return not missing or Pending(seen=f"not served yet: {', '.join(missing)}")
 
-    wait_for("MasterSet and NodePool to be served", established, "check the API server's log")
+    wait_for("MasterSet and NodePool to be served", check_established, "check the API server's log")

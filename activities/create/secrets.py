@@ -1,4 +1,4 @@
-"""The cluster's secrets: sealed in the bucket, opened only inside activities, never in a payload."""
+"""Creates the cluster's secrets. They are stored encrypted, and never appear in a Temporal payload."""
 
 from temporalio import activity
 
@@ -14,29 +14,29 @@ from wdrip.security.tokens import new_token
 
 
 class Secrets:
-    """Makes the sealed bundle."""
-
     def __init__(self, clients: Clients) -> None:
         self._clients = clients
 
     @activity.defn(no_thread_cancel_exception=True)
     def issue_secrets(self, task: SecretsTask) -> None:
-        """Make authorities and keys, seal them into the bucket, remove the token from transit.
+        """Generate the CAs and keys, store them encrypted, and delete the uploaded bootstrap token.
 
-        Repeated, it makes new ones as long as the token is in transit: until then nothing uses them.
-        Raises PermanentError when the token is gone and there is no bundle.
+        A retry generates new ones as long as the uploaded token exists, because nothing uses them until then.
+        Raises PermanentError if the token is gone and no secrets are stored.
         """
         bucket = self._clients.bucket(task.record.provider)
         provider = self._clients.provider(task.record.provider)
         key = names.secrets_key(task.record.name)
         token = new_token()
         if task.token_reference:
-            sealed = bucket.get(task.token_reference)
-            if sealed is None and bucket.get(key) is not None:
+            encrypted = bucket.get(task.token_reference)
+            if encrypted is None and bucket.get(key) is not None:
                 return
-            if sealed is None:
-                raise PermanentError("the kubeadm token is no longer in transit; create the cluster again")
-            token = decrypt_object(sealed, load_key(provider), task.token_reference).decode()
+            if encrypted is None:
+                raise PermanentError(
+                    "the uploaded kubeadm token is gone from the bucket; create the cluster again"
+                )
+            token = decrypt_object(encrypted, load_key(provider), task.token_reference).decode()
         bundle = SecretsBundle.new(token).for_encryption(task.record.config.kubernetes.encrypt_secrets)
         with lock_secrets(bucket, task.record.name, "create"):
             bucket.put(key, encrypt_object(bundle.to_bytes(), ensure_key(provider, bucket), key))
@@ -44,6 +44,6 @@ class Secrets:
             bucket.delete(task.token_reference)
 
     @activity.defn(no_thread_cancel_exception=True)
-    def discard_transit(self, found: TransitObject) -> None:
-        """Delete an object that nothing will use any more."""
-        self._clients.bucket(found.provider).delete(found.key)
+    def discard_transit(self, upload: TransitObject) -> None:
+        """Delete an object that the client uploaded for the create, once it is no longer needed."""
+        self._clients.bucket(upload.provider).delete(upload.key)

@@ -1,4 +1,4 @@
-"""The cloud-side checks of a create: what can be rejected before anything is created."""
+"""Validates a create request against the cloud, before anything is created."""
 
 from datetime import UTC, datetime, timedelta
 
@@ -22,35 +22,32 @@ from wdrip.nodes.operations import launch
 from wdrip.nodes.recovery_operations import prepare_restored
 
 UNREACHABLE_TIMEOUT = timedelta(seconds=5)
-"""How long an unreachable cloud is retried: a person waits, and nothing has been created yet."""
+"""How long to retry an unreachable cloud. Short, because a user is waiting and nothing exists yet."""
 
 MAX_CONFIG_CHARACTERS = 30_000
-"""Size of a configuration as JSON: it is part of the workflow's state, which also needs room for attempts
-(`workflows.cluster.state.MOST_BYTES`)."""
+"""Maximum size of a configuration as JSON. It is part of the workflow's state, whose size is limited."""
 
 
 class Validation:
-    """Asks the cloud whether a configuration can be built."""
-
     def __init__(self, clients: Clients) -> None:
         self._clients = clients
 
     @activity.defn(no_thread_cancel_exception=True)
     def validate_cluster(self, request: CreateRequest) -> ValidationResult:
-        """Check credentials, place, image, machine and disk type, bucket, name and package.
+        """Check credentials, region, zones, image, instance and disk type, bucket, name and package.
 
-        Creates the bucket, private, when there is none. Raises InvalidInput with field, problem and remedy.
+        Creates a private bucket if there is none. Raises InvalidInput.
         """
         try:
-            return self._validated(request)
+            return self._validate(request)
         except UnreachableError as error:
             if datetime.now(UTC) - activity.info().scheduled_time < UNREACHABLE_TIMEOUT:
                 raise
             raise error.refusal() from error
 
-    def _validated(self, request: CreateRequest) -> ValidationResult:
+    def _validate(self, request: CreateRequest) -> ValidationResult:
         config, provider = request.config, self._clients.provider(request.provider)
-        _require_same_place(request, provider)
+        _require_same_provider(request, provider)
         _require_size(config)
         require_offered(config, provider, self._clients.ecs(request.provider))
         bucket = self._clients.bucket(request.provider)
@@ -59,7 +56,7 @@ class Validation:
         require_new(config.clusterid, bucket)
         _require_no_stack(config.clusterid, self._clients.ros(request.provider))
         choice = require_software(config, provider, bucket)
-        _require_room(config, choice.package.versions.kubernetes)
+        _require_command_fits(config, choice.package.versions.kubernetes)
         return ValidationResult(
             asked=choice.asked,
             actual=choice.actual,
@@ -69,17 +66,17 @@ class Validation:
         )
 
 
-def _require_same_place(request: CreateRequest, provider: Provider) -> None:
-    """The requester and the worker may use one key for two providers; the cluster must not be created with
-    the wrong one."""
-    for field, asked, ours in (
+def _require_same_provider(request: CreateRequest, provider: Provider) -> None:
+    """The client and the Temporal worker may use one provider key for different regions or buckets."""
+    for field, requested, configured in (
         ("region", request.region, provider.region),
         ("bucketName", request.bucket, provider.bucket),
     ):
-        if asked and asked != ours:
+        if requested and requested != configured:
             raise InvalidInput(
                 field,
-                f"of provider {provider.key} is {asked} in the request, {ours} in the worker's configuration",
+                f"of provider {provider.key} is {requested} in the request, "
+                f"{configured} in the worker's configuration",
                 "choose the intended context, or make both the same",
             )
 
@@ -94,17 +91,17 @@ def _require_size(config: ClusterConfig) -> None:
         )
 
 
-def _require_room(config: ClusterConfig, kubernetes: str) -> None:
-    """The first master gets kubeadm's configuration in a command of Cloud Assistant, which has a limit."""
+def _require_command_fits(config: ClusterConfig, kubernetes: str) -> None:
+    """The first master receives kubeadm's configuration in a Cloud Assistant command of limited size."""
     longest = MachineRecord(
         instance_id="i-" + "0" * 20,
         private_ip="255.255.255.255",
         zone_id=config.iaas.zoneid,
         role=names.ROLE_MASTER,
     )
-    given = kubeadm_input(config, f"v{kubernetes}", longest, ("255.255.255.253", "255.255.255.254"))
-    # The longer of the two commands that take it: a cluster that can be created must also be recoverable.
-    operation = prepare_restored(init_config(given), longest.node_name, given.endpoint_name)
+    settings = kubeadm_input(config, f"v{kubernetes}", longest, ("255.255.255.253", "255.255.255.254"))
+    # The recovery's command is the longer of the two: a cluster that can be created must be recoverable.
+    operation = prepare_restored(init_config(settings), longest.node_name, settings.endpoint_name)
     try:
         launch(operation, LAUNCHER_SECONDS)
     except ValueError:

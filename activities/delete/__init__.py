@@ -1,1 +1,1 @@
-"""Removing a cluster, or what a failed create has made."""
+"""Activities that delete a cluster, or what a failed create left behind."""

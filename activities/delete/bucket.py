@@ -1,4 +1,4 @@
-"""Deleting what the bucket has of a cluster, except its backups."""
+"""Deletes a cluster's objects from the bucket, except its backups."""
 
 from temporalio import activity
 
@@ -12,25 +12,24 @@ from wdrip.models.cluster.record import ClusterRecord, Phase
 
 
 class BucketObjects:
-    """Removes them; one that is gone counts as removed."""
+    """Deleting an object that is already gone succeeds."""
 
     def __init__(self, clients: Clients) -> None:
         self._clients = clients
 
     @activity.defn(no_thread_cancel_exception=True)
     def remove_secrets(self, record: ClusterRecord) -> None:
-        """Delete the sealed bundle, and the copies that a recovery kept beside it."""
+        """Delete the encrypted secrets, and the copies that recoveries made of them."""
         bucket = self._clients.bucket(record.provider)
         require_own_entry(bucket, record)
         with lock_secrets(bucket, record.name, "delete"):
             bucket.delete(names.secrets_key(record.name))
-            for kept in bucket.list(names.recovery_secrets_prefix(record.name)):
-                bucket.delete(kept.key)
+            for copy in bucket.list(names.recovery_secrets_prefix(record.name)):
+                bucket.delete(copy.key)
 
     @activity.defn(no_thread_cancel_exception=True)
     def remove_record(self, record: ClusterRecord) -> None:
-        """Remove the cluster's own entry and the objects kept beside it; backups stay, and so do the logs of
-        a failed create."""
+        """Delete the cluster's index entry, memory and stored objects. The logs of a failed create stay."""
         bucket = self._clients.bucket(record.provider)
         if is_own_entry(bucket, record):
             if record.phase is Phase.DELETING:

@@ -1,4 +1,4 @@
-"""Deleting what costs money: a cluster's machines and its stack."""
+"""Deletes a cluster's billed resources: its machines and its ROS stack."""
 
 from contextlib import suppress
 
@@ -17,28 +17,30 @@ from wdrip.models.cluster.record import ClusterRecord
 
 
 class CloudResources:
-    """Deletes them and confirms it. Those of another cluster of the same name are never touched."""
+    """Never touches the resources of another cluster with the same name."""
 
     def __init__(self, clients: Clients) -> None:
         self._clients = clients
 
     @activity.defn(no_thread_cancel_exception=True)
     def delete_machines(self, record: ClusterRecord) -> None:
-        """Delete every machine that has the cluster's tags, or that the index names and that has lost them,
-        and wait until they are gone."""
+        """Delete every machine that has the cluster's tags or is in its record, and wait until all are
+        gone."""
         reject_former_owner(self._clients.bucket(record.provider), record)
-        ecs, whole = self._clients.ecs(record.provider), record
-        # A bucket that does not answer must not keep the others running; `confirm_gone` reads it again.
+        ecs, full_record = self._clients.ecs(record.provider), record
+        # If the bucket is unreachable, delete the known machines anyway; `confirm_gone` reads it again.
         with suppress(TemporaryError):
-            whole = self._with_workers(record)
+            full_record = self._with_workers(record)
 
-        def gone() -> bool | Pending:
-            left = instances_of(ecs, whole)
-            for instance in left:
+        def delete_remaining() -> bool | Pending:
+            remaining = instances_of(ecs, full_record)
+            for instance in remaining:
                 ecs.delete_instance(instance.instance_id)
-            return not left or Pending(seen=_listed(left))
+            return not remaining or Pending(seen=_describe(remaining))
 
-        wait_for(f"the machines of {record.name} to be gone", gone, "delete them in the ECS console")
+        wait_for(
+            f"the machines of {record.name} to be gone", delete_remaining, "delete them in the ECS console"
+        )
 
     @activity.defn(no_thread_cancel_exception=True)
     def delete_stack(self, record: ClusterRecord) -> None:
@@ -49,40 +51,42 @@ class CloudResources:
         if stack is None:
             return
 
-        def gone() -> bool | Pending:
-            now = ros.stack(stack.stack_id)
-            if now is None or now.deleted:
+        def check_deleted() -> bool | Pending:
+            current = ros.stack(stack.stack_id)
+            if current is None or current.deleted:
                 return True
-            if now.status == "DELETE_FAILED":
-                raise PermanentError(f"stack {now.name}: {describe_stack_failure(ros, now)}")
-            return Pending(seen=now.status)
+            if current.status == "DELETE_FAILED":
+                raise PermanentError(f"stack {current.name}: {describe_stack_failure(ros, current)}")
+            return Pending(seen=current.status)
 
         ros.delete_stack(stack.stack_id)
-        wait_for(f"stack {stack.name} to be gone", gone, "check the stack's events in the ROS console")
+        wait_for(
+            f"stack {stack.name} to be gone", check_deleted, "check the stack's events in the ROS console"
+        )
 
     @activity.defn(no_thread_cancel_exception=True)
     def confirm_gone(self, record: ClusterRecord) -> None:
-        """Raise PermanentError naming what still costs money: machines by tag, the stack by name."""
+        """Raise PermanentError if billed resources remain: machines by their tags, the stack by its name."""
         found = instances_of(self._clients.ecs(record.provider), self._with_workers(record))
-        left = [_listed(found)] if found else []
+        remaining = [_describe(found)] if found else []
         ros = self._clients.ros(record.provider)
         stack_id = ros.find_stack(names.stack_name(record.name))
         stack = ros.stack(stack_id) if stack_id else None
         if stack and not stack.deleted and stack.tags.get(names.TAG_CLUSTER_UID) == record.uid:
-            left.append(f"stack {stack.stack_id} ({stack.status})")
-        if left:
-            raise PermanentError(f"still exists: {'; '.join(left)}")
+            remaining.append(f"stack {stack.stack_id} ({stack.status})")
+        if remaining:
+            raise PermanentError(f"still exists: {'; '.join(remaining)}")
 
     def _with_workers(self, record: ClusterRecord) -> ClusterRecord:
-        """The record with all machines that the index names; unchanged when the index has no such record."""
+        """Return the record with all machines of the index entry added; unchanged if there is no entry."""
         try:
             machines = read_record(self._clients, record.key.any_copy).machines
         except PermanentError:
             return record
-        known = {each.instance_id for each in machines}
-        others = [each for each in record.machines if each.instance_id not in known]
+        known = {machine.instance_id for machine in machines}
+        others = [machine for machine in record.machines if machine.instance_id not in known]
         return record.model_copy(update={"machines": [*machines, *others]})
 
 
-def _listed(instances: list[Instance]) -> str:
+def _describe(instances: list[Instance]) -> str:
     return ", ".join(f"machine {instance.instance_id} ({instance.status})" for instance in instances)

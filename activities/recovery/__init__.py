@@ -1,1 +1,1 @@
-"""The stages of a recovery: one activity each."""
+"""The activities of a recovery, one for each stage."""

@@ -1,4 +1,4 @@
-"""The restored add-ons: their settings are those of the backup, except what depends on this cluster."""
+"""Adapts the restored kube-proxy and CoreDNS to the cluster that they were restored onto."""
 
 from activities.api.admission import fail_on_refusal
 from activities.api.session import cluster_api
@@ -12,40 +12,39 @@ from wdrip.planning.create.addons import DNS, PROXY, replace_images
 
 
 class RecoveryAddons:
-    """Adapts kube-proxy and CoreDNS to the cluster that they were restored onto."""
-
     def __init__(self, clients: Clients) -> None:
         self._clients = clients
 
-    @stage_activity
+    @stage_activity("bind_addons")
     def bind_addons(self, task: StageCall) -> tuple[str, ...]:
-        """Replace an image of the backup's package that this cluster's machines do not have by the one that
-        they have; returns what was changed. Everything else stays as users left it."""
+        """Replace images from the backup's package that this cluster's machines lack; return the changes.
+
+        Everything else stays as users configured it.
+        """
         source = read_backup_record(self._clients, task.record.provider, task.backup)
-        brought = self._brought(task.record.provider, source)
+        source_versions = self._read_source_versions(task.record.provider, source)
         repositories = {image_repository(source.config), image_repository(task.record.config)}
         changed: list[str] = []
         with fail_on_refusal(), cluster_api(self._clients, task.record) as api:
-            carried = api.node_images(task.node.machine.node_name)
+            available = api.node_images(task.node.machine.node_name)
             for plural, name in (("daemonsets", PROXY), ("deployments", DNS)):
                 found = api.system_object(plural, name)
                 if found is None:
                     continue
                 containers = found["spec"]["template"]["spec"]["containers"]
-                wanted = replace_images(containers, brought, repositories, carried)
+                wanted = replace_images(containers, source_versions, repositories, available)
                 if wanted is not None:
                     spec = {"template": {"spec": {"containers": wanted}}}
                     api.change_system_object(plural, found, {"spec": spec})
-                    changed += [f"{name}: {each['image']}" for each in wanted]
+                    changed += [f"{name}: {container['image']}" for container in wanted]
         return tuple(changed)
 
-    def _brought(self, provider: str, source: ClusterRecord) -> dict[str, str]:
-        """Versions of the add-ons' images in the package of that cluster, by name. Without the package only
-        that of kube-proxy is known."""
+    def _read_source_versions(self, provider: str, source: ClusterRecord) -> dict[str, str]:
+        """Return the add-on image versions in the source's package; only kube-proxy's if that is gone."""
         package = source.software
         if package is None:
             packages = read_package_index(self._clients.bucket(provider)).packages
-            package = next((each for each in packages if each.name == source.package), None)
+            package = next((entry for entry in packages if entry.name == source.package), None)
         if package is None:
             return {PROXY: (source.actual or source.asked).kubernetes}
         coredns = package.versions.coredns

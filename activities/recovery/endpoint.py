@@ -1,4 +1,4 @@
-"""The switch: from here on the load balancer leads to the recovered control plane."""
+"""Switches the load balancer to the recovered control plane, and adapts restored pools to the target."""
 
 from activities.api.admission import fail_on_refusal
 from activities.api.session import cluster_api
@@ -14,15 +14,12 @@ from wdrip.planning.recovery.plan import plan_pool_rebinding
 
 
 class RecoveryEndpoint:
-    """Moves the load balancer, and binds restored pools to the target's cloud."""
-
     def __init__(self, clients: Clients) -> None:
         self._clients = clients
 
-    @stage_activity
+    @stage_activity("switch_endpoint")
     def switch_endpoint(self, task: StageCall) -> None:
-        """Put only the new master behind the load balancer; wait until its Node is seen through it, and tag
-        it as a master."""
+        """Make the new master the only backend, wait until it serves its Node, and tag it as a master."""
         record, machine = task.record, task.node.machine
         ecs = self._clients.ecs(record.provider)
         update_backends(
@@ -30,32 +27,33 @@ class RecoveryEndpoint:
         )
         name = task.node.machine.node_name
 
-        def served() -> bool | Pending:
+        def check_served() -> bool | Pending:
             try:
                 node = api.node(name)
             except TemporaryError as error:
                 # The load balancer may not know yet which backends are healthy.
                 return Pending(seen=str(error))
-            # It was Ready before admission came into force, which may refuse its kubelet since.
+            # Do not require Ready: it was Ready before, and admission may have refused its kubelet since.
             return node is not None or Pending(seen="no such Node")
 
         with cluster_api(self._clients, record) as api:
-            wait_for(f"node {name} through the load balancer", served, "check the stack's load balancer")
+            wait_for(
+                f"node {name} through the load balancer", check_served, "check the stack's load balancer"
+            )
         ecs.tag_instances([machine.instance_id], {names.TAG_ROLE: names.ROLE_MASTER})
 
-    @stage_activity
+    @stage_activity("switch_back")
     def switch_back(self, task: StageCall) -> None:
-        """Undo: put the former masters behind the load balancer again, and stop counting the new one as a
-        master."""
+        """Roll back `switch_endpoint`: restore the previous backends, and remove the new master's role."""
         ecs = self._clients.ecs(task.record.provider)
         ecs.tag_instances([task.node.machine.instance_id], {names.TAG_ROLE: names.ROLE_COMING})
-        former = [each.instance_id for each in list_previous_masters(ecs, task)]
+        previous = [master.instance_id for master in list_previous_masters(ecs, task)]
         ros = self._clients.ros(task.record.provider)
-        update_backends(ros, task.record, former, f"recovery/{task.attempt_id}/back")
+        update_backends(ros, task.record, previous, f"recovery/{task.attempt_id}/back")
 
-    @stage_activity
+    @stage_activity("bind_pools")
     def bind_pools(self, task: StageCall) -> tuple[str, ...]:
-        """Remove the other cluster's cloud settings from the restored NodePools; returns their names."""
+        """Remove the source's cloud settings from the restored NodePools. Return the changed pools' names."""
         source = read_backup_record(self._clients, task.record.provider, task.backup)
         changed = []
         with fail_on_refusal(), cluster_api(self._clients, task.record) as api:

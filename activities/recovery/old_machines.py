@@ -1,4 +1,5 @@
-"""The machines that a recovery replaces: set aside, taken back on undo, and finally deleted."""
+"""The machines that a recovery replaces: stops them, restarts them on a rollback, and finally deletes
+them."""
 
 from temporalio import activity
 
@@ -14,140 +15,144 @@ from wdrip.clients.ecs import EcsClient, Instance
 from wdrip.errors import PermanentError
 from wdrip.models.cluster.record import ClusterRecord
 
-_LOOK_AT_MACHINE = "check the machines in the ECS console"
+_REMEDY = "check the machines in the ECS console"
 
 
 class OldMachines:
-    """Stops, starts and deletes them. Every step may be repeated."""
+    """Every activity is idempotent."""
 
     def __init__(self, clients: Clients) -> None:
         self._clients = clients
 
-    @stage_activity
-    def set_old_aside(self, task: StageCall) -> tuple[str, ...]:
-        """Tag and stop the machines that the recovered cluster does not use: in place the other masters, else
-        all that the target had. Their disks stay unchanged. Returns their instance ids.
+    @stage_activity("set_old_aside")
+    def stop_old_machines(self, task: StageCall) -> tuple[str, ...]:
+        """Tag the replaced machines as retired and stop them, preserving their disks. Return their ids.
 
-        In place, a machine whose role neither its tags nor the index show is left unchanged: it may be a
-        worker.
+        In place these are the other masters; a machine of unknown role may be a worker node, and is left
+        alone. Onto another cluster they are all of the target's machines.
 
-        Raises QuorumBackError when the loss that was the only reason has ended before the first is set aside,
-        TakenOverError when another workflow keeps the cluster by now.
+        Raises QuorumBackError if a lost quorum was the only reason and it has returned before the first
+        machine is retired, TakenOverError if another workflow now manages the cluster.
         """
-        # The stages after this one need the bucket as well: until it answers, what serves keeps serving.
+        # The next stages need the bucket, so stop nothing while it is unreachable.
         read_record(self._clients, task.record.key.any_copy, fresh=True)
         ecs, record = self._ecs(task.record), task.record
-        old = [each for each in _others(ecs, task) if not task.plan.in_place or _is_replaced(each)]
-        ids = [each.instance_id for each in old]
-        # The previous stage has checked this as well, but the worker may have been down since.
-        if task.plan.only_while_lost and not any(_is_aside(each, task.attempt_id) for each in old):
+        old = [
+            machine
+            for machine in _list_other_machines(ecs, task)
+            if not task.plan.in_place or _is_replaced(machine)
+        ]
+        ids = [machine.instance_id for machine in old]
+        # The previous stage checked this too, but the Temporal worker may have been down since.
+        if task.plan.only_while_lost and not any(_is_retired_by(machine, task.attempt_id) for machine in old):
             require_quorum_lost(self._clients, record)
         if not ids:
             return ()
-        roles = {each.tags.get(names.TAG_ROLE, "") for each in old}
+        roles = {machine.tags.get(names.TAG_ROLE, "") for machine in old}
         for role in sorted(roles - {names.ROLE_COMING, names.ROLE_RETIRED}):
-            in_service = [each.instance_id for each in old if each.tags.get(names.TAG_ROLE, "") == role]
+            in_service = [
+                machine.instance_id for machine in old if machine.tags.get(names.TAG_ROLE, "") == role
+            ]
             tags = {names.TAG_RECOVERY: task.attempt_id, names.TAG_FORMER_ROLE: role}
             ecs.tag_instances(in_service, tags)
         # Missing tags are restored here; otherwise the machine would neither be stopped nor deleted later.
         ecs.tag_instances(ids, {**cluster_tags(record), names.TAG_ROLE: names.ROLE_RETIRED})
 
-        def stopped() -> bool | Pending:
-            left = _awake(ecs, record, ids)
-            for each in left:
-                if each.status == "Running":
-                    # Otherwise an undo might find its processors and memory sold.
-                    ecs.stop_instance(each.instance_id, force=True, keep_capacity=True)
-            return not left or Pending(seen=_listed(left))
+        def stop_remaining() -> bool | Pending:
+            found = ecs.instances(ids=ids, tags=cluster_tags(record))
+            remaining = [machine for machine in found if machine.status != "Stopped"]
+            for machine in remaining:
+                if machine.status == "Running":
+                    # Without `keep_capacity`, a rollback might find the zone out of stock.
+                    ecs.stop_instance(machine.instance_id, force=True, keep_capacity=True)
+            return not remaining or Pending(seen=describe_instances(remaining))
 
-        wait_for("the old machines to be stopped", stopped, _LOOK_AT_MACHINE)
+        wait_for("the old machines to be stopped", stop_remaining, _REMEDY)
         return tuple(ids)
 
-    @stage_activity
-    def take_old_back(self, task: StageCall) -> None:
-        """Undo: restore the former roles of the machines that this recovery set aside, and start them.
+    @stage_activity("take_old_back")
+    def restart_old_machines(self, task: StageCall) -> None:
+        """Roll back `stop_old_machines`: restore the machines' roles, then start them.
 
-        In this order: a machine that cannot be started now is started later, as any other of the cluster.
-        Raises PermanentError when there is one.
+        Raises PermanentError if a machine cannot be started. Its role is restored, so healing starts it
+        later.
         """
         ecs, record = self._ecs(task.record), task.record
-        ours = [each for each in _others(ecs, task) if each.tags.get(names.TAG_RECOVERY) == task.attempt_id]
-        for each in ours:
-            if _is_aside(each, task.attempt_id):
-                role = each.tags.get(names.TAG_FORMER_ROLE, "")
-                ecs.tag_instances([each.instance_id], {names.TAG_ROLE: role})
-        ids, refused = [each.instance_id for each in ours], dict[str, str]()
+        retired = [
+            machine
+            for machine in _list_other_machines(ecs, task)
+            if machine.tags.get(names.TAG_RECOVERY) == task.attempt_id
+        ]
+        for machine in retired:
+            if _is_retired_by(machine, task.attempt_id):
+                role = machine.tags.get(names.TAG_FORMER_ROLE, "")
+                ecs.tag_instances([machine.instance_id], {names.TAG_ROLE: role})
+        ids, failures = [machine.instance_id for machine in retired], dict[str, str]()
 
-        def started() -> bool | Pending:
-            left = [each for each in ecs.instances(ids=ids, tags=cluster_tags(record)) if not _runs(each)]
-            for each in left:
-                if each.status == "Stopped" and each.instance_id not in refused:
+        def start_remaining() -> bool | Pending:
+            found = ecs.instances(ids=ids, tags=cluster_tags(record))
+            remaining = [machine for machine in found if machine.status != "Running"]
+            for machine in remaining:
+                if machine.status == "Stopped" and machine.instance_id not in failures:
                     try:
-                        ecs.start_instance(each.instance_id)
+                        ecs.start_instance(machine.instance_id)
                     except PermanentError as error:
-                        refused[each.instance_id] = str(error)
-            left = [each for each in left if each.instance_id not in refused]
-            return not left or Pending(seen=_listed(left))
+                        failures[machine.instance_id] = str(error)
+            remaining = [machine for machine in remaining if machine.instance_id not in failures]
+            return not remaining or Pending(seen=describe_instances(remaining))
 
-        wait_for("the old machines to run again", started, _LOOK_AT_MACHINE)
-        if refused:
-            raise PermanentError("; ".join(refused.values()))
+        wait_for("the old machines to run again", start_remaining, _REMEDY)
+        if failures:
+            raise PermanentError("; ".join(failures.values()))
 
     @activity.defn(no_thread_cancel_exception=True)
     def retire_old_machines(self, task: RetireTask) -> None:
-        """Delete the machines that were set aside and still are, and wait until they are gone."""
+        """Delete those of the task's machines that are still tagged as retired, and wait until they are
+        gone."""
         record = read_record(self._clients, task.cluster, fresh=True)
         ecs = self._ecs(record)
         wanted = {**cluster_tags(record), names.TAG_ROLE: names.ROLE_RETIRED}
 
-        def gone() -> bool | Pending:
-            left = ecs.instances(ids=task.instance_ids, tags=wanted)
-            for each in left:
-                ecs.delete_instance(each.instance_id)
-            return not left or Pending(seen=_listed(left))
+        def delete_remaining() -> bool | Pending:
+            remaining = ecs.instances(ids=task.instance_ids, tags=wanted)
+            for machine in remaining:
+                ecs.delete_instance(machine.instance_id)
+            return not remaining or Pending(seen=describe_instances(remaining))
 
-        wait_for("the retired machines to be gone", gone, "delete them in the ECS console")
+        wait_for("the retired machines to be gone", delete_remaining, "delete them in the ECS console")
 
     def _ecs(self, record: ClusterRecord) -> EcsClient:
         return self._clients.ecs(record.provider)
 
 
 def list_previous_masters(ecs: EcsClient, task: StageCall) -> list[Instance]:
-    """The masters that served before this recovery, whether or not it has set them aside."""
+    """List the masters that served before this recovery, whether or not it has stopped them."""
     return [
-        each
-        for each in _others(ecs, task)
-        if each.tags.get(names.TAG_ROLE) == names.ROLE_MASTER
-        or (_is_aside(each, task.attempt_id) and each.tags.get(names.TAG_FORMER_ROLE) == names.ROLE_MASTER)
+        machine
+        for machine in _list_other_machines(ecs, task)
+        if machine.tags.get(names.TAG_ROLE) == names.ROLE_MASTER
+        or (
+            _is_retired_by(machine, task.attempt_id)
+            and machine.tags.get(names.TAG_FORMER_ROLE) == names.ROLE_MASTER
+        )
     ]
 
 
-def _is_aside(instance: Instance, attempt_id: str) -> bool:
-    """Whether this very recovery has set the machine aside."""
+def _is_retired_by(instance: Instance, attempt_id: str) -> bool:
     tags = instance.tags
     return tags.get(names.TAG_RECOVERY) == attempt_id and tags.get(names.TAG_ROLE) == names.ROLE_RETIRED
 
 
-def _others(ecs: EcsClient, task: StageCall) -> list[Instance]:
-    """Every machine of the cluster but the new first master."""
+def _list_other_machines(ecs: EcsClient, task: StageCall) -> list[Instance]:
+    """List the cluster's machines except the new first master."""
     found = instances_of(ecs, task.record)
-    return [each for each in found if each.instance_id != task.node.machine.instance_id]
-
-
-def _awake(ecs: EcsClient, record: ClusterRecord, ids: list[str]) -> list[Instance]:
-    found = ecs.instances(ids=ids, tags=cluster_tags(record))
-    return [each for each in found if each.status != "Stopped"]
+    return [machine for machine in found if machine.instance_id != task.node.machine.instance_id]
 
 
 def _is_replaced(instance: Instance) -> bool:
-    """Whether a recovery in place does not use it: a master, or a machine that an earlier recovery left."""
-    gone = (names.ROLE_MASTER, names.ROLE_COMING, names.ROLE_RETIRED)
-    return instance.tags.get(names.TAG_ROLE, "") in gone
+    """True for a master, or a machine left by an earlier recovery: a recovery in place replaces those."""
+    return instance.tags.get(names.TAG_ROLE) in (names.ROLE_MASTER, names.ROLE_COMING, names.ROLE_RETIRED)
 
 
-def _runs(instance: Instance) -> bool:
-    return instance.status == "Running"
-
-
-def _listed(instances: list[Instance]) -> str:
-    return ", ".join(f"{each.instance_id} {each.status}" for each in instances)
+def describe_instances(instances: list[Instance]) -> str:
+    return ", ".join(f"{machine.instance_id} {machine.status}" for machine in instances)

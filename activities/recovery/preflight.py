@@ -1,4 +1,4 @@
-"""The last check before a recovery disturbs what still runs."""
+"""The last check before a recovery's first disruptive stage."""
 
 from activities.machine.etcd_members import read_members
 from activities.machine.lookup import machines_in_service
@@ -11,23 +11,18 @@ from wdrip.planning.recovery.approval import describe_quorum_return
 
 
 class RecoveryPreflight:
-    """Checks whether the reason for the recovery has ended."""
-
     def __init__(self, clients: Clients) -> None:
         self._clients = clients
 
-    @stage_activity
-    def look_again(self, task: StageCall) -> None:
-        """Raises QuorumBackError when etcd has its quorum again, TemporaryError when ECS does not list the
-        machines: then nothing can be judged."""
+    @stage_activity("look_again")
+    def confirm_quorum_lost(self, task: StageCall) -> None:
         require_quorum_lost(self._clients, task.record)
 
 
 def require_quorum_lost(clients: Clients, record: ClusterRecord) -> None:
-    """Raise as `LastLook.look_again` does, unless the quorum is still lost."""
+    """Raise QuorumBackError if etcd has its quorum again, TemporaryError if ECS cannot list the machines."""
     ecs = clients.ecs(record.provider)
     members = read_members(ecs, machines_in_service(ecs, record))
     api = observe_api(clients, record).health
-    back = describe_quorum_return(api, members)
-    if back:
-        raise QuorumBackError(f"{back}, and nothing was disturbed yet: the recovery ends")
+    if evidence := describe_quorum_return(api, members):
+        raise QuorumBackError(f"{evidence}, and nothing was disturbed yet: the recovery ends")

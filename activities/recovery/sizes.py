@@ -1,5 +1,4 @@
-"""The sizes of a recovered cluster: those last requested are written before anything acts on the restored
-ones."""
+"""Writes the last requested sizes to a recovered cluster, before anything acts on the restored ones."""
 
 from collections import Counter
 
@@ -26,42 +25,43 @@ from wdrip.planning.recovery.sizes import SizeChanges, plan_sizes
 
 
 class RecoverySizes:
-    """Writes them."""
-
     def __init__(self, clients: Clients) -> None:
         self._clients = clients
 
     @activity.defn(no_thread_cancel_exception=True)
     def write_sizes(self, task: SizesTask) -> tuple[str, ...]:
-        """Write the last requested sizes of masters and workers over those of the backup; returns what a
-        person should know about it. Repeated, it changes nothing more."""
+        """Overwrite the backup's sizes with the last requested ones. Return warnings for the user."""
         record = read_record(self._clients, task.cluster)
-        kept = read_stored_objects(self._clients, record)
-        machines = self._workers(record)
+        stored = read_stored_objects(self._clients, record)
+        machines = self._count_workers(record)
         with fail_on_refusal(), cluster_api(self._clients, record) as api:
-            # One that was being deleted at the backup would lose everything that is written.
-            await_crds(api, kept and kept.completed(_only_restored(api, kept)))
-            _define_unless_refused(api)
+            # Wait out a CRD that was being deleted at the backup: its objects would be deleted with it.
+            await_crds(api, stored and stored.completed(_list_backup_only_pools(api, stored)))
+            _update_crds(api)
             changes = plan_sizes(
-                api.master_set(), api.node_pools(), kept, machines, task.masters, in_place=task.in_place
+                api.master_set(), api.node_pools(), stored, machines, task.masters, in_place=task.in_place
             )
             _write(api, changes)
         return changes.notes
 
-    def _workers(self, record: ClusterRecord) -> dict[str, int]:
-        """How many workers there are, or were before they were set aside, by pool."""
+    def _count_workers(self, record: ClusterRecord) -> dict[str, int]:
+        """Count the worker nodes by pool, including those that this recovery has stopped."""
         instances = self._clients.ecs(record.provider).instances(tags=cluster_tags(record))
         roles = [
-            (each.tags.get(names.TAG_FORMER_ROLE) or each.tags.get(names.TAG_ROLE), each)
-            for each in instances
+            (machine.tags.get(names.TAG_FORMER_ROLE) or machine.tags.get(names.TAG_ROLE), machine)
+            for machine in instances
         ]
-        pools = (each.tags.get(names.TAG_NODE_POOL, "") for role, each in roles if role == names.ROLE_WORKER)
+        pools = (
+            machine.tags.get(names.TAG_NODE_POOL, "") for role, machine in roles if role == names.ROLE_WORKER
+        )
         return dict(Counter(pool for pool in pools if pool))
 
 
-def _define_unless_refused(api: ClusterApi) -> None:
-    """The restored definitions serve as well. Without sizes no machine is added, and the webhook that refuses
-    may be waiting for one."""
+def _update_crds(api: ClusterApi) -> None:
+    """Update the CRDs, but tolerate an admission refusal if the restored CRDs work.
+
+    No machine is added until the sizes are written, and the refusing webhook may be waiting for one.
+    """
     try:
         install_crds(api)
     except WdripError as error:
@@ -69,9 +69,9 @@ def _define_unless_refused(api: ClusterApi) -> None:
             raise
 
 
-def _only_restored(api: ClusterApi, kept: StoredObjects) -> list[StoredObject]:
-    """The NodePools that the backup has and that do not exist now."""
-    return [StoredObject.of(each) for each in api.node_pools() if kept.pool(each["metadata"]["name"]) is None]
+def _list_backup_only_pools(api: ClusterApi, stored: StoredObjects) -> list[StoredObject]:
+    """List the NodePools that are in the backup but not among the last known objects."""
+    return [StoredObject.of(pool) for pool in api.node_pools() if stored.pool(pool["metadata"]["name"]) is None]
 
 
 def _write(api: ClusterApi, changes: SizeChanges) -> None:
@@ -83,7 +83,7 @@ def _write(api: ClusterApi, changes: SizeChanges) -> None:
         release_pool(api, name)
     for name, spec in changes.changed:
         api.change_node_pool(name, {"spec": spec})
-    for pool in changes.made:
+    for pool in changes.created:
         api.create_if_missing("nodepools", restored_manifest("NodePool", pool))
     for name in changes.deleted:
         api.delete_node_pool(name)

@@ -1,4 +1,4 @@
-"""The workers of a recovered cluster: restarted, and awaited."""
+"""Restarts the services on a recovered cluster's worker nodes, and waits for their Nodes."""
 
 from collections.abc import Sequence
 from datetime import UTC, datetime
@@ -27,39 +27,36 @@ from wdrip.nodes.operations import NodeOperation, restart_services
 from wdrip.nodes.recovery_operations import restart_watchers
 from wdrip.planning.create.addons import DNS, PROXY
 
-_AT_ONCE = 20
+_MAX_PARALLEL = 20
 
-_SHOWN = 10
-"""Workers that are named: what is returned stays in the workflow's history."""
+_MAX_LISTED = 10
+"""How many failed worker nodes are named. The result is stored in the workflow's history."""
 
 _PROXY_LABEL = f"k8s-app={PROXY}"
 _RESTARTED = "kubectl.kubernetes.io/restartedAt"
 
 
 class RecoveryWorkers:
-    """Restarts services that have seen a later state than the restored one, and waits for the Nodes."""
-
     def __init__(self, clients: Clients) -> None:
         self._clients = clients
 
-    @stage_activity
-    def renew_workers(self, task: StageCall) -> tuple[str, ...]:
-        """Restart what has seen a later state: a watch from before would wait in silence until the restored
-        revisions pass what it has seen. These are kubelet and kube-proxy on the workers, and CoreDNS. A
-        kubelet whose Node is not in the backup registers again.
+    @stage_activity("renew_workers")
+    def restart_worker_services(self, task: StageCall) -> tuple[str, ...]:
+        """Restart kubelet and kube-proxy on the worker nodes, and CoreDNS. Return the first few failures.
 
-        Returns the reasons for the first few workers where that failed; healing continues there.
+        Their watches have seen later revisions than the backup's, and would get no events until etcd reaches
+        those again. A kubelet whose Node is not in the backup registers again. Healing handles the failures.
         """
-        running = [worker for worker in self._workers(task) if worker.status == "Running"]
-        # First, since it also connects the workers' pods to the new master, and webhooks with them.
+        running = [worker for worker in self._list_workers(task) if worker.status == "Running"]
+        # This comes first: it also connects the workers' pods, including webhooks, to the new master.
         failures = self._run_on(task, running, restart_services())
         if not self._replace_pods(task):
             reached = [worker for worker in running if worker.instance_id not in failures]
-            programs = (PROXY,) if _raises_revisions(task.record) else (PROXY, DNS)
-            failures |= self._run_on(task, reached, restart_watchers(programs))
-        problems = tuple(f"{instance_id}: {why}" for instance_id, why in failures.items())
-        more = len(problems) - _SHOWN
-        return (*problems[:_SHOWN], f"{more} more workers") if more > 0 else problems
+            components = (PROXY,) if _bumps_revision(task.record) else (PROXY, DNS)
+            failures |= self._run_on(task, reached, restart_watchers(components))
+        problems = tuple(f"{instance_id}: {error_text}" for instance_id, error_text in failures.items())
+        more = len(problems) - _MAX_LISTED
+        return (*problems[:_MAX_LISTED], f"{more} more workers") if more > 0 else problems
 
     def _replace_pods(self, task: StageCall) -> bool:
         """Replace the pods of kube-proxy and CoreDNS; False if admission refuses that or the new pods."""
@@ -67,9 +64,9 @@ class RecoveryWorkers:
             if would_refuse_pods(api, PROXY):
                 return False
             try:
-                if not _raises_revisions(task.record):
+                if not _bumps_revision(task.record):
                     _restart_dns(api)
-                # The new master's is new. CoreDNS waits for ten seconds if it starts without it.
+                # Spare the new master's pod: CoreDNS waits ten seconds if it starts without kube-proxy.
                 api.delete_pods(SYSTEM, _PROXY_LABEL, task.machine.node_name if task.machine else "")
             except WdripError as error:
                 if not extract_refusal(error):
@@ -77,47 +74,47 @@ class RecoveryWorkers:
                 return False
         return True
 
-    @stage_activity
+    @stage_activity("await_workers")
     def await_workers(self, task: StageCall) -> str:
-        """Wait until every running worker is Ready; at the deadline those that are not, in words.
+        """Wait until every running worker node is Ready. Return a message if some are not by the deadline.
 
-        The restored cluster's state of a Node dates from the backup: a worker is back once its kubelet has
-        renewed its lease since.
+        A restored Node's status is as old as the backup, so its kubelet must also have renewed its lease
+        since.
         """
-        wanted = {each.node_name for each in self._workers(task) if each.status == "Running"}
+        wanted = {worker.node_name for worker in self._list_workers(task) if worker.status == "Running"}
         since = activity.info().scheduled_time
 
-        def back() -> set[str]:
-            ready = {each.name for each in api.nodes() if each.is_ready}
-            leases = {each["metadata"]["name"]: lease_renewal(each) for each in api.list_node_leases()}
+        def list_reconnected() -> set[str]:
+            ready = {node.name for node in api.nodes() if node.is_ready}
+            leases = {lease["metadata"]["name"]: lease_renewal(lease) for lease in api.list_node_leases()}
             return {name for name in ready if (renewed := leases.get(name)) is not None and renewed > since}
 
-        def ready() -> bool | Pending:
+        def check_ready() -> bool | Pending:
             try:
-                late = wanted - back()
+                late = wanted - list_reconnected()
             except TemporaryError as error:
                 return Pending(seen=str(error))
             return not late or Pending(seen=f"not back: {abbreviate_list(sorted(late))}")
 
         with cluster_api(self._clients, task.record) as api:
             try:
-                wait_for("the workers to be Ready", ready, "healing continues with them")
+                wait_for("the workers to be Ready", check_ready, "healing continues with them")
             except PermanentError as error:
                 return str(error)
         return ""
 
-    def _workers(self, task: StageCall) -> list[MachineState]:
+    def _list_workers(self, task: StageCall) -> list[MachineState]:
         machines = machines_in_service(self._clients.ecs(task.record.provider), task.record)
-        return [each for each in machines if each.role == names.ROLE_WORKER]
+        return [machine for machine in machines if machine.role == names.ROLE_WORKER]
 
     def _run_on(
         self, task: StageCall, workers: Sequence[MachineState], operation: NodeOperation
     ) -> dict[str, str]:
-        """Why the operation failed, by instance id."""
+        """Run the operation on the worker nodes in parallel. Return the errors by instance id."""
         ecs = self._clients.ecs(task.record.provider)
 
         def run(instance_id: str) -> tuple[str, str]:
-            # One that starts no command must not hold up kube-proxy on the others, nor the new masters.
+            # A machine that starts no command must not delay the other workers or the new masters.
             within = datetime.now(UTC) - activity.info().scheduled_time + DELIVERY_TIMEOUT
             try:
                 run_operation(ecs, instance_id, operation, start_within=within)
@@ -125,19 +122,18 @@ class RecoveryWorkers:
                 return instance_id, str(error)
             return instance_id, ""
 
-        results = run_parallel([partial(run, worker.instance_id) for worker in workers], _AT_ONCE)
-        return {instance_id: why for instance_id, why in results if why}
+        results = run_parallel([partial(run, worker.instance_id) for worker in workers], _MAX_PARALLEL)
+        return {instance_id: error_text for instance_id, error_text in results if error_text}
 
 
 def _restart_dns(api: ClusterApi) -> None:
-    """One pod after the other, as `kubectl rollout restart` does."""
+    """Restart CoreDNS one pod at a time, as `kubectl rollout restart` does."""
     found = api.system_object("deployments", DNS)
     if found is not None:
         metadata = {"annotations": {_RESTARTED: activity.info().scheduled_time.isoformat()}}
         api.change_system_object("deployments", found, {"spec": {"template": {"metadata": metadata}}})
 
 
-def _raises_revisions(record: ClusterRecord) -> bool:
-    """Whether a restored etcd refuses watches from before, so that whoever has one lists again: from 3.6 on
-    (`etcdutl snapshot restore --bump-revision`)."""
+def _bumps_revision(record: ClusterRecord) -> bool:
+    """True from etcd 3.6, whose restore (`--bump-revision`) ends old watches, so that clients list again."""
     return minor((record.actual or record.asked).etcd) >= (3, 6)

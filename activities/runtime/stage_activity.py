@@ -1,4 +1,4 @@
-"""How the stages of a recovery become activities: they get a cluster's key and read its record themselves."""
+"""Turns the stages of a recovery into activities that receive a cluster's key and read its record."""
 
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -16,18 +16,17 @@ from wdrip.models.recovery.plan import RecoveryPlan
 
 @dataclass(frozen=True)
 class StageCall:
-    """One stage to be carried out or undone. Most fields are those of `RecoverTask`."""
+    """The input of a stage or of its rollback. Most fields are those of `RecoverTask`."""
 
     record: ClusterRecord
-    """Of the cluster whose infrastructure is used, with the recovered cluster's settings; once the identity
-    is staged, also with its network."""
+    """The target's record with the recovered settings, and with the recovered network once that is known."""
     plan: RecoveryPlan
     attempt_id: str
     machine: MachineRecord | None
 
     @property
     def backup(self) -> BackupEntry:
-        """What is restored."""
+        """The backup that is restored."""
         return self.plan.backup
 
     @property
@@ -39,7 +38,7 @@ class StageCall:
 
 
 def read_stage(clients: Clients, task: RecoverTask) -> StageCall:
-    """The task with the cluster's record. Raises as `read_record` does."""
+    """Add the cluster's record to the task. Raises as `read_record` does."""
     record = task.plan.recovered(read_record(clients, task.cluster)).with_network(task.network)
     return StageCall(record, task.plan, task.attempt_id, task.machine)
 
@@ -54,14 +53,16 @@ Result = TypeVar("Result")
 
 
 def stage_activity(
-    method: Callable[[Owner, StageCall], Result],
-) -> Callable[[Owner, RecoverTask], Result]:
-    """Make a method an activity of its name, which takes a `RecoverTask`."""
+    name: str,
+) -> Callable[[Callable[[Owner, StageCall], Result]], Callable[[Owner, RecoverTask], Result]]:
+    """Register a method as the activity `name`, whose input is a `RecoverTask`."""
 
-    def carried_out(self: Owner, task: RecoverTask) -> Result:
-        return method(self, read_stage(self._clients, task))
+    def decorate(method: Callable[[Owner, StageCall], Result]) -> Callable[[Owner, RecoverTask], Result]:
+        def run(self: Owner, task: RecoverTask) -> Result:
+            return method(self, read_stage(self._clients, task))
 
-    carried_out.__doc__ = method.__doc__
-    # Temporal converts by these; an annotated `self` would count as an argument.
-    carried_out.__annotations__ = {"task": RecoverTask, "return": method.__annotations__["return"]}
-    return activity.defn(name=method.__name__, no_thread_cancel_exception=True)(carried_out)
+        # Temporal converts payloads by these annotations; an annotated `self` would count as an argument.
+        run.__annotations__ = {"task": RecoverTask, "return": method.__annotations__["return"]}
+        return activity.defn(name=name, no_thread_cancel_exception=True)(run)
+
+    return decorate

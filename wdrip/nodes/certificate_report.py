@@ -1,4 +1,4 @@
-"""Reads what `list_etcd_members` printed of the machine's certificates."""
+"""Parses the expiry times of a machine's certificates from the output of `list_etcd_members`."""
 
 import re
 from datetime import UTC, datetime
@@ -11,17 +11,14 @@ _RENEWED = re.compile(
     r"|(admin|super-admin|controller-manager|scheduler)\.conf)"
     r"|kube-apiserver"
 )
-"""What `kubeadm certs renew` and a restart of the API server renew. A kubelet renews its own; all others
-are valid for ten years."""
+"""The certificates renewed by `kubeadm certs renew` and an API server restart. A kubelet renews its own; all
+others are valid for ten years."""
 
 
 def parse_earliest_expiry(output: str, now: datetime) -> CertificateEnd | None:
-    """The certificate that expires first of those that wdrip renews, with the expiry of each.
-
-    None when the output, of `now`, names none.
-    """
+    """Return the first to expire of the certificates that wdrip renews; None if the output lists none."""
     found = [(int(end), int(written), file) for end, written, file in _LINE.findall(output)]
-    renewed = [each for each in found if _RENEWED.fullmatch(each[2])]
+    renewed = [certificate for certificate in found if _RENEWED.fullmatch(certificate[2])]
     if not renewed:
         return None
     ends, written, file = min(renewed)

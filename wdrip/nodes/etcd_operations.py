@@ -1,12 +1,12 @@
-"""etcd's members: reading and changing them, from a machine that is a healthy member.
+"""Operations that read and change etcd's membership.
 
-The machine that joins only starts its own member (`start_joining_etcd`). Every change of the membership is
-made on a machine that is known to be healthy, one step at a time, so that the planner observes each step
-before the next, and no command that reaches an abandoned machine late can change the quorum.
+Every change is made on a healthy member, one step at a time; a joining machine only starts its own member. So
+the planner observes each step before the next, and a command that reaches an abandoned machine late cannot
+change the quorum.
 
-The order for one more: `add_etcd_learner` (on a member), `start_joining_etcd` (on the new machine),
-`promote_etcd_member` (on a member). For one less: `move_etcd_leader` if it leads, `remove_etcd_member`, then
-`leave_cluster` on the machine itself. An interrupted run leaves at most a learner, without a vote.
+To add a member: `add_etcd_learner` (on a member), `start_joining_etcd` (on the new machine),
+`promote_etcd_member` (on a member). To remove one: `move_etcd_leader` if it leads, `remove_etcd_member`, then
+`leave_cluster` on its machine. An interrupted sequence leaves at most a learner, which has no vote.
 """
 
 from collections.abc import Sequence
@@ -16,11 +16,10 @@ from wdrip.nodes.operations import NodeOperation, render
 
 
 def list_etcd_members(endpoints: Sequence[str] = ()) -> NodeOperation:
-    """Print the members, and how each one answers, for `wdrip.nodes.etcd_report.read_report`; and which
-    certificate of the machine expires first, for `wdrip.nodes.certificate_report`.
+    """Print the members with their health (see `etcd_report`) and the machine's certificates.
 
-    The members are read from this machine's own member, or else from the first of `endpoints` (client URLs)
-    that answers. Takes a few seconds at most, however many members are dead; succeeds even when all are.
+    The list comes from this machine's member, or else from the first of `endpoints` (client URLs) that
+    responds. Takes a few seconds at most, and succeeds even if all members are down.
     """
     return render(
         "list-etcd-members",
@@ -31,42 +30,39 @@ def list_etcd_members(endpoints: Sequence[str] = ()) -> NodeOperation:
 
 
 def compare_etcd_data(endpoints: Sequence[str]) -> NodeOperation:
-    """Print, for `wdrip.nodes.etcd_report.read_hashes`, the hash of each member's data at one revision.
-
-    endpoints: client URLs of healthy members.
-    """
+    """Print the data hash of each of `endpoints` (client URLs of healthy members) at one common revision."""
     return render(
         "compare-etcd-data", {"ENDPOINTS": ",".join(endpoints)}, parts=("etcd",), caches_success=False
     )
 
 
 def check_etcd_data() -> NodeOperation:
-    """Print, for `data_is_gone`, whether the machine has the data of a member that has run."""
-    return render("look-at-etcd-data", {}, caches_success=False)
+    """Print whether the machine still has its etcd member's data; see `data_is_gone`."""
+    return render("look-at-etcd-data", {}, script="check-etcd-data", caches_success=False)
 
 
 def data_is_gone(output: str) -> bool:
-    """Whether `check_etcd_data` found nothing; False for anything that is not its output."""
+    """True if `check_etcd_data` found no data. False for any other output."""
     return "etcd data: gone" in output.splitlines()
 
 
 def add_etcd_learner(member_name: str, ip: str) -> NodeOperation:
-    """On a healthy member: add a learner at `https://<ip>:2380`; prints `member: <id>`.
+    """On a healthy member: add a learner at `https://<ip>:2380` unless it exists; print `member: <id>`.
 
-    An existing one is success. Fails with NO_SUCH_MEMBER when another machine's member has the address, and
-    when etcd rejects it (it accepts one learner at a time).
+    Fails with NO_SUCH_MEMBER if another machine's member has the address. Also fails if etcd rejects it: etcd
+    accepts one learner at a time.
     """
-    return _change("add-etcd-learner", {"NEW_NAME": member_name, "NEW_IP": ip})
+    return _render_change("add-etcd-learner", {"NEW_NAME": member_name, "NEW_IP": ip})
 
 
 def start_joining_etcd(
     member_name: str, ip: str, cluster_token: str, member_id: str, endpoints: Sequence[str]
 ) -> NodeOperation:
-    """On the new machine: start the member that `add_etcd_learner` announced, until it answers.
+    """On the new machine: start the member that `add_etcd_learner` added, and wait until it responds.
 
-    member_id: hex, from `add_etcd_learner`; endpoints: client URLs of healthy voters, only read. Data of an
-    earlier membership is removed. Fails with NOT_IN_TIME, and with MEMBER_DATA_LOST when the member has run
-    before and its data is gone: it might vote twice, so it must be removed and added again.
+    member_id: hex. endpoints: client URLs of healthy voters, which are only read. Data of an earlier
+    membership is deleted. Fails with NOT_IN_TIME, or with MEMBER_DATA_LOST if the member has run before and
+    its data is gone: it might vote twice, so it must be removed and added again.
     """
     return render(
         "start-joining-etcd",
@@ -83,33 +79,32 @@ def start_joining_etcd(
 
 
 def promote_etcd_member(member_id: str, deadline_seconds: int = 300) -> NodeOperation:
-    """On a healthy member: give a learner its vote once it has caught up, and while it answers.
+    """On a healthy member: promote a learner once it has caught up, provided that it responds.
 
-    One that already votes is success. Fails with NO_SUCH_MEMBER, or with NOT_IN_TIME and its progress.
+    Succeeds if it is already a voter. Fails with NO_SUCH_MEMBER, or with NOT_IN_TIME and the learner's
+    progress.
     """
-    return _change("promote-etcd-member", {"MEMBER_ID": member_id, "DEADLINE": str(deadline_seconds)})
+    return _render_change("promote-etcd-member", {"MEMBER_ID": member_id, "DEADLINE": str(deadline_seconds)})
 
 
 def move_etcd_leader(member_id: str, deadline_seconds: int = 30) -> NodeOperation:
-    """On a healthy member: make `member_id` the leader. Fails with NO_SUCH_MEMBER for one without a vote, or
-    with NOT_IN_TIME."""
-    return _change("move-etcd-leader", {"MEMBER_ID": member_id, "DEADLINE": str(deadline_seconds)})
+    """On a healthy member: make a voter the leader. Fails with NO_SUCH_MEMBER or NOT_IN_TIME."""
+    return _render_change("move-etcd-leader", {"MEMBER_ID": member_id, "DEADLINE": str(deadline_seconds)})
 
 
 def remove_etcd_member(member_id: str) -> NodeOperation:
-    """On another, healthy member: remove a member. A missing one is success.
+    """On another, healthy member: remove a member, if it exists.
 
-    Fails when etcd rejects it because too few of the others are up. `wdrip.planning` decides beforehand
-    whether the rest keeps its quorum.
+    Fails if etcd rejects that because too few others are up. The planner checks the quorum beforehand.
     """
-    return _change("remove-etcd-member", {"MEMBER_ID": member_id})
+    return _render_change("remove-etcd-member", {"MEMBER_ID": member_id})
 
 
 def defragment_etcd_member(ip: str) -> NodeOperation:
-    """On the member's own machine: return the space that deletions have freed from its database file.
+    """On the member's own machine: defragment its database. Fails with NOT_IN_TIME.
 
-    Where etcd is full, it is compacted first, and takes writes again once every member that answers is below
-    the limit. The member answers nobody meanwhile: about 10 s for each GiB. Fails with NOT_IN_TIME.
+    A full etcd is compacted first, and accepts writes again once every responding member is below the quota.
+    The member does not respond meanwhile, for about 10 s per GiB.
     """
     return render(
         "defragment-etcd-member",
@@ -120,7 +115,7 @@ def defragment_etcd_member(ip: str) -> NodeOperation:
 
 
 def parse_added_member(output: str) -> str:
-    """The id (hex) in the output of `add_etcd_learner`. Raises ValueError when there is none."""
+    """Parse the member id (hex) from the output of `add_etcd_learner`. Raises ValueError if there is none."""
     for line in reversed(output.splitlines()):
         label, _, member_id = line.partition("member: ")
         if not label and member_id:
@@ -128,6 +123,6 @@ def parse_added_member(output: str) -> str:
     raise ValueError("etcd named no member")
 
 
-def _change(name: str, parameters: dict[str, str]) -> NodeOperation:
-    # Never answered by a kept result: the same change may be due again, after the opposite one.
+def _render_change(name: str, parameters: dict[str, str]) -> NodeOperation:
+    # Never use a cached result: the same change may be needed again after the opposite one.
     return render(name, parameters, parts=("etcd", "etcd-members"), caches_success=False)

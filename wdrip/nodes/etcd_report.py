@@ -1,4 +1,4 @@
-"""Reads what `list_etcd_members` printed."""
+"""Parses the output of `list_etcd_members` and `compare_etcd_data`."""
 
 import json
 from collections.abc import Mapping
@@ -9,7 +9,7 @@ from wdrip.models.reconcile.members import DataHash, EtcdMember, Health
 _BEGIN, _END = "-----BEGIN ETCD MEMBERS-----", "-----END ETCD MEMBERS-----"
 
 _FULL = "alarm:NOSPACE"
-"""The error of a member whose database is full: it votes and answers reads, and takes no writes."""
+"""The error of a member whose database is full: it votes and serves reads, but accepts no writes."""
 
 _CORRUPT = "alarm:CORRUPT"
 
@@ -17,42 +17,43 @@ _Json = Mapping[str, Any]
 
 
 def read_report(output: str) -> tuple[EtcdMember, ...] | None:
-    """The members in the output of `list_etcd_members`; None when no member listed them.
+    """Parse the members; None if no member could list them. Raises ValueError if the output has no report.
 
-    A voter is healthy when a read through the quorum succeeded at its own address, a learner when it reported
-    its status; `unknown` is one that has never started, and so has no address to query. The leader is the
-    member that reports itself as leader in the newest term. Raises ValueError when the output holds no
-    report.
+    A voter is healthy if a quorum read at its own address succeeded, a learner if it reported its status. A
+    member that has never started has no address, so its health is unknown. The leader is the member that
+    claims to lead in the newest term.
     """
-    report = _between_marks(output)
+    report = _extract_report(output)
     listed = report["members"]
     if listed is None:
         return None
     answers = {answer["url"]: answer for answer in report["endpoints"]}
-    members = [_member(member, answers) for member in listed["members"]]
+    members = [_parse_member(member, answers) for member in listed["members"]]
     leading = max((term for _, term in members), default=0)
     return tuple(member.model_copy(update={"leader": term == leading > 0}) for member, term in members)
 
 
 def has_several_leaders(output: str) -> bool:
-    """Whether several members in the output of `list_etcd_members` report that they lead."""
-    statuses = [each["Status"] for answer in _between_marks(output)["endpoints"] for each in answer["status"]]
-    return len([each for each in statuses if each.get("leader") == each["header"]["member_id"]]) > 1
+    """True if several members in the output of `list_etcd_members` claim to be the leader."""
+    statuses = [
+        entry["Status"] for answer in _extract_report(output)["endpoints"] for entry in answer["status"]
+    ]
+    return len([status for status in statuses if status.get("leader") == status["header"]["member_id"]]) > 1
 
 
 def read_hashes(output: str) -> dict[str, DataHash] | None:
-    """By id of the member (hex), from the output of `compare_etcd_data`; None when it has none."""
+    """Parse the output of `compare_etcd_data` into hashes by member id (hex); None if it has no result."""
     _, found, text = output.rpartition("wdrip-result ")
     if not found:
         return None
-    answers = [each["HashKV"] for each in json.loads(text.splitlines()[0])]
+    answers = [entry["HashKV"] for entry in json.loads(text.splitlines()[0])]
     return {
-        f"{each['header']['member_id']:x}": DataHash(each.get("compact_revision", 0), each["hash"])
-        for each in answers
+        f"{answer['header']['member_id']:x}": DataHash(answer.get("compact_revision", 0), answer["hash"])
+        for answer in answers
     }
 
 
-def _between_marks(output: str) -> dict[str, Any]:
+def _extract_report(output: str) -> dict[str, Any]:
     _, begin, rest = output.rpartition(_BEGIN)
     text, end, _ = rest.partition(_END)
     if not begin or not end:
@@ -61,12 +62,12 @@ def _between_marks(output: str) -> dict[str, Any]:
     return report
 
 
-def _member(listed: _Json, answers: Mapping[str, _Json]) -> tuple[EtcdMember, int]:
-    """The member, and the term in which it reports to lead (0: it does not)."""
+def _parse_member(listed: _Json, answers: Mapping[str, _Json]) -> tuple[EtcdMember, int]:
+    """Return the member, and the term in which it claims to lead (0 if it does not)."""
     urls: list[str] = listed.get("clientURLs", [])
     learner = bool(listed.get("isLearner", False))
     answer = next((answers[url] for url in urls if url in answers), None)
-    status = _status(answer, listed["ID"])
+    status = _find_status(answer, listed["ID"])
     header = status.get("header", {})
     leads = bool(status) and status.get("leader") == listed["ID"]
     return EtcdMember(
@@ -75,18 +76,18 @@ def _member(listed: _Json, answers: Mapping[str, _Json]) -> tuple[EtcdMember, in
         peer_url=listed["peerURLs"][0],
         client_url=urls[0] if urls else "",
         learner=learner,
-        health=_health(answer, learner, status),
+        health=_evaluate_health(answer, learner, status),
         revision=header.get("revision"),
         db_size=status.get("dbSize"),
         db_in_use=status.get("dbSizeInUse"),
         db_limit=status.get("dbSizeQuota"),
-        full=any(_FULL in each for each in status.get("errors", ())),
-        corrupt=any(_CORRUPT in each for each in status.get("errors", ())),
+        full=any(_FULL in error for error in status.get("errors", ())),
+        corrupt=any(_CORRUPT in error for error in status.get("errors", ())),
     ), int(status.get("raftTerm", 0)) if leads else 0
 
 
-def _status(answer: _Json | None, member_id: int) -> _Json:
-    """The member's own status; empty when it gave none, or when another member answers at its address."""
+def _find_status(answer: _Json | None, member_id: int) -> _Json:
+    """Return the member's status; empty if it gave none, or if another member responds at its address."""
     for entry in answer["status"] if answer else ():
         status: _Json = entry["Status"]
         if status["header"]["member_id"] == member_id:
@@ -94,9 +95,9 @@ def _status(answer: _Json | None, member_id: int) -> _Json:
     return {}
 
 
-def _health(answer: _Json | None, learner: bool, status: _Json) -> Health:
+def _evaluate_health(answer: _Json | None, learner: bool, status: _Json) -> Health:
     if answer is None:
         return Health.UNKNOWN
-    errors = [each for each in status.get("errors", ()) if _FULL not in each]
-    well = bool(status) and (learner or answer["health"]) and not errors
-    return Health.HEALTHY if well else Health.UNHEALTHY
+    errors = [error for error in status.get("errors", ()) if _FULL not in error]
+    healthy = bool(status) and (learner or answer["health"]) and not errors
+    return Health.HEALTHY if healthy else Health.UNHEALTHY

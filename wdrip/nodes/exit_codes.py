@@ -6,7 +6,7 @@ from enum import IntEnum, unique
 
 @unique
 class ExitCode(IntEnum):
-    """Why a script failed. Numbers of sysexits.h where one fits; any other code is an unexpected failure.
+    """Why a script failed. Numbers are from sysexits.h where one fits; any other is an unexpected failure.
 
     A script uses the name as a variable, e.g. `fail "$NOT_IN_TIME" "…"`; `render_exit_codes` defines it.
     """
@@ -26,7 +26,7 @@ class ExitCode(IntEnum):
     SNAPSHOT_CORRUPTED = 72
     """The snapshot's hash or structure is wrong, it does not restore, or it is not on this machine."""
     NO_SPACE = 73
-    """EX_CANTCREAT: the disk has less free space than needed, or takes no files at all; nothing was done."""
+    """EX_CANTCREAT: the disk has too little free space, or cannot be written at all; nothing was done."""
     UPLOAD_FAILED = 74
     """EX_IOERR: the upload was rejected or did not arrive complete; retry with a new URL."""
     STILL_RUNNING = 75
@@ -36,14 +36,12 @@ class ExitCode(IntEnum):
     DATA_IN_THE_WAY = 77
     """The machine has etcd data that did not come from this snapshot; it was not touched."""
     WRONG_KEY = 78
-    """EX_CONFIG: the machine does not have the key that the backup was encrypted with; this is not evidence
-    against the backup."""
+    """EX_CONFIG: the machine lacks the key that encrypted the backup. The backup may still be good."""
     MACHINE_FAILED = 79
-    """The machine could not finish a check of a backup: a program was killed, or had no memory or disk. This
-    is not evidence against the backup."""
+    """A process checking a backup was killed, or ran out of memory or disk. The backup may still be good."""
 
 
 def render_exit_codes(script: str) -> str:
-    """Shell lines that define the exit codes that `script` uses; RunCommand's content is small."""
+    """Render shell assignments for only those exit codes that `script` uses: a command's size is limited."""
     used = set(re.findall(r"\$\{?(\w+)", script))
     return "".join(f"{code.name}={code.value}\n" for code in ExitCode if code.name in used)

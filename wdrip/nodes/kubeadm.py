@@ -1,8 +1,7 @@
-"""kubeadm's configuration file, in the API version that the Kubernetes version reads.
+"""Renders kubeadm's configuration file, in the API version that the Kubernetes version reads.
 
-Pure rendering. It contains no token: the machine adds the bootstrap token from its secrets
-(`operations.init_control_plane`). Settings that depend on the machine (cgroup driver and the like) are not in
-it either: the machine gives those to its kubelet itself.
+The machine adds the bootstrap token from its secrets, and passes machine-specific settings such as the cgroup
+driver to its kubelet itself.
 """
 
 import re
@@ -29,7 +28,7 @@ from wdrip.nodes.operations import (
 )
 
 LOCAL_ETCD = names.etcd_client_url("127.0.0.1")
-"""Every API server uses the etcd member of its own machine, so that no change of the members touches it."""
+"""Every API server uses the etcd member on its own machine, so membership changes do not affect it."""
 
 MAX_PODS = 110
 """The kubelet's own default of pods per node; a node with a smaller pod range gets fewer."""
@@ -42,8 +41,8 @@ _CONTAINERD_SOCKET = "/run/containerd/containerd.sock"
 # kube-proxy's own defaults; the machine writes 0 ("leave the kernel's") where it may not set them.
 _CONNTRACK = {"maxPerCore": 32768, "min": 131072}
 
-_KUBELETS_OWN_LABEL_DOMAINS = ("kubelet.kubernetes.io", "node.kubernetes.io")
-_KUBELETS_OWN_LABELS = frozenset(
+_KUBELET_LABEL_DOMAINS = ("kubelet.kubernetes.io", "node.kubernetes.io")
+_KUBELET_LABELS = frozenset(
     {
         "kubernetes.io/arch",
         "kubernetes.io/hostname",
@@ -58,14 +57,14 @@ _KUBELETS_OWN_LABELS = frozenset(
     }
 )
 
-_SURELY_TEXT = re.compile(r"[A-Za-z/][A-Za-z0-9./:_-]+")
+_PLAIN_STRING = re.compile(r"[A-Za-z/][A-Za-z0-9./:_-]+")
 
 _Document = dict[str, Any]
 
 
 @dataclass(frozen=True)
 class NodeIdentity:
-    """How one machine enters the cluster."""
+    """How one machine registers as a Node."""
 
     name: str
     """Node name, e.g. `192.168.0.77.i-bp12a2wcmbrd4383cai3`."""
@@ -74,17 +73,16 @@ class NodeIdentity:
     provider_id: str
     """E.g. `cn-hangzhou.i-bp12a2wcmbrd4383cai3`."""
     kubelet_arguments: Mapping[str, str] = field(default_factory=lambda: MappingProxyType({}))
-    """More kubelet flags, without the leading hyphens: only those that a pool may set."""
+    """Extra kubelet flags, without the leading hyphens. Only those that a pool may set."""
     labels: Mapping[str, str] = field(default_factory=lambda: MappingProxyType({}))
-    """Labels that the Node is registered with; of Kubernetes' own labels only those that `kubelet_may_set`
-    allows."""
+    """The Node's initial labels; each must pass `kubelet_may_set`."""
     taints: tuple[Taint, ...] | None = None
-    """Taints that the Node is registered with; None leaves kubeadm's own: the control plane's, or none."""
+    """The Node's initial taints; None for kubeadm's default."""
 
 
 @dataclass(frozen=True)
 class KubeadmInput:
-    """Everything that decides the first control plane node's configuration."""
+    """The inputs of the first master's configuration."""
 
     cluster_name: str
     kubernetes_version: str
@@ -92,7 +90,7 @@ class KubeadmInput:
     endpoint_name: str
     """Host name of the API server inside the cluster."""
     sans: tuple[str, ...]
-    """Further names and addresses for the API server's certificate: those asked for, both endpoints."""
+    """Extra names and addresses for the API server's certificate: the user's, and both endpoints."""
     pod_cidr: str
     service_cidr: str
     """Both without host bits, e.g. `172.16.0.0/16`."""
@@ -100,16 +98,16 @@ class KubeadmInput:
     node_mask: int
     """Prefix length of the pod range of one node (`network.netMask`), e.g. 25."""
     proxy_mode: str
-    """`ipvs`, `iptables` or `nftables`, as requested; the machine uses another where it is not possible."""
+    """`ipvs`, `iptables` or `nftables`. The machine falls back to another if this one cannot work."""
     image_repository: str
     node: NodeIdentity
     kubernetes: Kubernetes
-    """With what a person adds to the arguments of Kubernetes' programs."""
+    """Includes the user's extra arguments for the components."""
 
 
 @dataclass(frozen=True)
 class JoinInput:
-    """Everything that decides the configuration of a node that joins."""
+    """The inputs of a joining node's configuration."""
 
     kubernetes_version: str
     node: NodeIdentity
@@ -117,47 +115,47 @@ class JoinInput:
 
 
 def api_version(kubernetes_version: str) -> str:
-    """`kubeadm.k8s.io/v1beta2` (1.15–1.21), `v1beta3` (1.22–1.30) or `v1beta4` (from 1.31).
+    """Return `kubeadm.k8s.io/v1beta2` (1.15–1.21), `v1beta3` (1.22–1.30) or `v1beta4` (from 1.31).
 
-    The versions in which kubeadm first reads each, from the kubeadm configuration reference. Raises
-    InvalidInput for anything older or unreadable.
+    Source: the kubeadm configuration reference. Raises InvalidInput for an older or malformed version.
     """
-    own = _minor(kubernetes_version)
-    if own >= _FIRST_MINOR_OF_V1BETA4:
+    number = _require_minor(kubernetes_version)
+    if number >= _FIRST_MINOR_OF_V1BETA4:
         return _V1BETA4
-    return _V1BETA3 if own >= _FIRST_MINOR_OF_V1BETA3 else _V1BETA2
+    return _V1BETA3 if number >= _FIRST_MINOR_OF_V1BETA3 else _V1BETA2
 
 
-def init_config(given: KubeadmInput) -> str:
-    """YAML documents InitConfiguration, ClusterConfiguration, KubeletConfiguration, KubeProxyConfiguration.
+def init_config(settings: KubeadmInput) -> str:
+    """Render the YAML documents for `kubeadm init`. Raises InvalidInput if the version is unknown."""
+    version = api_version(settings.kubernetes_version)
+    return _dump_yaml(
+        _init_configuration(settings, version),
+        _cluster_configuration(settings, version),
+        _kubelet_configuration(settings),
+        _proxy_configuration(settings),
+    )
 
-    Raises InvalidInput when the version is unknown.
+
+def join_config(settings: JoinInput) -> str:
+    """Render the JoinConfiguration. Raises InvalidInput for an unknown version or a forbidden label.
+
+    The machine writes DISCOVERY_FILE from its secrets; it has the API server's address and CA.
     """
-    version = api_version(given.kubernetes_version)
-    return _documents(_init(given, version), _cluster(given, version), _kubelet(given), _kube_proxy(given))
-
-
-def join_config(given: JoinInput) -> str:
-    """YAML document JoinConfiguration. Raises InvalidInput when the version is unknown, or a kubelet may not
-    set a label.
-
-    DISCOVERY_FILE, which the machine makes from its secrets, says how the API server is found and trusted.
-    """
-    version = api_version(given.kubernetes_version)
+    version = api_version(settings.kubernetes_version)
     document: _Document = {
         "apiVersion": version,
         "kind": "JoinConfiguration",
         "discovery": {"file": {"kubeConfigPath": DISCOVERY_FILE}},
-        "nodeRegistration": _registration(given.node, version),
+        "nodeRegistration": _node_registration(settings.node, version),
     }
-    if given.control_plane:
+    if settings.control_plane:
         document["controlPlane"] = {
-            "localAPIEndpoint": {"advertiseAddress": given.node.ip, "bindPort": names.API_PORT}
+            "localAPIEndpoint": {"advertiseAddress": settings.node.ip, "bindPort": names.API_PORT}
         }
-    return _documents(document)
+    return _dump_yaml(document)
 
 
-def _minor(kubernetes_version: str) -> int:
+def _require_minor(kubernetes_version: str) -> int:
     try:
         found = minor(kubernetes_version)
     except ValueError:
@@ -171,28 +169,28 @@ def _minor(kubernetes_version: str) -> int:
     return found[1]
 
 
-def _init(given: KubeadmInput, version: str) -> _Document:
+def _init_configuration(settings: KubeadmInput, version: str) -> _Document:
     return {
         "apiVersion": version,
         "kind": "InitConfiguration",
-        "localAPIEndpoint": {"advertiseAddress": given.node.ip, "bindPort": names.API_PORT},
-        "nodeRegistration": _registration(given.node, version),
+        "localAPIEndpoint": {"advertiseAddress": settings.node.ip, "bindPort": names.API_PORT},
+        "nodeRegistration": _node_registration(settings.node, version),
     }
 
 
-def _cluster(given: KubeadmInput, version: str) -> _Document:
-    volumes = api_server_volumes(given.kubernetes)
+def _cluster_configuration(settings: KubeadmInput, version: str) -> _Document:
+    volumes = api_server_volumes(settings.kubernetes)
     return {
         "apiVersion": version,
         "kind": "ClusterConfiguration",
-        "clusterName": given.cluster_name,
-        "kubernetesVersion": given.kubernetes_version,
-        "controlPlaneEndpoint": f"{given.endpoint_name}:{names.API_PORT}",
-        "imageRepository": given.image_repository,
+        "clusterName": settings.cluster_name,
+        "kubernetesVersion": settings.kubernetes_version,
+        "controlPlaneEndpoint": f"{settings.endpoint_name}:{names.API_PORT}",
+        "imageRepository": settings.image_repository,
         "networking": {
-            "podSubnet": given.pod_cidr,
-            "serviceSubnet": given.service_cidr,
-            "dnsDomain": given.dns_domain,
+            "podSubnet": settings.pod_cidr,
+            "serviceSubnet": settings.service_cidr,
+            "dnsDomain": settings.dns_domain,
         },
         "etcd": {
             "external": {
@@ -203,21 +201,21 @@ def _cluster(given: KubeadmInput, version: str) -> _Document:
             }
         },
         "apiServer": {
-            "certSANs": _unique((*given.sans, given.endpoint_name, given.node.ip)),
-            **_component(api_server_arguments(given.kubernetes), version),
+            "certSANs": _unique((*settings.sans, settings.endpoint_name, settings.node.ip)),
+            **_component(api_server_arguments(settings.kubernetes), version),
             **({"extraVolumes": volumes} if volumes else {}),
         },
         "controllerManager": _component(
             {
-                "node-cidr-mask-size": str(given.node_mask),
-                # At its start it requests an account and a token for each controller. With the default of 30
+                "node-cidr-mask-size": str(settings.node_mask),
+                # At startup it requests an account and a token for each controller. With the default of 30
                 # that takes five seconds, in which no pod is created. The steady rate is unchanged.
                 "kube-api-burst": "200",
-                **given.kubernetes.controller_manager.extra_args,
+                **settings.kubernetes.controller_manager.extra_args,
             },
             version,
         ),
-        "scheduler": _component(given.kubernetes.scheduler.extra_args, version),
+        "scheduler": _component(settings.kubernetes.scheduler.extra_args, version),
     }
 
 
@@ -225,44 +223,43 @@ def _component(arguments: Mapping[str, str], version: str) -> _Document:
     return {"extraArgs": _arguments(arguments, version)} if arguments else {}
 
 
-def _kubelet(given: KubeadmInput) -> _Document:
+def _kubelet_configuration(settings: KubeadmInput) -> _Document:
     return {
         "apiVersion": "kubelet.config.k8s.io/v1beta1",
         "kind": "KubeletConfiguration",
-        "maxPods": min(MAX_PODS, pod_addresses(given.node_mask)),
+        "maxPods": min(MAX_PODS, pod_addresses(settings.node_mask)),
         # A new node is Ready at the first check that finds its pod network. Without a change nothing is sent
         # until the next report is due. (Defaults: 10 s and 5 min; the second follows the first if set.)
         "nodeStatusUpdateFrequency": "3s",
         "nodeStatusReportFrequency": "5m",
-        **given.kubernetes.kubelet,
+        **settings.kubernetes.kubelet,
     }
 
 
-def _kube_proxy(given: KubeadmInput) -> _Document:
+def _proxy_configuration(settings: KubeadmInput) -> _Document:
     return {
         "apiVersion": "kubeproxy.config.k8s.io/v1alpha1",
         "kind": "KubeProxyConfiguration",
-        "mode": given.proxy_mode,
-        "clusterCIDR": given.pod_cidr,
+        "mode": settings.proxy_mode,
+        "clusterCIDR": settings.pod_cidr,
         "conntrack": dict(_CONNTRACK),
     }
 
 
 def kubelet_may_set(label: str) -> bool:
-    """Whether a kubelet may give its own Node a label of this key.
+    """True if a kubelet may set this label on its own Node; with any other it would not start.
 
-    Of the names below kubernetes.io and k8s.io only some, from the kubelet's flag reference
-    (`--node-labels`); with any other the kubelet would not start.
+    Only some labels under kubernetes.io and k8s.io are allowed; see the reference of `--node-labels`.
     """
     prefix, _, _ = label.rpartition("/")
     reserved = any(
         prefix == domain or prefix.endswith(f".{domain}") for domain in ("kubernetes.io", "k8s.io")
     )
-    own = any(prefix == domain or prefix.endswith(f".{domain}") for domain in _KUBELETS_OWN_LABEL_DOMAINS)
-    return not reserved or own or label in _KUBELETS_OWN_LABELS
+    own = any(prefix == domain or prefix.endswith(f".{domain}") for domain in _KUBELET_LABEL_DOMAINS)
+    return not reserved or own or label in _KUBELET_LABELS
 
 
-def _registration(node: NodeIdentity, version: str) -> _Document:
+def _node_registration(node: NodeIdentity, version: str) -> _Document:
     if wrong := find_disallowed_flags(node.kubelet_arguments):
         raise InvalidInput("kubeletArguments", f"{wrong[0]!r} may not be set", "remove it")
     arguments = {"node-ip": node.ip, "provider-id": node.provider_id, **node.kubelet_arguments}
@@ -300,13 +297,13 @@ class _Dumper(yaml.SafeDumper):
     """Quotes what kubeadm's YAML reader could read as something other than text, such as `y` or `1e3`."""
 
 
-def _text(dumper: yaml.SafeDumper, text: str) -> yaml.ScalarNode:
-    style = None if _SURELY_TEXT.fullmatch(text) else '"'
+def _represent_string(dumper: yaml.SafeDumper, text: str) -> yaml.ScalarNode:
+    style = None if _PLAIN_STRING.fullmatch(text) else '"'
     return dumper.represent_scalar("tag:yaml.org,2002:str", text, style)
 
 
-_Dumper.add_representer(str, _text)
+_Dumper.add_representer(str, _represent_string)
 
 
-def _documents(*documents: _Document) -> str:
+def _dump_yaml(*documents: _Document) -> str:
     return yaml.dump_all(documents, Dumper=_Dumper, sort_keys=False, explicit_start=True)

@@ -1,7 +1,7 @@
-"""The operations that start a control plane on restored data, in their order.
+"""Operations that start a control plane on restored data, in the order in which they run.
 
-Until `start_restored`, the only API server is a private one: without admission, on loopback, and with no
-controller manager or scheduler. So nothing in the backup can refuse, change or delay the recovery's writes.
+Until `start_restored`, only a private API server runs: on loopback, without admission, controller manager or
+scheduler. So nothing in the backup can refuse, change or delay the recovery's writes.
 """
 
 from collections.abc import Sequence
@@ -13,10 +13,10 @@ _PRIVATE_API = ("snapshotter", "reasons", "private-api")
 
 
 def prepare_restored(kubeadm_yaml: str, node_name: str, endpoint_name: str) -> NodeOperation:
-    """Write the control plane's files, start the private API server, write what joins need and register this
-    machine's Node. The restored add-ons and the kubelets' settings stay unchanged.
+    """Write the control plane's files, start the private API server, and register this machine's Node.
 
-    kubeadm_yaml: `wdrip.nodes.kubeadm.init_config`. Needs `restore_etcd`. Fails with NOT_IN_TIME.
+    Also writes the objects that joins need; the restored add-ons and kubelet settings stay unchanged.
+    kubeadm_yaml: from `init_config`. Needs `restore_etcd`. Fails with NOT_IN_TIME.
     """
     return render(
         "prepare-restored",
@@ -34,12 +34,12 @@ def clean_after_restore(
     *,
     all_others: bool = False,
 ) -> NodeOperation:
-    """Remove a restored cluster's objects of machines that are gone, and give this Node a pod range.
+    """Delete the restored Nodes whose machines are gone, and assign this Node a pod range.
 
-    gone: Nodes whose machines no longer exist (the old masters). all_others: every Node but `node_name`,
-    after a recovery onto another cluster; then kube-proxy is pointed to `endpoint_name`, too. With the Nodes
-    go their pods, leases and volume attachments. So does every bootstrap token but this machine's: one that
-    was revoked after the backup would be valid again.
+    gone: those Nodes' names. all_others: delete every Node but `node_name`, and point kube-proxy to
+    `endpoint_name`, for a recovery onto another cluster. The Nodes' pods, leases and volume attachments are
+    deleted too. So is every bootstrap token but this machine's: one revoked after the backup would be valid
+    again.
     """
     return render(
         "clean-after-restore",
@@ -57,11 +57,10 @@ def clean_after_restore(
 
 
 def start_restored(node_name: str, endpoint_name: str, ip: str, *, own_network: bool) -> NodeOperation:
-    """Wait until the Node is Ready, end the private API server, and start the control plane with the restored
-    admission rules in force.
+    """Wait until the Node is Ready, then replace the private API server with the real control plane.
 
-    own_network: False if the pod network is not wdrip's; the Node is then not Ready before its pods run.
-    Fails with NOT_IN_TIME.
+    The restored admission rules apply from then on. own_network: False for a custom pod network, with which
+    the Node is not Ready until its pods run. Fails with NOT_IN_TIME.
     """
     return render(
         "start-restored",
@@ -75,7 +74,7 @@ def start_restored(node_name: str, endpoint_name: str, ip: str, *, own_network: 
     )
 
 
-def restart_watchers(programs: Sequence[str]) -> NodeOperation:
-    """On a worker: restart the containers of these names, which needs no write to the API."""
-    settings = {"PROGRAMS": " ".join(programs)}
+def restart_watchers(containers: Sequence[str]) -> NodeOperation:
+    """On a worker node: restart the containers with these names, without writing to the API."""
+    settings = {"PROGRAMS": " ".join(containers)}
     return render("restart-watchers", settings, parts=("containers",), caches_success=False)

@@ -1,4 +1,4 @@
-"""Operations that repair the control plane on a master that runs; see `wdrip.nodes.operations`."""
+"""Operations that repair the control plane on a running master."""
 
 import re
 from collections.abc import Sequence
@@ -13,35 +13,34 @@ _ADMIN_GROUP_SINCE = (1, 29)
 
 
 def kubelet_config_map_name(version: str) -> str:
-    """The name of the ConfigMap with the kubelets' settings. version: of Kubernetes, e.g. `v1.37.3`."""
+    """Return the name of the kubelet's ConfigMap in a Kubernetes version such as `v1.37.3`."""
     found = minor(version)
     return "kubelet-config" if found >= _UNVERSIONED_KUBELET_CONFIG else f"kubelet-config-1.{found[1]}"
 
 
 def find_unelected() -> NodeOperation:
-    """Print the programs that run without their usual leader lease; `parse_unelected` reads them."""
+    """Print the components that a user runs without their usual leader lease."""
     return render("find-unelected", {}, caches_success=False)
 
 
 def parse_unelected(output: str) -> frozenset[str]:
-    """The programs in the output of `find_unelected`."""
+    """Parse the component names from the output of `find_unelected`."""
     return frozenset(re.findall(r"^wdrip-unelected (\S+)$", output, re.MULTILINE))
 
 
-def restart_controllers(kubeadm_yaml: str, programs: Sequence[str]) -> NodeOperation:
-    """Make `kube-controller-manager` or `kube-scheduler` run, until some master renews their leader leases.
+def restart_controllers(kubeadm_yaml: str, components: Sequence[str]) -> NodeOperation:
+    """Get `kube-controller-manager` or `kube-scheduler` running, and wait until its lease is renewed.
 
-    kubeadm_yaml: `wdrip.nodes.kubeadm.init_config` for this master. Fails with NOT_IN_TIME and the program's
-    own reason.
+    kubeadm_yaml: from `init_config` for this master. Fails with NOT_IN_TIME and the component's own error.
     """
-    parameters = {"KUBEADM_YAML": kubeadm_yaml, "PROGRAMS": " ".join(programs)}
+    parameters = {"KUBEADM_YAML": kubeadm_yaml, "PROGRAMS": " ".join(components)}
     return render("restart-controllers", parameters, parts=("containers", "kubeadm"), caches_success=False)
 
 
 def repair_joins(kubeadm_yaml: str, version: str, ip: str, damaged: Sequence[str]) -> NodeOperation:
-    """Write the `damaged` ConfigMaps again, and grant joining machines the permissions that they lack.
+    """Rewrite the `damaged` ConfigMaps, and grant joining machines the permissions that they lack.
 
-    kubeadm_yaml: `wdrip.nodes.kubeadm.init_config` for this master, whose API server is at `ip`.
+    kubeadm_yaml: from `init_config` for this master, whose API server is at `ip`.
     """
     parameters = {
         "KUBEADM_YAML": kubeadm_yaml,
@@ -54,5 +53,5 @@ def repair_joins(kubeadm_yaml: str, version: str, ip: str, damaged: Sequence[str
 
 
 def parse_replaced_paths(output: str) -> tuple[str, ...]:
-    """The paths at which `restart_controllers` or `repair_joins` saved what they replaced."""
+    """Parse the paths where `restart_controllers` or `repair_joins` saved the files that they replaced."""
     return tuple(re.findall(r"^wdrip-replaced (\S+)$", output, re.MULTILINE))

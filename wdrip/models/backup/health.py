@@ -1,4 +1,4 @@
-"""Whether a cluster's backups are as its policy requires."""
+"""Whether a cluster's backups meet its policy."""
 
 from enum import StrEnum
 
@@ -8,16 +8,16 @@ from wdrip.models.base.text import Text
 
 
 class BackupDue(StrEnum):
-    """Why the loop must start a backup itself."""
+    """Why the reconcile loop must start a backup itself."""
 
     FIRST = "First"
-    """The cluster has none, and none was attempted."""
+    """The cluster has no backup, and none was attempted."""
     OVERDUE = "Overdue"
-    """The schedule is active but did not start the last one."""
+    """The schedule is active but missed its last run."""
 
 
 class BackupHealth(BaseModel):
-    """The result of one check of a cluster's backups. The text stays the same as long as nothing changes."""
+    """The result of checking a cluster's backups. The message changes only when the result does."""
 
     model_config = ConfigDict(extra="forbid", frozen=True)
 
@@ -26,12 +26,12 @@ class BackupHealth(BaseModel):
     """One CamelCase word, as in a Kubernetes condition, e.g. `BackupRecent` or `BackupTooOld`."""
     message: Text
     last_good: AwareDatetime | None = None
-    """When the newest good backup was taken; None: there is none, or it is unknown."""
+    """When the newest good backup was taken; None if there is none or it is unknown."""
     scheduled: bool = True
     """Whether there is a schedule, paused or not."""
     left_paused: bool = Field(False, exclude_if=lambda left: not left)
     """Whether a recovery paused the schedule."""
     schedule_current: bool = True
-    """Whether the schedule identifies its cluster by uid; older ones have only the name."""
+    """False if the schedule must be rewritten: the policy changed, or an earlier version wrote it."""
     due: BackupDue | None = Field(None, exclude_if=lambda due: due is None)
     """Set if a backup must not wait for the schedule."""

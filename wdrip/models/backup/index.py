@@ -13,7 +13,7 @@ from wdrip.models.base.stored import Stored, StoredEnum
 from wdrip.models.base.text import Text
 
 DATE_FORMAT = "%Y%m%d-%H%M"
-"""A backup's date in the bucket: UTC, to the minute, as in the guide."""
+"""The date that identifies a backup in the bucket: UTC, to the minute."""
 
 Date = Annotated[str, Field(pattern=anchor(names.BACKUP_DATE))]
 Sha256 = Annotated[str, Field(pattern=r"^[0-9a-f]{64}$")]
@@ -29,18 +29,18 @@ class VerificationKind(StoredEnum):
     STRUCTURE = "structure"
     """Size, hash and the database's own structure."""
     DRILL = "drill"
-    """Restored into an etcd of its own and read back."""
+    """Restored into a temporary etcd and read back."""
 
 
 class Quality(StrEnum):
-    """The conclusion of all verdicts on a backup."""
+    """The overall result of a backup's verifications."""
 
     BAD = "bad"
     UNVERIFIED = "unverified"
     SOUND = "structure"
-    """Its structure is right; it has not been restored yet."""
+    """The structure check passed; the backup has not been restored yet."""
     VERIFIED = "drill"
-    """It was restored."""
+    """A drill restored the backup."""
 
 
 class Verification(_Model):
@@ -50,11 +50,11 @@ class Verification(_Model):
     kind: VerificationKind
     ok: bool
     reason: Text = ""
-    """Why not; empty when ok."""
+    """Why the check failed; empty if it passed."""
 
 
 class ObjectFacts(_Model):
-    """What identifies a content."""
+    """The hash and size of a file."""
 
     sha256: Sha256
     size: int = Field(gt=0)
@@ -66,11 +66,11 @@ class SnapshotFacts(ObjectFacts):
 
     revision: int = Field(ge=1)
     total_keys: int = Field(ge=0)
-    """Entries in all of the database's buckets, as `etcdctl snapshot status` counts."""
+    """Entries in all buckets of the database, as `etcdctl snapshot status` counts them."""
     live_keys: int | None = Field(default=None, ge=0)
-    """Keys at that revision; None when the member could not be asked (no quorum, or compacted since)."""
+    """Keys at that revision; None if they could not be counted (no quorum, or already compacted)."""
     marker: str = ""
-    """The value that was written under MARKER_KEY just before; empty when nothing could be written."""
+    """The value written to MARKER_KEY just before the snapshot; empty if etcd accepted no write."""
     etcd_version: str
     """Without a leading `v`, e.g. `3.4.23`."""
 
@@ -81,13 +81,13 @@ class SecondCopy(_Model):
     bucket: str
     region: str
     due_since: AwareDatetime
-    """Since when no backup was copied."""
+    """The time since which no backup has been copied."""
     copied_at: AwareDatetime | None = None
-    """None until all of it is there."""
+    """None until the copy is complete."""
 
 
 class BackupEntry(SnapshotFacts):
-    """One backup in the index. There is an object for it: the entry is written after the upload."""
+    """One backup in the index. The entry is written after the upload, so its snapshot exists."""
 
     name: str
     """The cluster's name."""
@@ -101,33 +101,31 @@ class BackupEntry(SnapshotFacts):
     kubernetes_version: str
     """e.g. `v1.20.2`."""
     taken_at: AwareDatetime
-    """By the clock at that time."""
+    """By the clock of that time, which may have been wrong."""
     member: str
     """Name of the etcd member that it was taken from."""
     ciphertext: ObjectFacts | None = None
     """The object in the bucket, when the snapshot was encrypted before it left the machine."""
     key_id: str = ""
-    """Fingerprint of the key that the cluster's secrets were sealed with; empty when unknown."""
+    """Fingerprint of the key that encrypts the cluster's secrets; empty if unknown."""
     uploaded_at: AwareDatetime
     verdicts: tuple[Verification, ...] = ()
-    """The latest of each kind, in chronological order. A drill also checks the structure, so a later one
-    replaces both."""
+    """The latest verification of each kind, oldest first. A drill also replaces the structure check."""
     second_copy: SecondCopy | None = Field(None, exclude_if=lambda copy: copy is None)
-    """None when the policy wanted none."""
+    """None if the policy asked for no copy."""
     shared_resources: SharedResources | None = Field(None, exclude_if=lambda found: found is None)
     """None: unknown, because an earlier version took the backup or the API server did not answer."""
 
     @model_validator(mode="after")
-    def _lies_where_it_belongs(self) -> Self:
+    def _validate_path(self) -> Self:
         if self.path != names.backup_key(self.name, self.date) or self.prefix != names.BACKUP_PREFIX:
             raise ValueError(f"backup {self.date} of {self.name} is not at {self.prefix} {self.path}")
         return self
 
     @property
     def quality(self) -> Quality:
-        """BAD while the newest verdict of either kind is: a structure check cannot outweigh a failed
-        drill."""
-        newest = {verdict.kind: verdict.ok for verdict in self.verdicts}
+        """BAD if the latest verification of either kind failed: a structure check cannot outweigh a drill."""
+        newest = {result.kind: result.ok for result in self.verdicts}
         if not all(newest.values()):
             return Quality.BAD
         if VerificationKind.DRILL in newest:
@@ -136,17 +134,14 @@ class BackupEntry(SnapshotFacts):
 
     @property
     def good(self) -> bool:
-        """Whether it was checked and no verdict is bad."""
+        """True if the backup was verified and no verification failed."""
         return self.quality in (Quality.SOUND, Quality.VERIFIED)
 
     def with_verdict(self, verdict: Verification) -> "BackupEntry":
-        """This backup with one more verdict, which replaces those that it supersedes."""
-        void = (
-            {verdict.kind, VerificationKind.STRUCTURE}
-            if verdict.kind is VerificationKind.DRILL
-            else {verdict.kind}
-        )
-        others = tuple(each for each in self.verdicts if each.kind not in void)
+        """Return this entry with a new verification, which replaces those that it supersedes."""
+        is_drill = verdict.kind is VerificationKind.DRILL
+        superseded = {verdict.kind, VerificationKind.STRUCTURE} if is_drill else {verdict.kind}
+        others = tuple(result for result in self.verdicts if result.kind not in superseded)
         return self.model_copy(update={"verdicts": (*others, verdict)})
 
     @property
@@ -156,7 +151,7 @@ class BackupEntry(SnapshotFacts):
 
     @property
     def is_copied(self) -> bool:
-        """Whether a second bucket has it, too."""
+        """True if the second bucket has a complete copy."""
         return self.second_copy is not None and self.second_copy.copied_at is not None
 
     @property
@@ -165,15 +160,15 @@ class BackupEntry(SnapshotFacts):
         return self.ciphertext or self
 
     def mismatch(self, size: int | None) -> str:
-        """Why an object of `size` bytes (None: no object) cannot be this backup; empty when it can."""
+        """Return why an object of `size` bytes (None: no object) cannot be this backup; empty if it can."""
         if size is None:
             return "its object is missing from the bucket"
         return "" if size == self.stored.size else f"it has {size} bytes, not {self.stored.size}"
 
     @property
     def rejection(self) -> str:
-        """The reason of the newest bad verdict; empty when there is none."""
-        return next((each.reason for each in reversed(self.verdicts) if not each.ok), "")
+        """Why the latest failed verification failed; empty if none did."""
+        return next((result.reason for result in reversed(self.verdicts) if not result.ok), "")
 
 
 class FailedDrills(_Model):
@@ -181,7 +176,7 @@ class FailedDrills(_Model):
 
     cluster_uid: str
     count: int = Field(ge=1)
-    """Bad backups, and drills that the machine could not finish."""
+    """Counts both bad backups and drills that the machine could not finish."""
     last: AwareDatetime
     """When the latest of them began."""
 
@@ -191,11 +186,11 @@ class BackupIndex(_Model):
 
     entries: tuple[BackupEntry, ...] = ()
     not_understood: tuple[Date, ...] = Field((), exclude_if=lambda dates: not dates)
-    """Dates, newest first, of backups whose own entry the version that wrote this index could not read.
-    Versions that do not know this field read an index without it."""
+    """Dates, newest first, of the backups whose entries the writer of this index could not read. Omitted when
+    empty, for versions that do not know this field."""
 
     @model_validator(mode="after")
-    def _newest_first(self) -> Self:
+    def _validate_order(self) -> Self:
         dates = [entry.date for entry in self.entries]
         if dates != sorted(set(dates), reverse=True):
             raise ValueError("entries are not newest first, or two have one date")
@@ -203,19 +198,19 @@ class BackupIndex(_Model):
 
     @classmethod
     def of(cls, entries: Iterable[BackupEntry]) -> "BackupIndex":
-        """An index of entries in any order, e.g. of those beside the snapshots."""
+        """Build an index from entries in any order."""
         return cls(entries=tuple(sorted(entries, key=lambda entry: entry.date, reverse=True)))
 
     def dated(self, date: str) -> BackupEntry | None:
-        """The entry of that date."""
+        """Return the entry with that date, or None."""
         return next((entry for entry in self.entries if entry.date == date), None)
 
     def of_cluster(self, uid: str) -> "BackupIndex":
-        """This index without the backups of earlier clusters of the name."""
+        """Return this index without the backups of other clusters with the same name."""
         return self.without({entry.date for entry in self.entries if entry.cluster_uid != uid})
 
     def with_entries(self, entries: Iterable[BackupEntry], not_understood: Collection[str]) -> "BackupIndex":
-        """This index with these entries, in any order, and no others."""
+        """Return this index with exactly these entries, given in any order."""
         return self.model_copy(
             update={
                 "entries": self.of(entries).entries,
@@ -224,17 +219,17 @@ class BackupIndex(_Model):
         )
 
     def with_entry(self, entry: BackupEntry) -> "BackupIndex":
-        """This index with `entry`, replacing an older one of the same date."""
+        """Return this index with `entry` added, or replacing the entry with its date."""
         others = (other for other in self.entries if other.date != entry.date)
         return self.with_entries([entry, *others], set(self.not_understood) - {entry.date})
 
     def without(self, dates: Collection[str]) -> "BackupIndex":
-        """This index without the entries of those dates."""
-        left = (entry for entry in self.entries if entry.date not in dates)
-        return self.with_entries(left, self.not_understood)
+        """Return this index without the entries of those dates."""
+        remaining = (entry for entry in self.entries if entry.date not in dates)
+        return self.with_entries(remaining, self.not_understood)
 
     def with_verdict(self, date: str, verdict: Verification) -> "BackupIndex":
-        """This index with one more verdict on a backup; unchanged when the backup is gone."""
+        """Return this index with a new verification of a backup; unchanged if that backup is gone."""
         entry = self.dated(date)
         return self if entry is None else self.with_entry(entry.with_verdict(verdict))
 

@@ -1,4 +1,4 @@
-"""Inputs and results of the backup workflows, and the claim of a backup's date in the bucket."""
+"""Inputs and results of the backup workflows, and the claim that reserves a backup's date in the bucket."""
 
 from pydantic import AwareDatetime, BaseModel, ConfigDict, Field
 
@@ -13,16 +13,16 @@ MEMO_FIRST_BACKUP = "firstBackup"
 
 
 class OwnedRef(ClusterRef):
-    """A cluster that is kept, and by whom."""
+    """A reference to a managed cluster, with its owner's epoch."""
 
     epoch: int = Field(0, exclude_if=lambda epoch: not epoch)
-    """Of its owner, as far as the sender knows; 0: unknown, as in schedules of 0.3.0."""
+    """As far as the sender knows it; 0 if unknown, as in schedules written by 0.3.0."""
 
 
 class BackupRequest(OwnedRef):
     """Input of the `Backup` workflow. The cluster's record is read when it runs: schedules are long-lived."""
 
-    # One that a newer version wrote backs up with this one, too.
+    # A schedule written by a newer version must still work after a rollback.
     model_config = ConfigDict(extra="ignore")
 
     cluster: str
@@ -33,40 +33,41 @@ class BackupRequest(OwnedRef):
 
     @property
     def key(self) -> ClusterKey:
-        """By which activities read the cluster's record."""
+        """The key with which activities read the cluster's record."""
         return ClusterKey(name=self.cluster, uid=self.uid, provider=self.provider, epoch=self.epoch)
 
 
 class VerifyRequest(BackupRequest):
     """Input of the `VerifyBackup` workflow."""
 
-    # Kept, so that the workflow can reject them: a misspelt `date` would mean the newest backup.
+    # Unknown fields are retained for the workflow to reject: a misspelled `date` would mean the newest
+    # backup.
     model_config = ConfigDict(extra="allow")
 
     date: str = ""
-    """Which backup; empty: the newest."""
+    """Of the backup to verify; empty for the newest."""
 
 
 class CopyRequest(BackupRequest):
     """Input of the `CopyBackup` workflow."""
 
     date: str
-    """Which backup."""
+    """Of the backup to copy."""
 
 
 class VerifyResult(BaseModel):
-    """A backup after it was restored as a drill."""
+    """The result of the `VerifyBackup` workflow."""
 
     model_config = ConfigDict(extra="forbid", frozen=True)
 
     entry: BackupEntry
-    """With the new verdict."""
+    """Includes the new verification."""
     mended: str = ""
-    """What was wrong with the index, which was rebuilt; empty when nothing was."""
+    """If the index had to be rebuilt, what was wrong with it."""
 
 
 class RetentionResult(BaseModel):
-    """What retention removed from the index: dates of backups."""
+    """The dates of the backups that retention removed or skipped."""
 
     model_config = ConfigDict(extra="forbid", frozen=True)
 
@@ -75,11 +76,11 @@ class RetentionResult(BaseModel):
     lost: tuple[str, ...] = ()
     """Their snapshots were gone from the bucket."""
     not_understood: tuple[str, ...] = ()
-    """This version cannot read their entries; they were left alone."""
+    """This version cannot read their entries, so they were preserved."""
 
 
 class UploadedSnapshot(Stored):
-    """A snapshot whose parts have all arrived in the bucket."""
+    """A snapshot whose parts have all been uploaded."""
 
     model_config = ConfigDict(frozen=True)
 
@@ -89,18 +90,18 @@ class UploadedSnapshot(Stored):
     """The snapshot is not older than this."""
     facts: SnapshotFacts
     ciphertext: ObjectFacts | None = None
-    """What was sent, if the snapshot was encrypted first."""
+    """The encrypted file, if the snapshot was encrypted."""
     etags: dict[int, str]
-    """Of each part, by number."""
+    """By part number."""
 
     @property
     def stored(self) -> ObjectFacts:
-        """The object that the parts form."""
+        """The object that the parts make up."""
         return self.ciphertext or self.facts
 
 
 class BackupClaim(Stored):
-    """`claim.json` beside a snapshot: which attempt owns the date, and how far it got."""
+    """`claim.json` next to a snapshot: the attempt that owns the date, and its progress."""
 
     model_config = ConfigDict(frozen=True)
 
@@ -108,9 +109,9 @@ class BackupClaim(Stored):
     instance_id: str = ""
     """The machine that has the snapshot; empty until one is chosen."""
     taken_at: AwareDatetime | None = None
-    """When that machine was first asked for the snapshot, which is not older."""
+    """When the snapshot was first requested from that machine. The snapshot is not older than this."""
     upload_id: str = ""
-    """The upload that was begun for that machine's snapshot."""
+    """The multipart upload of that machine's snapshot."""
     sent: UploadedSnapshot | None = None
     """Once set, the machine is no longer needed."""
 

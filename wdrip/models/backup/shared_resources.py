@@ -1,4 +1,4 @@
-"""Objects of a backup that act on something outside the cluster, and that a copy would share with it."""
+"""Objects in a backup that use resources outside the cluster, which a restored copy would share with it."""
 
 from collections.abc import Iterable
 from typing import Self
@@ -9,11 +9,11 @@ from wdrip.models.base.stored import Stored
 from wdrip.models.base.text import Text
 
 MAX_NAMES = 3
-"""Per kind: every backup's entry has them."""
+"""Names stored per kind. Small, because every backup's entry contains them."""
 
 
 class ObjectSample(Stored):
-    """How many objects of a kind there are, and the first of their names."""
+    """The number of objects of one kind, and their first few names."""
 
     model_config = ConfigDict(frozen=True)
 
@@ -22,13 +22,12 @@ class ObjectSample(Stored):
 
     @classmethod
     def of(cls, names: Iterable[str]) -> Self:
-        """From all names."""
         ordered = sorted(names)
         return cls(count=len(ordered), names=tuple(ordered[:MAX_NAMES]))
 
 
 class SharedResources(Stored):
-    """As the API server listed them right after the snapshot. None: unknown, which does not mean none."""
+    """What the API server listed right after the snapshot. A field that is None is unknown, not empty."""
 
     model_config = ConfigDict(frozen=True)
 
@@ -37,25 +36,25 @@ class SharedResources(Stored):
     volumes: ObjectSample | None = None
     """PersistentVolumes that are not on a node's own disks."""
     cron_jobs: ObjectSample | None = None
-    """Those that are not suspended."""
+    """CronJobs that are not suspended."""
 
     @property
     def may_conflict(self) -> bool:
-        """True unless it is known to have nothing that two clusters would take from each other."""
-        return any(each is None or each.count for each in (self.load_balancers, self.volumes))
+        """False only if the backup is known to have no load balancers or volumes to compete for."""
+        return any(sample is None or sample.count for sample in (self.load_balancers, self.volumes))
 
     def describe(self) -> str:
-        """E.g. `1 LoadBalancer Service (default/web), any CronJobs (not recorded)`; empty: it has none."""
+        """Return e.g. `1 LoadBalancer Service (default/web), any CronJobs (not recorded)`; empty if none."""
         kinds = (
             ("LoadBalancer Service", self.load_balancers),
             ("cloud volume", self.volumes),
             ("CronJob", self.cron_jobs),
         )
-        return ", ".join(_describe(kind, found) for kind, found in kinds if found is None or found.count)
+        return ", ".join(_describe(kind, sample) for kind, sample in kinds if sample is None or sample.count)
 
 
-def _describe(kind: str, found: ObjectSample | None) -> str:
-    if found is None:
+def _describe(kind: str, sample: ObjectSample | None) -> str:
+    if sample is None:
         return f"any {kind}s (not recorded)"
-    more = f" and {found.count - len(found.names)} more" if found.count > len(found.names) else ""
-    return f"{found.count} {kind}{'' if found.count == 1 else 's'} ({', '.join(found.names)}{more})"
+    more = f" and {sample.count - len(sample.names)} more" if sample.count > len(sample.names) else ""
+    return f"{sample.count} {kind}{'' if sample.count == 1 else 's'} ({', '.join(sample.names)}{more})"

@@ -1,4 +1,4 @@
-"""A recovery: its plan, its requests, and its results."""
+"""The plan of a recovery, its requests and its results."""
 
 from enum import StrEnum
 
@@ -14,12 +14,12 @@ from wdrip.models.config.cluster import Kubernetes
 from wdrip.models.config.manifests import Addons
 
 ENCRYPT_SECRETS = "kubernetes.encryptSecrets"
-"""A `Difference.setting`."""
+"""A value of `Difference.setting`."""
 
 ALLOW_SHARED_RESOURCES = "--allow-shared-resources"
 
 RECOVERED_FROM = "recovered from backup"
-"""How the first of a recovery's notes in the cluster's record begins."""
+"""Prefix of the first note that a recovery adds to the cluster's record."""
 
 
 class _Model(BaseModel):
@@ -27,16 +27,19 @@ class _Model(BaseModel):
 
 
 class Stage(StrEnum):
-    """The kinds of step of a recovery; wdrip/models/recovery/stages.py has their order."""
+    """The stages of a recovery. `wdrip.models.recovery.stages` defines their order."""
 
     PAUSE_AUTOMATION = "pause-automation"
     BACK_UP_TARGET = "back-up-target"
     STAGE_IDENTITY = "stage-identity"
     BUILD_MASTER = "build-master"
     PROVE_BACKUP = "prove-backup"
+    """Test-restore the backup on the new master."""
     RESTORE_ETCD = "restore-etcd"
     LOOK_AGAIN = "look-again"
+    """Confirm that the quorum is still lost."""
     SET_OLD_ASIDE = "set-old-aside"
+    """Stop the machines that are replaced."""
     START_CONTROL_PLANE = "start-control-plane"
     CLEAN_STALE = "clean-stale"
     CHECK_API = "check-api"
@@ -46,8 +49,10 @@ class Stage(StrEnum):
     BIND_TO_TARGET = "bind-to-target"
     WRITE_SIZES = "write-sizes"
     RENEW_WATCHERS = "renew-watchers"
+    """Restart the components whose watches have seen revisions after the backup."""
     AWAIT_WORKERS = "await-workers"
     SEE_ADDONS = "see-addons"
+    """Check that the add-ons are healthy."""
     RESUME_AUTOMATION = "resume-automation"
     GROW_MASTERS = "grow-masters"
     BACK_UP_RESULT = "back-up-result"
@@ -58,29 +63,29 @@ class SizesChoice(StrEnum):
     """Which numbers of masters and workers a recovered cluster has."""
 
     NOW = "now"
-    """Those that people asked for last; with another cluster's backup, the greater of the two for each."""
+    """The sizes that users requested last; with another cluster's backup, the larger of the two."""
     BACKUP = "backup"
-    """Those in the backup; machines beyond them are deleted."""
+    """The sizes in the backup; machines beyond them are deleted."""
 
 
 class Size(_Model):
-    """The requested number of masters or of a pool's machines, then and now; None: no such pool."""
+    """The desired number of masters or of a pool's machines; None if the pool does not exist."""
 
     at_backup: int | None
     now: int | None
 
 
 class Sizes(_Model):
-    """The sizes at the backup and now, for the decision about a recovery."""
+    """The sizes at the time of the backup and now, shown to the user who approves a recovery."""
 
     choice: SizesChoice = SizesChoice.NOW
     recorded: bool = False
     """Whether the sizes at the backup are known."""
     seen: AwareDatetime | None = None
-    """When wdrip last saw the current sizes; None: they are unknown."""
+    """When the current sizes were last observed; None if they are unknown."""
     masters: Size
     pools: dict[str, Size] = Field(default_factory=dict)
-    """By name."""
+    """By pool name."""
 
 
 class Difference(_Model):
@@ -102,53 +107,52 @@ class RecoveredSettings(_Model):
     addon_packages: tuple[str, ...]
 
     def applied_to(self, record: ClusterRecord) -> ClusterRecord:
-        """The record with these settings."""
+        """Return the record with these settings."""
         config = record.config.model_copy(update={"kubernetes": self.kubernetes, "addons": self.addons})
         return record.model_copy(update={"config": config, "addon_packages": list(self.addon_packages)})
 
 
 class RecoveryPlan(_Model):
-    """What a recovery will do; shown before it starts, and then carried out."""
+    """What a recovery will do. It is shown for approval, and then run."""
 
     target: str
     """The cluster whose infrastructure is used."""
     source: str
-    """The cluster whose objects and identity come back; `target` itself when in place."""
+    """The cluster whose objects and identity are restored; the same as `target` for a recovery in place."""
     earlier: bool = Field(False, exclude_if=lambda earlier: not earlier)
-    """The source is an earlier cluster of that name, which was deleted and left its backups."""
+    """True if the source is a deleted cluster whose name has been reused."""
     backup: BackupEntry
-    """What is restored."""
     fallbacks: tuple[str, ...] = ()
-    """Dates of older good backups, the newest first; if the chosen one cannot be restored, the next is
-    offered, and consent is asked for again."""
+    """Dates of older good backups, newest first. If the chosen one cannot be restored, the next is offered,
+    and needs its own approval."""
     refused: tuple[Text, ...] = ()
-    """Why newer backups are not used: a sentence for each of the newest, and one for the others."""
+    """Why newer backups are not used: one message each for the newest, and one for all others."""
     loss: Text
-    """What would be lost, for people."""
+    """Describes for the user which changes would be lost."""
     wanted_masters: int = Field(ge=1)
     """How many masters the cluster had."""
     sizes: Sizes | None = None
-    """Masters and workers at the backup and now; None in a plan of a version that did not show them."""
+    """None in plans of earlier versions."""
     only_while_lost: bool = False
-    """A lost quorum is the only reason: the recovery ends if the quorum is back before anything is
-    disturbed."""
+    """True if a lost quorum is the only reason. The recovery then ends if the quorum returns before the first
+    disruptive stage."""
     steps: tuple[Stage, ...]
-    # Earlier versions reject a plan with the following fields, and could not carry it out.
+    # Omitted when unset: earlier versions reject a plan with the following fields, and could not run it.
     settings: RecoveredSettings | None = Field(None, exclude_if=lambda settings: settings is None)
-    """Of the recovered cluster; None: those of its record."""
+    """The recovered cluster's settings; None if its record stays unchanged."""
     differences: tuple[Difference, ...] = Field((), exclude_if=lambda differences: not differences)
     source_answers: bool = Field(False, exclude_if=lambda answers: not answers)
-    """The backup is another cluster's, whose API server answered when the recovery was planned."""
+    """True if the backup is another cluster's, whose API server responded when this was planned."""
 
     @property
     def shared_resources(self) -> SharedResources:
-        """What the backup has that its source and the recovered cluster would both act on."""
+        """The objects that both the source and the recovered cluster would act on."""
         return self.backup.shared_resources or SharedResources()
 
     def sharing_refusal(self, *, allowed: bool) -> InvalidInput | None:
-        """Why consent is not enough: two running clusters would take cloud resources from each other.
+        """Return an error if two running clusters would compete for cloud resources, else None.
 
-        allowed: the consent says `allow_shared_resources`.
+        allowed: the approval has `allow_shared_resources` set.
         """
         if allowed or not self.source_answers or not self.shared_resources.may_conflict:
             return None
@@ -160,7 +164,7 @@ class RecoveryPlan(_Model):
         )
 
     def recovered(self, record: ClusterRecord) -> ClusterRecord:
-        """The target's record with the settings that the recovered cluster has."""
+        """Return the target's record with the recovered cluster's settings."""
         return self.settings.applied_to(record) if self.settings else record
 
     @property
@@ -168,30 +172,32 @@ class RecoveryPlan(_Model):
         """Whether the cluster is recovered on its own infrastructure."""
         return self.source == self.target and not self.earlier
 
-    def does_the_same(self, other: "RecoveryPlan") -> bool:
-        """Whether the other plan restores the same backup, in the same steps and with the same result."""
+    def is_equivalent_to(self, other: "RecoveryPlan") -> bool:
+        """True if the other plan restores the same backup, in the same stages and with the same result."""
 
-        def essence(plan: "RecoveryPlan") -> tuple[object, ...]:
+        def summarize(plan: "RecoveryPlan") -> tuple[object, ...]:
             sizes = plan.sizes and (plan.sizes.choice, plan.sizes.masters, plan.sizes.pools)
-            return plan.source, plan.earlier, plan.backup.date, plan.wanted_masters, sizes, plan.steps
+            origin = plan.source, plan.earlier, plan.source_answers, plan.backup.date
+            return origin, plan.wanted_masters, sizes, plan.settings, plan.steps
 
-        shown = (self.settings, self.source_answers) == (other.settings, other.source_answers)
-        return shown and essence(self) == essence(other)
+        return summarize(self) == summarize(other)
+
+    does_the_same = is_equivalent_to  # Its name in 0.3.0.
 
 
 class RecoverRequest(_Model, ClusterRef):
-    """Input of the `recover` update: what to recover from. It makes an offer; `approve` starts it."""
+    """Input of the `recover` update, which makes a recovery offer. The `approve` update starts it."""
 
     source: str = ""
-    """The cluster whose backup is restored; empty: the cluster itself, in place. With a date, that backup
-    decides which cluster of the name is meant, so the cluster's own name stands for an earlier one."""
+    """The cluster whose backup is restored; empty for a recovery in place. With a date, the backup decides
+    which cluster of that name is meant, so the cluster's own name selects an earlier cluster."""
     date: Date | None = None
-    """The backup; None: the newest good one, or what a live etcd member has if that is newer."""
+    """Of the backup; None for the newest good one, or a surviving etcd member's data if that is newer."""
     sizes: SizesChoice = SizesChoice.NOW
     consented: bool = False
-    """Start at once, with the first good backup that can be restored (`--yes`)."""
+    """Approved in advance (`--yes`): start at once, with the first good backup that can be restored."""
     allow_shared_resources: bool = Field(False, exclude_if=lambda allowed: not allowed)
-    """`consented` holds even if the source still runs; see `RecoveryPlan.sharing_refusal`."""
+    """`consented` applies even if the source is still running; see `RecoveryPlan.sharing_refusal`."""
     requested_by: Text = ""
 
 
@@ -199,45 +205,45 @@ class WithdrawRequest(_Model, ClusterRef):
     """Input of the `withdraw` update."""
 
     offered: AwareDatetime | None = None
-    """`Offer.at` of the offer that was shown. None: whichever there is."""
+    """`Offer.at` of the offer that was shown; None withdraws any offer."""
 
 
 class ApproveRequest(_Model, ClusterRef):
-    """Input of the `approve` update: consent to the recovery that was offered."""
+    """Input of the `approve` update, which starts the offered recovery."""
 
     offered: AwareDatetime | None = None
-    """`Offer.at` of the offer that was shown; the consent is for no other. Senders of earlier versions do not
-    give it, and are rejected."""
+    """`Offer.at` of the offer that was shown; no other offer is approved. Clients of earlier versions omit
+    it, and are rejected."""
     restores: str
-    """Date of the backup that was shown; the consent is for no other."""
+    """Date of the backup that was shown; no other backup is approved."""
     allow_shared_resources: bool = Field(False, exclude_if=lambda allowed: not allowed)
-    """The consent holds even if the source still runs; see `RecoveryPlan.sharing_refusal`."""
+    """Approve even if the source is still running; see `RecoveryPlan.sharing_refusal`."""
     approved_by: Text = ""
 
 
 class Offer(_Model):
-    """A recovery that waits for consent, or has it and waits for its turn."""
+    """A recovery offer: a planned recovery that waits for approval, or is approved and queued."""
 
     request: RecoverRequest
     plan: RecoveryPlan
     at: AwareDatetime
     """When it was planned."""
     approved_by: Text = ""
-    """Who consented; empty: nobody yet."""
+    """Empty until it is approved."""
 
 
 class OfferResponse(_Model, ClusterRef):
-    """Answer of the `recover` update and of the query `offer`."""
+    """The response of the `recover` update and of the `offer` query."""
 
     offer: Offer | None = None
-    """None: nothing waits for consent."""
+    """None if no recovery waits for approval."""
     notes: tuple[Text, ...] = ()
 
 
 class RestoredEtcd(_Model):
     """What the machine reports about the etcd that it restored and started."""
 
-    # Running workflows have a former field in their history.
+    # The histories of running workflows contain a field that has been removed.
     model_config = ConfigDict(extra="ignore")
 
     revision: int = Field(ge=1)

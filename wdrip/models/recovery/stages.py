@@ -1,7 +1,4 @@
-"""The stages of a recovery: in which order they go, and what planning must know of each.
-
-What carries them out is described in workflows/recovery/stages.py.
-"""
+"""The order and prerequisites of a recovery's stages. workflows/recovery/stages.py has their activities."""
 
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
@@ -11,20 +8,20 @@ from wdrip.models.recovery.plan import SizesChoice, Stage
 
 @dataclass(frozen=True)
 class StageTraits:
-    """What planning must know of a stage."""
+    """What a planner must know about a stage."""
 
     needs: frozenset[Stage] = frozenset()
-    """Without these it must not begin."""
+    """Stages that must have finished before this one begins."""
     disruptive: bool = False
-    """What still runs notices it. It has an undo."""
+    """It affects what is still running, and can be rolled back."""
     destructive: bool = False
-    """It cannot be taken back: afterwards the old data exist in backups only."""
+    """It cannot be rolled back: afterwards the old data exists only in backups."""
     later: bool = False
-    """It follows when the cluster serves and is kept again, because it may take long."""
+    """It may take long, so it runs after the cluster serves and is reconciled again."""
 
 
-_PROVEN = frozenset({Stage.BUILD_MASTER, Stage.PROVE_BACKUP, Stage.RESTORE_ETCD})
-_PROVEN_API = _PROVEN | {Stage.CHECK_API}
+_RESTORED = frozenset({Stage.BUILD_MASTER, Stage.PROVE_BACKUP, Stage.RESTORE_ETCD})
+_API_CHECKED = _RESTORED | {Stage.CHECK_API}
 _SWITCHED = frozenset({Stage.SWITCH_ENDPOINT})
 
 TRAITS: Mapping[Stage, StageTraits] = {
@@ -35,13 +32,13 @@ TRAITS: Mapping[Stage, StageTraits] = {
     Stage.PROVE_BACKUP: StageTraits(needs=frozenset({Stage.BUILD_MASTER})),
     Stage.RESTORE_ETCD: StageTraits(needs=frozenset({Stage.PROVE_BACKUP})),
     Stage.LOOK_AGAIN: StageTraits(),
-    Stage.SET_OLD_ASIDE: StageTraits(needs=_PROVEN, disruptive=True),
-    Stage.START_CONTROL_PLANE: StageTraits(needs=_PROVEN),
+    Stage.SET_OLD_ASIDE: StageTraits(needs=_RESTORED, disruptive=True),
+    Stage.START_CONTROL_PLANE: StageTraits(needs=_RESTORED),
     Stage.CLEAN_STALE: StageTraits(needs=frozenset({Stage.START_CONTROL_PLANE})),
     Stage.CHECK_API: StageTraits(needs=frozenset({Stage.CLEAN_STALE})),
-    Stage.ADOPT_IDENTITY: StageTraits(needs=_PROVEN, disruptive=True),
+    Stage.ADOPT_IDENTITY: StageTraits(needs=_RESTORED, disruptive=True),
     Stage.SWITCH_ENDPOINT: StageTraits(
-        needs=_PROVEN_API | {Stage.ADOPT_IDENTITY, Stage.SET_OLD_ASIDE}, disruptive=True
+        needs=_API_CHECKED | {Stage.ADOPT_IDENTITY, Stage.SET_OLD_ASIDE}, disruptive=True
     ),
     Stage.BIND_ADDONS: StageTraits(),
     Stage.BIND_TO_TARGET: StageTraits(),
@@ -53,7 +50,7 @@ TRAITS: Mapping[Stage, StageTraits] = {
     Stage.GROW_MASTERS: StageTraits(needs=_SWITCHED, later=True),
     Stage.BACK_UP_RESULT: StageTraits(later=True),
     Stage.RETIRE_OLD_MACHINES: StageTraits(
-        needs=_PROVEN_API | _SWITCHED | {Stage.BACK_UP_RESULT}, destructive=True, later=True
+        needs=_API_CHECKED | _SWITCHED | {Stage.BACK_UP_RESULT}, destructive=True, later=True
     ),
 }
 
@@ -61,14 +58,13 @@ TRAITS: Mapping[Stage, StageTraits] = {
 def list_stages(
     *, in_place: bool, sizes: SizesChoice = SizesChoice.NOW, only_while_lost: bool = False
 ) -> tuple[Stage, ...]:
-    """The stages of a recovery in their order: build beside the old machines, verify, switch, then clean up.
+    """Return the stages in order: build next to the old machines, verify, switch, then clean up.
 
-    only_while_lost: directly before anything that still runs is disturbed, the recovery checks whether the
-    quorum is still lost.
+    only_while_lost: confirm that the quorum is still lost just before the first disruptive stage.
 
-    In place, the old masters are set aside before the new control plane starts to act on the same Nodes. Onto
-    another cluster, the target's own masters serve until just before the switch, but not longer: a machine
-    still in service afterwards would be taken for one of the recovered cluster.
+    In place, the old masters are stopped before the new control plane starts to act on the same Nodes. Onto
+    another cluster, the target's masters serve until just before the switch, but no longer: a machine still
+    in service afterwards would be mistaken for one of the recovered cluster.
     """
     stages: list[tuple[Stage, bool]] = [
         (Stage.PAUSE_AUTOMATION, True),
@@ -97,11 +93,11 @@ def list_stages(
     ]
     chosen = [stage for stage, wanted in stages if wanted]
     if only_while_lost:
-        first = next(place for place, stage in enumerate(chosen) if TRAITS[stage].disruptive)
+        first = next(position for position, stage in enumerate(chosen) if TRAITS[stage].disruptive)
         chosen.insert(first, Stage.LOOK_AGAIN)
     return tuple(chosen)
 
 
 def missing_prerequisites(stage: Stage, done: Collection[Stage]) -> frozenset[Stage]:
-    """What must have been done before `stage` and was not. The workflow asks this before every stage."""
+    """Return the stages that must precede `stage` and are not done. Checked before every stage."""
     return TRAITS[stage].needs - set(done)

@@ -1,1 +1,1 @@
-"""Decisions about backups: when, from which member, which to keep."""
+"""Decisions about backups: when to take one, from which etcd member, and which to retain."""

@@ -1,19 +1,19 @@
-"""What is wrong with the settings of a bucket that has backups."""
+"""Warnings about the settings of a bucket that stores backups."""
 
 
 def describe_public_access(bucket: str, acl: str) -> str:
-    """Who else may read the bucket, with the remedy; empty when it is private."""
+    """Return a warning with its fix if the bucket is public; empty if it is private."""
     if acl == "private":
         return ""
-    may = "read and change" if acl == "public-read-write" else "read"
+    access = "read and change" if acl == "public-read-write" else "read"
     return (
-        f"anyone on the internet may {may} bucket {bucket} (ACL {acl}), and with it the Secrets in backups: "
-        f"`ossutil set-acl oss://{bucket} private -b`"
+        f"anyone on the internet may {access} bucket {bucket} (ACL {acl}), and with it the Secrets in "
+        f"backups: `ossutil set-acl oss://{bucket} private -b`"
     )
 
 
 def describe_versioning_costs(bucket: str, versioning: str) -> str:
-    """What versioning makes of deleted backups, with the remedy; empty without versioning."""
+    """Return a warning if versioning makes deleted backups cost money; empty without versioning."""
     if not versioning:
         return ""
     return (

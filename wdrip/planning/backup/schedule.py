@@ -1,4 +1,4 @@
-"""When a cluster is backed up, what the next backup is called, and when one is restored as a drill."""
+"""Decides when a cluster is backed up, the date of its next backup, and when a drill is due."""
 
 import hashlib
 from collections.abc import Collection
@@ -17,12 +17,12 @@ from wdrip.models.base.cron import Cron
 from wdrip.models.config.backup_policy import BackupPolicy
 
 CATCH_UP = timedelta(minutes=1)
-"""Backups missed while Temporal was down are not caught up, except one that has only just become due."""
+"""Backups missed while Temporal was down are skipped, unless they became due within this time."""
 
 
 @dataclass(frozen=True)
 class BackupSpec:
-    """What a Temporal schedule needs; overlapping runs are always skipped. One of the first two is given."""
+    """The settings of a Temporal schedule: either an interval or cron expressions."""
 
     interval: timedelta | None
     crons: tuple[str, ...]
@@ -35,29 +35,29 @@ class BackupSpec:
 
 
 def build_backup_spec(cluster: str, policy: BackupPolicy) -> BackupSpec:
-    """The schedule of a cluster, shifted by an amount of its own so that many clusters do not start at once.
+    """Build the cluster's schedule, with an offset from its name so that clusters do not all start at once.
 
-    An interval is shifted by any part of itself; a cron expression names a minute, and is shifted within it.
+    The offset is any part of an interval, or a second within the minute of a cron expression.
     """
     shift = int.from_bytes(hashlib.sha256(cluster.encode()).digest()[:8], "big")
-    kept = f"keeps {policy.keep}" + "".join(
+    retention = f"keeps {policy.keep}" + "".join(
         f", {count} {tier}" for tier, count in policy.tiers.model_dump().items() if count
     )
     if policy.cron is not None:
-        crons = tuple(f"{shift % 60} {each} *" for each in Cron(policy.cron).schedules)
+        crons = tuple(f"{shift % 60} {fields} *" for fields in Cron(policy.cron).schedules)
         return BackupSpec(
-            None, crons, timedelta(), CATCH_UP, f"Backs up {cluster} at `{policy.cron}`; {kept}"
+            None, crons, timedelta(), CATCH_UP, f"Backs up {cluster} at `{policy.cron}`; {retention}"
         )
     offset = timedelta(seconds=shift % policy.interval_seconds)
-    note = f"Backs up {cluster} every {format_duration(policy.interval)}; {kept}"
+    note = f"Backs up {cluster} every {format_duration(policy.interval)}; {retention}"
     return BackupSpec(policy.interval, (), offset, CATCH_UP, note)
 
 
 def next_date(now: datetime, taken: Collection[str]) -> str:
-    """The date under which a backup that begins now is stored.
+    """Return the date for a backup that begins now, later than all of the existing dates in `taken`.
 
-    taken: dates of the index and of objects in the bucket. The result is later than all of them: two backups
-    in one minute, or a clock that went back, neither overwrite one nor make a new one look old.
+    So neither two backups in one minute nor a clock that went back overwrites a backup or makes a new one
+    look old.
     """
     date = now.astimezone(UTC).replace(second=0, microsecond=0)
     if taken:
@@ -69,22 +69,23 @@ def next_date(now: datetime, taken: Collection[str]) -> str:
 def choose_backup_to_drill(
     index: BackupIndex, policy: BackupPolicy, now: datetime, failed: FailedDrills | None = None
 ) -> BackupEntry | None:
-    """The newest backup, when the last successful drill is longer ago than the policy allows.
+    """Return the newest backup if the last successful drill is older than the policy allows, else None.
 
-    After a failed drill the next backup is due at once: it is then open whether any backup restores. After
-    more failures there are pauses of 1, 4, 16 hours, up to the policy's: a drill loads a master. failed: the
-    drills since the last successful one. Drills of the future, by a clock that was ahead, do not count.
+    failed: the drills since the last successful one. After one failure the next backup is due at once,
+    because it is unknown whether any backup restores. A drill loads a master, so further failures are
+    followed by pauses of 1, 4, 16, … hours, up to the policy's interval. Drills dated in the future are
+    ignored.
     """
     if failed is not None and timedelta() <= now - failed.last < _pause_after(failed.count, policy):
         return None
     drills = [
-        verdict.verified_at
+        result.verified_at
         for entry in index.entries
-        for verdict in entry.verdicts
-        if verdict.kind is VerificationKind.DRILL and verdict.ok
+        for result in entry.verdicts
+        if result.kind is VerificationKind.DRILL and result.ok
     ]
     every = timedelta(seconds=policy.drill_every_seconds)
-    recent = any(timedelta() <= now - at < every for at in drills)
+    recent = any(timedelta() <= now - time < every for time in drills)
     newest = next(iter(index.entries), None)
     return None if recent or newest is None or newest.quality is Quality.BAD else newest
 
@@ -96,7 +97,7 @@ def _pause_after(failures: int, policy: BackupPolicy) -> timedelta:
 
 
 def format_duration(duration: timedelta) -> str:
-    """`90 s`, `10 min`, `3 h 20 min`, `2 d 4 h`: the two largest units that matter."""
+    """Format in at most two units: `90 s`, `10 min`, `3 h 20 min`, `2 d 4 h`."""
     seconds = max(0, int(duration.total_seconds()))
     if seconds < 120:
         return f"{seconds} s"

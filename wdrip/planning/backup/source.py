@@ -1,4 +1,4 @@
-"""Which etcd member a backup is taken from."""
+"""Chooses the etcd member that a backup is taken from."""
 
 from collections.abc import Collection, Sequence
 
@@ -7,36 +7,44 @@ from wdrip.models.reconcile.members import EtcdMember, Health
 
 
 def choose_backup_member(members: Sequence[EtcdMember], different: Collection[str] = ()) -> EtcdMember:
-    """The healthy voter to take a snapshot from: when there is a choice, not one whose data differs from that
-    of most, then not the leader, then the one with the newest data.
+    """Choose a healthy voter: prefer one whose data matches the majority, then a follower, then the newest.
 
-    different: ids of members whose data differs. If all do, the leader is chosen: a member that is put back
-    with other data starts as a follower.
-
-    Raises TemporaryError when no member is suitable: then the quorum is in danger, and a backup would only
-    add load.
+    different: ids of the members whose data differs. If all differ, the leader is chosen, because a member
+    that returns with other data starts as a follower. Raises TemporaryError if no voter is healthy: the
+    quorum is then at risk, and a backup would only add load.
     """
-    fit = [each for each in members if each.started and not each.learner and each.health is Health.HEALTHY]
-    if not fit:
+    healthy = [
+        member
+        for member in members
+        if member.started and not member.learner and member.health is Health.HEALTHY
+    ]
+    if not healthy:
         raise TemporaryError("no etcd member is healthy, so no backup can be taken from one")
-    if all(each.id in different for each in fit):
-        fit = [each for each in fit if each.leader] or fit
-    return min(fit, key=lambda each: (each.id in different, each.leader, -(each.revision or 0), each.name))
+    if all(member.id in different for member in healthy):
+        healthy = [member for member in healthy if member.leader] or healthy
+    return min(
+        healthy,
+        key=lambda member: (member.id in different, member.leader, -(member.revision or 0), member.name),
+    )
 
 
 def choose_surviving_member(
-    members: Sequence[EtcdMember], beyond: int, different: Collection[str] = ()
+    members: Sequence[EtcdMember], min_revision: int, different: Collection[str] = ()
 ) -> EtcdMember:
-    """The voter to take a snapshot from when etcd has lost its quorum: the one with the highest revision.
+    """Choose the voter with the highest revision, for a snapshot after etcd has lost its quorum.
 
-    different: see `choose_backup_member`. Such a member is used only when no other has anything newer to save.
-    Raises PermanentError when none that answers has a later revision than `beyond`, or all that have one
-    report the alarm CORRUPT: their snapshot would be the newest backup, and restore the alarm.
+    A member in `different` is used only if no other is above `min_revision`. Raises PermanentError if no
+    responding member is above it, or if all of those report the CORRUPT alarm: their snapshot would become
+    the newest backup, and a recovery would restore the alarm.
     """
-    newer = [each for each in members if each.started and not each.learner and (each.revision or 0) > beyond]
+    newer = [
+        member
+        for member in members
+        if member.started and not member.learner and (member.revision or 0) > min_revision
+    ]
     if not newer:
-        raise PermanentError(f"no etcd member that answers has a revision above {beyond}")
-    sound = [each for each in newer if not each.corrupt]
-    if not sound:
+        raise PermanentError(f"no etcd member that answers has a revision above {min_revision}")
+    intact = [member for member in newer if not member.corrupt]
+    if not intact:
         raise PermanentError("etcd has raised the alarm CORRUPT, which a snapshot would contain")
-    return max(sound, key=lambda each: (each.id not in different, each.revision or 0))
+    return max(intact, key=lambda member: (member.id not in different, member.revision or 0))

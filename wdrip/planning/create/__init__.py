@@ -1,1 +1,1 @@
-"""Decisions before a cluster exists: what the cloud offers, versions, networks."""
+"""Decisions for creating a cluster: availability, versions, arguments, networks and add-ons."""

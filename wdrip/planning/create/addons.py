@@ -1,8 +1,7 @@
-"""Whether a cluster's add-ons are healthy, and what a recovery changes in them for the target cluster.
+"""Decides whether a cluster's add-ons are healthy, and how a recovery adapts them to the target.
 
-A pod without a readiness probe, such as kube-proxy's, is Ready whenever its container runs, also for the
-moment between two crashes. So add-ons count as healthy only when the same containers have kept running for a
-while, by the observer's clock.
+A pod without a readiness probe, such as kube-proxy, is Ready whenever its container runs, even between two
+crashes. So add-ons count as healthy only after the same containers have been observed running for a while.
 """
 
 import re
@@ -15,25 +14,24 @@ from wdrip.models.observation.addon import Addon, AddonContainer, AddonHealth, A
 from wdrip.planning.pools.scheduling import selects
 
 PROXY, DNS = "kube-proxy", "coredns"
-"""The add-ons that kubeadm makes: a DaemonSet and a Deployment."""
+"""The add-ons that kubeadm creates: a DaemonSet and a Deployment."""
 
 STEADY_SECONDS = 3.0
-"""How long the containers must have run when none was ever restarted. One that ends because of its
-configuration does so within a second."""
+"""How long containers must run if none was restarted. One with a bad configuration exits within a second."""
 STEADY_AFTER_RESTART_SECONDS = 10.0
-"""The same when one was restarted: as long as the kubelet's own first pause before a restart."""
+"""The same after a restart: as long as the kubelet's first back-off."""
 
 MAX_LISTED_ADDONS = 3
-"""Add-ons that a message names with their reasons."""
+"""How many add-ons a message lists with their problems."""
 
-_TITLE = len("Wait until the add-ons are Ready: ")
-"""Characters before the reason in the failure of a create."""
+_TITLE_LENGTH = len("Wait until the add-ons are Ready: ")
+"""Length of the step's title, which precedes the reason in the error of a create."""
 
 _FATAL = re.compile(r"F\d{4} |panic: |fatal error: ")
-"""How klog and Go begin the line that says why a program ends; stacks of every goroutine may follow it."""
+"""How klog and Go begin the line that says why a process exits. Goroutine stacks may follow it."""
 _KLOG = re.compile(r"[FEWI]\d{4} [\d:.]+ +\d+ ")
 """Severity, time and thread with which klog begins a line."""
-_CRASHES = "CrashLoopBackOff"
+_CRASH_LOOP = "CrashLoopBackOff"
 _MODE = re.compile(r"(?m)^mode: *[\"']?(\w+)")
 
 
@@ -44,21 +42,20 @@ class AddonProblem:
     addon: str
     """E.g. `DaemonSet kube-proxy`."""
     problem: str
-    """In words, without the pod."""
+    """What is wrong, without the pod's name."""
     pod: str = ""
-    """The pod to look at; empty when there is none."""
+    """The affected pod, if any."""
     container: str = ""
-    """Whose log says more; empty when it has none."""
+    """The container whose log has details, if any."""
     previous: bool = False
-    """Whether the log of the run before is meant."""
+    """True if the details are in the log of the container's previous run."""
 
-    def in_words(self, line: str = "") -> str:
-        """The trouble in words. line: the log's last line, or why it cannot be read; empty when there is
-        none."""
-        words = [self.addon, f"pod {self.pod}" if self.pod else "", self.problem]
-        if line:
-            words.append(f"its last log line: {line}")
-        return ": ".join(filter(None, words))[:MAX_TEXT_LENGTH]
+    def describe(self, log_line: str = "") -> str:
+        """Return a one-line message. log_line: the log's last line, or why it cannot be read."""
+        parts = [self.addon, f"pod {self.pod}" if self.pod else "", self.problem]
+        if log_line:
+            parts.append(f"its last log line: {log_line}")
+        return ": ".join(filter(None, parts))[:MAX_TEXT_LENGTH]
 
 
 def find_problems(
@@ -67,177 +64,183 @@ def find_problems(
     ready_nodes: Collection[str],
     required: Mapping[str, str] | None = None,
 ) -> tuple[AddonProblem, ...]:
-    """The add-ons that are not healthy. required: kind by name of those that must exist, with a pod."""
-    there = list(addons)
+    """Return the unhealthy add-ons. required: kind by name of those that must exist and have a pod."""
+    existing = list(addons)
     wanted = required or {}
     missing = [
         AddonProblem(f"{kind} {name}", "does not exist")
         for name, kind in wanted.items()
-        if not any((each.kind, each.name) == (kind, name) for each in there)
+        if not any((addon.kind, addon.name) == (kind, name) for addon in existing)
     ]
-    found = (_trouble(each, pods, ready_nodes, int(wanted.get(each.name) == each.kind)) for each in there)
-    return (*missing, *(each for each in found if each is not None))
+    found = (
+        _find_problem(addon, pods, ready_nodes, int(wanted.get(addon.name) == addon.kind))
+        for addon in existing
+    )
+    return (*missing, *(problem for problem in found if problem is not None))
 
 
 def exclude_nodes(
     addons: Iterable[Addon], pods: Sequence[AddonPod], terminating: Collection[str]
 ) -> tuple[list[Addon], list[AddonPod]]:
-    """The add-ons and pods as if these Nodes were gone: a DaemonSet wants a pod on a Node that a finalizer
-    holds, and that pod never runs."""
+    """Return the add-ons and pods as if the terminating Nodes were gone.
 
-    def reduced(addon: Addon) -> Addon:
+    A DaemonSet wants a pod on a Node that a finalizer holds, but that pod never runs.
+    """
+
+    def reduce_wanted(addon: Addon) -> Addon:
         nodes = {pod.node for pod in pods if pod.node in terminating and selects(addon.selector, pod.labels)}
         lost = len(nodes) if addon.kind == "DaemonSet" else 0
         return addon.model_copy(update={"wanted": max(addon.wanted - lost, 0)})
 
-    return [reduced(addon) for addon in addons], [pod for pod in pods if pod.node not in terminating]
+    return [reduce_wanted(addon) for addon in addons], [pod for pod in pods if pod.node not in terminating]
 
 
 def list_container_runs(addons: Iterable[Addon], pods: Iterable[AddonPod]) -> frozenset[str]:
-    """The present runs of the add-ons' containers: equal sets show that none was restarted in between."""
+    """Identify the current run of each container. Equal sets mean that none was restarted in between."""
     return frozenset(
         f"{pod.name}/{container.name}/{container.run}"
-        for pod in _of(addons, pods)
+        for pod in _select_pods(addons, pods)
         for container in pod.containers
     )
 
 
 def required_steady_seconds(addons: Iterable[Addon], pods: Iterable[AddonPod]) -> float:
-    """Seconds for which the same runs must be observed before the add-ons count as healthy."""
-    there = list(addons)
-    if any(each.restarts for pod in _of(there, pods) for each in pod.containers):
+    """Return how long the same container runs must be observed before the add-ons count as healthy."""
+    existing = list(addons)
+    if any(container.restarts for pod in _select_pods(existing, pods) for container in pod.containers):
         return STEADY_AFTER_RESTART_SECONDS
-    # A name that resolves through a Service shows more of these two than any time.
-    return 0 if {each.name for each in there} == {PROXY, DNS} else STEADY_SECONDS
+    # For these two, resolving a name through a Service is a better test than waiting.
+    return 0 if {addon.name for addon in existing} == {PROXY, DNS} else STEADY_SECONDS
 
 
 def choose_pod_to_move(addon: Addon, pods: Iterable[AddonPod], free_nodes: Collection[str]) -> str:
-    """Name of a pod to evict, so that the add-on does not depend on a single Node; empty when it does not,
-    when not all of its pods serve, or when there is no other free Node."""
-    mine = _of([addon], pods)
-    nodes = {each.node for each in mine}
-    movable = len(mine) > 1 and len(nodes) == 1 and all(each.ready for each in mine)
-    return min(each.name for each in mine) if movable and set(free_nodes) - nodes else ""
+    """Return a pod to evict if all of the add-on's pods are Ready on one Node and another Node is free."""
+    own_pods = _select_pods([addon], pods)
+    nodes = {pod.node for pod in own_pods}
+    movable = len(own_pods) > 1 and len(nodes) == 1 and all(pod.ready for pod in own_pods)
+    return min(pod.name for pod in own_pods) if movable and set(free_nodes) - nodes else ""
 
 
 def find_exit_reason(log: str) -> str:
-    """The line of a log that says why a program ended, without its time: the last fatal line, else the last
-    line; empty when there is none."""
+    """Return the log's last fatal line, or else its last line, without klog's prefix."""
     lines = [line.strip() for line in log.splitlines() if line.strip()]
     line = next((line for line in reversed(lines) if _FATAL.match(line)), lines[-1] if lines else "")
     return _KLOG.sub("", line, count=1)
 
 
 def report_healthy() -> AddonHealth:
-    """All are."""
     return AddonHealth(ok=True, reason="AddOnsReady", message="the add-ons in kube-system are Ready")
 
 
-def report_unhealthy(troubles: Sequence[str]) -> AddonHealth:
-    """Some are not. troubles: one text for each."""
-    return AddonHealth(ok=False, reason="AddOnsNotReady", message=_in_room(troubles, MAX_TEXT_LENGTH))
+def report_unhealthy(messages: Sequence[str]) -> AddonHealth:
+    return AddonHealth(ok=False, reason="AddOnsNotReady", message=_join_within(messages, MAX_TEXT_LENGTH))
 
 
-def describe_create_failure(troubles: Sequence[str], remedy: str) -> str:
-    """Why a create fails, short enough to be kept whole behind the step's title: a longer text loses its
-    middle, with the pods' names. troubles: one text for each."""
-    words = _in_room(troubles, MAX_TEXT_LENGTH - _TITLE)
-    whole = f"{words}; {remedy}"
-    return whole if len(whole) <= MAX_TEXT_LENGTH - _TITLE else words
+def describe_create_failure(messages: Sequence[str], remedy: str) -> str:
+    """Join the messages so that they fit after the step's title. Truncation would cut out the pod names."""
+    summary = _join_within(messages, MAX_TEXT_LENGTH - _TITLE_LENGTH)
+    with_remedy = f"{summary}; {remedy}"
+    return with_remedy if len(with_remedy) <= MAX_TEXT_LENGTH - _TITLE_LENGTH else summary
 
 
-def _in_room(troubles: Sequence[str], room: int) -> str:
-    named = troubles[:MAX_LISTED_ADDONS]
-    more = f"; {len(troubles) - len(named)} more" if len(troubles) > len(named) else ""
+def _join_within(messages: Sequence[str], limit: int) -> str:
+    listed = messages[:MAX_LISTED_ADDONS]
+    more = f"; {len(messages) - len(listed)} more" if len(messages) > len(listed) else ""
     # Each gets an equal share, so that a long reason does not hide another add-on's name.
-    share = (room - len(more)) // len(named) - len("; ")
-    return "; ".join(each[:share] for each in named) + more
+    share = (limit - len(more)) // len(listed) - len("; ")
+    return "; ".join(message[:share] for message in listed) + more
 
 
-def describe_proxy_fallback(asked: str, config: str) -> list[str]:
-    """A sentence when kube-proxy works in another mode than the one asked for; none when it does not.
-
-    config: its configuration, as it is in the cluster. A mode that is not set is iptables.
-    """
+def proxy_note(requested: str, config: str) -> list[str]:
+    """Return a note if kube-proxy's configuration has another mode than requested. Its default is
+    iptables."""
     found = _MODE.search(config)
     actual = found[1] if found else "iptables"
-    if actual == asked:
+    if actual == requested:
         return []
-    return [f"network mode: {asked} was requested, {actual} runs: version or kernel lack {asked}"]
+    return [f"network mode: {requested} was requested, {actual} runs: version or kernel lack {requested}"]
 
 
 def replace_images(
     containers: Sequence[Mapping[str, Any]],
-    brought: Mapping[str, str],
+    source_versions: Mapping[str, str],
     repositories: Collection[str],
-    carried: Collection[str],
+    available: Collection[str],
 ) -> list[dict[str, Any]] | None:
-    """A workload's containers with the images that the cluster's machines have; None when all stay the same.
+    """Return the containers with images that this cluster's machines have; None if nothing changes.
 
-    brought: version, without a leading `v`, by name of the images in the package of the cluster that was
-    backed up. repositories: in which wdrip names the images of packages, on that cluster and on this one.
-    carried: complete names of the images on this cluster's machines. An image that they have stays, and so
-    does one that the package did not bring: a person has chosen it. The repository alone does not show that,
-    since it is also the registry's own public one.
+    source_versions: version (without `v`) by image name in the source cluster's package. repositories: those
+    that wdrip uses for package images, in both clusters. available: full names of the images on this
+    cluster's machines.
+
+    An available image stays. So does one that is not from the source's package, because a user chose it. The
+    repository alone does not show that, since it is also the registry's public repository.
     """
     changed = [
-        {**each, "image": _carried(each.get("image", ""), brought, repositories, carried)}
-        for each in containers
+        {
+            **container,
+            "image": _choose_image(container.get("image", ""), source_versions, repositories, available),
+        }
+        for container in containers
     ]
     return None if changed == list(containers) else changed
 
 
-def _carried(
-    image: str, brought: Mapping[str, str], repositories: Collection[str], carried: Collection[str]
+def _choose_image(
+    image: str, source_versions: Mapping[str, str], repositories: Collection[str], available: Collection[str]
 ) -> str:
     repository, _, rest = image.rpartition("/")
     short, _, tag = rest.partition(":")
-    theirs = repository not in repositories or brought.get(short) != tag.removeprefix("v")
-    if image in carried or theirs:
+    is_custom = repository not in repositories or source_versions.get(short) != tag.removeprefix("v")
+    if image in available or is_custom:
         return image
-    same = [each for each in carried if re.fullmatch(rf"(.*)/{re.escape(short)}:([^/@]+)", each)]
-    ours = [each for each in same if each.rpartition("/")[0] in repositories]
-    return max(ours, key=_version, default=image)
+    same_name = [name for name in available if re.fullmatch(rf"(.*)/{re.escape(short)}:([^/@]+)", name)]
+    from_package = [name for name in same_name if name.rpartition("/")[0] in repositories]
+    return max(from_package, key=_version_key, default=image)
 
 
-def _version(image: str) -> tuple[list[int], str]:
-    return [int(each) for each in re.findall(r"\d+", image.rpartition(":")[2])], image
+def _version_key(image: str) -> tuple[list[int], str]:
+    return [int(number) for number in re.findall(r"\d+", image.rpartition(":")[2])], image
 
 
-def _of(addons: Iterable[Addon], pods: Iterable[AddonPod]) -> list[AddonPod]:
-    selectors = [each.selector for each in addons]
-    return [pod for pod in pods if not pod.deleting and any(selects(each, pod.labels) for each in selectors)]
+def _select_pods(addons: Iterable[Addon], pods: Iterable[AddonPod]) -> list[AddonPod]:
+    selectors = [addon.selector for addon in addons]
+    return [
+        pod
+        for pod in pods
+        if not pod.deleting and any(selects(selector, pod.labels) for selector in selectors)
+    ]
 
 
-def _trouble(
-    addon: Addon, pods: Sequence[AddonPod], ready_nodes: Collection[str], least: int
+def _find_problem(
+    addon: Addon, pods: Sequence[AddonPod], ready_nodes: Collection[str], min_pods: int
 ) -> AddonProblem | None:
     if not addon.observed:
         return AddonProblem(addon.title, "its controller has not observed it yet")
-    mine = _of([addon], pods)
-    ill = [each for each in mine if not each.ready or each.node not in ready_nodes]
-    wanted = max(addon.wanted, least)
-    if len(mine) - len(ill) >= wanted:
+    own_pods = _select_pods([addon], pods)
+    unhealthy = [pod for pod in own_pods if not pod.ready or pod.node not in ready_nodes]
+    wanted = max(addon.wanted, min_pods)
+    if len(own_pods) - len(unhealthy) >= wanted:
         return None
-    if not ill:
-        return AddonProblem(addon.title, f"has {len(mine)} of {wanted} pods")
-    # A pod with a reason of its own explains more than one whose node is down.
-    return _pods_trouble(addon, min(ill, key=lambda each: (each.ready, each.name)), ready_nodes)
+    if not unhealthy:
+        return AddonProblem(addon.title, f"has {len(own_pods)} of {wanted} pods")
+    # Prefer a pod with a problem of its own to one whose Node is down.
+    return _find_pod_problem(addon, min(unhealthy, key=lambda pod: (pod.ready, pod.name)), ready_nodes)
 
 
-def _pods_trouble(addon: Addon, pod: AddonPod, ready_nodes: Collection[str]) -> AddonProblem:
+def _find_pod_problem(addon: Addon, pod: AddonPod, ready_nodes: Collection[str]) -> AddonProblem:
     if not pod.node:
         return AddonProblem(addon.title, pod.unscheduled or "has no node yet", pod.name)
     if pod.ready or (not pod.containers and pod.node not in ready_nodes):
         return AddonProblem(addon.title, f"its node {pod.node} is not Ready", pod.name)
-    container = next((each for each in pod.containers if not each.ready), AddonContainer(name=""))
+    container = next((item for item in pod.containers if not item.ready), AddonContainer(name=""))
     problem = container.waiting or container.ended or "has not started yet"
     if container.run:
         problem = "runs but is not Ready"
-    elif container.waiting.startswith(_CRASHES) and container.ended:
+    elif container.waiting.startswith(_CRASH_LOOP) and container.ended:
         # The kubelet's own message names a different pause each time.
-        problem = f"{_CRASHES} after {container.ended}"
-    # While it waits for its next run, its last output belongs to the previous run.
+        problem = f"{_CRASH_LOOP} after {container.ended}"
+    # While a container waits for its restart, its last output is in the previous run's log.
     has_log = bool(container.run or container.ended)
     return AddonProblem(
         addon.title,

@@ -1,4 +1,4 @@
-"""Audit policies and OIDC settings with which an API server does not start.
+"""Rejects audit policies and OIDC settings with which an API server would not start.
 
 Source: pkg/apis/audit/validation and pkg/apis/apiserver/validation of the module k8s.io/apiserver, 0.37.3.
 """
@@ -40,12 +40,12 @@ def _require_rule(field: str, rule: AuditRule) -> None:
         if not _PATH.fullmatch(path):
             remedy = "begin it with `/`, and use `*` only at its end"
             raise InvalidInput(f"{field}.nonResourceURLs", f"{path!r} is not a path", remedy)
-    for number, each in enumerate(rule.resources):
-        place = f"{field}.resources[{number}]"
-        if not _GROUP.fullmatch(each.group):
+    for number, resource in enumerate(rule.resources):
+        prefix = f"{field}.resources[{number}]"
+        if not _GROUP.fullmatch(resource.group):
             remedy = "write one such as `apps`, without a version"
-            raise InvalidInput(f"{place}.group", f"{each.group!r} is not an API group", remedy)
-        if each.resource_names and not each.resources:
+            raise InvalidInput(f"{prefix}.group", f"{resource.group!r} is not an API group", remedy)
+        if resource.resource_names and not resource.resources:
             raise InvalidInput(
-                place, "has resourceNames without resources", "add e.g. `resources: [secrets]`"
+                prefix, "has resourceNames without resources", "add e.g. `resources: [secrets]`"
             )

@@ -1,4 +1,4 @@
-"""Whether the programs of a Kubernetes version take the arguments that a configuration gives them."""
+"""Validates the configured component arguments and kubelet fields against a Kubernetes version."""
 
 import re
 from collections.abc import Collection, Mapping
@@ -15,9 +15,9 @@ from wdrip.planning.create.api_server import require_audit_policy, require_oidc
 
 API_SERVER, CONTROLLER_MANAGER, SCHEDULER = "kube-apiserver", "kube-controller-manager", "kube-scheduler"
 
-_OURS = "cannot be set here"
+_RESERVED = "cannot be set here"
 _LEAVE_OUT = "leave it out"
-_HAS_CERTIFICATE = "leave it out: each kubelet has a certificate of the cluster's authority"
+_HAS_CERTIFICATE = "leave it out: each kubelet has a certificate from the cluster's CA"
 
 _SET_BY_WDRIP: Mapping[str, str] = MappingProxyType(
     {
@@ -37,15 +37,15 @@ _SET_BY_WDRIP: Mapping[str, str] = MappingProxyType(
         "secure-port": _LEAVE_OUT,
     }
 )
-"""Arguments on which the cluster's own parts rely, with the remedy."""
+"""Arguments that wdrip relies on, each with what the user should do instead."""
 
 _TAKES_A_FILE = re.compile(r".*(file|kubeconfig|certificate|-authority|-key|-dir|(?<!runtime)-config)|config")
-"""Arguments that name a file or a directory of the machine, by the words in which their names end."""
+"""Recognizes arguments that name a file or directory on the machine, by their suffix."""
 
 _DURATION = re.compile(r"[-+]?(0|((\d+(\.\d*)?|\.\d+)(ns|[uµμ]s|ms|s|m|h))+)")
-"""As Go reads it: there are no days."""
+"""Go's duration syntax, which has no days."""
 
-_KUBELETS_OWN: Mapping[str, str] = MappingProxyType(
+_RESERVED_KUBELET_FIELDS: Mapping[str, str] = MappingProxyType(
     {
         "clusterDomain": "use network.domain",
         "clusterDNS": _LEAVE_OUT,
@@ -61,7 +61,7 @@ _KUBELETS_OWN: Mapping[str, str] = MappingProxyType(
         "staticPodPath": _LEAVE_OUT,
     }
 )
-"""Fields that follow from the machine or on which the cluster's own parts rely, with the remedy."""
+"""Kubelet fields that depend on the machine or that wdrip relies on, each with what to do instead."""
 
 _TYPES: Mapping[str, type | tuple[type, ...]] = MappingProxyType(
     {
@@ -82,13 +82,13 @@ _VALUES: Mapping[str, tuple[type, str, str]] = MappingProxyType(
         kinds.BOOLEAN_MAP: (bool, "true or false", "write it without quotes"),
     }
 )
-"""What the values of a mapping must be, in words, and the remedy."""
+"""The type of a mapping's values, its description, and how to fix a wrong value."""
 
 
 def require_arguments(config: ClusterConfig, version: str, known: Mapping[str, Collection[str]]) -> None:
-    """Raise InvalidInput for the first argument that its program does not take or that wdrip sets itself.
+    """Raise InvalidInput for the first argument that its component lacks or that wdrip sets itself.
 
-    version: of the package, e.g. `v1.37.3`. known: the names of each program's arguments in that package.
+    version: the package's, e.g. `v1.37.3`. known: the argument names of each binary in that package.
     """
     kubernetes = config.kubernetes
     if kubernetes.audit_policy_file is not None:
@@ -97,12 +97,12 @@ def require_arguments(config: ClusterConfig, version: str, known: Mapping[str, C
             "names a file that only `wdrip create` can read",
             "write the policy itself as kubernetes.auditPolicy",
         )
-    for field, program, component in (
+    for field, binary, component in (
         ("apiServer", API_SERVER, kubernetes.api_server),
         ("controllerManager", CONTROLLER_MANAGER, kubernetes.controller_manager),
         ("scheduler", SCHEDULER, kubernetes.scheduler),
     ):
-        _require_known(f"kubernetes.{field}.extraArgs", program, version, component, known.get(program))
+        _require_known(f"kubernetes.{field}.extraArgs", binary, version, component, known.get(binary))
     if "AlwaysPullImages" in kubernetes.api_server.extra_args.get(ADMISSION_PLUGINS, "").split(","):
         raise InvalidInput(
             f"kubernetes.apiServer.extraArgs.{ADMISSION_PLUGINS}",
@@ -114,41 +114,38 @@ def require_arguments(config: ClusterConfig, version: str, known: Mapping[str, C
 
 
 def _require_known(
-    place: str, program: str, version: str, component: Component, known: Collection[str] | None
+    prefix: str, binary: str, version: str, component: Component, known: Collection[str] | None
 ) -> None:
     for name in component.extra_args:
-        field = f"{place}.{name}"
+        field = f"{prefix}.{name}"
         if name in _SET_BY_WDRIP:
-            raise InvalidInput(field, _OURS, _SET_BY_WDRIP[name])
+            raise InvalidInput(field, _RESERVED, _SET_BY_WDRIP[name])
         if _TAKES_A_FILE.fullmatch(name):
             raise InvalidInput(field, "names a file, and your files are not on the masters", _LEAVE_OUT)
         if known is None:
             raise InvalidInput(
                 field,
-                f"the package does not say which arguments {program} {version} takes",
+                f"the package does not say which arguments {binary} {version} takes",
                 f"upload it again: wdrip build --upload --kubernetes {version}",
             )
         if name not in known:
             raise InvalidInput(
                 field,
-                f"{program} {version} has no such argument, or only for compatibility",
-                _near(name, known),
+                f"{binary} {version} has no such argument, or only for compatibility",
+                _suggest(name, known),
             )
 
 
 def require_kubelet_fields(config: ClusterConfig, version: str) -> None:
-    """Raise InvalidInput for the first field of `kubernetes.kubelet` that the version's kubelet lacks.
-
-    version: of the package, e.g. `v1.37.3`.
-    """
+    """Raise InvalidInput for the first invalid field of `kubernetes.kubelet`. version: e.g. `v1.37.3`."""
     known = kinds.kubelet_fields(minor(version)[1])
     for name, value in config.kubernetes.kubelet.items():
         field = f"kubernetes.kubelet.{name}"
-        if name in _KUBELETS_OWN:
-            raise InvalidInput(field, _OURS, _KUBELETS_OWN[name])
+        if name in _RESERVED_KUBELET_FIELDS:
+            raise InvalidInput(field, _RESERVED, _RESERVED_KUBELET_FIELDS[name])
         if name not in known:
             problem = f"the KubeletConfiguration of {version} has no such field"
-            raise InvalidInput(field, problem, _near(name, known))
+            raise InvalidInput(field, problem, _suggest(name, known))
         _require_duration(name, value)
         kind = known[name]
         if not isinstance(value, _TYPES[kind]) or (isinstance(value, bool) and kind != kinds.BOOLEAN):
@@ -156,33 +153,33 @@ def require_kubelet_fields(config: ClusterConfig, version: str) -> None:
         if isinstance(value, dict):
             _require_values(field, kind, value)
             if kind == kinds.MAPPING:
-                _require_parts(name, value)
-    most = pod_addresses(config.network.net_mask)
-    pods = config.kubernetes.kubelet.get("maxPods", most)
-    # Another pod network may give its pods other addresses.
-    if config.network.is_ours and isinstance(pods, int) and not 1 <= pods <= most:
-        remedy = f"choose 1 to {most}, or a larger range per node with network.netMask"
-        raise InvalidInput("kubernetes.kubelet.maxPods", f"a node has addresses for {most} pods", remedy)
+                _require_nested_fields(name, value)
+    max_pods = pod_addresses(config.network.net_mask)
+    pods = config.kubernetes.kubelet.get("maxPods", max_pods)
+    # A custom pod network may assign addresses from other ranges.
+    if config.network.is_ours and isinstance(pods, int) and not 1 <= pods <= max_pods:
+        remedy = f"choose 1 to {max_pods}, or a larger range per node with network.netMask"
+        raise InvalidInput("kubernetes.kubelet.maxPods", f"a node has addresses for {max_pods} pods", remedy)
 
 
 def _require_values(field: str, kind: str, value: Mapping[str, object]) -> None:
-    """kubeadm refuses the whole configuration for one value of another type, e.g. `cpu: 1`."""
-    wanted, words, remedy = _VALUES.get(kind, (object, "", ""))
-    for name, each in value.items():
-        if not isinstance(each, wanted):
-            raise InvalidInput(f"{field}.{name}", f"must be {words}", remedy)
+    """kubeadm rejects the whole configuration if one value has the wrong type, e.g. `cpu: 1`."""
+    wanted, expected, remedy = _VALUES.get(kind, (object, "", ""))
+    for name, item in value.items():
+        if not isinstance(item, wanted):
+            raise InvalidInput(f"{field}.{name}", f"must be {expected}", remedy)
 
 
-def _require_parts(path: str, value: object) -> None:
-    """kubeadm also refuses it for one unknown name, at whatever depth."""
+def _require_nested_fields(path: str, value: object) -> None:
+    """kubeadm rejects the whole configuration if one name is unknown, at any depth."""
     if path in kinds.NESTED_FIELDS:
         _require_duration(path, value)
         return
     if not isinstance(value, dict):
         problem = "there is no such part of KubeletConfiguration"
-        raise InvalidInput(f"kubernetes.kubelet.{path}", problem, _near(path, kinds.NESTED_FIELDS))
-    for name, each in value.items():
-        _require_parts(f"{path}.{name}", each)
+        raise InvalidInput(f"kubernetes.kubelet.{path}", problem, _suggest(path, kinds.NESTED_FIELDS))
+    for name, item in value.items():
+        _require_nested_fields(f"{path}.{name}", item)
 
 
 def _require_duration(path: str, value: object) -> None:
@@ -191,6 +188,6 @@ def _require_duration(path: str, value: object) -> None:
         raise InvalidInput(f"kubernetes.kubelet.{path}", "is not a duration", remedy)
 
 
-def _near(name: str, known: Collection[str]) -> str:
-    near = get_close_matches(name, known, n=1)
-    return f"did you mean `{near[0]}`?" if near else "see the reference of that version"
+def _suggest(name: str, known: Collection[str]) -> str:
+    matches = get_close_matches(name, known, n=1)
+    return f"did you mean `{matches[0]}`?" if matches else "see the reference of that version"

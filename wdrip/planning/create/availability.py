@@ -17,11 +17,11 @@ class ZoneOffer(Protocol):
 
     @property
     def instance_types(self) -> frozenset[str]:
-        """Instance types; empty when the cloud does not say."""
+        """Empty if the cloud does not report them."""
 
     @property
     def disk_types(self) -> frozenset[str]:
-        """Disk categories; empty when the cloud does not say."""
+        """Disk categories; empty if the cloud does not report them."""
 
 
 class ImageOffer(Protocol):
@@ -29,7 +29,7 @@ class ImageOffer(Protocol):
 
     @property
     def status(self) -> str:
-        """`Available` when machines can be made from it."""
+        """`Available` if machines can be launched from it."""
 
     @property
     def size(self) -> int:
@@ -60,7 +60,7 @@ def require_zones(config: ClusterConfig, zones: Sequence[ZoneOffer]) -> None:
 
 
 def require_image(config: ClusterConfig, image: ImageOffer | None) -> None:
-    """Raise InvalidInput unless the image (None: unknown to the region) can make a machine of this disk."""
+    """Raise InvalidInput unless the image exists (is not None), is available, and fits on the disk."""
     iaas = config.iaas
     if image is None:
         remedy = "choose one that `aliyun ecs DescribeImages` lists"
@@ -75,10 +75,10 @@ def require_image(config: ClusterConfig, image: ImageOffer | None) -> None:
 def require_instance_type(config: ClusterConfig, found: object | None, zones: Sequence[ZoneOffer]) -> None:
     """Raise InvalidInput when ECS has no such instance type (`found` is None)."""
     if found is None:
-        wanted, own = config.iaas.instance, config.iaas.all_zones
-        sold = {each for zone in zones if zone.zone_id in own for each in zone.instance_types}
-        near = suggest_alternatives(wanted, sold)
-        choice = f"of {near}" if near else "that `aliyun ecs DescribeInstanceTypes` lists"
+        wanted, own_zones = config.iaas.instance, config.iaas.all_zones
+        sold = {name for zone in zones if zone.zone_id in own_zones for name in zone.instance_types}
+        similar = suggest_alternatives(wanted, sold)
+        choice = f"of {similar}" if similar else "that `aliyun ecs DescribeInstanceTypes` lists"
         raise InvalidInput("iaas.instance", f"there is no instance type {wanted}", f"choose one {choice}")
 
 

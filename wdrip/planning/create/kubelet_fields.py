@@ -18,7 +18,7 @@ BOOLEAN, INTEGER, NUMBER, STRING, LIST, MAPPING, STRING_MAP, BOOLEAN_MAP = (
     "a mapping of names to text",
     "a mapping of names to true or false",
 )
-"""What a field takes, in words."""
+"""The field types, as error messages describe them."""
 
 _SINCE: Mapping[int, Mapping[str, str]] = MappingProxyType(
     {
@@ -70,8 +70,7 @@ _SINCE: Mapping[int, Mapping[str, str]] = MappingProxyType(
         37: {STRING_MAP: "defaultPodSysctls"},
     }
 )
-"""By the first of those minor versions that has them."""
-
+"""Field names by type, under the first of those minor versions that has them."""
 
 NESTED_FIELDS = frozenset(
     (
@@ -84,7 +83,7 @@ NESTED_FIELDS = frozenset(
         *("tracing.samplingRatePerMillion", "userNamespaces.idsPerPod"),
     )
 )
-"""What the fields that are a MAPPING consist of, in any of these versions."""
+"""The paths inside the MAPPING fields, in any of these versions."""
 
 DURATIONS = frozenset(
     (
@@ -97,11 +96,11 @@ DURATIONS = frozenset(
         *("streamingConnectionIdleTimeout", "syncFrequency", "volumeStatsAggPeriod"),
     )
 )
-"""The fields and parts whose text is a duration."""
+"""The fields and nested fields whose value is a duration."""
 
 
 def kubelet_fields(minor: int) -> dict[str, str]:
-    """What each field takes, in words, by its name, in Kubernetes 1.`minor`."""
+    """Return the type of each field in Kubernetes 1.`minor`, by name."""
     return {
         name: kind
         for since, kinds in _SINCE.items()

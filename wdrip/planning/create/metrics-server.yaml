@@ -16,7 +16,7 @@ metadata: {name: "system:metrics-server"}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: "system:metrics-server"}
 subjects: [{kind: ServiceAccount, name: metrics-server, namespace: kube-system}]
 ---
-# It has API servers decide who may read what.
+# It delegates authentication and authorization to the API server.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata: {name: "metrics-server:system:auth-delegator"}
@@ -29,7 +29,7 @@ metadata: {name: metrics-server-auth-reader, namespace: kube-system}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: extension-apiserver-authentication-reader}
 subjects: [{kind: ServiceAccount, name: metrics-server, namespace: kube-system}]
 ---
-# Whoever may see pods may see what they use.
+# Users who may read pods may also read their metrics.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -70,7 +70,7 @@ spec:
       containers:
       - name: metrics-server
         image: $image
-        # It verifies kubelets by the authority in its service account.
+        # It verifies kubelets with the CA of its service account.
         args:
         - --secure-port=8443
         - --tls-cert-file=/tls/tls.crt
@@ -100,4 +100,4 @@ spec:
   groupPriorityMinimum: 100
   versionPriority: 100
   service: {name: metrics-server, namespace: kube-system}
-  caBundle: $authority
+  caBundle: $ca

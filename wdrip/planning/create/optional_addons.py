@@ -1,4 +1,4 @@
-"""The optional add-ons of a cluster: whether it can have them, and the objects that they consist of."""
+"""Validates the optional add-ons of a cluster, and renders their objects."""
 
 import base64
 from collections.abc import Collection
@@ -14,17 +14,16 @@ from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.config.optional_addon import METRICS_SERVER, NETWORK_POLICY, OptionalAddon, enabled_addons
 
 METRICS_SERVER_HOST = "metrics-server.kube-system.svc"
-"""The name by which API servers verify it."""
+"""The host name in metrics-server's certificate, which API servers verify."""
 
 _OLDEST = (1, 34)
-"""The oldest minor version of Kubernetes with which these versions of the add-ons are meant to run."""
+"""The oldest Kubernetes version that these versions of the add-ons support."""
 
 
 def require_addons(config: ClusterConfig, kubernetes: str, packages: Collection[str]) -> None:
     """Raise InvalidInput for the first add-on that the cluster cannot have.
 
-    kubernetes: version of the cluster's package, e.g. `1.37.3`. packages: names of the add-ons' packages in
-    the bucket.
+    kubernetes: the package's version, e.g. `1.37.3`. packages: names of the add-on packages in the bucket.
     """
     for addon in enabled_addons(config.addons):
         field = f"addons.{addon.field}"
@@ -40,26 +39,20 @@ def require_addons(config: ClusterConfig, kubernetes: str, packages: Collection[
             )
 
 
-def metrics_server(authority: str, certificate: str, key: str) -> list[dict[str, Any]]:
-    """The objects of metrics-server. authority: of the cluster. certificate and key: what it serves with, as
-    METRICS_SERVER_HOST. All are PEM texts."""
-    return _objects(
-        METRICS_SERVER,
-        authority=_encoded(authority),
-        certificate=_encoded(certificate),
-        key=_encoded(key),
-    )
+def render_metrics_server(ca: str, certificate: str, key: str) -> list[dict[str, Any]]:
+    """Render metrics-server, given the cluster's CA and a key pair for METRICS_SERVER_HOST (all PEM)."""
+    return _render(METRICS_SERVER, ca=_base64(ca), certificate=_base64(certificate), key=_base64(key))
 
 
-def network_policy(services: str) -> list[dict[str, Any]]:
-    """The objects that enforce NetworkPolicies. services: the cluster's range of Service addresses."""
-    return _objects(NETWORK_POLICY, services=services)
+def render_network_policy(services: str) -> list[dict[str, Any]]:
+    """Render the objects that enforce NetworkPolicies. services: the cluster's Service CIDR."""
+    return _render(NETWORK_POLICY, services=services)
 
 
-def _objects(addon: OptionalAddon, **values: str) -> list[dict[str, Any]]:
+def _render(addon: OptionalAddon, **values: str) -> list[dict[str, Any]]:
     text = resources.files(__package__).joinpath(f"{addon.name}.yaml").read_text(encoding="utf-8")
     return list(yaml.safe_load_all(Template(text).substitute(values, image=addon.image)))
 
 
-def _encoded(text: str) -> str:
+def _base64(text: str) -> str:
     return base64.b64encode(text.encode()).decode()

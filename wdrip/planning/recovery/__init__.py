@@ -1,1 +1,1 @@
-"""Decisions about a recovery: from which backup, when, and what must not shrink."""
+"""Decisions about a recovery: from which backup, when, and with which sizes and settings."""

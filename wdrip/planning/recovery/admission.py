@@ -1,4 +1,4 @@
-"""Admission rules from which a recovered cluster cannot free itself, and the commands that free it."""
+"""Finds admission rules that deadlock a recovered cluster, and the commands that unblock it."""
 
 import json
 from collections.abc import Collection, Iterable, Mapping, Sequence
@@ -12,12 +12,12 @@ from wdrip.models.observation.refusal import Refusal, RefuserKind
 
 
 class BlockedKind(Enum):
-    """What was refused in a dry run."""
+    """The kind of object that was refused in a dry run."""
 
     POD = "pod"
     NODE = "Node"
     CSI_NODE = "CSINode"
-    """A kubelet is not Ready before it has written one."""
+    """A kubelet is not Ready until it has written its CSINode."""
 
 
 @dataclass(frozen=True)
@@ -26,26 +26,26 @@ class Webhook:
 
     name: str
     kind: str
-    """Of the configuration, as kubectl takes it."""
+    """The configuration's kind, as an argument for kubectl."""
     configuration: str
     fails_closed: bool
     namespace: str = ""
-    """Of its Service; empty when it is called by a URL."""
+    """The namespace of its Service; empty if it is called by URL."""
     service: str = ""
 
 
 @dataclass(frozen=True)
 class RefusedDryRun:
-    """A dry run that was refused."""
+    """A dry-run request that admission refused."""
 
     blocked: BlockedKind
     refusal: Refusal
     namespace: str = ""
-    """Of a pod."""
+    """Set for a pod."""
 
 
 def list_webhooks(kind: str, configurations: Iterable[Mapping[str, Any]]) -> list[Webhook]:
-    """The webhooks in configurations (JSON) of that kind."""
+    """List the webhooks in configurations (JSON) of one kind."""
     found = []
     for configuration in configurations:
         for webhook in configuration.get("webhooks") or ():
@@ -57,27 +57,27 @@ def list_webhooks(kind: str, configurations: Iterable[Mapping[str, Any]]) -> lis
 
 
 def find_worst_blockage(
-    webhooks: Sequence[Webhook], findings: Iterable[RefusedDryRun], essential: Collection[str]
+    webhooks: Sequence[Webhook], dry_runs: Iterable[RefusedDryRun], essential: Collection[str]
 ) -> AddonHealth | None:
-    """The worst finding with its remedy; None when the cluster can help itself.
+    """Return the most serious refusal with its fix; None if the cluster can unblock itself.
 
     essential: namespaces of the pods that every Node needs.
     """
     by_name = {webhook.name: webhook for webhook in webhooks if webhook.fails_closed}
     by_name = {webhook.name: webhook for webhook in webhooks} | by_name
-    refused = [(finding, by_name.get(finding.refusal.name)) for finding in findings]
+    refused = [(dry_run, by_name.get(dry_run.refusal.name)) for dry_run in dry_runs]
     waits_for = {
-        finding.namespace: webhook.namespace
-        for finding, webhook in refused
-        if webhook and finding.blocked is BlockedKind.POD and finding.refusal.unreachable
+        dry_run.namespace: webhook.namespace
+        for dry_run, webhook in refused
+        if webhook and dry_run.blocked is BlockedKind.POD and dry_run.refusal.unreachable
     }
-    described = [_describe(finding, webhook, waits_for, essential) for finding, webhook in refused]
+    described = [_describe(dry_run, webhook, waits_for, essential) for dry_run, webhook in refused]
     worst = min(filter(None, described), default=None)
     return worst and AddonHealth(ok=False, reason=ADMISSION_BLOCKS, message=worst[1])
 
 
 def _waits_for_itself(namespace: str, waits_for: Mapping[str, str]) -> bool:
-    """waits_for: by namespace, the namespace of the webhook that is down and blocks its pods."""
+    """Detect a cycle. waits_for: for each namespace, that of the unreachable webhook that blocks its pods."""
     reached = namespace
     for _ in waits_for:
         reached = waits_for.get(reached, "")
@@ -87,35 +87,38 @@ def _waits_for_itself(namespace: str, waits_for: Mapping[str, str]) -> bool:
 
 
 def _describe(
-    finding: RefusedDryRun, webhook: Webhook | None, waits_for: Mapping[str, str], essential: Collection[str]
+    dry_run: RefusedDryRun, webhook: Webhook | None, waits_for: Mapping[str, str], essential: Collection[str]
 ) -> tuple[int, str] | None:
-    """Its rank and its message. A rule may deny the made-up pod or CSINode and admit real ones."""
-    refusal = finding.refusal
+    """Return a rank (0 is worst) and a message; None if the refusal does not deadlock the cluster.
+
+    A denied pod or CSINode proves nothing: a rule may deny the dry run's object and admit real ones.
+    """
+    refusal = dry_run.refusal
     if webhook is None or refusal.kind is not RefuserKind.WEBHOOK:
         policy = refusal.kind in (RefuserKind.VALIDATING_POLICY, RefuserKind.MUTATING_POLICY)
-        if finding.blocked is BlockedKind.NODE and policy:
+        if dry_run.blocked is BlockedKind.NODE and policy:
             return 1, f"{refusal.refuser} blocks every new Node; {refusal.remedy}"
         return None
     if not refusal.unreachable:
         command = f"kubectl delete {webhook.kind} {webhook.configuration}"
-        message = f'webhook "{webhook.name}" denies every new Node; to free it: {command}'
-        return (1, message) if finding.blocked is BlockedKind.NODE else None
-    if finding.blocked is not BlockedKind.POD:
+        message = f'webhook "{webhook.name}" denies every new Node; to unblock it: {command}'
+        return (1, message) if dry_run.blocked is BlockedKind.NODE else None
+    if dry_run.blocked is not BlockedKind.POD:
         rank, what = 1, "every new Node"
-    elif finding.namespace == webhook.namespace:
+    elif dry_run.namespace == webhook.namespace:
         rank, what = 0, "its own pods"
-    elif _waits_for_itself(finding.namespace, waits_for):
-        rank, what = 0, f"the pods of {finding.namespace}, which it waits for"
-    elif finding.namespace in essential:
-        rank, what = 2, f"the pods of {finding.namespace}"
+    elif _waits_for_itself(dry_run.namespace, waits_for):
+        rank, what = 0, f"the pods of {dry_run.namespace}, which it waits for"
+    elif dry_run.namespace in essential:
+        rank, what = 2, f"the pods of {dry_run.namespace}"
     else:
         return None
     patch = json.dumps(
         {"webhooks": [{"name": webhook.name, "failurePolicy": "Ignore"}]}, separators=(",", ":")
     )
-    problem = f'webhook "{webhook.name}" is down and blocks {what}; to free it'
+    problem = f'webhook "{webhook.name}" is down and blocks {what}; to unblock it'
     message = f"{problem}: kubectl patch {webhook.kind} {webhook.configuration} -p '{patch}'"
     if len(f"{ADMISSION_BLOCKS}: {message}") > MAX_TEXT_LENGTH:
-        # A command that has lost its middle frees nothing.
+        # A truncated command would be useless.
         message = f"{problem}, set failurePolicy: Ignore: kubectl edit {webhook.kind} {webhook.configuration}"
     return rank, message

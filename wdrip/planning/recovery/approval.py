@@ -1,5 +1,4 @@
-"""Whether a cluster that permanently lost its quorum may be recovered now: by consent, or after a set time;
-and what ends the loss."""
+"""Decides whether a cluster that lost its quorum is recovered automatically, and when the loss is over."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -12,22 +11,22 @@ from wdrip.models.recovery.plan import RecoveryPlan
 from wdrip.planning.backup.schedule import format_duration
 from wdrip.planning.etcd.quorum import describe_quorum, has_quorum
 
-_ONCE_IN = timedelta(hours=24)
-"""A cluster that is lost again within this time has a fault that recoveries do not cure."""
+_MIN_INTERVAL = timedelta(hours=24)
+"""A cluster that loses its quorum again within this time has a fault that a recovery does not fix."""
 
 
 @dataclass(frozen=True)
 class AutoApproval:
-    """The recovery may begin, without a person's consent."""
+    """The policy allows the recovery to begin without a user's approval."""
 
     by: str
-    """The policy, in words."""
+    """Describes the policy, in place of a user's name."""
 
 
 def describe_quorum_return(api: Health, members: Sequence[EtcdMember] | None) -> str:
-    """How an observation shows that etcd has its quorum, in words; empty when it does not.
+    """Describe the evidence that etcd has its quorum again; empty if there is none.
 
-    members: as read in this very observation; None: no master could be queried. Silence does not end a loss.
+    members: from this observation, never cached; None if no master could be queried, which proves nothing.
     """
     if members is not None and has_quorum(members):
         return f"etcd has its quorum again: {describe_quorum(members)}"
@@ -45,32 +44,32 @@ def decide_auto_approval(
     *,
     last_automatic: datetime | None = None,
 ) -> AutoApproval | Wait:
-    """Whether to recover now without anybody's consent.
+    """Decide whether to recover now without a user's approval.
 
-    since: when this loss was first observed; an observation that finds a quorum resets it. plan: what was
-    offered for it. last_automatic: when wdrip last recovered the cluster by itself.
+    since: when this loss was first observed; an observation with a quorum resets it. plan: the offered
+    recovery. last_automatic: when wdrip last recovered the cluster automatically.
     """
-    said = "; ".join((f"approval of a recovery: {lost.reason}", *lost.evidence))
-    said = f"{said}. It would lose {plan.loss}. Approve it with `wdrip approve -n {plan.target}`"
+    message = "; ".join((f"approval of a recovery: {lost.reason}", *lost.evidence))
+    message = f"{message}. It would lose {plan.loss}. Approve it with `wdrip approve -n {plan.target}`"
     if policy.act_after_seconds is None:
-        return Wait(reason=said, condition=APPROVAL_NEEDED)
+        return Wait(reason=message, condition=APPROVAL_NEEDED)
     if lost.silent:
-        who = ", ".join(lost.silent)
+        masters = ", ".join(lost.silent)
         return Wait(
-            reason=f"{said}, if you know that the cluster serves nobody. The policy does not recover it by "
-            f"itself, because neither the API server nor Cloud Assistant of {who} answers",
+            reason=f"{message}, if you know that the cluster serves nobody. The policy does not recover it by "
+            f"itself, because neither the API server nor Cloud Assistant of {masters} answers",
             condition=APPROVAL_NEEDED,
         )
-    if last_automatic is not None and now - last_automatic < _ONCE_IN:
+    if last_automatic is not None and now - last_automatic < _MIN_INTERVAL:
         ago = format_duration(now - last_automatic)
         return Wait(
-            reason=f"{said}; wdrip recovered it automatically {ago} ago and does not do so again this soon",
+            reason=f"{message}; wdrip recovered it automatically {ago} ago and does not do so again this soon",
             condition=APPROVAL_NEEDED,
         )
     due = since + timedelta(seconds=policy.act_after_seconds)
     if now < due:
         return Wait(
-            reason=f"{said}, or wdrip recovers it automatically in {format_duration(due - now)}",
+            reason=f"{message}, or wdrip recovers it automatically in {format_duration(due - now)}",
             until=due,
             condition=APPROVAL_NEEDED,
         )

@@ -1,7 +1,7 @@
-"""What a recovery restores, what that loses, and in which order its stages run.
+"""Plans a recovery: which backup it restores, what is lost, and which stages run.
 
-A backup is chosen by what is known of it. Whether it restores is verified afterwards, on the new machine and
-before any old machine is touched; if it does not, the plan's fallbacks are tried next.
+The backup is chosen from its index entry. It is test-restored later, on the new machine and before any old
+machine is changed. If that fails, the plan's fallbacks are tried.
 """
 
 from collections.abc import Mapping, Sequence
@@ -21,7 +21,7 @@ from wdrip.models.recovery.stages import list_stages
 from wdrip.planning.backup.schedule import format_duration
 
 MAX_LISTED_BACKUPS = 5
-"""How many other backups a plan names, the newest: each stage of the recovery gets the plan."""
+"""How many other backups a plan lists. Small, because the plan is part of every stage's input."""
 
 
 @dataclass(frozen=True)
@@ -30,35 +30,36 @@ class RecoveryTarget:
 
     name: str
     kubernetes_version: str
-    """Of the package that its machines run, e.g. `v1.20.2`."""
+    """The version in the package that its machines run, e.g. `v1.20.2`."""
     etcd_version: str
-    """Of the same package."""
+    """From the same package."""
     masters: int
     """How many masters it has after the recovery."""
 
 
 @dataclass(frozen=True)
 class RecoverySource:
-    """The cluster whose objects and identity come back."""
+    """The cluster whose objects and identity are restored."""
 
     name: str
     uid: str
-    """Empty when its record is gone; then only the name in the backups identifies it."""
+    """Empty if its record is gone; then only the name identifies its backups."""
     key_id: str
-    """Fingerprint of the key that can open its sealed secrets; empty when it is not known."""
+    """Fingerprint of the key that decrypts its secrets; empty if unknown."""
     earlier: bool = False
-    """Another cluster has its name now."""
+    """True if another cluster now has its name."""
     usable_key_ids: frozenset[str] = frozenset()
-    """Other fingerprints that do not rule a backup out: its entry names the key from before a rotation."""
+    """Other acceptable fingerprints: an entry may name the key from before a rotation."""
 
 
 def resolve_source(
     request: RecoverRequest, target: ClusterKey, index: BackupIndex, uid: str, key_id: str
 ) -> RecoverySource:
-    """The cluster that a request means. uid: of the one that has the source's name now; empty when unknown.
+    """Determine which cluster the request refers to.
 
-    A backup named together with `-f` is explicit: it may belong to an earlier cluster of the name, which no
-    other request restores. Raises InvalidInput when `-f` names the target as it is now.
+    uid: of the cluster that now has the source's name; empty if unknown. Only a request with both `--from`
+    and `--backup` can select an earlier cluster with that name. Raises InvalidInput if `--from` names the
+    target itself.
     """
     if not request.source:
         return RecoverySource(target.name, uid, key_id)
@@ -89,29 +90,33 @@ def plan_recovery(
     sizes_choice: SizesChoice = SizesChoice.NOW,
     only_while_lost: bool = False,
 ) -> RecoveryPlan:
-    """The plan of a recovery, to be shown and then carried out.
+    """Choose the backup and plan the recovery.
 
-    sizes: bytes of the objects below the source's backup folder, by key. date: the backup that a person
-    names; otherwise the newest good one. last_revision: the highest one ever seen of the source.
-    only_while_lost: whether a lost quorum is the only reason.
+    sizes: bytes by key of the objects in the source's backup folder. date: the backup that the user chose; by
+    default the newest good one. last_revision: the highest etcd revision ever observed in the source.
+    only_while_lost: True if a lost quorum is the only reason.
 
-    Raises InvalidInput when the named backup cannot be used, PermanentError when none can; both say why, and
-    which one can.
+    Raises InvalidInput if the chosen backup cannot be used, PermanentError if none can. Both say why, and
+    name a usable backup if there is one.
     """
     if source.earlier:
-        # Those of the cluster that has the name now are no alternative.
+        # Never fall back to a backup of the cluster that has the name now.
         index = index.of_cluster(source.uid)
-    rejections = {each.date: describe_unusable(each, source, target, sizes) for each in index.entries}
-    usable = [each for each in index.entries if not rejections[each.date] and each.good]
-    chosen = _named(date, source, index, rejections, usable) if date else next(iter(usable), None)
+    problems_by_date = {
+        entry.date: describe_unusable(entry, source, target, sizes) for entry in index.entries
+    }
+    usable = [entry for entry in index.entries if not problems_by_date[entry.date] and entry.good]
+    chosen = (
+        _require_usable(date, source, index, problems_by_date, usable) if date else next(iter(usable), None)
+    )
     if chosen is None:
-        raise _nothing(source, target, index, rejections)
+        raise _no_backup_error(source, target, index, problems_by_date)
     in_place = source.name == target.name and not source.earlier
-    # A person who names an older backup knows that the newer ones are good.
-    known = {each.date for each in usable} if date else ()
+    # A user who chooses an older backup knows that the newer ones are good.
+    known = {entry.date for entry in usable} if date else ()
     unused = [
         other
-        for other in sorted([*rejections, *index.not_understood], reverse=True)
+        for other in sorted([*problems_by_date, *index.not_understood], reverse=True)
         if other > chosen.date and other not in known
     ]
     return RecoveryPlan(
@@ -119,13 +124,13 @@ def plan_recovery(
         source=source.name,
         earlier=source.earlier,
         backup=chosen,
-        fallbacks=tuple(each.date for each in usable if each.date < chosen.date)[:MAX_LISTED_BACKUPS],
+        fallbacks=tuple(entry.date for entry in usable if entry.date < chosen.date)[:MAX_LISTED_BACKUPS],
         refused=(
             *(
-                f"backup {other} is not used: {rejections.get(other, _NOT_UNDERSTOOD) or _UNSEEN}"
+                f"backup {other} is not used: {problems_by_date.get(other, _NOT_UNDERSTOOD) or _UNVERIFIED}"
                 for other in unused[:MAX_LISTED_BACKUPS]
             ),
-            *_more(len(unused) - MAX_LISTED_BACKUPS),
+            *_describe_rest(len(unused) - MAX_LISTED_BACKUPS),
         ),
         loss=describe_loss(chosen, now, last_revision),
         wanted_masters=target.masters,
@@ -137,7 +142,7 @@ def plan_recovery(
 def describe_unusable(
     entry: BackupEntry, source: RecoverySource, target: RecoveryTarget, sizes: Mapping[str, int]
 ) -> str:
-    """Why a backup cannot be used; empty when it can."""
+    """Return why the backup cannot be used; empty if it can."""
     mismatch = entry.mismatch(sizes.get(entry.path))
     runs = f"and {target.name}'s machines run {target.kubernetes_version}"
     problems = (
@@ -151,25 +156,25 @@ def describe_unusable(
         (
             bool(source.key_id and entry.key_id)
             and entry.key_id not in {source.key_id, *source.usable_key_ids},
-            "its secrets were sealed with a key other than the configured one",
+            "its secrets were encrypted with a key other than the configured one",
         ),
         (
             minor(entry.kubernetes_version) != minor(target.kubernetes_version),
             f"it is from Kubernetes {entry.kubernetes_version}, {runs}",
         ),
         (
-            not _reads(target.etcd_version, entry.etcd_version),
+            not _can_read(target.etcd_version, entry.etcd_version),
             f"it is from etcd {entry.etcd_version}, which etcd {target.etcd_version} does not read",
         ),
     )
-    return next((words for found, words in problems if found), "")
+    return next((message for found, message in problems if found), "")
 
 
 def require_transfer_target(target: str, phase: str, *, free_bytes: int, snapshot_bytes: int) -> None:
-    """Raise InvalidInput when the target of `recover -n target -f source` cannot take over another cluster.
+    """Raise InvalidInput unless another cluster's backup can be restored onto the target.
 
-    phase: of the target; empty when there is no such cluster. free_bytes: on the disk of a new master of the
-    target, which holds the download, the proof's copy and the restored data at once.
+    phase: the target's; empty if it does not exist. free_bytes: on the disk of a new master, which holds the
+    download, the test restore and the restored data at the same time.
     """
     if phase != "Running":
         state = f"is {phase}" if phase else "does not exist"
@@ -184,9 +189,9 @@ def require_transfer_target(target: str, phase: str, *, free_bytes: int, snapsho
 
 
 def with_network_of(target: ClusterRecord, source: ClusterRecord) -> ClusterRecord:
-    """The target with the source's pod and Service networks, whose addresses the restored objects contain.
+    """Return the target with the source's pod and Service networks, which the restored objects use.
 
-    Raises InvalidInput when those ranges overlap the target's own.
+    Raises InvalidInput if those ranges overlap the target's VPC.
     """
     document = target.config.model_dump(mode="json", by_alias=True)
     document["network"] = source.config.network.model_dump(mode="json", by_alias=True)
@@ -206,55 +211,55 @@ def with_network_of(target: ClusterRecord, source: ClusterRecord) -> ClusterReco
 def plan_pool_rebinding(
     pool: Mapping[str, Any], source: ClusterRecord, target: ClusterRecord
 ) -> dict[str, list[str] | None]:
-    """What must change in a restored NodePool's `infra` on the target: null removes a field.
+    """Return a merge patch that adapts the `infra` of a restored NodePool's spec (`pool`) to the target.
 
-    pool: its spec, as JSON. Zones that the target does not have are removed, and so is an image of another
-    region. The target's own configuration decides fields that are removed.
+    It removes zones that the target lacks, and an image from another region. For a removed field (None), the
+    target's configuration applies.
     """
     infra, changes = pool.get("infra") or {}, dict[str, list[str] | None]()
     zones = infra.get("zones") or []
-    kept = [zone for zone in zones if zone in target.config.iaas.all_zones]
-    if zones and kept != zones:
-        changes["zones"] = kept or None
+    available = [zone for zone in zones if zone in target.config.iaas.all_zones]
+    if zones and available != zones:
+        changes["zones"] = available or None
     if "imageId" in infra and source.region != target.region:
         changes["imageId"] = None
     return changes
 
 
 def disk_needed(snapshot_bytes: int) -> int:
-    """Bytes that verifying and restoring a snapshot needs: three copies, and logs (64 MB each, two etcds)."""
+    """Return the bytes needed to verify and restore a snapshot: three copies, and two etcd logs of 64 MB."""
     return 3 * snapshot_bytes + 2 * 64 * 1024 * 1024
 
 
-def describe_loss(kept: BackupEntry, now: datetime, last_revision: int | None) -> str:
-    """What is lost when `kept` is restored, worded so that a person can decide."""
+def describe_loss(backup: BackupEntry, now: datetime, last_revision: int | None) -> str:
+    """Describe for the user which changes are lost if the backup is restored."""
     behind = ""
-    if last_revision is not None and last_revision > kept.revision:
-        count = last_revision - kept.revision
+    if last_revision is not None and last_revision > backup.revision:
+        count = last_revision - backup.revision
         behind = f" ({count} revisions up to {last_revision}, the last one seen)"
-    age = format_duration(now - kept.taken_at)
+    age = format_duration(now - backup.taken_at)
     return (
-        f"every change after {kept.taken_at:%Y-%m-%d %H:%M} UTC, {age} ago, that is after revision "
-        f"{kept.revision}{behind}"
+        f"every change after {backup.taken_at:%Y-%m-%d %H:%M} UTC, {age} ago, that is after revision "
+        f"{backup.revision}{behind}"
     )
 
 
-def _named(
+def _require_usable(
     date: str,
     source: RecoverySource,
     index: BackupIndex,
-    rejections: dict[str, str],
+    problems_by_date: dict[str, str],
     usable: Sequence[BackupEntry],
 ) -> BackupEntry:
-    """The backup of that date; an unverified one may be named: it is verified before anything else."""
+    """Return the backup with that date. It may be unverified, because a recovery verifies it first."""
     entry = index.dated(date)
     missing = _NOT_UNDERSTOOD if date in index.not_understood else f"{source.name} has no such backup"
-    problem = rejections[date] if entry is not None else missing
+    problem = problems_by_date[date] if entry is not None else missing
     if entry is not None and not problem:
         return entry
     if entry is not None and source.uid and entry.cluster_uid != source.uid:
         raise InvalidInput("--backup", f"{date}: {problem}", f"to restore that one, add -f {source.name}")
-    older = next((each for each in usable if each.date < date), None)
+    older = next((other for other in usable if other.date < date), None)
     offered = older or next(iter(usable), None)
     remedy = (
         f"the next good one is {offered.date} ({offered.quality} verified): --backup {offered.date}"
@@ -264,16 +269,16 @@ def _named(
     raise InvalidInput("--backup", f"{date}: {problem}", remedy)
 
 
-_UNSEEN = "it has not been verified yet"
+_UNVERIFIED = "it has not been verified yet"
 _NOT_UNDERSTOOD = "this version of wdrip does not understand its entry; use the version that took it"
 
 
-def _more(count: int) -> tuple[str, ...]:
+def _describe_rest(count: int) -> tuple[str, ...]:
     return (f"{count} more newer backups are not used: see `wdrip get -r backup`",) if count > 0 else ()
 
 
-def _nothing(
-    source: RecoverySource, target: RecoveryTarget, index: BackupIndex, rejections: dict[str, str]
+def _no_backup_error(
+    source: RecoverySource, target: RecoveryTarget, index: BackupIndex, problems_by_date: dict[str, str]
 ) -> PermanentError:
     if not index.entries and not index.not_understood:
         if source.name != target.name:
@@ -286,18 +291,20 @@ def _nothing(
             f"{source.name} has no backups: there is nothing to recover from. If a master's disk still "
             "exists, its etcd data under /var/lib/etcd may be copied from there"
         )
-    dates = sorted([*rejections, *index.not_understood], reverse=True)[:MAX_LISTED_BACKUPS]
-    reasons = "; ".join(f"{each}: {rejections.get(each, _NOT_UNDERSTOOD) or _UNSEEN}" for each in dates)
-    unseen = next((each.date for each in index.entries if not rejections[each.date]), None)
+    dates = sorted([*problems_by_date, *index.not_understood], reverse=True)[:MAX_LISTED_BACKUPS]
+    reasons = "; ".join(
+        f"{date}: {problems_by_date.get(date, _NOT_UNDERSTOOD) or _UNVERIFIED}" for date in dates
+    )
+    unverified = next((entry.date for entry in index.entries if not problems_by_date[entry.date]), None)
     remedy = (
-        f"verify it with `wdrip backup verify -n {source.name}`, or name it: --backup {unseen}"
-        if unseen
+        f"verify it with `wdrip backup verify -n {source.name}`, or name it: --backup {unverified}"
+        if unverified
         else "fix these problems, or recover from a copy of the bucket"
     )
     return PermanentError(f"no backup of {source.name} can be used ({reasons}); {remedy}")
 
 
-def _reads(etcd: str, written_by: str) -> bool:
-    """etcd reads data of its own and its previous minor version, nothing older and nothing newer."""
+def _can_read(etcd: str, written_by: str) -> bool:
+    """True if this etcd version reads the data: only that of its own or the previous minor version."""
     (major, own), (other_major, other) = minor(etcd), minor(written_by)
     return major == other_major and own - other in (0, 1)

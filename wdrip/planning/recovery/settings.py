@@ -1,6 +1,6 @@
-"""Which settings a recovered cluster takes from its backup: those that the restored data depends on.
+"""Decides which settings a recovered cluster takes from its backup: those that the restored data needs.
 
-Everything else tunes the target's machines or names its addresses, and stays the target's.
+All others tune the target's machines or name its addresses, so the target's values apply.
 """
 
 import hashlib
@@ -13,11 +13,11 @@ from wdrip.models.config.cluster import Kubernetes
 from wdrip.models.config.component_arguments import Component
 from wdrip.models.recovery.plan import ENCRYPT_SECRETS, Difference, RecoveredSettings
 
-_EVERY_PROGRAM = ("feature-gates", "emulated-version", "min-compatibility-version")
+_ALL_COMPONENTS = ("feature-gates", "emulated-version", "min-compatibility-version")
 
 _FROM_BACKUP: Mapping[str, tuple[str, ...]] = {
     "api_server": (
-        *_EVERY_PROGRAM,
+        *_ALL_COMPONENTS,
         # Tokens that were issued stay valid.
         "service-account-*",
         "api-audiences",
@@ -39,7 +39,7 @@ _FROM_BACKUP: Mapping[str, tuple[str, ...]] = {
         "cloud-provider",
     ),
     "controller_manager": (
-        *_EVERY_PROGRAM,
+        *_ALL_COMPONENTS,
         # The same controllers act on the restored objects, and delete no more of them than before.
         "controllers",
         "enable-*",
@@ -48,9 +48,10 @@ _FROM_BACKUP: Mapping[str, tuple[str, ...]] = {
         "external-cloud-volume-plugin",
         "configure-cloud-routes",
     ),
-    "scheduler": _EVERY_PROGRAM,
+    "scheduler": _ALL_COMPONENTS,
 }
-"""Patterns of arguments that are the backup's, also where it has none and so relied on the default."""
+"""Patterns of the arguments taken from the backup. Where the backup relied on a default, so does the
+result."""
 
 _NOT_SET = "not set"
 
@@ -58,18 +59,22 @@ _NOT_SET = "not set"
 def merge_settings(
     target: ClusterRecord, source: ClusterRecord, *, encrypted: bool, packages: Collection[str]
 ) -> RecoveredSettings:
-    """The settings of `target` once the backup of `source` is restored onto it.
+    """Return the settings of `target` after a backup of `source` is restored onto it.
 
-    encrypted: whether the backup's secrets have a key for Secrets at rest. packages: names of the add-ons'
+    encrypted: whether the backup has a key for encrypting Secrets at rest. packages: names of the add-on
     packages in the bucket.
     """
     old, new = source.config.kubernetes, target.config.kubernetes
-    # Data does not depend on the absence of these two, so the target's stay where the backup has none.
+    # No data depends on OIDC or auditing being off, so the target's settings apply if the backup has none.
     has_oidc = old.oidc is not None or any(name.startswith("oidc-") for name in old.api_server.extra_args)
     has_audit = old.audit_policy is not None
-    more = {"api_server": [each for each, has in (("oidc-*", has_oidc), ("audit-*", has_audit)) if has]}
+    more = {
+        "api_server": [
+            pattern for pattern, present in (("oidc-*", has_oidc), ("audit-*", has_audit)) if present
+        ]
+    }
     components = {
-        field: _merged(getattr(old, field), getattr(new, field), (*patterns, *more.get(field, ())))
+        field: _merge_arguments(getattr(old, field), getattr(new, field), (*patterns, *more.get(field, ())))
         for field, patterns in _FROM_BACKUP.items()
     }
     kubernetes = new.model_copy(
@@ -82,22 +87,22 @@ def merge_settings(
             "encrypt_secrets": encrypted or new.encrypt_secrets,
         }
     )
-    # No registry has the add-ons' images. One whose package is gone must not fail the recovery.
+    # Add-on images come only from packages. A package that is gone must not fail the recovery.
     available = {*packages, *target.addon_packages}
     return RecoveredSettings(
         kubernetes=kubernetes,
         addons=source.config.addons,
-        addon_packages=tuple(each for each in source.addon_packages if each in available),
+        addon_packages=tuple(package for package in source.addon_packages if package in available),
     )
 
 
 def list_differences(
     target: ClusterRecord, source: ClusterRecord, settings: RecoveredSettings, *, encrypted: bool
 ) -> tuple[Difference, ...]:
-    """Each setting in which the backup and the target differ, and whose value applies."""
-    old = dict(_settings(source)) | {ENCRYPT_SECRETS: _text(encrypted)}
-    new = dict(_settings(target))
-    result = dict(_settings(settings.applied_to(target).with_network(source.config.network)))
+    """List the settings in which the backup and the target differ, and whose value applies."""
+    old = dict(_list_settings(source)) | {ENCRYPT_SECRETS: _format_value(encrypted)}
+    new = dict(_list_settings(target))
+    result = dict(_list_settings(settings.applied_to(target).with_network(source.config.network)))
     return tuple(
         Difference(
             setting=name,
@@ -110,7 +115,7 @@ def list_differences(
     )
 
 
-def _merged(old: Component, new: Component, patterns: Collection[str]) -> Component:
+def _merge_arguments(old: Component, new: Component, patterns: Collection[str]) -> Component:
     def from_backup(name: str) -> bool:
         return any(fnmatchcase(name, pattern) for pattern in patterns)
 
@@ -119,8 +124,8 @@ def _merged(old: Component, new: Component, patterns: Collection[str]) -> Compon
     return new.model_copy(update={"extra_args": arguments})
 
 
-def _settings(record: ClusterRecord) -> Iterator[tuple[str, str]]:
-    """Name in config.yaml and value of each setting that is compared."""
+def _list_settings(record: ClusterRecord) -> Iterator[tuple[str, str]]:
+    """Yield each compared setting as its name in config.yaml and its value."""
     config = record.config
     kubernetes = config.kubernetes
     sections = {
@@ -140,10 +145,10 @@ def _settings(record: ClusterRecord) -> Iterator[tuple[str, str]]:
         policy = kubernetes.audit_policy
         sections["kubernetes"]["auditPolicy"] = f"a policy ({_digest(policy.as_json())})"
     for section, values in sections.items():
-        yield from ((f"{section}.{name}", _text(value)) for name, value in values.items())
+        yield from ((f"{section}.{name}", _format_value(value)) for name, value in values.items())
 
 
-def _text(value: object) -> str:
+def _format_value(value: object) -> str:
     return value if isinstance(value, str) else json.dumps(value, sort_keys=True, default=str)
 
 

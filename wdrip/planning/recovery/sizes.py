@@ -1,7 +1,7 @@
-"""The sizes of a recovered cluster: a restored backup must not remove machines that exist now.
+"""Decides the sizes of a recovered cluster, so that a restored backup does not delete existing machines.
 
-A backup holds MasterSet and NodePools as people had asked for them then. Acting on them would delete every
-worker launched since. So the sizes that were last asked for are written first.
+A backup contains the MasterSet and NodePools of its time. Reconciling those would delete every worker node
+launched since, so the last requested sizes are written first.
 """
 
 from collections.abc import Mapping, Sequence
@@ -14,34 +14,34 @@ from wdrip.models.recovery.plan import Size, Sizes, SizesChoice
 
 Json = dict[str, Any]
 
-_CLOCKS = timedelta(minutes=1)
+_MAX_CLOCK_SKEW = timedelta(minutes=1)
 """How far the API server's clock and wdrip's may differ."""
 
 
 @dataclass(frozen=True)
 class SizeChanges:
-    """The changes to the restored objects, in this order."""
+    """The changes to the restored objects, in the order in which they are written."""
 
     replicas: int | None = None
-    """Of the MasterSet; None: unchanged."""
+    """For the MasterSet; None leaves it unchanged."""
     master_set: StoredObject | None = None
-    """To be created, since the backup has none."""
+    """The MasterSet to create, if the backup has none."""
     released: tuple[str, ...] = ()
-    """NodePools that were being deleted at the backup and are wanted now: wdrip's finalizer is removed, so
-    that they are gone before they are recreated."""
+    """NodePools that were being deleted at the backup but are wanted now. wdrip's finalizer is removed, so
+    that they disappear and can be recreated."""
     changed: tuple[tuple[str, Json], ...] = ()
-    """NodePools with the changes to merge into their specs."""
-    made: tuple[StoredObject, ...] = ()
+    """Names of NodePools, each with a merge patch for its spec."""
+    created: tuple[StoredObject, ...] = ()
     deleted: tuple[str, ...] = ()
-    """NodePools that people have deleted since the backup."""
+    """NodePools that users have deleted since the backup."""
     notes: tuple[str, ...] = ()
-    """What a person should know."""
+    """Warnings for the user."""
 
 
 def compare_sizes(
     choice: SizesChoice, at_backup: StoredObjects | None, now: StoredObjects | None, masters: int
 ) -> Sizes:
-    """The sizes as an offer shows them. masters: how many there are, in case `now` is unknown."""
+    """Return the sizes that a recovery offer shows. masters: the current number, used if `now` is None."""
     before, after = at_backup.desired if at_backup else {}, now.desired if now else {}
     return Sizes(
         choice=choice,
@@ -60,38 +60,47 @@ def compare_sizes(
 def plan_sizes(
     restored_set: Json | None,
     restored_pools: Sequence[Json],
-    kept: StoredObjects | None,
+    stored: StoredObjects | None,
     machines: Mapping[str, int],
     masters: int,
     *,
     in_place: bool,
 ) -> SizeChanges:
-    """What to write so that nothing shrinks without a request.
+    """Decide what to write so that nothing shrinks unless a user requested it.
 
-    restored_set, restored_pools: as the recovered API server gives them. kept: the target's objects as they
-    were last seen. machines: how many workers the target has, by pool. masters: how many it had.
+    restored_set, restored_pools: from the recovered API server. stored: the target's last known objects.
+    machines: the target's number of worker nodes, by pool. masters: its number of masters.
 
-    In place the sizes of `kept` are written. Onto another cluster's machines the greater of the two sizes is
-    used, since neither was asked to shrink. Without `kept` nothing gets fewer machines than it has.
+    In place, the sizes in `stored` are written. Onto another cluster the larger of the two sizes is used,
+    because neither cluster was asked to shrink. Without `stored`, nothing gets fewer machines than it has.
     """
-    pools = [_pool(each, _fate(each, kept, machines, in_place=in_place)) for each in restored_pools]
-    there = {each["metadata"]["name"] for each in restored_pools}
-    going = set(kept.deleted) if kept else set()
-    new = tuple(each for each in kept.node_pools if each.name not in there | going) if kept else ()
-    # Onto another cluster's machines, the target's own workers are deleted in any case.
-    used = set(machines) if in_place or kept is None else set()
+    pools = [
+        _plan_pool(pool, _choose_target(pool, stored, machines, in_place=in_place)) for pool in restored_pools
+    ]
+    restored_names = {pool["metadata"]["name"] for pool in restored_pools}
+    deleting = set(stored.deleted) if stored else set()
+    new = (
+        tuple(pool for pool in stored.node_pools if pool.name not in restored_names | deleting)
+        if stored
+        else ()
+    )
+    # In a recovery onto another cluster, the target's worker nodes are deleted anyway.
+    used = set(machines) if in_place or stored is None else set()
     unknown = sorted(
-        (used | set(kept.left_out if kept else ())) - there - going - {each.name for each in new}
+        (used | set(stored.left_out if stored else ()))
+        - restored_names
+        - deleting
+        - {pool.name for pool in new}
     )
     return SizeChanges(
-        replicas=_masters(restored_set, kept, masters, in_place=in_place),
-        master_set=kept.master_set if kept and restored_set is None else None,
-        released=tuple(each.name for each in pools if each.remade),
-        changed=tuple((each.name, each.changes) for each in pools if each.changes),
-        made=(*(each.remade for each in pools if each.remade), *new),
-        deleted=tuple(each.name for each in pools if each.deleted),
+        replicas=_plan_replicas(restored_set, stored, masters, in_place=in_place),
+        master_set=stored.master_set if stored and restored_set is None else None,
+        released=tuple(pool.name for pool in pools if pool.recreated),
+        changed=tuple((pool.name, pool.changes) for pool in pools if pool.changes),
+        created=(*(pool.recreated for pool in pools if pool.recreated), *new),
+        deleted=tuple(pool.name for pool in pools if pool.deleted),
         notes=(
-            *(each.note for each in pools if each.note),
+            *(pool.note for pool in pools if pool.note),
             *(
                 f"node pool {name} is not in the backup and its spec is not known: apply it again"
                 for name in unknown
@@ -101,101 +110,110 @@ def plan_sizes(
 
 
 @dataclass(frozen=True)
-class _Fate:
-    """What to do with a restored pool."""
+class _PoolTarget:
+    """The size that a restored pool must have."""
 
-    exactly: StoredObject | None = None
-    """It gets this size."""
+    same_size_as: StoredObject | None = None
     at_least: int = 0
-    floor: int = 0
-    """Its autoscaler does not go below this."""
+    min_autoscaling: int = 0
+    """Lower limit for `autoscaling.min`."""
     deleted: bool = False
     note: str = ""
 
 
-def _fate(found: Json, kept: StoredObjects | None, machines: Mapping[str, int], *, in_place: bool) -> _Fate:
-    there = machines.get(found["metadata"]["name"], 0)
-    if kept is None:
-        return _Fate(at_least=there, floor=0 if in_place else there)
-    return _fate_in_place(found, kept, there) if in_place else _fate_onto(found["metadata"]["name"], kept)
+def _choose_target(
+    restored: Json, stored: StoredObjects | None, machines: Mapping[str, int], *, in_place: bool
+) -> _PoolTarget:
+    existing = machines.get(restored["metadata"]["name"], 0)
+    if stored is None:
+        return _PoolTarget(at_least=existing, min_autoscaling=0 if in_place else existing)
+    return (
+        _target_in_place(restored, stored, existing)
+        if in_place
+        else _target_on_other_cluster(restored["metadata"]["name"], stored)
+    )
 
 
-def _fate_onto(name: str, kept: StoredObjects) -> _Fate:
-    """On another cluster's machines; kept: of that one."""
-    if name in kept.deleted:
-        return _Fate()
-    desired, known = kept.desired.get(name, 0), kept.pool(name)
+def _target_on_other_cluster(name: str, stored: StoredObjects) -> _PoolTarget:
+    """Return the target of a pool restored onto another cluster, whose objects are `stored`."""
+    if name in stored.deleted:
+        return _PoolTarget()
+    desired, known = stored.desired.get(name, 0), stored.pool(name)
     bounds = known.spec.get("autoscaling") if known else None
     # A fixed number is never lowered without a request, and a pool of unknown spec may have a fixed number.
-    return _Fate(at_least=desired, floor=int(bounds["min"]) if bounds else desired)
+    return _PoolTarget(at_least=desired, min_autoscaling=int(bounds["min"]) if bounds else desired)
 
 
-def _fate_in_place(found: Json, kept: StoredObjects, there: int) -> _Fate:
-    name = found["metadata"]["name"]
-    now = kept.pool(name)
-    if name in kept.deleted:
-        # It is recreated after that, since its name is free only once the whole pool is gone.
-        return _Fate(deleted=not _since(found, kept.seen))
+def _target_in_place(restored: Json, stored: StoredObjects, existing: int) -> _PoolTarget:
+    name = restored["metadata"]["name"]
+    now = stored.pool(name)
+    if name in stored.deleted:
+        # A pool created later is a new one with the same name, which was free only after the deletion.
+        return _PoolTarget(deleted=not _created_after(restored, stored.seen))
     if now is not None:
-        return _Fate(exactly=now)
-    if name in kept.left_out:
-        # It may be autoscaled by now, and have more machines than its number says.
-        return _Fate(exactly=_of_size(found, max(kept.left_out[name], there)))
-    if _since(found, kept.seen - _CLOCKS):
-        return _Fate(at_least=there)
-    if there:
-        note = f"node pool {name} was deleted after the backup, but {there} of its machines exist: it stays"
-        return _Fate(at_least=there, note=note)
-    return _Fate(deleted=True)
+        return _PoolTarget(same_size_as=now)
+    if name in stored.left_out:
+        # It may be autoscaled by now, and have more machines than the stored number.
+        return _PoolTarget(same_size_as=_resize(restored, max(stored.left_out[name], existing)))
+    if _created_after(restored, stored.seen - _MAX_CLOCK_SKEW):
+        return _PoolTarget(at_least=existing)
+    if existing:
+        note = (
+            f"node pool {name} was deleted after the backup, but {existing} of its machines exist: it stays"
+        )
+        return _PoolTarget(at_least=existing, note=note)
+    return _PoolTarget(deleted=True)
 
 
-def _since(found: Json, then: datetime) -> bool:
-    """Whether the restored object was created after that."""
-    made = found["metadata"].get("creationTimestamp")
-    return made is not None and datetime.fromisoformat(made) > then
+def _created_after(restored: Json, time: datetime) -> bool:
+    created = restored["metadata"].get("creationTimestamp")
+    return created is not None and datetime.fromisoformat(created) > time
 
 
-def _of_size(found: Json, count: int) -> StoredObject:
-    """The restored pool with another number, and with bounds that allow it."""
-    own = StoredObject.of(found)
+def _resize(restored: Json, count: int) -> StoredObject:
+    """Return the restored pool with this size, and with autoscaling bounds that allow it."""
+    own = StoredObject.of(restored)
     changes: Json = {"infra": {"desiredCapacity": count}}
     if bounds := own.spec.get("autoscaling"):
         changes["autoscaling"] = {"min": min(bounds["min"], count), "max": max(bounds["max"], count)}
-    return own.model_copy(update={"spec": _merged(own.spec, changes)})
+    return own.model_copy(update={"spec": _merge(own.spec, changes)})
 
 
 @dataclass(frozen=True)
-class _Pool:
+class _PoolChange:
     name: str
     changes: Json
-    remade: StoredObject | None = None
+    recreated: StoredObject | None = None
     deleted: bool = False
     note: str = ""
 
 
-def _pool(found: Json, fate: _Fate) -> _Pool:
-    name, spec = found["metadata"]["name"], found["spec"]
-    going = "deletionTimestamp" in found["metadata"]
-    if fate.deleted:
-        # Whoever deleted it since the backup had to turn its protection off.
-        consent = {"deletionProtection": False} if spec.get("deletionProtection") else {}
-        return _Pool(name, consent, deleted=not going)
-    changes = _exactly(spec, fate.exactly.spec) if fate.exactly else _at_least(spec, fate)
-    if not going:
-        return _Pool(name, changes, note=fate.note)
-    if fate.exactly:
-        return _Pool(name, {}, remade=fate.exactly)
-    if fate.at_least:
-        own = StoredObject.of(found)
-        return _Pool(
-            name, {}, remade=own.model_copy(update={"spec": _merged(own.spec, changes)}), note=fate.note
+def _plan_pool(restored: Json, target: _PoolTarget) -> _PoolChange:
+    name, spec = restored["metadata"]["name"], restored["spec"]
+    deleting = "deletionTimestamp" in restored["metadata"]
+    if target.deleted:
+        # The user who deleted it after the backup had to turn its protection off.
+        unprotect = {"deletionProtection": False} if spec.get("deletionProtection") else {}
+        return _PoolChange(name, unprotect, deleted=not deleting)
+    changes = (
+        _patch_to_match(spec, target.same_size_as.spec)
+        if target.same_size_as
+        else _patch_to_minimum(spec, target)
+    )
+    if not deleting:
+        return _PoolChange(name, changes, note=target.note)
+    if target.same_size_as:
+        return _PoolChange(name, {}, recreated=target.same_size_as)
+    if target.at_least:
+        own = StoredObject.of(restored)
+        return _PoolChange(
+            name, {}, recreated=own.model_copy(update={"spec": _merge(own.spec, changes)}), note=target.note
         )
-    return _Pool(name, {})
+    return _PoolChange(name, {})
 
 
-def _exactly(spec: Json, wanted: Json) -> Json:
-    """The change that makes the spec as large as the wanted one: the number, the autoscaling bounds, and
-    the protection against deletion."""
+def _patch_to_match(spec: Json, wanted: Json) -> Json:
+    """Return the patch that sets the size, autoscaling bounds and deletion protection of `wanted`."""
     changes: Json = {}
     if explicit_capacity(spec) != explicit_capacity(wanted):
         changes["infra"] = {"desiredCapacity": explicit_capacity(wanted)}
@@ -205,32 +223,35 @@ def _exactly(spec: Json, wanted: Json) -> Json:
     return changes
 
 
-def _at_least(spec: Json, fate: _Fate) -> Json:
-    """The change that makes the spec no smaller, and prevents its autoscaler from doing so."""
+def _patch_to_minimum(spec: Json, target: _PoolTarget) -> Json:
+    """Return the patch that raises the size and the autoscaling bounds to the target's minimums."""
     changes: Json = {}
-    if desired_capacity(spec) < fate.at_least:
-        changes["infra"] = {"desiredCapacity": fate.at_least}
+    if desired_capacity(spec) < target.at_least:
+        changes["infra"] = {"desiredCapacity": target.at_least}
     bounds = spec.get("autoscaling")
     if bounds:
-        wanted = {"min": max(bounds["min"], fate.floor), "max": max(bounds["max"], fate.at_least, fate.floor)}
+        wanted = {
+            "min": max(bounds["min"], target.min_autoscaling),
+            "max": max(bounds["max"], target.at_least, target.min_autoscaling),
+        }
         if changed := {key: value for key, value in wanted.items() if value != bounds[key]}:
             changes["autoscaling"] = changed
     return changes
 
 
-def _merged(spec: Json, changes: Json) -> Json:
+def _merge(spec: Json, changes: Json) -> Json:
     merged = dict(spec)
     for key, value in changes.items():
         merged[key] = {**(spec.get(key) or {}), **value}
     return merged
 
 
-def _masters(
-    restored: Json | None, kept: StoredObjects | None, masters: int, *, in_place: bool
+def _plan_replicas(
+    restored: Json | None, stored: StoredObjects | None, masters: int, *, in_place: bool
 ) -> int | None:
-    """The MasterSet's replicas to write; None when they are right, or there is no MasterSet."""
+    """Return the MasterSet replicas to write; None if they are correct, or there is no MasterSet."""
     if restored is None:
         return None
     before = int(restored["spec"]["replicas"])
-    wanted = kept.replicas if kept and in_place else max(before, kept.replicas if kept else masters)
+    wanted = stored.replicas if stored and in_place else max(before, stored.replicas if stored else masters)
     return None if wanted == before else wanted

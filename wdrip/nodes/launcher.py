@@ -1,0 +1,161 @@
+"""Renders an operation on a machine as a command for Cloud Assistant's RunCommand.
+
+A `NodeOperation` is a bash script with its parameters. `launch` wraps it in a launcher, which starts the
+script as the systemd unit `wdrip-<name>` or attaches to its current run, waits a while and reports. So after
+a lost reply, a restart or an interrupted command it is safe to send the same command again.
+"""
+
+import base64
+import gzip
+import hashlib
+import re
+import shlex
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from functools import cache
+from importlib import resources
+from types import MappingProxyType
+
+from wdrip.nodes.exit_codes import render_exit_codes
+
+MAX_COMMAND_BYTES = 24 * 1024
+"""Limit of a RunCommand's content after base64 (Cloud Assistant's RunCommand reference)."""
+
+_END_OF_SCRIPT = "END_OF_WDRIP_SCRIPT"
+
+
+@dataclass(frozen=True)
+class NodeOperation:
+    """One idempotent piece of work on a machine."""
+
+    name: str
+    """Lower-case words with hyphens; the systemd unit is `wdrip-<name>`."""
+    script: str
+    """The whole bash script."""
+    private: Mapping[str, str] = field(default_factory=lambda: MappingProxyType({}))
+    """Content by file name of what changes between launches, such as a pre-signed URL. Written with mode 0600
+    under /run. Not part of the digest, so a command with a fresh URL is still the same operation."""
+    caches_success: bool = True
+    """True if a later launch with the same digest returns the earlier success instead of running again."""
+
+    @property
+    def digest(self) -> str:
+        """The script's sha256 (hex). Two launches with the same digest are the same operation."""
+        return hashlib.sha256(self.script.encode()).hexdigest()
+
+
+def launch(operation: NodeOperation, wait_seconds: int) -> str:
+    """Render the command that starts `operation`, or attaches to its run, and waits up to `wait_seconds`.
+
+    It exits with the script's own code, STILL_RUNNING or INTERRUPTED, and prints the last 16 KB of the log. A
+    success is cached for later launches with the same digest. A failure is reported once, and the next launch
+    runs the script again. A running operation with the same name but another digest is awaited first.
+
+    Raises ValueError if the command exceeds MAX_COMMAND_BYTES or `wait_seconds` is not positive.
+    """
+    if wait_seconds <= 0:
+        raise ValueError(f"wait_seconds must be positive, not {wait_seconds}")
+    settings = _render_parameters(
+        {
+            "NAME": operation.name,
+            "DIGEST": operation.digest,
+            "WAIT": str(wait_seconds),
+            "KEEPS_SUCCESS": "yes" if operation.caches_success else "no",
+        }
+    )
+    private = "".join(
+        f"    printf '%s\\n' {shlex.quote(content)} >\"$private/{name}\"\n"
+        for name, content in operation.private.items()
+    )
+    # Unlike the operations, it contains no text whose indentation matters.
+    launcher = re.sub(r"(?m)^ +", "", _without_comments(_read_script("launcher")))
+    head = f"#!/bin/bash\n{settings}{render_exit_codes(launcher)}{launcher}\n"
+    head += f"write_private() {{\n    :\n{private}}}\n"
+
+    def wrap(text: str, reader: str = "") -> str:
+        body = f"cat <<'{_END_OF_SCRIPT}'{reader}\n{text}{_END_OF_SCRIPT}"
+        return f"{head}\nwrite_script() {{\n    {body}\n}}\n\nmain\n"
+
+    # Compress only if necessary, so that the script is readable in Cloud Assistant's console.
+    content = wrap(operation.script)
+    if _command_bytes(content) > MAX_COMMAND_BYTES:
+        compressed = base64.b64encode(gzip.compress(operation.script.encode(), mtime=0)).decode()
+        content = wrap(f"{compressed}\n", " | base64 --decode | gzip --decompress")
+    if (size := _command_bytes(content)) > MAX_COMMAND_BYTES:
+        raise ValueError(
+            f"{operation.name}: {size} bytes are more than RunCommand takes ({MAX_COMMAND_BYTES})"
+        )
+    return content
+
+
+def _command_bytes(content: str) -> int:
+    return len(base64.b64encode(content.encode()))
+
+
+def render(
+    name: str,
+    parameters: Mapping[str, str],
+    *,
+    script: str | None = None,
+    parts: Sequence[str] = (),
+    url: str | None = None,
+    private: Mapping[str, str] = MappingProxyType({}),
+    caches_success: bool = True,
+) -> NodeOperation:
+    """Render scripts/*/<script or name>.sh, preceded by the library scripts `parts` and WDRIP_* variables.
+
+    url: is added to `private` as the curl configuration file `url`.
+    """
+    bodies = "".join(_without_comments(_read_script(part)) for part in ("common", *parts, script or name))
+    return NodeOperation(
+        name=name,
+        script=f"#!/bin/bash\n{_render_parameters(parameters)}{render_exit_codes(bodies)}{bodies}",
+        private=MappingProxyType({**private, **({} if url is None else {"url": curl_config(url)})}),
+        caches_success=caches_success,
+    )
+
+
+def _render_parameters(parameters: Mapping[str, str]) -> str:
+    return "".join(f"WDRIP_{name}={shlex.quote(value)}\n" for name, value in parameters.items())
+
+
+def curl_config(url: str) -> str:
+    """Render a file for `curl --config`. Raises ValueError if the URL could break out of its quotes."""
+    if re.search(r"""[\s"\\]""", url):
+        raise ValueError("a URL has no white space, quote or backslash")
+    return f'url = "{url}"'
+
+
+def _read_script(script: str) -> str:
+    """Read a script without its shebang line."""
+    return _read_resource(_script_folders()[script], f"{script}.sh").split("\n", 1)[1]
+
+
+@cache
+def _script_folders() -> Mapping[str, str]:
+    """Return each script's folder by its name without `.sh`. Names are unique across folders."""
+    folders = resources.files("wdrip.nodes").joinpath("scripts").iterdir()
+    return {
+        script.name.removesuffix(".sh"): f"scripts/{folder.name}"
+        for folder in folders
+        for script in (folder.iterdir() if folder.is_dir() else ())
+    }
+
+
+def render_standalone(script: str) -> str:
+    """Render a script that is installed on the machine as an executable."""
+    return "#!/bin/bash\n" + _without_comments(_read_script(script))
+
+
+def _without_comments(script: str) -> str:
+    """Remove whole-line comments, because a command's size is limited."""
+    return re.sub(r"(?m)^\s*#.*\n", "", script)
+
+
+def read_unit(name: str) -> str:
+    """Read a systemd unit file."""
+    return _read_resource("units", name)
+
+
+def _read_resource(folder: str, name: str) -> str:
+    return resources.files("wdrip.nodes").joinpath(folder, name).read_text(encoding="utf-8")

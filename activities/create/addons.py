@@ -181,10 +181,10 @@ class _AddonWatch:
         if seen.runs != self._runs:
             self._runs, self._since = seen.runs, now
         if now - self._since < seen.steady_seconds:
-            return Look(seen=f"all are Ready, for less than {seen.steady_seconds:.0f} s")
+            return Pending(seen=f"all are Ready, for less than {seen.steady_seconds:.0f} s")
         if seen.has_dns and (message := self._check_services()):
             self.problems = (AddonProblem("Services", message),)
-            return Look(seen=message)
+            return Pending(seen=message)
         return True
 
     def _observe(self) -> _Observation:

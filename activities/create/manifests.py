@@ -72,7 +72,7 @@ def _apply_all(api: ClusterApi, manifests: list[Manifest]) -> list[str]:
         if waiting:
             manifest, error_text = waiting[0]
             activity.heartbeat(
-                Look(seen=f"{len(waiting)} objects wait, first {manifest.description}: {error_text}")
+                Pending(seen=f"{len(waiting)} objects wait, first {manifest.description}: {error_text}")
             )
             pause(_RETRY_SECONDS)
     return rejected

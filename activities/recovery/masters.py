@@ -64,7 +64,7 @@ class RecoveryMasters:
         entry, provider = task.backup, task.record.provider
         store = BackupStore(self._clients.bucket(provider), entry.name)
         with store.use(entry.date):
-            result = check_object_size(bucket_of(self._clients, provider, entry), entry) or self._verify(task)
+            result = check_object_size(find_backup_bucket(self._clients, provider, entry), entry) or self._verify(task)
             store.record_verification(entry.date, result)
         return result
 

@@ -95,7 +95,7 @@ class RecoveryOffers:
         encrypted = bool(secrets.secretbox_key)
         packages: list[str] = []
         if set(source.addon_packages) - set(record.addon_packages):
-            packages = [package.name for package in read_index(self._clients.bucket(record.provider)).addons]
+            packages = [package.name for package in read_package_index(self._clients.bucket(record.provider)).addons]
         settings = merge_settings(record, source, encrypted=encrypted, packages=packages)
         return plan.model_copy(
             update={

@@ -1,6 +1,5 @@
 #!/bin/bash
-# Copies a backup's object from one bucket to another: fetched once, then sent in parts. Nothing stays here once all
-# have arrived.
+# Copies a backup to another bucket: downloads it once, then uploads it in parts. The file is deleted afterwards.
 file=$SNAPSHOTS/$WDRIP_DATE/object
 mkdir -p "$SNAPSHOTS/$WDRIP_DATE"
 if ! has_sha256 "$file" "$WDRIP_SHA256"; then

@@ -1,4 +1,4 @@
 #!/bin/bash
-# Removes the machine's own copy, once the backup is in the index or was given up.
+# Deletes the machine's snapshot file, after the backup was indexed or abandoned.
 rm -rf "${SNAPSHOTS:?}/$WDRIP_DATE"
 say "discarded"

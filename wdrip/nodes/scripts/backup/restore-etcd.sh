@@ -1,5 +1,5 @@
 #!/bin/bash
-# Starts etcd as a new cluster of one, from a snapshot. Existing data from elsewhere is never touched.
+# Starts a new one-member etcd from a snapshot. Other etcd data on the machine is never changed.
 data=/var/lib/etcd/member-data
 origin=/var/lib/etcd/restored-from
 file=$SNAPSHOTS/$WDRIP_SHA256.db
@@ -20,7 +20,7 @@ restore() {
         }
         [[ $WDRIP_ENCRYPTED == no ]] || decrypt "$object" "$file"
     fi
-    # Otherwise a watcher that saw a later state would wait silently until it is reached again.
+    # Without this, a client that has seen a later revision would get no watch events until etcd reaches it again.
     if tool snapshot restore --help 2>&1 | grep -e --bump-revision >/dev/null; then
         bump=(--bump-revision "$WDRIP_BUMP" --mark-compacted)
     fi
@@ -64,7 +64,7 @@ revision=$(field revision <<<"$answer")
 marker=$(etcd_at "$endpoint" get "$WDRIP_MARKER_KEY" --print-value-only)
 [[ -z $WDRIP_MARKER || $marker == "$WDRIP_MARKER" ]] ||
     fail "$SNAPSHOT_CORRUPTED" "the restored etcd lacks the marker that was written before the backup was taken"
-# Before anything reads them: their holders are gone, and the new holders need not wait until they expire.
+# Delete the leases before anything reads them, so that the new leaders need not wait for them to expire.
 for lease in kube-controller-manager kube-scheduler; do
     etcd_at "$endpoint" del "/registry/leases/kube-system/$lease" >/dev/null
 done

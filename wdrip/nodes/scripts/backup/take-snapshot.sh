@@ -1,7 +1,6 @@
 #!/bin/bash
-# A snapshot of this machine's own etcd member, checked, with what is known of it in the last line. Its parts are sent
-# while it is written, or when it is encrypted, as far as there are URLs for them; the bucket puts them together when it
-# was found to be sound. One that has arrived whole is removed here.
+# Takes and checks a snapshot of this machine's etcd member, and prints its facts. Parts that have a URL are uploaded
+# while the snapshot is written, or after it is encrypted. The file is deleted once every part is uploaded.
 endpoint=https://$WDRIP_IP:2379
 file=$SNAPSHOTS/$WDRIP_DATE/snapshot.db
 object=$file
@@ -33,7 +32,7 @@ elif [[ $WDRIP_QUORUM == yes ]]; then
     marker=$WDRIP_MARKER
 fi
 say "taking a snapshot of $size bytes at most"
-# etcdctl writes into this file, and gives it its name at the end.
+# etcdctl writes to this file, and renames it at the end.
 : >"$file.part"
 ln "$file.part" "$growing"
 [[ $object != "$file" ]] || begin_sending "$file" "$growing"
@@ -44,7 +43,7 @@ etcd_at "$endpoint" snapshot save "$file" --command-timeout=3600s >/dev/null 2>"
 
 sha256_of "$file" >"$file.sha256" &
 hashing=$!
-own_hash_holds "$file" &
+has_valid_checksum "$file" &
 comparing=$!
 facts=$(tool snapshot status "$file" --write-out=json 2>"$file.log") ||
     fail "$SNAPSHOT_CORRUPTED" "the snapshot's structure is damaged: $(tail -1 "$file.log" | cut -c1-300)"
@@ -52,7 +51,7 @@ wait "$comparing" || fail "$SNAPSHOT_CORRUPTED" "the snapshot does not have the 
 wait "$hashing"
 revision=$(field revision <<<"$facts")
 if [[ $WDRIP_QUORUM == yes ]]; then
-    # Not when that revision was compacted away in the meantime.
+    # Unknown if that revision has been compacted in the meantime.
     live=$(etcd_at "$endpoint" get '' --from-key --limit=1 --keys-only --rev="$revision" --write-out=json 2>/dev/null |
         field count) || live=null
 fi
@@ -68,11 +67,11 @@ if [[ $object != "$file" ]]; then
     printf 'wdrip-encrypted {"sha256":"%s","size":%s}\n' "$(sha256_of "$object")" "$(stat -c %s "$object")"
     begin_sending "$object" "$object"
 fi
-# Parts that did not arrive are sent afterwards.
+# upload-parts retries the parts that failed.
 wait ${sending[@]+"${sending[@]}"} || true
 rm "$growing"
 version=$(sed -n 's/.*"version":"\([0-9.]*\)".*/\1/p' <<<"$status")
-tell_parts
+print_parts
 printf 'wdrip-result {"sha256":"%s","size":%s,"revision":%s,"total_keys":%s,"live_keys":%s,"marker":"%s","etcd_version":"%s"}\n' \
     "$(<"$file.sha256")" "$(stat -c %s "$file")" "$revision" "$(field totalKey <<<"$facts")" \
     "$live" "$marker" "$version"

@@ -1,6 +1,5 @@
 #!/bin/bash
-# Adds a member as a learner: until it is promoted it does not count for the quorum, so a machine that dies
-# meanwhile costs the cluster nothing.
+# Adds a member as a learner. A learner does not count for the quorum, so its failure costs the cluster nothing.
 peer=https://$WDRIP_NEW_IP:2380
 list_members
 known=$(member 4 "$peer")

@@ -1,5 +1,5 @@
 #!/bin/bash
-# Whether this machine still holds what its member wrote: without a log there is no member to come back.
+# Reports whether this machine still has its member's write-ahead log. Without it the member cannot come back.
 if compgen -G "/var/lib/etcd/member-data/member/wal/*.wal" >/dev/null; then
     echo "etcd data: there"
 else

@@ -1,6 +1,6 @@
 #!/bin/bash
-# Returns the space that deletions have freed from the database file of this machine's own etcd member. A full etcd takes
-# writes again afterwards, unless a member still has too much.
+# Defragments this machine's etcd member. A full etcd accepts writes again afterwards, unless a member is still too
+# large.
 endpoint=https://$WDRIP_IP:2379
 limit=$(sed -n 's/^ETCD_QUOTA_BACKEND_BYTES=//p' /etc/etcd/etcd.env)
 
@@ -14,7 +14,7 @@ has_leader || fail "$NOT_IN_TIME" "etcd: the member at $endpoint does not answer
 defragment "$endpoint" "$WDRIP_DEADLINE"
 wait_until 60 "etcd to have a leader" has_leader || give_up_on_etcd "it does not answer after it was defragmented"
 if is_full "$endpoint"; then
-    # Members that do not answer raise the alarm again themselves if they have to.
+    # A member that does not respond raises the alarm again later if it is still full.
     sizes=$(etcd_at "$endpoint" endpoint status --cluster --write-out=json 2>/dev/null) || true
     largest=$(etcd_number dbSize <<<"$sizes" | sort -n | tail -1)
     say "the largest member has $largest of $limit bytes"

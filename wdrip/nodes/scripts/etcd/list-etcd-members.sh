@@ -1,9 +1,9 @@
 #!/bin/bash
-# Prints the members and each one's health, as JSON between two marks. Each is queried separately, briefly and
-# in parallel, so that dead ones do not slow it down.
+# Prints the members and their health as JSON between two markers, then this machine's certificates. Members are queried
+# in parallel with a short timeout, so that dead ones do not delay the report.
 SECONDS_EACH=3
 
-# Newer versions query the quorum for the list unless a flag prevents it; older ones never do, and lack the flag.
+# Newer versions need a quorum for the list unless a flag says otherwise. Older ones never do, and lack the flag.
 read_members() {
     local endpoint consistency
     for endpoint in ${WDRIP_ENDPOINTS//,/ }; do
@@ -15,14 +15,14 @@ read_members() {
     listed=null
 }
 
-# healthy URL: whether it reads through the quorum. etcdctl reports an alarm only after such a read has succeeded.
+# healthy URL: true if a quorum read succeeds. etcdctl reports an alarm only after such a read has succeeded.
 healthy() {
     local words
     words=$(etcd_at "$1" --command-timeout="${SECONDS_EACH}s" endpoint health 2>&1) || [[ $words == *'Active Alarm'* ]]
 }
 
-# ask URL FILE: a learner does not know of the quorum's health; nothing that answers no status needs another look.
-ask() {
+# query_member URL FILE: skips the health check for a learner, and for a member that returned no status.
+query_member() {
     local status health=false
     status=$(etcd_at "$1" --command-timeout="${SECONDS_EACH}s" endpoint status --write-out=json 2>/dev/null) &&
         [[ $status == '[{'* ]] || status='[]'
@@ -34,7 +34,7 @@ ask() {
 read_members
 mapfile -t urls < <({ grep -o '"clientURLs":\["[^"]*' <<<"$listed" || true; } | cut -d'"' -f4)
 for index in "${!urls[@]}"; do
-    ask "${urls[index]}" "$PRIVATE/$index" &
+    query_member "${urls[index]}" "$PRIVATE/$index" &
 done
 wait
 echo "-----BEGIN ETCD MEMBERS-----"
@@ -47,7 +47,7 @@ done
 echo ']}'
 echo "-----END ETCD MEMBERS-----"
 
-# certificate FILE: of a kubeconfig the client's.
+# certificate FILE: prints the certificate; for a kubeconfig, the client certificate.
 certificate() {
     if [[ $1 == *.conf ]]; then
         sed -n 's/.*client-certificate-data: //p' "$1" | base64 -d
@@ -56,7 +56,7 @@ certificate() {
     fi
 }
 
-# When each certificate on this machine ends, and when it was written: kubeadm's are valid since their authority is.
+# Prints when each certificate expires and when its file was written. kubeadm copies notBefore from the CA.
 list_certificates() {
     local file end
     for file in "$@"; do
@@ -66,8 +66,7 @@ list_certificates() {
     done
 }
 
-# That takes a second, and the members are listed twice for each step: the list is kept until a file changes, or the
-# hour ends.
+# Listing takes a second and runs twice per step, so it is cached until a file changes or the hour ends.
 set -- /etc/{kubernetes,etcd}/pki/*.crt /var/lib/kubelet/pki/kubelet{-client-current.pem,.crt} /etc/kubernetes/*.conf
 kept=/run/wdrip/certificates-$({ date +%F-%H; stat -L -c '%i %z %n' "$@" 2>/dev/null || true; } | md5sum | cut -c1-32)
 if [[ ! -f $kept ]]; then
@@ -77,8 +76,8 @@ if [[ ! -f $kept ]]; then
 fi
 cat "$kept"
 
-# An API server issues itself one for a year when it starts. If a renewal ended before the restart, or was made by hand,
-# this is what ends first.
+# An API server issues itself a one-year certificate when it starts. That one expires first if the others were renewed
+# without a restart.
 age=$({ ps -C kube-apiserver -o etimes= || true; } | sort -n | tail -1)
 if [[ -n $age ]]; then
     began=$(($(date +%s) - age))

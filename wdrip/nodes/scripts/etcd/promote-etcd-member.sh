@@ -1,7 +1,6 @@
 #!/bin/bash
-# Gives a learner its vote, once it has caught up and while it is alive: etcd's own check remembers that a
-# learner had caught up, and would promote one that has died since. As the second member that would end the
-# quorum.
+# Promotes a learner once it has caught up, and only while it responds. etcd itself would promote one that caught up and
+# then died, which loses the quorum if it is the second member.
 seen=
 while :; do
     list_members

@@ -1,7 +1,7 @@
 #!/bin/bash
-# Starts etcd as a cluster of one. Existing data is kept: etcd then ignores the initial cluster.
+# Starts a one-member etcd. Existing data is preserved; etcd then ignores the initial cluster.
 
-# The port first: a client that was refused waits a second before it connects again.
+# Check the port first: after a refused connection, etcdctl waits a second before it tries again.
 is_healthy() {
     (: <"/dev/tcp/$WDRIP_IP/2379") && etcd_at "https://$WDRIP_IP:2379" endpoint health
 }

@@ -1,5 +1,5 @@
 #!/bin/bash
-# Starts this machine's etcd as the member that was announced to the cluster. It only reads the membership.
+# Starts this machine's etcd as the member that add-etcd-learner added. It never changes the membership.
 peer=https://$WDRIP_IP:2380
 data=/var/lib/etcd/member-data
 mark=/var/lib/etcd/member-id

@@ -1,5 +1,5 @@
 #!/bin/bash
-# What this machine allows, found out by trying, and what follows for containerd and the kubelet.
+# Probes what this machine supports, to configure containerd and the kubelet.
 
 # Lowering a process's OOM score, which pod sandboxes ask for, takes CAP_SYS_RESOURCE (capability 24).
 may_lower_oom_score() {
@@ -8,16 +8,16 @@ may_lower_oom_score() {
     (((16#$effective >> 24) & 1))
 }
 
-# Version of the control groups that a kubelet finds: 2 only where nothing else is mounted.
-groups_version() {
+# The cgroup version that a kubelet sees: 2 only if nothing else is mounted.
+cgroup_version() {
     if [[ $(stat --file-system --format=%T /sys/fs/cgroup) == cgroup2fs ]]; then echo 2; else echo 1; fi
 }
 
-# Whether systemd may keep the containers' control groups. A machine that is itself a container under version 1 may
-# see the host's trees, with its neighbours' groups in the same ones: there pods get a root of this machine's own.
-# Version 2 gives a container its own root; there a scope must also get its controllers.
-systemd_keeps_groups() {
-    if [[ $(groups_version) == 1 ]]; then
+# True if systemd can manage the containers' cgroups. Under cgroup v1, a machine that is itself a container may share
+# the host's trees with its neighbors; pods then get a cgroup root of their own. Under v2 a container has its own root,
+# but a scope must also get its controllers.
+can_use_systemd_cgroups() {
+    if [[ $(cgroup_version) == 1 ]]; then
         ! systemd-detect-virt --quiet --container
         return
     fi
@@ -26,7 +26,7 @@ systemd_keeps_groups() {
         /bin/sh -c 'grep -qw memory "/sys/fs/cgroup$(cut -d: -f3 /proc/self/cgroup)/cgroup.controllers"' 2>/dev/null
 }
 
-# overlayfs cannot lie on overlayfs: then layers are copied.
+# overlayfs does not work on top of overlayfs; image layers are copied then.
 overlay_works_in() {
     local probe works=1
     probe=$(mktemp -d "$1/probe.XXXXXX")

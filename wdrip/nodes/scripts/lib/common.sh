@@ -5,12 +5,12 @@ umask 022
 export PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin HOME=/root LC_ALL=C
 trap 'echo "ERROR: line $LINENO: exit code $? from: $BASH_COMMAND" >&2' ERR
 
-# say MESSAGE: a line of the log with the time of day (UTC).
+# say MESSAGE: logs a line with the time of day (UTC).
 say() {
     printf '%s %s\n' "$(date -u +%H:%M:%S)" "$*"
 }
 
-# fail CODE MESSAGE: the last line of a failed run.
+# fail CODE MESSAGE: logs the error as the last line, and exits.
 fail() {
     local code=$1
     shift
@@ -18,13 +18,13 @@ fail() {
     exit "$code"
 }
 
-# sha256_of [FILE]: in hex, of standard input without one. openssl uses the processor's own instructions for it and
-# is five times as fast as coreutils.
+# sha256_of [FILE]: in hex; reads standard input by default. openssl uses the CPU's SHA instructions, and is five times
+# as fast as coreutils.
 sha256_of() {
     openssl dgst -sha256 -r "$@" | cut -d' ' -f1
 }
 
-# write_file PATH MODE: standard input becomes the file, whole or not at all. Prints "changed" if it differs.
+# write_file PATH MODE: writes standard input to the file atomically. Prints "changed" if the content differs.
 write_file() {
     mkdir -p "$(dirname "$1")"
     (umask 077 && cat >"$1.new")
@@ -37,7 +37,7 @@ write_file() {
     fi
 }
 
-# wait_until SECONDS WHAT COMMAND...: 0 when the command succeeds in time; else says what was waited for, 1.
+# wait_until SECONDS WHAT COMMAND...: repeats the command until it succeeds; returns 1 after SECONDS.
 wait_until() {
     local seconds=$1 what=$2 began=$SECONDS
     shift 2
@@ -58,7 +58,7 @@ tail_unit() {
     journalctl --unit="$1" --no-pager --lines="$2" --output=cat 2>&1 | cut -c1-240 || true
 }
 
-# fail_with_unit UNIT WHAT: for a unit that is not healthy in time; with the line with which it last exited, if any.
+# fail_with_unit UNIT WHAT: fails with the unit's last fatal log line, for a unit that is not healthy in time.
 fail_with_unit() {
     local reason
     reason=$(journalctl --unit="$1" --no-pager --lines=200 --output=cat 2>/dev/null |

@@ -1,9 +1,8 @@
 #!/bin/bash
-# Ending what runs for the cluster on this machine.
+# Restarts and stops the cluster's containers on this machine.
 
-# restart_program PROGRAM SIGNAL...: end its static pod's container by these signals, three seconds apart; the kubelet
-# starts another.
-restart_program() {
+# restart_component NAME SIGNAL...: sends the signals to its container, three seconds apart; the kubelet restarts it.
+restart_component() {
     local containers container
     containers=$(ctr --namespace k8s.io containers list --quiet "labels.\"io.kubernetes.container.name\"==$1")
     while shift && (($#)); do
@@ -15,8 +14,8 @@ restart_program() {
     done
 }
 
-# Static pods run on without their kubelet.
-end_containers() {
+# Static pods keep running without their kubelet.
+stop_containers() {
     ctr version >/dev/null 2>&1 || return 0
     ctr --namespace k8s.io tasks list --quiet | while IFS= read -r task; do
         ctr --namespace k8s.io tasks kill --signal SIGKILL --all "$task" 2>/dev/null || true

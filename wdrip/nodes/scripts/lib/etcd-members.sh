@@ -1,5 +1,5 @@
 #!/bin/bash
-# What changing etcd's membership has in common. It runs on a machine that is a healthy member itself.
+# Helpers for changing etcd's membership. They run on a machine that is a healthy member.
 
 # The members, one a line: id, status, name, peer URL, client URL, whether a learner.
 members() {
@@ -35,7 +35,7 @@ status_of() {
     }'
 }
 
-# The status line of the leader; empty while there is none that answers.
+# Prints the leader's status line; nothing if no leader responds.
 leader_status() {
     local line status
     while IFS= read -r line; do

@@ -1,12 +1,12 @@
 #!/bin/bash
-# The space that etcd's database has. A full etcd raises the alarm NOSPACE and takes no writes until somebody ends it.
+# Helpers for a full etcd, which raises the NOSPACE alarm and accepts no writes until the alarm is disarmed.
 
 # is_full URL
 is_full() {
     [[ $(etcd_at "$1" alarm list 2>/dev/null) == *NOSPACE* ]]
 }
 
-# compact URL: forgets all former revisions. The API server does so by writing, which a full etcd refuses.
+# compact URL: discards all old revisions. The API server's compaction needs a write, which a full etcd refuses.
 compact() {
     local revision said
     revision=$(etcd_at "$1" endpoint status --write-out=json | etcd_number revision)
@@ -16,7 +16,7 @@ compact() {
         fail "$NOT_IN_TIME" "etcd: its revisions were not compacted: $(tail -1 <<<"$said" | cut -c1-300)"
 }
 
-# defragment URL SECONDS: rebuilds the member's file without the free pages. It answers nobody meanwhile.
+# defragment URL SECONDS: rebuilds the member's file without the free pages. The member does not respond meanwhile.
 defragment() {
     local said
     say "defragmenting $(etcd_at "$1" endpoint status --write-out=json | etcd_number dbSize) bytes"

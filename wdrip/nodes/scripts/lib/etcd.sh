@@ -1,7 +1,7 @@
 #!/bin/bash
-# What starting, joining and changing members have in common.
+# Helpers for starting and querying etcd.
 
-# Every member listens here as well: what a machine asks, it asks itself.
+# Every member also listens on loopback, for clients on its own machine.
 LOCAL_ETCD=https://127.0.0.1:2379
 
 # etcdctl against the given client URLs (comma separated), with this machine's certificate.
@@ -17,7 +17,7 @@ etcd_number() {
     grep -o "\"$1\":[0-9]*" | cut -d: -f2
 }
 
-# write_etcd_environment STATE INITIAL_CLUSTER: etcd reads its settings from there; prints "changed" if they do.
+# write_etcd_environment STATE INITIAL_CLUSTER: writes etcd's settings; prints "changed" if they differ.
 write_etcd_environment() {
     write_file /etc/etcd/etcd.env 600 <<ENV
 ETCD_NAME=$WDRIP_MEMBER_NAME

@@ -6,7 +6,7 @@ has_sha256() {
     [[ -f $1 && $(sha256_of "$1") == "$2" ]]
 }
 
-# fetch_archive FILE SHA256 WHAT: continues a partial file; one that does not match then is fetched again whole.
+# fetch_archive FILE SHA256 WHAT: resumes a partial download, and starts over if its hash is then wrong.
 fetch_archive() {
     local continued=no
     mkdir -p "$(dirname "$1")"
@@ -26,7 +26,7 @@ fetch_archive() {
     say "fetched and verified: $(stat --format=%s "$1") bytes"
 }
 
-# download FILE: continues what is there; a file that the server will not continue is fetched again whole.
+# download FILE: resumes a partial file, or starts over if the server refuses that.
 download() {
     local file=$1 attempt code
     for attempt in 1 2 3 4 5; do

@@ -1,5 +1,5 @@
 #!/bin/bash
-# The configuration of `kubeadm init`, with this machine's own parts.
+# Adds the machine-specific parts to the configuration of `kubeadm init`.
 
 require_token() {
     [[ -s /etc/wdrip/bootstrap-token ]] || fail 1 "no bootstrap token on this machine; receive-secrets comes first"
@@ -14,7 +14,7 @@ with_token() {
         $0 == after && !done { print text; done = 1 }'
 }
 
-# CoreDNS under the tag that the package has, where this kubeadm would name another.
+# Sets CoreDNS's image tag to the package's, if this kubeadm would use another.
 with_dns() {
     local tag
     tag=$(ctr --namespace k8s.io images list --quiet | sed -n 's|^wdrip\.local/coredns:||p')

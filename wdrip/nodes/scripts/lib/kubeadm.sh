@@ -1,13 +1,11 @@
 #!/bin/bash
-# What initialising and joining have in common: the configuration with this machine's own parts, and the
-# checks of kubeadm that wdrip answers for itself.
-# With the token in it: on the memory file system, for the time of the run.
+# Helpers for `kubeadm init` and `kubeadm join`. The configuration contains the token, so it is on tmpfs, and only
+# during the run.
 export KUBEADM_CONFIG=$PRIVATE/kubeadm.yaml
 
-# Errors of kubeadm's preflight that are no errors here. Everything else (one CPU, too little memory, ports that
-# others hold, an unfit etcd) still ends the run.
-tolerated() {
-    # A second run finds the first one's work, and kubeadm takes all or a list, not both.
+# Prints the preflight errors to ignore. Others (one CPU, too little memory, ports in use, a bad etcd) fail the run.
+ignored_errors() {
+    # A second run finds the first one's files. kubeadm accepts `all` or a list, not both.
     if [[ -e /etc/kubernetes/kubelet.conf || -e /etc/kubernetes/admin.conf ]]; then
         echo all
         return
@@ -19,26 +17,26 @@ tolerated() {
         FileContent--proc-sys-net-bridge-bridge-nf-call-iptables
         SystemVerification # reads kernel configuration files that cloud kernels may not ship
         DirAvailable--var-lib-etcd
-        # It came with the secrets; joining workers are to write it themselves.
+        # It came with the secrets; kubeadm expects a joining worker node to write it itself.
         FileAvailable--etc-kubernetes-pki-ca.crt
     )
-    joined "${names[@]}"
+    join_commas "${names[@]}"
 }
 
-# joined WORD...: with commas between.
-joined() {
+# join_commas WORD...
+join_commas() {
     local IFS=,
     echo "$*"
 }
 
-# kubeadm names the token, which a log is no place for, and closes with advice for a person at the machine.
-for_the_log() {
+# Removes the token and kubeadm's closing instructions from its output.
+redact_output() {
     sed -E -e '/^(To start using your cluster|This node has joined)/,$d' -e 's/[a-z0-9]{6}\.[a-z0-9]{16}/[token]/g'
 }
 
 # run_kubeadm ARGUMENT...: its output goes to the log, and `kubeadm_reason` reads it.
 run_kubeadm() {
-    kubeadm "$@" 2>&1 | for_the_log | tee "$PRIVATE/kubeadm.log"
+    kubeadm "$@" 2>&1 | redact_output | tee "$PRIVATE/kubeadm.log"
 }
 
 # Why the last `run_kubeadm` failed: the checks of its preflight, or else its error.

@@ -1,9 +1,9 @@
 #!/bin/bash
-# The certificate with which a kubelet reports. It renews it by itself, unless the machine was off when it ended.
+# The kubelet's client certificate. The kubelet renews it, unless the machine was off when it expired.
 KUBELET_CERTIFICATE=/var/lib/kubelet/pki/kubelet-client-current.pem
 
-# Says so when it has ended: wdrip then sends another one.
-tell_ended_kubelet_certificate() {
+# Prints a marker if it has expired. wdrip then sends a new one.
+report_expired_certificate() {
     [[ -e $KUBELET_CERTIFICATE ]] || return 1
     ! openssl x509 -noout -checkend 0 -in "$KUBELET_CERTIFICATE" >/dev/null 2>&1 || return 1
     echo "wdrip-kubelet-certificate ended"

@@ -6,7 +6,7 @@ set -euo pipefail
 umask 077
 
 OUTPUT_BYTES=16000
-# For how long an end that was not reported answers the next launch.
+# How long an unreported result is returned to the next launch.
 REPORT_SECONDS=120
 # Seconds between the first checks of a run, then 0.2: most read-only operations end within a tenth.
 PAUSES=(0.02 0.03 0.05 0.1)
@@ -22,7 +22,7 @@ is_running() {
     return 1
 }
 
-# The exit code of the last run; fails when it has none (under way, or ended from outside).
+# Prints the last run's exit code; fails if there is none (still running, or killed).
 exit_code() {
     local code
     [[ -f $home/exit-code ]] && code=$(<"$home/exit-code") && [[ $code =~ ^[0-9]+$ ]] && echo "$code"
@@ -43,7 +43,7 @@ RUN
 }
 
 start() {
-    # Names of a run that ended may still be known to systemd.
+    # systemd may still know the unit from a failed run.
     systemctl reset-failed "$unit" 2>/dev/null || true
     rm -f "$home/exit-code" "$home/told" "$home/digest" "$home/log"
     rm -rf "$private"
@@ -53,7 +53,7 @@ start() {
         echo "ERROR: this machine's disk takes no files, so $unit did not run; free space on it"
         exit "$NO_SPACE"
     }
-    # The lock's descriptor must not live on in the unit's manager.
+    # Close the lock's descriptor, so that the unit does not inherit it.
     systemd-run --unit="$unit" --description="wdrip $WDRIP_NAME" /bin/bash "$home/run" >/dev/null 2>&1 9>&- ||
         { echo "ERROR: systemd would not start $unit"; exit "$INTERRUPTED"; }
 }
@@ -63,8 +63,8 @@ report() {
     tail -c "$OUTPUT_BYTES" "$home/log"
 }
 
-# needs_start: whether this launch begins a run. Whether one goes on is asked before its result is looked for:
-# the other way round a run that ends in between would look like one that never was.
+# True if this launch must start a run. It checks for a running unit before it reads the result: in the other order, a
+# run that ends in between would seem never to have started.
 needs_start() {
     local code running=no
     [[ -f $home/digest && $(<"$home/digest") == "$WDRIP_DIGEST" ]] || return 0
@@ -73,14 +73,14 @@ needs_start() {
         [[ $running == no ]]
         return
     }
-    # A kept success is the answer, and so is an end that was not reported yet: a lost reply is asked for again soon.
-    # Later, an old observation would pass for a new one.
+    # Return a cached success, or a recent unreported result, because a lost reply is retried soon. An older result
+    # would be mistaken for a new observation.
     [[ $code != 0 || $WDRIP_KEEPS_SUCCESS != yes ]] &&
         [[ -e $home/told || $(($(date +%s) - $(stat -c %Y "$home/exit-code"))) -gt $REPORT_SECONDS ]]
 }
 
 settle() {
-    # One launcher at a time decides.
+    # Only one launcher decides at a time.
     exec 9>"$home/lock"
     flock 9
     if needs_start; then
@@ -90,7 +90,7 @@ settle() {
     exec 9>&-
 }
 
-# A unit that is ending, or a run with other parameters, is never overtaken.
+# Waits for a unit that is stopping, or for a run with other parameters.
 await_idle() {
     while is_running; do
         ((SECONDS < WDRIP_WAIT)) || {

@@ -1,6 +1,6 @@
 #!/bin/bash
 # The private API server of a recovery. It runs without admission, so nothing in the backup can refuse the recovery's
-# writes. It listens on loopback only, and the static pods are held back until it has ended.
+# writes. It listens only on loopback, and the static pods are held back until it has stopped.
 MANIFESTS=/etc/kubernetes/manifests
 HELD=$MANIFESTS.held
 PRIVATE_API=wdrip-private-api
@@ -26,7 +26,7 @@ from_manifest() {
         --output "go-template={{with index .spec.containers 0}}$1{{end}}"
 }
 
-# With the binary and the arguments of the static pod. Does nothing if it runs.
+# Uses the binary and arguments of the static pod. Does nothing if the server is running.
 start_private_api() {
     [[ -e $HELD/kube-apiserver.yaml ]] || fail 1 "the restored control plane is not prepared, or already runs"
     ! systemctl is-active --quiet "$PRIVATE_API" || return 0
@@ -60,7 +60,8 @@ await_private_api() {
     fail "$NOT_IN_TIME" "the API server does not start on the restored data: ${reason:-$(failing_checks)}"
 }
 
-# Killed: one that shuts down takes its address out of the `kubernetes` Service, and admission may refuse its return.
+# SIGKILL: a graceful shutdown removes its address from the `kubernetes` Service, and admission may refuse to add it
+# back.
 stop_private_api() {
     systemctl kill --signal=SIGKILL "$PRIVATE_API" 2>/dev/null || true
     systemctl stop "$PRIVATE_API" 2>/dev/null || true

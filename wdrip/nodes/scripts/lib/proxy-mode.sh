@@ -12,7 +12,7 @@ kernel_lacks() {
     if [[ $1 == ipvs && ! -e /proc/net/ip_vs ]]; then
         echo "this kernel has no IP_VS"
     elif [[ $1 == nftables ]] && ((major * 1000 + minor < 5013)); then
-        # kube-proxy goes by the version alone, whatever the kernel can do.
+        # kube-proxy checks only the version, whatever the kernel supports.
         echo "nftables needs kernel 5.13, this is $major.$minor"
     fi
 }

@@ -1,14 +1,14 @@
 #!/bin/bash
-# Why a program failed, in its own words: only a script's last line reaches the user without `wdrip logs`.
+# Finds why a component failed. Without `wdrip logs`, the user sees only a script's last line.
 
-# The last line of standard input with which a Kubernetes program exits, without klog's prefix.
+# Prints the last fatal line of a Kubernetes log on standard input, without klog's prefix.
 fatal_line() {
     grep -E '^Error: |^error: |^F[0-9]{4} |^panic: |"command failed"' | tail -1 |
         sed -E 's/^[EF][0-9]{4} [^]]*\] //' | cut -c1-300 || true
 }
 
-# "PROGRAM: LINE" for the first program of the control plane that has exited, or else the kubelet. Empty if none has.
-exited_program() {
+# Prints "NAME: LINE" for the first control plane component that has exited, or else the kubelet.
+exited_component() {
     local program line
     for program in kube-apiserver kube-controller-manager kube-scheduler kubelet; do
         if [[ $program == kubelet ]]; then
@@ -22,11 +22,11 @@ exited_program() {
     [[ -z $line ]] || echo "$program: $line"
 }
 
-# fail_with_reason CODE WHAT [REASON]: a program that has exited explains more than the one that waited for it.
+# fail_with_reason CODE WHAT [REASON]: prefers the error of a component that has exited to REASON.
 fail_with_reason() {
     local reason=''
-    # That program may be running again, and a refusal says whom to ask.
-    [[ ${3-} == *webhook* || ${3-} == *"denied request"* ]] || reason=$(exited_program)
+    # Except for an admission refusal, which names its cause; the component may be running again.
+    [[ ${3-} == *webhook* || ${3-} == *"denied request"* ]] || reason=$(exited_component)
     reason=${reason:-${3-}}
     tail_unit kubelet 40
     fail "$1" "$2${reason:+: $reason}"

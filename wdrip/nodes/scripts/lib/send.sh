@@ -1,7 +1,7 @@
 #!/bin/bash
-# Sending a file that is complete; needs upload.sh.
+# Uploads a complete file; needs upload.sh.
 
-# send FILE: the parts WDRIP_PARTS of a file that is complete; ends like the one that did not arrive.
+# send FILE: uploads the parts WDRIP_PARTS; exits with the code of a part that failed.
 send() {
     local row code=0 sending=()
     begin_sending "$1" "$1"
@@ -9,5 +9,5 @@ send() {
         wait "$row" || code=$?
     done
     ((code == 0)) || exit "$code"
-    tell_parts
+    print_parts
 }

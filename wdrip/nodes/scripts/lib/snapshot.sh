@@ -1,5 +1,5 @@
 #!/bin/bash
-# Snapshot files: where they lie on a machine, and what can be learnt of one.
+# Helpers for storing, checking and encrypting snapshot files.
 BACKUP_KEY=/etc/wdrip/backup.key
 
 export SNAPSHOTS=/var/lib/wdrip/snapshots
@@ -20,7 +20,7 @@ needs_space() {
     ((free > $1)) || fail "$NO_SPACE" "no space: $1 bytes are needed under $SNAPSHOTS and $((free)) are free"
 }
 
-# tool ARGUMENTS...: `snapshot status|restore` of the program that this version of etcd has for it.
+# tool ARGUMENTS...: runs the binary that has `snapshot status|restore` in this version of etcd.
 tool() {
     if command -v etcdutl >/dev/null; then
         etcdutl "$@"
@@ -34,19 +34,19 @@ start_seconds() {
     echo $((120 + WDRIP_SIZE / 10000000))
 }
 
-# own_hash_holds FILE: etcd ends a snapshot with the sha256 of everything before it.
-own_hash_holds() {
+# has_valid_checksum FILE: etcd ends a snapshot with the sha256 of everything before it.
+has_valid_checksum() {
     [[ $(head -c -32 "$1" | sha256_of) == "$(tail -c 32 "$1" | od -An -v -tx1 | tr -d ' \n')" ]]
 }
 
-# cipher -e|-d FROM TO: with the cluster's own key for backups, which its masters have. It is 256 random bits, so
-# nothing is gained by deriving slowly, and every openssl can do it this way.
+# cipher -e|-d FROM TO: uses the cluster's backup key, which its masters have. The key is 256 random bits, so slow key
+# derivation would gain nothing, and every openssl version supports this form.
 cipher() {
     [[ -s $BACKUP_KEY ]] || fail "$WRONG_KEY" "this machine has no key for backups; a master has one"
     openssl enc "$1" -aes-256-cbc -md sha256 -pass "file:$BACKUP_KEY" -in "$2" -out "$3" 2>"$3.log"
 }
 
-# decrypt FROM TO: FROM has been compared with the index before, so what does not come out right has another key.
+# decrypt FROM TO: FROM has been checked against the index, so a wrong result means a wrong key.
 decrypt() {
     if ! cipher -d "$1" "$2" || ! has_sha256 "$2" "$WDRIP_SHA256"; then
         rm -f "$1" "$2" "$2.log"

@@ -1,5 +1,5 @@
 #!/bin/bash
-# Parts of a snapshot that have not arrived yet.
+# Uploads the parts of a snapshot that are still missing.
 file=$SNAPSHOTS/$WDRIP_DATE/$WDRIP_FILE
 [[ -s $file ]] || fail "$SNAPSHOT_CORRUPTED" "this machine no longer has snapshot $WDRIP_DATE; take another backup"
 size=$(stat -c %s "$file")

@@ -1,27 +1,26 @@
 #!/bin/bash
-# Sending a file in parts of WDRIP_PART_BYTES, each by a pre-signed URL of its own in PRIVATE/part-NUMBER. curl reads
-# the URL from there; the answer's body is thrown away, because a refusal repeats what was signed. The MD5 of each
-# part that arrived is kept beside the file, so that it is not sent again, and told, so that the bucket puts together
-# nothing else.
+# Uploads a file in parts of WDRIP_PART_BYTES, each to the pre-signed URL in PRIVATE/part-NUMBER. The response body is
+# discarded, because an error repeats what was signed. Each uploaded part's MD5 is stored, so that the part is not
+# uploaded again, and printed, so that the bucket assembles exactly these parts.
 
-# record NUMBER: the file that has the MD5 of a part that arrived.
+# record NUMBER: prints the path of the file with an uploaded part's MD5.
 record() {
     echo "$SNAPSHOTS/$WDRIP_DATE/sent.$WDRIP_UPLOAD.$1"
 }
 
-# piece FILE OFFSET BYTES: that part of the file; no copy of it lies on the disk.
-piece() {
+# read_part FILE OFFSET BYTES: streams that part of the file, without a copy on disk.
+read_part() {
     dd if="$1" bs=64K iflag=skip_bytes,count_bytes skip="$2" count="$3" status=none
 }
 
-# put NUMBER FILE OFFSET BYTES: one PUT of a piece, retried while the server is at fault; the ETag is its MD5.
+# put NUMBER FILE OFFSET BYTES: uploads one part, retrying server errors. The ETag is its MD5.
 put() {
     local config=$PRIVATE/part-$1 file=$2 offset=$3 bytes=$4 attempt status='' code etag
-    piece "$file" "$offset" "$bytes" | openssl dgst -md5 -r | cut -d' ' -f1 >"$config.md5" &
+    read_part "$file" "$offset" "$bytes" | openssl dgst -md5 -r | cut -d' ' -f1 >"$config.md5" &
     for attempt in 1 2 3 4 5; do
         code=0
-        # Of standard input curl does not know the length, and would send chunks.
-        status=$(piece "$file" "$offset" "$bytes" | curl --config "$config" --silent --show-error --upload-file - \
+        # curl does not know the length of standard input, and would use chunked encoding.
+        status=$(read_part "$file" "$offset" "$bytes" | curl --config "$config" --silent --show-error --upload-file - \
             --header "Content-Length: $bytes" --header "Transfer-Encoding:" --connect-timeout 10 \
             --speed-limit 1024 --speed-time 30 --dump-header "$config.answer" --output /dev/null \
             --write-out '%{http_code}') || code=$?
@@ -40,9 +39,9 @@ put() {
     mv "$config.md5" "$(record "$1")"
 }
 
-# send_in_turn WHOLE GROWING NUMBER...: parts of GROWING, each as soon as it is there; there is WHOLE when GROWING has
-# all. What begins behind its end is no part.
-send_in_turn() {
+# send_parts WHOLE GROWING NUMBER...: uploads each part of the file GROWING as soon as it is written. The file WHOLE
+# appears when GROWING is complete. Parts beyond its end are skipped.
+send_parts() {
     local whole=$1 growing=$2 number complete size offset bytes
     shift 2
     for number in "$@"; do
@@ -62,8 +61,8 @@ send_in_turn() {
     done
 }
 
-# begin_sending WHOLE GROWING: the parts WDRIP_PARTS in two rows, whose processes are in `sending`: one is read and
-# hashed while the other is on its way. More would take the disk from etcd.
+# begin_sending WHOLE GROWING: uploads WDRIP_PARTS in two background processes, whose ids are in `sending`. One reads
+# and hashes while the other uploads; more would compete with etcd for the disk.
 begin_sending() {
     local rows=('' '') turn=0 number row
     for number in $WDRIP_PARTS; do
@@ -73,13 +72,13 @@ begin_sending() {
     sending=()
     for row in "${rows[@]}"; do
         # shellcheck disable=SC2086 # several numbers
-        send_in_turn "$1" "$2" $row &
+        send_parts "$1" "$2" $row &
         sending+=($!)
     done
 }
 
-# tell_parts: the parts that have arrived, for the log's reader.
-tell_parts() {
+# Prints the uploaded parts with their MD5s.
+print_parts() {
     local file told='' prefix
     prefix=$(record '')
     for file in "$prefix"*; do
@@ -88,7 +87,7 @@ tell_parts() {
     printf 'wdrip-parts {%s}\n' "$told"
 }
 
-# discard_if_sent FILE: removes everything of this date once all parts of the file have arrived.
+# discard_if_sent FILE: deletes this date's folder once every part of the file is uploaded.
 discard_if_sent() {
     local number parts=$((($(stat -c %s "$1") + WDRIP_PART_BYTES - 1) / WDRIP_PART_BYTES))
     for ((number = 1; number <= parts; number++)); do

@@ -1,6 +1,5 @@
 #!/bin/bash
-# Prints everything that affects this node's health. It changes nothing and prints no secrets: logs
-# and states only. Short on purpose: the launcher passes on 16 KB.
+# Prints logs and states that affect this node's health; no secrets. Kept short: the launcher returns only 16 KB.
 set +e
 trap - ERR
 uptime

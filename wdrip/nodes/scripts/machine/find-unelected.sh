@@ -1,5 +1,5 @@
 #!/bin/bash
-# Names the programs that a user runs on this master without the leader lease that wdrip observes.
+# Prints the components that a user runs on this master without the leader lease that wdrip observes.
 for program in kube-controller-manager kube-scheduler; do
     manifest=/etc/kubernetes/manifests/$program.yaml
     [[ -e $manifest ]] || continue

@@ -1,17 +1,17 @@
 #!/bin/bash
-# The first control plane node.
+# Runs `kubeadm init` on the first master.
 
 has_image() {
     ctr --namespace k8s.io images list --quiet | grep "/$1:" >/dev/null
 }
 
-# Whether kube-proxy may set the size of the connection table; in a network namespace of its own it may not.
+# True if kube-proxy may set the size of the conntrack table, which it may not in a separate network namespace.
 may_set_conntrack() {
     local file=/proc/sys/net/netfilter/nf_conntrack_max
     [[ -e $file ]] && (value=$(<"$file") && echo "$value" >"$file") 2>/dev/null
 }
 
-# What kube-proxy does with nftables, tried with the program that it calls itself: none of it comes into effect.
+# Tests the nftables features that kube-proxy needs, with the nft binary from its image. Nothing is applied.
 nftables_works() {
     local image rules
     rules='add table ip wdrip-probe { comment "probe"; }
@@ -25,8 +25,8 @@ nftables_works() {
     ctr --namespace k8s.io run --rm --net-host --privileged "$image" wdrip-probe nft --check "$rules" 2>&1
 }
 
-# Sets $mode, in which kube-proxy can work here, and $why when it is not the asked one. An ipvs that cannot be is
-# fatal to kube-proxy of today; that of 1.20 would have fallen back to iptables.
+# Sets $mode to one that works here, and $why if that is not the requested one. A current kube-proxy exits if ipvs is
+# unavailable; 1.20 fell back to iptables.
 choose_proxy_mode() {
     local lacks
     mode=$asked why=''
@@ -44,7 +44,7 @@ choose_proxy_mode() {
     [[ -z $lacks ]] || mode=iptables why="${why:+$why, }$lacks"
 }
 
-for_this_machine() {
+adapt_config() {
     local change="s/^mode: .*/mode: $mode/"
     may_set_conntrack || change+='; s/^  maxPerCore: .*/  maxPerCore: 0/; s/^  min: .*/  min: 0/'
     sed "$change"
@@ -53,7 +53,7 @@ for_this_machine() {
 require_token
 asked=$(sed -n 's/^mode: //p' <<<"$WDRIP_KUBEADM_YAML")
 choose_proxy_mode
-for_this_machine <<<"$WDRIP_KUBEADM_YAML" | write_init_config
+adapt_config <<<"$WDRIP_KUBEADM_YAML" | write_init_config
 may_set_conntrack || say "note: the connection table's size cannot be set here; kube-proxy leaves it unchanged"
 
 skipped=()
@@ -68,15 +68,15 @@ command -v crictl >/dev/null || {
 }
 
 say "initialising the control plane with kubeadm"
-run_kubeadm init --config "$KUBEADM_CONFIG" --ignore-preflight-errors "$(tolerated)" \
-    --skip-phases "$(joined ${skipped[@]+"${skipped[@]}"})" ||
+run_kubeadm init --config "$KUBEADM_CONFIG" --ignore-preflight-errors "$(ignored_errors)" \
+    --skip-phases "$(join_commas ${skipped[@]+"${skipped[@]}"})" ||
     fail_with_reason 1 "kubeadm init failed" "$(kubeadm_reason)"
 rm -f "$KUBEADM_CONFIG"
 wait_until 60 "the API server to be ready" kubectl --kubeconfig /etc/kubernetes/admin.conf get --raw /readyz ||
     fail_with_reason "$NOT_IN_TIME" "the API server is not ready"
 
-# With kubeadm's probe each ten seconds, a new pod of CoreDNS waits five for its first request, e.g. after a recovery.
-# One that fails still has thirty seconds.
+# With kubeadm's 10 s probe period, a new CoreDNS pod is Ready five seconds late on average, e.g. after a recovery. A
+# failing pod still gets thirty seconds.
 ! has_image coredns || kubectl --kubeconfig /etc/kubernetes/admin.conf --namespace kube-system patch deployment coredns \
     --field-manager wdrip --patch '{"spec": {"template": {"spec": {"containers":
         [{"name": "coredns", "readinessProbe": {"periodSeconds": 1, "failureThreshold": 30}}]}}}}' ||

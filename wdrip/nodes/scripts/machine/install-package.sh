@@ -4,8 +4,8 @@ store=/var/lib/wdrip/package
 archive=$store/$WDRIP_SHA256.tar.gz
 files=$store/$WDRIP_SHA256
 
-# place DIRECTORY TARGET: running programs keep their old file (a new one takes its name).
-place() {
+# install_files DIRECTORY TARGET: replaces the files without overwriting binaries that are running.
+install_files() {
     local file
     [[ -d $files/$1 ]] || return 0
     mkdir -p "$2"
@@ -15,7 +15,7 @@ place() {
     say "$1: $(find "$files/$1" -mindepth 1 -maxdepth 1 | wc -l) files are in $2"
 }
 
-# Prints the file of each image as soon as it is complete. The programs come before them in a package.
+# Prints each image's file as soon as it is unpacked. In a package, the binaries come before the images.
 unpack_package() {
     local left_out=() name before=''
     [[ -n $WDRIP_CONTROL_PLANE ]] ||
@@ -34,14 +34,14 @@ unpack_package() {
     rm -f "$archive"
 }
 
-# The kubelet's settings that follow from this machine alone; cluster-wide ones come from kubeadm. A kubelet that
-# reads a folder beside its configuration gets them there; an older one as flags, which are deprecated since.
+# Writes the machine-specific kubelet settings; cluster-wide ones come from kubeadm. They go into a drop-in folder if
+# the kubelet supports that, or else into flags, which newer versions deprecate.
 write_kubelet_settings() {
     local driver=$1 version=$2 root='' flags settings
     flags=(--cgroup-driver="$driver")
     settings=("cgroupDriver: $driver")
     if [[ $driver == cgroupfs ]]; then
-        # A kubelet that tidies up by quality of service ends what it finds below its root and does not know.
+        # The kubelet's QoS cleanup kills every unknown process below its cgroup root.
         root=/wdrip-$(cut -c1-12 /etc/machine-id)
         flags+=(--cgroup-root="$root" --enforce-node-allocatable=none)
         settings+=("cgroupRoot: $root" "enforceNodeAllocatable: [none]")
@@ -82,7 +82,7 @@ write_containerd_config() {
         restrict_oom=true
         say "note: no CAP_SYS_RESOURCE; containers keep the OOM scores that are allowed" >&2
     }
-    # Where settings lie has changed with containerd 2.
+    # containerd 2 has moved these settings.
     if [[ $(containerd --version | cut -d' ' -f3) == v2.* ]]; then
         format=3 cri='plugins."io.containerd.cri.v1.runtime"' plugins='bin_dirs = ["/opt/cni/bin"]'
         snapshots='plugins."io.containerd.cri.v1.images".snapshotter'
@@ -100,7 +100,7 @@ $cri.containerd.runtimes.runc.options.SystemdCgroup = $systemd_groups
 TOML
 }
 
-# Sets $snapshotter. Before anything large is written: a trial that ends waits until the disk has it.
+# Sets $snapshotter. Runs before anything large is written, because the probe's unmount syncs the disk.
 choose_snapshotter() {
     snapshotter=overlayfs
     mkdir -p /var/lib/containerd
@@ -110,7 +110,7 @@ choose_snapshotter() {
     }
 }
 
-# Prints "changed" for each file that is new or other than before.
+# Prints "changed" for each file that is new or different.
 write_units() {
     write_file /usr/local/lib/wdrip/prepare-host 755 <<<"$WDRIP_PREPARE_HOST"
     write_file /etc/systemd/system/containerd.service 644 <<<"$WDRIP_CONTAINERD_UNIT"
@@ -129,8 +129,8 @@ write_units() {
 start_containerd() {
     local driver=cgroupfs changed
     /usr/local/lib/wdrip/prepare-host
-    systemd_keeps_groups && driver=systemd
-    write_kubelet_settings "$driver" "$(groups_version)"
+    can_use_systemd_cgroups && driver=systemd
+    write_kubelet_settings "$driver" "$(cgroup_version)"
     changed=$(write_containerd_config "$driver")
     systemctl enable --quiet containerd kubelet
     [[ -z $changed ]] || systemctl stop containerd
@@ -138,22 +138,22 @@ start_containerd() {
     wait_until 60 "containerd" ctr version || fail_with_unit containerd "containerd does not answer"
 }
 
-install_programs() {
-    place bin /usr/local/bin
-    place cni /opt/cni/bin
+install_binaries() {
+    install_files bin /usr/local/bin
+    install_files cni /opt/cni/bin
     write_units >/dev/null
     systemctl daemon-reload
     start_containerd
 }
 
-# Reads what unpack_package prints, and works beside it: unpacking uses only one core.
+# Installs what unpack_package prints, in parallel with it: unpacking uses only one core.
 install_unpacked() {
     local image='' unpacked=''
     until [[ $image == */pause*.tar ]]; do
         read -r image || fail 1 "the package was not unpacked up to its sandbox image"
         unpacked+=$image$'\n'
     done
-    install_programs </dev/null
+    install_binaries </dev/null
     use_snapshotter
     say "importing the container images"
     # shellcheck disable=SC2016  # the shells that xargs starts expand it
@@ -162,8 +162,8 @@ install_unpacked() {
 }
 
 pin_images() {
-    # The kubelet removes unused images when the disk fills up, and no registry has these. CoreDNS' is unused on most
-    # machines, until its pod has to move there.
+    # The kubelet removes unused images when the disk fills up, and no registry has these. The CoreDNS image is unused
+    # on most machines, until its pod has to move there.
     # shellcheck disable=SC2016  # the shells that xargs starts expand it
     ctr --namespace k8s.io images list --quiet | sed -n 's|^wdrip\.local/||p' |
         repository=$WDRIP_IMAGE_REPOSITORY xargs --max-procs=4 --replace /bin/sh -ec '

@@ -1,7 +1,6 @@
 #!/bin/bash
-# One more node: a worker, or a control plane node when WDRIP_IP says under which address it serves the API.
-# What the machine shows the API server is a certificate of its own that came with its secrets and is good for
-# asking for the kubelet's; the other half of trust is the authority's certificate, from there as well.
+# Joins as a worker node, or as a master if WDRIP_IP is set. The machine's secrets include the CA certificate, and a
+# bootstrap certificate with which it requests the kubelet's certificate.
 authority=/etc/kubernetes/pki/ca.crt
 certificate=/etc/wdrip/bootstrap.crt
 key=/etc/wdrip/bootstrap.key
@@ -41,8 +40,8 @@ own_api_server_is_ready() {
     kubectl --kubeconfig /etc/kubernetes/admin.conf --server "https://$WDRIP_IP:6443" --request-timeout=10s get --raw /readyz
 }
 
-# An interrupted run may have made this machine a node. kubeadm would refuse to register it again; what comes
-# after that is done again by a control plane node.
+# An interrupted run may have registered this machine already, and kubeadm would refuse to do that again. A master
+# repeats the later phases.
 resume() {
     [[ -e /etc/kubernetes/kubelet.conf ]] || return 0
     systemctl start kubelet
@@ -56,7 +55,7 @@ resume() {
     fi
 }
 
-# Before the machine becomes a Node on which no Service would work. kube-proxy falls back from ipvs until 1.25.
+# Fails early if no Service would work on this Node. Until 1.25, kube-proxy falls back from ipvs by itself.
 require_proxy_mode() {
     local mode lacks
     [[ -n $(kernel_lacks ipvs)$(kernel_lacks nftables) ]] || return 0
@@ -67,7 +66,7 @@ require_proxy_mode() {
         fail 1 "kube-proxy's mode $mode cannot run here: $lacks; use another image, or set mode in ConfigMap kube-proxy"
 }
 
-# The kubelet has written all that it needs to become Ready.
+# True if the kubelet has written everything that it needs to become Ready.
 is_registered() {
     local ready
     ready=$(kubectl --kubeconfig /etc/kubernetes/kubelet.conf --request-timeout=5s get node "$WDRIP_NODE_NAME" \
@@ -86,12 +85,12 @@ join_and_register() {
         say "this machine is already the node $WDRIP_NODE_NAME"
     else
         say "joining the cluster with kubeadm"
-        run_kubeadm join --config "$KUBEADM_CONFIG" --ignore-preflight-errors "$(tolerated)" \
-            --skip-phases "$(joined ${skipped[@]+"${skipped[@]}"})" ||
+        run_kubeadm join --config "$KUBEADM_CONFIG" --ignore-preflight-errors "$(ignored_errors)" \
+            --skip-phases "$(join_commas ${skipped[@]+"${skipped[@]}"})" ||
             fail_with_reason 1 "kubeadm join failed" "$(kubeadm_reason)"
     fi
     if [[ -n $WDRIP_IP ]]; then
-        # Before the wait, which may fail: a master that is behind the load balancer already cannot use it.
+        # Before the wait, which may fail: a master that is already behind the load balancer cannot connect through it.
         resolve_endpoint "$WDRIP_ENDPOINT_NAME" "$WDRIP_IP"
         wait_until 120 "this machine's API server to be ready" own_api_server_is_ready ||
             fail_with_reason "$NOT_IN_TIME" "the API server of this machine is not ready"
@@ -100,7 +99,7 @@ join_and_register() {
         fail_with_reason "$NOT_IN_TIME" "the kubelet has not registered" "$(registration_error)"
 }
 
-# kubeadm waits for minutes for a kubelet that is refused, and does not say by whom.
+# kubeadm waits for minutes for a kubelet that admission refuses, and does not say which rule refused it.
 await_unless_refused() {
     local next=$((SECONDS + refused_seconds)) refusal
     while kill -0 "$1" 2>/dev/null; do
@@ -116,8 +115,8 @@ await_unless_refused() {
     wait "$1" || exit
 }
 
-# Until it serves the API itself, a master is a client like any other. One that does since an earlier attempt may be
-# behind the load balancer by now, which carries no traffic of its own backends.
+# A joining master uses the load balancer, unless its own API server runs from an earlier attempt. It may be a backend
+# by then, and the load balancer does not route the traffic of its own backends.
 address=$WDRIP_ENDPOINT_ADDRESS
 if [[ -n $WDRIP_IP && -e /etc/kubernetes/kubelet.conf ]] && own_api_server_is_ready >/dev/null 2>&1; then
     address=$WDRIP_IP
@@ -133,5 +132,5 @@ command -v crictl >/dev/null || {
 }
 join_and_register &
 await_unless_refused $!
-# It has done its part.
+# The bootstrap credentials are no longer needed.
 rm -f "$certificate" "$key" "$WDRIP_DISCOVERY_FILE"

@@ -1,6 +1,6 @@
 #!/bin/bash
-# Run before containerd and kubelet at every boot: what containers need from this machine's kernel. Each line is tried and
-# noted; a kernel that has a module built in has no module file to load, and that is fine.
+# Prepares the kernel for containers, before containerd and the kubelet start. Failures are not fatal: a built-in
+# module, for example, has no file to load.
 set -uo pipefail
 
 for module in overlay br_netfilter nf_conntrack ip_vs ip_vs_rr ip_vs_wrr ip_vs_sh; do
@@ -17,7 +17,7 @@ while read -r _ point type options _; do
     esac
 done < <(sort -k2,2 /proc/mounts)
 
-# make_root TREE: where pods' groups begin, when install-package found that they need a root of this machine's own.
+# make_root TREE: creates the pods' cgroup root, if install-package chose a separate one for this machine.
 make_root() {
     local file controller
     mkdir -p "$1$root" || return
@@ -39,7 +39,7 @@ if [[ -n $root ]]; then
     done </proc/mounts
 fi
 
-# Each on its own: one that this kernel lacks must not keep the others from being set.
+# One at a time, so that a setting that this kernel lacks does not block the others.
 for setting in net.ipv4.ip_forward net.bridge.bridge-nf-call-iptables net.bridge.bridge-nf-call-ip6tables; do
     file=/proc/sys/${setting//.//}
     if [[ ! -e $file ]]; then

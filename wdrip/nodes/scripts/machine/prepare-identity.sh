@@ -1,5 +1,5 @@
 #!/bin/bash
-# The machine's own key pair: secrets are encrypted to it, so that they can travel through the bucket.
+# Creates the machine's key pair. Secrets are encrypted for it, so that they can be delivered through the bucket.
 key=/var/lib/wdrip/identity.key
 certificate=/var/lib/wdrip/identity.crt
 

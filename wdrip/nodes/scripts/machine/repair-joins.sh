@@ -1,13 +1,13 @@
 #!/bin/bash
-# Writes again what `kubeadm join` needs, and only what is damaged: the ConfigMaps of WDRIP_DAMAGED with kubeadm's own
-# phases, and each permission that is missing. kubeadm's phases for permissions would also overwrite intact ConfigMaps
-# that a user has edited, create a token, and publish cluster-info again.
+# Repairs what `kubeadm join` needs: the ConfigMaps in WDRIP_DAMAGED with kubeadm's phases, and each missing permission
+# directly. kubeadm's RBAC phases would also overwrite intact ConfigMaps that a user has edited, create a token, and
+# publish cluster-info again.
 pki=/etc/kubernetes/pki
 replaced=/etc/kubernetes/replaced
 joining=system:bootstrappers:kubeadm:default-node-token
 export KUBECONFIG=$PRIVATE/repair.conf
 
-# admin.conf has its rights from a binding, which may be among what is damaged. This key ends with the run.
+# admin.conf gets its permissions from a binding that may be damaged too. This key is deleted after the run.
 sign_in() {
     openssl req -new -newkey rsa:2048 -nodes -keyout "$PRIVATE/key" -subj /O=system:masters/CN=wdrip-repair 2>/dev/null |
         openssl x509 -req -CA "$pki/ca.crt" -CAkey "$pki/ca.key" -set_serial "$(date +%s)" -days 1 \
@@ -18,8 +18,8 @@ sign_in() {
     kubectl config use-context repair
 }
 
-# checked WHAT COMMAND...: ends the script with the command's own error, which names whoever refused it.
-checked() {
+# run_or_fail WHAT COMMAND...: on failure, exits with the command's own error, which names the rule that refused it.
+run_or_fail() {
     local what=$1 output
     shift
     if output=$("$@" 2>&1); then
@@ -38,11 +38,11 @@ upload() {
         echo "wdrip-replaced $replaced/$1.yaml"
     fi
     kubectl --namespace kube-system delete configmap "$1" --ignore-not-found --wait=false || true
-    checked "write ConfigMap $1" kubeadm init phase upload-config "$2" --config "$KUBEADM_CONFIG" --kubeconfig "$KUBECONFIG"
+    run_or_fail "write ConfigMap $1" kubeadm init phase upload-config "$2" --config "$KUBEADM_CONFIG" --kubeconfig "$KUBECONFIG"
 }
 
-# may GROUP ARGUMENTS OF CAN-I...
-may() {
+# can_i GROUP ARGUMENTS OF CAN-I...
+can_i() {
     local group=$1
     shift
     kubectl auth can-i --quiet --as wdrip-check --as-group "$group" "$@" 2>/dev/null
@@ -51,12 +51,12 @@ may() {
 # grant KIND NAME ARGUMENTS OF CREATE...: adds to a role or binding that exists, and removes nothing from it.
 grant() {
     kubectl create "$@" --dry-run=client --output yaml >"$PRIVATE/object.yaml"
-    checked "write $1 $2" kubectl auth reconcile --namespace kube-system --filename "$PRIVATE/object.yaml"
+    run_or_fail "write $1 $2" kubectl auth reconcile --namespace kube-system --filename "$PRIVATE/object.yaml"
 }
 
 # allow_reading CONFIGMAP ROLE
 allow_reading() {
-    ! may "$joining" get "configmaps/$1" --namespace kube-system || return 0
+    ! can_i "$joining" get "configmaps/$1" --namespace kube-system || return 0
     grant role "$2" --namespace kube-system --verb get --resource configmaps --resource-name "$1"
     grant rolebinding "$2" --namespace kube-system --role "$2" --group "$joining" --group system:nodes
 }
@@ -74,21 +74,21 @@ cat >"$KUBEADM_CONFIG" <<<"$WDRIP_KUBEADM_YAML"
 allow_reading kubeadm-config kubeadm:nodes-kubeadm-config
 allow_reading "$WDRIP_KUBELET_CONFIG" "kubeadm:$WDRIP_KUBELET_CONFIG"
 requests=certificatesigningrequests.certificates.k8s.io
-if ! may "$joining" get nodes; then
+if ! can_i "$joining" get nodes; then
     grant clusterrole kubeadm:get-nodes --verb get --resource nodes
     bind_role kubeadm:get-nodes kubeadm:get-nodes "$joining"
 fi
 # The API server restores its own roles only when it starts.
-if ! may "$joining" create "$requests"; then
+if ! can_i "$joining" create "$requests"; then
     grant clusterrole system:node-bootstrapper --verb create,get,list,watch --resource "$requests"
     bind_role kubeadm:kubelet-bootstrap system:node-bootstrapper "$joining"
 fi
-if ! may "$joining" create "$requests" --subresource nodeclient; then
+if ! can_i "$joining" create "$requests" --subresource nodeclient; then
     role=system:certificates.k8s.io:certificatesigningrequests:nodeclient
     grant clusterrole "$role" --verb create --resource "$requests/nodeclient"
     bind_role kubeadm:node-autoapprove-bootstrap "$role" "$joining"
 fi
 # A joining master uses admin.conf.
-if [[ -n $WDRIP_ADMIN_GROUP ]] && ! may "$WDRIP_ADMIN_GROUP" patch nodes; then
+if [[ -n $WDRIP_ADMIN_GROUP ]] && ! can_i "$WDRIP_ADMIN_GROUP" patch nodes; then
     bind_role "$WDRIP_ADMIN_GROUP" cluster-admin "$WDRIP_ADMIN_GROUP"
 fi

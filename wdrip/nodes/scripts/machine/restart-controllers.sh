@@ -1,6 +1,6 @@
 #!/bin/bash
-# Makes the programs of WDRIP_PROGRAMS (controller manager, scheduler) run on this master, until their leader leases are
-# renewed. A manifest that exists is replaced only if its program does not start from it.
+# Gets the components in WDRIP_PROGRAMS (controller manager, scheduler) running on this master, and waits until their
+# leader leases are renewed. An existing manifest is replaced only if its component does not start from it.
 manifests=/etc/kubernetes/manifests
 replaced=/etc/kubernetes/replaced
 read -ra programs <<<"$WDRIP_PROGRAMS"
@@ -14,7 +14,7 @@ running() {
         ctr --namespace k8s.io tasks list | awk '$3 == "RUNNING" { print $1 }' | grep -Fx "$containers"
 }
 
-# A program with a wrong argument also runs, for a moment.
+# A component with a wrong argument also runs, but only for a moment.
 keeps_running() {
     local container
     container=$(running "$1") && sleep 5 && [[ $(running "$1") == "$container" ]]
@@ -77,7 +77,7 @@ for program in ${programs[@]+"${programs[@]}"}; do
         idle=yes
     elif ! is_renewed "$program"; then
         say "restarting $program"
-        restart_program "$program" SIGTERM SIGKILL
+        restart_component "$program" SIGTERM SIGKILL
     fi
 done
 # The kubelet waits up to five minutes before it starts a container that has crashed often; a new kubelet does not.

@@ -1,3 +1,3 @@
 #!/bin/bash
-# The name of the API server, as this machine is to resolve it.
+# Sets the address to which this machine resolves the API server's name.
 resolve_endpoint "$WDRIP_ENDPOINT_NAME" "$WDRIP_ADDRESS"

@@ -1,7 +1,6 @@
 #!/bin/bash
-# Installs what keeps this node's pod network true (pod-network.sh) and, given WDRIP_SECONDS, waits so long for its
-# first success. Before and while a machine joins it is not waited for: then the network is there as soon as the
-# Node has its range.
+# Installs the pod network service (pod-network.sh), and waits up to WDRIP_SECONDS for its first success. Before a join
+# that is 0: the service then configures the network as soon as the Node has its range.
 admin=/etc/kubernetes/admin.conf
 network=/etc/cni/net.d/10-wdrip.conflist
 known=/var/lib/wdrip/pod-network.nodes
@@ -22,9 +21,8 @@ start_service() {
     systemctl start wdrip-pod-network
 }
 
-# The only node of a new cluster may take the first range itself, as the controller manager would some seconds
-# later; that one keeps a range that a node has. With the network there first, the kubelet sees the range
-# and is Ready at once.
+# The only Node of a new cluster takes the first range itself, seconds before the controller manager would assign it.
+# The controller manager keeps an existing range. The network is written first, so the kubelet is Ready at once.
 take_first_range() {
     [[ -n $WDRIP_FIRST_RANGE && ! -e $known && -z $(node '{.spec.podCIDR}') ]] || return 0
     [[ $(kubectl --kubeconfig "$admin" get nodes --output name) == "node/$WDRIP_NODE_NAME" ]] || return 0
@@ -36,7 +34,7 @@ take_first_range() {
         say "the controller manager assigned a range first"
 }
 
-# Nodes may read each other by this, whatever their authorizer lets a kubelet see in a later version.
+# Lets kubelets read all Nodes, even if the Node authorizer of a later version does not.
 allow_nodes_to_see_nodes() {
     kubectl --kubeconfig "$admin" auth reconcile --filename - <<'YAML'
 apiVersion: rbac.authorization.k8s.io/v1

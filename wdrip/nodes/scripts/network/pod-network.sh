@@ -1,8 +1,7 @@
 #!/bin/bash
-# Keeps this node's part of the pod network as the cluster's Nodes say, for as long as the machine runs:
-# the CNI configuration from the Node's own podCIDR, a VXLAN device, and for every other node the way to it.
-# Nodes need no agreement with each other: a node's VXLAN hardware address follows from its IP address.
-# The unit's environment: WDRIP_NODE_NAME, WDRIP_POD_CIDR.
+# A service that reconciles this node's pod network with the cluster's Nodes: the CNI configuration from the Node's
+# podCIDR, a VXLAN device, and a route to every other node. Nodes need no coordination, because a node's VXLAN hardware
+# address is derived from its IP address. Environment: WDRIP_NODE_NAME, WDRIP_POD_CIDR.
 set -uo pipefail
 export LC_ALL=C HOME=/root KUBECONFIG=/etc/kubernetes/kubelet.conf
 
@@ -26,14 +25,14 @@ hardware_address() {
     printf '02:77:%02x:%02x:%02x:%02x\n' ${1//./ }
 }
 
-# first_address RANGE: the bridge's, which the VXLAN device has too: what the node itself sends to pods
-# elsewhere needs an address that their nodes know the way back to.
+# first_address RANGE: the bridge's address. The VXLAN device has it too, so that other nodes can route replies to what
+# this node itself sends to their pods.
 first_address() {
     local base=${1%/*}
     echo "${base%.*}.$((${base##*.} + 1))"
 }
 
-# mtu_of IP: what fits into one packet of the interface with that address, once wrapped.
+# mtu_of IP: the MTU of the interface with that address, minus the VXLAN overhead.
 mtu_of() {
     local interface
     interface=$(ip -o -4 address show | awk -v ip="$1" '{ split($4, a, "/") } a[1] == ip { print $2; exit }')
@@ -92,7 +91,7 @@ ensure_rules() {
     ensure_rule filter FORWARD -d "$WDRIP_POD_CIDR" -j ACCEPT
 }
 
-# The others' ways, as lines "IP RANGE HARDWARE-ADDRESS".
+# Prints the other nodes as lines "IP RANGE HARDWARE-ADDRESS".
 peers() {
     local name
     for name in "${!nodes[@]}"; do
@@ -124,8 +123,8 @@ connect() {
         awk -v d="$DEVICE" '{ print "fdb delete " $1 " dev " d }' | bridge -batch -
 }
 
-# Makes this machine as `nodes` says.
-program() {
+# Configures this machine from `nodes`.
+configure() {
     local ip range mtu
     read -r ip range <<<"${nodes[$WDRIP_NODE_NAME]-}"
     [[ -n $range ]] || return 0
@@ -136,52 +135,52 @@ program() {
     connect
 }
 
-# take NAME IP RANGE: fails when that was known.
-take() {
+# add_node NAME IP RANGE: fails if nothing changed.
+add_node() {
     local entry="${2%%,*} $3"
     [[ $2 =~ ^[0-9.,]+$ && $3 =~ ^[0-9.]+/[0-9]+$ && ${nodes[$1]-} != "$entry" ]] || return 1
     nodes[$1]=$entry
     say "node $1: $entry"
 }
 
-drop() {
+remove_node() {
     [[ $1 != "$WDRIP_NODE_NAME" && -n ${nodes[$1]-} ]] || return 1
     unset "nodes[$1]"
     say "node $1 is gone"
 }
 
-# columns [PREFIX]: what is read of a Node; in a watch's lines it lies below `.object`.
+# columns [PREFIX]: the fields read from a Node. In a watch event they are below `.object`.
 columns() {
     echo "NAME:${1-}.metadata.name,IP:${1-}.status.addresses[?(@.type==\"InternalIP\")].address,RANGE:${1-}.spec.podCIDR"
 }
 
-# kubectl_nodes COLUMNS OPTION...: never to be followed by anything in a subshell of its own, which it becomes.
+# kubectl_nodes COLUMNS OPTION...: replaces the shell, so call it only as the last command of a subshell.
 kubectl_nodes() {
     exec kubectl get nodes --no-headers --output "custom-columns=$1" "${@:2}"
 }
 
-# All Nodes as they are now. An answer that lacks this very node is not believed.
+# Reads all Nodes. A response without this node is ignored.
 list() {
     local table name ip range
     table=$(kubectl_nodes "$(columns)" --request-timeout=20s) && grep -q "^$WDRIP_NODE_NAME " <<<"$table" || return 1
-    while read -r name ip range; do take "$name" "$ip" "$range"; done <<<"$table"
-    for name in "${!nodes[@]}"; do grep -q "^$name " <<<"$table" || drop "$name"; done
+    while read -r name ip range; do add_node "$name" "$ip" "$range"; done <<<"$table"
+    for name in "${!nodes[@]}"; do grep -q "^$name " <<<"$table" || remove_node "$name"; done
     return 0
 }
 
-# After a reboot the other nodes are known before the API server answers.
-remember() {
+# Saved to disk, so that the other nodes are known after a reboot before the API server responds.
+save_nodes() {
     local name
     for name in "${!nodes[@]}"; do echo "$name ${nodes[$name]}"; done >"$KNOWN.new" && mv -f "$KNOWN.new" "$KNOWN"
 }
 
-recall() {
+load_nodes() {
     local name ip range
     [[ -f $KNOWN ]] || return 0
-    while read -r name ip range; do take "$name" "$ip" "$range"; done <"$KNOWN"
+    while read -r name ip range; do add_node "$name" "$ip" "$range"; done <"$KNOWN"
 }
 
-# Follows changes until the watch ends. Nodes that came between the list and the watch are listed soon after.
+# Follows changes until the watch ends. Nodes added between the list and the watch are listed soon after.
 follow() {
     local event name ip range code next=$((SECONDS + 5)) events
     exec {events}< <(kubectl_nodes "EVENT:.type,$(columns .object)" --watch-only --output-watch-events)
@@ -191,32 +190,32 @@ follow() {
         read -r -t 5 -u "$events" event name ip range || code=$?
         if ((code > 128)); then
             if ((SECONDS >= next)) && list; then
-                remember
+                save_nodes
                 next=$((SECONDS + RELIST_SECONDS))
             fi
         elif ((code > 0)); then
             break
         elif [[ $event == DELETED ]]; then
-            drop "$name" || continue
+            remove_node "$name" || continue
         else
-            take "$name" "$ip" "$range" || continue
+            add_node "$name" "$ip" "$range" || continue
         fi
-        program
-        ((code > 0)) || remember
+        configure
+        ((code > 0)) || save_nodes
     done
     exec {events}<&-
     kill "$watcher" 2>/dev/null
 }
 
 mkdir -p "${KNOWN%/*}"
-recall
-program
+load_nodes
+configure
 # The machine may still be joining.
 until [[ -e $KUBECONFIG ]]; do sleep 0.5; done
 while :; do
     if list; then
-        program
-        remember
+        configure
+        save_nodes
         follow
     fi
     sleep 2

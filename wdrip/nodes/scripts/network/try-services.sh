@@ -1,6 +1,6 @@
 #!/bin/bash
-# Whether Services work from here: asks the cluster's DNS, at its Service's address, for the name of the API server's
-# Service, and then reaches that. So this node's kube-proxy and CoreDNS have both answered.
+# Checks that Services work from this node: resolves the `kubernetes` Service through the DNS Service, and connects to
+# it. That tests both this node's kube-proxy and CoreDNS.
 name=kubernetes.default.svc.$WDRIP_DOMAIN
 
 address_of() {
@@ -8,12 +8,12 @@ address_of() {
         --ignore-not-found --output 'jsonpath={.spec.clusterIP}'
 }
 
-verdict() {
+report_result() {
     printf 'wdrip-services %s\n' "$1"
     exit 0
 }
 
-# A DNS message: number 1, recursion wanted, one question for the IPv4 address of a name.
+# A DNS query: id 1, recursion desired, one question for the IPv4 address of a name.
 question() {
     local label
     printf '\0\1\1\0\0\1\0\0\0\0\0\0'
@@ -25,7 +25,7 @@ question() {
 }
 
 # The bytes of the answer, in decimal; nothing when there is none within two seconds.
-ask() {
+query_dns() {
     question "$name" >"$PRIVATE/question"
     exec 3<>"/dev/udp/$1/53"
     # One write is one datagram.
@@ -34,16 +34,16 @@ ask() {
     exec 3>&-
 }
 
-dns=$(address_of kube-system kube-dns) || verdict "the API server does not return the Service kube-dns"
-[[ -n $dns ]] || verdict "none: there is no Service kube-dns"
-api=$(address_of default kubernetes) || verdict "the API server does not return the Service kubernetes"
-read -r -a answer <<<"$(ask "$dns")" || true
+dns=$(address_of kube-system kube-dns) || report_result "the API server does not return the Service kube-dns"
+[[ -n $dns ]] || report_result "none: there is no Service kube-dns"
+api=$(address_of default kubernetes) || report_result "the API server does not return the Service kubernetes"
+read -r -a answer <<<"$(query_dns "$dns")" || true
 # Header, question and one record are more than 28 bytes; the fourth holds the result, the last four the address.
 count=${#answer[@]}
-((count > 28)) || verdict "the cluster's DNS at $dns does not answer"
-(((answer[3] & 15) == 0 && answer[7] > 0)) || verdict "the cluster's DNS at $dns does not know $name"
+((count > 28)) || report_result "the cluster's DNS at $dns does not answer"
+(((answer[3] & 15) == 0 && answer[7] > 0)) || report_result "the cluster's DNS at $dns does not know $name"
 found=${answer[count - 4]}.${answer[count - 3]}.${answer[count - 2]}.${answer[count - 1]}
-[[ $found == "$api" ]] || verdict "the cluster's DNS at $dns says that $name is at $found, not at $api"
+[[ $found == "$api" ]] || report_result "the cluster's DNS at $dns says that $name is at $found, not at $api"
 curl --silent --fail --max-time 3 --cacert /etc/kubernetes/pki/ca.crt --output /dev/null "https://$api/readyz" ||
-    verdict "the Service kubernetes at $api does not answer"
-verdict ok
+    report_result "the Service kubernetes at $api does not answer"
+report_result ok

@@ -1,8 +1,8 @@
 #!/bin/bash
-# Through the private API server: removes a restored cluster's objects of machines that are gone.
+# Deletes the restored objects of machines that are gone, through the private API server.
 kubectl() { command kubectl --request-timeout=30s "$@"; }
 
-# delete KIND NAMESPACE NAME...: many by one command, since a cluster may have a thousand Nodes.
+# delete KIND NAMESPACE NAME...: in batches, because a cluster may have a thousand Nodes.
 delete() {
     local kind=$1 namespace=$2
     shift 2
@@ -12,13 +12,12 @@ delete() {
     done
 }
 
-# The garbage collector would come to them after a minute or two, and until then a Deployment, such as the cluster's
-# DNS, believes that they run. Their machines are set aside or gone.
+# The garbage collector would take a minute or two. Until then a Deployment such as CoreDNS would count them as running.
 delete_pods_where() {
     kubectl delete pods --all-namespaces --field-selector "$1" --force --grace-period=0 --wait=false
 }
 
-# A finalizer is its owner's to remove. Until then the scheduler must not take the Node for a Ready one.
+# Only its owner may remove a finalizer. Until then the scheduler must not use the Node.
 cordon_terminating() {
     kubectl get nodes --output 'jsonpath={range .items[?(@.metadata.deletionTimestamp)]}{.metadata.name}{"\n"}{end}' |
         while read -r node; do
@@ -34,7 +33,7 @@ point_proxy_here() {
         kubectl replace --force --wait=false --filename "$PRIVATE/proxy.json" || say "note: kube-proxy keeps its server"
 }
 
-# As the controller manager would, which does not run yet: the first range that no Node has.
+# Assigns the first free range, as the controller manager would if it were running.
 assign_pod_range() {
     local range
     [[ -n $WDRIP_POD_CIDR && -z $(kubectl get node "$WDRIP_NODE_NAME" --output 'jsonpath={.spec.podCIDR}') ]] || return 0

@@ -1,6 +1,6 @@
 #!/bin/bash
-# What `kubeadm init` does, on restored data and through the private API server. The add-ons and the kubelets' settings
-# are left out: kubeadm would write its own over what users have made of them.
+# Runs the phases of `kubeadm init` on restored data, through the private API server. The add-ons and the kubelet
+# settings are skipped: kubeadm would overwrite users' changes.
 super_admin=/etc/kubernetes/super-admin.conf
 
 phase() {
@@ -10,7 +10,7 @@ phase() {
 
 write_files() {
     rm -rf /etc/kubernetes/*.conf
-    ! command -v crictl >/dev/null || phase preflight --ignore-preflight-errors "$(tolerated)"
+    ! command -v crictl >/dev/null || phase preflight --ignore-preflight-errors "$(ignored_errors)"
     phase certs all
     phase kubeconfig all
     phase control-plane all
@@ -19,13 +19,13 @@ write_files() {
         cp --preserve=mode "$KUBECONFIG" "$KUBECONFIG.held"
         cp "$super_admin" "$KUBECONFIG"
     fi
-    # By name, not by this machine's address: the name leads to loopback for now.
+    # Use the name, not this machine's address: the name resolves to loopback for now.
     sed --in-place "s|server: .*|server: https://$WDRIP_ENDPOINT_NAME:6443|" /etc/kubernetes/kubelet.conf
     mv "$MANIFESTS" "$HELD"
     mkdir "$MANIFESTS"
 }
 
-# With a certificate that it can renew from the start: kubeadm would restart a running kubelet for that.
+# Gives the kubelet a renewable certificate from the start: kubeadm would restart a running kubelet for that.
 prepare_kubelet() {
     local first=kubelet-client-first.pem
     [[ ! -e /var/lib/kubelet/config.yaml ]] || return 0
@@ -42,8 +42,8 @@ start_kubelet() {
     if [[ -e /var/lib/kubelet/config.yaml ]]; then systemctl start kubelet; else phase kubelet-start; fi
 }
 
-# kubeadm fails on an object of its own that was made immutable, or that is bound to another role. Without these objects
-# no machine joins, but the cluster serves: so a failure is no reason to give up.
+# kubeadm fails if one of its objects was made immutable or is bound to another role. Without these objects no machine
+# can join, but the cluster serves, so a failure is only logged.
 write_join_objects() {
     local as=(--config "$KUBEADM_CONFIG" --kubeconfig "$PRIVATE/admin.conf")
     cp "$KUBECONFIG" "$PRIVATE/admin.conf"
@@ -89,7 +89,7 @@ write_init_config <<<"$WDRIP_KUBEADM_YAML"
 [[ -e $HELD ]] || write_files
 resolve_endpoint "$WDRIP_ENDPOINT_NAME" 127.0.0.1
 start_private_api
-# While the API server starts. A kubelet that comes before it would wait longer and longer between its tries.
+# The kubelet starts after the API server: otherwise its retries would back off.
 prepare_kubelet
 await_private_api
 start_kubelet

@@ -1,5 +1,5 @@
 #!/bin/bash
-# Restarts programs within their pods, for a cluster that would refuse new pods.
+# Restarts containers inside their pods, for a cluster that would refuse new pods.
 for program in $WDRIP_PROGRAMS; do
-    restart_program "$program" SIGTERM
+    restart_component "$program" SIGTERM
 done

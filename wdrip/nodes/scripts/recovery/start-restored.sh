@@ -1,23 +1,23 @@
 #!/bin/bash
-# Ends the private API server and starts the static pods: from here on the restored admission rules are in force.
+# Stops the private API server and starts the static pods. From here on the restored admission rules apply.
 
 is_registered() {
     local ready
     ready=$(kubectl get node "$WDRIP_NODE_NAME" --output \
         'jsonpath={range .status.conditions[?(@.type=="Ready")]}{.status} {.message}{end}')
-    # A kubelet is not Ready before it has written its CSINode. Another pod network comes only with its pods.
+    # A kubelet is not Ready until it has written its CSINode. A custom pod network starts only with its pods.
     [[ $ready == True* || ($WDRIP_OWN_NETWORK == no && -n $ready && $ready != *CSINode*) ]] || {
         echo "$ready"
         return 1
     }
 }
 
-leads_here() {
+routes_here() {
     kubectl get --raw /api/v1/namespaces/default/endpoints/kubernetes | grep -F "\"addresses\":[{\"ip\":\"$WDRIP_IP\"}]"
 }
 
-# Through a Service this API server needs kube-proxy on its machine, whose pod a webhook may have to admit first. Calling
-# the pods directly needs nothing, but fails for a Service of type ExternalName. A user's own choice stays.
+# Calling a webhook through its Service needs kube-proxy, whose pod that webhook may have to admit first. Calling the
+# pods directly avoids that, but fails for a Service of type ExternalName. A user's own setting is preserved.
 call_webhooks_directly() {
     local manifest=$HELD/kube-apiserver.yaml called external service='{.namespace}/{.name}{"\n"}{end}'
     ! grep -q -e --enable-aggregator-routing "$manifest" || return 0
@@ -44,7 +44,7 @@ if [[ -e $HELD/kube-apiserver.yaml ]]; then
     wait_until 180 "the Node $WDRIP_NODE_NAME to be Ready" is_registered ||
         fail_with_reason "$NOT_IN_TIME" "the Node $WDRIP_NODE_NAME is not Ready" "$(is_registered 2>&1 || true)"
     # Webhooks that are not running yet may need this Service to start. Its Endpoints can be turned off.
-    wait_until 15 "the Service kubernetes to lead here" leads_here || true
+    wait_until 15 "the Service kubernetes to lead here" routes_here || true
     stop_private_api
     resolve_endpoint "$WDRIP_ENDPOINT_NAME" "$WDRIP_IP"
 fi

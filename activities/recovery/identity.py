@@ -4,8 +4,7 @@ from dataclasses import replace
 
 from temporalio import activity
 
-from activities.recovery.offers import read_backup_record
-from activities.recovery.offers import read_backup_secrets
+from activities.recovery.offers import read_backup_record, read_backup_secrets
 from activities.runtime.stage_activity import StageCall, stage_activity
 from activities.support.clients import Clients
 from activities.tasks import RetireTask

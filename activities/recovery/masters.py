@@ -4,7 +4,6 @@ from collections import Counter
 from collections.abc import Sequence
 from functools import partial
 
-from wdrip.models.recovery.plan import RestoredEtcd
 from activities.backup.drills import check_object_size
 from activities.backup.snapshots import URL_SECONDS
 from activities.create.first_master import Bootstrap, kubeadm_yaml
@@ -26,6 +25,7 @@ from wdrip.clients.errors import OutOfStockError
 from wdrip.errors import PermanentError
 from wdrip.models.backup.index import Verification
 from wdrip.models.cluster.record import MachineRecord
+from wdrip.models.recovery.plan import RestoredEtcd
 from wdrip.nodes import backup_operations as backups
 from wdrip.nodes import operations
 from wdrip.nodes import recovery_operations as recovery
@@ -64,7 +64,9 @@ class RecoveryMasters:
         entry, provider = task.backup, task.record.provider
         store = BackupStore(self._clients.bucket(provider), entry.name)
         with store.use(entry.date):
-            result = check_object_size(find_backup_bucket(self._clients, provider, entry), entry) or self._verify(task)
+            result = check_object_size(
+                find_backup_bucket(self._clients, provider, entry), entry
+            ) or self._verify(task)
             store.record_verification(entry.date, result)
         return result
 

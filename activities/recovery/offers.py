@@ -4,7 +4,6 @@ from dataclasses import replace
 
 from temporalio import activity
 
-from wdrip.security.encryption import decrypt_object
 from activities.store.backup_source import find_backup_bucket
 from activities.store.index import parse_uid, read_stored_objects
 from activities.store.packages import read_package_index
@@ -35,7 +34,7 @@ from wdrip.planning.recovery.plan import (
 from wdrip.planning.recovery.settings import list_differences, merge_settings
 from wdrip.planning.recovery.sizes import compare_sizes
 from wdrip.security.bundle import SecretsBundle
-from wdrip.security.encryption import load_key
+from wdrip.security.encryption import decrypt_object, load_key
 
 SYSTEM_GIGABYTES = 10
 """A generous estimate of the disk space used by the OS, the package and the container images."""
@@ -95,7 +94,9 @@ class RecoveryOffers:
         encrypted = bool(secrets.secretbox_key)
         packages: list[str] = []
         if set(source.addon_packages) - set(record.addon_packages):
-            packages = [package.name for package in read_package_index(self._clients.bucket(record.provider)).addons]
+            packages = [
+                package.name for package in read_package_index(self._clients.bucket(record.provider)).addons
+            ]
         settings = merge_settings(record, source, encrypted=encrypted, packages=packages)
         return plan.model_copy(
             update={

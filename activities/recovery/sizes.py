@@ -71,7 +71,9 @@ def _update_crds(api: ClusterApi) -> None:
 
 def _list_backup_only_pools(api: ClusterApi, stored: StoredObjects) -> list[StoredObject]:
     """List the NodePools that are in the backup but not among the last known objects."""
-    return [StoredObject.of(pool) for pool in api.node_pools() if stored.pool(pool["metadata"]["name"]) is None]
+    return [
+        StoredObject.of(pool) for pool in api.node_pools() if stored.pool(pool["metadata"]["name"]) is None
+    ]
 
 
 def _write(api: ClusterApi, changes: SizeChanges) -> None:

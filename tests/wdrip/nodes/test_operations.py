@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from tests.wdrip.nodes.sandbox import Sandbox
-from wdrip.nodes import etcd_operations, operations
+from wdrip.nodes import etcd_operations, operations, secret_files
 from wdrip.nodes.exit_codes import ExitCode
 from wdrip.nodes.operations import MAX_COMMAND_BYTES, NodeOperation, launch
 from wdrip.security.bundle import SecretsBundle
@@ -154,12 +154,12 @@ def test_secrets_arrive_whole_and_root_only(sandbox: Sandbox, certificate: str) 
     bundle = SecretsBundle.new("abcdef.0123456789abcdef")
     result = sandbox.launch(sent(sandbox, master_archive(bundle, NODE, "192.168.0.77"), certificate))
     assert result.code == 0, result.output
-    for name in operations.MASTER_SECRET_FILES:
+    for name in secret_files.MASTER_SECRET_FILES:
         file = sandbox.path(f"/{name}")
         assert file.stat().st_mode & 0o777 == 0o600
     assert sandbox.path("/etc/wdrip/bootstrap-token").read_text() == "abcdef.0123456789abcdef\n"
     etcd_ca = sandbox.path("/etc/etcd/pki/ca.crt").read_text()
-    assert sandbox.path(operations.ETCD_CA_FILE).read_text() == etcd_ca
+    assert sandbox.path(secret_files.ETCD_CA_FILE).read_text() == etcd_ca
 
 
 def test_no_secret_is_left_in_transit_or_in_the_log(sandbox: Sandbox, certificate: str) -> None:

@@ -21,6 +21,7 @@ from wdrip.models.reconcile.decision import Wait
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Memory
 from wdrip.nodes import operations
+from wdrip.nodes.launcher import NodeOperation
 from wdrip.planning.decide import decide
 from wdrip.planning.healing.symptoms import refresh_memory
 from wdrip.planning.topology import instance_of
@@ -90,9 +91,7 @@ def observe(machines: list[EtcdMachine]) -> ClusterObservation:
         for number, (key, each) in enumerate(by_id.items())
     )
 
-    def query_machine(
-        _ecs: object, instance_id: str, operation: operations.NodeOperation, _seconds: int
-    ) -> QueryResult:
+    def query_machine(_ecs: object, instance_id: str, operation: NodeOperation, _seconds: int) -> QueryResult:
         result = by_id[instance_id].launch(operation)
         assert result.code == 0, result.output
         return QueryResult(True, result.output)

@@ -159,7 +159,7 @@ class BackupEntry(SnapshotFacts):
         """The object in the bucket: the snapshot itself, or its ciphertext."""
         return self.ciphertext or self
 
-    def mismatch(self, size: int | None) -> str:
+    def describe_mismatch(self, size: int | None) -> str:
         """Return why an object of `size` bytes (None: no object) cannot be this backup; empty if it can."""
         if size is None:
             return "its object is missing from the bucket"
@@ -169,6 +169,8 @@ class BackupEntry(SnapshotFacts):
     def rejection(self) -> str:
         """Why the latest failed verification failed; empty if none did."""
         return next((result.reason for result in reversed(self.verdicts) if not result.ok), "")
+
+    mismatch = describe_mismatch  # Its name in 0.3.0.
 
 
 class FailedDrills(_Model):
@@ -201,7 +203,7 @@ class BackupIndex(_Model):
         """Build an index from entries in any order."""
         return cls(entries=tuple(sorted(entries, key=lambda entry: entry.date, reverse=True)))
 
-    def dated(self, date: str) -> BackupEntry | None:
+    def find_entry(self, date: str) -> BackupEntry | None:
         """Return the entry with that date, or None."""
         return next((entry for entry in self.entries if entry.date == date), None)
 
@@ -232,6 +234,8 @@ class BackupIndex(_Model):
         """Return this index with a new verification of a backup; unchanged if that backup is gone."""
         entry = self.dated(date)
         return self if entry is None else self.with_entry(entry.with_verdict(verdict))
+
+    dated = find_entry  # Its name in 0.3.0.
 
 
 Verdict, VerdictKind = Verification, VerificationKind  # Their names in 0.3.0.

@@ -149,7 +149,7 @@ class RecoveryPlan(_Model):
         """The objects that both the source and the recovered cluster would act on."""
         return self.backup.shared_resources or SharedResources()
 
-    def sharing_refusal(self, *, allowed: bool) -> InvalidInput | None:
+    def check_sharing(self, *, allowed: bool) -> InvalidInput | None:
         """Return an error if two running clusters would compete for cloud resources, else None.
 
         allowed: the approval has `allow_shared_resources` set.
@@ -163,7 +163,7 @@ class RecoveryPlan(_Model):
             f"delete or stop {self.source} and run `wdrip recover` again, or add {ALLOW_SHARED_RESOURCES}",
         )
 
-    def recovered(self, record: ClusterRecord) -> ClusterRecord:
+    def apply_settings(self, record: ClusterRecord) -> ClusterRecord:
         """Return the target's record with the recovered cluster's settings."""
         return self.settings.applied_to(record) if self.settings else record
 
@@ -182,7 +182,8 @@ class RecoveryPlan(_Model):
 
         return summarize(self) == summarize(other)
 
-    does_the_same = is_equivalent_to  # Its name in 0.3.0.
+    # Their names in 0.3.0.
+    does_the_same, recovered, sharing_refusal = is_equivalent_to, apply_settings, check_sharing
 
 
 class RecoverRequest(_Model, ClusterRef):

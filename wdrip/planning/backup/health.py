@@ -3,6 +3,7 @@
 from datetime import datetime, timedelta
 from itertools import takewhile
 
+from wdrip.models.api.conditions import Reason
 from wdrip.models.backup.health import BackupDue, BackupHealth
 from wdrip.models.backup.index import DATE_FORMAT, BackupEntry, BackupIndex, VerificationKind
 from wdrip.models.base.cron import Cron
@@ -40,43 +41,42 @@ def evaluate_backup_health(
     drilled = _find_last_drill(index, since, now)
     uncopied = _describe_overdue_copy(index, policy, now)
     problems = (
-        (bool(exposed), "BackupsPublic", exposed),
-        (not scheduled, "BackupsUnscheduled", "there is no schedule"),
-        (paused, "BackupsPaused", "the schedule is paused"),
-        (bool(bad), "BackupBad", f"the newest backup is bad: {bad}"),
+        (bool(exposed), Reason.BACKUPS_PUBLIC, exposed),
+        (not scheduled, Reason.BACKUPS_UNSCHEDULED, "there is no schedule"),
+        (paused, Reason.BACKUPS_PAUSED, "the schedule is paused"),
+        (bool(bad), Reason.BACKUP_BAD, f"the newest backup is bad: {bad}"),
         (
             age > _max_age(policy, now),
-            "BackupTooOld",
+            Reason.BACKUP_TOO_OLD,
             f"{missed} missed" if missed else "no good one was taken in time",
         ),
-        (bool(failure), "BackupFailed", f"the latest attempt failed: {failure}"),
-        (missed > 0, "BackupMissed", f"{missed} missed"),
-        (bool(uncopied), "BackupNotCopied", uncopied),
+        (bool(failure), Reason.BACKUP_FAILED, f"the latest attempt failed: {failure}"),
+        (missed > 0, Reason.BACKUP_MISSED, f"{missed} missed"),
+        (bool(uncopied), Reason.BACKUP_NOT_COPIED, uncopied),
         (
             now - drilled
             > max(2 * timedelta(seconds=policy.drill_every_seconds), _two_intervals(policy, now)),
-            "DrillMissed",
+            Reason.DRILL_MISSED,
             f"none was restored as a drill since {drilled:{DATE_FORMAT}}",
         ),
         (
             bool(index.not_understood),
-            "BackupsNotUnderstood",
+            Reason.BACKUPS_NOT_UNDERSTOOD,
             f"{len(index.not_understood)} cannot be read by this version of wdrip and are never removed, "
             f"{', '.join(index.not_understood[:3])}",
         ),
     )
     reason, message = next(
         ((reason, message) for found, reason, message in problems if found),
-        ("BackupRecent", "") if good else ("BackupExpected", "no backup was due yet"),
+        (Reason.BACKUP_RECENT, "") if good else (Reason.BACKUP_EXPECTED, "no backup was due yet"),
     )
-    if reason == "BackupTooOld" and failure:
+    if reason == Reason.BACKUP_TOO_OLD and failure:
         message += f"; the latest attempt failed: {failure}"
+    ok = reason in (Reason.BACKUP_RECENT, Reason.BACKUP_EXPECTED)
     return BackupHealth(
-        ok=reason in ("BackupRecent", "BackupExpected"),
+        ok=ok,
         reason=reason,
-        message=message
-        if reason in ("BackupRecent", "BackupExpected")
-        else f"{message}; {_describe_last_good(good)}",
+        message=message if ok else f"{message}; {_describe_last_good(good)}",
         last_good=good.taken_at if good is not None else None,
         scheduled=scheduled,
     )

@@ -9,6 +9,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from wdrip.models.api.conditions import Reason
 from wdrip.models.base.text import MAX_TEXT_LENGTH
 from wdrip.models.observation.addon import Addon, AddonContainer, AddonHealth, AddonPod
 from wdrip.planning.pools.scheduling import selects
@@ -129,11 +130,13 @@ def find_exit_reason(log: str) -> str:
 
 
 def report_healthy() -> AddonHealth:
-    return AddonHealth(ok=True, reason="AddOnsReady", message="the add-ons in kube-system are Ready")
+    return AddonHealth(ok=True, reason=Reason.ADDONS_READY, message="the add-ons in kube-system are Ready")
 
 
 def report_unhealthy(messages: Sequence[str]) -> AddonHealth:
-    return AddonHealth(ok=False, reason="AddOnsNotReady", message=_join_within(messages, MAX_TEXT_LENGTH))
+    return AddonHealth(
+        ok=False, reason=Reason.ADDONS_NOT_READY, message=_join_within(messages, MAX_TEXT_LENGTH)
+    )
 
 
 def describe_create_failure(messages: Sequence[str], remedy: str) -> str:
@@ -151,7 +154,7 @@ def _join_within(messages: Sequence[str], limit: int) -> str:
     return "; ".join(message[:share] for message in listed) + more
 
 
-def proxy_note(requested: str, config: str) -> list[str]:
+def describe_proxy_fallback(requested: str, config: str) -> list[str]:
     """Return a note if kube-proxy's configuration has another mode than requested. Its default is
     iptables."""
     found = _MODE.search(config)

@@ -6,8 +6,9 @@ from dataclasses import dataclass
 from enum import Enum
 from typing import Any
 
+from wdrip.models.api.conditions import Reason
 from wdrip.models.base.text import MAX_TEXT_LENGTH
-from wdrip.models.observation.addon import ADMISSION_BLOCKS, AddonHealth
+from wdrip.models.observation.addon import AddonHealth
 from wdrip.models.observation.refusal import Refusal, RefuserKind
 
 
@@ -73,7 +74,7 @@ def find_worst_blockage(
     }
     described = [_describe(dry_run, webhook, waits_for, essential) for dry_run, webhook in refused]
     worst = min(filter(None, described), default=None)
-    return worst and AddonHealth(ok=False, reason=ADMISSION_BLOCKS, message=worst[1])
+    return worst and AddonHealth(ok=False, reason=Reason.ADMISSION_BLOCKS, message=worst[1])
 
 
 def _waits_for_itself(namespace: str, waits_for: Mapping[str, str]) -> bool:
@@ -118,7 +119,7 @@ def _describe(
     )
     problem = f'webhook "{webhook.name}" is down and blocks {what}; to unblock it'
     message = f"{problem}: kubectl patch {webhook.kind} {webhook.configuration} -p '{patch}'"
-    if len(f"{ADMISSION_BLOCKS}: {message}") > MAX_TEXT_LENGTH:
+    if len(f"{Reason.ADMISSION_BLOCKS}: {message}") > MAX_TEXT_LENGTH:
         # A truncated command would be useless.
         message = f"{problem}, set failurePolicy: Ignore: kubectl edit {webhook.kind} {webhook.configuration}"
     return rank, message

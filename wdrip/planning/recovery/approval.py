@@ -4,7 +4,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
-from wdrip.models.config.quorum_loss import APPROVAL_NEEDED, QuorumLossPolicy
+from wdrip.models.api.conditions import Reason
+from wdrip.models.config.quorum_loss import QuorumLossPolicy
 from wdrip.models.reconcile.decision import QuorumLost, Wait
 from wdrip.models.reconcile.members import EtcdMember, Health
 from wdrip.models.recovery.plan import RecoveryPlan
@@ -50,27 +51,21 @@ def decide_auto_approval(
     recovery. last_automatic: when wdrip last recovered the cluster automatically.
     """
     message = "; ".join((f"approval of a recovery: {lost.reason}", *lost.evidence))
-    message = f"{message}. It would lose {plan.loss}. Approve it with `wdrip approve -n {plan.target}`"
+    message += f". It would lose {plan.loss}. Approve it with `wdrip approve -n {plan.target}`"
     if policy.act_after_seconds is None:
-        return Wait(reason=message, condition=APPROVAL_NEEDED)
+        return Wait(message=message, reason_code=Reason.APPROVAL_NEEDED)
     if lost.silent:
-        masters = ", ".join(lost.silent)
-        return Wait(
-            reason=f"{message}, if you know that the cluster serves nobody. The policy does not recover it by "
-            f"itself, because neither the API server nor Cloud Assistant of {masters} answers",
-            condition=APPROVAL_NEEDED,
+        message += (
+            ", if you know that the cluster serves nobody. The policy does not recover it by itself, "
+            f"because neither the API server nor Cloud Assistant of {', '.join(lost.silent)} answers"
         )
+        return Wait(message=message, reason_code=Reason.APPROVAL_NEEDED)
     if last_automatic is not None and now - last_automatic < _MIN_INTERVAL:
         ago = format_duration(now - last_automatic)
-        return Wait(
-            reason=f"{message}; wdrip recovered it automatically {ago} ago and does not do so again this soon",
-            condition=APPROVAL_NEEDED,
-        )
+        message += f"; wdrip recovered it automatically {ago} ago and does not do so again this soon"
+        return Wait(message=message, reason_code=Reason.APPROVAL_NEEDED)
     due = since + timedelta(seconds=policy.act_after_seconds)
     if now < due:
-        return Wait(
-            reason=f"{message}, or wdrip recovers it automatically in {format_duration(due - now)}",
-            until=due,
-            condition=APPROVAL_NEEDED,
-        )
+        message += f", or wdrip recovers it automatically in {format_duration(due - now)}"
+        return Wait(message=message, until=due, reason_code=Reason.APPROVAL_NEEDED)
     return AutoApproval(f"policy: quorum lost for {format_duration(now - since)}")

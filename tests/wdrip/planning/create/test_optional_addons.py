@@ -12,7 +12,7 @@ from wdrip.errors import InvalidInput
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.config.manifests import Addons
 from wdrip.models.config.optional_addon import METRICS_SERVER, NETWORK_POLICY
-from wdrip.planning.create.optional_addons import metrics_server, network_policy, require_addons
+from wdrip.planning.create.optional_addons import render_metrics_server, render_network_policy, require_addons
 
 
 def asking(**addons: bool) -> ClusterConfig:
@@ -35,7 +35,7 @@ def test_a_kubernetes_that_is_too_old_is_refused() -> None:
 
 
 def test_metrics_server_is_verified_by_the_clusters_authority_and_runs_the_packages_image() -> None:
-    objects = {each["kind"]: each for each in metrics_server("authority", "certificate", "key")}
+    objects = {each["kind"]: each for each in render_metrics_server("authority", "certificate", "key")}
     assert base64.b64decode(objects["APIService"]["spec"]["caBundle"]) == b"authority"
     data = objects["Secret"]["data"]
     assert {name: base64.b64decode(each) for name, each in data.items()} == {
@@ -50,7 +50,7 @@ def test_metrics_server_is_verified_by_the_clusters_authority_and_runs_the_packa
 
 
 def test_network_policies_are_enforced_on_every_node_and_nothing_else_is_taken_over() -> None:
-    daemon_set = network_policy("172.19.0.0/20")[-1]
+    daemon_set = render_network_policy("172.19.0.0/20")[-1]
     assert (daemon_set["kind"], daemon_set["metadata"]["name"]) == ("DaemonSet", NETWORK_POLICY.name)
     pod = daemon_set["spec"]["template"]["spec"]
     assert pod["tolerations"] == [{"operator": "Exists"}]
@@ -80,5 +80,5 @@ def unknown_fields(found: Any, kind: str) -> list[str]:
 
 def test_every_field_is_one_of_kubernetes_own() -> None:
     assert unknown_fields({"spec": {"replica": 1}}, "V1Deployment") == ["V1DeploymentSpec.replica"]
-    for each in (*metrics_server("a", "c", "k"), *network_policy("172.19.0.0/20")):
+    for each in (*render_metrics_server("a", "c", "k"), *render_network_policy("172.19.0.0/20")):
         assert unknown_fields(each, f"V1{each['kind']}") == []

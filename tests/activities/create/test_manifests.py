@@ -57,7 +57,7 @@ def test_a_persons_fields_have_another_manager_than_wdrips(
 def test_an_object_whose_kind_never_comes_is_named_in_time(
     cloud: MemoryCloud, run: Run, task: ManifestsTask, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("activities.create.manifests.PATIENCE_SECONDS", 0.0)
+    monkeypatch.setattr("activities.create.manifests.MAX_STALL_SECONDS", 0.0)
     key = load_key(cloud.provider("alibaba.test"))
     cloud.oss.objects[REFERENCE] = encrypt_object(pack_manifests([manifest("Custom", "one")]), key, REFERENCE)
     notes = run(Manifests(cloud.clients()).apply_manifests, task)

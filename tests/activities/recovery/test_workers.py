@@ -57,7 +57,7 @@ def test_each_running_worker_is_renewed_and_a_problem_is_reported(
 def test_one_that_hangs_does_not_hold_up_the_others(
     recovery: Recovery, workers: RecoveryWorkers, here: RecoverTask, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("activities.recovery.workers.DELIVERY", timedelta(seconds=1))
+    monkeypatch.setattr("activities.recovery.workers.DELIVERY_TIMEOUT", timedelta(seconds=1))
     recovery.cloud.machines.hung = {"i-b"}
     begun = monotonic()
     (problem,) = recovery.run(workers.renew_workers, here)

@@ -77,12 +77,12 @@ def test_a_daemon_set_needs_no_pod_on_a_node_that_a_finalizer_holds(deleting):
 
 def test_one_that_must_be_there_and_is_not_is_named() -> None:
     (found,) = find_problems([DNS.model_copy(update={"wanted": 0})], [], {"n1"}, {"kube-proxy": "DaemonSet"})
-    assert found.in_words() == "DaemonSet kube-proxy: does not exist"
+    assert found.describe() == "DaemonSet kube-proxy: does not exist"
     # Its controller has counted no Node yet: that is not "no Node wants it".
     none = PROXY.model_copy(update={"wanted": 0})
     assert find_problems([none], [], {"n1"}) == ()
     (found,) = find_problems([none], [], {"n1"}, {"kube-proxy": "DaemonSet"})
-    assert found.in_words() == "DaemonSet kube-proxy: has 0 of 1 pods"
+    assert found.describe() == "DaemonSet kube-proxy: has 0 of 1 pods"
 
 
 @pytest.mark.parametrize(
@@ -119,7 +119,7 @@ def test_the_pod_its_reason_and_the_log_that_says_more_are_named(
     ill: AddonPod, told: str, log: tuple[str, bool]
 ) -> None:
     (found,) = find_problems([PROXY], [ill], {"n1"})
-    assert found.in_words() == f"DaemonSet kube-proxy: {told}"
+    assert found.describe() == f"DaemonSet kube-proxy: {told}"
     assert (found.container, found.previous) == log
 
 
@@ -176,7 +176,7 @@ def test_the_line_that_says_why_is_found_before_the_stacks(log: str, line: str) 
 
 def test_every_name_keeps_its_place_in_a_short_message() -> None:
     told = [
-        AddonProblem(f"Deployment d{number}", "x" * 400, "pod").in_words("y" * 400) for number in range(5)
+        AddonProblem(f"Deployment d{number}", "x" * 400, "pod").describe("y" * 400) for number in range(5)
     ]
     assert all(len(each) <= MAX_TEXT_LENGTH for each in told)
     health = report_unhealthy(told)

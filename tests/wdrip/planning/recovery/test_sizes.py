@@ -68,7 +68,7 @@ def test_in_place_the_sizes_of_now_are_written(
 
 def test_a_pool_made_since_is_made_again_as_it_was() -> None:
     now = kept(1, pool("p", 1), pool("since", 2, labels={"team": "a"}))
-    assert planned(1, [pool("p", 1)], now).made == (StoredObject.of(pool("since", 2, labels={"team": "a"})),)
+    assert planned(1, [pool("p", 1)], now).created == (StoredObject.of(pool("since", 2, labels={"team": "a"})),)
 
 
 def test_the_bounds_of_autoscaling_are_a_size_too() -> None:
@@ -83,11 +83,11 @@ def test_the_bounds_of_autoscaling_are_a_size_too() -> None:
 def test_a_pool_that_was_being_deleted_at_the_backup_and_was_made_again_keeps_its_machines() -> None:
     found = planned(1, [pool("p", 3, going=True)], kept(1, pool("p", 3)), {"p": 3})
     assert found.released == ("p",)
-    assert found.made == (StoredObject.of(pool("p", 3)),)
+    assert found.created == (StoredObject.of(pool("p", 3)),)
     assert found.changed == ()
     # The same when nobody knows more than that its machines are there.
     found = planned(1, [pool("p", 1, going=True)], None, {"p": 3})
-    assert (found.released, [each.spec for each in found.made]) == (("p",), [sized(3)])
+    assert (found.released, [each.spec for each in found.created]) == (("p",), [sized(3)])
 
 
 def test_a_pool_that_was_deleted_and_still_has_machines_is_not_deleted() -> None:
@@ -106,7 +106,7 @@ def test_without_knowledge_nothing_gets_fewer_machines_than_it_has() -> None:
     found = planned(1, pools, None, {"a": 3, "b": 2, "c": 5, "since": 1}, masters=3)
     assert found.replicas == 3
     assert found.changed == (("a", sized(3)), ("c", {**sized(5), "autoscaling": {"max": 5}}))
-    assert (found.deleted, found.made) == ((), ())
+    assert (found.deleted, found.created) == ((), ())
     assert found.notes == ("node pool since is not in the backup and its spec is not known: apply it again",)
     assert planned(5, pools, None, masters=3).replicas is None
 
@@ -130,7 +130,7 @@ def test_onto_another_cluster_the_greater_size_counts() -> None:
     now = kept(3, pool("both", 5), pool("larger", 1), pool("of-the-target", 2))
     found = planned(1, restored, now, {"both": 5, "going": 1}, in_place=False)
     assert found == SizeChanges(
-        replicas=3, changed=(("both", sized(5)),), made=(StoredObject.of(pool("of-the-target", 2)),)
+        replicas=3, changed=(("both", sized(5)),), created=(StoredObject.of(pool("of-the-target", 2)),)
     )
     assert planned(5, restored, now, in_place=False).replicas is None
     unknown = planned(1, restored, None, {"both": 5}, masters=3, in_place=False)
@@ -165,7 +165,7 @@ def test_nothing_that_is_wanted_shrinks_whatever_the_backup_holds(
     )
     after = dict(before)
     after |= {name: spec["infra"]["desiredCapacity"] for name, spec in found.changed}
-    after |= {each.name: each.desired for each in found.made}
+    after |= {each.name: each.desired for each in found.created}
     wanted = now if now is not None else {name: machines.get(name, 0) for name in before}
     assert all(after.get(name, 0) >= count for name, count in wanted.items())
     assert all(machines.get(name, 0) == 0 and name not in wanted for name in found.deleted)
@@ -178,7 +178,7 @@ def test_nothing_that_is_wanted_shrinks_whatever_the_backup_holds(
         masters[1],
         in_place=in_place,
     )
-    assert (again.replicas, again.changed, again.made, again.deleted) == (None, (), (), ())
+    assert (again.replicas, again.changed, again.created, again.deleted) == (None, (), (), ())
 
 
 def test_an_offer_shows_both() -> None:
@@ -216,7 +216,7 @@ def test_a_pool_that_was_being_deleted_when_its_kind_ended_does_not_come_back(
     found = planned(1, [pool("p", 2)], now, machines)
     assert (found.deleted, found.changed) == (("p",), ())
     assert planned(1, [], now, machines) == SizeChanges()
-    assert planned(1, [], now, machines, in_place=False).made == ()
+    assert planned(1, [], now, machines, in_place=False).created == ()
     assert planned(1, [pool("p", 1)], now, machines, in_place=False).changed == ()
 
 
@@ -228,7 +228,7 @@ def test_a_pool_whose_spec_was_not_kept_gets_the_number_that_was() -> None:
     found = planned(1, [pool("p", 1, autoscaling={"min": 0, "max": 1})], now)
     assert found.changed == (("p", {**sized(2), "autoscaling": {"min": 0, "max": 2}}),)
     found = planned(1, [pool("p", 5, going=True)], now)
-    assert (found.released, [each.spec for each in found.made]) == (("p",), [sized(2)])
+    assert (found.released, [each.spec for each in found.created]) == (("p",), [sized(2)])
 
 
 @pytest.mark.parametrize(

@@ -52,7 +52,7 @@ async def _approve(name: str, yes: bool, allow_shared: bool, wait: bool, output:
     if offer is None or offer.approved_by:
         raise InvalidInput("--name", f"no recovery of {name} waits for approval", f"see `wdrip watch {name}`")
     print_plan(offer.plan, output)
-    if refusal := offer.plan.sharing_refusal(allowed=allow_shared):
+    if refusal := offer.plan.check_sharing(allowed=allow_shared):
         raise refusal
     if not yes and not ask_approval(offer, ref):
         log("nothing was changed; the recovery still waits for approval")

@@ -159,7 +159,7 @@ def download_command(name: str, date: str, path: str, config_path: str | None) -
     if date:
         require_backup(bucket, name, date)
     index = BackupStore(bucket, name).index()
-    entry = index.dated(date) if date else next((entry for entry in index.entries if entry.good), None)
+    entry = index.find_entry(date) if date else next((entry for entry in index.entries if entry.good), None)
     if entry is None:
         raise InvalidInput("--name", f"{name} has no good backup", f"see `wdrip get -r backup {name}`")
     target = Path(path).expanduser()

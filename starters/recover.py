@@ -110,7 +110,7 @@ async def _recover(name: str, request: "RecoverRequest", wait: bool, output: str
         raise InvalidInput("--name", f"there is nothing to recover {name} from", "see `wdrip get -r backup`")
     print_plan(offer.plan, output)
     if not request.consented:
-        refusal = offer.plan.sharing_refusal(allowed=request.allow_shared_resources)
+        refusal = offer.plan.check_sharing(allowed=request.allow_shared_resources)
         if refusal or not ask_approval(offer, ref):
             await request_withdraw(client, name, WithdrawRequest(offered=offer.at, **dict(ref)))
             if refusal:

@@ -76,7 +76,7 @@ class Drills:
 def check_object_size(bucket: Bucket, entry: BackupEntry) -> Verification | None:
     """Return a failed drill result if the backup's object is missing or has the wrong size."""
     found = bucket.head(entry.path)
-    if reason := entry.mismatch(None if found is None else found.size):
+    if reason := entry.describe_mismatch(None if found is None else found.size):
         return Verification(verified_at=clock.now(), kind=VerificationKind.DRILL, ok=False, reason=reason)
     return None
 
@@ -93,7 +93,7 @@ def _choose_backup(index: BackupIndex, task: VerifyTask) -> BackupEntry:
     candidates = index if task.date else index.of_cluster(task.cluster.uid)
     if not candidates.entries:
         raise InvalidInput("name", f"{name} has no backups", f"take one with `wdrip backup -n {name}`")
-    found = index.dated(task.date) if task.date else candidates.entries[0]
+    found = index.find_entry(task.date) if task.date else candidates.entries[0]
     if found is None:
         raise InvalidInput(
             "backup", f"{name} has no backup {task.date}", f"choose one of `wdrip get -r backup -n {name}`"

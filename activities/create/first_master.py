@@ -12,7 +12,7 @@ from wdrip.models.cluster.record import MachineRecord
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.nodes import operations
 from wdrip.nodes.kubeadm import KubeadmInput, NodeIdentity, init_config
-from wdrip.nodes.operations import NodeOperation
+from wdrip.nodes.launcher import NodeOperation
 
 
 class Bootstrap:

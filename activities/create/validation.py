@@ -18,7 +18,7 @@ from wdrip.models.cluster.requests import CreateRequest
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.config.provider import Provider
 from wdrip.nodes.kubeadm import init_config
-from wdrip.nodes.operations import launch
+from wdrip.nodes.launcher import launch
 from wdrip.nodes.recovery_operations import prepare_restored
 
 UNREACHABLE_TIMEOUT = timedelta(seconds=5)

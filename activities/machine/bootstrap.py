@@ -17,7 +17,7 @@ from wdrip.errors import PermanentError
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.nodes import operations
 from wdrip.nodes.api_server import api_server_files
-from wdrip.nodes.operations import NodeOperation
+from wdrip.nodes.launcher import NodeOperation
 from wdrip.security.handover import encrypt_for_machine
 from wdrip.security.machine_files import kubelet_archive, master_archive, worker_archive
 

@@ -21,7 +21,7 @@ from wdrip.nodes.etcd_operations import (
     list_etcd_members,
 )
 from wdrip.nodes.etcd_report import has_several_leaders, read_hashes, read_report
-from wdrip.nodes.operations import NodeOperation
+from wdrip.nodes.launcher import NodeOperation
 from wdrip.planning.etcd.consistency import find_differing_members
 from wdrip.planning.etcd.quorum import choose_report, describe_disagreement, describe_split, has_quorum
 from wdrip.planning.topology import belongs

@@ -11,7 +11,7 @@ from wdrip.models.api.node_pool import NodePoolSpec
 from wdrip.models.observation.workload import REGION, ZONE
 from wdrip.nodes import operations
 from wdrip.nodes.kubeadm import JoinInput, NodeIdentity, join_config
-from wdrip.nodes.operations import NodeOperation
+from wdrip.nodes.launcher import NodeOperation
 
 
 class NodeJoiner:

@@ -18,7 +18,7 @@ from wdrip.errors import PermanentError, TemporaryError, WdripError
 from wdrip.models.base.log_reference import QUOTE_BYTES, append_log_reference
 from wdrip.models.base.text import truncate_bytes
 from wdrip.nodes.exit_codes import ExitCode
-from wdrip.nodes.operations import NodeOperation, launch
+from wdrip.nodes.launcher import NodeOperation, launch
 from wdrip.security.redaction import redact
 
 LAUNCHER_SECONDS = 50

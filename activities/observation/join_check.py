@@ -7,7 +7,7 @@ import yaml
 from wdrip.clients.errors import extract_refusal
 from wdrip.clients.kubernetes.api import SYSTEM, ClusterApi
 from wdrip.errors import WdripError
-from wdrip.nodes.operations import BOOTSTRAP_GROUP
+from wdrip.nodes.secret_files import BOOTSTRAP_GROUP
 
 KUBEADM_CONFIG, KUBELET_CONFIG = "kubeadm-config", "kubelet-config"
 

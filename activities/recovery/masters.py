@@ -29,7 +29,7 @@ from wdrip.models.recovery.plan import RestoredEtcd
 from wdrip.nodes import backup_operations as backups
 from wdrip.nodes import operations
 from wdrip.nodes import recovery_operations as recovery
-from wdrip.nodes.operations import NodeOperation
+from wdrip.nodes.launcher import NodeOperation
 from wdrip.planning.topology import instance_of, is_orphaned
 
 _NODES_PER_COMMAND = 100

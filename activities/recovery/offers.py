@@ -128,7 +128,7 @@ class RecoveryOffers:
         """Return the bytes of each backup object by key. For a lost snapshot, use the size of its copy."""
         sizes = store.sizes()
         for entry in index.entries:
-            if entry.is_copied and entry.mismatch(sizes.get(entry.path)):
+            if entry.is_copied and entry.describe_mismatch(sizes.get(entry.path)):
                 copy = find_backup_bucket(self._clients, provider, entry).head(entry.path)
                 sizes |= {} if copy is None else {entry.path: copy.size}
         return sizes

@@ -23,7 +23,8 @@ from wdrip.models.base.text import abbreviate_list
 from wdrip.models.base.version import minor
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import MachineState
-from wdrip.nodes.operations import NodeOperation, restart_services
+from wdrip.nodes.launcher import NodeOperation
+from wdrip.nodes.operations import restart_services
 from wdrip.nodes.recovery_operations import restart_watchers
 from wdrip.planning.create.addons import DNS, PROXY
 

@@ -39,7 +39,7 @@ class StageCall:
 
 def read_stage(clients: Clients, task: RecoverTask) -> StageCall:
     """Add the cluster's record to the task. Raises as `read_record` does."""
-    record = task.plan.recovered(read_record(clients, task.cluster)).with_network(task.network)
+    record = task.plan.apply_settings(read_record(clients, task.cluster)).with_network(task.network)
     return StageCall(record, task.plan, task.attempt_id, task.machine)
 
 

@@ -63,7 +63,7 @@ def read_backup_details(
 
     Raises InvalidInput if there is no backup of that date that this version can read.
     """
-    entry = index.dated(date)
+    entry = index.find_entry(date)
     if entry is None:
         require_backup(bucket, cluster, date)
         problem = f"backup {date} is not understood by this version"
@@ -77,7 +77,7 @@ def require_backup(bucket: "Bucket", cluster: str, date: str) -> None:
     from wdrip.clients.backup_store import BackupStore
 
     index = BackupStore(bucket, cluster).index()
-    if index.dated(date) is None and date not in index.not_understood:
+    if index.find_entry(date) is None and date not in index.not_understood:
         latest = ", ".join(entry.date for entry in index.entries[:3]) or "none"
         raise InvalidInput(
             "--backup",
@@ -87,7 +87,7 @@ def require_backup(bucket: "Bucket", cluster: str, date: str) -> None:
 
 
 def _check_size(entry: BackupEntry, size: int | None) -> BackupEntry:
-    mismatch = entry.mismatch(size)
+    mismatch = entry.describe_mismatch(size)
     if not mismatch:
         return entry
     if entry.is_copied:

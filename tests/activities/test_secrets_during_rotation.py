@@ -23,7 +23,7 @@ def calls(recovery):
         (Secrets(clients).issue_secrets, SecretsTask(record=recovery.record, token_reference=None)),
         (identity.stage_identity, task),
         (identity.adopt_identity, task),
-        (identity.put_identity_back, task),
+        (identity.roll_back_identity, task),
         (BucketObjects(clients).remove_secrets, recovery.record),
     ]
 

@@ -16,7 +16,7 @@ from wdrip.models.reconcile.members import EtcdMember, Health
 from wdrip.nodes import etcd_operations, operations
 from wdrip.nodes.etcd_report import read_report
 from wdrip.nodes.kubeadm import JoinInput, KubeadmInput, NodeIdentity, init_config, join_config
-from wdrip.nodes.operations import NodeOperation, launch
+from wdrip.nodes.launcher import NodeOperation, launch
 from wdrip.package.build import BuiltPackage
 from wdrip.security.bundle import SecretsBundle
 from wdrip.security.handover import encrypt_for_machine

@@ -20,7 +20,7 @@ from wdrip.clients.ecs import CommandResult, EcsClient, Instance
 from wdrip.models.reconcile.members import EtcdMember
 from wdrip.nodes.etcd_operations import list_etcd_members
 from wdrip.nodes.etcd_report import read_report
-from wdrip.nodes.operations import launch
+from wdrip.nodes.launcher import launch
 
 NAME = "kept"
 JOINED_SECONDS = 600.0

@@ -20,7 +20,8 @@ from tests.e2e.kept import JOINED_SECONDS, Kept, answered
 from wdrip.clients.ecs import Instance
 from wdrip.errors import WdripError
 from wdrip.nodes.exit_codes import ExitCode
-from wdrip.nodes.operations import launch, restart_services
+from wdrip.nodes.launcher import launch
+from wdrip.nodes.operations import restart_services
 
 pytestmark = [pytest.mark.machines, pytest.mark.long, pytest.mark.timeout(900)]
 

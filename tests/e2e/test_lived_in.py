@@ -153,7 +153,7 @@ def test_a_webhook_that_blocks_its_own_pod_is_named_with_the_command_that_frees_
     )
     said = recover_onto(copy, back_up(lived_in))
 
-    named = f'webhook "{GUARD}" is down and blocks its own pods; to free it: kubectl '
+    named = f'webhook "{GUARD}" is down and blocks its own pods; to unblock it: kubectl '
     assert named in said.splitlines()[-1]
     copy.stack.until(
         answered(lambda: GUARD in copy.stack.wdrip("status", NEW, fails=1).out), 120, "the status"

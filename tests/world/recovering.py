@@ -262,7 +262,7 @@ class RecoveringActivities(BackingActivities):
                 cluster.scale(changes.replicas)
             for name, spec in changes.changed:
                 cluster.apply_pool(name, spec["infra"]["desiredCapacity"])
-            for pool in changes.made:
+            for pool in changes.created:
                 cluster.apply_pool(pool.name, pool.desired)
             for name in changes.deleted:
                 del cluster.pools[name]

@@ -78,7 +78,9 @@ class BackupStore:
         except NotUnderstoodError:
             # Every version writes JSON, so anything else is damaged, and the index may have a copy.
             known = (
-                None if is_json(found) or (written := self._read_index()[0]) is None else written.dated(date)
+                None
+                if is_json(found) or (written := self._read_index()[0]) is None
+                else written.find_entry(date)
             )
             if known is None:
                 raise

@@ -45,4 +45,4 @@ def select_source_bucket(entry: BackupEntry, first: Bucket, second: Callable[[Se
 
 def _describe_mismatch(bucket: Bucket, entry: BackupEntry) -> str:
     found = bucket.head(entry.path)
-    return entry.mismatch(None if found is None else found.size)
+    return entry.describe_mismatch(None if found is None else found.size)

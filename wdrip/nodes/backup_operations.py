@@ -14,7 +14,7 @@ from pydantic import BaseModel, ConfigDict, TypeAdapter
 
 from wdrip.models.backup.index import BackupEntry, ObjectFacts, SnapshotFacts, Verification, VerificationKind
 from wdrip.models.recovery.plan import RestoredEtcd
-from wdrip.nodes.operations import NodeOperation, curl_config, render
+from wdrip.nodes.launcher import NodeOperation, curl_config, render
 
 MARKER_KEY = "/wdrip/backup-marker"
 """An etcd key outside Kubernetes' prefix. Its value identifies the backup that a database was restored

@@ -12,7 +12,7 @@ To add a member: `add_etcd_learner` (on a member), `start_joining_etcd` (on the 
 from collections.abc import Sequence
 
 from wdrip.nodes.kubeadm import LOCAL_ETCD
-from wdrip.nodes.operations import NodeOperation, render
+from wdrip.nodes.launcher import NodeOperation, render
 
 
 def list_etcd_members(endpoints: Sequence[str] = ()) -> NodeOperation:

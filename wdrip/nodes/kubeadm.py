@@ -20,7 +20,7 @@ from wdrip.models.base.version import minor
 from wdrip.models.config.cluster import Kubernetes
 from wdrip.models.config.kubelet_arguments import find_disallowed_flags
 from wdrip.nodes.api_server import api_server_arguments, api_server_volumes
-from wdrip.nodes.operations import (
+from wdrip.nodes.secret_files import (
     DISCOVERY_FILE,
     ETCD_CA_FILE,
     ETCD_CLIENT_CERTIFICATE_FILE,

@@ -4,7 +4,7 @@ import re
 from collections.abc import Sequence
 
 from wdrip.models.base.version import minor
-from wdrip.nodes.operations import NodeOperation, render
+from wdrip.nodes.launcher import NodeOperation, render
 
 KUBEADM_CONFIG = "kubeadm-config"
 

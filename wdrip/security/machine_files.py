@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from types import MappingProxyType
 
 from wdrip.nodes.api_server import ENCRYPTION_FILE
-from wdrip.nodes.operations import (
+from wdrip.nodes.secret_files import (
     BACKUP_KEY_FILE,
     BOOTSTRAP_CERTIFICATE_FILE,
     BOOTSTRAP_GROUP,

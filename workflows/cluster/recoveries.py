@@ -89,7 +89,7 @@ _NOT_IN_TIME = "no check of them finished in time"
 
 def require_sharing_consent(offer: Offer, *, allowed: bool) -> None:
     """Raise ApplicationError when the offer needs `allow_shared_resources`, and the consent lacks it."""
-    if refusal := offer.plan.sharing_refusal(allowed=allowed):
+    if refusal := offer.plan.check_sharing(allowed=allowed):
         raise invalid_request(refusal.field, refusal.problem, refusal.remedy)
 
 
@@ -177,7 +177,7 @@ class Recoveries:
             # On the worst day the bucket may be slow; each stage checks what it needs.
             self._require_waiting(shown)
             return shown
-        if again is None or not again.plan.does_the_same(shown.plan):
+        if again is None or not again.plan.is_equivalent_to(shown.plan):
             raise invalid_request(
                 "offered",
                 "the offer was old, and the plan has changed since",
@@ -369,7 +369,7 @@ class Recoveries:
             machines=[recovered.machine],
             notes=[*self._record.notes, said, *notes],
         ).with_network(recovered.network)
-        self._state.record = offer.plan.recovered(self._record)
+        self._state.record = offer.plan.apply_settings(self._record)
         await self._save(self._record, "Record the recovered cluster in the index")
         self._remember(offer, started, "; ".join(notes), failed=False)
         self._state.reach(Phase.RUNNING)
@@ -403,13 +403,13 @@ class Recoveries:
         except FailureError as error:
             return reason(error)
         # It may have load balancers or volumes that the other did not have.
-        if following.plan.sharing_refusal(allowed=request.allow_shared_resources):
+        if following.plan.check_sharing(allowed=request.allow_shared_resources):
             unconsented = request.model_copy(update={"consented": False})
             following = following.model_copy(update={"request": unconsented})
         self._lay_before(following)
         if self.due:
             return "the next good one is used instead"
-        flag = f" {ALLOW_SHARED_RESOURCES}" if following.plan.sharing_refusal(allowed=False) else ""
+        flag = f" {ALLOW_SHARED_RESOURCES}" if following.plan.check_sharing(allowed=False) else ""
         return (
             f"backup {following.plan.backup.date} is offered instead, which loses {following.plan.loss}: "
             f"`wdrip approve -n {self._record.name}{flag}`"

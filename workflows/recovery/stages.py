@@ -128,7 +128,7 @@ STAGE_SPECS: Mapping[Stage, StageSpec] = {
         minutes=5,
         undo=Undo(
             "put-identity-back",
-            RecoveryIdentity.put_identity_back,
+            RecoveryIdentity.roll_back_identity,
             "Restore the former identity",
             "the bucket to answer",
             # With another cluster's secrets, wdrip can never reach this one again.
@@ -150,7 +150,7 @@ STAGE_SPECS: Mapping[Stage, StageSpec] = {
         ),
     ),
     Stage.PROVE_BACKUP: StageSpec(
-        RecoveryMasters.prove_backup,
+        RecoveryMasters.run_restore_test,
         "Verify that the backup restores",
         "the backup to be restored into a separate etcd, and read",
         "Restore backup {date} to verify it",
@@ -164,21 +164,21 @@ STAGE_SPECS: Mapping[Stage, StageSpec] = {
         minutes=60,
     ),
     Stage.LOOK_AGAIN: StageSpec(
-        RecoveryPreflight.look_again,
+        RecoveryPreflight.confirm_quorum_lost,
         "Check that the quorum is still lost",
         "a last check of etcd's members and the API server",
         "Check whether etcd still has no quorum",
         minutes=10,
     ),
     Stage.SET_OLD_ASIDE: StageSpec(
-        OldMachines.set_old_aside,
+        OldMachines.stop_old_machines,
         "Set the old machines aside",
         "the old machines to be stopped",
         "Stop the old machines; their disks stay",
         minutes=15,
         undo=Undo(
             "take-old-back",
-            OldMachines.take_old_back,
+            OldMachines.restart_old_machines,
             "Start the old machines again",
             "the old machines to run",
             # They have the cluster's latest state, and nothing else brings them back.
@@ -193,7 +193,7 @@ STAGE_SPECS: Mapping[Stage, StageSpec] = {
         minutes=20,
     ),
     Stage.CLEAN_STALE: StageSpec(
-        RecoveryMasters.clean_stale,
+        RecoveryMasters.remove_stale_nodes,
         "Remove stale objects",
         "Nodes and leases of machines that are gone to be removed",
         "Remove Nodes, leases and tokens of machines that no longer exist",
@@ -255,7 +255,7 @@ STAGE_SPECS: Mapping[Stage, StageSpec] = {
         task=_sizes,
     ),
     Stage.RENEW_WATCHERS: StageSpec(
-        RecoveryWorkers.renew_workers,
+        RecoveryWorkers.restart_worker_services,
         "Restart the services on the workers",
         "kubelet and kube-proxy to be restarted on each worker",
         "Restart kubelet and kube-proxy on the workers",

@@ -266,7 +266,7 @@ def test_a_drill_restores_the_newest_and_its_verdict_is_stored_beside_it(keeper:
     newest = keeper.take("second")
     verified = keeper.verify()
     assert (verified.entry.date, verified.entry.quality) == (newest.date, Quality.VERIFIED)
-    assert keeper.store.entry(newest.date) == keeper.store.index().dated(newest.date) == verified.entry
+    assert keeper.store.entry(newest.date) == keeper.store.index().find_entry(newest.date) == verified.entry
     assert keeper.keys(newest.date) == sorted([*EVERYTHING, "drill.log"])
     assert keeper.cloud.machines.commands[-1][1] == "verify-snapshot"
 

@@ -107,7 +107,7 @@ def test_services_count_as_well_where_a_master_says_so(
 
 def test_a_master_that_cannot_be_asked_is_named(recovery: Recovery, api: ScriptedApi) -> None:
     recovery.cloud.machines.failing.add("try-services")
-    assert look(recovery).message == "Services: i-1 did not try them within 15 s"
+    assert look(recovery).message == "Services: i-1 did not check them within 15 s"
 
 
 def test_another_contexts_cluster_of_the_same_name_is_not_asked(recovery: Recovery, api: ScriptedApi) -> None:

@@ -66,5 +66,5 @@ def test_an_object_whose_kind_never_comes_is_named_in_time(
 
 def test_manifests_that_are_gone_end_the_create(cloud: MemoryCloud, run: Run, task: ManifestsTask) -> None:
     del cloud.oss.objects[REFERENCE]
-    with pytest.raises(PermanentError, match="no longer in transit"):
+    with pytest.raises(PermanentError, match="gone from the bucket"):
         run(Manifests(cloud.clients()).apply_manifests, task)

@@ -56,7 +56,7 @@ def test_a_token_that_is_gone_cannot_be_replaced_by_another(
 ) -> None:
     del cloud.oss.objects[REFERENCE]
 
-    with pytest.raises(PermanentError, match="no longer in transit"):
+    with pytest.raises(PermanentError, match="gone from the bucket"):
         run(Secrets(cloud.clients()).issue_secrets, task)
 
 

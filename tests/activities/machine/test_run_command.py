@@ -11,7 +11,7 @@ from tests.world.cloud import MemoryCloud, answer
 from wdrip.clients.errors import ThrottledError
 from wdrip.errors import PermanentError, TemporaryError
 from wdrip.nodes.exit_codes import ExitCode
-from wdrip.nodes.operations import NodeOperation
+from wdrip.nodes.launcher import NodeOperation
 
 OPERATION = NodeOperation(name="etcd", script="echo etcd\n")
 

@@ -28,7 +28,7 @@ from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.nodes.exit_codes import ExitCode
-from wdrip.nodes.operations import NodeOperation
+from wdrip.nodes.launcher import NodeOperation
 
 OPERATION = NodeOperation(name="restart", script="echo restarted\n")
 NOBODY = (

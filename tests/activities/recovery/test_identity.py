@@ -106,7 +106,7 @@ def test_whatever_was_done_is_put_back_exactly(
         for _ in range(adopted):
             recovery.run(identity.adopt_identity, over)
     for _ in range(2):
-        recovery.run(identity.put_identity_back, over)
+        recovery.run(identity.roll_back_identity, over)
     assert recovery.objects == before
 
 

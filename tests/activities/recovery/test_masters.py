@@ -123,7 +123,7 @@ def test_what_is_not_there_needs_no_drill_to_be_bad(
     del recovery.objects[built.backup.path]
     if content is not None:
         recovery.objects[built.backup.path] = content
-    verdict = recovery.run(masters.prove_backup, built)
+    verdict = recovery.run(masters.run_restore_test, built)
     assert (verdict.ok, verdict.reason) == (False, reason)
     assert recovery.operations() == []
     found = recovery.store("c1").index().entries[0]
@@ -137,7 +137,7 @@ def test_a_drill_proves_it_and_its_verdict_is_stored_beside_it(
     recovery: Recovery, masters: RecoveryMasters, built: RecoverTask, ok: bool, quality: Quality
 ) -> None:
     prints(recovery, "verify-snapshot", ok=ok, reason="" if ok else "it does not restore")
-    assert recovery.run(masters.prove_backup, built).ok is ok
+    assert recovery.run(masters.run_restore_test, built).ok is ok
     assert recovery.operations() == [("i-new", "verify-snapshot")]
     script = recovery.script("verify-snapshot")
     assert "WDRIP_KEEP=yes" in script, "what was proven is what is restored"
@@ -148,8 +148,8 @@ def test_a_drill_proves_it_and_its_verdict_is_stored_beside_it(
 def test_a_machine_that_tells_nothing_says_nothing_against_the_backup(
     recovery: Recovery, masters: RecoveryMasters, built: RecoverTask
 ) -> None:
-    with pytest.raises(PermanentError, match="i-new gave no verdict"):
-        recovery.run(masters.prove_backup, built)
+    with pytest.raises(PermanentError, match="i-new reported no verification result"):
+        recovery.run(masters.run_restore_test, built)
     with pytest.raises(PermanentError, match="i-new did not report what it restored"):
         recovery.run(masters.restore_backup, built)
     assert recovery.store("c1").index().entries == (built.backup,)
@@ -190,7 +190,7 @@ def nodes(recovery: Recovery, built: RecoverTask) -> dict[str, str]:
 def test_in_place_the_workers_nodes_stay(
     recovery: Recovery, masters: RecoveryMasters, built: RecoverTask, nodes: dict[str, str]
 ) -> None:
-    assert recovery.run(masters.clean_stale, built) == (nodes["i-old"],)
+    assert recovery.run(masters.remove_stale_nodes, built) == (nodes["i-old"],)
     script = recovery.script("clean-after-restore")
     assert f"WDRIP_NODES={nodes['i-old']}\n" in script
     assert "WDRIP_ALL_OTHERS=no\n" in script
@@ -201,9 +201,9 @@ def test_in_place_the_node_of_a_worker_without_tags_stays(
 ) -> None:
     machines = recovery.cloud.machines.machines
     machines["i-w"] = replace(machines["i-w"], tags={})
-    assert recovery.run(masters.clean_stale, built) == (nodes["i-old"],)
+    assert recovery.run(masters.remove_stale_nodes, built) == (nodes["i-old"],)
     del machines["i-w"]
-    assert recovery.run(masters.clean_stale, built) == (nodes["i-old"], nodes["i-w"])
+    assert recovery.run(masters.remove_stale_nodes, built) == (nodes["i-old"], nodes["i-w"])
 
 
 def test_in_place_no_node_goes_whose_machine_cannot_be_looked_up(
@@ -217,14 +217,14 @@ def test_in_place_no_node_goes_whose_machine_cannot_be_looked_up(
         raise TemporaryError("ECS does not answer")
 
     monkeypatch.setattr(recovery.cloud.machines, "instances", away)
-    assert recovery.run(masters.clean_stale, built) == ()
+    assert recovery.run(masters.remove_stale_nodes, built) == ()
 
 
 def test_onto_another_no_node_but_the_new_ones_stays(
     recovery: Recovery, masters: RecoveryMasters, built: RecoverTask, nodes: dict[str, str]
 ) -> None:
     over = built.model_copy(update={"plan": recovery.task(recovery.back_up(of=recovery.old)).plan})
-    assert recovery.run(masters.clean_stale, over) == ()
+    assert recovery.run(masters.remove_stale_nodes, over) == ()
     assert "WDRIP_ALL_OTHERS=yes\n" in recovery.script("clean-after-restore")
 
 
@@ -238,4 +238,4 @@ def test_a_thousand_stale_nodes_fit_into_commands(
     recovery.cloud.machines.outputs["list-nodes"] = "".join(f"wdrip-node {name}\n" for name in gone)
     if not in_place:
         built = built.model_copy(update={"plan": recovery.task(recovery.back_up(of=recovery.old)).plan})
-    assert recovery.run(masters.clean_stale, built) == (tuple(sorted(gone)) if in_place else ())
+    assert recovery.run(masters.remove_stale_nodes, built) == (tuple(sorted(gone)) if in_place else ())

@@ -113,7 +113,7 @@ def test_a_former_cluster_of_the_name_is_brought_back_by_name_and_date(recovery:
 
 def test_what_another_key_has_sealed_is_not_offered(recovery: Recovery) -> None:
     recovery.back_up(NEWEST, key_id="another")
-    with pytest.raises(PermanentError, match="sealed with a key other than the configured one"):
+    with pytest.raises(PermanentError, match="encrypted with a key other than the configured one"):
         offered(recovery)
 
 
@@ -214,7 +214,7 @@ def test_with_none_that_is_understood_nobody_says_that_there_are_none(recovery: 
 
 def test_a_backup_from_before_a_rotation_of_the_key_is_offered(recovery: Recovery) -> None:
     recovery.back_up(key_id="retired")
-    with pytest.raises(PermanentError, match="sealed with a key other than"):
+    with pytest.raises(PermanentError, match="encrypted with a key other than"):
         offered(recovery)
     active = load_key(recovery.cloud.provider("")).id
     rotated = KeyIndex.of(["retired"]).with_pending(active).with_active(active)

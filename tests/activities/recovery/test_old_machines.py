@@ -43,8 +43,8 @@ def state(recovery: Recovery) -> dict[str, tuple[str, str]]:
 
 
 def test_in_place_only_the_masters_rest(recovery: Recovery, old: OldMachines, here: RecoverTask) -> None:
-    first = recovery.run(old.set_old_aside, here)
-    assert recovery.run(old.set_old_aside, here) == first == ("i-m1", "i-m2")
+    first = recovery.run(old.stop_old_machines, here)
+    assert recovery.run(old.stop_old_machines, here) == first == ("i-m1", "i-m2")
     assert state(recovery) == {
         "i-m1": RETIRED,
         "i-m2": RETIRED,
@@ -66,7 +66,7 @@ def test_none_is_set_aside_while_nobody_knows_who_keeps_the_cluster(
 
     monkeypatch.setattr(recovery.cloud.oss, "read", silent)
     with pytest.raises(TemporaryError):
-        recovery.run(old.set_old_aside, here)
+        recovery.run(old.stop_old_machines, here)
     assert state(recovery) == before
 
 
@@ -74,18 +74,18 @@ def test_onto_another_every_machine_that_was_there_rests_and_can_be_taken_back(
     recovery: Recovery, old: OldMachines, here: RecoverTask
 ) -> None:
     over = here.model_copy(update={"plan": recovery.task(recovery.back_up(of=recovery.old)).plan})
-    assert recovery.run(old.set_old_aside, over) == ("i-m1", "i-m2", "i-w")
+    assert recovery.run(old.stop_old_machines, over) == ("i-m1", "i-m2", "i-w")
     assert state(recovery)["i-w"] == RETIRED
     assert (state(recovery)["i-new"], state(recovery)["i-theirs"]) == (COMING, MASTER)
-    recovery.run(old.take_old_back, over)
+    recovery.run(old.restart_old_machines, over)
     assert (state(recovery)["i-m1"], state(recovery)["i-w"]) == (MASTER, WORKER)
 
 
 def test_taken_back_they_serve_again(recovery: Recovery, old: OldMachines, here: RecoverTask) -> None:
-    recovery.run(old.set_old_aside, here)
+    recovery.run(old.stop_old_machines, here)
     recovery.add("i-other", names.ROLE_RETIRED, "Stopped", recovery="another attempt")
     for _ in range(2):
-        recovery.run(old.take_old_back, here)
+        recovery.run(old.restart_old_machines, here)
     assert state(recovery) == {
         "i-m1": MASTER,
         "i-m2": MASTER,
@@ -100,14 +100,14 @@ def test_one_without_stock_does_not_hold_up_the_others_and_is_a_master_again(
     recovery: Recovery, old: OldMachines, here: RecoverTask
 ) -> None:
     """wdrip starts stopped masters, but only those that are tagged as such."""
-    recovery.run(old.set_old_aside, here)
+    recovery.run(old.stop_old_machines, here)
     recovery.cloud.machines.sold = {"i-m1"}
     for _ in range(2):
         with pytest.raises(PermanentError, match="NoStock"):
-            recovery.run(old.take_old_back, here)
+            recovery.run(old.restart_old_machines, here)
     assert (state(recovery)["i-m1"], state(recovery)["i-m2"]) == ((names.ROLE_MASTER, "Stopped"), MASTER)
     recovery.cloud.machines.sold = set()
-    recovery.run(old.take_old_back, here)
+    recovery.run(old.restart_old_machines, here)
     assert state(recovery)["i-m1"] == MASTER
 
 
@@ -115,13 +115,13 @@ def test_what_an_earlier_recovery_retired_goes_with_the_rest(
     recovery: Recovery, old: OldMachines, here: RecoverTask
 ) -> None:
     recovery.add("i-other", names.ROLE_RETIRED, "Stopped", recovery="another attempt")
-    assert "i-other" in recovery.run(old.set_old_aside, here)
+    assert "i-other" in recovery.run(old.stop_old_machines, here)
 
 
 def test_only_what_is_still_retired_is_deleted(
     recovery: Recovery, old: OldMachines, here: RecoverTask
 ) -> None:
-    ids = recovery.run(old.set_old_aside, here)
+    ids = recovery.run(old.stop_old_machines, here)
     recovery.cloud.machines.tag_instances(["i-m2"], {names.TAG_ROLE: names.ROLE_MASTER})
     recovery.cloud.machines.tag_instances(["i-theirs"], {names.TAG_ROLE: names.ROLE_RETIRED})
     task = RetireTask(
@@ -153,10 +153,10 @@ def test_a_master_that_has_lost_its_tags_rests_and_goes_with_the_others(
         instance_id="i-m1", private_ip=lost.private_ip, zone_id=lost.zone_id, role=names.ROLE_MASTER
     )
     kept(recovery.cloud, recovery.record.model_copy(update={"machines": [machine]}))
-    ids = recovery.run(old.set_old_aside, here)
+    ids = recovery.run(old.stop_old_machines, here)
     assert set(ids) == {"i-m1", "i-m2"}
     assert state(recovery)["i-m1"] == RETIRED
-    recovery.run(old.take_old_back, here)
+    recovery.run(old.restart_old_machines, here)
     assert state(recovery)["i-m1"] == MASTER
 
 
@@ -175,7 +175,7 @@ def test_in_place_a_worker_that_has_lost_its_role_works_on(
     without_role(recovery, "i-w", **left)
     worker = MachineRecord(instance_id="i-w", private_ip="192.168.0.9", zone_id="z", role=names.ROLE_WORKER)
     kept(recovery.cloud, recovery.record.model_copy(update={"machines": [worker] if indexed else []}))
-    assert recovery.run(old.set_old_aside, here) == ("i-m1", "i-m2")
+    assert recovery.run(old.stop_old_machines, here) == ("i-m1", "i-m2")
     own = recovery.cloud.machines.machines["i-w"]
     assert (own.status, own.tags.get(names.TAG_ROLE, "")) == ("Running", left.get(names.TAG_ROLE, ""))
 
@@ -186,8 +186,8 @@ def test_a_master_of_the_index_that_has_lost_its_role_rests_and_comes_back(
     without_role(recovery, "i-m1")
     master = MachineRecord(instance_id="i-m1", private_ip="192.168.0.9", zone_id="z", role=names.ROLE_MASTER)
     kept(recovery.cloud, recovery.record.model_copy(update={"machines": [master]}))
-    assert recovery.run(old.set_old_aside, here) == ("i-m1", "i-m2")
-    recovery.run(old.take_old_back, here)
+    assert recovery.run(old.stop_old_machines, here) == ("i-m1", "i-m2")
+    recovery.run(old.restart_old_machines, here)
     assert state(recovery)["i-m1"] == MASTER
 
 
@@ -197,20 +197,20 @@ def test_onto_another_a_machine_of_unknown_role_is_taken_back_too(
 ) -> None:
     without_role(recovery, "i-w", **left)
     over = here.model_copy(update={"plan": recovery.task(recovery.back_up(of=recovery.old)).plan})
-    assert "i-w" in recovery.run(old.set_old_aside, over)
+    assert "i-w" in recovery.run(old.stop_old_machines, over)
     assert state(recovery)["i-w"] == RETIRED
-    recovery.run(old.take_old_back, over)
+    recovery.run(old.restart_old_machines, over)
     assert state(recovery)["i-w"] == (left.get(names.TAG_ROLE, ""), "Running")
 
 
 def test_a_former_role_that_somebody_deleted_does_not_stop_the_undo(
     recovery: Recovery, old: OldMachines, here: RecoverTask
 ) -> None:
-    recovery.run(old.set_old_aside, here)
+    recovery.run(old.stop_old_machines, here)
     own = recovery.cloud.machines.machines["i-m1"]
     tags = {key: value for key, value in own.tags.items() if key != names.TAG_FORMER_ROLE}
     recovery.cloud.machines.machines["i-m1"] = replace(own, tags=tags)
-    recovery.run(old.take_old_back, here)
+    recovery.run(old.restart_old_machines, here)
     assert (state(recovery)["i-m1"], state(recovery)["i-m2"]) == (("", "Running"), MASTER)
 
 
@@ -228,7 +228,7 @@ def test_a_quorum_that_is_back_once_the_worker_is_leaves_every_machine_alone(
     before = state(recovery)
     recovery.cloud.machines.report = REPORT
     with pytest.raises(QuorumBackError, match="etcd has its quorum again: 2 of 2 voters healthy"):
-        recovery.run(old.set_old_aside, lost)
+        recovery.run(old.stop_old_machines, lost)
     assert state(recovery) == before
     assert all(
         names.TAG_RECOVERY not in recovery.cloud.machines.machines[each].tags for each in ("i-m1", "i-m2")
@@ -236,7 +236,7 @@ def test_a_quorum_that_is_back_once_the_worker_is_leaves_every_machine_alone(
 
 
 def test_a_loss_that_goes_on_sets_them_aside(recovery: Recovery, old: OldMachines, lost: RecoverTask) -> None:
-    assert recovery.run(old.set_old_aside, lost) == ("i-m1", "i-m2")
+    assert recovery.run(old.stop_old_machines, lost) == ("i-m1", "i-m2")
     assert state(recovery)["i-m1"] == RETIRED
 
 
@@ -252,5 +252,5 @@ def test_once_the_first_is_set_aside_what_answers_ends_nothing(
         },
     )
     recovery.cloud.api.down = 0
-    assert recovery.run(old.set_old_aside, lost) == ("i-m1", "i-m2")
+    assert recovery.run(old.stop_old_machines, lost) == ("i-m1", "i-m2")
     assert (state(recovery)["i-m1"], state(recovery)["i-m2"]) == (RETIRED, RETIRED)

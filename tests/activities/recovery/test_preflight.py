@@ -25,7 +25,8 @@ def look(recovery: Recovery) -> str:
     new = recovery.add("i-new", names.ROLE_COMING, recovery=ATTEMPT)
     try:
         recovery.run(
-            RecoveryPreflight(recovery.cloud.clients()).look_again, recovery.task(recovery.back_up(), new)
+            RecoveryPreflight(recovery.cloud.clients()).confirm_quorum_lost,
+            recovery.task(recovery.back_up(), new),
         )
     except QuorumBackError as error:
         return str(error).partition(", and nothing was disturbed yet")[0]

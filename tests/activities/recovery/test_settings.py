@@ -76,7 +76,7 @@ def test_secrets_are_encrypted_if_the_backup_or_the_target_has_it(
     recovery.run(RecoveryIdentity(recovery.cloud.clients()).stage_identity, task)
     files = files_of(recovery.opened(STAGED))
     path = api_server_of(recovery, task).get("encryption-provider-config")
-    assert plan.recovered(recovery.record).config.kubernetes.encrypt_secrets == (old or new)
+    assert plan.apply_settings(recovery.record).config.kubernetes.encrypt_secrets == (old or new)
     assert ("kubernetes.encryptSecrets" in describe_plan(plan)) == (old != new)
     assert ("kubectl replace" in describe_plan(plan)) == (new and not old)
     if not old and not new:

@@ -38,17 +38,17 @@ def test_any_answer_at_the_address_of_the_source_counts(recovery, monkeypatch, e
     monkeypatch.setattr(recovery.cloud.api, "check_health", reach)
     plan = offered(recovery, OLD)
     assert (plan.source_answers, recovery.cloud.api.server) == (answers, names.api_server(ADDRESS))
-    assert (plan.sharing_refusal(allowed=False) is not None) == answers, "its backup records nothing"
+    assert (plan.check_sharing(allowed=False) is not None) == answers, "its backup records nothing"
 
 
 def test_a_recovery_in_place_shares_nothing(recovery):
     recovery.record = recovery.record.model_copy(update={"endpoints": Endpoints(public=ADDRESS)})
     recovery.back_up()
-    assert offered(recovery).sharing_refusal(allowed=False) is None
+    assert offered(recovery).check_sharing(allowed=False) is None
 
 
 def test_an_old_offer_is_another_plan_once_the_source_answers(recovery):
     back_up_old(recovery)
     plan = offered(recovery, OLD)
-    assert plan.does_the_same(offered(recovery, OLD))
-    assert not plan.does_the_same(plan.model_copy(update={"source_answers": False}))
+    assert plan.is_equivalent_to(offered(recovery, OLD))
+    assert not plan.is_equivalent_to(plan.model_copy(update={"source_answers": False}))

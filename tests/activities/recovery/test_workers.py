@@ -48,7 +48,7 @@ def test_each_running_worker_is_renewed_and_a_problem_is_reported(
     recovery: Recovery, workers: RecoveryWorkers, here: RecoverTask
 ) -> None:
     recovery.cloud.machines.broken = {"i-b"}
-    (problem,) = recovery.run(workers.renew_workers, here)
+    (problem,) = recovery.run(workers.restart_worker_services, here)
     assert problem.startswith("i-b: restart-services on i-b")
     assert sorted(recovery.operations()) == [("i-a", "restart-services"), ("i-b", "restart-services")]
     assert recovery.cloud.api.changes == [("delete pods", "kube-system", "k8s-app=kube-proxy")]
@@ -60,7 +60,7 @@ def test_one_that_hangs_does_not_hold_up_the_others(
     monkeypatch.setattr("activities.recovery.workers.DELIVERY_TIMEOUT", timedelta(seconds=1))
     recovery.cloud.machines.hung = {"i-b"}
     begun = monotonic()
-    (problem,) = recovery.run(workers.renew_workers, here)
+    (problem,) = recovery.run(workers.restart_worker_services, here)
     assert "Cloud Assistant did not start it" in problem
     assert monotonic() - begun < 30
     assert recovery.cloud.api.changes == [("delete pods", "kube-system", "k8s-app=kube-proxy")]
@@ -74,7 +74,7 @@ def test_dns_restarts_where_its_watches_would_stay_silent(
     record = recovery.record.model_copy(update={"actual": has})
     recovery.objects[names.cluster_key(record.name)] = record.model_dump_json(by_alias=True).encode()
     recovery.cloud.api.system["deployments"] = {"coredns": addon_item("coredns")}
-    recovery.run(workers.renew_workers, here)
+    recovery.run(workers.restart_worker_services, here)
     template = recovery.cloud.api.system["deployments"]["coredns"]["spec"]["template"]
     assert ("metadata" in template) == restarted
 
@@ -105,7 +105,7 @@ def test_kube_proxy_is_restarted_within_its_pods_when_new_pods_would_be_refused(
         raise TemporaryError('failed calling webhook "guard.example.com": no endpoints available')
 
     recovery.cloud.api.admit = down
-    assert recovery.run(workers.renew_workers, here) == ()
+    assert recovery.run(workers.restart_worker_services, here) == ()
     assert recovery.cloud.api.changes == []
     assert {where for where, name in recovery.operations() if name == "restart-watchers"} == {"i-a", "i-b"}
 
@@ -119,7 +119,7 @@ def test_kube_proxy_keeps_its_pods_when_a_rule_admits_other_pods_but_not_them(re
     proxy["spec"]["template"]["spec"]["hostNetwork"] = True
     recovery.cloud.api.system["daemonsets"] = {"kube-proxy": proxy}
     recovery.cloud.api.admit = no_host_network
-    assert recovery.run(workers.renew_workers, here) == ()
+    assert recovery.run(workers.restart_worker_services, here) == ()
     assert recovery.cloud.api.changes == []
     assert {where for where, name in recovery.operations() if name == "restart-watchers"} == {"i-a", "i-b"}
 
@@ -135,12 +135,12 @@ def test_dns_is_restarted_within_its_pods_only_where_its_watches_would_stay_sile
     record = recovery.record.model_copy(update={"actual": has})
     recovery.objects[names.cluster_key(record.name)] = record.model_dump_json(by_alias=True).encode()
     recovery.cloud.api.admit = down
-    recovery.run(workers.renew_workers, here)
+    recovery.run(workers.restart_worker_services, here)
     assert ("coredns" in recovery.script("restart-watchers")) == restarted
 
 
 def test_the_new_masters_kube_proxy_is_not_replaced(recovery, workers):
     task = recovery.task(recovery.back_up(), recovery.add("i-new", names.ROLE_MASTER))
-    recovery.run(workers.renew_workers, task)
+    recovery.run(workers.restart_worker_services, task)
     spared = node(recovery, "i-new")
     assert recovery.cloud.api.changes == [("delete pods", "kube-system", "k8s-app=kube-proxy", spared)]

@@ -22,7 +22,7 @@ from wdrip.models.base.text import MAX_FAILURE_BYTES, truncate
 from wdrip.models.cluster.progress import Progress
 from wdrip.models.cluster.record import ClusterRecord, Phase
 from wdrip.nodes.exit_codes import ExitCode
-from wdrip.nodes.operations import NodeOperation
+from wdrip.nodes.launcher import NodeOperation
 
 OPERATION = NodeOperation(name="join-worker", script="echo join\n")
 LOG = "\n".join(

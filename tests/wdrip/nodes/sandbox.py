@@ -13,7 +13,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from wdrip.nodes.operations import NodeOperation, launch
+from wdrip.nodes.launcher import NodeOperation, launch
 
 _SETUP = """
 set -e

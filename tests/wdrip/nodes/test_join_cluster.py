@@ -4,7 +4,8 @@ import pytest
 
 from tests.wdrip.nodes.sandbox import Sandbox
 from wdrip.models.observation.refusal import find_refusal
-from wdrip.nodes.operations import NodeOperation, join_control_plane, join_worker
+from wdrip.nodes.launcher import NodeOperation
+from wdrip.nodes.operations import join_control_plane, join_worker
 
 BALANCER, OWN = "192.168.0.1", "192.168.0.77"
 JOIN = join_control_plane("kind: JoinConfiguration\n", "n1", "api.wdrip", BALANCER, OWN)

@@ -26,7 +26,7 @@ from wdrip.nodes.kubeadm import (
     join_config,
     kubelet_may_set,
 )
-from wdrip.nodes.operations import DISCOVERY_FILE
+from wdrip.nodes.secret_files import DISCOVERY_FILE
 
 NODE = NodeIdentity(
     name="192.168.0.77.i-bp12a2wcmbrd4383cai3",

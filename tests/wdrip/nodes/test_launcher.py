@@ -8,7 +8,7 @@ import pytest
 
 from tests.wdrip.nodes.sandbox import Sandbox
 from wdrip.nodes.exit_codes import ExitCode
-from wdrip.nodes.operations import NodeOperation, launch
+from wdrip.nodes.launcher import NodeOperation, launch
 
 
 def operation(script: str, **more: object) -> NodeOperation:

@@ -8,7 +8,7 @@ import pytest
 from tests.wdrip.nodes.sandbox import Sandbox
 from tests.world.guide import guide_config
 from wdrip.nodes import recovery_operations as recovery
-from wdrip.nodes.operations import NodeOperation, launch
+from wdrip.nodes.launcher import NodeOperation, launch
 
 NETWORK = guide_config("c1").network
 ENDPOINT = "apiserver.new.wdrip"

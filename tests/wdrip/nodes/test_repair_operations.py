@@ -24,7 +24,7 @@ from wdrip.models.observation.refusal import find_refusal
 from wdrip.nodes import repair_operations as repairs
 from wdrip.nodes.exit_codes import ExitCode
 from wdrip.nodes.kubeadm import init_config
-from wdrip.nodes.operations import BOOTSTRAP_GROUP
+from wdrip.nodes.secret_files import BOOTSTRAP_GROUP
 from wdrip.package import NEWEST_VERSION, OLDEST_VERSION, build_package
 from wdrip.package.extract import extract_binary
 

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from wdrip.errors import PermanentError
-from wdrip.nodes.operations import (
+from wdrip.nodes.secret_files import (
     BOOTSTRAP_CERTIFICATE_FILE,
     BOOTSTRAP_GROUP,
     BOOTSTRAP_TOKEN_FILE,

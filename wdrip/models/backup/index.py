@@ -232,7 +232,7 @@ class BackupIndex(_Model):
 
     def with_verdict(self, date: str, verdict: Verification) -> "BackupIndex":
         """Return this index with a new verification of a backup; unchanged if that backup is gone."""
-        entry = self.dated(date)
+        entry = self.find_entry(date)
         return self if entry is None else self.with_entry(entry.with_verdict(verdict))
 
     dated = find_entry  # Its name in 0.3.0.

@@ -198,7 +198,7 @@ class RecoverRequest(_Model, ClusterRef):
     consented: bool = False
     """Approved in advance (`--yes`): start at once, with the first good backup that can be restored."""
     allow_shared_resources: bool = Field(False, exclude_if=lambda allowed: not allowed)
-    """`consented` applies even if the source is still running; see `RecoveryPlan.sharing_refusal`."""
+    """`consented` applies even if the source is still running; see `RecoveryPlan.check_sharing`."""
     requested_by: Text = ""
 
 
@@ -218,7 +218,7 @@ class ApproveRequest(_Model, ClusterRef):
     restores: str
     """Date of the backup that was shown; no other backup is approved."""
     allow_shared_resources: bool = Field(False, exclude_if=lambda allowed: not allowed)
-    """Approve even if the source is still running; see `RecoveryPlan.sharing_refusal`."""
+    """Approve even if the source is still running; see `RecoveryPlan.check_sharing`."""
     approved_by: Text = ""
 
 

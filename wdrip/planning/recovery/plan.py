@@ -63,7 +63,7 @@ def resolve_source(
     """
     if not request.source:
         return RecoverySource(target.name, uid, key_id)
-    named = index.dated(request.date) if request.date else None
+    named = index.find_entry(request.date) if request.date else None
     itself = request.source == target.name
     if itself and (request.date is None or (named is not None and named.cluster_uid == target.uid)):
         raise InvalidInput(
@@ -143,7 +143,7 @@ def describe_unusable(
     entry: BackupEntry, source: RecoverySource, target: RecoveryTarget, sizes: Mapping[str, int]
 ) -> str:
     """Return why the backup cannot be used; empty if it can."""
-    mismatch = entry.mismatch(sizes.get(entry.path))
+    mismatch = entry.describe_mismatch(sizes.get(entry.path))
     runs = f"and {target.name}'s machines run {target.kubernetes_version}"
     problems = (
         (entry.name != source.name, f"it belongs to cluster {entry.name}"),
@@ -252,7 +252,7 @@ def _require_usable(
     usable: Sequence[BackupEntry],
 ) -> BackupEntry:
     """Return the backup with that date. It may be unverified, because a recovery verifies it first."""
-    entry = index.dated(date)
+    entry = index.find_entry(date)
     missing = _NOT_UNDERSTOOD if date in index.not_understood else f"{source.name} has no such backup"
     problem = problems_by_date[date] if entry is not None else missing
     if entry is not None and not problem:

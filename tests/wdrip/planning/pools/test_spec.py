@@ -6,7 +6,8 @@ import pytest
 
 from wdrip.models.api.node_pool import NodePoolSpec
 from wdrip.nodes.kubeadm import JoinInput, NodeIdentity, join_config
-from wdrip.nodes.operations import join_worker, launch
+from wdrip.nodes.launcher import launch
+from wdrip.nodes.operations import join_worker
 from wdrip.planning.pools.spec import MAX_BYTES, find_name_problems, find_spec_problems
 
 ZONES = ("cn-hangzhou-k", "cn-hangzhou-h")

@@ -143,7 +143,7 @@ def test_no_verified_backup_offers_one_to_be_looked_at() -> None:
     [
         ({"name": "other"}, "it belongs to cluster other"),
         ({"cluster_uid": "former"}, "an earlier cluster that was also named kubernetes-id-001"),
-        ({"key_id": "key-2"}, "sealed with a key other than the configured one"),
+        ({"key_id": "key-2"}, "encrypted with a key other than the configured one"),
         ({"kubernetes_version": "v1.21.0"}, "it is from Kubernetes v1.21.0"),
         ({"kubernetes_version": "v1.19.9"}, "it is from Kubernetes v1.19.9"),
         ({"etcd_version": "3.5.1"}, "it is from etcd 3.5.1, which etcd 3.4.23 does not read"),

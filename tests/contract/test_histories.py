@@ -28,4 +28,4 @@ async def test_the_histories_of_a_release_replay(release):
     results = await replayer.replay_workflows(histories(), raise_on_replay_failure=False)
 
     assert len(recorded) >= 8
-    assert results.replay_failures == {}
+    assert not results.replay_failures, [str(error)[:500] for error in results.replay_failures.values()]

@@ -222,7 +222,7 @@ class UnfinishedStages(_Task):
     stages: tuple[Stage, ...]
 
 
-class Recovered(_Task):
+class RecoveryResult(_Task):
     """The result of a recovery that has switched."""
 
     machine: MachineRecord
@@ -237,6 +237,9 @@ class Recovered(_Task):
     unwritten: SizesTask | None = None
     """Sizes that could not be written yet: nothing may act on the restored objects before they are."""
     unfinished: UnfinishedStages | None = None
+
+
+Recovered = RecoveryResult  # released name
 
 
 class RetireTask(_Task):

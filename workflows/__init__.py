@@ -1,1 +1,1 @@
-"""Durable sequences: thin, deterministic, one module per workflow."""
+"""Temporal workflows: deterministic, thin sequences of activities."""

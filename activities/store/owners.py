@@ -50,8 +50,8 @@ class Owners:
             store_record(bucket, record)
         return record.without_workers
 
-    @activity.defn(no_thread_cancel_exception=True)
-    def name_owner(self, task: OwnershipTask) -> None:
+    @activity.defn(name="name_owner", no_thread_cancel_exception=True)
+    def record_owner(self, task: OwnershipTask) -> None:
         """Name the workflow as the owner of a cluster that has none, because an earlier version made it:
         otherwise any installation could take it unasked."""
         record = read_record(self._clients, task.cluster)

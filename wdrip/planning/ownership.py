@@ -1,4 +1,4 @@
-"""Whether a workflow may keep a cluster, and with which epoch."""
+"""Decides whether a workflow may manage a cluster, and with which epoch."""
 
 import re
 
@@ -11,12 +11,10 @@ _LOOPBACK = re.compile(r" at (localhost|127\.0\.0\.1):")
 def choose_epoch(
     name: str, epoch: int, owner: Owner | None, *, run: str, installation: str, take_over: bool
 ) -> int:
-    """The epoch with which the workflow whose first run is `run` keeps the cluster `name`: the present one if
-    the workflow has it already, otherwise the next.
+    """Return the current epoch if the workflow whose first run is `run` already owns the cluster, otherwise
+    the next one. `epoch` is the highest known. `owner` is None for clusters of 0.3.0 and earlier.
 
-    epoch: the highest that is known. owner: who has it; None: the cluster is older than owners.
-
-    Raises InvalidInput when another installation keeps the cluster, unless `take_over` is set.
+    Raises InvalidInput if another installation manages the cluster, unless `take_over` is set.
     """
     if owner is None:
         return epoch + 1
@@ -44,11 +42,11 @@ def has_address(owner: Owner, installation: str) -> bool:
 
 
 def require_installation(name: str, owner: Owner, installation: str) -> None:
-    """Raise InvalidInput when another installation keeps the cluster `name`."""
+    """Raise InvalidInput if another installation manages the cluster `name`."""
     if not is_installation(owner, installation):
         raise InvalidInput(
             "name",
-            f"{name} has been kept by another installation of wdrip since {owner.since:%Y-%m-%d %H:%M} UTC: "
-            f"{owner.installation}",
+            f"{name} has been managed by another installation of wdrip "
+            f"since {owner.since:%Y-%m-%d %H:%M} UTC: {owner.installation}",
             f"if it no longer runs or should stop, take the cluster over: `wdrip adopt {name} --take-over`",
         )

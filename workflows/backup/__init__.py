@@ -1,1 +1,1 @@
-"""Taking one backup, and verifying one."""
+"""Workflows that take, copy and verify backups."""

@@ -10,46 +10,41 @@ with workflow.unsafe.imports_passed_through():
     from activities.tasks import CopyTask
     from wdrip.models.backup.requests import CopyRequest
     from wdrip.names import Queue
-from workflows.common.failures import plain, reason
+from workflows.backup.common import RETENTION_DEADLINE, show_details
+from workflows.common.failures import describe_failure, unwrap
 from workflows.common.run_activity import run_activity
-from workflows.common.visibility import show_details
 
 OPERATION = "copy"
-"""Value of the search attribute `WdripOperation` of these workflows."""
+"""The value of the search attribute `WdripOperation`."""
 
-_COPY = timedelta(minutes=60)
-"""8 GiB, etcd's largest database, at 5 MB/s to another region."""
-_RETAIN = timedelta(minutes=10)
+_COPY_DEADLINE = timedelta(minutes=60)
+"""Enough for 8 GiB, etcd's largest database, at 5 MB/s to another region."""
 
 
 @workflow.defn(name="CopyBackup")
 class CopyBackup:
-    """Copies one backup, and removes surplus copies.
+    """Copies one backup, and removes expired copies.
 
     Separate from `Backup`, so that a slow or failing second bucket never delays the next backup.
     """
 
     @workflow.run
     async def run(self, request: CopyRequest) -> None:
-        """Fails with PermanentError when the backup could not be copied; the next backup is copied again."""
+        """Fails with PermanentError if the backup could not be copied. The next backup is still copied."""
         subject = f"Copy of backup {request.date} of {request.cluster}"
         show_details(request, OPERATION, f"{subject}: started")
         try:
             await run_activity(
                 Copies.copy_backup,
                 CopyTask(cluster=request.key, date=request.date),
-                summary=f"Copy backup {request.date} of {request.cluster} into the second bucket",
-                deadline=_COPY,
-                queue=Queue.BACKUPS,
+                f"Copy backup {request.date} of {request.cluster} into the second bucket",
+                _COPY_DEADLINE,
+                Queue.BACKUPS,
             )
             retained = await run_activity(
-                Copies.retain_copies,
-                request.key,
-                summary="Remove surplus copies",
-                deadline=_RETAIN,
-                queue=Queue.BACKUPS,
+                Copies.retain_copies, request.key, "Remove expired copies", RETENTION_DEADLINE, Queue.BACKUPS
             )
         except FailureError as error:
-            show_details(request, OPERATION, f"{subject}: failed: {reason(error)}")
-            raise plain(error) from error
+            show_details(request, OPERATION, f"{subject}: failed: {describe_failure(error)}")
+            raise unwrap(error) from error
         show_details(request, OPERATION, f"{subject}: done; removed: {', '.join(retained.removed) or 'none'}")

@@ -14,97 +14,92 @@ with workflow.unsafe.imports_passed_through():
     from wdrip import names
     from wdrip.models.backup.index import BackupEntry
     from wdrip.models.backup.requests import BackupRequest, CopyRequest, VerifyRequest
+    from wdrip.models.cluster.matching import find_missing_field
     from wdrip.names import Queue
+from workflows.backup.common import READ_DEADLINE, RETENTION_DEADLINE, find_cluster, show_details, show_region
 from workflows.backup.copy import CopyBackup
 from workflows.backup.verify import VerifyBackup
-from workflows.common.failures import plain, reason
-from workflows.common.rejections import reject_incomplete
-from workflows.common.run_activity import run_activity, wait_for_completion
-from workflows.common.visibility import show_details, show_region
+from workflows.common.failures import describe_failure, unwrap
+from workflows.common.rejections import reject_if
+from workflows.common.run_activity import MAX_SUMMARY_LENGTH, run_activity, wait_for_completion
 
 OPERATION = "backup"
-"""Value of the search attribute `WdripOperation` of these workflows."""
+"""The value of the search attribute `WdripOperation`."""
 
 BACKED_UP = "backed_up"
-"""Signal of the `Cluster` workflow."""
+"""A signal of the `Cluster` workflow."""
 
-_LOOK = timedelta(minutes=2)
-_TAKE = timedelta(minutes=30)
-"""8 GiB, etcd's largest database, at 10 MB/s there and back."""
-_RETAIN = timedelta(minutes=10)
+_TAKE_DEADLINE = timedelta(minutes=30)
+"""Enough for 8 GiB, etcd's largest database, to be uploaded and read back at 10 MB/s."""
 
 
 @workflow.defn(name="Backup")
 class Backup:
-    """Takes one backup and removes surplus ones. Its id is derived from the cluster, so two at once are
-    one."""
+    """Takes one backup and removes expired ones. Its id names the cluster, so only one runs at a time."""
 
     @workflow.run
     async def run(self, request: BackupRequest) -> BackupEntry:
-        """The backup's entry in the index.
+        """Return the backup's entry in the index.
 
-        Fails with ApplicationError (InvalidInput: no such cluster, it does not run, or the request does not
+        Fails with ApplicationError (InvalidInput: no such cluster, it is not running, or the request does not
         say which cluster of that name it means) or PermanentError.
         """
         show_details(request, OPERATION, f"Backup of {request.cluster} {request.reason}: started")
         try:
-            entry = await self._take(request)
+            return await self._take(request)
         except FailureError as error:
             show_details(
-                request, OPERATION, f"Backup of {request.cluster} {request.reason} failed: {reason(error)}"
+                request,
+                OPERATION,
+                f"Backup of {request.cluster} {request.reason} failed: {describe_failure(error)}",
             )
-            raise plain(error) from error
-        return entry
+            raise unwrap(error) from error
 
     async def _take(self, request: BackupRequest) -> BackupEntry:
-        reject_incomplete(request.cluster, request)
-        found = await run_activity(
-            Backups.find_cluster,
-            request,
-            summary=f"Read the entry of {request.cluster}",
-            deadline=_LOOK,
-            queue=Queue.PASSES,
-        )
-        show_region(found)
-        # Whoever takes the cluster over from now on ends this backup.
-        request = request.model_copy(update={"epoch": found.epoch})
+        reject_if(find_missing_field(request.cluster, request))
+        cluster = await find_cluster(request)
+        show_region(cluster.region)
+        # With the epoch, a takeover from now on ends this backup.
+        request = request.model_copy(update={"epoch": cluster.epoch})
         entry = await run_activity(
             Backups.take_backup,
             BackupTask(cluster=request.key, reason=request.reason, attempt_id=workflow.info().run_id),
-            summary=f"Take a backup of {request.cluster} {request.reason}"[:180],
-            deadline=_TAKE,
-            queue=Queue.BACKUPS,
+            f"Take a backup of {request.cluster} {request.reason}"[:MAX_SUMMARY_LENGTH],
+            _TAKE_DEADLINE,
+            Queue.BACKUPS,
         )
-        await self._report(request)
-        await self._copy(request, entry)
-        words = f"Backup {entry.date} of {entry.name} taken: {entry.size} bytes, revision {entry.revision}"
+        await self._signal_cluster(request)
+        await self._start_copy(request, entry)
+        details = f"Backup {entry.date} of {entry.name} taken: {entry.size} bytes, revision {entry.revision}"
         try:
             retained = await run_activity(
                 Backups.retain_backups,
                 request.key,
-                summary="Remove surplus backups",
-                deadline=_RETAIN,
-                queue=Queue.BACKUPS,
+                "Remove expired backups",
+                RETENTION_DEADLINE,
+                Queue.BACKUPS,
             )
         except FailureError as error:
-            # The backup exists; the next one removes surplus ones.
-            show_details(request, OPERATION, f"{words}; older ones could not be removed: {reason(error)}")
+            # The backup exists; the next one removes expired ones.
+            show_details(
+                request, OPERATION, f"{details}; older ones could not be removed: {describe_failure(error)}"
+            )
             return entry
-        words += f"; removed: {', '.join(retained.removed) or 'none'}"
+        details += f"; removed: {', '.join(retained.removed) or 'none'}"
         if retained.lost:
-            words += (
+            details += (
                 f"; missing from the bucket, although wdrip did not remove them: {', '.join(retained.lost)}"
             )
         if retained.not_understood:
-            words += (
+            details += (
                 f"; not understood by this version, and left unchanged: {', '.join(retained.not_understood)}"
             )
-        show_details(request, OPERATION, words)
+        show_details(request, OPERATION, details)
         return entry
 
-    async def _copy(self, request: BackupRequest, entry: BackupEntry) -> None:
-        """Start the copy into a second bucket, if the policy wants one. While an earlier one still runs, this
-        backup gets none."""
+    async def _start_copy(self, request: BackupRequest, entry: BackupEntry) -> None:
+        """Start the copy into a second bucket, if the policy wants one. If an earlier copy is still running,
+        this backup is not copied."""
         if entry.second_copy is None or entry.second_copy.copied_at is not None:
             return
         with suppress(WorkflowAlreadyStartedError):
@@ -117,39 +112,33 @@ class Backup:
                 parent_close_policy=ParentClosePolicy.ABANDON,
             )
 
-    async def _report(self, request: BackupRequest) -> None:
+    async def _signal_cluster(self, request: BackupRequest) -> None:
         """Signal the cluster's workflow; otherwise its status of the backups would be minutes old."""
         handle = workflow.get_external_workflow_handle(names.cluster_workflow_id(request.cluster))
         try:
             await handle.signal(BACKED_UP)
         except FailureError as error:
-            # No workflow keeps the cluster; the backup exists anyway.
-            workflow.logger.info("the cluster's workflow could not be signalled: %s", reason(error))
+            # The cluster is unmanaged; the backup exists anyway.
+            workflow.logger.info("the cluster's workflow could not be signalled: %s", describe_failure(error))
 
 
 @workflow.defn(name="ScheduledBackup")
 class ScheduledBackup:
     """Starts `Backup` unless one is running, and a drill when one is due.
 
-    A schedule gives its workflows ids of their own.
+    It exists because a schedule adds a timestamp to the workflow id, so the id cannot act as a lock.
     """
 
     @workflow.run
     async def run(self, request: BackupRequest) -> str:
-        """The date of the backup, or why none was taken.
+        """Return the date of the backup, or why none was taken.
 
-        A schedule of an earlier version lacks the cluster's uid until the cluster's workflow writes it again.
+        A schedule from an older version lacks the cluster's uid until the cluster's workflow rewrites it.
         """
         show_details(request, OPERATION, f"Backup of {request.cluster} {request.reason}")
         if not request.uid:
-            found = await run_activity(
-                Backups.find_cluster,
-                request,
-                summary=f"Read the entry of {request.cluster}",
-                deadline=_LOOK,
-                queue=Queue.PASSES,
-            )
-            request = request.model_copy(update={"uid": found.uid})
+            cluster = await find_cluster(request)
+            request = request.model_copy(update={"uid": cluster.uid})
         try:
             handle = await workflow.start_child_workflow(
                 Backup.run,
@@ -161,22 +150,20 @@ class ScheduledBackup:
         except WorkflowAlreadyStartedError:
             return "a backup is already running"
         entry: BackupEntry = await wait_for_completion(handle)
-        await self._drill(request)
+        await self._start_due_drill(request)
         return entry.date
 
-    async def _drill(self, request: BackupRequest) -> None:
-        """Start a drill when one is due; it may take longer than the time until the next backup."""
+    async def _start_due_drill(self, request: BackupRequest) -> None:
+        """Start a drill when one is due, without waiting: it may outlast the next backup."""
         try:
             date = await run_activity(
-                Drills.find_due_drill,
-                request,
-                summary="Check whether a drill is due",
-                deadline=_LOOK,
-                queue=Queue.PASSES,
+                Drills.find_due_drill, request, "Check whether a drill is due", READ_DEADLINE, Queue.PASSES
             )
         except FailureError as error:
             # The next backup checks again.
-            show_details(request, OPERATION, f"could not check whether a drill is due: {reason(error)}")
+            show_details(
+                request, OPERATION, f"could not check whether a drill is due: {describe_failure(error)}"
+            )
             return
         if not date:
             return

@@ -1,1 +1,1 @@
-"""One workflow a cluster: its requests, and the loop that keeps it."""
+"""The `Cluster` workflow, one for each cluster: its requests, long operations and reconcile loop."""

@@ -1,7 +1,7 @@
-"""When a cluster's workflow continues as new, and on which version of wdrip the new run begins.
+"""When a cluster's workflow continues as new, and on which version of wdrip the new run starts.
 
-The workflow is pinned: a run stays on the version on which it began, whose workers carry out all of its
-steps. A new run begins on the version that takes this cluster then: the current one, or the ramping one.
+The workflow is pinned: a run stays on the version on which it started. A new run starts on the version that
+Temporal then assigns to the cluster, which is the current or the ramping one.
 """
 
 from typing import NoReturn
@@ -13,16 +13,16 @@ from workflows.cluster.state import ClusterState
 
 
 def is_new_run_due() -> bool:
-    """Whether the history is long enough, or another version of wdrip takes this cluster from now on.
+    """True if the history is long, or the cluster is now assigned to another version of wdrip.
 
-    Temporal reports both with each workflow task: an idle run learns of another version with the next task.
+    Temporal reports both with each workflow task, so an idle run finds out with its next task.
     """
     info = workflow.info()
     return info.is_continue_as_new_suggested() or info.is_target_worker_deployment_version_changed()
 
 
 def begin_new_run(state: ClusterState) -> NoReturn:
-    """End this run, between two steps; the next run continues from this run's memory."""
+    """Continue as new with this state. Call it only between steps."""
     workflow.continue_as_new(
         state.trimmed(), initial_versioning_behavior=ContinueAsNewVersioningBehavior.AUTO_UPGRADE
     )

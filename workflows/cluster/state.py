@@ -1,6 +1,8 @@
-"""The `Cluster` workflow's memory."""
+"""The `Cluster` workflow's state. `ClusterState` is passed from run to run; `RunState` lasts for one run."""
 
+import asyncio
 from collections.abc import Iterable
+from dataclasses import dataclass
 from datetime import datetime, timedelta
 from itertools import accumulate
 from typing import Annotated, Any, Self
@@ -20,9 +22,11 @@ from pydantic import (
     field_serializer,
     model_validator,
 )
+from temporalio.exceptions import ApplicationError
 
-from activities.reconcile.tasks import NOT_SEEN_YET, Forget, ObservationSummary, Pass, PassTask
+from activities.reconcile.tasks import Forget, ObservationSummary, Pass, PassTask
 from activities.tasks import SizesTask, UnfinishedStages
+from wdrip.models.api.conditions import Reason
 from wdrip.models.backup.health import BackupHealth
 from wdrip.models.base.workflow_state import read_workflow_state
 from wdrip.models.cluster.operation import MAX_OPERATIONS, Operation
@@ -34,45 +38,46 @@ from wdrip.models.reconcile.decision import Act, Wait
 from wdrip.models.reconcile.memory import Attempt, Memory, latest_attempts
 from wdrip.models.recovery.plan import Offer
 
+RECONCILE, RECOVER = "keep", "recover"
+"""Values of `Progress.operation`: while a running cluster is reconciled, and during a recovery."""
+
 MOST_BYTES = 200_000
-"""Limit of the state as JSON when a run continues as another: a tenth of what Temporal accepts in one
-payload."""
+"""The size limit of the state as JSON at continue-as-new: a tenth of Temporal's limit for a payload."""
 
 STATE_FORMAT = 2
-"""Of `ClusterState.format`. wdrip 0.2.0 and earlier wrote none: see `starters.client.legacy_state`."""
+"""wdrip 0.2.0 and earlier wrote no `ClusterState.format`: see `starters.client.legacy_state`."""
 
-
-_MEMORY = (("reconcile",), ("progress",))
-"""Fields that a run which cannot read them starts without: the next pass finds again what matters."""
-_NEEDED = (("reconcile", "scale"), ("reconcile", "forget"), ("progress", "phase"))
-_NOTES = ("attempts", "operations", "unreported", "steps")
+_DISPENSABLE = (("reconcile",), ("progress",))
+"""A run that cannot read something below these paths starts without it; the next pass observes it again."""
+_REQUIRED = (("reconcile", "scale"), ("reconcile", "forget"), ("progress", "phase"))
+_LISTS = ("attempts", "operations", "unreported", "steps")
 
 MAX_ATTEMPTS = 50
-"""Limit of attempts that the bucket may not have yet, for growing pools and for all other steps, and of those
-that no status reports yet; the latest are kept. The same limit applies to what wdrip 0.2.0 remembered."""
+"""How many of the latest attempts the state holds: this many for growing pools, for all other steps, and for
+those without an Event yet. It also limits the attempts that are taken over from wdrip 0.2.0."""
 
-LATE_WRITER = timedelta(minutes=5)
-"""How long a cancelled activity may still write a memory without the newest attempts."""
+_LATE_WRITE_WINDOW = timedelta(minutes=5)
+"""For this long, a cancelled activity can still overwrite the latest attempts in the bucket's memory."""
 
 
-def _without_workers(record: ClusterRecord | None) -> ClusterRecord | None:
+def _drop_workers(record: ClusterRecord | None) -> ClusterRecord | None:
     return record and record.without_workers
 
 
-def _understood(offer: Any, validate: ValidatorFunctionWrapHandler) -> Offer | None:
-    """None for an offer of which this version does not know a part, e.g. a stage: without it, the plan would
-    do something else than was shown. It is planned again. One that was approved is not left out."""
+def _drop_unknown_offer(offer: Any, validate: ValidatorFunctionWrapHandler) -> Offer | None:
+    """Drop an offer with a part that this version does not know, e.g. a stage, so that it is planned again.
+    Without that part it would not do what the user saw. An approved offer is never dropped: this raises."""
     try:
-        found: Offer | None = validate(offer)
+        parsed: Offer | None = validate(offer)
     except ValidationError:
         if isinstance(offer, dict) and offer.get("approved_by"):
             raise
         return None
-    return found
+    return parsed
 
 
-def _with_key(sizes: Any) -> Any:
-    """0.3.0 wrote the cluster's record in place of its key."""
+def _replace_record_with_key(sizes: Any) -> Any:
+    """Convert a `SizesTask` of 0.3.0, which had the cluster's record instead of its key."""
     if not isinstance(sizes, dict) or "record" not in sizes:
         return sizes
     record = sizes["record"]
@@ -81,48 +86,44 @@ def _with_key(sizes: Any) -> Any:
 
 
 class ReconcileState(BaseModel):
-    """What the loop remembers from one turn to the next. Whatever grows with the cluster is in the bucket."""
+    """What the reconcile loop needs between passes. Anything that grows with the cluster is in the bucket."""
 
     model_config = ConfigDict(extra="ignore")
 
     attempts: list[Attempt] = Field(default_factory=list)
-    """The latest, oldest first: the memory in the bucket may not have them yet."""
+    """The latest attempts, oldest first, which the memory in the bucket may not have yet."""
     attempts_at: AwareDatetime | None = None
-    """When the latest of them were added."""
+    """When attempts were last added."""
     memory_version: int = 0
-    """Version of the newest known memory in the bucket; 0: none."""
+    """The highest known version of the memory in the bucket; 0 if there is none."""
     seed: Memory | None = None
-    """What an earlier version remembered, until a pass has written it to the bucket."""
+    """The memory from a version that stored it in the workflow, until a pass has written it to the bucket."""
     forget: Forget = Forget.NOTHING
-    """Which part of that memory belongs to another cluster, until a pass has rewritten it."""
+    """The part of the bucket's memory that a recovery made obsolete, until a pass has rewritten it."""
     looked: ObservationSummary | None = None
     """What the last pass observed; None before the first."""
     seen: str = ""
-    """What the last watch observed; the next one compares with it, so that no change between two is
-    missed."""
+    """A digest of what the last watch observed. The next watch compares with it, so no change is missed."""
     scale: ScaleRequest | None = None
     """An accepted `scale` that has not been written to the MasterSet yet."""
     operations: list[Operation] = Field(default_factory=list)
     """Oldest first."""
     unreported: list[Attempt] = Field(default_factory=list)
-    """Attempts without an Event in the cluster."""
+    """Attempts for which no Event has been written yet."""
     backups: BackupHealth | None = None
     """The health of the backups, from the last check; None before the first."""
     backups_seen: AwareDatetime | None = None
-    """When that check was."""
     addons: AddonHealth | None = None
-    """Health of the add-ons after the latest recovery, checked until they are healthy; None: there was
-    none."""
+    """The health of the add-ons, which is checked only after a recovery and until they are healthy."""
     addons_seen: AwareDatetime | None = None
-    """When they were last checked."""
     unfinished: UnfinishedStages | None = None
-    """Of the latest recovery; retried whenever the add-ons are checked."""
+    """Stages of the latest recovery that are retried whenever the add-ons are checked."""
     last_step: str = ""
     """`Act.key` of the last step; empty when another decision followed it."""
     repeated: int = 0
     """How often that step ran in a row."""
     quiet: int = 0
-    """Waits since something last happened."""
+    """The number of waits since something last happened, for the backoff."""
 
     def remember(self, operation: Operation) -> None:
         """Add an operation; the oldest are dropped."""
@@ -135,23 +136,23 @@ class ReconcileState(BaseModel):
         self.unreported = [*self.unreported, *new][-MAX_ATTEMPTS:]
 
     def remember_pass(self, task: PassTask, found: Pass, now: datetime) -> None:
-        """What is known after a pass."""
+        """Update the state from the result of a pass."""
         self.looked = found.looked
         if found.memory_version is not None:
             self.memory_version = max(self.memory_version, found.memory_version)
             self.forget, self.seed = Forget.NOTHING, None
-            if self.attempts_at is None or now - self.attempts_at > LATE_WRITER:
+            if self.attempts_at is None or now - self.attempts_at > _LATE_WRITE_WINDOW:
                 self.attempts = []
         if found.reported:
-            self.unreported = [each for each in self.unreported if each not in task.unreported]
+            self.unreported = [attempt for attempt in self.unreported if attempt not in task.unreported]
         decision = found.decision
-        waits = isinstance(decision, Wait) and decision.condition == NOT_SEEN_YET
+        waits = isinstance(decision, Wait) and decision.reason_code == Reason.NOT_SEEN_YET
         if not waits and not (isinstance(decision, Act) and decision.key == self.last_step):
             self.last_step, self.repeated = "", 0
 
-    def forget_former(self, *, in_place: bool) -> None:
-        """Start over after a recovery: earlier observations and attempts belong to another cluster. In place,
-        the workers still belong to this one, and their memory is kept."""
+    def reset_after_recovery(self, *, in_place: bool) -> None:
+        """Discard the observations and attempts from before a recovery. After a recovery in place the worker
+        nodes are the same, so their memory is preserved."""
         fresh = ReconcileState(
             operations=self.operations,
             memory_version=self.memory_version,
@@ -160,101 +161,126 @@ class ReconcileState(BaseModel):
         for name in type(self).model_fields:
             setattr(self, name, getattr(fresh, name))
 
+    forget_former = reset_after_recovery  # type: ignore[pydantic-field]  # released name
 
-class Retiring(BaseModel):
-    """Machines that a recovery has set aside, until they may be deleted."""
+
+class MachinesToRetire(BaseModel):
+    """The machines that a recovery stopped. They are deleted once the cluster is complete and backed up."""
 
     model_config = ConfigDict(extra="forbid", frozen=True)
 
     attempt_id: str
     instance_ids: tuple[str, ...]
     after: AwareDatetime | None = None
-    """Not before this time; None: as soon as the recovered cluster is complete and backed up."""
+    """The time of the next try, after a failed one."""
 
     def is_due(self, now: datetime) -> bool:
-        """Whether they may be deleted, once the masters need no step."""
         return self.after is None or now >= self.after
+
+
+Retiring = MachinesToRetire  # released name
 
 
 class ClusterState(BaseModel):
     """Input of the `Cluster` workflow, and all that it carries from one run to the next.
 
-    A starter gives the name; to keep or delete a cluster whose workflow is gone it gives the record, too.
+    A client sets only the name. To adopt or delete a cluster whose workflow is gone, it also sets the record.
     """
 
     model_config = ConfigDict(extra="ignore")
 
     @model_validator(mode="wrap")
     @classmethod
-    def _of_another_version(cls, document: Any, validate: ModelWrapValidatorHandler[Self]) -> Self:
-        return read_workflow_state(document, validate, memory=_MEMORY, needed=_NEEDED, notes=_NOTES)
+    def _read_any_version(cls, document: Any, validate: ModelWrapValidatorHandler[Self]) -> Self:
+        return read_workflow_state(document, validate, memory=_DISPENSABLE, needed=_REQUIRED, notes=_LISTS)
 
     cluster: str
     format: int = STATE_FORMAT
-    """Version of the format that was written."""
-    record: Annotated[ClusterRecord | None, AfterValidator(_without_workers)] = None
-    """Without workers: the index names them."""
+    record: Annotated[ClusterRecord | None, AfterValidator(_drop_workers)] = None
+    """Without the worker nodes, which only the index lists."""
     record_unsaved: bool = False
-    """Whether the index is out of date: no pass reads it before it is updated."""
+    """True if the index entry is stale. No pass runs until it is written."""
     bucket: str = ""
-    """The bucket whose index has the record; the record does not contain it; empty: unknown."""
+    """The name of the bucket that has the record; empty if unknown."""
     progress: Progress = Field(default_factory=Progress)
     create: CreateRequest | None = None
     """An accepted create that has not begun."""
     delete: DeleteRequest | None = None
-    """An accepted delete that has not begun."""
+    """An accepted delete, queued or running."""
     reconcile: ReconcileState = Field(default_factory=ReconcileState)
-    offer: Annotated[Offer | None, WrapValidator(_understood)] = None
-    """A recovery that waits for consent or for its turn."""
+    offer: Annotated[Offer | None, WrapValidator(_drop_unknown_offer)] = None
+    """A recovery that is waiting for approval or, once approved, is queued."""
     lost_since: AwareDatetime | None = None
     """When an observation first found the quorum permanently lost."""
     recovered_by_itself: AwareDatetime | None = None
-    """When wdrip last began a recovery without a person's consent."""
-    retiring: Retiring | None = None
+    """When wdrip last started a recovery without a user's approval."""
+    retiring: MachinesToRetire | None = None
     has_owner: bool = False
-    """Whether the bucket names this workflow as the cluster's owner; 0.3.0 and earlier wrote no owner."""
+    """True if the bucket records this workflow as the owner. 0.3.0 and earlier recorded no owner."""
     taken_over: str = ""
-    """Why this workflow no longer keeps the cluster: another one does; empty while it keeps it."""
-    unwritten: Annotated[SizesTask | None, BeforeValidator(_with_key)] = None
-    """Sizes that a recovery must still write: nothing acts on the restored objects before."""
+    """The error that showed that another workflow manages the cluster now; empty until then."""
+    unwritten: Annotated[SizesTask | None, BeforeValidator(_replace_record_with_key)] = None
+    """Sizes that a recovery must still write. Until then, nothing acts on the restored objects."""
 
     @field_serializer("unwritten", mode="wrap")
-    def _with_record(self, sizes: SizesTask | None, write: SerializerFunctionWrapHandler) -> Any:
-        """With the cluster's record, which 0.3.0 needs after a roll-back."""
+    def _add_record(self, sizes: SizesTask | None, write: SerializerFunctionWrapHandler) -> Any:
+        """Add the cluster's record, which 0.3.0 needs after a rollback."""
         return sizes and {**write(sizes), "record": self.record}
 
     def begin(self, operation: str, phase: Phase | None = None) -> None:
-        """An operation begins, and with it a new phase, if one is given. The last result is forgotten:
-        `watch` must not take it for this operation's."""
+        """Begin an operation. Clear the last result, which `wdrip watch` would take for this one's."""
         progress = self.progress
         progress.operation, progress.phase = operation, phase or progress.phase
         progress.failure, progress.condition, progress.settled = "", "", None
 
     def reach(self, phase: Phase) -> None:
-        """The operation has brought the cluster into that phase."""
+        """Set the phase that the operation has reached."""
         self.progress.phase = phase
 
     def fail(self, why: str, phase: Phase = Phase.FAILED) -> None:
-        """The operation has failed, and leaves the cluster in that phase."""
+        """Mark the operation as failed, with the phase in which it leaves the cluster."""
         self.progress.failure, self.progress.phase = why, phase
 
     def trimmed(self) -> "ClusterState":
-        """The state for the next run: unchanged, or trimmed to `MOST_BYTES`.
+        """Return the state for the next run, trimmed to `MOST_BYTES`.
 
-        Information for people is dropped first, oldest first: finished operations, then Events that wait for
-        the API server. Requests, offers, and what prevents a step from being repeated stay.
+        Only information for users is dropped, oldest first: finished operations, then unwritten Events.
+        Requests, offers and whatever prevents a step from being repeated are preserved.
         """
-        kept, excess = self, self._bytes() - MOST_BYTES
+        state, excess = self, self._count_bytes() - MOST_BYTES
         for name in ("operations", "unreported"):
             if excess <= 0:
                 break
             items = getattr(self.reconcile, name)
-            sizes = list(accumulate(len(each.model_dump_json().encode()) + 1 for each in items))
-            gone = next((count for count, size in enumerate(sizes, 1) if size >= excess), len(items))
-            reconcile = kept.reconcile.model_copy(update={name: items[gone:]})
-            kept = kept.model_copy(update={"reconcile": reconcile})
-            excess = kept._bytes() - MOST_BYTES
-        return kept
+            sizes = list(accumulate(len(item.model_dump_json().encode()) + 1 for item in items))
+            dropped = next((count for count, size in enumerate(sizes, 1) if size >= excess), len(items))
+            reconcile = state.reconcile.model_copy(update={name: items[dropped:]})
+            state = state.model_copy(update={"reconcile": reconcile})
+            excess = state._count_bytes() - MOST_BYTES
+        return state
 
-    def _bytes(self) -> int:
+    def _count_bytes(self) -> int:
         return len(self.model_dump_json().encode())
+
+
+@dataclass
+class RunState:
+    """What one run needs in memory only. None of it is stored or passed to the next run."""
+
+    search_attributes: dict[str, str]
+    """Their current values, so that only changes are upserted."""
+    memo_written: bool = False
+    reconcile_label: str = ""
+    """The kind of the running step or the reason code of the wait, for `WdripOperation`; empty if idle."""
+    validating_create: bool = False
+    rejection: ApplicationError | None = None
+    """Why an update that could have started this workflow failed."""
+    ownership_only: bool = False
+    """True if `adopt` took over a cluster that is not Running, so that this workflow has nothing to do."""
+    create_cancelled: bool = False
+    """True if the workflow was cancelled before the cluster was complete."""
+    cancellation_rejected: bool = False
+    """True if the workflow was cancelled later, and continues anyway."""
+    create_task: asyncio.Task[None] | None = None
+    interruptible_task: asyncio.Task[str | None] | None = None
+    """The current iteration of the reconcile loop, or the running operation if it is interruptible."""

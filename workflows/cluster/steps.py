@@ -1,6 +1,6 @@
-"""Each kind of step, once: its activity, title, deadline and subjects.
+"""The activity, title and deadline of each kind of step that a pass can decide on.
 
-What planning must know of it is beside the enum (wdrip/models/reconcile/step_kind.py).
+What the planners need to know about a kind is in wdrip/models/reconcile/step_kind.py.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -23,74 +23,74 @@ with workflow.unsafe.imports_passed_through():
     from wdrip.models.reconcile.memory import Attempt, Outcome, pool_group
     from wdrip.models.reconcile.step_kind import StepKind
 from workflows.common.progress import StepInfo
-from workflows.common.run_activity import run_activity
+from workflows.common.run_activity import MAX_SUMMARY_LENGTH, run_activity
 
 Subjects = Sequence[tuple[str, str]]
-"""Subject and group of each attempt, see `Attempt`."""
+"""The `Attempt.subject` and `Attempt.group` of each attempt of a step."""
+
+_MAX_NAMED_MACHINES = 5
 
 
-def _one(step: Act) -> Subjects:
+def _by_target(step: Act) -> Subjects:
     return [(step.target.subject, step.group)]
 
 
-def _zones(step: Act) -> Subjects:
+def _by_zone(step: Act) -> Subjects:
     return [(zone, step.group) for zone in sorted({launch.zone_id for launch in step.target.launches})]
 
 
-def _pools(step: Act) -> Subjects:
+def _by_pool(step: Act) -> Subjects:
     return [("", pool_group(pool)) for pool in sorted({launch.node_pool for launch in step.target.launches})]
 
 
-def _machines(step: Act) -> Subjects:
+def _by_machine(step: Act) -> Subjects:
     return [(instance_id, step.group) for instance_id in step.target.instance_ids]
 
 
 @dataclass(frozen=True)
 class StepSpec:
-    """What the workflow must know of a kind of step."""
+    """What the workflow needs to know about a kind of step."""
 
     activity: Callable[[Any, StepTask], StepResult] | None
-    """None: a backup is taken as every backup is."""
+    """None for a backup, which uses the same activity as every other backup."""
     title: str
-    """With `{subject}`."""
+    """May contain `{subject}`."""
     minutes: int = 10
-    """Its deadline, including repetitions after lost replies."""
-    subjects: Callable[[Act], Subjects] = _one
-    """The subjects under which a step that failed as a whole is remembered."""
-    reported: bool = False
-    """Whether `kubectl get nodepool` shows its progress: machines as they start, and the budget that blocks a
-    drain."""
+    """The deadline, including retries."""
+    subjects: Callable[[Act], Subjects] = _by_target
+    """Returns the subjects that each get a failed attempt if the whole activity fails."""
+    reports_progress: bool = False
+    """True if `kubectl get nodepool` shows its progress: starting machines, or what blocks a drain."""
 
 
-# The longest leave room for a slow installation and a database of several GiB; a minute is usual.
+# A step usually takes a minute. The longest deadlines allow for a slow install and a database of several GiB.
 STEP_SPECS: Mapping[StepKind, StepSpec] = {
-    StepKind.LAUNCH_MASTER: StepSpec(
-        MasterSteps.launch_master, "Start masters' machines in {subject}", minutes=30, subjects=_zones
+    StepKind.LAUNCH_MASTER: StepSpec(MasterSteps.launch_master, "Launch masters in {subject}", 30, _by_zone),
+    StepKind.JOIN_ETCD: StepSpec(MasterSteps.join_etcd, "Add {subject} to etcd as a learner", 30),
+    StepKind.PROMOTE_MEMBER: StepSpec(
+        MasterSteps.promote_member, "Promote {subject} to a voting etcd member"
     ),
-    StepKind.JOIN_ETCD: StepSpec(MasterSteps.join_etcd, "Let {subject} join etcd as a learner", minutes=30),
-    StepKind.PROMOTE_MEMBER: StepSpec(MasterSteps.promote_member, "Let {subject} vote in etcd"),
     StepKind.JOIN_CONTROL_PLANE: StepSpec(
-        MasterSteps.join_control_plane, "Start the control plane on {subject}", minutes=20, subjects=_machines
+        MasterSteps.join_control_plane, "Start the control plane on {subject}", 20, _by_machine
     ),
-    StepKind.SET_BACKENDS: StepSpec(
-        MasterSteps.set_backends, "Put exactly these masters behind the load balancer: {subject}"
-    ),
+    StepKind.SET_BACKENDS: StepSpec(MasterSteps.set_backends, "Set the load balancer's backends: {subject}"),
     StepKind.MOVE_LEADER: StepSpec(MasterSteps.move_leader, "Move etcd's leadership away from {subject}"),
-    StepKind.DEFRAGMENT: StepSpec(
-        MasterSteps.defragment, "Defragment the etcd member of {subject}", minutes=30
-    ),
+    StepKind.DEFRAGMENT: StepSpec(MasterSteps.defragment, "Defragment the etcd member of {subject}", 30),
     StepKind.REMOVE_MEMBER: StepSpec(MasterSteps.remove_member, "Remove {subject} from etcd"),
-    StepKind.BACK_UP: StepSpec(None, "Take a backup", minutes=30),
+    StepKind.BACK_UP: StepSpec(None, "Take a backup", 30),
     StepKind.RESTART_CONTROLLERS: StepSpec(
         MasterSteps.restart_controllers,
         "Restart controller manager and scheduler on {subject}",
-        minutes=5,
-        subjects=_machines,
+        5,
+        _by_machine,
     ),
     StepKind.REPAIR_JOINS: StepSpec(
-        MasterSteps.repair_joins, "Repair what joins need, from {subject}", minutes=5, subjects=_machines
+        MasterSteps.repair_joins,
+        "Repair the objects that kubeadm join needs, using {subject}",
+        5,
+        _by_machine,
     ),
-    StepKind.DRAIN: StepSpec(MachineSteps.drain, "Drain {subject}", minutes=20),
+    StepKind.DRAIN: StepSpec(MachineSteps.drain, "Drain {subject}", 20),
     StepKind.UNCORDON: StepSpec(MachineSteps.uncordon, "Uncordon {subject}"),
     StepKind.START_MACHINE: StepSpec(MachineSteps.start_machine, "Start {subject}"),
     StepKind.RESTART_SERVICES: StepSpec(MachineSteps.restart_services, "Restart the services on {subject}"),
@@ -99,102 +99,73 @@ STEP_SPECS: Mapping[StepKind, StepSpec] = {
     ),
     StepKind.REBOOT: StepSpec(MachineSteps.reboot, "Reboot {subject}"),
     StepKind.REPLACE_SYSTEM_DISK: StepSpec(
-        MachineSteps.replace_system_disk, "Give {subject} a fresh system disk", minutes=20
+        MachineSteps.replace_system_disk, "Replace the system disk of {subject}", 20
     ),
-    StepKind.JOIN_WORKER: StepSpec(MachineSteps.join_worker, "Let {subject} join as a worker", minutes=20),
+    StepKind.JOIN_WORKER: StepSpec(MachineSteps.join_worker, "Join {subject} as a worker node", 20),
     StepKind.DELETE_MACHINE: StepSpec(MachineSteps.delete_machine, "Delete {subject}"),
     StepKind.DELETE_NODE: StepSpec(MachineSteps.delete_node, "Delete the Node of {subject}"),
     StepKind.TAG_MACHINES: StepSpec(
-        MachineSteps.tag_machines, "Restore the tags of machines: {subject}", subjects=_machines
+        MachineSteps.tag_machines, "Restore the tags of machines: {subject}", subjects=_by_machine
     ),
     StepKind.GROW_POOLS: StepSpec(
-        PoolSteps.grow_pools, "Grow {subject}", minutes=20, subjects=_pools, reported=True
+        PoolSteps.grow_pools, "Grow {subject}", 20, _by_pool, reports_progress=True
     ),
     StepKind.SHRINK_POOL: StepSpec(
-        PoolSteps.shrink_pool, "Remove machines from {subject}", minutes=15, subjects=_machines, reported=True
+        PoolSteps.shrink_pool, "Remove machines from {subject}", 15, _by_machine, reports_progress=True
     ),
-    StepKind.SET_DESIRED: StepSpec(PoolSteps.set_desired, "Set the desired number of {subject}"),
-    StepKind.RELEASE_POOL: StepSpec(PoolSteps.release_pool, "Release the deleted pool {subject}"),
+    StepKind.SET_DESIRED: StepSpec(PoolSteps.set_desired, "Set the desired size of {subject}"),
+    StepKind.RELEASE_POOL: StepSpec(PoolSteps.release_pool, "Remove the finalizer of deleted pool {subject}"),
     StepKind.RESTORE_DEFINITIONS: StepSpec(
-        CrdSteps.restore_definitions,
-        "Recreate the definitions of MasterSet and NodePool, with their objects",
-        minutes=2,
+        CrdSteps.restore_definitions, "Recreate the MasterSet and NodePool CRDs and their objects", 2
     ),
 }
-
-_SUMMARY = 180
-"""Temporal takes a summary of at most 200 bytes."""
-
-_NAMED = 5
-"""Machines that a title names."""
 
 
 @dataclass(frozen=True)
 class DecidedStep(StepInfo):
-    """A step of a decision as progress shows it."""
+    """One execution of a step that a pass decided on."""
 
     attempt_id: str = ""
 
 
-async def perform(record: ClusterRecord, step: Act, plan: DecidedStep) -> StepResult:
-    """Carry the step out. Raises ActivityError when it failed as a whole."""
-    activity = STEP_SPECS[step.step].activity
-    if activity is None:
-        return await _back_up(record, step, plan)
-    return await run_activity(
-        activity,
-        StepTask(cluster=record.key, act=step, attempt_id=plan.attempt_id),
-        summary=f"{plan.title}: {step.reason}"[:_SUMMARY],
-        deadline=plan.deadline,
-    )
+async def run_step(record: ClusterRecord, step: Act, info: DecidedStep) -> StepResult:
+    """Run the step's activity. Raises ActivityError if the whole activity fails."""
+    summary, started = f"{info.title}: {step.reason}"[:MAX_SUMMARY_LENGTH], workflow.now()
+    if activity := STEP_SPECS[step.step].activity:
+        task = StepTask(cluster=record.key, act=step, attempt_id=info.attempt_id)
+        return await run_activity(activity, task, summary, info.deadline)
+    backup = BackupTask(cluster=record.key, reason=step.reason, attempt_id=info.attempt_id)
+    await run_activity(Backups.take_backup, backup, summary, info.deadline)
+    return StepResult(attempts=_make_attempts(step, started, workflow.now(), Outcome.DONE))
 
 
-async def _back_up(record: ClusterRecord, step: Act, plan: DecidedStep) -> StepResult:
-    started = workflow.now()
-    await run_activity(
-        Backups.take_backup,
-        BackupTask(cluster=record.key, reason=step.reason, attempt_id=plan.attempt_id),
-        summary=f"{plan.title}: {step.reason}"[:_SUMMARY],
-        deadline=plan.deadline,
-    )
-    done = Attempt(
-        subject=step.target.subject,
-        group=step.group,
-        step=step.step,
-        started=started,
-        finished=workflow.now(),
-        outcome=Outcome.DONE,
-    )
-    return StepResult(attempts=(done,))
-
-
-def describe_step(step: Act, seconds: int | None, attempt_id: str) -> DecidedStep:
-    """The step as progress shows it. seconds: how long its pool lets a drain take."""
-    title = STEP_SPECS[step.step].title.format(subject=subject_of(step))
+def describe_step(step: Act, drain_seconds: int | None, attempt_id: str) -> DecidedStep:
+    """Return the step as the progress shows it."""
+    title = STEP_SPECS[step.step].title.format(subject=describe_subject(step))
     return DecidedStep(
         f"{step.step.value}-{attempt_id}",
         title,
-        f"a step to end ({title}), because {step.reason}",
-        get_deadline(step, seconds),
+        f"a step to finish ({title}), because {step.reason}",
+        get_deadline(step, drain_seconds),
         "the step counts as failed, and the next pass decides what to do instead",
+        why=step.reason,
         attempt_id=attempt_id,
     )
 
 
-def get_deadline(step: Act, seconds: int | None) -> timedelta:
-    """How long the step may take in total, including repetitions after lost replies."""
+def get_deadline(step: Act, drain_seconds: int | None) -> timedelta:
+    """Return how long the step may take, including retries and the time that its pool allows for a drain."""
     if step.seconds is not None:
         return timedelta(seconds=step.seconds)
-    return timedelta(seconds=seconds or 0, minutes=STEP_SPECS[step.step].minutes)
+    return timedelta(seconds=drain_seconds or 0, minutes=STEP_SPECS[step.step].minutes)
 
 
-def subject_of(step: Act) -> str:
-    """What the step is done to, in a few words."""
-    target, machines = step.target, abbreviate_list(step.target.instance_ids, _NAMED)
+def describe_subject(step: Act) -> str:
+    """Return a short name for what the step acts on."""
+    target, machines = step.target, abbreviate_list(step.target.instance_ids, _MAX_NAMED_MACHINES)
     if step.step is StepKind.LAUNCH_MASTER:
         return ", ".join(launch.zone_id for launch in target.launches)
-    pools = sorted({launch.node_pool for launch in target.launches})
-    if pools:
+    if pools := sorted({launch.node_pool for launch in target.launches}):
         return f"{', '.join(pools)} by {len(target.launches)}"
     if target.node_pool and not target.instance_id:
         return target.node_pool + (f" ({machines})" if machines else "")
@@ -204,7 +175,13 @@ def subject_of(step: Act) -> str:
 def make_failed_attempts(
     step: Act, started: datetime, finished: datetime, detail: str
 ) -> tuple[Attempt, ...]:
-    """What is remembered of a step that failed as a whole: an attempt on each of its subjects."""
+    """Return a failed attempt for each subject of a step whose whole activity failed."""
+    return _make_attempts(step, started, finished, Outcome.FAILED, detail)
+
+
+def _make_attempts(
+    step: Act, started: datetime, finished: datetime, outcome: Outcome, detail: str = ""
+) -> tuple[Attempt, ...]:
     return tuple(
         Attempt(
             subject=subject,
@@ -212,7 +189,7 @@ def make_failed_attempts(
             step=step.step,
             started=started,
             finished=finished,
-            outcome=Outcome.FAILED,
+            outcome=outcome,
             detail=detail,
         )
         for subject, group in STEP_SPECS[step.step].subjects(step)

@@ -1,1 +1,1 @@
-"""What all workflows share."""
+"""Helpers shared by all workflows."""

@@ -1,4 +1,4 @@
-"""What child workflows share: their progress is the parent's progress."""
+"""Shows a child workflow's steps as steps of its parent."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -9,27 +9,27 @@ from temporalio.exceptions import ApplicationError
 
 with workflow.unsafe.imports_passed_through():
     from wdrip.models.cluster.progress import Progress
-from workflows.common.details import render
+from workflows.common.details import render_details
 from workflows.common.progress import ProgressTracker, StepInfo
 
 REPORT_SIGNAL = "report"
-"""Signal of the parent that takes a child's `Progress`."""
+"""The parent's signal that receives a child's `Progress`."""
 
 
 class ReportingTracker(ProgressTracker):
     """Tracks a child workflow's progress, and sends it to the parent as it changes.
 
-    Reports run in parallel with the work, one at a time; changes during one are sent with the next.
+    Reports run in parallel with the work, one at a time; a change during one is sent with the next.
     """
 
-    def __init__(self, plans: tuple[StepInfo, ...]) -> None:
+    def __init__(self, steps: tuple[StepInfo, ...]) -> None:
         self._unsent = False
         self._sender: asyncio.Task[None] | None = None
-        super().__init__(Progress(steps=[plan.blank() for plan in plans]), self._show)
+        super().__init__(Progress(steps=[info.as_pending() for info in steps]), self._publish)
 
     @asynccontextmanager
     async def reporting(self) -> AsyncIterator[None]:
-        """Run the child's work as the body; at its end the parent has every report."""
+        """Wrap the child's work, so that the parent has received every report when it ends."""
         try:
             yield
         except (Exception, asyncio.CancelledError):
@@ -41,8 +41,8 @@ class ReportingTracker(ProgressTracker):
         if self._sender:
             await self._sender
 
-    def _show(self) -> None:
-        workflow.set_current_details(render(self.progress))
+    def _publish(self) -> None:
+        workflow.set_current_details(render_details(self))
         self._unsent = True
         if workflow.info().parent and (self._sender is None or self._sender.done()):
             self._sender = asyncio.create_task(self._send())

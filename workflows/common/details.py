@@ -1,11 +1,12 @@
-"""Current details: an operation's progress, in the words that the Web UI shows."""
+"""Renders an operation's progress as Markdown, for *Current Details* in the Web UI."""
 
-from datetime import datetime
+from collections.abc import Sequence
 
 from temporalio import workflow
 
 with workflow.unsafe.imports_passed_through():
-    from wdrip.models.cluster.progress import Progress, Step, StepStatus
+    from wdrip.models.cluster.progress import Step, StepStatus
+from workflows.common.progress import ProgressTracker
 
 _MARKS = {
     StepStatus.PENDING: "·",
@@ -14,30 +15,44 @@ _MARKS = {
     StepStatus.FAILED: "✗",
     StepStatus.SKIPPED: "–",
 }
+_DOUBLED_ENDINGS = {"Put": "Putting", "Set": "Setting", "Stop": "Stopping"}
 
 
-def render(progress: Progress, headline: str = "") -> str:
-    """Markdown: headline, what is waited for until when and what happens then, the steps, the failure."""
-    lines = [f"**{headline}**", ""] if headline else []
-    if progress.waiting_for and progress.waiting_since:
-        until = progress.waiting_until
-        end = f"until {_clock(until)}" if until else "until something changes"
-        lines += [
-            f"W{progress.wait_message[1:]}, since {_clock(progress.waiting_since)}, {end}; then {progress.then}.",
-            "",
-        ]
-    if progress.failure:
-        lines += [f"Failed: {progress.failure}", ""]
-    lines += [_line(step) for step in progress.steps]
-    return "\n".join(lines)
+def render_details(tracker: ProgressTracker, status: str = "", warnings: Sequence[str] = ()) -> str:
+    """Return what is happening now, then `status` and `warnings`, the failure, and the list of steps."""
+    progress, current = tracker.progress, _render_current(tracker)
+    paragraphs = [
+        *current,
+        f"**{status}**" if status and not current else status,
+        *(f"Warning: {warning}" for warning in warnings),
+        f"Failed: {progress.failure}" if progress.failure else "",
+        "\n".join(map(_render_step, progress.steps)),
+    ]
+    return "\n\n".join(filter(None, paragraphs))
 
 
-def _line(step: Step) -> str:
-    words = f"- {_MARKS[step.status]} {step.title}"
+def to_headline(title: str) -> str:
+    """Turn a step's title (`Promote i-1`) into the headline shown while it runs (`Promoting i-1`)."""
+    verb, _, rest = title.partition(" ")
+    return f"{_DOUBLED_ENDINGS.get(verb, verb.removesuffix('e') + 'ing')} {rest}"
+
+
+def _render_current(tracker: ProgressTracker) -> list[str]:
+    progress, step = tracker.progress, tracker.awaited_step
+    if not progress.waiting_for or not progress.waiting_since:
+        return []
+    why = (step.why or f"waiting for {progress.waiting_for}") if step else progress.waiting_for
+    deadline = f"{progress.waiting_until:%H:%M:%S} UTC; then" if progress.waiting_until else "none;"
+    lines = (
+        f"- *Why:* {why}",
+        f"- *Started:* {progress.waiting_since:%H:%M:%S} UTC",
+        f"- *Deadline:* {deadline} {progress.then}",
+    )
+    return [f"**{to_headline(step.title) if step else 'Waiting'}**", "\n".join(lines)]
+
+
+def _render_step(step: Step) -> str:
+    line = f"- {_MARKS[step.status]} {step.title}"
     if step.started and step.finished:
-        words += f" ({(step.finished - step.started).total_seconds():.1f} s)"
-    return f"{words}: {step.detail}" if step.detail else words
-
-
-def _clock(moment: datetime) -> str:
-    return moment.strftime("%H:%M:%S UTC")
+        line += f" ({(step.finished - step.started).total_seconds():.1f} s)"
+    return f"{line}: {step.detail}" if step.detail else line

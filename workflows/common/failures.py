@@ -1,4 +1,4 @@
-"""Reading failures: what went wrong in words, out of Temporal's nested exceptions."""
+"""Finds out what went wrong from Temporal's nested exceptions."""
 
 from temporalio import exceptions
 from temporalio.exceptions import ActivityError, ApplicationError, ChildWorkflowError, FailureError
@@ -6,52 +6,45 @@ from temporalio.exceptions import ActivityError, ApplicationError, ChildWorkflow
 from wdrip.failures import OUTDATED
 
 
-def root(error: BaseException) -> BaseException:
-    """The innermost failure: the activity's own error rather than "Activity task failed".
+def failure_type(error: BaseException) -> str:
+    """Return the `ApplicationError` type of the root cause, or else its class name."""
+    cause = _find_root_cause(error)
+    return cause.type if isinstance(cause, ApplicationError) and cause.type else type(cause).__name__
 
-    A time-out stays itself unless it carries the last attempt's failure.
-    """
-    while (
-        isinstance(error, ActivityError | ChildWorkflowError | exceptions.TimeoutError)
-        and error.cause is not None
-    ):
+
+def never_started(error: BaseException) -> bool:
+    """True if an activity did nothing, because no worker picked it up in time."""
+    cause = error.cause if isinstance(error, ActivityError) else None
+    return failure_type(error) == OUTDATED or (
+        isinstance(cause, exceptions.TimeoutError) and cause.type is exceptions.TimeoutType.SCHEDULE_TO_START
+    )
+
+
+def describe_failure(error: BaseException) -> str:
+    """Return the message of the root cause, for the user."""
+    cause = _find_root_cause(error)
+    message = cause.message if isinstance(cause, FailureError) else str(cause)
+    if _is_timeout(error):
+        return f"gave up at the step's deadline; the last attempt failed with: {message}"
+    return message or type(cause).__name__
+
+
+def unwrap(error: FailureError) -> ApplicationError:
+    """Return the root cause as a non-retryable error, to be raised to the requester."""
+    cause = _find_root_cause(error)
+    details = cause.details if isinstance(cause, ApplicationError) else ()
+    return ApplicationError(describe_failure(error), *details, type=failure_type(error), non_retryable=True)
+
+
+def _find_root_cause(error: BaseException) -> BaseException:
+    """Return the activity's own error, not "Activity task failed"; for a timeout, the last attempt's."""
+    wrappers = (ActivityError, ChildWorkflowError, exceptions.TimeoutError)
+    while isinstance(error, wrappers) and error.cause is not None:
         error = error.cause
     return error
 
 
-def failure_type(error: BaseException) -> str:
-    """The `ApplicationError` type at the root, or the exception's class name."""
-    found = root(error)
-    if isinstance(found, ApplicationError) and found.type:
-        return found.type
-    return type(found).__name__
-
-
-def never_began(error: BaseException) -> bool:
-    """Whether an activity did nothing because no worker took it up in all its time, or too late."""
-    found = error.cause if isinstance(error, ActivityError) else None
-    return failure_type(error) == OUTDATED or (
-        isinstance(found, exceptions.TimeoutError) and found.type is exceptions.TimeoutType.SCHEDULE_TO_START
-    )
-
-
-def reason(error: BaseException) -> str:
-    """Why it failed, in words for a person."""
-    found = root(error)
-    words = found.message if isinstance(found, FailureError) else str(found)
-    if _timed_out(error):
-        return f"gave up at the step's deadline; the last attempt failed with: {words}"
-    return words or type(found).__name__
-
-
-def plain(error: FailureError) -> ApplicationError:
-    """The activity's own error, as the requester of the work sees it."""
-    found = root(error)
-    details = found.details if isinstance(found, ApplicationError) else ()
-    return ApplicationError(reason(error), *details, type=failure_type(error), non_retryable=True)
-
-
-def _timed_out(error: BaseException | None) -> bool:
+def _is_timeout(error: BaseException | None) -> bool:
     while isinstance(error, ActivityError | ChildWorkflowError):
         error = error.cause
     return isinstance(error, exceptions.TimeoutError)

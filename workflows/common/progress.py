@@ -1,4 +1,4 @@
-"""The progress of an operation's steps: which run, which are done, what is waited for and until when."""
+"""Tracks an operation's progress: the status of its steps, and what it is waiting for."""
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Sequence
@@ -10,141 +10,145 @@ from temporalio import workflow
 
 with workflow.unsafe.imports_passed_through():
     from wdrip.models.cluster.progress import Progress, Step, StepStatus
-from workflows.common.failures import reason
+from workflows.common.failures import describe_failure
+from workflows.common.run_activity import ActivityMethod, Argument, Result, run_activity
 
 
 @dataclass(frozen=True)
 class StepInfo:
-    """A step as it is shown: its name, its title and the words that explain a wait for it."""
+    """A step's deadline, and how the step is described to users."""
 
     name: str
     title: str
+    """Starts with a verb in the imperative: "Start etcd"."""
     waiting_for: str
     """Completes "waits for …"."""
     deadline: timedelta
-    then: str = "the create fails and what it created is removed"
+    then: str
     """What happens when the deadline passes."""
+    why: str = ""
+    """Why the step is necessary, if a planner decided on it."""
 
-    def blank(self) -> Step:
-        """The step before it starts."""
+    def as_pending(self) -> Step:
         return Step(name=self.name, title=self.title)
 
 
 class ProgressTracker:
-    """Keeps `Progress` up to date while steps run, alone or in parallel."""
+    """Updates a `Progress` while steps run, alone or in parallel, and calls `on_change` after each update."""
 
-    def __init__(self, progress: Progress, changed: Callable[[], None]) -> None:
-        """`changed` is called after every change, with the progress already updated."""
+    def __init__(self, progress: Progress, on_change: Callable[[], None]) -> None:
         self.progress = progress
-        self._changed = changed
+        self._on_change = on_change
+        self._planned: Sequence[StepInfo] = ()
         self._running: dict[str, StepInfo] = {}
         self._child: Progress | None = None
         self._wait: tuple[str, datetime, datetime | None, str] | None = None
         if progress.waiting_for and progress.waiting_since:
-            # A run before this one already waited for it.
+            # The wait began in the previous run.
             self._wait = progress.waiting_for, progress.waiting_since, progress.waiting_until, progress.then
 
-    def lay_out(self, plans: Sequence[StepInfo]) -> None:
-        """Show these steps, all pending, instead of the earlier ones."""
-        self.progress.steps = [plan.blank() for plan in plans]
-        self._update()
+    @property
+    def running_step(self) -> StepInfo | None:
+        """The step of this workflow that started last, of those that are running."""
+        return next(reversed(self._running.values()), None)
 
-    def add(self, plans: Sequence[StepInfo]) -> None:
-        """Show further steps after the present ones."""
-        self.progress.steps += [plan.blank() for plan in plans]
+    @property
+    def awaited_step(self) -> StepInfo | None:
+        """The step that `Progress.waiting_for` is about. A child workflow may be running it."""
+        running = {step.name for step in self.progress.steps if step.status is StepStatus.RUNNING}
+        matches = (info for info in self._planned if info.waiting_for == self.progress.waiting_for)
+        return self.running_step or next((info for info in matches if info.name in running), None)
+
+    def set_steps(self, steps: Sequence[StepInfo]) -> None:
+        """Replace the list of steps with these, all pending."""
+        self._planned, self.progress.steps = steps, [info.as_pending() for info in steps]
+        self.show()
+
+    def add_steps(self, steps: Sequence[StepInfo]) -> None:
+        self.progress.steps += [info.as_pending() for info in steps]
 
     @asynccontextmanager
-    async def step(self, plan: StepInfo) -> AsyncIterator[Step]:
-        """Run the body as the step `plan`: Running meanwhile, then Done, Failed or (cancelled) Skipped."""
-        step = self._find(plan)
+    async def step(self, info: StepInfo) -> AsyncIterator[Step]:
+        """Run the body as this step: Running, then Done, Failed or, if it is cancelled, Skipped."""
+        step = self._find_or_add(info)
         step.status, step.started, step.finished = StepStatus.RUNNING, workflow.now(), None
-        self._running[plan.name] = plan
-        self._update()
+        self._running[info.name] = info
+        self.show()
         try:
             yield step
         except asyncio.CancelledError:
-            # Not this step's fault: the operation was cancelled, or a parallel step failed.
-            self._close(step, StepStatus.SKIPPED, "cancelled")
+            # This step did not fail: the operation was cancelled, or a parallel step failed.
+            self._finish(step, StepStatus.SKIPPED, "cancelled")
             raise
         except Exception as error:
-            self._close(step, StepStatus.FAILED, reason(error))
+            self._finish(step, StepStatus.FAILED, describe_failure(error))
             raise
-        self._close(step, StepStatus.DONE, "")
+        self._finish(step, StepStatus.DONE, "")
 
-    def show(self) -> None:
-        """Show the present progress, after a change outside the steps."""
-        self._update()
+    async def run(
+        self, info: StepInfo, method: ActivityMethod[Argument, Result], argument: Argument, summary: str = ""
+    ) -> Result:
+        """Run a step that is one activity. The activity's summary defaults to the step's title."""
+        async with self.step(info):
+            return await run_activity(method, argument, summary or info.title, info.deadline)
 
     def skip_pending(self) -> None:
-        """Mark the steps that will no longer run."""
+        """Mark the steps that have not started as skipped."""
         for step in self.progress.steps:
             if step.status is StepStatus.PENDING:
                 step.status = StepStatus.SKIPPED
         self._child = None
-        self._update()
+        self.show()
 
-    def keep_last(self, count: int) -> None:
-        """Forget all steps but the last ones."""
+    def trim_steps(self, count: int) -> None:
+        """Drop all but the last `count` steps."""
         self.progress.steps = self.progress.steps[-count:]
-        self._update()
+        self.show()
 
     def show_wait(self, waiting_for: str, until: datetime | None, then: str) -> None:
-        """Show what is waited for while no step runs, until when (None: until something changes) and what
-        happens then."""
+        """Show a wait between steps. Without `until`, it lasts until something changes."""
         since = self._wait[1] if self._wait and self._wait[0] == waiting_for else workflow.now()
         self._wait = (waiting_for, since, until, then)
-        self._update()
+        self.show()
 
     def end_wait(self) -> None:
-        """Show no wait any more."""
         self._wait = None
-        self._update()
+        self.show()
 
     def merge(self, child: Progress) -> None:
-        """Take over a child workflow's report about its steps."""
+        """Apply a child workflow's report on its steps."""
         reported = {step.name: step for step in child.steps}
         self.progress.steps = [reported.get(step.name, step) for step in self.progress.steps]
         self.progress.stack_id = child.stack_id or self.progress.stack_id
         self._child = child if child.waiting_for else None
-        self._update()
+        self.show()
 
-    def running_step(self) -> str:
-        """Title of the running step, the latest of several; empty when none runs."""
-        return list(self._running.values())[-1].title if self._running else ""
-
-    def broken_step(self) -> str:
-        """Title of the step that failed or, when none did, of the first that was cancelled; or empty."""
+    def find_failed_step(self) -> str:
+        """Return the title of the first failed step, or else of the first cancelled one, if any."""
         failed = [step.title for step in self.progress.steps if step.status is StepStatus.FAILED]
         cancelled = [step.title for step in self.progress.steps if step.detail == "cancelled"]
         return next(iter([*failed, *cancelled]), "")
 
-    def _close(self, step: Step, status: StepStatus, detail: str) -> None:
+    def show(self) -> None:
+        """Publish the progress, with the wait of the running step, else of a child, else between steps."""
+        wait: tuple[str, datetime | None, datetime | None, str] = self._wait or ("", None, None, "")
+        if info := self.running_step:
+            since = self._find_or_add(info).started or workflow.now()
+            wait = info.waiting_for, since, since + info.deadline, info.then
+        elif child := self._child:
+            wait = child.waiting_for, child.waiting_since, child.waiting_until, child.then
+        progress = self.progress
+        progress.waiting_for, progress.waiting_since, progress.waiting_until, progress.then = wait
+        self._on_change()
+
+    def _finish(self, step: Step, status: StepStatus, detail: str) -> None:
         step.status, step.detail, step.finished = status, detail, workflow.now()
         del self._running[step.name]
-        self._update()
+        self.show()
 
-    def _find(self, plan: StepInfo) -> Step:
+    def _find_or_add(self, info: StepInfo) -> Step:
         for step in self.progress.steps:
-            if step.name == plan.name:
+            if step.name == info.name:
                 return step
-        self.add([plan])
+        self.add_steps([info])
         return self.progress.steps[-1]
-
-    def _update(self) -> None:
-        """Show the wait of the latest running step; without one, what a child waits for."""
-        shown = self.progress
-        if self._running:
-            plan = list(self._running.values())[-1]
-            shown.waiting_for, shown.then = plan.waiting_for, plan.then
-            shown.waiting_since = self._find(plan).started or workflow.now()
-            shown.waiting_until = shown.waiting_since + plan.deadline
-        elif self._child:
-            shown.waiting_for, shown.then = self._child.waiting_for, self._child.then
-            shown.waiting_since = self._child.waiting_since
-            shown.waiting_until = self._child.waiting_until
-        elif self._wait:
-            shown.waiting_for, shown.waiting_since, shown.waiting_until, shown.then = self._wait
-        else:
-            shown.waiting_for, shown.then = "", ""
-            shown.waiting_since = shown.waiting_until = None
-        self._changed()

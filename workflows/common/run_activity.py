@@ -1,4 +1,4 @@
-"""How workflows call activities and children: one way to time out, to retry and to be cancelled."""
+"""How workflows run activities and children: one way to time out, to retry and to handle cancellation."""
 
 import asyncio
 from collections.abc import Callable, Coroutine
@@ -12,23 +12,27 @@ from temporalio.workflow import ActivityCancellationType
 with workflow.unsafe.imports_passed_through():
     from wdrip.names import Queue
 
-HEARTBEAT = timedelta(seconds=10)
-"""A dead worker is noticed after this time; `activities.runtime.interceptor` sends five heartbeats in it."""
-_BEFORE = timedelta(seconds=2)
+HEARTBEAT_TIMEOUT = timedelta(seconds=10)
+"""A dead worker is noticed after this time. `activities.runtime.interceptor` sends five heartbeats in it."""
+SHORT_DEADLINE = timedelta(seconds=30)
 RETRY = RetryPolicy(
     initial_interval=timedelta(seconds=0.5), backoff_coefficient=2.0, maximum_interval=timedelta(seconds=20)
 )
-"""No count of attempts: a step is tried until its deadline, or until it fails permanently."""
+"""Attempts are unlimited: an activity is retried until its deadline, or until it fails permanently."""
+ABANDON = ActivityCancellationType.TRY_CANCEL
+"""A cancellation does not wait for the activity to end."""
+MAX_SUMMARY_LENGTH = 180
+"""Temporal accepts a summary of at most 200 bytes."""
 
-Given = TypeVar("Given")
+Argument = TypeVar("Argument")
 Result = TypeVar("Result")
+ActivityMethod = Callable[[Any, Argument], Result]
 
 
 @overload
 async def run_activity(
-    method: Callable[[Any, Given], Coroutine[Any, Any, Result]],
-    given: Given,
-    *,
+    method: ActivityMethod[Argument, Coroutine[Any, Any, Result]],
+    argument: Argument,
     summary: str,
     deadline: timedelta,
     queue: Queue = ...,
@@ -36,58 +40,65 @@ async def run_activity(
 ) -> Result: ...
 @overload
 async def run_activity(
-    method: Callable[[Any, Given], Result],
-    given: Given,
-    *,
+    method: ActivityMethod[Argument, Result],
+    argument: Argument,
     summary: str,
     deadline: timedelta,
     queue: Queue = ...,
     cancellation: ActivityCancellationType = ...,
 ) -> Result: ...
 async def run_activity(
-    method: Callable[[Any, Any], Any],
-    given: object,
-    *,
+    method: ActivityMethod[Any, Any],
+    argument: object,
     summary: str,
     deadline: timedelta,
     queue: Queue = Queue.STEPS,
     cancellation: ActivityCancellationType = ActivityCancellationType.WAIT_CANCELLATION_COMPLETED,
 ) -> Any:
-    """Run an activity (a method of an activity class) until it succeeds, at most for `deadline` in all.
+    """Run a method of an activity class until it succeeds.
 
-    queue: whose slots it takes.
-    cancellation: an activity that only reads may be abandoned when the caller is cancelled (`TRY_CANCEL`).
-
-    Raises ActivityError when the activity failed permanently or its deadline passed.
+    Raises ActivityError if it fails permanently, or if `deadline` passes. The deadline includes all retries.
     """
-    return await wait_for_completion(
-        workflow.start_activity_method(
-            method,
-            given,
-            task_queue=task_queue(queue),
-            summary=summary,
-            # A little earlier than the others, so that an activity that no worker took up can be recognized.
-            schedule_to_start_timeout=deadline - min(_BEFORE, deadline / 10),
-            schedule_to_close_timeout=deadline,
-            start_to_close_timeout=deadline,
-            heartbeat_timeout=HEARTBEAT,
-            retry_policy=RETRY,
-            cancellation_type=cancellation,
-        )
+    handle = workflow.start_activity_method(
+        method,
+        argument,
+        task_queue=get_task_queue(queue),
+        summary=summary,
+        # Slightly shorter than the others, so that an activity that no worker picked up can be recognized.
+        schedule_to_start_timeout=deadline - min(timedelta(seconds=2), deadline / 10),
+        schedule_to_close_timeout=deadline,
+        start_to_close_timeout=deadline,
+        heartbeat_timeout=HEARTBEAT_TIMEOUT,
+        retry_policy=RETRY,
+        cancellation_type=cancellation,
     )
+    return await wait_for_completion(handle)
 
 
-def task_queue(queue: Queue) -> str:
-    """The task queue for activities of this kind."""
+async def run_check(
+    method: ActivityMethod[Argument, Result],
+    argument: Argument,
+    summary: str,
+    deadline: timedelta = SHORT_DEADLINE,
+) -> Result:
+    """Like `run_activity`, for a short read that is safe to abandon."""
+    return await run_activity(method, argument, summary, deadline, Queue.PASSES, ABANDON)
+
+
+def get_task_queue(queue: Queue) -> str:
     return queue.task_queue(workflow.info().task_queue)
 
 
-async def wait_for_completion(handle: "asyncio.Task[Result]") -> Result:
-    """Await an activity or child; when the caller is cancelled, cancel it, wait for its end, and stay
-    cancelled.
+def ignore_result(handle: "asyncio.Task[Any]") -> None:
+    """Stop asyncio from logging the failure of an activity that nothing awaits."""
+    handle.add_done_callback(lambda ended: ended.cancelled() or ended.exception())
 
-    Awaiting the handle itself would lose the cancellation whenever the activity succeeds before it learns of
-    it, and an activity left running would keep changing what is already being undone.
+
+async def wait_for_completion(handle: "asyncio.Task[Result]") -> Result:
+    """Await an activity or a child. If the caller is cancelled, cancel it, wait until it ends, and re-raise.
+
+    Awaiting the handle directly would lose the cancellation if the activity succeeds before it notices. And
+    an activity that is left running could still change what is being rolled back.
     """
     try:
         return await asyncio.shield(handle)
@@ -97,25 +108,22 @@ async def wait_for_completion(handle: "asyncio.Task[Result]") -> Result:
         raise
 
 
-async def run_shielded(work: Coroutine[Any, Any, Result], requested: Callable[[], None]) -> Result:
-    """Run a workflow's whole work, shielded from a request to cancel the workflow.
-
-    requested: called when there is such a request; it cancels whatever the request should cancel.
-    """
+async def run_shielded(work: Coroutine[Any, Any, Result], on_cancellation: Callable[[], None]) -> Result:
+    """Run `work` to its end even if the workflow is cancelled; `on_cancellation` decides what to cancel."""
     task = asyncio.create_task(work)
     while not task.done():
         try:
             await workflow.wait([task])
         except asyncio.CancelledError:
-            requested()
+            on_cancellation()
     return task.result()
 
 
 async def run_parallel(*jobs: Coroutine[Any, Any, Any]) -> None:
     """Run jobs in parallel until all are done.
 
-    When one fails, or when the caller is cancelled, the others are cancelled and awaited before the failure
-    is raised: nothing still acts on the cloud while what was created is being undone.
+    If one fails or the caller is cancelled, the others are cancelled and awaited before the error is raised,
+    so that nothing still changes the cloud during a rollback.
     """
     tasks = [asyncio.create_task(job) for job in jobs]
     try:

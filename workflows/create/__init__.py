@@ -1,1 +1,1 @@
-"""From nothing to the first control plane node."""
+"""The steps and child workflows of a create. `workflows.cluster.operations.create` runs them."""

@@ -1,1 +1,1 @@
-"""Undoing a cluster."""
+"""The steps of a delete. `workflows.cluster.operations.delete` runs them."""

@@ -1,7 +1,8 @@
-"""Undoing a cluster: by a failed create, step by step in reverse, or by a delete, whole."""
+"""Removes a cluster's resources in the reverse order of their creation, for a delete or a failed create."""
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from datetime import timedelta
 from typing import Any
 
 from temporalio import workflow
@@ -13,46 +14,67 @@ with workflow.unsafe.imports_passed_through():
     from activities.delete.bucket import BucketObjects
     from activities.delete.resources import CloudResources
     from wdrip.models.cluster.record import ClusterRecord
-from workflows.common.failures import reason
+from workflows.common.failures import describe_failure
 from workflows.common.progress import ProgressTracker, StepInfo
-from workflows.common.run_activity import run_activity
-from workflows.create import steps as plans
 
 
 @dataclass(frozen=True)
-class Undo:
-    """One thing that a create makes, and how it is removed; safe to run when it does not exist."""
+class Removal:
+    """Removes one thing that a create makes. It is safe to run if that thing does not exist."""
 
-    plan: StepInfo
-    method: Callable[[Any, ClusterRecord], Any]
+    activity: Callable[[Any, ClusterRecord], Any]
+    step: StepInfo
 
 
-ENTRY = Undo(plans.DELETE_ENTRY, BucketObjects.remove_record)
-SECRETS = Undo(plans.DELETE_SECRETS, BucketObjects.remove_secrets)
-STACK = Undo(plans.DELETE_STACK, CloudResources.delete_stack)
-MACHINES = Undo(plans.DELETE_MACHINES, CloudResources.delete_machines)
-SCHEDULE = Undo(plans.DELETE_SCHEDULE, BackupSchedules.unschedule_backups)
-BACKUPS = Undo(plans.DELETE_BACKUPS, Backups.remove_backups)
-CONFIRM = Undo(plans.CONFIRM_GONE, CloudResources.confirm_gone)
+def _step(name: str, title: str, waiting_for: str = "the bucket to answer", minutes: int = 5) -> StepInfo:
+    then = "what remains is reported and the index entry stays, so that the delete can be repeated"
+    return StepInfo(name, title, waiting_for, timedelta(minutes=minutes), then)
+
+
+MARK_DELETING = _step("mark-deleting", "Mark the cluster as being deleted")
+
+ENTRY = Removal(BucketObjects.remove_record, _step("delete-entry", "Remove the index entry"))
+SECRETS = Removal(BucketObjects.remove_secrets, _step("delete-secrets", "Delete the cluster's secrets"))
+STACK = Removal(
+    CloudResources.delete_stack,
+    _step("delete-stack", "Delete network and load balancer", "the ROS stack to be gone", 30),
+)
+MACHINES = Removal(
+    CloudResources.delete_machines,
+    _step("delete-machines", "Delete the machines", "every machine of the cluster to be gone", 20),
+)
+SCHEDULE = Removal(
+    BackupSchedules.unschedule_backups,
+    _step("delete-schedule", "End the scheduled backups", "Temporal to delete the schedule"),
+)
+BACKUPS = Removal(
+    Backups.remove_backups,
+    _step("delete-backups", "Delete the backups", "the bucket to delete every object", 20),
+)
+CONFIRM = Removal(
+    CloudResources.confirm_gone,
+    _step("confirm", "Check that nothing billed remains", "the cloud's lists of machines and stacks"),
+)
 
 EVERYTHING = (ENTRY, CONFIRM, SECRETS, STACK, MACHINES, SCHEDULE)
-"""In the order in which a create makes it; backups stay unless requested otherwise. The check that nothing
-remains comes just before the entry is removed, because a person finds what remains through the entry."""
+"""In the order of creation, without the backups. The check for leftovers runs just before the index entry is
+removed, because users find leftovers through that entry."""
 
 
-async def tear_down(tracker: ProgressTracker, record: ClusterRecord, made: Sequence[Undo]) -> list[str]:
-    """Remove what was created, last first, and continue past failures; returns what went wrong, in words.
+async def tear_down(
+    tracker: ProgressTracker, record: ClusterRecord, removals: Sequence[Removal]
+) -> list[str]:
+    """Run the removals in reverse order, continue after failures, and return their messages.
 
-    The index entry stays when anything before it failed, so that the delete can be repeated.
+    After any failure the index entry is retained, so that the delete can be repeated.
     """
     problems: list[str] = []
-    tracker.add([undo.plan for undo in reversed(made)])
-    for undo in reversed(made):
-        if problems and undo is ENTRY:
+    tracker.add_steps([removal.step for removal in reversed(removals)])
+    for removal in reversed(removals):
+        if problems and removal is ENTRY:
             continue
         try:
-            async with tracker.step(undo.plan):
-                await run_activity(undo.method, record, summary=undo.plan.title, deadline=undo.plan.deadline)
+            await tracker.run(removal.step, removal.activity, record)
         except FailureError as error:
-            problems.append(f"{undo.plan.title}: {reason(error)}")
+            problems.append(f"{removal.step.title}: {describe_failure(error)}")
     return problems

@@ -1,1 +1,1 @@
-"""One recovery."""
+"""The child workflow of a recovery. `workflows.cluster.operations.recover` starts it."""

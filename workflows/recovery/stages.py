@@ -1,7 +1,7 @@
-"""Each stage of a recovery, once: its activity, title, deadline and undo.
+"""The activity, title, deadline and rollback of each stage of a recovery.
 
-What planning must know of it, such as what it needs, is in wdrip/models/recovery/stages.py. The longest
-leave room for etcd's largest database, 8 GiB, at 10 MB/s.
+A stage's prerequisites are in wdrip/models/recovery/stages.py. The longest deadlines allow for
+etcd's largest database, 8 GiB, at 10 MB/s.
 """
 
 from collections.abc import Callable, Mapping
@@ -24,25 +24,25 @@ with workflow.unsafe.imports_passed_through():
     from activities.recovery.preflight import RecoveryPreflight
     from activities.recovery.sizes import RecoverySizes
     from activities.recovery.workers import RecoveryWorkers
-    from activities.tasks import AddonsTask, BackupTask, RecoverTask, SizesTask
+    from activities.tasks import AddonsTask, BackupTask, RecoverTask
     from wdrip.failures import PERMANENT
     from wdrip.models.observation.refusal import find_refusal
     from wdrip.models.recovery.plan import RecoveryPlan, Stage
     from wdrip.models.recovery.stages import TRAITS
-from workflows.common.failures import failure_type, reason
+from workflows.common.failures import describe_failure, failure_type
 from workflows.common.progress import StepInfo
 
-_UNDONE = "the recovery ends, what it built is removed, and the old machines are unchanged"
-_GOES_ON = "the recovery continues, and what is left to do is reported"
+_ROLLED_BACK = "the recovery ends, what it built is removed, and the old machines are unchanged"
+_CONTINUES = "the recovery continues, and what is left to do is reported"
 
 _ADDONS_SECONDS = 18.0
-"""Time for the add-ons to be Ready and to stay so; the rest of the stage's time is for reading logs of the
-others, and for webhooks that do not answer."""
+"""The time for the add-ons to become Ready and stay Ready. The rest of the stage's time is for reading the
+logs of those that do not, and for webhooks that do not respond."""
 
 
 @dataclass(frozen=True)
-class Undo:
-    """What undoes a stage; safe to run when the stage did nothing."""
+class Rollback:
+    """Rolls back a stage. It is safe to run if the stage did nothing."""
 
     name: str
     activity: Callable[[Any, RecoverTask], Any]
@@ -51,50 +51,40 @@ class Undo:
     minutes: int
 
     @property
-    def plan(self) -> StepInfo:
-        """How it is shown."""
+    def step(self) -> StepInfo:
         deadline = timedelta(minutes=self.minutes)
         return StepInfo(self.name, self.title, self.waiting_for, deadline, "the message says what is left")
 
 
-def _itself(task: RecoverTask) -> RecoverTask:
-    return task
-
-
-def _backup_of_target(task: RecoverTask) -> BackupTask:
+def _make_backup_task(task: RecoverTask) -> BackupTask:
     reason = f"before {task.plan.source} is recovered onto it"
     return BackupTask(cluster=task.cluster, reason=reason, attempt_id=task.attempt_id, from_survivor=True)
 
 
-def _sizes(task: RecoverTask) -> SizesTask:
-    return task.sizes
-
-
-def _addons(task: RecoverTask) -> AddonsTask:
+def _make_addons_task(task: RecoverTask) -> AddonsTask:
     return AddonsTask(cluster=task.cluster, patience=_ADDONS_SECONDS, network=task.network)
 
 
 @dataclass(frozen=True)
 class StageSpec:
-    """What the workflow must know of a stage."""
+    """What the workflow needs to know about a stage."""
 
     activity: Callable[..., Any]
     title: str
     waiting_for: str
     summary: str
-    """With `{source}`, `{target}` and `{date}`, the backup's."""
+    """May contain `{source}`, `{target}` and the backup's `{date}`."""
     minutes: float
-    """Its deadline."""
-    then: str = _UNDONE
+    """The deadline."""
+    then: str = _ROLLED_BACK
     """What happens when the deadline passes."""
-    task: Callable[[RecoverTask], Any] = _itself
-    """The activity's input."""
-    undo: Undo | None = None
-    left_out: bool = False
-    """A recovery that is cancelled after its switch skips it. Nothing else carries out the other stages
-    later."""
+    task: Callable[[RecoverTask], Any] = lambda task: task
+    """Returns the activity's input."""
+    rollback: Rollback | None = None
+    skipped_if_cancelled: bool = False
+    """True if a recovery that is cancelled after its switch can skip it. The others must still run."""
     retried: bool = False
-    """After the recovery it is retried for as long as `may_succeed_later` holds for its failure."""
+    """True if the reconcile loop retries it, for as long as it `may_succeed_later`."""
 
 
 STAGE_SPECS: Mapping[Stage, StageSpec] = {
@@ -104,7 +94,7 @@ STAGE_SPECS: Mapping[Stage, StageSpec] = {
         "Temporal to pause the schedule",
         "Pause the scheduled backups",
         minutes=5,
-        undo=Undo(
+        rollback=Rollback(
             "resume-backups",
             BackupSchedules.resume_backups,
             "Resume the scheduled backups",
@@ -114,22 +104,22 @@ STAGE_SPECS: Mapping[Stage, StageSpec] = {
     ),
     Stage.BACK_UP_TARGET: StageSpec(
         Backups.take_backup,
-        "Back up the present state",
+        "Back up the current state",
         "a backup of the target's own state",
         "Back up {target} before {source} is recovered onto it",
         minutes=30,
-        task=_backup_of_target,
+        task=_make_backup_task,
     ),
     Stage.STAGE_IDENTITY: StageSpec(
         RecoveryIdentity.stage_identity,
         "Stage the cluster's identity",
-        "the bucket's sealed secrets",
-        "Stage the secrets of {source}, sealed",
+        "the encrypted secrets in the bucket",
+        "Stage the encrypted secrets of {source}",
         minutes=5,
-        undo=Undo(
+        rollback=Rollback(
             "put-identity-back",
             RecoveryIdentity.roll_back_identity,
-            "Restore the former identity",
+            "Restore the previous identity",
             "the bucket to answer",
             # With another cluster's secrets, wdrip can never reach this one again.
             minutes=60,
@@ -137,11 +127,11 @@ STAGE_SPECS: Mapping[Stage, StageSpec] = {
     ),
     Stage.BUILD_MASTER: StageSpec(
         RecoveryMasters.build_recovery_master,
-        "Build a master beside the present machines",
+        "Build a new master beside the old machines",
         "the machine to run, and the software and keys on it",
-        "Start a machine, install the software, hand over the secrets",
+        "Start a machine, install the software, send the secrets",
         minutes=30,
-        undo=Undo(
+        rollback=Rollback(
             "release-master",
             RecoveryMasters.release_recovery_master,
             "Remove what was built",
@@ -172,11 +162,11 @@ STAGE_SPECS: Mapping[Stage, StageSpec] = {
     ),
     Stage.SET_OLD_ASIDE: StageSpec(
         OldMachines.stop_old_machines,
-        "Set the old machines aside",
+        "Stop the old machines",
         "the old machines to be stopped",
-        "Stop the old machines; their disks stay",
+        "Stop the old machines; their disks are preserved",
         minutes=15,
-        undo=Undo(
+        rollback=Rollback(
             "take-old-back",
             OldMachines.restart_old_machines,
             "Start the old machines again",
@@ -216,14 +206,14 @@ STAGE_SPECS: Mapping[Stage, StageSpec] = {
     Stage.SWITCH_ENDPOINT: StageSpec(
         RecoveryEndpoint.switch_endpoint,
         "Switch the load balancer to the new master",
-        "the ROS stack to take it over and the API server to answer through the load balancer",
+        "the ROS stack to be updated and the API server to answer through the load balancer",
         "Put only the new master behind the load balancer",
         minutes=20,
-        undo=Undo(
+        rollback=Rollback(
             "switch-back",
             RecoveryEndpoint.switch_back,
             "Switch the load balancer back to the old masters",
-            "the ROS stack to take them over",
+            "the ROS stack to be updated",
             minutes=15,
         ),
     ),
@@ -233,7 +223,7 @@ STAGE_SPECS: Mapping[Stage, StageSpec] = {
         "the API server to accept the images of this cluster's package",
         "Give the add-ons the images that this cluster's machines have",
         minutes=5,
-        then=_GOES_ON,
+        then=_CONTINUES,
         retried=True,
     ),
     Stage.BIND_TO_TARGET: StageSpec(
@@ -242,17 +232,17 @@ STAGE_SPECS: Mapping[Stage, StageSpec] = {
         "the API server to accept the changed NodePools",
         "Remove the other cloud's settings from the NodePools",
         minutes=10,
-        then=_GOES_ON,
+        then=_CONTINUES,
         retried=True,
     ),
     Stage.WRITE_SIZES: StageSpec(
         RecoverySizes.write_sizes,
-        "Write the present sizes",
+        "Write the current sizes",
         "the API server to accept the MasterSet and NodePools with the sizes that were last requested",
         "Write the sizes of masters and workers that were last requested",
         minutes=5,
         then="the recovery continues, and nothing acts on MasterSet and NodePools before they are written",
-        task=_sizes,
+        task=lambda task: task.sizes,
     ),
     Stage.RENEW_WATCHERS: StageSpec(
         RecoveryWorkers.restart_worker_services,
@@ -260,7 +250,7 @@ STAGE_SPECS: Mapping[Stage, StageSpec] = {
         "kubelet and kube-proxy to be restarted on each worker",
         "Restart kubelet and kube-proxy on the workers",
         minutes=15,
-        then=_GOES_ON,
+        then=_CONTINUES,
     ),
     Stage.AWAIT_WORKERS: StageSpec(
         RecoveryWorkers.await_workers,
@@ -268,8 +258,8 @@ STAGE_SPECS: Mapping[Stage, StageSpec] = {
         "every running worker to be Ready",
         "Wait until the workers are Ready",
         minutes=5,
-        then=_GOES_ON,
-        left_out=True,
+        then=_CONTINUES,
+        skipped_if_cancelled=True,
     ),
     Stage.SEE_ADDONS: StageSpec(
         Addons.check_addons,
@@ -277,9 +267,9 @@ STAGE_SPECS: Mapping[Stage, StageSpec] = {
         "the add-ons in kube-system to be Ready",
         "Check whether the restored add-ons are Ready",
         minutes=0.75,
-        then=_GOES_ON,
-        task=_addons,
-        left_out=True,
+        then=_CONTINUES,
+        task=_make_addons_task,
+        skipped_if_cancelled=True,
     ),
     Stage.RESUME_AUTOMATION: StageSpec(
         BackupSchedules.resume_backups,
@@ -287,10 +277,10 @@ STAGE_SPECS: Mapping[Stage, StageSpec] = {
         "Temporal to resume them",
         "Resume the scheduled backups",
         minutes=5,
-        then=_GOES_ON,
+        then=_CONTINUES,
     ),
 }
-"""Those of `RecoveryPlan.steps` that the recovery itself carries out."""
+"""The stages that the `Recover` workflow runs."""
 
 BACK_UP_RESULT = StepInfo(
     Stage.BACK_UP_RESULT.value,
@@ -302,25 +292,23 @@ BACK_UP_RESULT = StepInfo(
 RETIRE_OLD_MACHINES = StepInfo(
     Stage.RETIRE_OLD_MACHINES.value,
     "Delete the old machines",
-    "the machines that were set aside to be gone",
+    "the stopped machines to be gone",
     timedelta(minutes=15),
     "wdrip retries",
 )
-"""Those that follow once the cluster has all its masters; the `Cluster` workflow carries them out."""
+"""The `Cluster` workflow runs these two, once the cluster has all its masters."""
 
 
 def may_succeed_later(error: FailureError) -> bool:
     """True if the cluster refused the stage, or did not answer in time."""
-    return failure_type(error) != PERMANENT or find_refusal(reason(error)) is not None
+    return failure_type(error) != PERMANENT or find_refusal(describe_failure(error)) is not None
 
 
-def plan_of(stage: Stage) -> StepInfo:
-    """The stage as it is shown."""
-    work = STAGE_SPECS[stage]
-    deadline = timedelta(minutes=work.minutes)
-    return StepInfo(stage.value, work.title, work.waiting_for, deadline, work.then)
+def describe_stage(stage: Stage) -> StepInfo:
+    spec = STAGE_SPECS[stage]
+    return StepInfo(stage.value, spec.title, spec.waiting_for, timedelta(minutes=spec.minutes), spec.then)
 
 
-def plans_of(plan: RecoveryPlan) -> tuple[StepInfo, ...]:
-    """The stages that the recovery itself carries out, as they are shown."""
-    return tuple(plan_of(stage) for stage in plan.steps if not TRAITS[stage].later)
+def describe_stages(plan: RecoveryPlan) -> tuple[StepInfo, ...]:
+    """Return the plan's stages that the `Recover` workflow runs, as the progress shows them."""
+    return tuple(describe_stage(stage) for stage in plan.steps if not TRAITS[stage].later)

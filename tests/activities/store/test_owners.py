@@ -136,7 +136,7 @@ def test_a_cluster_of_an_earlier_version_gets_an_owner_and_is_not_taken_unasked(
     for each in list(cloud.oss.list(names.owners_prefix(kept.uid))):
         cloud.oss.delete(each.key)
     for by in ("run-1", "run-2"):
-        run(Owners(cloud.clients()).name_owner, OwnershipTask(cluster=kept.key, run=by))
+        run(Owners(cloud.clients()).record_owner, OwnershipTask(cluster=kept.key, run=by))
     owner = find_owner(cloud.clients().bucket(kept.provider), kept.uid)
     assert owner is not None and (owner.epoch, owner.run) == (kept.epoch, "run-1")
     monkeypatch.setattr(cloud, "installation", lambda: "default at other.test:7233")

@@ -1,4 +1,4 @@
-"""The operations on a cluster: what happened, when and why."""
+"""The history of operations on a cluster: what happened, when and why."""
 
 from pydantic import AwareDatetime, BaseModel, ConfigDict, Field
 
@@ -7,16 +7,16 @@ from wdrip.models.cluster.reference import ClusterRef
 from wdrip.models.reconcile.memory import Outcome
 
 MAX_OPERATIONS = 100
-"""How many are kept; the workflow's state carries them when it continues as new, some 100 KB."""
+"""The workflow's state carries this many at continue-as-new, about 100 KB."""
 
 
 class Operation(BaseModel):
-    """One thing that wdrip did, or that a person requested."""
+    """One thing that wdrip did, or that a user requested."""
 
     model_config = ConfigDict(extra="forbid", frozen=True)
 
     what: Text
-    """Kind of the step, e.g. `JoinEtcd`, or of the request, e.g. `scale`."""
+    """The kind of step, e.g. `JoinEtcd`, or of request, e.g. `scale`."""
     subject: Text
     """What it was done to: an instance, a zone, a pool, or `the cluster`."""
     why: Text
@@ -28,6 +28,6 @@ class Operation(BaseModel):
 
 
 class Operations(ClusterRef):
-    """Answer of the `operations` query, oldest first."""
+    """Result of the `operations` query, oldest first."""
 
     operations: list[Operation] = Field(default_factory=list)

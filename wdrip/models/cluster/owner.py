@@ -1,4 +1,4 @@
-"""Which workflow keeps a cluster: `wdrip/owners/<uid>/<epoch>` in the bucket, one document a takeover."""
+"""Which workflow manages a cluster. Each takeover writes `wdrip/owners/<uid>/<epoch>` to the bucket."""
 
 from datetime import datetime
 from typing import Self
@@ -11,7 +11,7 @@ from wdrip.models.base.stored import Stored
 class Installation(str):
     """A Temporal namespace: its address as text, e.g. `default at 127.0.0.1:7233 on host-1`, and its id.
 
-    The id is not part of the text, which earlier versions compare with their own.
+    The id is not part of the text, because older versions compare the text with their own.
     """
 
     __slots__ = ("namespace_id",)
@@ -25,12 +25,12 @@ class Installation(str):
 
 
 def get_namespace_id(installation: str) -> str:
-    """The id of the installation's Temporal namespace; empty if only its address is known."""
+    """Return the id of the installation's Temporal namespace; empty if only its address is known."""
     return installation.namespace_id if isinstance(installation, Installation) else ""
 
 
 class Owner(Stored):
-    """Whoever has the highest epoch keeps the cluster; everybody else changes nothing of it."""
+    """The workflow with the highest epoch manages the cluster. No other may change it."""
 
     model_config = ConfigDict(frozen=True)
 
@@ -45,7 +45,7 @@ class Owner(Stored):
 
     @classmethod
     def of(cls, installation: str, *, epoch: int, run: str, since: datetime) -> Self:
-        """A workflow of that installation."""
+        """Return the owner document for a workflow in that installation."""
         namespace_id = get_namespace_id(installation)
         return cls(
             epoch=epoch, installation=str(installation), namespace_id=namespace_id, run=run, since=since

@@ -5,14 +5,20 @@ from enum import StrEnum
 
 from pydantic import BaseModel, ConfigDict, Field
 
+from wdrip.models.api.conditions import Reason
 from wdrip.models.base.text import Text
 from wdrip.models.cluster.record import Phase
 from wdrip.models.cluster.reference import ClusterRef
-from wdrip.models.config.quorum_loss import APPROVAL_NEEDED
-from wdrip.models.reconcile.decision import NO_MASTER_SET, REFUSED, REPLICAS_REFUSED, STRAY_MACHINES
 
 _REASONS_THAT_NEED_A_USER = frozenset(
-    {APPROVAL_NEEDED, NO_MASTER_SET, REFUSED, REPLICAS_REFUSED, STRAY_MACHINES, "DeletionProtected"}
+    {
+        Reason.APPROVAL_NEEDED,
+        Reason.NO_MASTER_SET,
+        Reason.REFUSED,
+        Reason.REPLICAS_REFUSED,
+        Reason.STRAY_MACHINES,
+        Reason.DELETION_PROTECTED,
+    }
 )
 
 

@@ -24,7 +24,7 @@ class ClusterContext(BaseModel):
         fields = {name: getattr(self, name, "") for name in ("provider", "region", "bucket", "uid")}
         return ", ".join(f"{name} {value}" for name, value in fields.items() if value)
 
-    in_words = describe  # released name
+    in_words = describe  # type: ignore[pydantic-field]  # released name
 
 
 Place = ClusterContext  # released name

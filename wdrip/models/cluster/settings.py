@@ -1,4 +1,4 @@
-"""Settings that a person may change while the cluster runs."""
+"""Settings that a user may change while the cluster runs."""
 
 from typing import Annotated
 
@@ -12,7 +12,7 @@ from wdrip.models.config.cluster import ClusterConfig
 
 
 class Settings(BaseModel):
-    """Parts of the cluster's configuration. None: unchanged."""
+    """Changes to the cluster's configuration. A field that is None is left unchanged."""
 
     model_config = ConfigDict(extra="forbid")
 
@@ -20,20 +20,22 @@ class Settings(BaseModel):
     deletion_protection: bool | None = None
     certificates_after: AwareDatetime | None = None
 
-    def within(self, config: ClusterConfig) -> ClusterConfig:
-        """The configuration with these settings."""
+    def apply_to(self, config: ClusterConfig) -> ClusterConfig:
+        """Return the configuration with these settings."""
         return config.model_copy(update={name: value for name, value in self if value is not None})
 
     @property
-    def in_words(self) -> str:
-        """What is set, e.g. `backup, deletion protection on`."""
+    def description(self) -> str:
+        """The changed settings, e.g. `backup, deletion protection on`."""
         protection = "on" if self.deletion_protection else "off"
-        words = (
+        parts = (
             "backup" if self.backup else "",
             "" if self.deletion_protection is None else f"deletion protection {protection}",
             "new certificates" if self.certificates_after else "",
         )
-        return ", ".join(filter(None, words))
+        return ", ".join(filter(None, parts))
+
+    within, in_words = apply_to, description  # released names
 
 
 class ConfigureRequest(ClusterRef):

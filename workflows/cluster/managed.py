@@ -1,0 +1,121 @@
+"""What the parts of the `Cluster` workflow share: the state, the cluster's record, progress and the watch."""
+
+from datetime import datetime, timedelta
+
+from temporalio import workflow
+from temporalio.exceptions import ApplicationError, FailureError
+
+with workflow.unsafe.imports_passed_through():
+    from activities.store.index import Index
+    from wdrip import names
+    from wdrip.failures import PERMANENT, TAKEN_OVER
+    from wdrip.models.cluster.operation import Operation
+    from wdrip.models.cluster.record import ClusterRecord, Phase
+    from wdrip.models.cluster.reference import ClusterRef
+    from wdrip.models.cluster.requests import Accepted
+    from wdrip.models.reconcile.memory import Outcome
+from workflows.cluster.state import ClusterState, RunState
+from workflows.cluster.visibility import read_search_attributes, show_cluster
+from workflows.cluster.wakeup import Wakeup
+from workflows.common.failures import describe_failure, failure_type
+from workflows.common.progress import ProgressTracker
+from workflows.common.run_activity import run_activity
+
+HOUSEKEEPING_DEADLINE = timedelta(minutes=5)
+"""For short activities that are not a step of their own, such as a write to the bucket."""
+
+
+def describe_requester(user: str) -> str:
+    return f"requested by {user or 'an addons_unknown user'}"
+
+
+class ManagedCluster:
+    """The cluster, as one run of its workflow sees it."""
+
+    def __init__(self, state: ClusterState) -> None:
+        self.name = state.cluster
+        self.state = state
+        self.run = RunState(read_search_attributes())
+        self.tracker = ProgressTracker(state.progress, self.show)
+        self.wakeup = Wakeup(state.reconcile)
+
+    @property
+    def record(self) -> ClusterRecord:
+        if self.state.record is None:
+            raise ApplicationError("no cluster has been accepted", type=PERMANENT, non_retryable=True)
+        return self.state.record
+
+    @property
+    def ref(self) -> ClusterRef:
+        """Identifies the cluster to callers. It has no uid until a create is accepted."""
+        record, bucket = self.state.record, self.state.bucket
+        return record.ref(bucket) if record else ClusterRef(bucket=bucket)
+
+    @property
+    def is_running(self) -> bool:
+        """True if the cluster is to be reconciled."""
+        return self.state.record is not None and self.state.progress.phase is Phase.RUNNING
+
+    @property
+    def is_being_created(self) -> bool:
+        task = self.run.create_task
+        return self.state.create is not None or (task is not None and not task.done())
+
+    @property
+    def desired_masters(self) -> int:
+        """The MasterSet's last observed replicas or the number of recorded masters, whichever is larger."""
+        observed = self.state.reconcile.looked
+        recorded = sum(machine.role == names.ROLE_MASTER for machine in self.record.machines)
+        return max((observed.replicas if observed else None) or 0, recorded, 1)
+
+    def accepted(self, operation: str, *notes: str) -> Accepted:
+        """Return the result of an accepted update."""
+        return Accepted(cluster=self.name, operation=operation, notes=list(notes))
+
+    def show(self) -> None:
+        """Update the Web UI."""
+        show_cluster(self.state, self.run, self.tracker)
+
+    def log_operation(
+        self, what: str, subject: str, why: str, started: datetime, failure: str = "", *, note: str = ""
+    ) -> None:
+        """Add an entry that ends now to the list that `wdrip get -r operations` prints."""
+        operation = Operation(
+            what=what,
+            subject=subject,
+            why=why,
+            started=started,
+            finished=workflow.now(),
+            outcome=Outcome.FAILED if failure else Outcome.DONE,
+            detail=failure or note,
+        )
+        self.state.reconcile.remember(operation)
+
+    def update_record(self, **changes: object) -> None:
+        """Change the workflow's copy of the record. The index is not written."""
+        self.state.record = self.record.model_copy(update={**changes, "updated": workflow.now()})
+
+    def add_notes(self, *notes: str) -> None:
+        self.update_record(notes=[*self.record.notes, *notes])
+
+    async def save_record(self, summary: str) -> None:
+        """Write the record to the index. Raises ActivityError if that fails."""
+        await run_activity(Index.save_record, self.record, summary, HOUSEKEEPING_DEADLINE)
+
+    async def try_save_record(self, summary: str = "Record the cluster in the index") -> str:
+        """Write the record if it is marked as unsaved. Return why that failed, or an empty string."""
+        if not self.state.record_unsaved:
+            return ""
+        # A new timestamp makes every cached copy stale.
+        self.update_record()
+        record = self.record
+        try:
+            await run_activity(Index.save_record, record, summary, timedelta(minutes=1))
+        except FailureError as error:
+            if failure_type(error) == TAKEN_OVER:
+                self.state.taken_over = describe_failure(error)
+            return f"the index could not be updated: {describe_failure(error)}"
+        # An update may have changed the record during the write.
+        if self.state.record is record:
+            self.state.record_unsaved = False
+        return ""

@@ -1,0 +1,113 @@
+"""Delete a cluster and everything that was created for it."""
+
+from collections.abc import Sequence
+
+from temporalio import workflow
+from temporalio.exceptions import ApplicationError, FailureError
+
+with workflow.unsafe.imports_passed_through():
+    from wdrip.failures import DELETE_FAILED
+    from wdrip.models.cluster.record import Phase
+    from wdrip.models.cluster.requests import Accepted, DeleteRequest
+from workflows.cluster.operations.base import LongOperation
+from workflows.cluster.operations.create import delete_temporary_objects
+from workflows.cluster.ownership import ensure_adopted
+from workflows.cluster.validators import require_same_cluster
+from workflows.common.failures import describe_failure, unwrap
+from workflows.common.progress import StepInfo
+from workflows.common.rejections import invalid_request
+from workflows.delete import teardown
+
+
+class DeleteOperation(LongOperation[DeleteRequest, Accepted]):
+    """Cancels whatever is running, deletes the cluster, and ends the workflow."""
+
+    name = "delete"
+    phase = Phase.DELETING
+    interruptible = False
+    runs_after_takeover = True
+
+    def validate(self, request: DeleteRequest) -> None:
+        require_same_cluster(self.cluster, request)
+        if self.is_queued:
+            return
+        name, record = self.cluster.name, self.cluster.record
+        if self.cluster.is_being_created and not request.force:
+            raise invalid_request(
+                "name",
+                f"cluster {name} is still being created",
+                "wait until it is Running, or use --force to cancel the create and delete it",
+            )
+        # --force does not override the protection of a cluster that is in use or being recovered.
+        in_use = record.phase in (Phase.RUNNING, Phase.RECOVERING)
+        if record.config.deletion_protection and (in_use or not request.force):
+            raise invalid_request(
+                "name",
+                f"cluster {name} is protected from deletion",
+                f"`wdrip protect {name} --off` removes the protection"
+                if in_use
+                else f"it is {record.phase}, so --force deletes it anyway",
+            )
+
+    async def accept(self, request: DeleteRequest) -> Accepted:
+        if self.is_queued:
+            return self.cluster.accepted(self.name, "the delete is already running")
+        await ensure_adopted(self.cluster)
+        self.state.delete = request
+        self.state.begin(self.name, self.phase)
+        run, notes = self.cluster.run, []
+        if run.create_task and run.create_task.cancel():
+            notes.append("the create in progress is cancelled first")
+        if run.interruptible_task:
+            # The running step ends before anything is deleted. Tags identify the machines that it created.
+            run.interruptible_task.cancel()
+        return self.cluster.accepted(self.name, *notes)
+
+    @property
+    def is_queued(self) -> bool:
+        return self.state.delete is not None
+
+    def plan_progress(self) -> Sequence[StepInfo]:
+        # `tear_down` adds the others once the index entry is known to be this cluster's.
+        return [teardown.MARK_DELETING]
+
+    async def run(self) -> str:
+        cluster = self.cluster
+        cluster.wakeup.stop_watch()
+        cluster.run.reconcile_label = ""
+        self.tracker.end_wait()
+        self.begin()
+        queued_create, self.state.create = self.state.create, None
+        if queued_create:
+            await delete_temporary_objects(queued_create)
+        await self._mark_deleting()
+        entry, *others = teardown.EVERYTHING
+        backups = [teardown.BACKUPS] if self.state.delete and self.state.delete.delete_backups else []
+        problems = await teardown.tear_down(self.tracker, cluster.record, [entry, *backups, *others])
+        await workflow.wait_condition(workflow.all_handlers_finished)
+        if problems:
+            await self._fail("; ".join(problems))
+        self.state.reach(Phase.DELETED)
+        cluster.update_record(phase=Phase.DELETED)
+        cluster.show()
+        return f"cluster {cluster.name} is deleted"
+
+    async def _mark_deleting(self) -> None:
+        self.cluster.update_record(phase=Phase.DELETING)
+        try:
+            async with self.tracker.step(teardown.MARK_DELETING):
+                await self.cluster.save_record(teardown.MARK_DELETING.title)
+        except FailureError as error:
+            # The entry may belong to another cluster, and then nothing of this name may be deleted.
+            self.state.fail(describe_failure(error))
+            self.cluster.show()
+            raise unwrap(error) from error
+
+    async def _fail(self, failure: str) -> None:
+        self.state.fail(failure)
+        self.cluster.update_record(phase=Phase.FAILED)
+        self.cluster.add_notes(self.state.progress.failure)
+        await self.cluster.save_record("Record the failure in the index")
+        self.cluster.show()
+        message = f"{self.state.progress.failure}; `wdrip delete -n {self.cluster.name}` tries again"
+        raise ApplicationError(message, type=DELETE_FAILED, non_retryable=True)

@@ -1,0 +1,154 @@
+"""Recover a cluster from a backup: run the approved offer as a child workflow, and record the result."""
+
+from collections.abc import Sequence
+from datetime import datetime
+
+from temporalio import workflow
+from temporalio.exceptions import FailureError
+
+with workflow.unsafe.imports_passed_through():
+    from activities.tasks import RecoverTask, RecoveryResult
+    from wdrip import names
+    from wdrip.failures import BACKUP_REFUSED, QUORUM_BACK, RECOVER_FAILED
+    from wdrip.models.cluster.record import Phase
+    from wdrip.models.observation.addon import addons_unknown, recovery_unfinished
+    from wdrip.models.recovery.plan import RECOVERED_FROM, Offer, OfferResponse, RecoverRequest, Stage
+from workflows.cluster import validators
+from workflows.cluster.managed import ManagedCluster
+from workflows.cluster.operations.base import LongOperation
+from workflows.cluster.ownership import ensure_adopted
+from workflows.cluster.recovery.offers import Offers
+from workflows.cluster.state import RECOVER, MachinesToRetire
+from workflows.common.failures import describe_failure, failure_type, unwrap
+from workflows.common.progress import StepInfo
+from workflows.common.rejections import invalid_request
+from workflows.common.run_activity import wait_for_completion
+from workflows.recovery.stages import STAGE_SPECS, describe_stages
+from workflows.recovery.workflow import Recover
+
+_ROLLED_BACK = (RECOVER_FAILED, BACKUP_REFUSED, QUORUM_BACK)
+"""The failures after which the API server has the same contents as before the recovery."""
+
+
+class RecoverOperation(LongOperation[RecoverRequest, OfferResponse]):
+    """A request only makes an offer. The recovery is queued when the offer is approved."""
+
+    name = RECOVER
+    phase = Phase.RECOVERING
+
+    _offer: Offer
+
+    def __init__(self, cluster: ManagedCluster, offers: Offers) -> None:
+        super().__init__(cluster)
+        self._offers = offers
+
+    def validate(self, request: RecoverRequest) -> None:
+        validators.require_same_cluster(self.cluster, request)
+        validators.require_running(self.cluster)
+        if request.source == self.cluster.name and request.date is None:
+            raise invalid_request(
+                "from",
+                f"is {request.source} itself",
+                "leave it out to recover it in place, or name a backup of an earlier cluster of that name",
+            )
+        validators.require_replaceable(self.cluster, request)
+
+    async def accept(self, request: RecoverRequest) -> OfferResponse:
+        await ensure_adopted(self.cluster)
+        try:
+            response = await self._offers.make_offer(request)
+        except FailureError as error:
+            raise unwrap(error) from error
+        self.cluster.wakeup.wake()
+        return response
+
+    @property
+    def is_queued(self) -> bool:
+        return self._offers.is_approved
+
+    def plan_progress(self) -> Sequence[StepInfo]:
+        return describe_stages(self._offer.plan)
+
+    async def run(self) -> None:
+        # The watch would compare the restored cluster with the old one.
+        self.cluster.wakeup.stop_watch()
+        if self.state.offer is None:
+            return
+        self._offer, self.state.offer = self.state.offer, None
+        plan, started = self._offer.plan, workflow.now()
+        self.begin()
+        await self._save_phase(Phase.RECOVERING, "Mark the cluster as being recovered")
+        # Any copy will do, because the write above may have failed.
+        key = self.cluster.record.key.any_copy
+        task = RecoverTask(cluster=key, plan=plan, attempt_id=workflow.uuid4().hex[:16])
+        unwritten_before = self.state.unwritten
+        if Stage.WRITE_SIZES in plan.steps:
+            # Treat the sizes as unwritten until the child says otherwise. A terminated child never does.
+            self.state.unwritten = task.sizes
+        try:
+            result: RecoveryResult = await wait_for_completion(
+                await workflow.start_child_workflow(
+                    Recover.run,
+                    task,
+                    id=names.recovery_workflow_id(self.cluster.name),
+                    static_summary=f"Recover {plan.target} from backup {plan.backup.date}",
+                )
+            )
+        except FailureError as error:
+            if failure_type(error) in _ROLLED_BACK:
+                self.state.unwritten = unwritten_before
+            await self._on_failure(started, error)
+        else:
+            await self._on_success(started, result, task.attempt_id)
+
+    async def _on_success(self, started: datetime, result: RecoveryResult, attempt_id: str) -> None:
+        plan, state = self._offer.plan, self.state.reconcile
+        scale, notes = state.scale, result.notes
+        state.reset_after_recovery(in_place=plan.in_place)
+        if plan.in_place and Stage.WRITE_SIZES in plan.steps:
+            state.scale = scale
+        elif scale is not None:
+            # That request was not made for the restored cluster.
+            notes = (*notes, f"{scale.target} masters were requested before the recovery: request them again")
+        state.addons = result.addons or addons_unknown("no check of them finished in time")
+        if result.unfinished is not None:
+            state.unfinished = result.unfinished
+            titles = ", ".join(STAGE_SPECS[stage].title for stage in result.unfinished.stages)
+            state.addons = recovery_unfinished(titles) if state.addons.ok else state.addons
+        self.state.unwritten = result.unwritten
+        if result.old:
+            self.state.retiring = MachinesToRetire(attempt_id=attempt_id, instance_ids=result.old)
+        self.cluster.update_record(machines=[result.machine])
+        self.cluster.add_notes(f"{RECOVERED_FROM} {plan.backup.date} of {plan.source}", *notes)
+        self.state.record = plan.apply_settings(self.cluster.record.with_network(result.network))
+        await self._save_phase(Phase.RUNNING, "Record the recovered cluster in the index")
+        self._log(started, note="; ".join(notes))
+        self.state.reach(Phase.RUNNING)
+
+    async def _on_failure(self, started: datetime, error: FailureError) -> None:
+        self.tracker.skip_pending()
+        failure = describe_failure(error)
+        self._log(started, failure)
+        if failure_type(error) == BACKUP_REFUSED:
+            # The advice comes first, because a long message is truncated in the middle.
+            failure = f"{await self._offers.offer_next_backup(self._offer)}; {failure}"
+        if failure_type(error) in _ROLLED_BACK:
+            # If the quorum is still lost, offer again at once, and restart the policy's waiting time.
+            self.state.lost_since = self._offers.next_automatic_offer = None
+            if self.state.recovered_by_itself and self.state.recovered_by_itself >= self._offer.at:
+                self.state.recovered_by_itself = None
+        await self._save_phase(Phase.RUNNING, "Record that the recovery failed")
+        self.state.fail(failure, Phase.RUNNING)
+
+    async def _save_phase(self, phase: Phase, summary: str) -> None:
+        """Try to write the record. An unreachable bucket must not end the recovery or the workflow; the
+        reconcile loop writes the record before its next pass."""
+        self.cluster.update_record(phase=phase)
+        self.state.record_unsaved = True
+        if problem := await self.cluster.try_save_record(summary):
+            workflow.logger.warning("%s", problem)
+
+    def _log(self, started: datetime, failure: str = "", note: str = "") -> None:
+        plan, why = self._offer.plan, f"approved by {self._offer.approved_by}"
+        subject = f"from backup {plan.backup.date} of {plan.source}"
+        self.cluster.log_operation(self.name, subject, why, started, failure, note=note)

@@ -1,0 +1,94 @@
+"""The work that a recovery leaves to the reconcile loop."""
+
+from datetime import timedelta
+
+from temporalio import workflow
+from temporalio.exceptions import FailureError
+
+with workflow.unsafe.imports_passed_through():
+    from activities.backup.backups import Backups
+    from activities.recovery.identity import RecoveryIdentity
+    from activities.recovery.old_machines import OldMachines
+    from activities.tasks import BackupTask, RetireTask, UnfinishedStages
+    from wdrip.models.observation import refusal
+    from wdrip.models.recovery.plan import Stage
+from workflows.cluster.managed import ManagedCluster
+from workflows.cluster.state import MachinesToRetire
+from workflows.common.failures import describe_failure
+from workflows.common.run_activity import MAX_SUMMARY_LENGTH, run_activity
+from workflows.recovery.stages import BACK_UP_RESULT, RETIRE_OLD_MACHINES, STAGE_SPECS, may_succeed_later
+
+_DEADLINE = timedelta(minutes=1)
+_RETIRE_RETRY_INTERVAL = timedelta(minutes=10)
+
+
+async def write_sizes(cluster: ManagedCluster) -> str:
+    """Write the sizes that a recovery could not write. Return why that failed, or an empty string."""
+    task, stage, started = cluster.state.unwritten, STAGE_SPECS[Stage.WRITE_SIZES], workflow.now()
+    if task is None:
+        return ""
+    try:
+        notes = await run_activity(stage.activity, task, stage.summary, _DEADLINE)
+    except FailureError as error:
+        return refusal.describe_failure(
+            "the sizes from before the recovery are not written yet: ", describe_failure(error)
+        )
+    cluster.state.unwritten = None
+    why = "the recovery could not write them"
+    cluster.log_operation("write-sizes", "MasterSet and NodePools", why, started, note="; ".join(notes))
+    return ""
+
+
+async def retry_unfinished_stages(cluster: ManagedCluster) -> str:
+    """Retry the stages that the recovered cluster refused. Return why one still fails, or an empty string."""
+    state = cluster.state.reconcile
+    if state.unfinished is None:
+        return ""
+    task, remaining = state.unfinished.task, dict[Stage, str]()
+    for stage in state.unfinished.stages:
+        spec, started, failure = STAGE_SPECS[stage], workflow.now(), ""
+        try:
+            await run_activity(spec.activity, task, spec.title, _DEADLINE)
+        except FailureError as error:
+            failure = describe_failure(error)
+            if may_succeed_later(error):
+                remaining[stage] = refusal.describe_failure(f"{spec.title}: ", failure)
+                continue
+        cluster.log_operation(
+            stage.value, task.plan.target, "the recovery could not finish it", started, failure
+        )
+    state.unfinished = UnfinishedStages(task=task, stages=tuple(remaining)) if remaining else None
+    return next(iter(remaining.values()), "")
+
+
+async def retire_old_machines(cluster: ManagedCluster) -> bool:
+    """Back up the cluster, then delete the machines that a recovery stopped. Return True if this was due.
+
+    Call it only when the masters need no step.
+    """
+    machines, started, failure = cluster.state.retiring, workflow.now(), ""
+    if machines is None or not machines.is_due(started):
+        return False
+    try:
+        await _retire(cluster, machines)
+        cluster.state.retiring = None
+    except FailureError as error:
+        cluster.state.retiring = machines.model_copy(
+            update={"after": workflow.now() + _RETIRE_RETRY_INTERVAL}
+        )
+        failure = describe_failure(error)
+    why = "the recovered cluster is complete and backed up"
+    cluster.log_operation("retire", ", ".join(machines.instance_ids), why, started, failure)
+    return True
+
+
+async def _retire(cluster: ManagedCluster, machines: MachinesToRetire) -> None:
+    key = cluster.record.key
+    backup = BackupTask(cluster=key, reason="after a recovery", attempt_id=workflow.uuid4().hex)
+    await cluster.tracker.run(BACK_UP_RESULT, Backups.take_backup, backup)
+    task = RetireTask(cluster=key, instance_ids=machines.instance_ids, attempt_id=machines.attempt_id)
+    async with cluster.tracker.step(RETIRE_OLD_MACHINES):
+        summary = f"Delete {', '.join(machines.instance_ids)}"[:MAX_SUMMARY_LENGTH]
+        await run_activity(OldMachines.retire_old_machines, task, summary, RETIRE_OLD_MACHINES.deadline)
+        summary = "Delete the secrets that the recovery replaced"
+        await run_activity(RecoveryIdentity.delete_previous_secrets, task, summary, _DEADLINE)

@@ -1,0 +1,200 @@
+"""Recovery offers: plan one, approve it, or withdraw it. An offer changes nothing in the cluster."""
+
+from datetime import datetime, timedelta
+
+from temporalio import workflow
+from temporalio.exceptions import ActivityError, FailureError
+
+with workflow.unsafe.imports_passed_through():
+    from activities.backup.backups import Backups
+    from activities.recovery.offers import RecoveryOffers
+    from activities.tasks import BackupTask, OfferTask
+    from wdrip.failures import INVALID_INPUT, PERMANENT, RECORD_GONE
+    from wdrip.models.cluster.record import Phase
+    from wdrip.models.recovery.plan import (
+        ALLOW_SHARED_RESOURCES,
+        ApproveRequest,
+        Offer,
+        OfferResponse,
+        RecoverRequest,
+        WithdrawRequest,
+    )
+from workflows.cluster.managed import ManagedCluster
+from workflows.cluster.state import RECOVER
+from workflows.common.failures import describe_failure, failure_type, unwrap
+from workflows.common.rejections import invalid_request, reject_if
+from workflows.common.run_activity import ActivityMethod, Argument, Result, run_activity
+
+OFFER_INTERVAL = timedelta(minutes=10)
+"""An offer is stale after this time. It is also the pause between the offers that wdrip makes by itself."""
+PLAN_DEADLINE = timedelta(minutes=1)
+_BACKUP_DEADLINE = timedelta(minutes=2)
+"""Short, because a cluster that has lost its quorum may never answer."""
+
+
+def is_stale(offer: Offer) -> bool:
+    return workflow.now() - offer.at > OFFER_INTERVAL
+
+
+class Offers:
+    """Maintains `ClusterState.offer`. Other updates can change it at every await."""
+
+    def __init__(self, cluster: ManagedCluster) -> None:
+        self._cluster = cluster
+        self._state = cluster.state
+        self.next_automatic_offer: datetime | None = None
+        """The earliest time at which wdrip offers a recovery by itself; None means now."""
+
+    @property
+    def is_approved(self) -> bool:
+        return self._state.offer is not None and bool(self._state.offer.approved_by)
+
+    async def make_offer(
+        self, request: RecoverRequest, *, only_while_lost: bool = False, replaces: Offer | None = None
+    ) -> OfferResponse:
+        """Plan a recovery and offer it. For a recovery in place, first try to back up what etcd holds now.
+
+        only_while_lost: the offer lapses if the quorum returns. This is implied if a user requests a recovery
+        in place while the quorum is lost, and names no backup.
+
+        Raises ActivityError if there is nothing to recover from. Raises ApplicationError if another recovery
+        was approved meanwhile, if `replaces` is no longer offered, or if the request approves too little.
+        """
+        notes: tuple[str, ...] = ()
+        if not request.source:
+            # Also if the user names an older backup, which may be the wrong one.
+            notes = await self._back_up_current_state()
+            only_while_lost = only_while_lost or (request.date is None and self._is_quorum_lost())
+        offer = await self._plan(request, only_while_lost=only_while_lost)
+        if self._state.progress.phase is Phase.RECOVERING:
+            raise invalid_request("name", f"cluster {self._cluster.name} is Recovering", "see `wdrip watch`")
+        if replaces is not None:
+            self._require_still_offered(replaces)
+        if request.consented:
+            reject_if(offer.plan.check_sharing(allowed=request.allow_shared_resources))
+        self._publish(offer)
+        return OfferResponse(offer=self._state.offer, notes=notes)
+
+    async def approve(self, request: ApproveRequest) -> None:
+        """Record a user's approval. Raises ApplicationError if a stale offer's plan has changed."""
+        offer = self._state.offer
+        if offer is None:
+            return
+        if is_stale(offer):
+            offer = await self._refresh(offer)
+        self.mark_approved(offer, request.approved_by or "an unknown user")
+
+    def mark_approved(self, offer: Offer, approver: str) -> None:
+        """Queue the recovery. A running step still finishes, but no other starts."""
+        self._state.offer = offer.model_copy(update={"approved_by": approver})
+        self._state.begin(RECOVER, Phase.RECOVERING)
+
+    def withdraw(self, request: WithdrawRequest) -> None:
+        """Withdraw the offer that the user saw, unless it is approved. A lost quorum leads to a new one."""
+        offer = self._state.offer
+        if not self.is_approved and (offer is None or request.offered in (None, offer.at)):
+            self._state.offer, self.next_automatic_offer = None, workflow.now() + OFFER_INTERVAL
+
+    async def offer_next_backup(self, failed: Offer) -> str:
+        """Offer the next good backup after one that did not restore, and return a message for the user.
+
+        That loses more data, so the approval carries over only if the user had named no backup.
+        """
+        named = failed.request.date is not None
+        # A user who named a backup wants to go back at least that far.
+        date = next(iter(failed.plan.fallbacks), failed.request.date) if named else None
+        approved = failed.request.consented and not named
+        request = failed.request.model_copy(update={"date": date, "consented": approved})
+        try:
+            offer = await self._plan(request, only_while_lost=failed.plan.only_while_lost)
+        except FailureError as error:
+            return describe_failure(error)
+        # This backup may refer to load balancers or volumes that the other did not.
+        if offer.plan.check_sharing(allowed=request.allow_shared_resources):
+            offer = offer.model_copy(update={"request": request.model_copy(update={"consented": False})})
+        self._publish(offer)
+        if self.is_approved:
+            return "the next good one is used instead"
+        flag = f" {ALLOW_SHARED_RESOURCES}" if offer.plan.check_sharing(allowed=False) else ""
+        return (
+            f"backup {offer.plan.backup.date} is offered instead, which loses {offer.plan.loss}: "
+            f"`wdrip approve -n {self._cluster.name}{flag}`"
+        )
+
+    async def _plan(self, request: RecoverRequest, *, only_while_lost: bool) -> Offer:
+        observed = self._state.reconcile.looked
+        task = OfferTask(
+            cluster=self._cluster.record.key,
+            request=request,
+            wanted_masters=self._cluster.desired_masters,
+            last_revision=observed.last_revision if observed else None,
+            only_while_lost=only_while_lost,
+        )
+        summary = f"Plan a recovery of {self._cluster.name}"
+        plan = await self._run_with_record(RecoveryOffers.offer_recovery, task, summary, PLAN_DEADLINE)
+        return Offer(request=request, plan=plan, at=workflow.now())
+
+    def _publish(self, offer: Offer) -> None:
+        self._state.offer = offer
+        if offer.request.consented:
+            self.mark_approved(offer, offer.request.requested_by or "--yes")
+
+    async def _refresh(self, shown: Offer) -> Offer:
+        """Plan a stale offer again. An approval covers only what was shown, so a changed plan is rejected."""
+        lost = shown.plan.only_while_lost
+        try:
+            fresh = (await self.make_offer(shown.request, only_while_lost=lost, replaces=shown)).offer
+        except ActivityError as error:
+            if failure_type(error) in (PERMANENT, INVALID_INPUT):
+                raise unwrap(error) from error
+            # A slow bucket must not block a recovery. Each stage checks what it needs.
+            self._require_still_offered(shown)
+            return shown
+        if fresh is None or not fresh.plan.is_equivalent_to(shown.plan):
+            raise invalid_request(
+                "offered",
+                "the offer was old, and the plan has changed since",
+                f"review the new one with `wdrip approve {self._cluster.name}`",
+            )
+        return fresh
+
+    def _require_still_offered(self, shown: Offer) -> None:
+        if self._state.offer is not shown:
+            raise invalid_request(
+                "offered",
+                "this recovery was withdrawn or replaced meanwhile",
+                f"`wdrip approve {self._cluster.name}` shows whether another one is offered",
+            )
+
+    def _is_quorum_lost(self) -> bool:
+        observed = self._state.reconcile.looked
+        return self._state.lost_since is not None or (observed is not None and not observed.quorum)
+
+    async def _back_up_current_state(self) -> tuple[str, ...]:
+        """Try to back up a surviving etcd member. Return a note for the user if that fails."""
+        task = BackupTask(
+            cluster=self._cluster.record.key,
+            reason="before a recovery",
+            attempt_id=workflow.uuid4().hex,
+            from_survivor=True,
+        )
+        summary = "Back up etcd, if it has newer data than the latest backup"
+        try:
+            await self._run_with_record(Backups.take_backup, task, summary, _BACKUP_DEADLINE)
+        except FailureError as error:
+            return (f"no backup could be taken of what etcd holds now: {describe_failure(error)}",)
+        return ()
+
+    async def _run_with_record(
+        self, method: ActivityMethod[Argument, Result], task: Argument, summary: str, deadline: timedelta
+    ) -> Result:
+        """Run an activity. If the index entry is gone and no pass has noticed yet, write it and try again."""
+        try:
+            return await run_activity(method, task, summary, deadline)
+        except FailureError as error:
+            if failure_type(error) != RECORD_GONE:
+                raise
+            self._state.record_unsaved = True
+            if await self._cluster.try_save_record():
+                raise
+        return await run_activity(method, task, summary, deadline)

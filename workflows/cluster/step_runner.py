@@ -1,0 +1,188 @@
+"""Runs the step that a pass decided on, and preempts it if something more urgent happens meanwhile."""
+
+import asyncio
+from collections.abc import Coroutine
+from datetime import timedelta
+from typing import Any
+
+from temporalio import workflow
+from temporalio.exceptions import FailureError
+
+with workflow.unsafe.imports_passed_through():
+    from activities.reconcile.reconcile import Reconcile
+    from activities.reconcile.tasks import Pass, StepWatchTask
+    from activities.tasks import StepResult
+    from wdrip.failures import STALLED, TAKEN_OVER
+    from wdrip.models.cluster.progress import StepStatus
+    from wdrip.models.reconcile.decision import Act
+    from wdrip.models.reconcile.memory import Attempt, Outcome, latest_attempts
+    from wdrip.models.reconcile.step_kind import StepKind
+from workflows.cluster import steps
+from workflows.cluster.health_checks import on_new_backup
+from workflows.cluster.managed import ManagedCluster
+from workflows.cluster.state import RECONCILE
+from workflows.common.failures import describe_failure, failure_type, never_started
+from workflows.common.run_activity import ABANDON, HEARTBEAT_TIMEOUT, RETRY, ignore_result, run_parallel
+
+PASS_DEADLINE = timedelta(minutes=2)
+_MAX_SHOWN_STEPS = 6
+_MAX_WATCH_ATTEMPTS = 10
+"""If the pass has stored all attempts, the watch gets only the latest ones, which a cancelled activity could
+still overwrite in the bucket. The next pass gets all of them again."""
+_MAX_STALLS = 3
+"""A step that stalls this often in a row counts as failed. Otherwise it would block other work forever."""
+
+
+class Preempted(Exception):
+    """The step was stopped without having failed. The message says why."""
+
+
+class _StepTask:
+    """The asyncio task of one step, which the watch can cancel."""
+
+    def __init__(self) -> None:
+        self._task: asyncio.Task[StepResult] | None = None
+        self._reason = ""
+
+    @property
+    def ended(self) -> bool:
+        return self._task is not None and self._task.done()
+
+    def preempt(self, reason: str) -> None:
+        """Cancel the step if it is running. The next pass observes whatever it started on a machine."""
+        if self._task is not None and self._task.cancel():
+            self._reason = reason
+
+    async def run(self, work: Coroutine[Any, Any, StepResult]) -> StepResult:
+        """Return the step's result. Raises Preempted, or whatever the step raises."""
+        task = self._task = asyncio.create_task(work)
+        try:
+            # Awaiting the task itself would confuse a cancellation of the caller with one of the step.
+            await workflow.wait_condition(task.done)
+        except asyncio.CancelledError:
+            task.cancel()
+            await asyncio.gather(task, return_exceptions=True)
+            raise
+        if task.cancelled():
+            raise Preempted(self._reason)
+        return task.result()
+
+
+class StepRunner:
+    """Runs one step at a time, and records its attempts for the next pass."""
+
+    def __init__(self, cluster: ManagedCluster) -> None:
+        self._cluster = cluster
+        self._state = cluster.state.reconcile
+        self._stalls: dict[str, int] = {}
+        """How often in a row each step has stalled, by `Act.key`."""
+
+    async def run(self, step: Act, decided_by: Pass, sizes_failure: str) -> None:
+        """Run the step and watch the cluster in parallel. sizes_failure: see `PassTask.unwritten`."""
+        self._cluster.state.begin(RECONCILE)
+        self._cluster.tracker.trim_steps(_MAX_SHOWN_STEPS - 1)
+        task = _StepTask()
+        info = steps.describe_step(step, decided_by.step_seconds, workflow.uuid4().hex[:12])
+        attempts = tuple(self._state.attempts)
+        if decided_by.memory_version is not None:
+            attempts = latest_attempts(attempts, _MAX_WATCH_ATTEMPTS)
+        await run_parallel(
+            self._watch(step, info, task, attempts, sizes_failure), self._run_and_record(step, info, task)
+        )
+
+    async def _run_and_record(self, step: Act, info: steps.DecidedStep, task: _StepTask) -> None:
+        started, state = workflow.now(), self._state
+        try:
+            attempts = await self._attempt(step, info, task)
+        except Preempted as error:
+            # No attempt is recorded, so a later pass can decide on the step again.
+            state.last_step, state.repeated, state.quiet = "", 0, 0
+            failure = f"preempted: {error}"
+        else:
+            state.remember_attempts(attempts, workflow.now())
+            state.last_step, state.repeated, state.quiet = step.key, state.repeated + 1, 0
+            failure = _describe_failures(attempts)
+            if step.step is StepKind.BACK_UP:
+                on_new_backup(self._cluster)
+        self._cluster.log_operation(
+            step.step.value, steps.describe_subject(step), step.reason, started, failure
+        )
+
+    async def _attempt(self, step: Act, info: steps.DecidedStep, task: _StepTask) -> tuple[Attempt, ...]:
+        """Run the step and return its attempts. A failure of the activity becomes failed attempts."""
+        started, stalls = workflow.now(), self._stalls.pop(step.key, 0) + 1
+        try:
+            async with self._cluster.tracker.step(info) as shown:
+                result = await task.run(steps.run_step(self._cluster.record, step, info))
+        except FailureError as error:
+            if never_started(error):
+                # Nothing was tried, so this must not count as an attempt without effect.
+                raise Preempted("it did not begin in time") from error
+            if failure_type(error) == STALLED and stalls < _MAX_STALLS:
+                self._stalls[step.key] = stalls
+                raise Preempted(describe_failure(error)) from error
+            return steps.make_failed_attempts(step, started, workflow.now(), describe_failure(error))
+        if failure := _describe_failures(result.attempts):
+            shown.status, shown.detail = StepStatus.FAILED, failure
+        return result.attempts
+
+    async def _watch(
+        self,
+        step: Act,
+        info: steps.DecidedStep,
+        task: _StepTask,
+        attempts: tuple[Attempt, ...],
+        sizes_failure: str,
+    ) -> None:
+        """Observe the cluster during a long step: preempt it for urgent work, and report its progress."""
+        state, report = self._state, steps.STEP_SPECS[step.step].reports_progress
+        try:
+            await workflow.wait_condition(
+                lambda: task.ended,
+                timeout=timedelta(seconds=10 if report else 20),
+                timeout_summary="Watch the cluster if the step takes longer",
+            )
+        except TimeoutError:
+            pass
+        else:
+            return
+        watch = workflow.start_activity_method(
+            Reconcile.watch_step,
+            StepWatchTask(
+                cluster=self._cluster.record.key,
+                attempts=attempts,
+                memory_version=state.memory_version,
+                seed=state.seed,
+                unwritten=sizes_failure,
+                forget=state.forget,
+                backups=state.backups,
+                addons=state.addons,
+                step=step,
+                report=report,
+            ),
+            summary=f"Watch {self._cluster.name} during the step",
+            schedule_to_close_timeout=info.deadline + PASS_DEADLINE,
+            heartbeat_timeout=HEARTBEAT_TIMEOUT,
+            retry_policy=RETRY,
+            cancellation_type=ABANDON,
+        )
+        ignore_result(watch)
+        try:
+            await workflow.wait_condition(lambda: task.ended or watch.done())
+        finally:
+            watch.cancel()
+        if task.ended or watch.cancelled():
+            return
+        if (error := watch.exception()) is None:
+            task.preempt(watch.result().reason)
+        elif failure_type(error) == TAKEN_OVER:
+            task.preempt(describe_failure(error))
+        else:
+            # The step continues; the pass after it observes the cluster anyway.
+            workflow.logger.warning("the step's progress could not be observed: %s", describe_failure(error))
+
+
+def _describe_failures(attempts: tuple[Attempt, ...]) -> str:
+    """Return the distinct messages of the failed attempts; empty if none failed."""
+    failed = (attempt for attempt in attempts if attempt.outcome is Outcome.FAILED)
+    return "; ".join(dict.fromkeys(attempt.detail or "no reason given" for attempt in failed))

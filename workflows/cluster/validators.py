@@ -1,0 +1,97 @@
+"""Validators of the short updates, and the checks that the long operations share with them.
+
+Each raises ApplicationError of type InvalidInput to reject a request, and changes nothing.
+"""
+
+from temporalio import workflow
+
+with workflow.unsafe.imports_passed_through():
+    from wdrip.models.cluster.matching import find_mismatch, find_missing_field
+    from wdrip.models.cluster.record import Phase
+    from wdrip.models.cluster.reference import ClusterRef
+    from wdrip.models.cluster.requests import AdoptRequest, ScaleRequest
+    from wdrip.models.cluster.settings import ConfigureRequest
+    from wdrip.models.reconcile.master_replicas import check_replicas
+    from wdrip.models.recovery.plan import ApproveRequest, RecoverRequest
+from workflows.cluster.managed import ManagedCluster
+from workflows.cluster.ownership import explain_how_to_continue
+from workflows.common.rejections import invalid_request, reject_if
+
+
+def require_same_cluster(cluster: ManagedCluster, request: ClusterRef) -> None:
+    """Reject a request that is for another cluster of this name, or does not say which one it is for."""
+    if cluster.state.record is None:
+        raise invalid_request("name", f"there is no cluster {cluster.name}", "see `wdrip get`")
+    reject_if(find_missing_field(cluster.name, request) or find_mismatch(cluster.name, request, cluster.ref))
+
+
+def require_running(cluster: ManagedCluster) -> None:
+    """Reject a request unless the cluster is Running and no delete or recovery is under way."""
+    phase = Phase.DELETING if cluster.state.delete else cluster.record.phase
+    if cluster.state.progress.phase is Phase.RECOVERING:
+        phase = Phase.RECOVERING
+    elif phase is Phase.RECOVERING:
+        # Only the record says so: the workflow that ran the recovery is gone, and it may be requested again.
+        return
+    if phase is not Phase.RUNNING:
+        raise invalid_request(
+            "name", f"cluster {cluster.name} is {phase}", f"wait until it is {Phase.RUNNING}"
+        )
+
+
+def require_replaceable(cluster: ManagedCluster, request: RecoverRequest) -> None:
+    """Reject recovering another cluster onto a protected one: that destroys it as a delete would."""
+    name = cluster.name
+    if request.source and cluster.record.config.deletion_protection:
+        raise invalid_request(
+            "from",
+            f"cluster {name} is protected from deletion, and this would replace its identity and data",
+            f"`wdrip protect {name} --off` removes the protection; its own backups need no --from",
+        )
+
+
+def validate_scale(cluster: ManagedCluster, request: ScaleRequest) -> None:
+    require_same_cluster(cluster, request)
+    check = check_replicas(request.target)
+    if not check.accepted:
+        raise invalid_request("target-count", check.message, "ask for 1 or more")
+    require_running(cluster)
+
+
+def validate_configure(cluster: ManagedCluster, request: ConfigureRequest) -> None:
+    require_same_cluster(cluster, request)
+    require_running(cluster)
+    observed = cluster.state.reconcile.looked
+    if request.settings.certificates_after and observed and not observed.quorum:
+        raise invalid_request(
+            "name",
+            f"etcd of {cluster.name} does not show a quorum, so no API server is restarted now",
+            f"wait until `wdrip status {cluster.name}` is healthy",
+        )
+
+
+def validate_adopt(cluster: ManagedCluster, request: AdoptRequest) -> None:
+    require_same_cluster(cluster, request)
+    unmanaged, phase = cluster.state.progress.phase is Phase.PENDING, cluster.record.phase
+    if unmanaged and phase is not Phase.RUNNING and not request.take_over:
+        raise invalid_request("name", f"cluster {cluster.name} is {phase}", explain_how_to_continue(cluster))
+
+
+def validate_approve(cluster: ManagedCluster, request: ApproveRequest) -> None:
+    """Reject an approval unless it is for exactly the offer that is waiting."""
+    require_same_cluster(cluster, request)
+    offer, name = cluster.state.offer, cluster.name
+    if cluster.state.delete or offer is None or offer.approved_by:
+        raise invalid_request(
+            "name", f"no recovery of {name} waits for approval", f"see `wdrip watch --name {name}`"
+        )
+    remedy = f"review it with `wdrip approve {name}`"
+    if offer.plan.backup.date != request.restores:
+        problem = f"backup {offer.plan.backup.date} is offered now, not {request.restores}"
+        raise invalid_request("restores", problem, remedy)
+    if request.offered != offer.at:
+        problem = f"another recovery is offered now, planned at {offer.at.isoformat()}"
+        raise invalid_request("offered", problem, f"{remedy}; `offered` is the offer's `at`")
+    # The cluster may have been protected after the offer was made.
+    require_replaceable(cluster, offer.request)
+    reject_if(offer.plan.check_sharing(allowed=request.allow_shared_resources))

@@ -129,7 +129,7 @@ def test_a_cluster_of_another_installation_is_taken_over_only_when_asked(
     person.world.installation = "default at other.test:7233"
     assert adopt.main([lost[0]]) == 2
     said = capsys.readouterr().err
-    assert "has been kept by another installation of wdrip since" in said
+    assert "has been managed by another installation of wdrip since" in said
     assert f"`wdrip adopt {lost[0]} --take-over`" in said
     assert adopt.main([lost[0], "--take-over"]) == 0
     assert phases(capsys, lost[:1]) == ["Running"]

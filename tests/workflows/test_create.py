@@ -246,7 +246,7 @@ async def test_what_failed_is_kept_when_asked_and_can_be_deleted_later(stage: St
     with pytest.raises(WorkflowFailureError) as failed:
         await stage.result()
 
-    assert "kept, as requested" in str(failed.value.cause)
+    assert "preserved, as requested" in str(failed.value.cause)
     assert len(stage.world.machines) == len(stage.world.stacks) == 1
     entry = stage.world.index[stage.name]
     assert entry.phase is Phase.FAILED

@@ -283,7 +283,7 @@ async def test_a_scale_during_a_step_waits_for_its_end(stage: Stage) -> None:
     await stage.until_called("join_etcd")
     accepted = await stage.scale(1)
 
-    assert any("after the running step: Let i-" in note for note in accepted.notes)
+    assert any("after the running step: Add i-" in note for note in accepted.notes)
     assert stage.world.calls.count("set_replicas") == 1
     stage.world.lift_faults()
     await stage.until_masters(1)

@@ -27,7 +27,7 @@ async def test_an_adopted_cluster_is_kept_and_nothing_in_it_has_changed(stage: S
     assert accepted.notes == []
     await stage.until_idle()
     assert stage.world.calls[len(before) :] == ["take_cluster"]
-    assert (await stage.adopt()).notes == ["this installation keeps it already"]
+    assert (await stage.adopt()).notes == ["this installation already manages it"]
 
     stage.world.cluster.scale(3)
     await stage.until_masters(3)

@@ -211,7 +211,7 @@ async def test_a_policy_that_cannot_be_asked_consents_to_nothing_and_ends_nothin
     stage.world.fail("judge_consent", Fault.REFUSED)
     stage.world.cluster.hurry(600)
     lose_masters(stage, left=1)
-    await waits_for(stage, "the policy could not be asked")
+    await waits_for(stage, "the policy could not be checked")
     assert "recover" not in {each.what for each in await stage.operations()}
     stage.world.lift_faults()
     await waits_for(stage, "automatically in")
@@ -1039,7 +1039,7 @@ async def test_sizes_stay_to_be_written_while_a_switch_is_not_taken_back(stage: 
     ):
         stage.world.fail(activity, fault)
     await stage.recover(consented=True)
-    assert "not everything could be undone" in (await ended(stage)).failure
+    assert "not everything could be rolled back" in (await ended(stage)).failure
     await waits_for(stage, "the sizes from before the recovery are not written yet")
     assert "shrink_pool" not in stage.world.calls
 

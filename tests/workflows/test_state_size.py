@@ -22,7 +22,7 @@ from wdrip.models.reconcile.decision import Act, Wait
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import MASTERS, Attempt, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
-from workflows.cluster.state import MAX_ATTEMPTS, MOST_BYTES, ClusterState
+from workflows.cluster.state import MAX_ATTEMPTS, MAX_STATE_BYTES, ClusterState
 
 JOINS = 10
 EVERY = timedelta(minutes=1)
@@ -138,7 +138,7 @@ async def test_a_day_of_failed_joins_of_a_thousand_nodes_stays_small(log: str) -
     }
     sizes = {name: await size(given) for name, given in carried.items()}
     assert sizes.pop("pass") <= MOST_OF_A_PASS
-    assert max(sizes.values()) <= MOST_BYTES, sizes
+    assert max(sizes.values()) <= MAX_STATE_BYTES, sizes
     assert await size(Operations(operations=reconcile.operations)) <= FAR_BELOW, "a query's answer"
 
 

@@ -41,7 +41,7 @@ from wdrip.models.recovery.plan import Offer
 RECONCILE, RECOVER = "keep", "recover"
 """Values of `Progress.operation`: while a running cluster is reconciled, and during a recovery."""
 
-MOST_BYTES = 200_000
+MAX_STATE_BYTES = 200_000
 """The size limit of the state as JSON at continue-as-new: a tenth of Temporal's limit for a payload."""
 
 STATE_FORMAT = 2
@@ -242,12 +242,12 @@ class ClusterState(BaseModel):
         self.progress.failure, self.progress.phase = why, phase
 
     def trimmed(self) -> "ClusterState":
-        """Return the state for the next run, trimmed to `MOST_BYTES`.
+        """Return the state for the next run, trimmed to `MAX_STATE_BYTES`.
 
         Only information for users is dropped, oldest first: finished operations, then unwritten Events.
         Requests, offers and whatever prevents a step from being repeated are preserved.
         """
-        state, excess = self, self._count_bytes() - MOST_BYTES
+        state, excess = self, self._count_bytes() - MAX_STATE_BYTES
         for name in ("operations", "unreported"):
             if excess <= 0:
                 break
@@ -256,7 +256,7 @@ class ClusterState(BaseModel):
             dropped = next((count for count, size in enumerate(sizes, 1) if size >= excess), len(items))
             reconcile = state.reconcile.model_copy(update={name: items[dropped:]})
             state = state.model_copy(update={"reconcile": reconcile})
-            excess = state._count_bytes() - MOST_BYTES
+            excess = state._count_bytes() - MAX_STATE_BYTES
         return state
 
     def _count_bytes(self) -> int:

@@ -16,7 +16,7 @@ from starters.client.legacy_state import read_legacy_state
 from wdrip.models.cluster.record import Phase
 from wdrip.models.reconcile.memory import Attempt, Memory, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
-from workflows.cluster.state import MAX_ATTEMPTS, MOST_BYTES, ClusterState
+from workflows.cluster.state import MAX_ATTEMPTS, MAX_STATE_BYTES, ClusterState
 
 NOW = datetime(2026, 11, 26, 12, tzinfo=UTC)
 
@@ -85,7 +85,7 @@ def test_what_was_remembered_of_a_large_cluster_is_brought_within_the_limits_of_
 
     state = _read(events)
 
-    assert len(state.model_dump_json().encode()) <= MOST_BYTES
+    assert len(state.model_dump_json().encode()) <= MAX_STATE_BYTES
     assert state.reconcile.seed is not None
     assert state.reconcile.seed.attempts == tuple(failed[-2 * MAX_ATTEMPTS :])
     assert state.reconcile.seed.first_seen == symptoms

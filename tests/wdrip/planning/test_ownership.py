@@ -46,6 +46,6 @@ def test_another_installation_s_cluster_is_refused_with_who_since_when_and_the_w
     with pytest.raises(InvalidInput) as refused:
         choose_epoch("c1", 3, owner(installation=THERE), run="run-2", installation=HERE, take_over=False)
     assert str(refused.value) == (
-        "name: c1 has been kept by another installation of wdrip since 2026-12-01 08:30 UTC: "
+        "name: c1 has been managed by another installation of wdrip since 2026-12-01 08:30 UTC: "
         f"{THERE}; if it no longer runs or should stop, take the cluster over: `wdrip adopt c1 --take-over`"
     )

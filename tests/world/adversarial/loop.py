@@ -226,7 +226,7 @@ class Loop:
             attempts=tuple(state.attempts),
             memory_version=state.memory_version,
             step=act,
-            report=STEP_SPECS[act.step].reported,
+            report=STEP_SPECS[act.step].reports_progress,
         )
         try:
             watch(self._access, task, wait)

@@ -1,10 +1,8 @@
-"""`python -m localcloud --state DIR [--config FILE]` runs the cloud; `… clean --state DIR` removes what it
-left.
+"""`python -m localcloud --state DIR [--config FILE]` runs the cloud; `… clean --state DIR` cleans up after
+it.
 
-Exit codes: 0 after a regular end, 2 with one line on standard error when it cannot start.
+Exit codes: 0 after a clean shutdown, 2 with one line on standard error if it cannot start.
 """
-
-from __future__ import annotations
 
 import argparse
 import asyncio
@@ -53,7 +51,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 async def _serve(state_dir: Path, config: Config, stop_machines: bool) -> None:
     context, sockets = open_context(state_dir, config)
-    cloud, ecs = _compose(context, sockets)
+    cloud, ecs = _build_cloud(context, sockets)
     loop = asyncio.get_running_loop()
     for number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(number, cloud.stop_requested.set)
@@ -66,7 +64,7 @@ async def _serve(state_dir: Path, config: Config, stop_machines: bool) -> None:
         await cloud.stop()
 
 
-def _compose(context: Context, sockets: dict[str, socket.socket]) -> tuple[Cloud, EcsService]:
+def _build_cloud(context: Context, sockets: dict[str, socket.socket]) -> tuple[Cloud, EcsService]:
     storage = ObjectStorage(context)
     network = Network(context)
     ram = Ram(context)

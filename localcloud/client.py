@@ -1,7 +1,5 @@
 """For tests: start a local cloud, read its calls through the admin endpoint, add faults."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal
@@ -24,7 +22,8 @@ class LocalCloudError(Exception):
 
 @dataclass(frozen=True)
 class Access:
-    """How a client reaches the cloud: URL by service (`ecs`, `ros`, `oss`, `ossInternal`, `admin`), keys."""
+    """How a client reaches the cloud: the access key, and a URL for `ecs`, `ros`, `oss`, `ossInternal`,
+    `admin`."""
 
     endpoints: dict[str, str]
     account_id: str
@@ -33,7 +32,6 @@ class Access:
 
     @property
     def oss(self) -> str:
-        """The OSS endpoint URL."""
         return self.endpoints["oss"]
 
     def host(self, service: str) -> str:
@@ -42,7 +40,7 @@ class Access:
 
 
 def read_access(state_dir: Path) -> Access:
-    """The endpoints and keys in the state directory of a started cloud."""
+    """Read the endpoints and keys from the state directory of a started cloud."""
     keys = json.loads((state_dir / "credentials.json").read_text(encoding="utf-8"))
     urls = json.loads((state_dir / "endpoints.json").read_text(encoding="utf-8"))
     return Access(urls, keys["accountId"], keys["accessKeyId"], keys["accessKeySecret"])
@@ -60,9 +58,9 @@ class AdminClient:
     def request(
         self, method: str, path: str, body: dict[str, Any] | None = None, timeout: float = 30
     ) -> dict[str, Any]:
-        """One admin call, also to routes that subsystems add. `timeout` in seconds.
+        """Make one admin call, also to routes that subsystems add. `timeout` is in seconds.
 
-        Raises LocalCloudError when it is rejected, requests.RequestException when there is no answer.
+        Raises LocalCloudError if it is rejected, and requests.RequestException if there is no response.
         """
         token = (self._state_dir / "admin-token").read_text(encoding="utf-8").strip()
         answer = self._session.request(
@@ -78,7 +76,7 @@ class AdminClient:
         return decoded
 
     def healthy(self) -> bool:
-        """Whether the cloud is ready."""
+        """True if the cloud is ready."""
         try:
             return bool(self.request("GET", "/health", timeout=2)["status"] == "ok")
         except (requests.RequestException, FileNotFoundError):
@@ -97,12 +95,10 @@ class AdminClient:
         return str(self.request("POST", "/faults", body)["id"])
 
     def faults(self) -> list[dict[str, Any]]:
-        """The active faults."""
         faults: list[dict[str, Any]] = self.request("GET", "/faults")["faults"]
         return faults
 
     def clear_faults(self) -> None:
-        """Remove all faults."""
         self.request("DELETE", "/faults")
 
     def shutdown(self, *, machines: bool = False) -> None:
@@ -122,7 +118,6 @@ class LocalCloud:
 
     @property
     def access(self) -> Access:
-        """Endpoints and keys."""
         return read_access(self.state_dir)
 
     @property
@@ -146,11 +141,11 @@ class LocalCloud:
             time.sleep(_POLL_SECONDS)
 
     def stop(self, deadline: float = 30) -> int:
-        """Stop regularly; returns the exit code. Raises subprocess.TimeoutExpired."""
+        """Shut down gracefully and return the exit code. Raises subprocess.TimeoutExpired."""
         return self._end(signal.SIGTERM, deadline)
 
     def kill(self) -> None:
-        """Stop as in a crash: SIGKILL."""
+        """Simulate a crash with SIGKILL."""
         self._end(signal.SIGKILL, 10)
 
     def _end(self, number: signal.Signals, deadline: float) -> int:

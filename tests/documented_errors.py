@@ -21,5 +21,5 @@ def _read() -> list[Documented]:
 
 
 CODES = _read()
-STATUSES = {each.code: {other.http for other in CODES if other.code == each.code} for each in CODES}
+STATUSES = {code.code: {other.http for other in CODES if other.code == code.code} for code in CODES}
 """The HTTP statuses of each code."""

@@ -1,7 +1,5 @@
 """Accounts and their access keys. The first account's key pair is generated at first start."""
 
-from __future__ import annotations
-
 import json
 import secrets
 import string
@@ -25,19 +23,20 @@ class Account:
 
 
 class Accounts:
-    """The accounts by access key id."""
-
     def __init__(self, accounts: Iterable[Account]) -> None:
         self._by_key = {account.access_key_id: account for account in accounts}
 
     def find(self, access_key_id: str) -> Account | None:
-        """The account that owns this access key id, or None."""
+        """Return the account that owns this access key id, or None."""
         return self._by_key.get(access_key_id)
 
 
 def load_accounts(state_dir: Path, config: Config) -> Accounts:
-    """The main account from `credentials.json` (created if missing, mode 0600) and those of the config."""
-    more = [Account(each.account_id, each.access_key_id, each.access_key_secret) for each in config.accounts]
+    """Load the configured accounts, and the main one from `credentials.json` (created with mode 0600)."""
+    more = [
+        Account(account.account_id, account.access_key_id, account.access_key_secret)
+        for account in config.accounts
+    ]
     return Accounts([_main_account(state_dir / "credentials.json", config.account_id), *more])
 
 
@@ -50,8 +49,8 @@ def _main_account(path: Path, account_id: str) -> Account:
             "accountId": account_id,
         }
         write_private(path, json.dumps(generated, indent=2) + "\n")
-    kept = json.loads(path.read_text(encoding="utf-8"))
-    return Account(kept["accountId"], kept["accessKeyId"], kept["accessKeySecret"])
+    stored = json.loads(path.read_text(encoding="utf-8"))
+    return Account(stored["accountId"], stored["accessKeyId"], stored["accessKeySecret"])
 
 
 def _random_text(length: int) -> str:

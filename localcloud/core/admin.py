@@ -3,8 +3,6 @@
 Loopback only, and only with the bearer token from the state directory's `admin-token` file.
 """
 
-from __future__ import annotations
-
 import hmac
 import secrets
 from collections.abc import Awaitable, Callable, Mapping
@@ -24,7 +22,7 @@ Shutdown = Callable[[bool], None]
 
 
 def admin_token(state_dir: Path) -> str:
-    """The bearer token, created if missing (file mode 0600)."""
+    """Return the bearer token, created if missing (file mode 0600)."""
     path = state_dir / "admin-token"
     if not path.exists():
         write_private(path, secrets.token_urlsafe(32))

@@ -1,10 +1,8 @@
 """The log of calls: service, action and result.
 
 Tests use it to check which cloud calls were made. It is a file of JSON lines, so it survives a killed cloud.
-Only identifying parameters are kept; never user data, commands, templates or secrets.
+Only identifying parameters are recorded; never user data, commands, templates or secrets.
 """
-
-from __future__ import annotations
 
 import json
 import re
@@ -20,20 +18,18 @@ _IDENTIFYING = re.compile(
 
 
 class Calls:
-    """Appends to and reads the log."""
-
     def __init__(self, path: Path) -> None:
         self._path = path
 
     def record(self, service: str, action: str, params: Mapping[str, str], status: int, code: str) -> None:
-        """Add one call; `status` 0 means that no answer was sent, `code` is empty for a success."""
-        kept = {name: value for name, value in params.items() if _IDENTIFYING.fullmatch(name)}
-        call = {"service": service, "action": action, "params": kept, "status": status, "code": code}
+        """Record one call. `status` 0 means that no response was sent; `code` is empty on success."""
+        recorded = {name: value for name, value in params.items() if _IDENTIFYING.fullmatch(name)}
+        call = {"service": service, "action": action, "params": recorded, "status": status, "code": code}
         with self._path.open("a", encoding="utf-8") as stream:
             stream.write(json.dumps(call, ensure_ascii=False) + "\n")
 
     def list(self, service: str | None = None, action: str | None = None) -> list[dict[str, Any]]:
-        """The recorded calls, oldest first, optionally of one service or action."""
+        """Return the recorded calls, oldest first, optionally of one service or action."""
         if not self._path.exists():
             return []
         lines = self._path.read_text(encoding="utf-8").splitlines()

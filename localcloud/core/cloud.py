@@ -1,6 +1,4 @@
-"""The running cloud: its parts in their starting order, its ports, its shutdown."""
-
-from __future__ import annotations
+"""The running cloud: starts and stops its subsystems and opens its ports."""
 
 import asyncio
 import logging
@@ -17,7 +15,7 @@ from localcloud.core.calls import Calls
 from localcloud.core.config import Config
 from localcloud.core.context import Context, cloud_identity
 from localcloud.core.http_server import HttpServer
-from localcloud.core.ports import bind_all, keep
+from localcloud.core.ports import bind_all, write_endpoints
 from localcloud.core.rpc_server import rpc_application
 from localcloud.core.rpc_service import RpcService
 from localcloud.core.store import Store
@@ -33,10 +31,8 @@ class Part(Protocol):
 
 
 def open_context(state_dir: Path, config: Config) -> tuple[Context, dict[str, socket.socket]]:
-    """The context for a state directory whose lock is held, and a bound socket per service.
-
-    Raises PortTakenError.
-    """
+    """Create the context for a locked state directory, and bind a socket per service. Raises
+    PortTakenError."""
     sockets = bind_all(state_dir, config.ports, cloud_identity(state_dir))
     context = Context(
         state_dir=state_dir,
@@ -46,7 +42,7 @@ def open_context(state_dir: Path, config: Config) -> tuple[Context, dict[str, so
         calls=Calls(state_dir / "calls.jsonl"),
         ports={service: bound.getsockname()[1] for service, bound in sockets.items()},
     )
-    keep(state_dir, context.ports)
+    write_endpoints(state_dir, context.ports)
     return context, sockets
 
 

@@ -1,10 +1,8 @@
 """What the cloud offers: accounts, regions, images, instance types, addresses, ports, limits.
 
-With the defaults the guide's own cluster configuration works; a YAML file overrides single keys. Names are
+The example cluster configuration works with the defaults; a YAML file overrides single keys. Names are
 those of the YAML file in camelCase.
 """
-
-from __future__ import annotations
 
 import ipaddress
 from pathlib import Path
@@ -39,8 +37,8 @@ class Region(_Section):
 
 
 class Image(_Section):
-    """A machine image; `rootfs` is the directory that its machines' root file systems are made from; None:
-    the prepared one."""
+    """A machine image. `rootfs` is the directory from which its machines boot; None for the prepared
+    image."""
 
     id: str
     family: str
@@ -59,7 +57,7 @@ class InstanceType(_Section):
     architecture: str = "X86"
     gpus: int = 0
     gpu: str = ""
-    """Their kind, e.g. `NVIDIA T4`."""
+    """The GPU model, e.g. `NVIDIA T4`."""
 
     @property
     def family(self) -> str:
@@ -68,7 +66,7 @@ class InstanceType(_Section):
 
 
 class Ports(_Section):
-    """TCP ports on loopback; 0 means any free one, which is kept for later starts."""
+    """TCP ports on loopback. 0 means any free port, which is then reused at later starts."""
 
     ecs: int = 0
     ros: int = 0
@@ -124,8 +122,6 @@ _IMAGES = (
 
 
 class Config(_Section):
-    """The whole configuration."""
-
     account_id: str = Field(default="1470000000000001", pattern=r"[0-9]{16}")
     accounts: tuple[AccountConfig, ...] = ()
     regions: tuple[Region, ...] = _REGIONS
@@ -150,12 +146,12 @@ class Config(_Section):
         return value
 
     def region(self, region_id: str) -> Region | None:
-        """The region of that id, or None."""
-        return next((each for each in self.regions if each.id == region_id), None)
+        """Return the region of that id, or None."""
+        return next((region for region in self.regions if region.id == region_id), None)
 
 
 def load_config(path: Path | None) -> Config:
-    """The defaults, overridden by the YAML file if one is given. Raises ConfigError."""
+    """Return the defaults, overridden by the YAML file if one is given. Raises ConfigError."""
     if path is None:
         return Config()
     try:

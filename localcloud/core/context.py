@@ -1,7 +1,5 @@
 """What every part of the cloud uses: state, configuration, faults, background tasks, the clock."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
@@ -61,7 +59,7 @@ class Context:
         self.idempotency = Idempotency(self.store)
 
     def now(self) -> datetime:
-        """The time, aware, in UTC."""
+        """Return the current time in UTC."""
         return self.clock()
 
     def add_admin_route(self, method: str, path: str, handler: AdminHandler) -> None:

@@ -1,4 +1,4 @@
-"""The exception with which a service answers with an error code of the real cloud."""
+"""The exception by which a service responds with an error code of the real cloud."""
 
 
 class ApiError(Exception):

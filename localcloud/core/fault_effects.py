@@ -1,7 +1,5 @@
 """The effects of active faults on a call of any protocol."""
 
-from __future__ import annotations
-
 import asyncio
 
 from aiohttp import web
@@ -12,17 +10,16 @@ from localcloud.core.faults import Fault
 _LOOK = 0.1
 
 
-async def hold_back(request: web.Request, latency: Fault | None, hang: Fault | None) -> None:
-    """Wait as the faults require: `latency` its seconds, `hang` until the caller closes the connection."""
+async def apply_delays(request: web.Request, latency: Fault | None, hang: Fault | None) -> None:
+    """Wait as the faults require: the seconds of `latency`, or for `hang` until the caller disconnects."""
     if latency is not None:
         await asyncio.sleep(latency.seconds)
     # A handler learns of a closed connection only by this state: there is no event to await.
-    while hang is not None and not caller_gone(request):  # noqa: ASYNC110
+    while hang is not None and not is_caller_gone(request):  # noqa: ASYNC110
         await asyncio.sleep(_LOOK)
 
 
-def caller_gone(request: web.Request) -> bool:
-    """Whether the connection is closed."""
+def is_caller_gone(request: web.Request) -> bool:
     return request.transport is None or request.transport.is_closing()
 
 

@@ -1,7 +1,5 @@
 """Faults on demand: rules by service and action, consulted before and after each call."""
 
-from __future__ import annotations
-
 import re
 import secrets
 from collections.abc import Mapping
@@ -41,7 +39,6 @@ class Fault(BaseModel):
     retry_after: int | None = None
 
     def applies(self, service: str, action: str, params: Mapping[str, str]) -> bool:
-        """Whether the rule applies to this call."""
         if self.service != service or self.action not in ("*", action):
             return False
         return all(re.search(expression, params.get(name, "")) for name, expression in self.match.items())
@@ -54,12 +51,11 @@ class Faults:
         self._rules: dict[str, Fault] = {}
 
     def add(self, fault: Fault) -> Fault:
-        """Add a rule."""
         self._rules[fault.id] = fault
         return fault
 
     def list(self) -> list[Fault]:
-        """The active rules with their remaining counts."""
+        """Return the active rules with their remaining counts."""
         return list(self._rules.values())
 
     def clear(self, fault_id: str | None = None) -> None:
@@ -70,7 +66,8 @@ class Faults:
             self._rules.pop(fault_id, None)
 
     def take(self, service: str, action: str, params: Mapping[str, str]) -> dict[Effect, Fault]:
-        """The rules that apply to this call, at most one per effect (the oldest), each counted once."""
+        """Return the rules that apply to this call, at most one per effect (the oldest), and count their
+        use."""
         taken: dict[Effect, Fault] = {}
         for rule in list(self._rules.values()):
             if rule.effect not in taken and rule.applies(service, action, params):

@@ -1,7 +1,5 @@
 """One HTTP application on any number of listening sockets, some in other network namespaces."""
 
-from __future__ import annotations
-
 import socket
 
 from aiohttp import web
@@ -41,10 +39,10 @@ class HttpServer:
 
 
 def bind_loopback(port: int, *, take_over: bool) -> socket.socket:
-    """A TCP socket bound to 127.0.0.1, not listening yet. Raises OSError when the port is taken.
+    """Bind a TCP socket to 127.0.0.1 without listening yet. Raises OSError if the port is taken.
 
-    With `take_over`, connections that an earlier process left waiting on the port are no obstacle; but then
-    another program's socket that is bound and does not listen yet goes unnoticed.
+    With `take_over`, connections that an earlier process left in TIME_WAIT do not block the port. In
+    exchange, another process's socket that is bound but not listening yet is not detected.
     """
     bound = socket.socket(socket.AF_INET, socket.SOCK_STREAM)
     bound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, int(take_over))

@@ -5,8 +5,6 @@ machine. A service therefore calls `remember` inside the transaction that record
 that do not, the RPC layer does so after the action has returned.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Iterator
@@ -23,14 +21,14 @@ _MAX_TOKEN = 64
 
 
 class Idempotency:
-    """The answers to calls with client tokens, kept in the store."""
+    """The stored responses to calls with client tokens."""
 
     def __init__(self, store: Store) -> None:
         self._store = store
         self._in_work: set[str] = set()
 
     def recall(self, request: RpcRequest) -> dict[str, Any] | None:
-        """The earlier answer for this request's token, or None (also without a token).
+        """Return the earlier answer for this request's token, or None (also without a token).
 
         Raises IdempotentParameterMismatch (400) when the token was used with other parameters.
         """
@@ -51,14 +49,14 @@ class Idempotency:
         return answer
 
     def remember(self, request: RpcRequest, answer: dict[str, Any]) -> None:
-        """Keep `answer` for the request's token, if it has one."""
+        """Store `answer` for the request's token, if it has one."""
         token = _token(request)
         if token:
             document = {"fingerprint": _fingerprint(request), "answer": answer}
             self._store.put(_KIND, _id(request, token), document)
 
     @contextmanager
-    def in_work(self, request: RpcRequest) -> Iterator[None]:
+    def reserve(self, request: RpcRequest) -> Iterator[None]:
         """Reserve the token while its call runs; a second call meanwhile gets LastTokenProcessing (400)."""
         token = _token(request)
         key = _id(request, token)
@@ -83,6 +81,6 @@ def _id(request: RpcRequest, token: str) -> str:
 
 
 def _fingerprint(request: RpcRequest) -> str:
-    # A digest, not the parameters themselves: they may contain user data and other people's secrets.
+    # A digest, not the parameters themselves: they may contain user data and the caller's secrets.
     text = json.dumps(sorted(request.params.items()), ensure_ascii=False)
     return hashlib.sha256(text.encode()).hexdigest()

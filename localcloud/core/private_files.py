@@ -1,7 +1,5 @@
 """Files readable by their owner only, written so that a kill leaves either the old or the new content."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,8 +1,6 @@
 """Processes that outlive the one that started them, identified by pid and start time since pids are
 reused."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import time
@@ -21,7 +19,7 @@ class Process:
 
 
 def identify(pid: int) -> Process | None:
-    """The process with this pid now, or None when there is none or it has ended."""
+    """Return the process with this pid now, or None when there is none or it has ended."""
     try:
         # The command name in parentheses may contain anything; fields are counted after its end.
         fields = (
@@ -33,28 +31,27 @@ def identify(pid: int) -> Process | None:
     return None if state in "ZX" else Process(pid, started)
 
 
-def alive(process: Process) -> bool:
-    """Whether this process is still running."""
+def is_alive(process: Process) -> bool:
     return identify(process.pid) == process
 
 
 def send(process: Process, number: int) -> None:
     """Send a signal, unless the process has ended."""
-    if alive(process):
+    if is_alive(process):
         try:
             os.kill(process.pid, number)
         except ProcessLookupError:
             return
 
 
-async def ended(process: Process) -> None:
+async def wait_for_exit(process: Process) -> None:
     """Wait until the process has ended, without a time limit."""
     try:
         descriptor = os.pidfd_open(process.pid)
     except ProcessLookupError:
         return
     try:
-        if not alive(process):
+        if not is_alive(process):
             return
         loop = asyncio.get_running_loop()
         readable = asyncio.Event()
@@ -67,18 +64,18 @@ async def ended(process: Process) -> None:
         os.close(descriptor)
 
 
-async def gone(process: Process, seconds: float) -> bool:
-    """Wait until the process has ended, up to a time limit; returns whether it has."""
+async def exits_within(process: Process, seconds: float) -> bool:
+    """Wait until the process has ended, up to a time limit. True if it has."""
     end = time.monotonic() + seconds
-    while alive(process):
+    while is_alive(process):
         if time.monotonic() > end:
             return False
         await asyncio.sleep(_POLL_SECONDS)
     return True
 
 
-def with_argument(program: str, argument: str) -> list[Process]:
-    """Every process of this program with exactly this command-line argument."""
+def find_by_argument(program: str, argument: str) -> list[Process]:
+    """Find every process of this binary that has exactly this command-line argument."""
     wanted = argument.encode()
     found = []
     for entry in Path("/proc").iterdir():

@@ -1,7 +1,5 @@
 """One line per request: time, service, action, status, code, duration, request id. Never parameter values."""
 
-from __future__ import annotations
-
 import logging
 import sys
 import time
@@ -26,6 +24,6 @@ def configure_logging() -> None:
 def log_request(
     service: str, action: str, status: int, code: str, *, started: float, request_id: str
 ) -> None:
-    """Write the line; `started` is of `time.monotonic()`, status 0 means that no answer was sent."""
+    """Log one request. `started` is from `time.monotonic()`; status 0 means that no response was sent."""
     milliseconds = (time.monotonic() - started) * 1000
     _log.info("%s %s %d %s %.0fms %s", service, action, status, code or "-", milliseconds, request_id)

@@ -1,7 +1,5 @@
 """The parameters of one RPC call, read with the error codes of the real gateway."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Collection, Mapping, Sequence
@@ -13,7 +11,7 @@ from localcloud.core.errors import ApiError
 
 @dataclass(frozen=True)
 class RpcRequest:
-    """One verified call: `params` are query and form merged, decoded, text to text."""
+    """One authenticated call. `params` are the decoded query and form parameters."""
 
     service: str
     action: str
@@ -33,7 +31,7 @@ class RpcRequest:
         choices: Collection[str] | None = None,
         max_length: int | None = None,
     ) -> str:
-        """A text parameter; `pattern` must match all of it.
+        """Return a text parameter; `pattern` must match all of it.
 
         Raises Missing<Name> (400) when required and absent or empty, InvalidParameter (400) otherwise.
         """
@@ -58,7 +56,7 @@ class RpcRequest:
         minimum: int | None = None,
         maximum: int | None = None,
     ) -> int:
-        """A whole number within the bounds; errors as in `string`."""
+        """Read an integer within the bounds. Raises like `string`."""
         text = self.string(name)
         if text == "":
             return default
@@ -70,31 +68,31 @@ class RpcRequest:
         return value
 
     def boolean(self, name: str) -> bool:
-        """A boolean in any case, False by default: the Python SDK sends `True`, others `true`."""
+        """Return a boolean in any case, False by default: the Python SDK sends `True`, others `true`."""
         text = self.string(name).lower()
         if text not in ("", "true", "false"):
             raise invalid(name, "must be true or false")
         return text == "true"
 
     def strings(self, name: str, *, maximum: int | None = None) -> list[str]:
-        """A flattened list `Name.1`, `Name.2`, … in order of its numbers."""
+        """Return a flattened list `Name.1`, `Name.2`, … in order of its numbers."""
         values = [self.params[f"{name}.{index}"] for index in self._indices(name)]
         if maximum is not None and len(values) > maximum:
             raise invalid(name, f"takes at most {maximum} values")
         return values
 
     def records(self, name: str, fields: Sequence[str]) -> list[dict[str, str]]:
-        """A flattened list of records `Name.1.Field`; a record has only the fields that were sent."""
+        """Return a flattened list of records `Name.1.Field`; a record has only the fields that were sent."""
         found = []
         for index in self._indices(name):
             prefix = f"{name}.{index}."
             found.append(
-                {each: self.params[prefix + each] for each in fields if prefix + each in self.params}
+                {field: self.params[prefix + field] for field in fields if prefix + field in self.params}
             )
         return found
 
     def json(self, name: str) -> Any:
-        """A parameter with JSON text, None by default; errors as in `string`."""
+        """Return a parameter with JSON text, None by default; errors as in `string`."""
         text = self.string(name)
         if text == "":
             return None
@@ -110,10 +108,10 @@ class RpcRequest:
 
 
 def missing(name: str) -> ApiError:
-    """The gateway's answer to a missing mandatory parameter."""
+    """Return the gateway's answer to a missing mandatory parameter."""
     return ApiError(400, f"Missing{name.replace('.', '')}", f"{name} is mandatory for this action.")
 
 
 def invalid(name: str, why: str = "is not valid") -> ApiError:
-    """The answer to a parameter with an invalid value."""
+    """Return the answer to a parameter with an invalid value."""
     return ApiError(400, "InvalidParameter", f'The specified parameter "{name}" {why}.')

@@ -1,7 +1,5 @@
 """The RPC gateway: from an HTTP request to a verified action of a service, and its answer as JSON."""
 
-from __future__ import annotations
-
 import logging
 import time
 import uuid
@@ -13,7 +11,7 @@ from aiohttp import web
 
 from localcloud.core.context import Context
 from localcloud.core.errors import ApiError
-from localcloud.core.fault_effects import drop_connection, hold_back
+from localcloud.core.fault_effects import apply_delays, drop_connection
 from localcloud.core.faults import Effect, Fault
 from localcloud.core.request_log import log_request
 from localcloud.core.rpc_request import RpcRequest
@@ -39,7 +37,7 @@ _Faults = Mapping[Effect, Fault]
 
 
 def rpc_application(context: Context, service: RpcService) -> web.Application:
-    """The HTTP application that serves one RPC service."""
+    """Return the HTTP application that serves one RPC service."""
     application = web.Application(client_max_size=_MAX_BODY)
     application.router.add_route("*", "/{path:.*}", _Gateway(context, service).handle)
     return application
@@ -62,23 +60,23 @@ class _Gateway:
         action = wire.header("x-acs-action") or params.get("Action", "")
         faults: _Faults = {}
         try:
-            request = self._verified(wire, params, action, request_id)
+            request = self._authenticate(wire, params, action, request_id)
             faults = self._context.faults.take(self._service.name, action, request.params)
-            await hold_back(http, faults.get("latency"), faults.get("hang"))
-            response, code = _planned_answer(faults) or await self._perform(request), ""
+            await apply_delays(http, faults.get("latency"), faults.get("hang"))
+            response, code = _injected_response(faults) or await self._perform(request), ""
         except ApiError as error:
-            response, code = self._refusal(error, request_id, faults), error.code
+            response, code = self._error_response(error, request_id, faults), error.code
         status = response.status
         if "lost_reply" in faults or "hang" in faults:
             drop_connection(http)
             status = 0
         self._context.calls.record(self._service.name, action, params, status, code)
-        # An unknown action is text of the caller and must not be logged.
+        # An unknown action name is arbitrary input and must not be logged.
         known = action if action in self._actions else "unknown"
         log_request(self._service.name, known, status, code, started=started, request_id=request_id)
         return response
 
-    def _verified(
+    def _authenticate(
         self, wire: WireRequest, params: Mapping[str, str], action: str, request_id: str
     ) -> RpcRequest:
         if wire.method not in ("GET", "POST"):
@@ -114,7 +112,7 @@ class _Gateway:
 
     async def _perform_once(self, request: RpcRequest) -> dict[str, Any]:
         idempotency = self._context.idempotency
-        with idempotency.in_work(request):
+        with idempotency.reserve(request):
             answer = idempotency.recall(request)
             if answer is None:
                 answer = await self._call(request)
@@ -133,7 +131,7 @@ class _Gateway:
                 500, "InternalError", "The request processing has failed due to some unknown error."
             ) from error
 
-    def _refusal(self, error: ApiError, request_id: str, faults: _Faults) -> web.Response:
+    def _error_response(self, error: ApiError, request_id: str, faults: _Faults) -> web.Response:
         body = {
             "RequestId": request_id,
             "HostId": f"{self._service.name}.aliyuncs.com",
@@ -144,9 +142,9 @@ class _Gateway:
         return web.json_response(body, status=error.status, headers=_retry_after(faults))
 
 
-def _planned_answer(faults: _Faults) -> web.Response | None:
-    """The body of an `error` fault that replaces the cloud's answer; raises ApiError for other error faults;
-    None without any."""
+def _injected_response(faults: _Faults) -> web.Response | None:
+    """Return the body of an `error` fault, or None without such a fault. Raises ApiError if it has no
+    body."""
     if "hang" in faults:
         return web.Response()
     if "throttle" in faults:

@@ -48,7 +48,6 @@ class RpcService:
         """Release this process's resources; the state on disk stays."""
 
     def actions(self) -> dict[str, Handler]:
-        """The marked methods by action name."""
         found: dict[str, Handler] = {}
         for attribute in dir(type(self)):
             method = getattr(type(self), attribute)
@@ -59,4 +58,4 @@ class RpcService:
     def idempotent_actions(self) -> frozenset[str]:
         """Names of the actions that honour ClientToken."""
         methods = (getattr(type(self), attribute) for attribute in dir(type(self)))
-        return frozenset(getattr(each, _NAME) for each in methods if getattr(each, _IDEMPOTENT, False))
+        return frozenset(getattr(method, _NAME) for method in methods if getattr(method, _IDEMPOTENT, False))

@@ -1,7 +1,5 @@
 """One cloud per state directory."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 from pathlib import Path
@@ -34,7 +32,6 @@ class StateLock:
         self._descriptor = descriptor
 
     def release(self) -> None:
-        """Release it for another process."""
         if self._descriptor is not None:
             os.close(self._descriptor)
             self._descriptor = None

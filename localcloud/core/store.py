@@ -1,7 +1,5 @@
 """State on disk: JSON documents by kind and id, in one SQLite file that survives kill -9."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import sqlite3
@@ -48,25 +46,23 @@ class Store:
             )
 
     def get(self, kind: str, id: str) -> dict[str, Any] | None:  # noqa: A002
-        """The document, or None."""
         with self._exclusive():
             row = self._connection.execute(
                 "SELECT body FROM documents WHERE kind = ? AND id = ?", (kind, id)
             ).fetchone()
-        return None if row is None else _decoded(row[0])
+        return None if row is None else _decode(row[0])
 
     def delete(self, kind: str, id: str) -> None:  # noqa: A002
-        """Remove the document, if there is one."""
         with self._exclusive():
             self._connection.execute("DELETE FROM documents WHERE kind = ? AND id = ?", (kind, id))
 
     def list(self, kind: str) -> list[dict[str, Any]]:
-        """All documents of a kind in the order of their first insertion."""
+        """Return all documents of a kind in the order of their first insertion."""
         with self._exclusive():
             rows = self._connection.execute(
                 "SELECT body FROM documents WHERE kind = ? ORDER BY position", (kind,)
             ).fetchall()
-        return [_decoded(row[0]) for row in rows]
+        return [_decode(row[0]) for row in rows]
 
     def scan(
         self, kind: str, *, at_least: str = "", below: str | None = None, limit: int = -1
@@ -83,7 +79,7 @@ class Store:
                 f"SELECT id, body FROM documents WHERE kind = ? AND {condition} ORDER BY id LIMIT ?",  # noqa: S608
                 (kind, *bounds, limit),
             ).fetchall()
-        return ((row[0], _decoded(row[1])) for row in rows)
+        return ((row[0], _decode(row[1])) for row in rows)
 
     @contextmanager
     def transaction(self) -> Iterator[None]:
@@ -103,16 +99,16 @@ class Store:
             try:
                 yield
             except BaseException:
-                self._leave("ROLLBACK")
+                self._end_transaction("ROLLBACK")
                 raise
-            self._leave("COMMIT")
+            self._end_transaction("COMMIT")
 
     def close(self) -> None:
         """Close the file; later calls fail."""
         with self._lock:
             self._connection.close()
 
-    def _leave(self, statement: str) -> None:
+    def _end_transaction(self, statement: str) -> None:
         self._depth -= 1
         if self._depth == 0:
             self._owner = None
@@ -133,6 +129,6 @@ def _current_task() -> asyncio.Task[Any] | None:
         return None
 
 
-def _decoded(body: str) -> dict[str, Any]:
+def _decode(body: str) -> dict[str, Any]:
     document: dict[str, Any] = json.loads(body)
     return document

@@ -1,7 +1,5 @@
 """Background work of the cloud: named tasks whose failures are logged and that end with the process."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Coroutine
@@ -11,8 +9,6 @@ _log = logging.getLogger("localcloud.tasks")
 
 
 class Tasks:
-    """A set of running tasks."""
-
     def __init__(self) -> None:
         self._running: set[asyncio.Task[Any]] = set()
 
@@ -20,7 +16,7 @@ class Tasks:
         """Run `work` in the background; an exception that it raises is logged with `name`."""
         task = asyncio.create_task(work, name=name)
         self._running.add(task)
-        task.add_done_callback(self._finished)
+        task.add_done_callback(self._on_done)
         return task
 
     async def cancel_all(self) -> None:
@@ -30,7 +26,7 @@ class Tasks:
             task.cancel()
         await asyncio.gather(*running, return_exceptions=True)
 
-    def _finished(self, task: asyncio.Task[Any]) -> None:
+    def _on_done(self, task: asyncio.Task[Any]) -> None:
         self._running.discard(task)
         if not task.cancelled() and (error := task.exception()) is not None:
             _log.error("background task %s failed", task.get_name(), exc_info=error)

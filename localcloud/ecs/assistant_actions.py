@@ -1,7 +1,5 @@
 """Actions of Cloud Assistant."""
 
-from __future__ import annotations
-
 import base64
 from datetime import UTC, datetime
 from typing import Any
@@ -10,7 +8,7 @@ from localcloud.core.context import Context
 from localcloud.core.rpc_request import RpcRequest, invalid
 from localcloud.core.rpc_service import action
 from localcloud.ecs.instances import Instances
-from localcloud.ecs.invocations import Invocations, message_of
+from localcloud.ecs.invocations import Invocations, error_message
 from localcloud.ecs.launch import region_of
 from localcloud.ecs.paging import page_of
 from localcloud.machines.runtime import CommandResult, MachineRuntime, Outcome
@@ -20,8 +18,6 @@ _UNFINISHED = ("Pending", "Running")
 
 
 class AssistantActions:
-    """RunCommand and related actions."""
-
     context: Context
     instances: Instances
     invocations: Invocations
@@ -48,10 +44,12 @@ class AssistantActions:
         region_of(request, self.context.config)
         wanted = request.string("InvokeId")
         records = [
-            each for each in reversed(self.invocations.records.all()) if wanted in ("", each["InvokeId"])
+            invocation
+            for invocation in reversed(self.invocations.records.all())
+            if wanted in ("", invocation["InvokeId"])
         ]
-        page = page_of(records, request, "InvokeId", most=50)
-        described = [self._invocation(each, request.boolean("IncludeOutput")) for each in page.records]
+        page = page_of(records, request, "InvokeId", maximum=50)
+        described = [self._invocation(item, request.boolean("IncludeOutput")) for item in page.records]
         return {"Invocations": {"Invocation": described}, **page.fields}
 
     @action("DescribeInvocationResults")
@@ -69,7 +67,7 @@ class AssistantActions:
             and command in ("", self.invocations.records.get(task["InvokeId"])["CommandId"])
             and status in ("", _record_status(task))
         ]
-        page = page_of(found, request, "TaskId", most=50)
+        page = page_of(found, request, "TaskId", maximum=50)
         results = [self._result(task, plain=plain) for task in page.records]
         invocation = {"InvocationResults": {"InvocationResult": results}, **page.fields}
         return {"Invocation": invocation}
@@ -79,8 +77,10 @@ class AssistantActions:
         """Whether commands reach the machines; the state is a text, not a boolean."""
         region_of(request, self.context.config)
         ids = request.strings("InstanceId", maximum=100)
-        instances = [each for each in self.instances.visible() if not ids or each["InstanceId"] in ids]
-        page = page_of(instances, request, "InstanceId", most=50)
+        instances = [
+            instance for instance in self.instances.visible() if not ids or instance["InstanceId"] in ids
+        ]
+        page = page_of(instances, request, "InstanceId", maximum=50)
         described = [await self._status(instance) for instance in page.records]
         holder = {"InstanceCloudAssistantStatus": described}
         return {"InstanceCloudAssistantStatusSet": holder, **page.fields}
@@ -105,13 +105,13 @@ class AssistantActions:
         tasks = self.invocations.current_tasks(invocation["InvokeId"])
         details = [self._result(task, plain=False) for task in tasks]
         if not with_output:
-            details = [{**each, "Output": ""} for each in details]
+            details = [{**detail, "Output": ""} for detail in details]
         states = {task["Status"] for task in tasks}
         shown = ("InvokeId", "CommandId", "CommandName", "CommandType", "CommandContent", "Timeout")
         return {
             **{name: invocation[name] for name in (*shown, "WorkingDir", "CreationTime")},
-            "InvokeStatus": _overall(states),
-            "InvocationStatus": _overall(states),
+            "InvokeStatus": _overall_status(states),
+            "InvocationStatus": _overall_status(states),
             "RepeatMode": "Once",
             "Timed": False,
             "Username": "root",
@@ -134,7 +134,7 @@ class AssistantActions:
             "Dropped": result.dropped,
             "ExitCode": result.exit_code,
             "ErrorCode": task["ErrorCode"],
-            "ErrorInfo": message_of(task["ErrorCode"]),
+            "ErrorInfo": error_message(task["ErrorCode"]),
             "CreationTime": task["CreationTime"],
             "StartTime": _time(result.started),
             "FinishedTime": task["FinishedTime"],
@@ -153,7 +153,7 @@ def _record_status(task: Document) -> str:
     return "Finished" if task["Status"] == "Success" else "Failed"
 
 
-def _overall(states: set[str]) -> str:
+def _overall_status(states: set[str]) -> str:
     if states & set(_UNFINISHED):
         return "Running" if "Running" in states else "Pending"
     if len(states) == 1:

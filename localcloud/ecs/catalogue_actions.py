@@ -1,7 +1,5 @@
 """Actions that describe what the cloud offers: regions, zones, images, instance types, what is in stock."""
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import Any
 
@@ -23,15 +21,14 @@ class CatalogueActions:
 
     @action("DescribeRegions")
     async def describe_regions(self, _: RpcRequest) -> dict[str, Any]:
-        """The regions."""
         regions = [
             {
-                "RegionId": each.id,
-                "LocalName": each.id,
-                "RegionEndpoint": f"ecs.{each.id}.aliyuncs.com",
+                "RegionId": region.id,
+                "LocalName": region.id,
+                "RegionEndpoint": f"ecs.{region.id}.aliyuncs.com",
                 "Status": "available",
             }
-            for each in self.context.config.regions
+            for region in self.context.config.regions
         ]
         return {"Regions": {"Region": regions}}
 
@@ -40,7 +37,7 @@ class CatalogueActions:
         """The zones of a region and what is sold there."""
         config = self.context.config
         region = config.region(region_of(request, config))
-        types = {"InstanceTypes": [each.id for each in config.instance_types]}
+        types = {"InstanceTypes": [offered_type.id for offered_type in config.instance_types]}
         categories = {"DiskCategories": list(config.disk_categories)}
         zones = [
             {
@@ -59,33 +56,33 @@ class CatalogueActions:
     async def describe_images(self, request: RpcRequest) -> dict[str, Any]:
         """Images by id (several with commas), name or family."""
         region_of(request, self.context.config)
-        ids = [each for each in request.string("ImageId").split(",") if each]
+        ids = [identifier for identifier in request.string("ImageId").split(",") if identifier]
         family, name = request.string("ImageFamily"), request.string("ImageName")
         found = [
-            _image(each)
-            for each in self.context.config.images
-            if (not ids or each.id in ids) and family in ("", each.family) and name in ("", each.id)
+            _image(image)
+            for image in self.context.config.images
+            if (not ids or image.id in ids) and family in ("", image.family) and name in ("", image.id)
         ]
         page = page_of(found, request, "ImageId")
         return {"Images": {"Image": page.records}, "RegionId": request.string("RegionId"), **page.fields}
 
     @action("DescribeInstanceTypes")
     async def describe_instance_types(self, request: RpcRequest) -> dict[str, Any]:
-        """Instance types by name, family, least and most cores and memory (GiB)."""
+        """List instance types, filtered by name, family, and ranges of cores and memory (GiB)."""
         wanted, family = request.strings("InstanceTypes", maximum=10), request.string("InstanceTypeFamily")
         architecture = request.string("CpuArchitecture", choices=("X86", "ARM"))
         cores = (request.integer("MinimumCpuCoreCount"), request.integer("MaximumCpuCoreCount", 10**6))
         memory = (_gib(request, "MinimumMemorySize", 0), _gib(request, "MaximumMemorySize", 10**6))
         found = [
-            _instance_type(each)
-            for each in self.context.config.instance_types
-            if (not wanted or each.id in wanted)
-            and family in ("", each.family)
-            and architecture in ("", each.architecture)
-            and cores[0] <= each.cores <= cores[1]
-            and memory[0] <= each.memory_gib <= memory[1]
+            _instance_type(offered_type)
+            for offered_type in self.context.config.instance_types
+            if (not wanted or offered_type.id in wanted)
+            and family in ("", offered_type.family)
+            and architecture in ("", offered_type.architecture)
+            and cores[0] <= offered_type.cores <= cores[1]
+            and memory[0] <= offered_type.memory_gib <= memory[1]
         ]
-        page = page_of(found, request, "InstanceTypeId", least=1, most=1600)
+        page = page_of(found, request, "InstanceTypeId", minimum=1, maximum=1600)
         every = "MaxResults" not in request.params and "NextToken" not in request.params
         # Without MaxResults the API returns up to 1600 types at once.
         records = found if every else page.records
@@ -107,7 +104,7 @@ class CatalogueActions:
             raise ApiError(
                 400, "MissingParameter", "InstanceType is mandatory for DestinationResource SystemDisk."
             )
-        zones = [each for each in (region.zones if region else ()) if zone_id in ("", each)]
+        zones = [zone for zone in (region.zones if region else ()) if zone_id in ("", zone)]
         described = [self._zone(zone, destination, type_id) for zone in zones]
         return {"AvailableZones": {"AvailableZone": described}}
 
@@ -115,10 +112,10 @@ class CatalogueActions:
         stock = self._in_stock(zone)
         values = list(stock) if destination == "InstanceType" else list(self.context.config.disk_categories)
         if destination == "InstanceType" and type_id:
-            values = [each for each in values if each == type_id]
+            values = [item for item in values if item == type_id]
         if destination == "Zone":
             values = [zone]
-        supported = [_availability(each, stock.get(each, True)) for each in values]
+        supported = [_availability(item, stock.get(item, True)) for item in values]
         resources = [{"Type": destination, "SupportedResources": {"SupportedResource": supported}}]
         usable = any(stock.values()) if not type_id else stock.get(type_id, False)
         return {
@@ -130,12 +127,14 @@ class CatalogueActions:
     def _in_stock(self, zone: str) -> dict[str, bool]:
         config = self.context.config
         used = Counter(
-            each["InstanceType"] for each in self.instances.records.all() if each["ZoneId"] == zone
+            instance["InstanceType"]
+            for instance in self.instances.records.all()
+            if instance["ZoneId"] == zone
         )
         limits = config.limits.stock
         return {
-            each.id: each.id not in limits or used[each.id] < limits[each.id]
-            for each in config.instance_types
+            offered_type.id: offered_type.id not in limits or used[offered_type.id] < limits[offered_type.id]
+            for offered_type in config.instance_types
         }
 
 

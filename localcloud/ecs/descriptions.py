@@ -1,24 +1,24 @@
 """Instances as DescribeInstances returns them, and which of them match a call."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Any
 
 from localcloud.core.config import Config
 from localcloud.core.errors import ApiError
 from localcloud.core.rpc_request import RpcRequest, invalid
-from localcloud.ecs.launch import tags_of
+from localcloud.ecs.launch import parse_tags
 from localcloud.network.records import Document
 
 _MAX_IDS = 100
 _STATUSES = ("Pending", "Starting", "Running", "Stopping", "Stopped")
 
 
-def described(instance: Document, address: str, mac: str, config: Config) -> dict[str, Any]:
-    """One element of `Instances.Instance`."""
-    kind = next(each for each in config.instance_types if each.id == instance["InstanceType"])
-    image = next((each for each in config.images if each.id == instance["ImageId"]), None)
+def describe_instance(instance: Document, address: str, mac: str, config: Config) -> dict[str, Any]:
+    """Return one element of `Instances.Instance`."""
+    kind = next(
+        offered_type for offered_type in config.instance_types if offered_type.id == instance["InstanceType"]
+    )
+    image = next((image for image in config.images if image.id == instance["ImageId"]), None)
     shown = (
         *("InstanceId", "InstanceName", "HostName", "Description", "RegionId", "ZoneId", "ImageId"),
         *("InstanceType", "Status", "CreationTime", "StartTime", "SerialNumber", "DeletionProtection"),
@@ -66,15 +66,15 @@ def described(instance: Document, address: str, mac: str, config: Config) -> dic
     }
 
 
-def selection(request: RpcRequest, address_of: Callable[[str], str]) -> Callable[[Document], bool]:
-    """Whether an instance matches the parameters of DescribeInstances.
+def build_filter(request: RpcRequest, address_of: Callable[[str], str]) -> Callable[[Document], bool]:
+    """Return a predicate for the instances that match the parameters of DescribeInstances.
 
     Raises InvalidParameter (400) for lists that are not JSON arrays or have more than 100 ids, and for
     unknown states.
     """
-    ids = ids_of(request, "InstanceIds")
-    addresses = ids_of(request, "PrivateIpAddresses")
-    wanted_tags = {tag["TagKey"]: tag["TagValue"] for tag in tags_of(request)}
+    ids = parse_ids(request, "InstanceIds")
+    addresses = parse_ids(request, "PrivateIpAddresses")
+    wanted_tags = {tag["TagKey"]: tag["TagValue"] for tag in parse_tags(request)}
     has_value = {tag["Key"]: "Value" in tag for tag in request.records("Tag", ("Key", "Value"))}
     equal = {
         name: request.string(name)
@@ -92,25 +92,25 @@ def selection(request: RpcRequest, address_of: Callable[[str], str]) -> Callable
             and (not status or instance["Status"] == status)
             and (not group or group in instance["SecurityGroupIds"])
             and (not name or _name_matches(name, instance["InstanceName"]))
-            and _tagged(instance, wanted_tags, has_value)
+            and _has_tags(instance, wanted_tags, has_value)
         )
 
     return matches
 
 
-def ids_of(request: RpcRequest, name: str) -> list[str] | None:
+def parse_ids(request: RpcRequest, name: str) -> list[str] | None:
     """A JSON array of at most 100 texts, or None when the parameter is absent. Raises InvalidParameter."""
     value = request.json(name)
     if value is None:
         return None
-    if not isinstance(value, list) or not all(isinstance(each, str) for each in value):
+    if not isinstance(value, list) or not all(isinstance(item, str) for item in value):
         raise invalid(name, "must be a JSON array of strings")
     if len(value) > _MAX_IDS:
         raise ApiError(400, "InvalidParameter", f'The specified parameter "{name}" has more than {_MAX_IDS}.')
     return value
 
 
-def _tagged(instance: Document, wanted: Mapping[str, str], has_value: Mapping[str, bool]) -> bool:
+def _has_tags(instance: Document, wanted: Mapping[str, str], has_value: Mapping[str, bool]) -> bool:
     tags = {tag["TagKey"]: tag["TagValue"] for tag in instance["Tags"]}
     return all(key in tags and (not has_value[key] or tags[key] == value) for key, value in wanted.items())
 

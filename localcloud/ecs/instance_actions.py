@@ -1,14 +1,12 @@
 """Actions on instances: launch, describe, power, disk, attributes."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from localcloud.core.context import Context
 from localcloud.core.errors import ApiError
 from localcloud.core.rpc_request import RpcRequest, missing
 from localcloud.core.rpc_service import action
-from localcloud.ecs.descriptions import described, ids_of, selection
+from localcloud.ecs.descriptions import build_filter, describe_instance, parse_ids
 from localcloud.ecs.instances import Instances
 from localcloud.ecs.invocations import Invocations
 from localcloud.ecs.launch import disk_size, find_image, parse_launch, region_of, user_data
@@ -18,8 +16,6 @@ from localcloud.network.records import Document
 
 
 class InstanceActions:
-    """The life of an instance over the API."""
-
     context: Context
     network: Network
     instances: Instances
@@ -37,35 +33,33 @@ class InstanceActions:
     async def describe_instances(self, request: RpcRequest) -> dict[str, Any]:
         """Machines by ids, tags, network, state or names, newest first, in pages."""
         region_of(request, self.context.config)
-        matches = selection(request, self._address)
+        matches = build_filter(request, self._address)
         found = [instance for instance in self.instances.visible() if matches(instance)]
         page = page_of(found, request, "InstanceId")
-        instances = [self._described(instance) for instance in page.records]
+        instances = [self._describe(instance) for instance in page.records]
         return {"Instances": {"Instance": instances}, **page.fields}
 
     @action("DescribeInstanceStatus")
     async def describe_instance_status(self, request: RpcRequest) -> dict[str, Any]:
-        """Only the states."""
         region_of(request, self.context.config)
         ids, zone = request.strings("InstanceId", maximum=100), request.string("ZoneId")
         found = [
-            each
-            for each in self.instances.visible()
-            if (not ids or each["InstanceId"] in ids) and zone in ("", each["ZoneId"])
+            instance
+            for instance in self.instances.visible()
+            if (not ids or instance["InstanceId"] in ids) and zone in ("", instance["ZoneId"])
         ]
-        page = page_of(found, request, "InstanceId", most=50)
-        statuses = [{"InstanceId": each["InstanceId"], "Status": each["Status"]} for each in page.records]
+        page = page_of(found, request, "InstanceId", maximum=50)
+        statuses = [{"InstanceId": item["InstanceId"], "Status": item["Status"]} for item in page.records]
         return {"InstanceStatuses": {"InstanceStatus": statuses}, **page.fields}
 
     @action("StartInstance")
     async def start_instance(self, request: RpcRequest) -> dict[str, Any]:
-        """Stopped to Starting."""
         self.instances.power_on(request.string("InstanceId", required=True))
         return {}
 
     @action("StopInstance")
     async def stop_instance(self, request: RpcRequest) -> dict[str, Any]:
-        """Running to Stopping; ForceStop powers off."""
+        """Change the state from Running to Stopping. ForceStop cuts the power."""
         self.instances.power_off(
             request.string("InstanceId", required=True),
             force=request.boolean("ForceStop"),
@@ -77,7 +71,7 @@ class InstanceActions:
 
     @action("RebootInstance")
     async def reboot_instance(self, request: RpcRequest) -> dict[str, Any]:
-        """Running to Stopping to Starting."""
+        """Change the state from Running to Stopping, then to Starting."""
         self.instances.reboot(request.string("InstanceId", required=True), force=request.boolean("ForceStop"))
         return {}
 
@@ -99,7 +93,7 @@ class InstanceActions:
 
     @action("ReplaceSystemDisk", idempotent=True)
     async def replace_system_disk(self, request: RpcRequest) -> dict[str, Any]:
-        """A new system disk from an image; the machine must be stopped."""
+        """Replace the system disk with a new one from an image. The machine must be stopped."""
         instance_id = request.string("InstanceId", required=True)
         image_id = request.string("ImageId", required=True)
         self.instances.get(instance_id)
@@ -131,7 +125,6 @@ class InstanceActions:
 
     @action("DescribeUserData")
     async def describe_user_data(self, request: RpcRequest) -> dict[str, Any]:
-        """The user data, base64."""
         instance = self.instances.get(request.string("InstanceId", required=True))
         return {name: instance[name] for name in ("InstanceId", "RegionId", "UserData")}
 
@@ -139,7 +132,7 @@ class InstanceActions:
     async def describe_disks(self, request: RpcRequest) -> dict[str, Any]:
         """System disks by disk ids or machine."""
         region_of(request, self.context.config)
-        ids, instance_id = ids_of(request, "DiskIds"), request.string("InstanceId")
+        ids, instance_id = parse_ids(request, "DiskIds"), request.string("InstanceId")
         found = [
             disk
             for disk in self.instances.disks.all()
@@ -159,9 +152,9 @@ class InstanceActions:
         interface = self.network.interfaces.of(instance_id)
         return str(interface["Address"]) if interface else ""
 
-    def _described(self, instance: Document) -> dict[str, Any]:
+    def _describe(self, instance: Document) -> dict[str, Any]:
         interface = self.network.interfaces.of(instance["InstanceId"]) or {}
-        return described(instance, interface["Address"], interface["Mac"], self.context.config)
+        return describe_instance(instance, interface["Address"], interface["Mac"], self.context.config)
 
     def _disk(self, disk: Document) -> dict[str, Any]:
         instance = self.instances.records.get(disk["InstanceId"])

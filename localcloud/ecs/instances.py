@@ -1,10 +1,8 @@
 """Instances: their records, their states, and the machines behind them.
 
 Every request is recorded before the machine changes, so that a cloud that was killed in between continues at
-its next start: Pending and Starting boot, Stopping shuts down, a record marked as leaving is removed.
+its next start: Pending and Starting boot, Stopping shuts down, a record marked `Leaving` is removed.
 """
-
-from __future__ import annotations
 
 import asyncio
 import logging
@@ -16,7 +14,7 @@ from typing import Any
 from localcloud.core.context import Context
 from localcloud.core.errors import ApiError
 from localcloud.core.rpc_request import RpcRequest
-from localcloud.ecs.launch import Launch, as_document, find_image
+from localcloud.ecs.launch import Launch, find_image, new_instance_record
 from localcloud.images import ImageError, rootfs
 from localcloud.machines.runtime import Machine, MachineError, MachineRuntime, PowerEnd
 from localcloud.network.addresses import gateway
@@ -28,7 +26,7 @@ from localcloud.network.records import Document, Records
 
 _log = logging.getLogger("localcloud.ecs")
 
-_BOOTS_AT_ONCE = 3
+_MAX_PARALLEL_BOOTS = 3
 """More parallel boots only make each of them slower on a small host."""
 
 
@@ -39,7 +37,7 @@ class Instances:
         self._context = context
         self._network = network
         self._runtime = runtime
-        self._booting = asyncio.Semaphore(_BOOTS_AT_ONCE)
+        self._booting = asyncio.Semaphore(_MAX_PARALLEL_BOOTS)
         self._locks: dict[str, asyncio.Lock] = {}
         self.records = Records(context.store, "instance", "InstanceId", "InvalidInstanceId.NotFound")
         self.disks = Records(context.store, "disk", "DiskId", "InvalidDiskId.NotFound")
@@ -47,9 +45,9 @@ class Instances:
     async def start(self) -> None:
         """Find running machines again and continue unfinished work."""
         records = self.records.all()
-        await self._runtime.start([each["InstanceId"] for each in records], self._ended)
+        await self._runtime.start([item["InstanceId"] for item in records], self._on_power_end)
         for instance in records:
-            self._take_up(instance)
+            self._resume(instance)
 
     def launch(self, request: RpcRequest, launch: Launch) -> dict[str, Any]:
         """Record the machines of a launch and start to boot them; returns the answer of RunInstances.
@@ -57,39 +55,37 @@ class Instances:
         The machines and the ClientToken are recorded together. Raises QuotaExceed.ElasticQuota,
         OperationDenied.NoStock (403), InvalidPrivateIpAddress.* (400).
         """
-        amount = self._available(launch)
+        amount = self._count_available(launch)
         ids = [new_id("i") for _ in range(amount)]
         answer = {"InstanceIdSets": {"InstanceIdSet": ids}, "OrderId": "", "TradePrice": 0.0}
         with self._context.store.transaction():
             for index, instance_id in enumerate(ids):
                 wanted = launch.private_address if amount == 1 else ""
                 self._network.interfaces.reserve(instance_id, launch.vswitch, wanted)
-                document = as_document(launch, index, instance_id, self._now())
+                document = new_instance_record(launch, index, instance_id, self._now())
                 document["SerialNumber"] = str(uuid.uuid4())
                 self.records.save(document)
                 self._new_disk(document, launch.disk_category, launch.disk_size)
             self._context.idempotency.remember(request, answer)
         for instance_id in ids:
-            self._later(self._boot(instance_id), f"boot {instance_id}")
+            self._in_background(self._boot(instance_id), f"boot {instance_id}")
         return answer
 
     def visible(self) -> list[Document]:
-        """The instances that callers see, newest first as in DescribeInstances."""
-        return [each for each in reversed(self.records.all()) if not each.get("Leaving")]
+        """Return the instances that callers see, newest first as in DescribeInstances."""
+        return [item for item in reversed(self.records.all()) if not item.get("Leaving")]
 
     def get(self, instance_id: str) -> Document:
-        """The instance. Raises InvalidInstanceId.NotFound (404)."""
+        """Return the instance. Raises InvalidInstanceId.NotFound (404)."""
         instance = self.records.get(instance_id)
         if instance.get("Leaving"):
             raise ApiError(404, "InvalidInstanceId.NotFound", "The specified InstanceId does not exist.")
         return instance
 
     def system_disk(self, instance_id: str) -> Document:
-        """The instance's system disk."""
         return next(iter(self.disks.all(lambda disk: bool(disk["InstanceId"] == instance_id))))
 
     def interface(self, instance: Document) -> Interface:
-        """The instance's network card."""
         record = self._network.interfaces.of(instance["InstanceId"]) or {}
         vswitch = self._network.vpcs.vswitches.get(instance["VSwitchId"])
         network = IPv4Network(vswitch["CidrBlock"])
@@ -105,23 +101,23 @@ class Instances:
 
     def power_on(self, instance_id: str) -> None:
         """Stopped to Starting, then Running. Raises IncorrectInstanceStatus (403)."""
-        self._move(instance_id, ("Stopped",), "Starting")
-        self._later(self._boot(instance_id), f"boot {instance_id}")
+        self._change_status(instance_id, ("Stopped",), "Starting")
+        self._in_background(self._boot(instance_id), f"boot {instance_id}")
 
     def power_off(self, instance_id: str, *, force: bool, stopped_mode: str = "KeepCharging") -> None:
         """Running to Stopping, then Stopped. Raises IncorrectInstanceStatus (403)."""
-        self._move(instance_id, ("Running",), "Stopping", StoppedMode=stopped_mode, Force=force)
-        self._later(self._shut_down(instance_id, force), f"stop {instance_id}")
+        self._change_status(instance_id, ("Running",), "Stopping", StoppedMode=stopped_mode, Force=force)
+        self._in_background(self._shut_down(instance_id, force), f"stop {instance_id}")
 
     def reboot(self, instance_id: str, *, force: bool) -> None:
         """Running to Stopping, Starting, Running. Raises IncorrectInstanceStatus (403)."""
-        self._move(instance_id, ("Running",), "Stopping", Force=force, Reboot=True)
-        self._later(self._restart(instance_id, force), f"reboot {instance_id}")
+        self._change_status(instance_id, ("Running",), "Stopping", Force=force, Reboot=True)
+        self._in_background(self._restart(instance_id, force), f"reboot {instance_id}")
 
     async def crash(self, instance_id: str) -> None:
         """The machine loses power, as in a fault of its host; it stays Stopped."""
         self.get(instance_id)
-        self._move(instance_id, ("Running",), "Stopping", Force=True)
+        self._change_status(instance_id, ("Running",), "Stopping", Force=True)
         await self._shut_down(instance_id, force=True)
 
     async def delete(self, instance_ids: list[str], *, force: bool) -> None:
@@ -141,7 +137,7 @@ class Instances:
     async def replace_system_disk(
         self, request: RpcRequest, instance_id: str, image_id: str, size: int
     ) -> str:
-        """A new disk from the image; returns its id. User data runs again at the next boot.
+        """Create a new disk from the image and return its ID. User data runs again at the next boot.
 
         Raises IncorrectInstanceStatus (403), InvalidImageId.NotFound, and for a size below the old disk's
         InvalidSystemDiskSize.LessThanMinSize (404).
@@ -168,7 +164,7 @@ class Instances:
         return disk_id
 
     async def wipe_disk(self, instance_id: str) -> None:
-        """Lose the content of the system disk, as if it broke; the machine goes down and stays Stopped."""
+        """Erase the system disk to simulate its failure. The machine goes down and stays Stopped."""
         if self.get(instance_id)["Status"] == "Running":
             await self.crash(instance_id)
         async with self._lock(instance_id):
@@ -184,7 +180,7 @@ class Instances:
             await self._runtime.power_off(instance["InstanceId"], force=True)
             await self._network.fabric.detach(instance["InstanceId"])
 
-    def _take_up(self, instance: Document) -> None:
+    def _resume(self, instance: Document) -> None:
         instance_id, status = instance["InstanceId"], instance["Status"]
         if instance.get("Leaving"):
             work = self._remove(instance_id)
@@ -198,7 +194,7 @@ class Instances:
             work = self._boot(instance_id)
         else:
             return
-        self._later(work, f"take up {instance_id}")
+        self._in_background(work, f"take up {instance_id}")
 
     async def _boot(self, instance_id: str) -> None:
         async with self._lock(instance_id), self._booting:
@@ -227,7 +223,9 @@ class Instances:
             await self._network.fabric.detach(instance_id)
         await self._network.fabric.attach(interface)
         kind = next(
-            each for each in self._context.config.instance_types if each.id == instance["InstanceType"]
+            offered_type
+            for offered_type in self._context.config.instance_types
+            if offered_type.id == instance["InstanceType"]
         )
         image = find_image(self._context.config, instance["ImageId"]).rootfs or rootfs()
         await self._runtime.power_on(
@@ -262,7 +260,7 @@ class Instances:
                 self.records.delete(instance_id)
         self._locks.pop(instance_id, None)
 
-    async def _ended(self, instance_id: str, end: PowerEnd) -> None:
+    async def _on_power_end(self, instance_id: str, end: PowerEnd) -> None:
         """The machine went down by itself: its init powered it off or requested a reboot."""
         instance = self.records.find(instance_id)
         if instance is None or instance["Status"] != "Running":
@@ -273,7 +271,7 @@ class Instances:
         await self._network.fabric.detach(instance_id)
         self._set(instance_id, Status="Stopped")
 
-    def _available(self, launch: Launch) -> int:
+    def _count_available(self, launch: Launch) -> int:
         limits, existing = self._context.config.limits, self.records.all()
         by_quota = limits.instances - len(existing)
         if by_quota < launch.least:
@@ -283,7 +281,7 @@ class Instances:
         stock = limits.stock.get(launch.instance_type.id)
         if stock is None:
             return min(launch.amount, by_quota)
-        used = Counter((each["InstanceType"], each["ZoneId"]) for each in existing)
+        used = Counter((instance["InstanceType"], instance["ZoneId"]) for instance in existing)
         by_stock = stock - used[launch.instance_type.id, launch.zone_id]
         if by_stock < launch.least:
             raise ApiError(
@@ -305,7 +303,7 @@ class Instances:
         )
         return disk_id
 
-    def _move(self, instance_id: str, allowed: tuple[str, ...], status: str, **more: Any) -> None:
+    def _change_status(self, instance_id: str, allowed: tuple[str, ...], status: str, **more: Any) -> None:
         instance = self.get(instance_id)
         if instance["Status"] not in allowed:
             raise _incorrect_status(instance)
@@ -319,7 +317,7 @@ class Instances:
     def _lock(self, instance_id: str) -> asyncio.Lock:
         return self._locks.setdefault(instance_id, asyncio.Lock())
 
-    def _later(self, work: Any, name: str) -> None:
+    def _in_background(self, work: Any, name: str) -> None:
         self._context.tasks.spawn(work, name)
 
     def _now(self) -> str:

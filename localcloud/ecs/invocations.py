@@ -1,7 +1,5 @@
 """Cloud Assistant's commands: one invocation per RunCommand, one result per machine."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import binascii
@@ -53,7 +51,7 @@ class Invocations:
 
     async def start(self) -> None:
         """Continue to deliver accepted commands."""
-        for task in self.tasks.all(lambda each: bool(each["Status"] == "Pending")):
+        for task in self.tasks.all(lambda task: bool(task["Status"] == "Pending")):
             self._deliver_later(task["TaskId"])
 
     def accept(self, request: RpcRequest) -> dict[str, Any]:
@@ -118,17 +116,17 @@ class Invocations:
                 _log.info("%s had ended before it was stopped: %s", task["TaskId"], error)
 
     def current_tasks(self, invoke_id: str = "") -> list[Document]:
-        """The tasks of one invocation, or all, newest first, refreshed."""
-        found = self.tasks.all(lambda each: invoke_id in ("", each["InvokeId"]))
-        return [self._refreshed(task) for task in reversed(found)]
+        """Return the tasks of one invocation, or all, newest first, refreshed."""
+        found = self.tasks.all(lambda task: invoke_id in ("", task["InvokeId"]))
+        return [self._refresh(task) for task in reversed(found)]
 
     def result(self, task: Document) -> CommandResult:
         """Output, exit code and times of a task."""
-        kept = task.get("Kept")
-        if kept is not None:
-            output = base64.b64decode(kept["Output"])
+        stored = task.get("Kept")
+        if stored is not None:
+            output = base64.b64decode(stored["Output"])
             return CommandResult(
-                Outcome.EXITED, kept["ExitCode"], kept["Started"], None, output, kept["Dropped"]
+                Outcome.EXITED, stored["ExitCode"], stored["Started"], None, output, stored["Dropped"]
             )
         return self._runtime.command_result(task["InstanceId"], task["TaskId"])
 
@@ -146,7 +144,7 @@ class Invocations:
             task.update(Status="Failed", ErrorCode="InstanceNotRunning", FinishedTime=self._now())
         return task
 
-    def _refreshed(self, task: Document) -> Document:
+    def _refresh(self, task: Document) -> Document:
         if task["Status"] != "Running":
             return task
         result = self._runtime.command_result(task["InstanceId"], task["TaskId"])
@@ -194,11 +192,11 @@ class Invocations:
             elif time.monotonic() > end:
                 self._finish(task, "Aborted", "DeliveryTimeout")
             elif await self._runtime.ready(task["InstanceId"]):
-                await self._hand_over(task)
+                await self._start_on_machine(task)
             else:
                 await asyncio.sleep(_POLL_SECONDS)
 
-    async def _hand_over(self, task: Document) -> None:
+    async def _start_on_machine(self, task: Document) -> None:
         invocation = self.records.get(task["InvokeId"])
         command = Command(
             id=task["TaskId"],
@@ -221,7 +219,7 @@ class Invocations:
 
 
 def command_content(request: RpcRequest) -> bytes:
-    """The script of a RunCommand call. Raises CmdContent.DecodeError or .ExceedLimit (400, 403)."""
+    """Return the script of a RunCommand call. Raises CmdContent.DecodeError or .ExceedLimit (400, 403)."""
     text = request.string("CommandContent", required=True)
     if request.string("ContentEncoding", "PlainText", choices=("PlainText", "Base64")) == "PlainText":
         content = text.encode()
@@ -248,8 +246,7 @@ def _booted_since(instance: Document, task: Document) -> bool:
     return bool(instance["BootNumber"] != task["BootNumber"])
 
 
-def message_of(code: str) -> str:
-    """The message for an ErrorCode."""
+def error_message(code: str) -> str:
     return _MESSAGES.get(code, "")
 
 

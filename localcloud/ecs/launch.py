@@ -1,7 +1,5 @@
 """RunInstances: the request, checked in the order and with the codes of the real cloud."""
 
-from __future__ import annotations
-
 import base64
 import binascii
 import re
@@ -26,7 +24,8 @@ _MAX_TAGS = 20
 
 @dataclass(frozen=True)
 class Launch:
-    """A checked RunInstances call; `least` to `amount` machines, user data base64, disk size in GiB."""
+    """A validated RunInstances call for `least` to `amount` machines. User data is base64, disk size in
+    GiB."""
 
     amount: int
     least: int
@@ -51,7 +50,7 @@ class Launch:
 
 
 def parse_launch(request: RpcRequest, context: Context, network: Network) -> Launch:
-    """The checked call. Raises ApiError with the codes of the RunInstances reference."""
+    """Return the checked call. Raises ApiError with the codes of the RunInstances reference."""
     config = context.config
     region_id = region_of(request, config)
     image = _image(request, config)
@@ -88,12 +87,12 @@ def parse_launch(request: RpcRequest, context: Context, network: Network) -> Lau
         role_name=role_name,
         deletion_protection=request.boolean("DeletionProtection"),
         description=request.string("Description", max_length=256),
-        tags=tags_of(request),
+        tags=parse_tags(request),
     )
 
 
 def region_of(request: RpcRequest, config: Config) -> str:
-    """The request's region. Raises MissingRegionId (400), InvalidRegionId.NotFound (404)."""
+    """Return the request's region. Raises MissingRegionId (400), InvalidRegionId.NotFound (404)."""
     region_id = request.string("RegionId", required=True)
     if config.region(region_id) is None:
         raise ApiError(404, "InvalidRegionId.NotFound", "The specified RegionId does not exist.")
@@ -101,7 +100,7 @@ def region_of(request: RpcRequest, config: Config) -> str:
 
 
 def find_image(config: Config, image_id: str) -> Image:
-    """The image of that id. Raises InvalidImageId.NotFound (404)."""
+    """Return the image of that id. Raises InvalidImageId.NotFound (404)."""
     for image in config.images:
         if image.id == image_id:
             return image
@@ -120,7 +119,7 @@ def user_data(text: str) -> str:
 
 
 def disk_size(request: RpcRequest, name: str, image: Image) -> int:
-    """The system disk's size in GiB, the image's own by default. Raises InvalidSystemDiskSize.*."""
+    """Return the system disk's size in GiB, the image's own by default. Raises InvalidSystemDiskSize.*."""
     least = max(20, image.size_gib)
     size = request.integer(name, max(40, least))
     if size < image.size_gib:
@@ -132,7 +131,7 @@ def disk_size(request: RpcRequest, name: str, image: Image) -> int:
     return size
 
 
-def tags_of(request: RpcRequest) -> list[dict[str, str]]:
+def parse_tags(request: RpcRequest) -> list[dict[str, str]]:
     """Tag.N.Key and Tag.N.Value as [{TagKey, TagValue}].
 
     Raises InvalidTagKey.Malformed, InvalidTagValue.Malformed, NumberExceed.Tags (400).
@@ -155,16 +154,16 @@ def _image(request: RpcRequest, config: Config) -> Image:
         return find_image(config, image_id)
     if not family:
         raise missing("ImageId")
-    newest = sorted((each for each in config.images if each.family == family), key=lambda each: each.id)
+    newest = sorted((image for image in config.images if image.family == family), key=lambda item: item.id)
     if not newest:
         raise ApiError(404, "InvalidImageFamily.NotFound", f"No image is of the family {family!r}.")
     return newest[-1]
 
 
 def _instance_type(type_id: str, config: Config) -> InstanceType:
-    for each in config.instance_types:
-        if each.id == type_id:
-            return each
+    for offered_type in config.instance_types:
+        if offered_type.id == type_id:
+            return offered_type
     raise ApiError(
         400,
         "InvalidInstanceType.ValueNotSupported",
@@ -222,8 +221,8 @@ def _disk_category(request: RpcRequest, config: Config) -> str:
     return category
 
 
-def numbered(name: str, index: int, *, suffix: bool) -> str:
-    """The name of the `index`-th machine of a call (from 0).
+def number_name(name: str, index: int, *, suffix: bool) -> str:
+    """Return the name of the `index`-th machine of a call (from 0).
 
     `prefix[begin,bits]suffix` counts from `begin` in at least `bits` digits; otherwise UniqueSuffix puts
     001, 002, … at the end.
@@ -235,12 +234,12 @@ def numbered(name: str, index: int, *, suffix: bool) -> str:
     return f"{name}{index + 1:03d}" if suffix else name
 
 
-def as_document(launch: Launch, index: int, instance_id: str, now: str) -> dict[str, Any]:
-    """The record of the `index`-th machine of a launch, in state Pending."""
+def new_instance_record(launch: Launch, index: int, instance_id: str, now: str) -> dict[str, Any]:
+    """Return the record of the `index`-th machine of a launch, in state Pending."""
     suffix = launch.unique_suffix and launch.amount > 1
-    name = numbered(launch.instance_name, index, suffix=suffix) or instance_id
+    name = number_name(launch.instance_name, index, suffix=suffix) or instance_id
     # By default the real cloud names hosts `iZ` + the end of the id + `Z`.
-    host = numbered(launch.host_name, index, suffix=suffix) or f"iZ{instance_id[2:]}Z"
+    host = number_name(launch.host_name, index, suffix=suffix) or f"iZ{instance_id[2:]}Z"
     return {
         "InstanceId": instance_id,
         "InstanceName": name,

@@ -1,7 +1,5 @@
 """Paging: by NextToken and MaxResults, or by page number where the API still has it."""
 
-from __future__ import annotations
-
 import base64
 import binascii
 from collections.abc import Sequence
@@ -21,29 +19,34 @@ class Page:
 
 
 def page_of(
-    records: Sequence[dict[str, Any]], request: RpcRequest, id_field: str, *, least: int = 10, most: int = 100
+    records: Sequence[dict[str, Any]],
+    request: RpcRequest,
+    id_field: str,
+    *,
+    minimum: int = 10,
+    maximum: int = 100,
 ) -> Page:
-    """The requested page. A token names the record after which the page begins, so that records added or
-    removed in between shift nothing.
+    """Return the requested page. A token names the record after which the page begins, so that records added
+    or removed in between shift nothing.
 
-    MaxResults outside `least` to `most` is set to the nearer bound, as documented for DescribeInstances.
+    MaxResults outside `minimum` to `maximum` is set to the nearer bound, as documented for DescribeInstances.
     Raises InvalidParameter (400) for an unknown token.
     """
     total = len(records)
     if "NextToken" in request.params or "MaxResults" in request.params:
-        size = min(max(request.integer("MaxResults", least), least), most)
-        start = _start(records, request.string("NextToken"), id_field)
+        size = min(max(request.integer("MaxResults", minimum), minimum), maximum)
+        start = _find_start(records, request.string("NextToken"), id_field)
         chosen = records[start : start + size]
         more = start + size < total
         token = _token(chosen[-1][id_field]) if more else ""
         return Page(chosen, {"TotalCount": total, "NextToken": token})
     number = request.integer("PageNumber", 1, minimum=1)
-    size = request.integer("PageSize", 10, minimum=1, maximum=most)
+    size = request.integer("PageSize", 10, minimum=1, maximum=maximum)
     chosen = records[(number - 1) * size : number * size]
     return Page(chosen, {"TotalCount": total, "PageNumber": number, "PageSize": size, "NextToken": ""})
 
 
-def _start(records: Sequence[dict[str, Any]], token: str, id_field: str) -> int:
+def _find_start(records: Sequence[dict[str, Any]], token: str, id_field: str) -> int:
     if not token:
         return 0
     try:

@@ -1,7 +1,5 @@
 """The ECS service: its actions, its start from the state on disk, and machine faults for tests."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, ClassVar
 

@@ -1,7 +1,5 @@
 """Actions on tags of instances."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from localcloud.core.context import Context
@@ -9,7 +7,7 @@ from localcloud.core.errors import ApiError
 from localcloud.core.rpc_request import RpcRequest, missing
 from localcloud.core.rpc_service import action
 from localcloud.ecs.instances import Instances
-from localcloud.ecs.launch import region_of, tags_of
+from localcloud.ecs.launch import parse_tags, region_of
 from localcloud.ecs.paging import page_of
 from localcloud.network.records import Document
 
@@ -27,12 +25,12 @@ class TagActions:
     async def tag_resources(self, request: RpcRequest) -> dict[str, Any]:
         """Set tags on instances, replacing values of the same keys."""
         instances = self._resources(request)
-        tags = tags_of(request)
+        tags = parse_tags(request)
         if not tags:
             raise missing("Tag")
         changed = []
         for instance in instances:
-            merged = {each["TagKey"]: each for each in (*instance["Tags"], *tags)}
+            merged = {tag["TagKey"]: tag for tag in (*instance["Tags"], *tags)}
             if len(merged) > _MAX_TAGS:
                 raise ApiError(400, "NumberExceed.Tags", f"A resource has at most {_MAX_TAGS} tags.")
             changed.append({**instance, "Tags": list(merged.values())})
@@ -48,8 +46,8 @@ class TagActions:
         if not keys and not every:
             raise missing("TagKey")
         changed = [
-            {**each, "Tags": [tag for tag in each["Tags"] if not every and tag["TagKey"] not in keys]}
-            for each in instances
+            {**instance, "Tags": [tag for tag in instance["Tags"] if not every and tag["TagKey"] not in keys]}
+            for instance in instances
         ]
         self._save(changed)
         return {}
@@ -64,10 +62,10 @@ class TagActions:
         if not ids and not wanted:
             raise missing("ResourceId")
         rows = [
-            {"ResourceId": each["InstanceId"], "ResourceType": "instance", **tag}
-            for each in self.instances.visible()
-            if (not ids or each["InstanceId"] in ids) and _has_all(each, wanted)
-            for tag in each["Tags"]
+            {"ResourceId": instance["InstanceId"], "ResourceType": "instance", **tag}
+            for instance in self.instances.visible()
+            if (not ids or instance["InstanceId"] in ids) and _has_all(instance, wanted)
+            for tag in instance["Tags"]
         ]
         numbered = [{**row, "Row": f"{row['ResourceId']}/{row['TagKey']}"} for row in rows]
         page = page_of(numbered, request, "Row")
@@ -80,11 +78,11 @@ class TagActions:
         ids = request.strings("ResourceId", maximum=_MAX_RESOURCES)
         if not ids:
             raise missing("ResourceId")
-        for each in ids:
-            found = self.instances.records.find(each)
+        for item in ids:
+            found = self.instances.records.find(item)
             if found is None or found.get("Leaving"):
-                raise ApiError(404, "InvalidResourceId.NotFound", f"The resource {each!r} does not exist.")
-        return [self.instances.get(each) for each in ids]
+                raise ApiError(404, "InvalidResourceId.NotFound", f"The resource {item!r} does not exist.")
+        return [self.instances.get(identifier) for identifier in ids]
 
     def _save(self, instances: list[Document]) -> None:
         with self.context.store.transaction():
@@ -100,6 +98,6 @@ def _check_type(request: RpcRequest) -> None:
 def _has_all(instance: Document, wanted: list[dict[str, str]]) -> bool:
     tags = {tag["TagKey"]: tag["TagValue"] for tag in instance["Tags"]}
     return all(
-        each.get("Key") in tags and tags[each["Key"]] == each.get("Value", tags[each["Key"]])
-        for each in wanted
+        item.get("Key") in tags and tags[item["Key"]] == item.get("Value", tags[item["Key"]])
+        for item in wanted
     )

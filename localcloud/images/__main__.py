@@ -1,5 +1,5 @@
-"""`python -m localcloud.images prepare`: builds the machine image and installs the host's own programs, once.
-`… check`: what is missing."""
+"""`python -m localcloud.images prepare` builds the machine image and installs the host's tools, once. `…
+check` reports what is missing."""
 
 import argparse
 import sys
@@ -11,16 +11,14 @@ from localcloud.images.prepare import prepare
 from localcloud.images.store import ImageError, default_cache
 
 
-def _tell(line: str) -> None:
+def _report(line: str) -> None:
     sys.stderr.write(f"image: {line}\n")
     sys.stderr.flush()
 
 
 def main() -> int:
-    """prepare: progress on stderr, the root file system's path on stdout. check: a line for what is missing.
-
-    1 when the image cannot be built, or something is missing.
-    """
+    """Run a command. `prepare` prints progress to stderr and the root file system's path to stdout; `check`
+    prints what is missing. Returns 1 if the image cannot be built or something is missing."""
     parser = argparse.ArgumentParser(prog="python -m localcloud.images", description=__doc__)
     parser.add_argument("action", choices=["prepare", "check"])
     parser.add_argument("--cache", type=Path, default=default_cache(), help="cache directory (%(default)s)")
@@ -31,13 +29,13 @@ def main() -> int:
         return 1 if missing else 0
     try:
         for program, package in HOST_PROGRAMS.items():
-            require_program(program, package, _tell)
-        root = prepare(arguments.cache, _tell)
+            require_program(program, package, _report)
+        root = prepare(arguments.cache, _report)
     except ImageError as problem:
-        _tell(str(problem))
+        _report(str(problem))
         return 1
     except OSError as problem:
-        _tell(f"{problem}; check free space and permissions of {arguments.cache}")
+        _report(f"{problem}; check free space and permissions of {arguments.cache}")
         return 1
     sys.stdout.write(f"{root}\n")
     return 0

@@ -23,7 +23,7 @@ def _run(command: list[str], what: str) -> str:
         raise ImageError(f"{what}: {command[0]} is missing; a Debian or Ubuntu host is needed") from missing
     except subprocess.TimeoutExpired as late:
         raise ImageError(
-            f"{what}: no end after {_APT_DEADLINE} s; is the Debian archive reachable?"
+            f"{what}: timed out after {_APT_DEADLINE} s; is the Debian archive reachable?"
         ) from late
     if done.returncode != 0:
         tail = "\n".join(done.stderr.strip().splitlines()[-5:])

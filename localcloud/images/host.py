@@ -1,4 +1,4 @@
-"""What machines need of the host that they run on."""
+"""Checks that this host has what machines need."""
 
 import os
 import shutil
@@ -15,11 +15,11 @@ HOST_PROGRAMS = {
     "sysctl": "procps",
     "systemd-nspawn": "systemd-container",
 }
-"""Programs that the local cloud starts, with their Debian packages."""
+"""The binaries that the local cloud runs, with their Debian packages."""
 
 
 def lacking(cache: Path) -> str:
-    """What machines lack on this host, with the remedy; empty when they can start."""
+    """Describe what is missing on this host and how to install it; empty if machines can start."""
     if os.geteuid() != 0:
         return "root: start the local cloud as root"
     missing = [program for program in HOST_PROGRAMS if shutil.which(program) is None]

@@ -25,7 +25,7 @@ _UNNEEDED = ("usr/share/doc/*", "usr/share/man/*", "usr/share/locale/*", "usr/sh
 def prepare(
     cache: Path, report: Report, recipe: Recipe | None = None, bootstrap: Bootstrap | None = None
 ) -> Path:
-    """The image's root file system, built now unless it is in the cache. Raises ImageError when that
+    """Return the image's root file system, built now unless it is in the cache. Raises ImageError when that
     fails."""
     recipe = recipe or machine_recipe()
     directory = image_directory(cache, recipe)
@@ -91,10 +91,10 @@ def _mmdebstrap(recipe: Recipe, target: Path, report: Report) -> None:
         command += [f"--dpkgopt=path-exclude={pattern}" for pattern in _UNNEEDED]
         # The image has no package source: this host's mirror may not be reachable elsewhere.
         command += ['--customize-hook=rm -rf "$1"/etc/apt/sources.list.d/* "$1"/etc/apt/sources.list']
-        _run_reporting([*command, recipe.codename, str(target), sources.name], report)
+        _run_with_progress([*command, recipe.codename, str(target), sources.name], report)
 
 
-def _run_reporting(command: list[str], report: Report) -> None:
+def _run_with_progress(command: list[str], report: Report) -> None:
     """Runs mmdebstrap, passing on its stage lines (`I: …`); its last lines become the error."""
     last: list[str] = []
     with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True) as process:

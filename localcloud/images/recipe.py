@@ -30,7 +30,7 @@ class Recipe:
     removed: tuple[str, ...] = field(default=())
 
     def digest(self) -> str:
-        """The recipe's name in the cache: 16 hex digits of a digest of everything in it."""
+        """Return the recipe's name in the cache: 16 hex digits of a digest of everything in it."""
         return hashlib.sha256(json.dumps(asdict(self), sort_keys=True).encode()).hexdigest()[:16]
 
 
@@ -39,7 +39,7 @@ def _masks(names: Iterable[str], *suffixes: str) -> tuple[str, ...]:
 
 
 def machine_recipe() -> Recipe:
-    """The recipe of the one image that the local cloud's machines boot from."""
+    """Return the recipe of the one image that the local cloud's machines boot from."""
     return Recipe(
         codename="bookworm",
         packages=(

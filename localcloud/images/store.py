@@ -1,4 +1,4 @@
-"""Where images are kept: one directory per recipe, complete or absent."""
+"""The image cache: one directory per recipe, either complete or absent."""
 
 import fcntl
 import os
@@ -20,19 +20,19 @@ class ImageError(Exception):
 
 
 def default_cache() -> Path:
-    """The cache directory of this user: WDRIP_CACHE, else `wdrip` in the XDG cache directory."""
+    """Return the cache directory of this user: WDRIP_CACHE, else `wdrip` in the XDG cache directory."""
     if chosen := os.environ.get("WDRIP_CACHE"):
         return Path(chosen)
     return Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "wdrip"
 
 
 def image_directory(cache: Path, recipe: Recipe) -> Path:
-    """The directory of a recipe's image; it exists only when the image is complete."""
+    """Return the directory of a recipe's image; it exists only when the image is complete."""
     return cache / "images" / recipe.digest()
 
 
 def rootfs(cache: Path | None = None) -> Path:
-    """The root file system that machines boot from, to be used read-only.
+    """Return the root file system that machines boot from, to be used read-only.
 
     Raises ImageError when it has not been prepared.
     """

@@ -4,8 +4,6 @@ The unit is independent of the cloud's process, and its output and result are fi
 and host share: a kill of the cloud loses nothing.
 """
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 
@@ -15,9 +13,9 @@ from localcloud.network import netns
 MACHINE_FOLDER = "/var/lib/cloud-assistant"
 """The shared folder inside the machine."""
 OUTPUT_LIMIT = 24 * 1024
-"""Bytes of output that are kept, the last ones; DescribeInvocationResults documents 24 KB."""
+"""Bytes that are retained from the end of the output. DescribeInvocationResults documents 24 KB."""
 _STOP_SECONDS = 5
-_ANSWER_SECONDS = 10
+_RESPONSE_SECONDS = 10
 """A machine whose systemd does not answer within this time hangs: no command reaches it."""
 _PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 # The unit ends with its main process; what the script left in the background keeps running, as with the real
@@ -54,10 +52,11 @@ class Assistant:
         return self._folder
 
     async def ready(self, init: int) -> bool:
-        """Whether the machine's systemd accepts commands; `init` is its pid on the host."""
+        """True if the machine's systemd accepts commands; `init` is its pid on the host."""
         try:
             await netns.run(
-                (*_inside(init), "systemctl", "is-active", "--quiet", "basic.target"), seconds=_ANSWER_SECONDS
+                (*_nsenter_command(init), "systemctl", "is-active", "--quiet", "basic.target"),
+                seconds=_RESPONSE_SECONDS,
             )
         except netns.CommandFailedError:
             return False
@@ -83,29 +82,35 @@ class Assistant:
             f"StandardError=append:{inside}/output",
             f"ExecStopPost={MACHINE_FOLDER}/finish {inside}",
         )
-        options = [f"--property={each}" for each in properties]
+        options = [f"--property={declared}" for declared in properties]
         await netns.run(
             (
-                *(*_inside(init), "systemd-run", "--quiet", "--collect", f"--unit={_unit(command.id)}"),
+                *(
+                    *_nsenter_command(init),
+                    "systemd-run",
+                    "--quiet",
+                    "--collect",
+                    f"--unit={_unit(command.id)}",
+                ),
                 *("--setenv=HOME=/root", *options, f"{MACHINE_FOLDER}/run", inside),
             ),
-            seconds=_ANSWER_SECONDS,
+            seconds=_RESPONSE_SECONDS,
         )
 
     async def stop(self, init: int, command_id: str) -> None:
         """Stop a running command. Raises CommandFailedError when it is no longer running."""
         await netns.run(
-            (*_inside(init), "systemctl", "stop", f"{_unit(command_id)}.service"),
-            seconds=_ANSWER_SECONDS + _STOP_SECONDS,
+            (*_nsenter_command(init), "systemctl", "stop", f"{_unit(command_id)}.service"),
+            seconds=_RESPONSE_SECONDS + _STOP_SECONDS,
         )
 
     def result(self, command_id: str) -> CommandResult:
-        """The state according to the files."""
+        """Read the command's state from its files."""
         folder = self._folder / command_id
         if not folder.exists():
             return CommandResult(Outcome.LOST)
         output, dropped = _tail(folder / "output")
-        started, finished = _modified(folder / "pid"), _modified(folder / "result")
+        started, finished = _modification_time(folder / "pid"), _modification_time(folder / "result")
         if finished is None:
             return CommandResult(Outcome.RUNNING, None, started, None, output, dropped)
         result, code, status = (folder / "result").read_text(encoding="utf-8").rstrip("\n").split(" ")
@@ -120,7 +125,7 @@ class Assistant:
         shutil.rmtree(self._folder, ignore_errors=True)
 
 
-def _inside(init: int) -> tuple[str, ...]:
+def _nsenter_command(init: int) -> tuple[str, ...]:
     # A clean environment: nothing of the cloud's own environment reaches the machine.
     return ("nsenter", "-t", str(init), "-a", "env", "-i", f"PATH={_PATH}")
 
@@ -129,7 +134,7 @@ def _unit(command_id: str) -> str:
     return f"cloud-assistant-{command_id}"
 
 
-def _modified(path: Path) -> float | None:
+def _modification_time(path: Path) -> float | None:
     try:
         return path.stat().st_mtime
     except FileNotFoundError:

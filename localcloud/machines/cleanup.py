@@ -1,6 +1,4 @@
-"""Removing what a killed cloud left on the host: only what has the identity of its state directory."""
-
-from __future__ import annotations
+"""Removes what a killed cloud left on the host, but only what carries the identity of its state directory."""
 
 import asyncio
 import shutil

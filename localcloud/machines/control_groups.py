@@ -4,8 +4,6 @@ Each machine gets its own group in every hierarchy, below the group of its cloud
 counted, limited and found again.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal
@@ -33,7 +31,6 @@ class ControlGroups:
         return groups
 
     def pids(self, machine_id: str) -> set[int]:
-        """Every process in the machine's groups."""
         found: set[int] = set()
         for parent in self._parents:
             for path in (parent / machine_id).rglob("cgroup.procs"):
@@ -56,7 +53,6 @@ class ControlGroups:
                 parent.rmdir()
 
     def machine_ids(self) -> set[str]:
-        """Every machine with groups."""
         return {
             entry.name
             for parent in self._parents
@@ -67,7 +63,7 @@ class ControlGroups:
 
 
 def hierarchies() -> list[Path]:
-    """The mount points of the control group hierarchies of this host, each hierarchy once."""
+    """Return the mount points of the control group hierarchies of this host, each hierarchy once."""
     found: dict[str, Path] = {}
     for line in Path("/proc/self/mountinfo").read_text(encoding="utf-8").splitlines():
         before, after = line.split(" - ", 1)

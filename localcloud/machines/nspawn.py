@@ -4,8 +4,6 @@ Each machine is started by a small shell that joins the machine's control groups
 both are independent of the cloud's process and outlive it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import shutil
@@ -41,7 +39,7 @@ _SHUTDOWN_SECONDS = 45.0
 """A regular shutdown that takes longer is forced."""
 _KILL_SECONDS = 10.0
 _REBOOT_CODE = 133
-"""How nspawn ends with --keep-unit when the machine asked for a reboot."""
+"""nspawn's exit code with --keep-unit when the machine requested a reboot."""
 # Signals with which systemd as init powers off (systemd(1), SIGRTMIN+4).
 _POWER_OFF = signal.SIGRTMIN + 4
 _SUPERVISOR = """#!/bin/sh
@@ -51,25 +49,24 @@ while [ "$1" != -- ]; do echo $$ > "$1/cgroup.procs" || exit 1; shift; done; shi
 "$@"
 echo $? > "$code_file.new" && mv "$code_file.new" "$code_file"
 """
-# Programs inside have to set kernel parameters of their namespaces and use keyrings and eBPF.
+# Processes inside have to set kernel parameters of their namespaces and use keyrings and eBPF.
 _ENVIRONMENT = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "SYSTEMD_NSPAWN_API_VFS_WRITABLE": "yes"}
 _SYSTEM_CALLS = "@keyring bpf perf_event_open"
 
 
 class NspawnRuntime:
-    """The machines of one cloud, below `directory`; `tasks` watch them. Needs root."""
+    """The MachineRuntime of one cloud, below `directory`. `tasks` watch the machines. Needs root."""
 
     def __init__(self, directory: Path, identity: str, tasks: Tasks) -> None:
         self._directory = directory
         self._groups = ControlGroups(identity)
         self._tasks = tasks
         self._running: dict[str, Process] = {}
-        self._asked: set[str] = set()
+        self._stopping: set[str] = set()
         self._children: dict[str, subprocess.Popen[bytes]] = {}
         self._on_end: PowerEnded | None = None
 
     async def start(self, machine_ids: list[str], on_end: PowerEnded) -> None:
-        """See MachineRuntime."""
         self._on_end = on_end
         raise_limits()
         await self.clear(keep=frozenset(machine_ids))
@@ -89,51 +86,46 @@ class NspawnRuntime:
             await self.remove(machine_id)
 
     def is_on(self, machine_id: str) -> bool:
-        """See MachineRuntime."""
         process = self._running.get(machine_id)
-        return process is not None and processes.alive(process)
+        return process is not None and processes.is_alive(process)
 
     async def power_on(self, machine: Machine) -> None:
-        """See MachineRuntime."""
         if self.is_on(machine.id):
             return
         folder = self._directory / machine.id
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         try:
-            await self._leave_nothing_running(machine.id)
+            await self._kill_leftovers(machine.id)
             await self._disk(machine.id).mount(machine)
             self._assistant(machine.id).prepare()
             process = await self._launch(machine, folder)
         except (CommandFailedError, OSError) as error:
             raise MachineError(f"{machine.id} does not start: {error}") from error
         self._running[machine.id] = process
-        await self._booted(machine.id, process)
+        await self._wait_for_boot(machine.id, process)
         # Not earlier: the caller handles a machine that ends while it boots.
         self._watch(machine.id, process)
 
     async def power_off(self, machine_id: str, *, force: bool) -> None:
-        """See MachineRuntime."""
         process = self._running.get(machine_id)
-        self._asked.add(machine_id)
+        self._stopping.add(machine_id)
         try:
-            if process is not None and processes.alive(process):
+            if process is not None and processes.is_alive(process):
                 await self._shut_down(machine_id, process, force)
-            await self._leave_nothing_running(machine_id)
+            await self._kill_leftovers(machine_id)
             await self._disk(machine_id).unmount()
         except (CommandFailedError, OSError) as error:
             raise MachineError(f"{machine_id} does not stop: {error}") from error
         finally:
-            self._asked.discard(machine_id)
+            self._stopping.discard(machine_id)
         self._running.pop(machine_id, None)
 
     async def erase_disk(self, machine_id: str) -> None:
-        """See MachineRuntime."""
         if self.is_on(machine_id):
             raise MachineError(f"{machine_id} is on; its disk cannot be erased")
         await self._disk(machine_id).erase()
 
     async def remove(self, machine_id: str) -> None:
-        """See MachineRuntime."""
         await self.power_off(machine_id, force=True)
         await self._disk(machine_id).erase()
         self._groups.remove(machine_id)
@@ -142,26 +134,22 @@ class NspawnRuntime:
         shutil.rmtree(Path("/run/systemd/nspawn/propagate") / machine_id, ignore_errors=True)
 
     async def ready(self, machine_id: str) -> bool:
-        """See MachineRuntime."""
         init = self._init_of(machine_id)
         return init is not None and await self._assistant(machine_id).ready(init)
 
     async def start_command(self, machine_id: str, command: Command) -> None:
-        """See MachineRuntime."""
         try:
             await self._assistant(machine_id).start(self._required_init(machine_id), command)
         except CommandFailedError as error:
             raise MachineError(str(error)) from error
 
     async def stop_command(self, machine_id: str, command_id: str) -> None:
-        """See MachineRuntime."""
         try:
             await self._assistant(machine_id).stop(self._required_init(machine_id), command_id)
         except CommandFailedError as error:
             raise MachineError(str(error)) from error
 
     def command_result(self, machine_id: str, command_id: str) -> CommandResult:
-        """See MachineRuntime."""
         return self._assistant(machine_id).result(command_id)
 
     async def _launch(self, machine: Machine, folder: Path) -> Process:
@@ -193,7 +181,7 @@ class NspawnRuntime:
         return found
 
     def _nspawn_of(self, machine_id: str) -> Process | None:
-        found = processes.with_argument("systemd-nspawn", self._root_argument(machine_id))
+        found = processes.find_by_argument("systemd-nspawn", self._root_argument(machine_id))
         return found[0] if found else None
 
     def _nspawn(self, machine: Machine, folder: Path) -> list[str]:
@@ -209,10 +197,10 @@ class NspawnRuntime:
             *binds,
         ]
 
-    async def _booted(self, machine_id: str, process: Process) -> None:
+    async def _wait_for_boot(self, machine_id: str, process: Process) -> None:
         end = time.monotonic() + _BOOT_SECONDS
         while not await self.ready(machine_id):
-            if not processes.alive(process):
+            if not processes.is_alive(process):
                 raise MachineError(f"{machine_id} ended while booting: {self._console_tail(machine_id)}")
             if time.monotonic() > end:
                 raise MachineError(f"{machine_id} has not booted within {_BOOT_SECONDS:.0f} s")
@@ -226,19 +214,19 @@ class NspawnRuntime:
         if force:
             # If the machine hangs, nspawn may be stopped as well; it has to see its machine end.
             processes.send(process, signal.SIGCONT)
-        if await processes.gone(process, _KILL_SECONDS if force else _SHUTDOWN_SECONDS):
+        if await processes.exits_within(process, _KILL_SECONDS if force else _SHUTDOWN_SECONDS):
             return
         _log.warning("%s did not end in time and is killed", machine_id)
         if known is not None:
             processes.send(known, signal.SIGKILL)
-        await processes.gone(process, _KILL_SECONDS)
+        await processes.exits_within(process, _KILL_SECONDS)
 
-    async def _leave_nothing_running(self, machine_id: str) -> None:
+    async def _kill_leftovers(self, machine_id: str) -> None:
         """End everything left in the machine's control groups: children keep namespaces alive."""
         end = time.monotonic() + _KILL_SECONDS
         while any(processes.identify(pid) for pid in self._groups.pids(machine_id)):
             if time.monotonic() > end:
-                raise MachineError(f"{machine_id} has processes that do not end")
+                raise MachineError(f"{machine_id} has processes that cannot be killed")
             self._groups.kill(machine_id)
             await asyncio.sleep(_POLL_SECONDS)
         child = self._children.pop(machine_id, None)
@@ -247,11 +235,11 @@ class NspawnRuntime:
 
     def _watch(self, machine_id: str, process: Process) -> None:
         self._running[machine_id] = process
-        self._tasks.spawn(self._watched(machine_id, process), f"watch {machine_id}")
+        self._tasks.spawn(self._handle_exit(machine_id, process), f"watch {machine_id}")
 
-    async def _watched(self, machine_id: str, process: Process) -> None:
-        await processes.ended(process)
-        if machine_id in self._asked or self._running.get(machine_id) != process:
+    async def _handle_exit(self, machine_id: str, process: Process) -> None:
+        await processes.wait_for_exit(process)
+        if machine_id in self._stopping or self._running.get(machine_id) != process:
             return
         rebooting = await self._exit_code(machine_id) == _REBOOT_CODE
         await self.power_off(machine_id, force=True)
@@ -268,7 +256,7 @@ class NspawnRuntime:
 
     def _init_of(self, machine_id: str) -> int | None:
         process = self._running.get(machine_id)
-        if process is None or not processes.alive(process):
+        if process is None or not processes.is_alive(process):
             return None
         children = Path(f"/proc/{process.pid}/task/{process.pid}/children")
         for pid in children.read_text().split():

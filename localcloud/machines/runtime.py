@@ -1,9 +1,7 @@
-"""What a machine runtime does: power, system disk, commands inside.
+"""The interface of a machine runtime: power, system disk, commands.
 
 `NspawnRuntime` runs real machines; tests of the API use one in memory.
 """
-
-from __future__ import annotations
 
 from collections.abc import Callable, Coroutine
 from dataclasses import dataclass
@@ -13,7 +11,7 @@ from typing import Any, Protocol
 
 
 class MachineError(Exception):
-    """The host could not do it; the message has its error."""
+    """An operation failed on the host. The message has the host's error."""
 
 
 class PowerEnd(Enum):
@@ -78,14 +76,13 @@ class MachineRuntime(Protocol):
         """Find running machines; remove what belongs to none of `machine_ids`."""
 
     def is_on(self, machine_id: str) -> bool:
-        """Whether the machine runs."""
+        """True if the machine runs."""
 
     async def power_on(self, machine: Machine) -> None:
         """Boot; returns when the machine's init has brought up its basic services."""
 
     async def power_off(self, machine_id: str, *, force: bool) -> None:
-        """Shut down regularly, or at once with `force`; returns when it is off. Already off is not an
-        error."""
+        """Shut down gracefully, or at once with `force`, and wait until it is off. It may already be off."""
 
     async def erase_disk(self, machine_id: str) -> None:
         """Discard the system disk; the machine must be off. The next boot is a first boot."""
@@ -94,7 +91,7 @@ class MachineRuntime(Protocol):
         """Power off at once and remove everything of the machine."""
 
     async def ready(self, machine_id: str) -> bool:
-        """Whether commands can run inside now."""
+        """True if commands can run inside now."""
 
     async def start_command(self, machine_id: str, command: Command) -> None:
         """Run the command detached from this process, unless it was already started."""
@@ -103,4 +100,4 @@ class MachineRuntime(Protocol):
         """Stop a running command and everything in its process group."""
 
     def command_result(self, machine_id: str, command_id: str) -> CommandResult:
-        """The state of the command."""
+        """Return the state of the command."""

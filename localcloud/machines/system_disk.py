@@ -1,8 +1,6 @@
 """The system disk of a machine: an overlay over the image, with plain directories where an overlay does not
 work."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 import uuid
@@ -27,7 +25,7 @@ class SystemDisk:
     @property
     def binds(self) -> dict[Path, str]:
         """Plain directories by their path in the machine."""
-        return {self._plain(each): f"/{each}" for each in _PLAIN}
+        return {self._plain_directory(plain): f"/{plain}" for plain in _PLAIN}
 
     async def mount(self, machine: Machine) -> None:
         """Mount the root for the machine; the disk is created at its first boot."""
@@ -41,7 +39,6 @@ class SystemDisk:
             await netns.run(("mount", "-t", "overlay", "-o", options, "overlay", str(self.root)))
 
     async def unmount(self) -> None:
-        """Unmount the root, if it is mounted."""
         while self.root.is_mount():
             await netns.run(("umount", str(self.root)))
 
@@ -52,8 +49,8 @@ class SystemDisk:
             await asyncio.to_thread(shutil.rmtree, self._directory)
 
     def _make(self, upper: Path, machine: Machine) -> None:
-        for each in _PLAIN:
-            self._plain(each).mkdir(parents=True, exist_ok=True)
+        for plain in _PLAIN:
+            self._plain_directory(plain).mkdir(parents=True, exist_ok=True)
         # Completed under another name first: a kill must not leave a disk without its identity.
         fresh = upper.with_name("upper.new")
         shutil.rmtree(fresh, ignore_errors=True)
@@ -69,5 +66,5 @@ class SystemDisk:
             directory.chmod(0o755)
         fresh.rename(upper)
 
-    def _plain(self, place: str) -> Path:
-        return self._directory / place.replace("/", "-")
+    def _plain_directory(self, mount_point: str) -> Path:
+        return self._directory / mount_point.replace("/", "-")

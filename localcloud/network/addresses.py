@@ -5,8 +5,6 @@ vSwitch inside its VPC with 16 to 29 bits; the first and the last three addresse
 and the third from the end (`.253` of a /24) is the gateway.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from ipaddress import IPv4Address, IPv4Network
 
@@ -18,9 +16,11 @@ _VSWITCH_MASKS = range(16, 30)
 
 
 def vpc_network(cidr: str) -> IPv4Network:
-    """The VPC's network. Raises InvalidCidrBlock.Malformed (400)."""
+    """Return the VPC's network. Raises InvalidCidrBlock.Malformed (400)."""
     network = _network(cidr)
-    if network.prefixlen not in _VPC_MASKS or not any(network.subnet_of(each) for each in _PRIVATE):
+    if network.prefixlen not in _VPC_MASKS or not any(
+        network.subnet_of(private_range) for private_range in _PRIVATE
+    ):
         raise _malformed(cidr)
     return network
 
@@ -30,7 +30,7 @@ def vswitch_network(cidr: str, vpc: IPv4Network, neighbours: Iterable[IPv4Networ
     network = _network(cidr)
     if network.prefixlen not in _VSWITCH_MASKS or not network.subnet_of(vpc):
         raise _malformed(cidr)
-    if any(network.overlaps(each) for each in neighbours):
+    if any(network.overlaps(neighbour) for neighbour in neighbours):
         raise ApiError(
             400, "InvalidCidrBlock.Overlapped", f"Specified CIDR block {cidr} overlaps another vSwitch."
         )
@@ -38,12 +38,12 @@ def vswitch_network(cidr: str, vpc: IPv4Network, neighbours: Iterable[IPv4Networ
 
 
 def gateway(network: IPv4Network) -> IPv4Address:
-    """The gateway of a vSwitch, its third address from the end."""
+    """Return the gateway of a vSwitch, its third address from the end."""
     return network.broadcast_address - 2
 
 
-def usable(network: IPv4Network, address: IPv4Address) -> bool:
-    """Whether a machine or load balancer may have this address."""
+def is_usable(network: IPv4Network, address: IPv4Address) -> bool:
+    """True if a machine or load balancer may have this address."""
     return network.network_address < address < gateway(network)
 
 
@@ -54,7 +54,7 @@ def next_free(network: IPv4Network, taken: Iterable[str], last: str | None) -> s
     """
     first, end = int(network.network_address) + 1, int(gateway(network))
     start = int(IPv4Address(last)) + 1 if last else first
-    occupied = {int(IPv4Address(each)) for each in taken}
+    occupied = {int(IPv4Address(address)) for address in taken}
     for number in (*range(start, end), *range(first, min(start, end))):
         if number not in occupied:
             return str(IPv4Address(number))

@@ -1,7 +1,5 @@
 """The cloud's networks as other parts of it call them (resource types of ROS, machines of ECS)."""
 
-from __future__ import annotations
-
 from localcloud.core.context import Context
 from localcloud.network.elastic_addresses import ElasticAddresses
 from localcloud.network.fabric import Fabric

@@ -1,7 +1,5 @@
 """Elastic addresses: from a range of loopback, so that only this host reaches them."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 from ipaddress import IPv4Address, IPv4Network
 
@@ -39,11 +37,11 @@ class ElasticAddresses:
         tags: Sequence[dict[str, str]] = (),
         token: str = "",
     ) -> Document:
-        """An address: {AllocationId, EipAddress, Status: Available, …}; `bandwidth` in Mbit/s, not enforced.
+        """Allocate {AllocationId, EipAddress, Status: Available, …}. `bandwidth` is in Mbit/s, not enforced.
 
         Raises InvalidParameter (400), QuotaExceeded.Eip (400) when the range is used up.
         """
-        existing = self.eips.made_with(token)
+        existing = self.eips.find_by_token(token)
         if existing is not None:
             return existing
         if charge_type not in ("PayByTraffic", "PayByBandwidth"):
@@ -64,7 +62,7 @@ class ElasticAddresses:
         return eip
 
     def reserve_public_address(self, owner_id: str) -> str:
-        """An address of the range that belongs to a public load balancer itself."""
+        """Reserve an address of the range for a public load balancer itself."""
         eip = {
             "AllocationId": owner_id,
             "EipAddress": self._free_address(),
@@ -99,7 +97,7 @@ class ElasticAddresses:
             raise ApiError(400, "InvalidBindingStatus", f"{instance_id} has an EIP already.")
         eip.update(InstanceId=instance_id, InstanceType=kind, Status="InUse")
         self.eips.save(eip)
-        await self._changed(kind, instance_id)
+        await self._notify_change(kind, instance_id)
 
     async def unassociate_eip(self, allocation_id: str) -> None:
         """Unbind. Raises InvalidAllocationId.NotFound (404), OperationUnsupported.EipNatGWCheck (400)."""
@@ -113,11 +111,11 @@ class ElasticAddresses:
             )
         eip.update(InstanceId="", InstanceType="", Status="Available")
         self.eips.save(eip)
-        await self._changed(kind, instance_id)
+        await self._notify_change(kind, instance_id)
 
     def addresses_of(self, instance_id: str) -> list[str]:
-        """The elastic addresses bound to a NAT gateway or load balancer."""
-        return [each["EipAddress"] for each in self.eips.all(lambda e: bool(e["InstanceId"] == instance_id))]
+        """Return the elastic addresses bound to a NAT gateway or load balancer."""
+        return [eip["EipAddress"] for eip in self.eips.all(lambda e: bool(e["InstanceId"] == instance_id))]
 
     def _kind_of(self, instance_id: str) -> str:
         if self._nat_gateways.find(instance_id):
@@ -129,16 +127,16 @@ class ElasticAddresses:
             raise ApiError(400, "InvalidBindingStatus", f"{instance_id} has a public address of its own.")
         return "SlbInstance"
 
-    async def _changed(self, kind: str, instance_id: str) -> None:
+    async def _notify_change(self, kind: str, instance_id: str) -> None:
         if kind == "SlbInstance" and self._on_balancer_change is not None:
             await self._on_balancer_change(instance_id)
 
     def _free_address(self) -> str:
         network = IPv4Network(self._context.config.elastic_range)
-        taken = {int(IPv4Address(each["EipAddress"])) for each in self.eips.all()}
+        taken = {int(IPv4Address(eip["EipAddress"])) for eip in self.eips.all()}
         cursor = self._context.store.get("address_cursor", "elastic")
         first = int(network.network_address) + 1
-        # Each cloud starts at another place in the range, so that two clouds on one host rarely collide.
+        # Each cloud starts at a different offset in the range, so that two clouds on one host rarely collide.
         start = int(cursor["Number"]) + 1 if cursor else first + int(self._context.identity, 16)
         size = network.num_addresses - 2
         for offset in range(size):

@@ -4,8 +4,6 @@
 be repeated: it establishes the described state from any other.
 """
 
-from __future__ import annotations
-
 import socket
 from dataclasses import dataclass, field
 from typing import Protocol
@@ -97,18 +95,18 @@ class Fabric(Protocol):
         """Path of the namespace that `attach` creates."""
 
     async def ensure_address(self, vpc_id: str, address: str) -> None:
-        """The router answers at this address."""
+        """Make the router respond at this address."""
 
     async def remove_address(self, vpc_id: str, address: str) -> None:
-        """The router no longer answers at this address."""
+        """Stop the router from responding at this address."""
 
     def listen(
         self, vpc_id: str, address: str, port: int, kind: socket.SocketKind = socket.SOCK_STREAM
     ) -> socket.socket:
-        """A bound socket inside the VPC's namespace: TCP, or UDP with SOCK_DGRAM."""
+        """Return a bound socket inside the VPC's namespace: TCP, or UDP with SOCK_DGRAM."""
 
     async def ensure_balancer(self, balancer: Balancer) -> None:
-        """Run the balancer as described; established connections are kept."""
+        """Run the balancer as described; established connections are preserved."""
 
     async def remove_balancer(self, balancer_id: str, vpc_id: str | None) -> None:
         """Remove the balancer and its part in its VPC."""

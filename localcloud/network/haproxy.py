@@ -4,8 +4,6 @@ haproxy keeps running when the cloud is killed; a change starts a new process th
 listening sockets, while the old one finishes its connections.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import csv
@@ -43,7 +41,7 @@ class Processes:
         path = folder / "haproxy.cfg"
         namespace = self._namespace(balancer.vpc_id) if balancer.vpc_id else ""
         text = configuration(balancer, namespace, self._socket(balancer.id))
-        running = processes.with_argument("haproxy", str(path))
+        running = processes.find_by_argument("haproxy", str(path))
         if running and path.exists() and path.read_text(encoding="utf-8") == text:
             return
         if not balancer.listeners:
@@ -51,7 +49,7 @@ class Processes:
             path.unlink(missing_ok=True)
             return
         write_private(path, text)
-        takeover = ["-sf", *(str(each.pid) for each in running)] if running else []
+        takeover = ["-sf", *(str(started.pid) for started in running)] if running else []
         if running and self._socket(balancer.id).exists():
             takeover += ["-x", str(self._socket(balancer.id))]
         pid_file = str(folder / "haproxy.pid")
@@ -60,20 +58,20 @@ class Processes:
     async def remove(self, balancer_id: str) -> None:
         """Stop every process of the balancer, established connections included."""
         path = self._directory / balancer_id / "haproxy.cfg"
-        await self._stop(processes.with_argument("haproxy", str(path)))
+        await self._stop(processes.find_by_argument("haproxy", str(path)))
         self._socket(balancer_id).unlink(missing_ok=True)
         with contextlib.suppress(OSError):
             # Empty after the last balancer.
             self._sockets.rmdir()
         if path.parent.exists():
-            for each in path.parent.iterdir():
-                each.unlink()
+            for item in path.parent.iterdir():
+                item.unlink()
             path.parent.rmdir()
 
     async def keep_only(self, balancer_ids: frozenset[str]) -> None:
         """Remove every balancer but these."""
         folders = self._directory.iterdir() if self._directory.exists() else ()
-        for balancer_id in sorted(each.name for each in folders):
+        for balancer_id in sorted(path.name for path in folders):
             if balancer_id not in balancer_ids:
                 await self.remove(balancer_id)
 
@@ -95,12 +93,11 @@ class Processes:
         for process in running:
             processes.send(process, signal.SIGTERM)
         for process in running:
-            if not await processes.gone(process, _STOP_SECONDS):
+            if not await processes.exits_within(process, _STOP_SECONDS):
                 processes.send(process, signal.SIGKILL)
 
 
 def configuration(balancer: Balancer, namespace: str, control: Path) -> str:
-    """The haproxy configuration of a balancer."""
     lines = [
         "global",
         "    maxconn 2000",
@@ -123,9 +120,9 @@ def configuration(balancer: Balancer, namespace: str, control: Path) -> str:
 
 
 def own_backend_rules(balancer: Balancer) -> str:
-    """An nft script: packets from a backend to its own balancer's private address are dropped."""
+    """Return an nft script: packets from a backend to its own balancer's private address are dropped."""
     script = drop_rules(balancer.id)
-    backends = ", ".join(each.address for each in balancer.servers)
+    backends = ", ".join(server.address for server in balancer.servers)
     if not backends or not balancer.addresses:
         return script
     addresses = ", ".join(balancer.addresses)
@@ -135,7 +132,7 @@ def own_backend_rules(balancer: Balancer) -> str:
 
 
 def drop_rules(balancer_id: str) -> str:
-    """An nft script that removes what `own_backend_rules` added, if anything."""
+    """Return an nft script that removes what `own_backend_rules` added, if anything."""
     return f"table ip {_table(balancer_id)} {{}}\ndelete table ip {_table(balancer_id)}\n"
 
 

@@ -1,7 +1,5 @@
 """Identifiers of resources, in the form of those of cn-hangzhou, e.g. `vpc-bp1` + 17 letters or digits."""
 
-from __future__ import annotations
-
 import secrets
 import string
 
@@ -10,5 +8,5 @@ _RANDOM_LENGTH = 17
 
 
 def new_id(prefix: str) -> str:
-    """A new identifier, e.g. `i-bp12a2wcmbrd4383cai3d` for the prefix `i`."""
+    """Return a new identifier, e.g. `i-bp12a2wcmbrd4383cai3d` for the prefix `i`."""
     return f"{prefix}-bp1" + "".join(secrets.choice(_ALPHABET) for _ in range(_RANDOM_LENGTH))

@@ -1,13 +1,11 @@
 """Private addresses in use: one record per machine or load balancer, so that none is assigned twice."""
 
-from __future__ import annotations
-
 import secrets
 from ipaddress import IPv4Address, IPv4Network
 
 from localcloud.core.errors import ApiError
 from localcloud.core.store import Store
-from localcloud.network.addresses import next_free, usable
+from localcloud.network.addresses import is_usable, next_free
 from localcloud.network.records import Document, Records
 
 
@@ -22,7 +20,8 @@ class Interfaces:
         self._records = Records(store, "interface", "OwnerId", "InvalidOwnerId.NotFound")
 
     def reserve(self, owner_id: str, vswitch: Document, wanted: str = "") -> Document:
-        """An address for the owner: `wanted` or the next free one; the same one again for the same owner.
+        """Reserve `wanted` or the next free address for the owner. The same owner gets the same address
+        again.
 
         Raises InvalidPrivateIpAddress.Malformed or .Duplicated, QuotaExceeded.PrivateIpAddress (400).
         """
@@ -49,23 +48,22 @@ class Interfaces:
         return record
 
     def of(self, owner_id: str) -> Document | None:
-        """The owner's record, or None."""
+        """Return the owner's record, or None."""
         return self._records.find(owner_id)
 
     def release(self, owner_id: str) -> None:
-        """Release the owner's address."""
         self._records.delete(owner_id)
 
     def owners(self) -> list[str]:
-        """Every machine and load balancer with an address."""
+        """Return every machine and load balancer with an address."""
         return self._records.ids()
 
     def taken(self, vswitch_id: str) -> list[str]:
-        """The addresses in use in a vSwitch."""
-        return [each["Address"] for each in self._records.all(lambda r: bool(r["VSwitchId"] == vswitch_id))]
+        """Return the addresses in use in a vSwitch."""
+        return [item["Address"] for item in self._records.all(lambda r: bool(r["VSwitchId"] == vswitch_id))]
 
     def owner_of(self, vpc_id: str, address: str) -> str | None:
-        """The owner of this address in this VPC."""
+        """Return the owner of this address in this VPC."""
         found = self._records.all(lambda r: bool(r["VpcId"] == vpc_id and r["Address"] == address))
         return found[0]["OwnerId"] if found else None
 
@@ -75,7 +73,7 @@ def _check(network: IPv4Network, wanted: str, taken: list[str]) -> None:
         address = IPv4Address(wanted)
     except ValueError as error:
         raise _malformed(wanted) from error
-    if not usable(network, address):
+    if not is_usable(network, address):
         raise _malformed(wanted)
     if wanted in taken:
         raise ApiError(400, "InvalidPrivateIpAddress.Duplicated", f"The private IP {wanted} is in use.")

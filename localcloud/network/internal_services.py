@@ -3,8 +3,6 @@
 The sockets are opened inside the VPC's namespace and served by this process; nothing is forwarded.
 """
 
-from __future__ import annotations
-
 import socket
 from dataclasses import dataclass, field
 
@@ -30,8 +28,8 @@ class _Opened:
 
     async def stop(self) -> None:
         await self.metadata.stop()
-        for each in self.name_servers:
-            each.close()
+        for server in self.name_servers:
+            server.close()
 
 
 class InternalServices:

@@ -1,7 +1,5 @@
 """Classic load balancers: TCP listeners, backends with weights, health checks."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
@@ -36,12 +34,12 @@ class LoadBalancers:
         self._elastic = elastic
         self._changing: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
         self.balancers = balancers
-        elastic.on_balancer_change(self._realise)
+        elastic.on_balancer_change(self._apply)
 
     async def start(self) -> None:
         """Run every load balancer again according to its record."""
         for balancer in self.balancers.all():
-            await self._realise(balancer["LoadBalancerId"])
+            await self._apply(balancer["LoadBalancerId"])
 
     async def create_load_balancer(
         self,
@@ -55,12 +53,12 @@ class LoadBalancers:
         tags: Sequence[dict[str, str]] = (),
         token: str = "",
     ) -> Document:
-        """A load balancer: {LoadBalancerId, Address, AddressType, VpcId, VSwitchId, …}, state active.
+        """Create an active load balancer: {LoadBalancerId, Address, AddressType, VpcId, VSwitchId, …}.
 
         `intranet` gets an address of the vSwitch, `internet` an elastic one. Pay-by-specification is no
         longer sold. Raises InvalidVSwitchId.NotFound (404), InvalidParameter (400).
         """
-        existing = self.balancers.made_with(token)
+        existing = self.balancers.find_by_token(token)
         if existing is not None:
             return existing
         if address_type not in ("intranet", "internet"):
@@ -90,7 +88,7 @@ class LoadBalancers:
             balancer["VpcId"] = vswitch["VpcId"]
             balancer["Address"] = self._interfaces.reserve(balancer_id, vswitch)["Address"]
         self.balancers.save(balancer)
-        await self._realise(balancer_id)
+        await self._apply(balancer_id)
         return balancer
 
     async def delete_load_balancer(self, balancer_id: str) -> None:
@@ -118,7 +116,7 @@ class LoadBalancers:
         scheduler: str = "wrr",
         bandwidth: int = -1,
     ) -> Document:
-        """A running TCP listener: {LoadBalancerId, ListenerPort, ListenerPortsAndProtocol, …}.
+        """Create a running TCP listener: {LoadBalancerId, ListenerPort, ListenerPortsAndProtocol, …}.
 
         health_check: keys of the real API with their defaults there: HealthCheck (on), HealthCheckConnectPort
         (the backend port), HealthCheckInterval (2 s), HealthCheckConnectTimeout (5 s), HealthyThreshold (3),
@@ -141,7 +139,7 @@ class LoadBalancers:
             raise ApiError(400, "ListenerAlreadyExists", f"{balancer_id} has a listener on port {port}.")
         balancer["Listeners"][str(port)] = wanted
         self.balancers.save(balancer)
-        await self._realise(balancer_id)
+        await self._apply(balancer_id)
         pair = [{"ListenerPort": port, "ListenerProtocol": protocol}]
         return {**wanted, "LoadBalancerId": balancer_id, "ListenerPortsAndProtocol": pair}
 
@@ -151,7 +149,7 @@ class LoadBalancers:
         if balancer["Listeners"].pop(str(port), None) is None:
             raise ApiError(404, "ListenerNotFound", f"{balancer_id} has no listener on port {port}.")
         self.balancers.save(balancer)
-        await self._realise(balancer_id)
+        await self._apply(balancer_id)
 
     async def set_backend_servers(self, balancer_id: str, servers: Sequence[Mapping[str, Any]]) -> None:
         """Set exactly these machines as backends: [{ServerId, Weight (0 to 100, default 100)}].
@@ -162,21 +160,21 @@ class LoadBalancers:
         balancer = self.balancers.get(balancer_id)
         if len(servers) > _MAX_BACKENDS:
             raise ApiError(400, "TooManyBackendServers", f"At most {_MAX_BACKENDS} backends are allowed.")
-        wanted = {str(each["ServerId"]): int(each.get("Weight", 100)) for each in servers}
+        wanted = {str(server["ServerId"]): int(server.get("Weight", 100)) for server in servers}
         for server_id, weight in wanted.items():
             self._check_backend(balancer, server_id, weight)
         balancer["BackendServers"] = [{"ServerId": key, "Weight": value} for key, value in wanted.items()]
         self.balancers.save(balancer)
-        await self._realise(balancer_id)
+        await self._apply(balancer_id)
 
     async def forget_server(self, server_id: str) -> None:
         """Remove a deleted machine from every load balancer, as the real cloud does."""
         for balancer in self.balancers.all():
-            kept = [each for each in balancer["BackendServers"] if each["ServerId"] != server_id]
-            if len(kept) != len(balancer["BackendServers"]):
-                balancer["BackendServers"] = kept
+            remaining = [server for server in balancer["BackendServers"] if server["ServerId"] != server_id]
+            if len(remaining) != len(balancer["BackendServers"]):
+                balancer["BackendServers"] = remaining
                 self.balancers.save(balancer)
-                await self._realise(balancer["LoadBalancerId"])
+                await self._apply(balancer["LoadBalancerId"])
 
     async def server_health(self, balancer_id: str) -> dict[str, dict[int, bool]]:
         """Health by server id and listener port. Raises InvalidLoadBalancerId.NotFound (404)."""
@@ -190,7 +188,7 @@ class LoadBalancers:
         if weight not in range(101):
             raise ApiError(400, "InvalidParameter", "Weight must be between 0 and 100.")
 
-    async def _realise(self, balancer_id: str) -> None:
+    async def _apply(self, balancer_id: str) -> None:
         async with self._changing[balancer_id]:
             # Read inside the lock: the record may have changed while an earlier change was applied.
             balancer = self.balancers.find(balancer_id)
@@ -198,15 +196,15 @@ class LoadBalancers:
                 return
             if balancer["AddressType"] == "intranet":
                 await self._fabric.ensure_address(balancer["VpcId"], balancer["Address"])
-            await self._fabric.ensure_balancer(self._described(balancer))
+            await self._fabric.ensure_balancer(self._to_balancer(balancer))
 
-    def _described(self, balancer: Document) -> Balancer:
+    def _to_balancer(self, balancer: Document) -> Balancer:
         servers = []
         vpc_id = balancer["VpcId"] or None
-        for each in balancer["BackendServers"]:
-            interface = self._interfaces.of(each["ServerId"])
+        for server in balancer["BackendServers"]:
+            interface = self._interfaces.of(server["ServerId"])
             if interface is not None:
-                servers.append(Server(each["ServerId"], interface["Address"], each["Weight"]))
+                servers.append(Server(server["ServerId"], interface["Address"], server["Weight"]))
                 vpc_id = interface["VpcId"]
         private = balancer["AddressType"] == "intranet"
         return Balancer(
@@ -216,7 +214,7 @@ class LoadBalancers:
             public=tuple(self._elastic.addresses_of(balancer["LoadBalancerId"]))
             if private
             else (balancer["Address"],),
-            listeners=tuple(_described_listener(each) for each in balancer["Listeners"].values()),
+            listeners=tuple(_to_listener(listener) for listener in balancer["Listeners"].values()),
             servers=tuple(servers),
         )
 
@@ -229,7 +227,7 @@ def _check_listener(listener: Document) -> None:
         raise ApiError(400, "InvalidParameter", "Only TCP listeners are supported here.")
     if listener["Scheduler"] not in ("wrr", "rr", "wlc"):
         raise ApiError(400, "InvalidParameter", f"Scheduler {listener['Scheduler']!r} is not valid.")
-    check = _check_of(listener)
+    check = _to_health_check(listener)
     # Bounds of CreateLoadBalancerTCPListener.
     if check and not (
         1 <= check.interval <= 50
@@ -240,7 +238,7 @@ def _check_listener(listener: Document) -> None:
         raise ApiError(400, "InvalidParameter", "A health check value is out of range.")
 
 
-def _check_of(listener: Document) -> HealthCheck | None:
+def _to_health_check(listener: Document) -> HealthCheck | None:
     given = listener["HealthCheck"]
     if str(given.get("HealthCheck", "on")).lower() in ("off", "false"):
         return None
@@ -253,10 +251,10 @@ def _check_of(listener: Document) -> HealthCheck | None:
     )
 
 
-def _described_listener(listener: Document) -> Listener:
+def _to_listener(listener: Document) -> Listener:
     return Listener(
         port=listener["ListenerPort"],
         backend_port=listener["BackendServerPort"],
         scheduler=listener["Scheduler"],
-        check=_check_of(listener),
+        check=_to_health_check(listener),
     )

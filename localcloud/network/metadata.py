@@ -1,7 +1,5 @@
 """Instance metadata, as machines read it at http://100.100.100.200/latest/."""
 
-from __future__ import annotations
-
 import base64
 import json
 import secrets
@@ -21,7 +19,7 @@ _MAX_TTL = 21600
 
 
 def metadata_application(context: Context, interfaces: Interfaces, vpc_id: str) -> web.Application:
-    """The application that answers the machines of one VPC, identified by their address."""
+    """Return the application that answers the machines of one VPC, identified by their address."""
     metadata = _Metadata(context, interfaces, vpc_id)
     application = web.Application()
     application.router.add_put("/latest/api/token", metadata.token)
@@ -37,7 +35,7 @@ class _Metadata:
         self._tokens: dict[str, tuple[str, float]] = {}
 
     async def token(self, request: web.Request) -> web.Response:
-        """A token for the calling machine; 400 without a valid time to live."""
+        """Return a token for the calling machine; 400 without a valid time to live."""
         instance = self._caller(request)
         ttl = request.headers.get(_TTL_HEADER, "")
         if not ttl.isdecimal() or not 1 <= int(ttl) <= _MAX_TTL:

@@ -4,8 +4,6 @@ The real ones resolve the whole internet. These answer for names that exist nowh
 knows; for all others they answer SERVFAIL, since whether they exist cannot be determined.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import struct
@@ -51,7 +49,8 @@ _NOWHERE = tuple(
 
 
 def answer(packet: bytes) -> bytes | None:
-    """The answer to a DNS message; None for what must not be answered: a fragment, or itself an answer."""
+    """Return the response to a DNS message, or None if it needs none: it is a fragment, or itself a
+    response."""
     if len(packet) < _HEADER_BYTES:
         return None
     number, flags = struct.unpack("!HH", packet[:4])
@@ -63,13 +62,13 @@ def answer(packet: bytes) -> bytes | None:
     except (dns.exception.DNSException, ValueError):
         kept = flags & (0x7800 | dns.flags.RD)  # the operation code and whether recursion was requested
         return struct.pack("!HHHHHH", number, dns.flags.QR | kept | dns.rcode.FORMERR, 0, 0, 0, 0)
-    refusal = _refusal(query)
+    refusal = _find_error_code(query)
     response.set_rcode(_look_up(query.question[0], response.answer) if refusal is None else refusal)
     return response.to_wire()
 
 
-def _refusal(query: dns.message.Message) -> dns.rcode.Rcode | None:
-    """Why a query is rejected; None when it is not."""
+def _find_error_code(query: dns.message.Message) -> dns.rcode.Rcode | None:
+    """Return the code with which a query is rejected, or None."""
     if query.opcode() != dns.opcode.QUERY:
         return dns.rcode.NOTIMP
     if query.edns > 0:
@@ -84,8 +83,8 @@ def _refusal(query: dns.message.Message) -> dns.rcode.Rcode | None:
 
 
 def _look_up(question: dns.rrset.RRset, found: list[dns.rrset.RRset]) -> dns.rcode.Rcode:
-    """The response code; adds to `found` the records that are known."""
-    name, known = question.name, _known(question.name)
+    """Add the known records to `found`, and return the response code."""
+    name, known = question.name, _known_records(question.name)
     if known is not None:
         if question.rdtype in known:
             kind, value = known[question.rdtype]
@@ -97,7 +96,7 @@ def _look_up(question: dns.rrset.RRset, found: list[dns.rrset.RRset]) -> dns.rco
     return dns.rcode.SERVFAIL
 
 
-def _known(name: dns.name.Name) -> dict[dns.rdatatype.RdataType, tuple[str, str]] | None:
+def _known_records(name: dns.name.Name) -> dict[dns.rdatatype.RdataType, tuple[str, str]] | None:
     if name.is_subdomain(_LOCALHOST):
         return {dns.rdatatype.A: ("A", "127.0.0.1"), dns.rdatatype.AAAA: ("AAAA", "::1")}
     if name == _LOOPBACK:
@@ -150,7 +149,7 @@ class _Stream(asyncio.Protocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)
         self._connections.add(self._transport)
-        self._idle = self._until_idle()
+        self._idle = self._start_idle_timer()
 
     def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002 - asyncio's signature
         self._idle.cancel()
@@ -166,10 +165,10 @@ class _Stream(asyncio.Protocol):
                 return
             self._transport.write(len(said).to_bytes(2, "big") + said)
             self._idle.cancel()
-            self._idle = self._until_idle()
+            self._idle = self._start_idle_timer()
 
     def _length(self) -> int:
         return int.from_bytes(self._received[:2], "big")
 
-    def _until_idle(self) -> asyncio.TimerHandle:
+    def _start_idle_timer(self) -> asyncio.TimerHandle:
         return asyncio.get_running_loop().call_later(_IDLE_SECONDS, self._transport.abort)

@@ -4,8 +4,6 @@ The host's own namespace gets no interface and no route. Names contain the cloud
 clouds on one host do not interfere.
 """
 
-from __future__ import annotations
-
 import logging
 import socket
 from contextlib import suppress
@@ -18,7 +16,7 @@ _log = logging.getLogger("localcloud.network")
 
 
 class NamespaceFabric:
-    """The fabric on this host; needs root."""
+    """The Fabric on this host, see there for its methods. Needs root."""
 
     def __init__(self, identity: str, state_dir: Path) -> None:
         self._prefix = f"wl-{identity}-"
@@ -26,16 +24,14 @@ class NamespaceFabric:
         self._balancers = haproxy.Processes(state_dir / "load-balancers", sockets, self._namespace)
 
     async def keep_only(self, ids: frozenset[str]) -> None:
-        """See Fabric."""
         await self._balancers.keep_only(ids)
         known = netns.NAMESPACES.glob(f"{self._prefix}*") if netns.NAMESPACES.exists() else ()
-        for namespace in sorted(each.name for each in known):
+        for namespace in sorted(path.name for path in known):
             if namespace.removeprefix(self._prefix) not in ids:
                 _log.info("removing namespace %s, which is in no record", namespace)
                 await netns.ip("netns", "delete", namespace)
 
     async def ensure_vpc(self, vpc_id: str) -> None:
-        """See Fabric."""
         namespace = self._namespace(vpc_id)
         if netns.exists(namespace):
             return
@@ -44,11 +40,9 @@ class NamespaceFabric:
         await netns.run(("ip", "netns", "exec", namespace, "sysctl", "-qw", "net.ipv4.ip_forward=1"))
 
     async def remove_vpc(self, vpc_id: str) -> None:
-        """See Fabric."""
         await self._remove_namespace(self._namespace(vpc_id))
 
     async def ensure_vswitch(self, vpc_id: str, vswitch_id: str, gateway: str, prefix: int) -> None:
-        """See Fabric."""
         namespace, bridge = self._namespace(vpc_id), _bridge(vswitch_id)
         if await self._has_link(namespace, bridge):
             return
@@ -62,20 +56,18 @@ class NamespaceFabric:
         )
 
     async def remove_vswitch(self, vpc_id: str, vswitch_id: str) -> None:
-        """See Fabric."""
         namespace, bridge = self._namespace(vpc_id), _bridge(vswitch_id)
         if netns.exists(namespace) and await self._has_link(namespace, bridge):
             await netns.ip("link", "delete", bridge, namespace=namespace)
 
     async def attach(self, interface: Interface) -> None:
-        """See Fabric."""
         machine, router = self._namespace(interface.machine_id), self._namespace(interface.vpc_id)
         if netns.exists(machine):
             if await self._has_link(machine, "eth0"):
                 return
             await self._remove_namespace(machine)
-        cable = _cable(interface.machine_id)
-        # The kernel removes an old namespace with a delay, and with it the machine's cable.
+        cable = _veth_name(interface.machine_id)
+        # The kernel removes an old namespace with a delay, and with it the machine's veth pair.
         with suppress(netns.CommandFailedError):
             await netns.ip("link", "delete", cable, namespace=router)
         await netns.ip("netns", "add", machine)
@@ -93,25 +85,20 @@ class NamespaceFabric:
         )
 
     async def detach(self, machine_id: str) -> None:
-        """See Fabric."""
         await self._remove_namespace(self._namespace(machine_id))
 
     async def partition(self, interface: Interface, cut: bool) -> None:
-        """See Fabric."""
         state = "down" if cut else "up"
         router = self._namespace(interface.vpc_id)
-        await netns.ip("link", "set", _cable(interface.machine_id), state, namespace=router)
+        await netns.ip("link", "set", _veth_name(interface.machine_id), state, namespace=router)
 
     def machine_namespace(self, machine_id: str) -> str:
-        """See Fabric."""
         return str(netns.NAMESPACES / self._namespace(machine_id))
 
     async def ensure_address(self, vpc_id: str, address: str) -> None:
-        """See Fabric."""
         await netns.ip("address", "replace", f"{address}/32", "dev", "lo", namespace=self._namespace(vpc_id))
 
     async def remove_address(self, vpc_id: str, address: str) -> None:
-        """See Fabric."""
         namespace = self._namespace(vpc_id)
         if not netns.exists(namespace):
             return
@@ -122,29 +109,26 @@ class NamespaceFabric:
     def listen(
         self, vpc_id: str, address: str, port: int, kind: socket.SocketKind = socket.SOCK_STREAM
     ) -> socket.socket:
-        """See Fabric."""
         return netns.socket_in(self._namespace(vpc_id), address, port, kind)
 
     async def ensure_balancer(self, balancer: Balancer) -> None:
-        """See Fabric. A backend never reaches the private address of its own balancer, as with a CLB."""
+        """As with a CLB, a backend cannot reach the private address of its own load balancer."""
         await self._balancers.ensure(balancer)
         if balancer.vpc_id is not None:
-            await self._filter(balancer.vpc_id, haproxy.own_backend_rules(balancer))
+            await self._run_nft(balancer.vpc_id, haproxy.own_backend_rules(balancer))
 
     async def remove_balancer(self, balancer_id: str, vpc_id: str | None) -> None:
-        """See Fabric."""
         await self._balancers.remove(balancer_id)
         if vpc_id is not None and netns.exists(self._namespace(vpc_id)):
-            await self._filter(vpc_id, haproxy.drop_rules(balancer_id))
+            await self._run_nft(vpc_id, haproxy.drop_rules(balancer_id))
 
     async def server_health(self, balancer_id: str) -> dict[str, dict[int, bool]]:
-        """See Fabric."""
         return await self._balancers.health(balancer_id)
 
     def _namespace(self, resource_id: str) -> str:
         return self._prefix + resource_id
 
-    async def _filter(self, vpc_id: str, script: str) -> None:
+    async def _run_nft(self, vpc_id: str, script: str) -> None:
         await netns.run(("ip", "netns", "exec", self._namespace(vpc_id), "nft", "-f", "-"), script)
 
     async def _has_link(self, namespace: str, name: str) -> bool:
@@ -161,5 +145,5 @@ def _bridge(vswitch_id: str) -> str:
     return "vsw-" + vswitch_id[-10:]
 
 
-def _cable(machine_id: str) -> str:
+def _veth_name(machine_id: str) -> str:
     return "ecs-" + machine_id[-10:]

@@ -1,7 +1,5 @@
 """Entering network namespaces from this process and asking `ip` to change them."""
 
-from __future__ import annotations
-
 import asyncio
 import ctypes
 import os
@@ -19,22 +17,22 @@ _libc = ctypes.CDLL(None, use_errno=True)
 
 
 class CommandFailedError(Exception):
-    """A program of the host failed; the message has its error."""
+    """A command on the host failed. The message has its error."""
 
 
 def socket_in(namespace: str, address: str, port: int, kind: socket.SocketKind) -> socket.socket:
     """A socket bound inside a named namespace; it stays there, whichever thread uses it. Raises OSError."""
     opened: list[socket.socket | OSError] = []
 
-    def open_there() -> None:
+    def open_in_namespace() -> None:
         # A namespace is a property of the thread: this thread ends afterwards, so nothing has to be undone.
         try:
             _enter(namespace)
-            opened.append(_bound(address, port, kind))
+            opened.append(_bind(address, port, kind))
         except OSError as error:
             opened.append(error)
 
-    thread = threading.Thread(target=open_there, name=f"socket in {namespace}")
+    thread = threading.Thread(target=open_in_namespace, name=f"socket in {namespace}")
     thread.start()
     thread.join()
     if isinstance(opened[0], OSError):
@@ -43,7 +41,6 @@ def socket_in(namespace: str, address: str, port: int, kind: socket.SocketKind) 
 
 
 def exists(namespace: str) -> bool:
-    """Whether a namespace of that name exists."""
     return (NAMESPACES / namespace).exists()
 
 
@@ -58,10 +55,8 @@ async def ip_batch(namespace: str, lines: Sequence[str]) -> None:
 
 
 async def run(command: Sequence[str], text: str = "", seconds: float | None = None) -> str:
-    """Run a program to its end and return its output; after `seconds` it is killed with all that it started.
-
-    Raises CommandFailedError.
-    """
+    """Run a command and return its output. After `seconds`, kill it and its children. Raises
+    CommandFailedError."""
     process = await asyncio.create_subprocess_exec(
         *command,
         stdin=asyncio.subprocess.PIPE,
@@ -74,10 +69,10 @@ async def run(command: Sequence[str], text: str = "", seconds: float | None = No
     except TimeoutError:
         os.killpg(process.pid, signal.SIGKILL)
         await process.wait()
-        raise CommandFailedError(f"{' '.join(command)}: no end within {seconds:.0f} s") from None
+        raise CommandFailedError(f"{' '.join(command)}: timed out after {seconds:.0f} s") from None
     if process.returncode != 0:
-        words = errors.decode(errors="replace").strip() or f"exit code {process.returncode}"
-        raise CommandFailedError(f"{' '.join(command)}: {words}")
+        message = errors.decode(errors="replace").strip() or f"exit code {process.returncode}"
+        raise CommandFailedError(f"{' '.join(command)}: {message}")
     return output.decode(errors="replace")
 
 
@@ -91,7 +86,7 @@ def _enter(namespace: str) -> None:
         os.close(descriptor)
 
 
-def _bound(address: str, port: int, kind: socket.SocketKind) -> socket.socket:
+def _bind(address: str, port: int, kind: socket.SocketKind) -> socket.socket:
     bound = socket.socket(socket.AF_INET, kind)
     try:
         if kind == socket.SOCK_STREAM:

@@ -1,7 +1,5 @@
 """Documents of one kind in the store, with the cloud's error when one is missing."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 
@@ -24,7 +22,7 @@ class Records:
         self._not_found = not_found
 
     def get(self, record_id: str) -> Document:
-        """The document. Raises ApiError 404 with the kind's code."""
+        """Return the document. Raises ApiError 404 with the kind's code."""
         document = self._store.get(self._kind, record_id)
         if document is None:
             raise ApiError(
@@ -33,27 +31,23 @@ class Records:
         return document
 
     def find(self, record_id: str) -> Document | None:
-        """The document or None."""
         return self._store.get(self._kind, record_id)
 
     def save(self, document: Document) -> None:
-        """Write or replace the document."""
         self._store.put(self._kind, document[self._id_field], document)
 
     def delete(self, record_id: str) -> None:
-        """Remove the document, if there is one."""
         self._store.delete(self._kind, record_id)
 
     def all(self, matches: Callable[[Document], bool] = lambda _: True) -> list[Document]:
-        """The documents that match, oldest first."""
+        """Return the documents that match, oldest first."""
         return [document for document in self._store.list(self._kind) if matches(document)]
 
     def ids(self) -> list[str]:
-        """The ids of all documents."""
         return [str(document[self._id_field]) for document in self.all()]
 
-    def made_with(self, token: str) -> Document | None:
-        """The document that was created under this non-empty token, or None."""
+    def find_by_token(self, token: str) -> Document | None:
+        """Return the document that was created under this non-empty token, or None."""
         if not token:
             return None
         return next(iter(self.all(lambda document: document.get("Token") == token)), None)

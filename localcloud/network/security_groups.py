@@ -1,7 +1,5 @@
 """Security groups: stored and described, not enforced (machines of a VPC reach each other on every port)."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from localcloud.core.context import Context
@@ -11,8 +9,6 @@ from localcloud.network.records import Document, Records
 
 
 class SecurityGroups:
-    """Creates and deletes security groups."""
-
     def __init__(self, context: Context, vpcs: Records) -> None:
         self._context = context
         self._vpcs = vpcs
@@ -30,11 +26,11 @@ class SecurityGroups:
         rules: Sequence[dict[str, str]] = (),
         token: str = "",
     ) -> Document:
-        """A group: {SecurityGroupId, SecurityGroupName, VpcId, Rules, …}; `rules` are stored as given.
+        """Create a group: {SecurityGroupId, SecurityGroupName, VpcId, Rules, …}. `rules` are stored as given.
 
         Raises InvalidVpcId.NotFound (404).
         """
-        existing = self.groups.made_with(token)
+        existing = self.groups.find_by_token(token)
         if existing is not None:
             return existing
         self._vpcs.get(vpc_id)
@@ -59,7 +55,7 @@ class SecurityGroups:
     async def delete_security_group(self, group_id: str) -> None:
         """Raises InvalidSecurityGroupId.NotFound (404), DependencyViolation (403) while machines use it."""
         self.groups.get(group_id)
-        if any(group_id in each["SecurityGroupIds"] for each in self._context.store.list("instance")):
+        if any(group_id in instance["SecurityGroupIds"] for instance in self._context.store.list("instance")):
             raise ApiError(
                 403, "DependencyViolation", f"There is still instance(s) in the security group {group_id}."
             )

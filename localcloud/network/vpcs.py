@@ -1,7 +1,5 @@
 """VPCs and vSwitches: records, states, dependencies."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from ipaddress import IPv4Network
@@ -36,19 +34,19 @@ class Vpcs:
     async def start(self) -> None:
         """Recreate what is in the records and the host has lost."""
         for vpc in self.vpcs.all():
-            await self._realise_vpc(vpc)
+            await self._apply_vpc(vpc)
         for vswitch in self.vswitches.all():
-            await self._realise_vswitch(vswitch)
+            await self._apply_vswitch(vswitch)
 
     async def create_vpc(
         self, name: str, cidr: str, *, description: str = "", tags: Tags = (), token: str = ""
     ) -> Document:
-        """A VPC: {VpcId, VRouterId, RouteTableId, CidrBlock, VpcName, Status: Available, …}.
+        """Create a VPC: {VpcId, VRouterId, RouteTableId, CidrBlock, VpcName, Status: Available, …}.
 
         Returns when it is Available. The same non-empty `token` returns the same VPC.
         Raises InvalidCidrBlock.Malformed (400).
         """
-        vpc = self.vpcs.made_with(token)
+        vpc = self.vpcs.find_by_token(token)
         if vpc is None:
             network = vpc_network(cidr)
             vpc = {
@@ -63,13 +61,13 @@ class Vpcs:
                 "Token": token,
             }
             self.vpcs.save(vpc)
-        await self._realise_vpc(vpc)
+        await self._apply_vpc(vpc)
         return vpc
 
     async def delete_vpc(self, vpc_id: str) -> None:
         """Raises InvalidVpcId.NotFound (404), DependencyViolation.VSwitch or .SecurityGroup (400)."""
         self.vpcs.get(vpc_id)
-        if self.vswitches.all(lambda each: bool(each["VpcId"] == vpc_id)):
+        if self.vswitches.all(lambda vswitch: bool(vswitch["VpcId"] == vpc_id)):
             raise _in_use("DependencyViolation.VSwitch", vpc_id, "vSwitches")
         groups = self._context.store.list("security_group")
         if any(group["VpcId"] == vpc_id for group in groups):
@@ -81,19 +79,19 @@ class Vpcs:
     async def create_vswitch(
         self, vpc_id: str, zone_id: str, cidr: str, name: str, *, tags: Tags = (), token: str = ""
     ) -> Document:
-        """A vSwitch: {VSwitchId, CidrBlock, ZoneId, VpcId, VSwitchName, Status: Available, …}.
+        """Create a vSwitch: {VSwitchId, CidrBlock, ZoneId, VpcId, VSwitchName, Status: Available, …}.
 
         Returns when it is Available. The same non-empty `token` returns the same vSwitch.
         Raises InvalidVpcId.NotFound (404), IncorrectVpcStatus, InvalidZoneId.NotFound,
         InvalidCidrBlock.Malformed or InvalidCidrBlock.Overlapped (400).
         """
-        vswitch = self.vswitches.made_with(token)
+        vswitch = self.vswitches.find_by_token(token)
         if vswitch is None:
             vpc = self.vpcs.get(vpc_id)
             if vpc["Status"] != "Available":
                 raise ApiError(400, "IncorrectVpcStatus", "The current VPC status does not support this.")
             self._check_zone(zone_id)
-            neighbours = [IPv4Network(each["CidrBlock"]) for each in self.vswitches_of(vpc_id)]
+            neighbours = [IPv4Network(vswitch["CidrBlock"]) for vswitch in self.vswitches_of(vpc_id)]
             network = vswitch_network(cidr, IPv4Network(vpc["CidrBlock"]), neighbours)
             vswitch = {
                 "VSwitchId": new_id("vsw"),
@@ -106,7 +104,7 @@ class Vpcs:
                 "Token": token,
             }
             self.vswitches.save(vswitch)
-        await self._realise_vswitch(vswitch)
+        await self._apply_vswitch(vswitch)
         return vswitch
 
     async def delete_vswitch(self, vswitch_id: str) -> None:
@@ -116,27 +114,26 @@ class Vpcs:
             raise _in_use("DependencyViolation", vswitch_id, "machines or load balancers")
         if any(vswitch_id in entry["SourceVSwitchIds"] for entry in self._context.store.list("snat_entry")):
             raise _in_use("DependencyViolation.SNAT", vswitch_id, "SNAT entries")
-        if any(each["VSwitchId"] == vswitch_id for each in self._context.store.list("nat_gateway")):
+        if any(gateway["VSwitchId"] == vswitch_id for gateway in self._context.store.list("nat_gateway")):
             raise _in_use("DependencyViolation.EnhancedNatgw", vswitch_id, "NAT gateways")
         await self._fabric.remove_vswitch(vswitch["VpcId"], vswitch_id)
         self.vswitches.delete(vswitch_id)
 
     def vswitches_of(self, vpc_id: str) -> list[Document]:
-        """The vSwitches of a VPC."""
-        return self.vswitches.all(lambda each: bool(each["VpcId"] == vpc_id))
+        return self.vswitches.all(lambda vswitch: bool(vswitch["VpcId"] == vpc_id))
 
     def _check_zone(self, zone_id: str) -> None:
         if not any(zone_id in region.zones for region in self._context.config.regions):
             raise ApiError(404, "InvalidZoneId.NotFound", f"The specified zone {zone_id!r} does not exist.")
 
-    async def _realise_vpc(self, vpc: dict[str, Any]) -> None:
+    async def _apply_vpc(self, vpc: dict[str, Any]) -> None:
         async with self._realising:
             await self._fabric.ensure_vpc(vpc["VpcId"])
             await self._services.open_in(vpc["VpcId"])
         vpc["Status"] = "Available"
         self.vpcs.save(vpc)
 
-    async def _realise_vswitch(self, vswitch: dict[str, Any]) -> None:
+    async def _apply_vswitch(self, vswitch: dict[str, Any]) -> None:
         network = IPv4Network(vswitch["CidrBlock"])
         async with self._realising:
             await self._fabric.ensure_vswitch(

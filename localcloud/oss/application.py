@@ -1,7 +1,5 @@
 """The OSS endpoint: from an HTTP request to a verified operation, and its answer."""
 
-from __future__ import annotations
-
 import base64
 import logging
 import secrets
@@ -11,7 +9,7 @@ from collections.abc import Mapping
 from aiohttp import web
 
 from localcloud.core.context import Context
-from localcloud.core.fault_effects import drop_connection, hold_back
+from localcloud.core.fault_effects import apply_delays, drop_connection
 from localcloud.core.faults import Effect, Fault
 from localcloud.core.request_log import log_request
 from localcloud.oss.call import Call, Operation, authorize
@@ -28,7 +26,7 @@ _NO_BODY = (204, 304)
 
 
 def oss_application(context: Context, storage: ObjectStorage) -> web.Application:
-    """The HTTP application that serves OSS."""
+    """Return the HTTP application that serves OSS."""
     application = web.Application()
     application.router.add_route("*", "/{target:(?s:.*)}", _Endpoint(context, storage).handle)
     return application
@@ -51,16 +49,16 @@ class _Endpoint:
             request = _parse(http)
             operation = find_operation(request)
             name, params = operation.name, {**request.params, "bucket": request.bucket, "key": request.key}
-            call = self._verified(http, request, common)
+            call = self._authenticate(http, request, common)
             authorize(call, operation.permission)
             faults = self._context.faults.take("oss", name, params)
-            await hold_back(http, faults.get("latency"), faults.get("hang"))
-            response = _planned_answer(faults) or await _perform(operation, call, request_id)
+            await apply_delays(http, faults.get("latency"), faults.get("hang"))
+            response = _injected_response(faults) or await _perform(operation, call, request_id)
         except OssError as error:
             code = error.code
-            response = _refusal(error, http, request_id)
+            response = _error_response(error, http, request_id)
         except ConnectionError:
-            # The caller disconnected in the middle of a body: there is nobody to answer.
+            # The caller disconnected in the middle of a body: no response can be sent.
             code, response = "ConnectionLost", web.Response(status=400)
         if not response.prepared:
             response.headers.update(common)
@@ -72,7 +70,7 @@ class _Endpoint:
         log_request("oss", name, status, code, started=started, request_id=request_id)
         return response
 
-    def _verified(self, http: web.Request, request: OssRequest, common: Mapping[str, str]) -> Call:
+    def _authenticate(self, http: web.Request, request: OssRequest, common: Mapping[str, str]) -> Call:
         now = self._context.now()
         caller = verify(request, self._context.accounts, self._regions, now)
         return Call(
@@ -107,7 +105,7 @@ def _no_faults() -> _Faults:
     return {}
 
 
-def _planned_answer(faults: _Faults) -> web.Response | None:
+def _injected_response(faults: _Faults) -> web.Response | None:
     if "hang" in faults:
         return web.Response()
     if "throttle" in faults:
@@ -120,7 +118,7 @@ def _planned_answer(faults: _Faults) -> web.Response | None:
     return web.Response(status=fault.status, text=fault.body, content_type="text/html")
 
 
-def _refusal(error: OssError, http: web.Request, request_id: str) -> web.Response:
+def _error_response(error: OssError, http: web.Request, request_id: str) -> web.Response:
     body = error.xml(request_id, http.headers.get("Host", ""))
     if error.status in _NO_BODY:
         return web.Response(status=error.status)

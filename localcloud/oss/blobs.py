@@ -1,7 +1,5 @@
 """The bytes of objects and parts: files that are complete and on disk before anything refers to them."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import uuid
@@ -33,8 +31,8 @@ class Blobs:
     def __init__(self, directory: Path) -> None:
         self._complete = directory / "blobs"
         self._incoming = directory / "incoming"
-        for each in (self._complete, self._incoming):
-            each.mkdir(mode=0o700, parents=True, exist_ok=True)
+        for path in (self._complete, self._incoming):
+            path.mkdir(mode=0o700, parents=True, exist_ok=True)
 
     async def write(self, chunks: AsyncIterator[bytes], *, after: Iterable[str] = ()) -> Blob:
         """Store a stream, `after` the contents of other blobs, in constant memory.
@@ -48,14 +46,14 @@ class Blobs:
                 sums = await asyncio.to_thread(self._copy, list(after), file)
                 async for chunk in chunks:
                     await asyncio.to_thread(_append, file, sums, chunk)
-                await asyncio.to_thread(self._settle, file, path)
+                await asyncio.to_thread(self._commit, file, path)
         except BaseException:
             path.unlink(missing_ok=True)
             raise
         return Blob(name, sums.size, sums.md5, sums.crc64)
 
     def open(self, names: Iterable[str]) -> list[BinaryIO]:
-        """The files for reading; they stay readable even if the blobs are removed meanwhile."""
+        """Return the files for reading; they stay readable even if the blobs are removed meanwhile."""
         return [(self._complete / name).open("rb") for name in names]
 
     def remove(self, names: Iterable[str]) -> None:
@@ -79,7 +77,7 @@ class Blobs:
                     _append(target, sums, chunk)
         return sums
 
-    def _settle(self, file: BinaryIO, path: Path) -> None:
+    def _commit(self, file: BinaryIO, path: Path) -> None:
         file.flush()
         os.fsync(file.fileno())
         path.rename(self._complete / path.name)
@@ -93,7 +91,7 @@ class Blobs:
 async def read(files: Iterable[BinaryIO], start: int, length: int) -> AsyncIterator[bytes]:
     """`length` bytes from `start` of the concatenated files; closes them."""
     with ExitStack() as opened:
-        for file in [opened.enter_context(each) for each in files]:
+        for file in [opened.enter_context(file) for file in files]:
             size = os.fstat(file.fileno()).st_size
             file.seek(min(start, size))
             start -= min(start, size)
@@ -102,8 +100,7 @@ async def read(files: Iterable[BinaryIO], start: int, length: int) -> AsyncItera
                 yield chunk
 
 
-async def nothing() -> AsyncIterator[bytes]:
-    """An empty stream."""
+async def empty_stream() -> AsyncIterator[bytes]:
     no_chunks: tuple[bytes, ...] = ()
     for chunk in no_chunks:
         yield chunk

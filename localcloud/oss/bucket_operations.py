@@ -1,7 +1,5 @@
 """Operations on the service and on buckets."""
 
-from __future__ import annotations
-
 import base64
 import binascii
 import uuid
@@ -35,7 +33,7 @@ _LOCK_WITHIN = timedelta(days=1)
 
 
 async def list_buckets(call: Call) -> web.Response:
-    """The caller's buckets by name, a page of them."""
+    """Return the caller's buckets by name, a page of them."""
     params = call.request.params
     owner = _caller_id(call)
     limit = _limit(call)
@@ -105,30 +103,26 @@ async def delete_bucket(call: Call) -> web.Response:
 
 
 async def head_bucket(call: Call) -> web.Response:
-    """Whether the bucket exists."""
     return web.Response(headers={"x-oss-bucket-region": call.bucket.region})
 
 
 async def get_bucket_info(call: Call) -> web.Response:
-    """Everything about a bucket."""
     bucket = call.bucket
     fields = [
         *_bucket_fields(bucket),
         ("Owner", _owner(bucket.owner)),
         ("AccessControlList", [("Grant", bucket.acl)]),
         ("DataRedundancyType", "LRS"),
-        *_if("Versioning", bucket.versioning),
+        *_optional_field("Versioning", bucket.versioning),
     ]
     return answer("BucketInfo", [("Bucket", fields)])
 
 
 async def get_bucket_location(call: Call) -> web.Response:
-    """The region of the bucket."""
     return answer("LocationConstraint", f"oss-{call.bucket.region}")
 
 
 async def get_bucket_acl(call: Call) -> web.Response:
-    """The bucket's ACL."""
     bucket = call.bucket
     return answer(
         "AccessControlPolicy",
@@ -137,19 +131,17 @@ async def get_bucket_acl(call: Call) -> web.Response:
 
 
 async def put_bucket_acl(call: Call) -> web.Response:
-    """Change the bucket's ACL."""
     acl = _bucket_acl(call.request.header("x-oss-acl"))
     call.storage.put_bucket(call.bucket.model_copy(update={"acl": acl}))
     return web.Response()
 
 
 async def get_bucket_versioning(call: Call) -> web.Response:
-    """The versioning state; an empty answer while it was never enabled."""
-    return answer("VersioningConfiguration", _if("Status", call.bucket.versioning))
+    """Return the versioning state; an empty answer while it was never enabled."""
+    return answer("VersioningConfiguration", _optional_field("Status", call.bucket.versioning))
 
 
 async def put_bucket_versioning(call: Call) -> web.Response:
-    """Enable or suspend versioning."""
     root = parse(await call.xml_body(), "VersioningConfiguration")
     status = root.findtext("Status")
     if status not in get_args(Versioning):
@@ -159,7 +151,6 @@ async def put_bucket_versioning(call: Call) -> web.Response:
 
 
 async def get_bucket_worm(call: Call) -> web.Response:
-    """The retention policy."""
     policy = _retention_policy(call)
     fields: Fields = [
         ("WormId", policy.id),
@@ -185,7 +176,7 @@ async def initiate_bucket_worm(call: Call) -> web.Response:
 
 
 async def complete_bucket_worm(call: Call) -> web.Response:
-    """Lock the retention policy: from now on nobody can remove it, nor what it protects."""
+    """Lock the retention policy. After that, neither it nor the objects that it protects can be deleted."""
     policy = _retention_policy(call)
     if call.request.params["wormId"] != policy.id:
         raise no_such_retention_policy(call.bucket.name)
@@ -222,7 +213,7 @@ async def list_object_versions(call: Call) -> web.Response:
             found = found[place + 1 :]
             break
     else:
-        found = [each for each in found if not after or each[0].key.encode() > after.encode()]
+        found = [item for item in found if not after or item[0].key.encode() > after.encode()]
     page, truncated = found[:limit], len(found) > limit
     last = page[-1][0] if page and truncated else None
     fields: Fields = [
@@ -233,9 +224,9 @@ async def list_object_versions(call: Call) -> web.Response:
         ("MaxKeys", limit),
         ("Delimiter", ""),
         ("IsTruncated", truncated),
-        *_if("EncodingType", params.get("encoding-type")),
-        *_if("NextKeyMarker", text(last.key) if last else None),
-        *_if("NextVersionIdMarker", last.version if last else None),
+        *_optional_field("EncodingType", params.get("encoding-type")),
+        *_optional_field("NextKeyMarker", text(last.key) if last else None),
+        *_optional_field("NextVersionIdMarker", last.version if last else None),
         *[_version(call, stored, text, latest=latest) for stored, latest in page],
     ]
     return answer("ListVersionsResult", fields)
@@ -266,8 +257,8 @@ async def list_objects(call: Call) -> web.Response:
         ("MaxKeys", limit),
         ("Delimiter", text(params.get("delimiter", ""))),
         ("IsTruncated", bool(page.next_after)),
-        *_if("EncodingType", params.get("encoding-type")),
-        *_if("NextMarker", text(page.next_after)),
+        *_optional_field("EncodingType", params.get("encoding-type")),
+        *_optional_field("NextMarker", text(page.next_after)),
         *_contents(call, page, text, with_owner=True),
     ]
     return answer("ListBucketResult", fields)
@@ -278,7 +269,7 @@ async def list_objects_v2(call: Call) -> web.Response:
     params = call.request.params
     text = _encoder(params.get("encoding-type"))
     token, limit = params.get("continuation-token", ""), _limit(call)
-    after = _untoken(token) if token else params.get("start-after", "")
+    after = _decode_token(token) if token else params.get("start-after", "")
     page = _page(call, after, limit)
     fields: Fields = [
         ("Name", call.request.bucket),
@@ -288,9 +279,9 @@ async def list_objects_v2(call: Call) -> web.Response:
         ("Delimiter", text(params.get("delimiter", ""))),
         ("IsTruncated", bool(page.next_after)),
         ("KeyCount", page.count),
-        *_if("EncodingType", params.get("encoding-type")),
-        *_if("ContinuationToken", token),
-        *_if("NextContinuationToken", _token(page.next_after)),
+        *_optional_field("EncodingType", params.get("encoding-type")),
+        *_optional_field("ContinuationToken", token),
+        *_optional_field("NextContinuationToken", _encode_token(page.next_after)),
         *_contents(call, page, text, with_owner=params.get("fetch-owner") == "true"),
     ]
     return answer("ListBucketResult", fields)
@@ -342,7 +333,7 @@ def _owner(account_id: str) -> Fields:
     return [("ID", account_id), ("DisplayName", account_id)]
 
 
-def _if(name: str, value: str | None) -> list[tuple[str, str]]:
+def _optional_field(name: str, value: str | None) -> list[tuple[str, str]]:
     return [(name, value)] if value else []
 
 
@@ -377,11 +368,11 @@ def _region(call: Call) -> str:
     return region or call.default_region
 
 
-def _token(after: str) -> str:
+def _encode_token(after: str) -> str:
     return base64.urlsafe_b64encode(after.encode()).decode()
 
 
-def _untoken(token: str) -> str:
+def _decode_token(token: str) -> str:
     try:
         return base64.urlsafe_b64decode(token.encode()).decode()
     except (binascii.Error, UnicodeDecodeError) as error:

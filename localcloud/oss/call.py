@@ -1,7 +1,5 @@
 """The input of an operation, and its permissions."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from dataclasses import dataclass, replace
 from datetime import datetime
@@ -63,15 +61,15 @@ class Call:
                 raise no_such_key(key, deleted=bool(self.storage.versions(bucket, key)))
             return stored
         versions = self.storage.versions(bucket, key)
-        found = next((each for each in versions if each.version == version), None)
+        found = next((stored for stored in versions if stored.version == version), None)
         if found is None:
             raise no_such_version(key, version)
         if found.is_marker:
             raise marker_not_allowed()
         return found
 
-    def on(self, bucket: str, key: str) -> Call:
-        """The same caller's call on another object."""
+    def on(self, bucket: str, key: str) -> "Call":
+        """Return the same caller's call for another object."""
         return replace(self, request=replace(self.request, bucket=bucket, key=key))
 
     def body(self) -> AsyncIterator[bytes]:
@@ -82,7 +80,7 @@ class Call:
         return self.http.content.iter_chunked(_CHUNK)
 
     async def xml_body(self) -> bytes:
-        """The whole body of a request with XML. Raises EntityTooLarge (400) above 2 MiB."""
+        """Return the whole body of a request with XML. Raises EntityTooLarge (400) above 2 MiB."""
         body = b""
         async for chunk in self.http.content.iter_chunked(_CHUNK):
             body += chunk
@@ -117,14 +115,14 @@ def authorize(call: Call, permission: Permission) -> None:
     if call.caller is not None and call.caller.account.id == bucket.owner:
         _check_region(call.caller, bucket)
         return
-    if permission in _granted(call, bucket):
+    if permission in _granted_permissions(call, bucket):
         return
     if call.caller is None:
         raise access_denied("You have no right to access this object because of bucket acl.")
     raise access_denied("The bucket you visit is not belong to you.")
 
 
-def _granted(call: Call, bucket: Bucket) -> set[Permission]:
+def _granted_permissions(call: Call, bucket: Bucket) -> set[Permission]:
     granted: set[Permission] = set()
     if bucket.acl != "private":
         granted.add("list")

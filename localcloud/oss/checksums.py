@@ -4,8 +4,6 @@ CRC-64 is computed by crcmod's C extension; without it the checksum header is le
 hundreds of times slower than a disk.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable
 from typing import Any
@@ -46,7 +44,6 @@ class Checksums:
         self.size = 0
 
     def update(self, chunk: bytes) -> None:
-        """Add the next bytes."""
         self._md5.update(chunk)
         if self._crc is not None:
             self._crc.update(chunk)
@@ -54,7 +51,6 @@ class Checksums:
 
     @property
     def md5(self) -> bytes:
-        """The MD5 digest."""
         return self._md5.digest()
 
     @property

@@ -1,7 +1,5 @@
 """Conditional and partial reads: If-Match and the like, Range."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from datetime import UTC, datetime
@@ -17,13 +15,13 @@ _RANGE = re.compile(r"bytes=(\d*)-(\d*)")
 def check_conditions(request: OssRequest, stored: StoredObject, prefix: str = "") -> None:
     """Raises PreconditionFailed (412), or NotModified (304). `prefix`: `x-oss-copy-source-` for copies."""
     wanted = request.header(f"{prefix}if-match")
-    if wanted and not _names(wanted, stored):
+    if wanted and not _matches_etag(wanted, stored):
         raise precondition_failed("If-Match")
     unchanged_since = _date(request.header(f"{prefix}if-unmodified-since"))
     if unchanged_since and _seconds(stored) > unchanged_since:
         raise precondition_failed("If-Unmodified-Since")
     unwanted = request.header(f"{prefix}if-none-match")
-    if unwanted and _names(unwanted, stored):
+    if unwanted and _matches_etag(unwanted, stored):
         raise _not_modified()
     changed_since = _date(request.header(f"{prefix}if-modified-since"))
     if changed_since and _seconds(stored) <= changed_since:
@@ -40,7 +38,7 @@ class Slice:
 
 
 def requested_slice(request: OssRequest, size: int) -> Slice:
-    """The bytes that Range requests.
+    """Return the bytes that Range requests.
 
     As documented, a range that is not within the object returns the whole object, unless the request has
     `x-oss-range-behavior: standard`: then it is cut to the object, or InvalidRange (416).
@@ -66,7 +64,7 @@ def requested_slice(request: OssRequest, size: int) -> Slice:
     return Slice(start, end - start + 1, partial=True) if within else whole
 
 
-def _names(header: str, stored: StoredObject) -> bool:
+def _matches_etag(header: str, stored: StoredObject) -> bool:
     return header == "*" or header.strip('"').upper() == stored.etag
 
 

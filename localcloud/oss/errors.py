@@ -1,7 +1,5 @@
 """OSS error answers: status, code, message, error cause (EC) and extra elements."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from xml.etree import ElementTree as ET
 
@@ -31,7 +29,6 @@ class OssError(Exception):
         self.headers = dict(headers or {})
 
     def xml(self, request_id: str, host_id: str) -> bytes:
-        """The body of the answer."""
         root = ET.Element("Error")
         elements = {"Code": self.code, "Message": self.message, "RequestId": request_id, "HostId": host_id}
         for name, text in {**elements, **self.details, **({"EC": self.ec} if self.ec else {})}.items():
@@ -40,7 +37,6 @@ class OssError(Exception):
 
 
 def no_such_bucket(bucket: str) -> OssError:
-    """The bucket does not exist."""
     return OssError(
         404,
         "NoSuchBucket",
@@ -51,7 +47,7 @@ def no_such_bucket(bucket: str) -> OssError:
 
 
 def no_such_key(key: str, *, deleted: bool = False) -> OssError:
-    """The object does not exist. deleted: its current version is a delete marker."""
+    """Return the object does not exist. deleted: its current version is a delete marker."""
     return OssError(
         404,
         "NoSuchKey",
@@ -63,7 +59,6 @@ def no_such_key(key: str, *, deleted: bool = False) -> OssError:
 
 
 def no_such_version(key: str, version: str) -> OssError:
-    """The object has no version of that id."""
     return OssError(
         404,
         "NoSuchVersion",
@@ -83,7 +78,7 @@ def marker_not_allowed() -> OssError:
 
 
 def no_such_upload(upload_id: str) -> OssError:
-    """The multipart upload does not exist: never started, completed or aborted."""
+    """Return the multipart upload does not exist: never started, completed or aborted."""
     return OssError(
         404,
         "NoSuchUpload",
@@ -95,12 +90,10 @@ def no_such_upload(upload_id: str) -> OssError:
 
 
 def access_denied(message: str, ec: str = "0003-00000001") -> OssError:
-    """The caller may not do this."""
     return OssError(403, "AccessDenied", message, ec=ec)
 
 
 def invalid_argument(message: str, name: str = "", value: str = "") -> OssError:
-    """A parameter or header with an invalid value."""
     details = {"ArgumentName": name, "ArgumentValue": value} if name else {}
     return OssError(400, "InvalidArgument", message, ec="0002-00000204", details=details)
 
@@ -121,7 +114,7 @@ def file_already_exists() -> OssError:
 
 
 def file_immutable(key: str) -> OssError:
-    """The bucket's retention policy protects the object."""
+    """Return the bucket's retention policy protects the object."""
     return OssError(409, "FileImmutable", "The object you specified is immutable.", details={"Key": key})
 
 
@@ -136,7 +129,6 @@ def no_such_retention_policy(bucket: str) -> OssError:
 
 
 def precondition_failed(condition: str) -> OssError:
-    """A condition of the request does not hold."""
     return OssError(
         412,
         "PreconditionFailed",

@@ -1,7 +1,5 @@
 """One page of a bucket's listing: objects and common prefixes in order."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from localcloud.oss.models import StoredObject
@@ -18,7 +16,6 @@ class Page:
 
     @property
     def count(self) -> int:
-        """Entries on the page."""
         return len(self.objects) + len(self.prefixes)
 
 
@@ -55,8 +52,8 @@ def list_page(
 
 
 def first_after_prefix(prefix: str) -> str | None:
-    """The smallest text, by UTF-8 bytes, greater than everything that starts with `prefix`; None if there is
-    none."""
+    """Return the smallest text, by UTF-8 bytes, greater than everything that starts with `prefix`; None if
+    there is none."""
     while prefix:
         last = ord(prefix[-1])
         if last < 0x10FFFF:

@@ -1,7 +1,5 @@
 """What OSS stores: buckets, objects, multipart uploads and their parts."""
 
-from __future__ import annotations
-
 import uuid
 from datetime import datetime, timedelta
 from typing import Any, Literal, Self
@@ -18,12 +16,10 @@ ObjectAcl = Literal["default", "private", "public-read", "public-read-write"]
 
 class _Document(BaseModel):
     def document(self) -> dict[str, Any]:
-        """As JSON for the store."""
         return self.model_dump(mode="json")
 
     @classmethod
     def load(cls, document: dict[str, Any]) -> Self:
-        """Back from the store."""
         return cls.model_validate(document)
 
 
@@ -49,15 +45,15 @@ class Bucket(_Document):
     """None until it is enabled for the first time, which cannot be undone."""
     retention: RetentionPolicy | None = None
 
-    def protects(self, stored: StoredObject, now: datetime) -> bool:
-        """Whether the retention policy forbids to destroy this version."""
+    def protects(self, stored: "StoredObject", now: datetime) -> bool:
+        """True if the retention policy forbids destroying this version."""
         policy = self.retention
         if policy is None or not policy.locked or stored.is_marker:
             return False
         return now < stored.modified + timedelta(days=policy.days)
 
     def new_version(self) -> str:
-        """The id of a version that is written now."""
+        """Return the id of a version that is written now."""
         return f"CAEQ{uuid.uuid4().hex}" if self.versioning == "Enabled" else NULL_VERSION
 
 
@@ -89,13 +85,11 @@ class StoredObject(_Document):
 
     @property
     def is_marker(self) -> bool:
-        """Whether it says that the object was deleted."""
+        """True for a delete marker."""
         return self.kind == "DeleteMarker"
 
 
 class Upload(_Document):
-    """A started multipart upload."""
-
     id: str
     bucket: str
     key: str
@@ -104,8 +98,6 @@ class Upload(_Document):
 
 
 class Part(_Document):
-    """One part of an upload."""
-
     number: int
     blob: str
     size: int

@@ -1,7 +1,5 @@
 """Multipart uploads."""
 
-from __future__ import annotations
-
 import hashlib
 import uuid
 
@@ -12,7 +10,7 @@ from localcloud.oss.checksums import joined_crc64
 from localcloud.oss.errors import OssError, invalid_argument, malformed_xml, no_such_upload
 from localcloud.oss.models import Part, StoredObject, Upload
 from localcloud.oss.names import check_key
-from localcloud.oss.object_headers import overwrite_check, read_headers, written
+from localcloud.oss.object_headers import overwrite_check, read_headers, write_response_headers
 from localcloud.oss.object_operations import receive
 from localcloud.oss.xml import Fields, answer, parse, timestamp
 
@@ -23,7 +21,6 @@ _MAX_LISTED = 1000
 
 
 async def initiate_multipart_upload(call: Call) -> web.Response:
-    """Start an upload."""
     check_key(call.request.key)
     overwrite_check(call.request, call.bucket)(call.storage.object(call.request.bucket, call.request.key))
     upload = Upload(
@@ -85,7 +82,7 @@ async def complete_multipart_upload(call: Call) -> web.Response:
         ("ETag", f'"{stored.etag}"'),
     ]
     response = answer("CompleteMultipartUploadResult", fields)
-    response.headers.update(written(stored))
+    response.headers.update(write_response_headers(stored))
     return response
 
 
@@ -96,7 +93,7 @@ async def abort_multipart_upload(call: Call) -> web.Response:
 
 
 async def list_parts(call: Call) -> web.Response:
-    """The parts that have arrived, a page of them."""
+    """Return the parts that have arrived, a page of them."""
     upload = _upload(call)
     marker = _number(call, "part-number-marker", 0)
     limit = _number(call, "max-parts", _MAX_LISTED)
@@ -116,14 +113,14 @@ async def list_parts(call: Call) -> web.Response:
 
 
 async def list_multipart_uploads(call: Call) -> web.Response:
-    """The bucket's unfinished uploads, a page of them."""
+    """Return the bucket's unfinished uploads, a page of them."""
     params = call.request.params
     key_marker, id_marker = params.get("key-marker", ""), params.get("upload-id-marker", "")
     limit = _number(call, "max-uploads", _MAX_LISTED)
     uploads = [
         upload
         for upload in call.storage.uploads(call.bucket.name)
-        if upload.key.startswith(params.get("prefix", "")) and _behind(upload, key_marker, id_marker)
+        if upload.key.startswith(params.get("prefix", "")) and _is_after_marker(upload, key_marker, id_marker)
     ]
     page = uploads[:limit]
     truncated = len(uploads) > limit
@@ -173,7 +170,7 @@ def _wanted_parts(body: bytes, arrived: list[Part]) -> list[Part]:
     return wanted
 
 
-def _behind(upload: Upload, key_marker: str, id_marker: str) -> bool:
+def _is_after_marker(upload: Upload, key_marker: str, id_marker: str) -> bool:
     if upload.key.encode() != key_marker.encode():
         return upload.key.encode() > key_marker.encode()
     return bool(id_marker) and upload.id > id_marker

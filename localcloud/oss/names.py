@@ -1,7 +1,5 @@
 """Which bucket and object names OSS accepts (OSS API reference, naming conventions)."""
 
-from __future__ import annotations
-
 import re
 
 from localcloud.oss.errors import OssError

@@ -1,7 +1,5 @@
 """The headers that describe an object: read from the writer's request, returned to the reader."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from email.utils import format_datetime
 from typing import get_args
@@ -38,7 +36,7 @@ def read_headers(request: OssRequest) -> ObjectHeaders:
 
 
 def object_acl(value: str) -> ObjectAcl:
-    """The ACL of that name. Raises InvalidArgument (400)."""
+    """Return the ACL of that name. Raises InvalidArgument (400)."""
     for acl in get_args(ObjectAcl):
         if acl == value:
             return acl  # type: ignore[no-any-return]
@@ -70,8 +68,8 @@ def overwrite_check(request: OssRequest, bucket: Bucket) -> Check:
     return check
 
 
-def written(stored: StoredObject) -> dict[str, str]:
-    """Headers of the answer to a write."""
+def write_response_headers(stored: StoredObject) -> dict[str, str]:
+    """Return the headers of the response to a write."""
     return {
         "ETag": f'"{stored.etag}"',
         **_crc(stored.crc64),
@@ -81,12 +79,12 @@ def written(stored: StoredObject) -> dict[str, str]:
 
 
 def version_id(stored: StoredObject) -> dict[str, str]:
-    """The header with the version's id, for a version that has one of its own."""
+    """Return the header with the version's id, for a version that has one of its own."""
     return {} if stored.version == NULL_VERSION else {"x-oss-version-id": stored.version}
 
 
-def shown(stored: StoredObject, overrides: Mapping[str, str] | None = None) -> dict[str, str]:
-    """Headers of the answer to GET and HEAD; `overrides` are the request's `response-*` parameters."""
+def read_response_headers(stored: StoredObject, overrides: Mapping[str, str] | None = None) -> dict[str, str]:
+    """Return the headers for GET and HEAD. `overrides` are the request's `response-*` parameters."""
     headers = {
         **stored.headers.kept,
         "content-type": stored.headers.content_type,

@@ -1,14 +1,12 @@
 """Operations on objects."""
 
-from __future__ import annotations
-
 import base64
 import uuid
 from urllib.parse import unquote
 
 from aiohttp import web
 
-from localcloud.oss.blobs import Blob, nothing, read
+from localcloud.oss.blobs import Blob, empty_stream, read
 from localcloud.oss.call import Call, authorize
 from localcloud.oss.conditions import check_conditions, requested_slice
 from localcloud.oss.errors import OssError, invalid_argument, malformed_xml, no_such_key, not_implemented
@@ -19,9 +17,9 @@ from localcloud.oss.object_headers import (
     object_acl,
     overwrite_check,
     read_headers,
-    shown,
+    read_response_headers,
     version_id,
-    written,
+    write_response_headers,
 )
 from localcloud.oss.xml import Fields, answer, parse, timestamp
 
@@ -30,7 +28,6 @@ _MAX_DELETED = 1000
 
 
 async def put_object(call: Call) -> web.Response:
-    """Write an object from the body."""
     check_key(call.request.key)
     headers, check = read_headers(call.request), overwrite_check(call.request, call.bucket)
     # Rejected before a long body if possible; the storage checks again when it commits.
@@ -49,11 +46,11 @@ async def put_object(call: Call) -> web.Response:
     )
     call.storage.put_object(call.request.bucket, stored, check)
     content_md5 = {"Content-MD5": base64.b64encode(blob.md5).decode()}
-    return web.Response(headers={**written(stored), **content_md5})
+    return web.Response(headers={**write_response_headers(stored), **content_md5})
 
 
 async def receive(call: Call) -> Blob:
-    """The body as a blob. Raises InvalidDigest (400) when it does not match Content-MD5."""
+    """Return the body as a blob. Raises InvalidDigest (400) when it does not match Content-MD5."""
     claimed = call.request.header("content-md5")
     blob = await call.storage.blobs.write(call.body())
     if claimed and claimed != base64.b64encode(blob.md5).decode():
@@ -72,7 +69,7 @@ async def get_object(call: Call) -> web.StreamResponse:
     stored = call.object
     check_conditions(call.request, stored)
     wanted = requested_slice(call.request, stored.size)
-    headers = {**shown(stored, _overrides(call)), "Content-Length": str(wanted.length)}
+    headers = {**read_response_headers(stored, _overrides(call)), "Content-Length": str(wanted.length)}
     if wanted.partial:
         headers["Content-Range"] = f"bytes {wanted.start}-{wanted.start + wanted.length - 1}/{stored.size}"
     files = call.storage.blobs.open(stored.blobs)
@@ -86,16 +83,15 @@ async def get_object(call: Call) -> web.StreamResponse:
 
 
 async def head_object(call: Call) -> web.Response:
-    """An object's headers."""
     stored = call.object
     check_conditions(call.request, stored)
-    return web.Response(headers={**shown(stored), "Content-Length": str(stored.size)})
+    return web.Response(headers={**read_response_headers(stored), "Content-Length": str(stored.size)})
 
 
 async def get_object_meta(call: Call) -> web.Response:
-    """An object's size, ETag and time."""
+    """Return an object's size, ETag and time."""
     stored = call.object
-    headers = shown(stored)
+    headers = read_response_headers(stored)
     few = {name: headers[name] for name in ("ETag", "Last-Modified")}
     return web.Response(headers={**few, "Content-Length": str(stored.size)})
 
@@ -128,15 +124,14 @@ async def delete_multiple_objects(call: Call) -> web.Response:
     if not 0 < len(keys) <= _MAX_DELETED or "" in keys:
         raise malformed_xml()
     for key in keys:
-        call.storage.delete_object(call.bucket, unquote(key) if _url_encoded(call) else key, call.now)
+        call.storage.delete_object(call.bucket, unquote(key) if _url_encode(call) else key, call.now)
     quiet = (root.findtext("Quiet") or "").lower() == "true"
-    encoding: Fields = [("EncodingType", "url")] if _url_encoded(call) else []
+    encoding: Fields = [("EncodingType", "url")] if _url_encode(call) else []
     deleted: Fields = [] if quiet else [("Deleted", [("Key", key)]) for key in keys]
     return answer("DeleteResult", [*encoding, *deleted])
 
 
 async def copy_object(call: Call) -> web.Response:
-    """Write an object from another one."""
     check_key(call.request.key)
     source = _copy_source(call)
     check_conditions(call.request, source, "x-oss-copy-source-")
@@ -149,7 +144,7 @@ async def copy_object(call: Call) -> web.Response:
         kept = {"content_type": source.headers.content_type, "kept": source.headers.kept}
         headers = headers.model_copy(update=kept)
     version = call.bucket.new_version()
-    blob = await call.storage.blobs.write(nothing(), after=source.blobs)
+    blob = await call.storage.blobs.write(empty_stream(), after=source.blobs)
     copied = source.model_copy(
         update={
             "key": call.request.key,
@@ -163,7 +158,7 @@ async def copy_object(call: Call) -> web.Response:
     response = answer(
         "CopyObjectResult", [("ETag", f'"{copied.etag}"'), ("LastModified", timestamp(copied.modified))]
     )
-    response.headers.update(written(copied))
+    response.headers.update(write_response_headers(copied))
     return response
 
 
@@ -191,11 +186,13 @@ async def append_object(call: Call) -> web.Response:
         headers=headers,
     )
     call.storage.put_object(call.request.bucket, stored, lambda now: _check_position(now, int(text)))
-    return web.Response(headers={**written(stored), "x-oss-next-append-position": str(stored.size)})
+    return web.Response(
+        headers={**write_response_headers(stored), "x-oss-next-append-position": str(stored.size)}
+    )
 
 
 async def get_object_acl(call: Call) -> web.Response:
-    """The object's own ACL, `default` when it follows the bucket."""
+    """Return the object's own ACL, `default` when it follows the bucket."""
     owner = call.bucket.owner
     return answer(
         "AccessControlPolicy",
@@ -207,7 +204,6 @@ async def get_object_acl(call: Call) -> web.Response:
 
 
 async def put_object_acl(call: Call) -> web.Response:
-    """Change the object's ACL."""
     acl = object_acl(call.request.header("x-oss-object-acl"))
     stored = call.object
     headers = stored.headers.model_copy(update={"acl": acl})
@@ -216,7 +212,6 @@ async def put_object_acl(call: Call) -> web.Response:
 
 
 async def get_object_tagging(call: Call) -> web.Response:
-    """The object's tags."""
     tags: Fields = [
         ("Tag", [("Key", key), ("Value", value)]) for key, value in call.object.headers.tags.items()
     ]
@@ -224,7 +219,6 @@ async def get_object_tagging(call: Call) -> web.Response:
 
 
 async def put_object_tagging(call: Call) -> web.Response:
-    """Replace the object's tags."""
     root = parse(await call.xml_body(), "Tagging")
     pairs = [(tag.findtext("Key") or "", tag.findtext("Value") or "") for tag in root.findall("TagSet/Tag")]
     _retag(call, check_tags(pairs))
@@ -232,7 +226,6 @@ async def put_object_tagging(call: Call) -> web.Response:
 
 
 async def delete_object_tagging(call: Call) -> web.Response:
-    """Remove the object's tags."""
     _retag(call, {})
     return web.Response(status=204)
 
@@ -275,5 +268,5 @@ def _overrides(call: Call) -> dict[str, str]:
     return {name: value for name, value in call.request.query if name.startswith("response-")}
 
 
-def _url_encoded(call: Call) -> bool:
+def _url_encode(call: Call) -> bool:
     return call.request.params.get("encoding-type") == "url"

@@ -1,7 +1,5 @@
 """The operation of a request: by bucket and key, method and sub-resource."""
 
-from __future__ import annotations
-
 from localcloud.oss import bucket_operations as buckets
 from localcloud.oss import multipart_operations as multipart
 from localcloud.oss import object_operations as objects
@@ -61,10 +59,10 @@ _LISTING_2 = "2"
 
 
 def find_operation(request: OssRequest) -> Operation:
-    """The operation. Raises NotImplemented (501) for what the real service may support but this one does
-    not."""
+    """Return the operation. Raises NotImplemented (501) for what the real service may support but this one
+    does not."""
     table = _OBJECT if request.key else _BUCKET if request.bucket else _SERVICE
-    selecting = _selecting(request)
+    selecting = _selecting_subresources(request)
     if len(selecting) > 1 and "versionId" in selecting:
         raise not_implemented("versionId with another sub-resource")
     if len(selecting) > 1:
@@ -80,7 +78,7 @@ def find_operation(request: OssRequest) -> Operation:
     return operation
 
 
-def _selecting(request: OssRequest) -> list[str]:
+def _selecting_subresources(request: OssRequest) -> list[str]:
     names = [
         name
         for name in request.params

@@ -1,7 +1,5 @@
 """One OSS request: bucket and key, query and headers."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -30,11 +28,10 @@ class OssRequest:
 
     @property
     def params(self) -> dict[str, str]:
-        """The query by name."""
         return dict(self.query)
 
     def header(self, name: str) -> str:
-        """A header's value as sent; empty when absent."""
+        """Return a header's value as sent; empty if absent."""
         return self.headers.get(name.lower(), "")
 
     @property
@@ -48,7 +45,7 @@ def parse_request(method: str, target: str, headers: Mapping[str, str]) -> OssRe
     path, _, query = target.partition("?")
     lowered = {name.lower(): value for name, value in headers.items()}
     host = lowered.get("host", "")
-    bucket, key = _address(host, path)
+    bucket, key = _split_bucket_and_key(host, path)
     return OssRequest(
         method=method,
         host=host,
@@ -59,7 +56,7 @@ def parse_request(method: str, target: str, headers: Mapping[str, str]) -> OssRe
     )
 
 
-def _address(host: str, path: str) -> tuple[str, str]:
+def _split_bucket_and_key(host: str, path: str) -> tuple[str, str]:
     matched = _DOMAIN.fullmatch(host)
     if matched and matched["bucket"]:
         return matched["bucket"], path.removeprefix("/")

@@ -4,8 +4,6 @@ A change is one store transaction after the new blob is on disk; replaced blobs 
 a kill at any point, the store refers only to complete blobs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from datetime import datetime
 
@@ -34,8 +32,6 @@ def _parts(upload_id: str) -> str:
 
 
 class ObjectStorage:
-    """The state of OSS."""
-
     def __init__(self, context: Context) -> None:
         self._store = context.store
         self._now = context.now
@@ -47,8 +43,8 @@ class ObjectStorage:
             blob
             for bucket in self.buckets()
             for key in self.versioned_keys(bucket.name)
-            for each in self.versions(bucket.name, key)
-            for blob in each.blobs
+            for stored in self.versions(bucket.name, key)
+            for blob in stored.blobs
         }
         used |= {part.blob for upload in self.uploads() for part in self.parts(upload.id)}
         self.blobs.remove_all_but(used)
@@ -57,16 +53,14 @@ class ObjectStorage:
         """Nothing is held open between requests."""
 
     def bucket(self, name: str) -> Bucket | None:
-        """The bucket, or None."""
         document = self._store.get(_BUCKETS, name)
         return None if document is None else Bucket.load(document)
 
     def buckets(self) -> list[Bucket]:
-        """All buckets of all accounts by name."""
+        """Return all buckets of all accounts by name."""
         return [Bucket.load(document) for _, document in self._store.scan(_BUCKETS)]
 
     def put_bucket(self, bucket: Bucket) -> None:
-        """Create or change a bucket."""
         self._store.put(_BUCKETS, bucket.name, bucket.document())
 
     def delete_bucket(self, name: str) -> None:
@@ -74,7 +68,7 @@ class ObjectStorage:
         self._store.delete(_BUCKETS, name)
 
     def object(self, bucket: str, key: str) -> StoredObject | None:
-        """The object's current version; None when there is none, or it was deleted."""
+        """Return the object's current version; None if there is none, or it was deleted."""
         document = self._store.get(_objects(bucket), key)
         return None if document is None else StoredObject.load(document)
 
@@ -112,14 +106,16 @@ class ObjectStorage:
             )
         with self._store.transaction():
             markers = [] if marker is None else [marker]
-            unused = self._arrange(bucket.name, key, [*markers, *self._outlasting(bucket, key)])
+            unused = self._store_versions(
+                bucket.name, key, [*markers, *self._surviving_versions(bucket, key)]
+            )
         self.blobs.remove(unused)
         return marker
 
     def versions(self, bucket: str, key: str) -> list[StoredObject]:
-        """All versions of an object and its delete markers, newest first."""
+        """Return all versions of an object and its delete markers, newest first."""
         current, document = self.object(bucket, key), self._store.get(_history(bucket), key)
-        earlier = [StoredObject.load(each) for each in document["versions"]] if document else []
+        earlier = [StoredObject.load(stored) for stored in document["versions"]] if document else []
         return [current, *earlier] if current else earlier
 
     def versioned_keys(self, bucket: str, at_least: str = "", below: str | None = None) -> list[str]:
@@ -129,12 +125,14 @@ class ObjectStorage:
         return sorted(keys, key=str.encode)
 
     def delete_version(self, bucket: str, key: str, version: str) -> StoredObject | None:
-        """Remove one version or delete marker for good, and return it; the newest one left is current."""
+        """Remove one version or delete marker permanently, and return it; the newest one left is current."""
         with self._store.transaction():
             versions = self.versions(bucket, key)
-            unused = self._arrange(bucket, key, [each for each in versions if each.version != version])
+            unused = self._store_versions(
+                bucket, key, [stored for stored in versions if stored.version != version]
+            )
         self.blobs.remove(unused)
-        return next((each for each in versions if each.version == version), None)
+        return next((stored for stored in versions if stored.version == version), None)
 
     def scan(self, bucket: str, at_least: str = "", below: str | None = None) -> Iterator[StoredObject]:
         """Objects with `at_least` <= key (< `below`) in the order of their keys' UTF-8 bytes."""
@@ -148,7 +146,6 @@ class ObjectStorage:
             at_least = batch[-1][0] + "\0"
 
     def upload(self, upload_id: str) -> Upload | None:
-        """The multipart upload, or None."""
         document = self._store.get(_UPLOADS, upload_id)
         return None if document is None else Upload.load(document)
 
@@ -159,11 +156,10 @@ class ObjectStorage:
         return sorted(wanted, key=lambda upload: (upload.key.encode(), upload.id))
 
     def put_upload(self, upload: Upload) -> None:
-        """Start an upload."""
         self._store.put(_UPLOADS, upload.id, upload.document())
 
     def parts(self, upload_id: str) -> list[Part]:
-        """The parts of an upload by number."""
+        """Return the parts of an upload by number."""
         return [Part.load(document) for _, document in self._store.scan(_parts(upload_id))]
 
     def put_part(self, upload_id: str, part: Part) -> None:
@@ -188,56 +184,57 @@ class ObjectStorage:
         self.blobs.remove(self._replace(upload.bucket, result, check, forget_upload=upload.id))
 
     def abort_upload(self, upload_id: str) -> None:
-        """Remove the upload and its parts."""
         with self._store.transaction():
-            parts = self._forget_upload(upload_id)
+            parts = self._delete_upload(upload_id)
         self.blobs.remove(part.blob for part in parts)
 
     def _replace(
         self, bucket: str, stored: StoredObject, check: Check, forget_upload: str | None
     ) -> list[str]:
-        """Names of the blobs without references after the change."""
+        """Store the object, and return the names of the blobs that are no longer referenced."""
         with self._store.transaction():
             described = self.bucket(bucket)
             if described is None:
                 raise no_such_bucket(bucket)
             check(self.object(bucket, stored.key))
-            unused = self._arrange(bucket, stored.key, [stored, *self._outlasting(described, stored.key)])
-            parts = self._forget_upload(forget_upload) if forget_upload else []
+            unused = self._store_versions(
+                bucket, stored.key, [stored, *self._surviving_versions(described, stored.key)]
+            )
+            parts = self._delete_upload(forget_upload) if forget_upload else []
         return sorted({*unused, *(part.blob for part in parts)} - {*stored.blobs})
 
-    def _outlasting(self, bucket: Bucket, key: str) -> list[StoredObject]:
-        """The versions of an object that stay when it is written or deleted now."""
+    def _surviving_versions(self, bucket: Bucket, key: str) -> list[StoredObject]:
+        """Return the versions of an object that remain if it is written or deleted now."""
         if bucket.versioning is None:
             return []
         versions = self.versions(bucket.name, key)
         if bucket.versioning == "Enabled":
             return versions
-        return [each for each in versions if each.version != NULL_VERSION]
+        return [stored for stored in versions if stored.version != NULL_VERSION]
 
-    def _arrange(self, bucket: str, key: str, versions: list[StoredObject]) -> list[str]:
+    def _store_versions(self, bucket: str, key: str, versions: list[StoredObject]) -> list[str]:
         """Store these versions, newest first, in place of the present ones; returns blobs no longer used.
 
         Raises FileImmutable (409) when a retention policy protects one that would be destroyed.
         """
         present, described = self.versions(bucket, key), self.bucket(bucket)
-        destroyed = [each for each in present if each not in versions]
-        if described and any(described.protects(each, self._now()) for each in destroyed):
+        destroyed = [stored for stored in present if stored not in versions]
+        if described and any(described.protects(stored, self._now()) for stored in destroyed):
             raise file_immutable(key)
-        before = {blob for each in present for blob in each.blobs}
+        before = {blob for stored in present for blob in stored.blobs}
         current = versions[:1] if versions and not versions[0].is_marker else []
         earlier = versions[len(current) :]
         for kind, document in (
             (_objects(bucket), current[0].document() if current else None),
-            (_history(bucket), {"versions": [each.document() for each in earlier]} if earlier else None),
+            (_history(bucket), {"versions": [stored.document() for stored in earlier]} if earlier else None),
         ):
             if document is None:
                 self._store.delete(kind, key)
             else:
                 self._store.put(kind, key, document)
-        return sorted(before - {blob for each in versions for blob in each.blobs})
+        return sorted(before - {blob for stored in versions for blob in stored.blobs})
 
-    def _forget_upload(self, upload_id: str) -> list[Part]:
+    def _delete_upload(self, upload_id: str) -> list[Part]:
         parts = self.parts(upload_id)
         self._store.delete(_UPLOADS, upload_id)
         for part in parts:

@@ -1,7 +1,5 @@
 """Bodies of answers and requests as XML."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import datetime
 from typing import TypeAlias
@@ -14,8 +12,8 @@ from localcloud.oss.errors import malformed_xml
 Fields: TypeAlias = "Sequence[tuple[str, str | int | bool | Fields]]"
 
 
-def answer(root: str, content: str | Fields) -> web.Response:
-    """A successful answer with an XML body: text, or element names with text or nested fields."""
+def answer(root: str, content: "str | Fields") -> web.Response:
+    """Return a successful answer with an XML body: text, or element names with text or nested fields."""
     element = ET.Element(root)
     _fill(element, content)
     body = bytes(ET.tostring(element, encoding="utf-8", xml_declaration=True))
@@ -28,7 +26,7 @@ def timestamp(moment: datetime) -> str:
 
 
 def parse(body: bytes, root: str) -> ET.Element:
-    """The document element, which must be named `root`. Raises MalformedXML (400)."""
+    """Return the document element, which must be named `root`. Raises MalformedXML (400)."""
     if b"<!DOCTYPE" in body or b"<!ENTITY" in body:
         raise malformed_xml()
     try:
@@ -40,7 +38,7 @@ def parse(body: bytes, root: str) -> ET.Element:
     return element
 
 
-def _fill(element: ET.Element, content: str | int | bool | Fields) -> None:
+def _fill(element: ET.Element, content: "str | int | bool | Fields") -> None:
     if isinstance(content, bool):
         element.text = str(content).lower()
     elif isinstance(content, str | int):

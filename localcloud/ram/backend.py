@@ -1,7 +1,5 @@
 """Roles and policies as state. RAM is global in an account, so they have names and no region."""
 
-from __future__ import annotations
-
 import json
 import re
 import secrets
@@ -56,7 +54,7 @@ class Ram:
         tags: Sequence[Mapping[str, str]] = (),
         token: str = "",
     ) -> dict[str, Any]:
-        """A role: {RoleName, RoleId, Arn, …}. The same non-empty `token` returns the same role again.
+        """Create a role: {RoleName, RoleId, Arn, …}. The same non-empty `token` returns the same role again.
 
         assume_role_policy: who may assume it, as a policy document.
         Raises InvalidParameter.* (400), MalformedPolicyDocument (400), EntityAlreadyExists.Role (409).
@@ -79,7 +77,7 @@ class Ram:
             "Description": description,
             "AssumeRolePolicyDocument": json.dumps(assume_role_policy),
             "MaxSessionDuration": max_session_seconds,
-            "Tags": [dict(each) for each in tags],
+            "Tags": [dict(tag) for tag in tags],
             "Policies": [],
             "Token": token,
         }
@@ -87,7 +85,7 @@ class Ram:
         return role
 
     async def get_role(self, name: str) -> dict[str, Any]:
-        """The role. Raises EntityNotExist.Role (404)."""
+        """Raises EntityNotExist.Role (404)."""
         role = self._store.get(_ROLES, name)
         if role is None:
             raise ApiError(404, "EntityNotExist.Role", f"The role not exists: {name}.")
@@ -115,7 +113,7 @@ class Ram:
     async def create_policy(
         self, name: str, document: Mapping[str, Any], description: str = "", token: str = ""
     ) -> dict[str, Any]:
-        """A custom policy: {PolicyName, PolicyDocument, …}; `token` as in `create_role`.
+        """Create a custom policy: {PolicyName, PolicyDocument, …}. `token` works as in `create_role`.
 
         Raises InvalidParameter.PolicyName (400), MalformedPolicyDocument (400),
         EntityAlreadyExists.Policy (409).

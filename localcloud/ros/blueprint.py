@@ -1,7 +1,5 @@
 """A template bound to parameter values: its resources, their dependencies and properties."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any
@@ -19,12 +17,12 @@ from localcloud.ros.template.functions import (
 from localcloud.ros.template.parameters import PSEUDO
 from localcloud.ros.template.references import Reference, conditions_used, references
 from localcloud.ros.template.template import ResourceDefinition, Template
-from localcloud.ros.template.values import UNKNOWN, holds_unknown
+from localcloud.ros.template.values import UNKNOWN, contains_unknown
 from localcloud.ros.types.registry import Registry
 
 
 @dataclass(frozen=True)
-class Place:
+class StackContext:
     """The values of pseudo parameters and Fn::GetAZs. An empty stack id: there is no stack yet."""
 
     region: str
@@ -48,7 +46,7 @@ class Blueprint:
     """A template bound to values. A parameter missing in `parameters` counts as UNKNOWN."""
 
     def __init__(
-        self, template: Template, parameters: Mapping[str, Any], place: Place, registry: Registry
+        self, template: Template, parameters: Mapping[str, Any], place: StackContext, registry: Registry
     ) -> None:
         self.template = template
         self.parameters = parameters
@@ -56,7 +54,7 @@ class Blueprint:
         self._registry = registry
         values = {name: parameters.get(name, UNKNOWN) for name in template.parameters}
         self._values = {**values, **place.pseudo_parameters()}
-        self.active = self._active()
+        self.active = self._active_resources()
         self.graph = self._graph()
 
     def check(self) -> None:
@@ -92,7 +90,7 @@ class Blueprint:
         return checked
 
     def outputs(self, resources: Resources) -> list[dict[str, Any]]:
-        """The stack's outputs, without those of false conditions; UNKNOWN values are None."""
+        """Return the stack's outputs, without those of false conditions; UNKNOWN values are None."""
         shown = []
         for output in self.template.outputs.values():
             scope = self._scope(resources).at(f"Outputs.{output.key}")
@@ -100,7 +98,7 @@ class Blueprint:
                 continue
             value = evaluate(output.value, scope)
             entry: dict[str, Any] = {"OutputKey": output.key}
-            entry["OutputValue"] = None if holds_unknown(value) else value
+            entry["OutputValue"] = None if contains_unknown(value) else value
             entry["Description"] = output.description or "No description given"
             shown.append(entry)
         return shown
@@ -114,7 +112,7 @@ class Blueprint:
             zones=self.place.zones,
         )
 
-    def _active(self) -> dict[str, ResourceDefinition]:
+    def _active_resources(self) -> dict[str, ResourceDefinition]:
         scope = self._scope(UnknownResources())
         return {
             name: definition
@@ -130,22 +128,22 @@ class Blueprint:
         for name in definition.depends_on:
             if name in self.active:
                 yield name
-        for reference in references(dict(definition.properties), self._choose):
+        for reference in references(dict(definition.properties), self._evaluate_condition):
             if reference.name in self.active:
                 yield reference.name
             elif reference.name in self.template.resources:
                 raise invalid_reference(reference.name, f"Resources.{definition.logical_id}")
 
-    def _choose(self, condition: Any) -> bool | None:
-        verdict = evaluate({"Fn::If": [condition, True, False]}, self._scope(UnknownResources()))
-        return None if verdict is UNKNOWN else bool(verdict)
+    def _evaluate_condition(self, condition: Any) -> bool | None:
+        result = evaluate({"Fn::If": [condition, True, False]}, self._scope(UnknownResources()))
+        return None if result is UNKNOWN else bool(result)
 
     def _check_conditions(self) -> None:
         scope = self._scope(UnknownResources())
         for name, expression in self.template.conditions.items():
-            for each in references(expression):
-                if each.name not in self._values and each.name not in PSEUDO:
-                    raise invalid_reference(each.name, f"Conditions.{name}")
+            for reference in references(expression):
+                if reference.name not in self._values and reference.name not in PSEUDO:
+                    raise invalid_reference(reference.name, f"Conditions.{name}")
         order(
             {
                 name: frozenset(self._known_conditions(expression, f"Conditions.{name}"))
@@ -164,8 +162,8 @@ class Blueprint:
     def _check_names(self, expression: Any, where: str) -> None:
         expression = dict(expression) if isinstance(expression, Mapping) else expression
         list(self._known_conditions(expression, where))
-        for each in references(expression):
-            self._check_reference(each, where)
+        for reference in references(expression):
+            self._check_reference(reference, where)
 
     def _check_reference(self, reference: Reference, where: str) -> None:
         definition = self.template.resources.get(reference.name)

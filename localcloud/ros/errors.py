@@ -1,32 +1,26 @@
 """The error answers of ROS, with the codes and messages of its API reference."""
 
-from __future__ import annotations
-
 from localcloud.core.errors import ApiError
 
 
 def stack_not_found(name: str) -> ApiError:
-    """No stack of that id in the region."""
     return ApiError(404, "StackNotFound", f"The Stack ({name}) could not be found.")
 
 
 def stack_exists(name: str) -> ApiError:
-    """A stack of the region already has the name."""
     return ApiError(409, "StackExists", f"The Stack ({name}) already exists.")
 
 
 def action_in_progress(name: str, action: str) -> ApiError:
-    """The stack is busy with another operation."""
     return ApiError(409, "ActionInProgress", f"Stack {name} already has an action ({action}) in progress.")
 
 
 def resource_not_found(name: str, stack: str) -> ApiError:
-    """The stack has no resource of that logical id."""
     return ApiError(404, "ResourceNotFound", f"The Resource ({name}) could not be found in Stack {stack}.")
 
 
 def resource_not_available(name: str) -> ApiError:
-    """The resource exists but does not support the request now."""
+    """Return the resource exists but does not support the request now."""
     return ApiError(404, "ResourceNotAvailable", f"The Resource ({name}) is not available.")
 
 
@@ -36,17 +30,14 @@ def not_supported(what: str) -> ApiError:
 
 
 def invalid_template(why: str) -> ApiError:
-    """The text is not a template."""
     return ApiError(400, "InvalidTemplate", why)
 
 
 def invalid_section(name: str) -> ApiError:
-    """A template, or one of its entries, has an unknown key."""
     return ApiError(400, "InvalidTemplateSection", f"The template section is invalid: {name}")
 
 
 def invalid_version(version: object) -> ApiError:
-    """The template's format version is missing or unknown."""
     return ApiError(
         400,
         "InvalidTemplateVersion",
@@ -56,7 +47,6 @@ def invalid_version(version: object) -> ApiError:
 
 
 def invalid_schema(why: str) -> ApiError:
-    """A parameter is declared wrongly."""
     return ApiError(400, "InvalidSchema", why)
 
 
@@ -77,7 +67,6 @@ def invalid_attribute(resource: str, attribute: str) -> ApiError:
 
 
 def circular_dependency(names: list[str]) -> ApiError:
-    """Resources depend on each other."""
     return ApiError(400, "CircularDependency", f"Circular Dependency Found: {', '.join(names)}")
 
 
@@ -92,10 +81,8 @@ def property_type(where: str, why: str) -> ApiError:
 
 
 def unknown_parameter(name: str) -> ApiError:
-    """The caller sent an undeclared parameter."""
     return ApiError(400, "UnknownUserParameter", f"The Parameter ({name}) was not defined in template.")
 
 
 def missing_parameter(name: str) -> ApiError:
-    """A parameter without default was not sent."""
     return ApiError(400, "UserParameterMissing", f"The Parameter ({name}) was not provided.")

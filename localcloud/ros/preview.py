@@ -1,7 +1,5 @@
 """What creating or updating a stack would do."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from localcloud.ros.blueprint import Blueprint
@@ -14,7 +12,7 @@ from localcloud.ros.template.values import UNKNOWN
 from localcloud.ros.types.registry import Registry
 
 
-def previewed_resources(
+def preview_resources(
     blueprint: Blueprint, records: Records, registry: Registry, stack_id: str
 ) -> list[dict[str, Any]]:
     """One entry per resource, with its action Add, Modify, Remove or None.
@@ -33,7 +31,7 @@ def previewed_resources(
                 "LogicalResourceId": name,
                 "ResourceType": definition.type,
                 "Description": definition.description,
-                "Properties": _shown(properties),
+                "Properties": _unknown_to_none(properties),
                 "RequiredBy": sorted(required_by[name]),
                 **_change(standing.get(name), definition.type, properties, registry),
             }
@@ -69,9 +67,9 @@ def _change(
     }
 
 
-def _shown(value: Any) -> Any:
+def _unknown_to_none(value: Any) -> Any:
     if isinstance(value, dict):
-        return {key: _shown(each) for key, each in value.items()}
+        return {key: _unknown_to_none(item) for key, item in value.items()}
     if isinstance(value, list):
-        return [_shown(each) for each in value]
+        return [_unknown_to_none(item) for item in value]
     return None if value is UNKNOWN else value

@@ -1,7 +1,5 @@
 """The declared schema of a resource type's properties, and the check of values against it."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -32,15 +30,15 @@ class Property:
     pattern: str | None = None
     minimum: int | None = None
     maximum: int | None = None
-    items: Property | None = None
-    fields: Mapping[str, Property] | None = None
+    items: "Property | None" = None
+    fields: "Mapping[str, Property] | None" = None
 
 
 Schema = Mapping[str, Property]
 
 
 def check_properties(schema: Schema, values: Mapping[str, Any], where: str, owner: str) -> dict[str, Any]:
-    """The values in their declared types; UNKNOWN is always accepted.
+    """Return the values in their declared types; UNKNOWN is always accepted.
 
     Raises StackValidationFailed for an unknown, missing or invalid property, NotSupported for one that this
     cloud does not emulate. `owner` names the resource type in messages.
@@ -84,7 +82,7 @@ def _check_list(declared: Property, value: Any, where: str, owner: str) -> list[
     _check_range(declared, len(value), where, "length")
     if declared.items is None:
         return value
-    return [_check(declared.items, each, f"{where}[{index}]", owner) for index, each in enumerate(value)]
+    return [_check(declared.items, item, f"{where}[{index}]", owner) for index, item in enumerate(value)]
 
 
 def _check_map(declared: Property, value: Any, where: str, owner: str) -> dict[str, Any]:

@@ -1,7 +1,5 @@
 """Stacks, their resources and events, as stored."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from datetime import datetime
@@ -72,7 +70,7 @@ class Stack(BaseModel):
 
     @property
     def alive(self) -> bool:
-        """Whether it still occupies its name."""
+        """True if it still occupies its name."""
         return self.status != "DELETE_COMPLETE"
 
 
@@ -108,7 +106,7 @@ class Resource(BaseModel):
 
     @property
     def exists(self) -> bool:
-        """Whether there may be something to remove."""
+        """True if there may be something to remove."""
         return self.status not in ("INIT_COMPLETE", "DELETE_COMPLETE")
 
 
@@ -141,11 +139,10 @@ class Records:
             yield
 
     def stacks(self) -> list[Stack]:
-        """All stacks, oldest first."""
-        return [Stack.model_validate(each) for each in self._store.list(_STACK)]
+        """Return all stacks, oldest first."""
+        return [Stack.model_validate(other) for other in self._store.list(_STACK)]
 
     def stack(self, stack_id: str) -> Stack | None:
-        """The stack of that id, or None."""
         document = self._store.get(_STACK, stack_id)
         return None if document is None else Stack.model_validate(document)
 
@@ -161,12 +158,10 @@ class Records:
             self._append(stack, stack.name, stack.id, STACK_TYPE, status, reason)
 
     def resources(self, stack_id: str) -> dict[str, Resource]:
-        """The stack's resources by logical id."""
         found = self._store.scan(_RESOURCE, at_least=f"{stack_id}/", below=f"{stack_id}0")
-        return {each["logical_id"]: Resource.model_validate(each) for _, each in found}
+        return {item["logical_id"]: Resource.model_validate(item) for _, item in found}
 
     def resource(self, stack_id: str, logical_id: str) -> Resource | None:
-        """One resource, or None."""
         document = self._store.get(_RESOURCE, f"{stack_id}/{logical_id}")
         return None if document is None else Resource.model_validate(document)
 
@@ -188,9 +183,9 @@ class Records:
         self._store.delete(_RESOURCE, f"{resource.stack_id}/{resource.logical_id}")
 
     def events(self, stack_id: str) -> list[Event]:
-        """The stack's events, newest first."""
+        """Return the stack's events, newest first."""
         found = self._store.scan(_EVENT, at_least=f"{stack_id}/", below=f"{stack_id}0")
-        return [Event.model_validate(each) for _, each in found][::-1]
+        return [Event.model_validate(item) for _, item in found][::-1]
 
     def _append(
         self, stack: Stack, logical_id: str, physical_id: str, kind: str, status: str, reason: str

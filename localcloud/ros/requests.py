@@ -1,7 +1,5 @@
 """Common parameters of the stack actions."""
 
-from __future__ import annotations
-
 from typing import TypeVar
 
 from localcloud.core.config import Config
@@ -31,7 +29,7 @@ _Item = TypeVar("_Item")
 
 
 def region_of(request: RpcRequest, config: Config) -> str:
-    """The RegionId. Raises MissingRegionId (400), InvalidRegionId.NotFound (404)."""
+    """Return the RegionId. Raises MissingRegionId (400), InvalidRegionId.NotFound (404)."""
     region = request.string("RegionId", required=True)
     if config.region(region) is None:
         raise ApiError(404, "InvalidRegionId.NotFound", f"The specified region {region} is not found.")
@@ -47,23 +45,23 @@ def check_common(request: RpcRequest) -> None:
 
 
 def template_body(request: RpcRequest) -> str:
-    """The TemplateBody. Raises MissingTemplateBody (400)."""
+    """Return the TemplateBody. Raises MissingTemplateBody (400)."""
     return request.string("TemplateBody", required=True)
 
 
-def parameters_of(request: RpcRequest) -> dict[str, str]:
+def parse_parameters(request: RpcRequest) -> dict[str, str]:
     """Parameters.N as a mapping. Raises MissingParameter…, InvalidParameter (400)."""
     sent = request.records("Parameters", ("ParameterKey", "ParameterValue"))
     if len(sent) > _MAX_PARAMETERS:
         raise invalid("Parameters", f"takes at most {_MAX_PARAMETERS} values")
-    if any(not each.get("ParameterKey") for each in sent):
+    if any(not entry.get("ParameterKey") for entry in sent):
         raise invalid("Parameters", "must have a ParameterKey each")
-    if len({each["ParameterKey"] for each in sent}) < len(sent):
+    if len({entry["ParameterKey"] for entry in sent}) < len(sent):
         raise invalid("Parameters", "must not name a parameter twice")
-    return {each["ParameterKey"]: each.get("ParameterValue", "") for each in sent}
+    return {entry["ParameterKey"]: entry.get("ParameterValue", "") for entry in sent}
 
 
-def tags_of(request: RpcRequest) -> list[dict[str, str]]:
+def parse_tags(request: RpcRequest) -> list[dict[str, str]]:
     """Tags.N. Raises InvalidParameter (400)."""
     sent = request.records("Tags", ("Key", "Value"))
     if len(sent) > _MAX_TAGS:
@@ -72,16 +70,15 @@ def tags_of(request: RpcRequest) -> list[dict[str, str]]:
         key = tag.get("Key", "")
         if not key or key.startswith(("acs:", "aliyun", "http://", "https://")):
             raise invalid("Tags", f"has an invalid key {key!r}")
-    return [{"Key": each["Key"], "Value": each.get("Value", "")} for each in sent]
+    return [{"Key": entry["Key"], "Value": entry.get("Value", "")} for entry in sent]
 
 
-def minutes_of(request: RpcRequest, default: int) -> int:
-    """TimeoutInMinutes."""
+def parse_timeout_minutes(request: RpcRequest, default: int) -> int:
     return request.integer("TimeoutInMinutes", default, minimum=_MINUTES[0], maximum=_MINUTES[1])
 
 
 def page_of(request: RpcRequest, items: list[_Item]) -> tuple[list[_Item], dict[str, int]]:
-    """The items of the requested page, and the paging fields of the answer."""
+    """Return the items of the requested page, and the paging fields of the answer."""
     number = request.integer("PageNumber", 1, minimum=1)
     size = request.integer("PageSize", _DEFAULT_PAGE, minimum=1, maximum=_MAX_PAGE)
     start = (number - 1) * size

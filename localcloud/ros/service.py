@@ -1,7 +1,5 @@
 """The actions of ROS, version 2019-09-10."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any, Literal, cast
 
@@ -22,15 +20,15 @@ from localcloud.ros.errors import (
     stack_exists,
     stack_not_found,
 )
-from localcloud.ros.preview import previewed_resources
+from localcloud.ros.preview import preview_resources
 from localcloud.ros.records import Records, Resource, Stack, Version
 from localcloud.ros.requests import (
     check_common,
-    minutes_of,
     page_of,
-    parameters_of,
+    parse_parameters,
+    parse_tags,
+    parse_timeout_minutes,
     region_of,
-    tags_of,
     template_body,
 )
 from localcloud.ros.signals import Signals
@@ -94,7 +92,7 @@ class RosService(RpcService):
             stack, stack_id = self._new_stack(request), ""
         blueprint = self._blueprints.of(stack, stack.version)
         blueprint.check()
-        resources = previewed_resources(blueprint, self._records, self._registry, stack_id)
+        resources = preview_resources(blueprint, self._records, self._registry, stack_id)
         return {
             "Stack": {
                 "StackName": stack.name,
@@ -103,14 +101,13 @@ class RosService(RpcService):
                 "TimeoutInMinutes": stack.timeout_minutes,
                 "Description": blueprint.template.description,
                 "TemplateDescription": blueprint.template.description,
-                "Parameters": views.shown_parameters(blueprint),
+                "Parameters": views.display_parameters(blueprint),
                 "Resources": resources,
             }
         }
 
     @action("CreateStack", idempotent=True)
     async def create_stack(self, request: RpcRequest) -> dict[str, Any]:
-        """Start to create a stack."""
         check_common(request)
         stack = self._new_stack(request)
         self._blueprints.of(stack, stack.version).check()
@@ -123,7 +120,6 @@ class RosService(RpcService):
 
     @action("UpdateStack", idempotent=True)
     async def update_stack(self, request: RpcRequest) -> dict[str, Any]:
-        """Start to update a stack."""
         check_common(request)
         stack = self._idle_stack(request)
         if stack.status not in _UPDATABLE:
@@ -131,14 +127,14 @@ class RosService(RpcService):
         version = self._next_version(request, stack)
         blueprint = self._blueprints.of(stack, version)
         blueprint.check()
-        tainted = self._tainted(request, blueprint.active)
+        tainted = self._parse_tainted(request, blueprint.active)
         answer = {"StackId": stack.id}
         if request.boolean("DryRun"):
             return {**answer, "DryRunResult": {}}
-        if not tainted and stack.status.endswith("_COMPLETE") and self._same(stack, version):
+        if not tainted and stack.status.endswith("_COMPLETE") and self._is_unchanged(stack, version):
             raise not_supported("Update the completely same stack is not supported.")
         operation = self._engine.operation(
-            "UPDATE", minutes_of(request, _DEFAULT_MINUTES), previous=stack.version
+            "UPDATE", parse_timeout_minutes(request, _DEFAULT_MINUTES), previous=stack.version
         )
         operation.tainted = tainted
         replacement = request.string("ReplacementOption", "Disabled", choices=("Enabled", "Disabled"))
@@ -153,7 +149,6 @@ class RosService(RpcService):
 
     @action("DeleteStack")
     async def delete_stack(self, request: RpcRequest) -> dict[str, Any]:
-        """Start to delete a stack."""
         stack = self._idle_stack(request)
         if not stack.alive:
             raise stack_not_found(stack.id)
@@ -219,7 +214,7 @@ class RosService(RpcService):
         ]
         wanted = [stack for stack in stacks if _matches(stack, request)]
         shown, paging = page_of(request, wanted)
-        return {**paging, "Stacks": [views.stack_summary(each) for each in shown]}
+        return {**paging, "Stacks": [views.stack_summary(item) for item in shown]}
 
     @action("ListStackEvents")
     async def list_stack_events(self, request: RpcRequest) -> dict[str, Any]:
@@ -235,14 +230,14 @@ class RosService(RpcService):
             and event.logical_id in (logical_ids or [event.logical_id])
         ]
         shown, paging = page_of(request, events)
-        return {**paging, "Events": [views.event_entry(each) for each in shown]}
+        return {**paging, "Events": [views.event_entry(item) for item in shown]}
 
     @action("ListStackResources")
     async def list_stack_resources(self, request: RpcRequest) -> dict[str, Any]:
-        """All resources of a stack, also those not created yet."""
+        """Return all resources of a stack, also those not created yet."""
         stack = self._stack(request)
         resources = self._with_pending(stack)
-        return {"Resources": [views.resource_entry(stack, each) for each in resources]}
+        return {"Resources": [views.resource_entry(stack, resource) for resource in resources]}
 
     @action("GetStackResource")
     async def get_stack_resource(self, request: RpcRequest) -> dict[str, Any]:
@@ -263,7 +258,7 @@ class RosService(RpcService):
 
     @action("GetTemplate")
     async def get_template(self, request: RpcRequest) -> dict[str, Any]:
-        """The template of a stack, as it was sent."""
+        """Return the template of a stack, as it was sent."""
         for name in ("TemplateId", "ChangeSetId", "StackGroupName"):
             if request.string(name):
                 raise not_supported(f"{name} is not emulated by the local cloud.")
@@ -277,7 +272,6 @@ class RosService(RpcService):
 
     @action("SetDeletionProtection")
     async def set_deletion_protection(self, request: RpcRequest) -> dict[str, Any]:
-        """Allow or forbid deletion of a stack."""
         stack = self._stack(request)
         wanted = request.string("DeletionProtection", required=True, choices=("Enabled", "Disabled"))
         if stack.status.startswith("DELETE_"):
@@ -310,9 +304,11 @@ class RosService(RpcService):
         name = request.string("StackName", required=True, pattern=_NAME)
         option = request.string("DeletionProtection", "Disabled", choices=("Enabled", "Disabled"))
         alive = [
-            each for each in self._records.stacks() if each.alive and each.account_id == request.account_id
+            other
+            for other in self._records.stacks()
+            if other.alive and other.account_id == request.account_id
         ]
-        if any(each.name == name and each.region == region for each in alive):
+        if any(other.name == name and other.region == region for other in alive):
             raise stack_exists(name)
         if len(alive) >= self.context.config.limits.stacks:
             raise ApiError(403, "StackQuotaExceeded", "The number of stacks has reached its quota.")
@@ -322,13 +318,13 @@ class RosService(RpcService):
             account_id=request.account_id,
             version=Version(
                 template_body=template_body(request),
-                parameters=parameters_of(request),
-                tags=tags_of(request),
+                parameters=parse_parameters(request),
+                tags=parse_tags(request),
             ),
             created=self.context.now(),
             disable_rollback=request.boolean("DisableRollback"),
             deletion_protection=option == "Enabled",
-            timeout_minutes=minutes_of(request, _DEFAULT_MINUTES),
+            timeout_minutes=parse_timeout_minutes(request, _DEFAULT_MINUTES),
             parallelism=request.integer("Parallelism", 0, minimum=0),
             ram_role_name=request.string("RamRoleName", max_length=64),
             resource_group_id=request.string("ResourceGroupId"),
@@ -336,15 +332,15 @@ class RosService(RpcService):
 
     def _next_version(self, request: RpcRequest, stack: Stack) -> Version:
         body = template_body(request)
-        parameters = parameters_of(request)
+        parameters = parse_parameters(request)
         if request.boolean("UsePreviousParameters"):
             declared = parse_template(body).parameters
             previous = {key: value for key, value in stack.version.parameters.items() if key in declared}
             parameters = {**previous, **parameters}
-        tags = tags_of(request) or stack.version.tags
+        tags = parse_tags(request) or stack.version.tags
         return Version(template_body=body, parameters=parameters, tags=tags)
 
-    def _same(self, stack: Stack, version: Version) -> bool:
+    def _is_unchanged(self, stack: Stack, version: Version) -> bool:
         old = self._blueprints.of(stack, stack.version)
         new = self._blueprints.of(stack, version)
         return (
@@ -353,7 +349,7 @@ class RosService(RpcService):
             and stack.version.tags == version.tags
         )
 
-    def _tainted(self, request: RpcRequest, known: Iterable[str]) -> list[str]:
+    def _parse_tainted(self, request: RpcRequest, known: Iterable[str]) -> list[str]:
         tainted = request.strings("TaintResources")
         if unknown := sorted(set(tainted) - set(known)):
             raise invalid("TaintResources", f"names {unknown[0]}, which the template does not have")
@@ -375,13 +371,15 @@ class RosService(RpcService):
 
     def _resource(self, request: RpcRequest, stack: Stack) -> Resource:
         logical_id = request.string("LogicalResourceId", required=True)
-        resource = next((each for each in self._with_pending(stack) if each.logical_id == logical_id), None)
+        resource = next(
+            (resource for resource in self._with_pending(stack) if resource.logical_id == logical_id), None
+        )
         if resource is None:
             raise resource_not_found(logical_id, stack.name)
         return resource
 
     def _with_pending(self, stack: Stack) -> list[Resource]:
-        """The stack's resources in the template's order, those not started yet as INIT_COMPLETE."""
+        """Return the stack's resources in the template's order, those not started yet as INIT_COMPLETE."""
         found = self._records.resources(stack.id)
         busy = stack.operation is not None and stack.operation.action in ("CREATE", "UPDATE")
         listed = []
@@ -406,7 +404,7 @@ def _matches(stack: Stack, request: RpcRequest) -> bool:
     statuses = request.strings("Status")
     ids = [*request.strings("StackIds"), *filter(None, [request.string("StackId")])]
     names = request.strings("StackName")
-    created = views.shown_time(stack.created)
+    created = views.format_time(stack.created)
     after, before = request.string("StartTime").rstrip("Z"), request.string("EndTime").rstrip("Z")
     tags = request.records("Tag", ("Key", "Value"))
     return (

@@ -1,7 +1,5 @@
 """Signals to wait conditions: stored on disk, awaited without polling."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 
@@ -18,14 +16,14 @@ class Signals:
         self._arrivals: dict[str, asyncio.Event] = {}
 
     def add(self, handle: str, unique_id: str, status: str, data: str = "") -> None:
-        """Store a signal; one with a known `unique_id` replaces the former."""
+        """Store a signal; one with a known `unique_id` replaces the previous one."""
         document = {"UniqueId": unique_id, "Status": status, "Data": data}
         self._store.put(_KIND, f"{handle}/{unique_id}", document)
         self._arrival(handle).set()
 
     def of(self, handle: str) -> list[dict[str, Any]]:
-        """The signals of a handle: UniqueId, Status, Data."""
-        return [each for _, each in self._store.scan(_KIND, at_least=f"{handle}/", below=f"{handle}0")]
+        """Return the signals of a handle: UniqueId, Status, Data."""
+        return [item for _, item in self._store.scan(_KIND, at_least=f"{handle}/", below=f"{handle}0")]
 
     def forget(self, handle: str) -> None:
         """Delete the signals of a handle."""

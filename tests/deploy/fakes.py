@@ -1,4 +1,4 @@
-"""Stand-ins for the programs of Temporal's admin image: they note each call and answer as they are told."""
+"""Fakes of the binaries in Temporal's admin image: they record each call and return scripted results."""
 
 import os
 import subprocess

@@ -39,7 +39,7 @@ def test_images_are_pinned(services: dict[str, Any]) -> None:
     assert services["worker"]["image"] == f"wdrip-worker:${{WDRIP_WORKER:-{__version__}}}"
 
 
-def test_a_new_version_runs_beside_the_old_one_and_is_asked_for(services: dict[str, Any]) -> None:
+def test_new_version_runs_beside_the_old_one_only_on_request(services: dict[str, Any]) -> None:
     """A worker that replaces the other one would leave the clusters of the other version to nobody."""
     old, new = services["worker"], services["worker-next"]
     assert new["profiles"] == ["rollout"]
@@ -48,7 +48,7 @@ def test_a_new_version_runs_beside_the_old_one_and_is_asked_for(services: dict[s
     assert old["image"] != new["image"]
 
 
-def test_each_waits_for_what_it_needs(services: dict[str, Any]) -> None:
+def test_services_wait_for_their_dependencies(services: dict[str, Any]) -> None:
     waits = {
         name: {before: need["condition"] for before, need in service.get("depends_on", {}).items()}
         for name, service in services.items()
@@ -64,7 +64,7 @@ def test_each_waits_for_what_it_needs(services: dict[str, Any]) -> None:
     }
 
 
-def test_what_others_wait_for_has_a_health_check(services: dict[str, Any]) -> None:
+def test_dependencies_have_health_checks(services: dict[str, Any]) -> None:
     waited_for = {
         before
         for service in services.values()
@@ -106,14 +106,14 @@ def test_stop_leaves_time_for_the_graceful_shutdown(services: dict[str, Any]) ->
     assert int(grace[1]) > worker.GRACE.total_seconds()
 
 
-def test_dockerfile_installs_by_hash_and_runs_as_nobody_special() -> None:
+def test_dockerfile_installs_by_hash_and_runs_unprivileged() -> None:
     text = (_ROOT / "Dockerfile").read_text(encoding="utf-8")
     installs = re.findall(r"pip install[^&]*", text.replace("\\\n", " "))
     assert installs
-    assert all("--require-hashes" in each or "--no-deps" in each for each in installs)
+    assert all("--require-hashes" in install or "--no-deps" in install for install in installs)
     assert re.search(r"^USER 10001$", text, re.MULTILINE)
     for name in re.findall(r"^COPY (?!--from)(.+) \S+$", text, re.MULTILINE):
-        assert all((_ROOT / each).exists() for each in name.split())
+        assert all((_ROOT / item).exists() for item in name.split())
 
 
 def test_docker_accepts_the_file() -> None:
@@ -133,7 +133,7 @@ def test_docker_accepts_the_file() -> None:
     assert done.returncode == 0, done.stderr
 
 
-def test_the_default_key_file_is_in_the_mount_for_any_uid_and_is_never_generated(tmp_path: Path) -> None:
+def test_default_key_file_is_in_the_mount_for_any_uid_and_is_never_generated(tmp_path: Path) -> None:
     """Without $HOME, Docker takes the home folder from the image's /etc/passwd, by uid."""
     (tmp_path / ".wdrip").mkdir()
     readme = (_ROOT / "README.md").read_text(encoding="utf-8")

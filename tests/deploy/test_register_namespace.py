@@ -1,4 +1,4 @@
-"""The namespace job: waits for the server, registers what is missing, gives up in words."""
+"""The namespace job: waits for the server, registers what is missing, or gives up with a message."""
 
 from pathlib import Path
 
@@ -53,7 +53,7 @@ def test_second_run_changes_nothing(tmp_path: Path) -> None:
     assert not [call for call in temporal.calls[before:] if " create " in call]
 
 
-def test_attribute_is_no_prefix_match(tmp_path: Path) -> None:
+def test_attribute_is_not_matched_by_prefix(tmp_path: Path) -> None:
     temporal = FakeProgram(tmp_path, "temporal", _SERVER_THAT_STARTS)
     (tmp_path / "attributes").write_text("  WdripClusterOld  Keyword\n")
 
@@ -63,7 +63,7 @@ def test_attribute_is_no_prefix_match(tmp_path: Path) -> None:
     assert any("--name WdripCluster " in call for call in created)
 
 
-def test_gives_up_on_a_silent_server(tmp_path: Path) -> None:
+def test_gives_up_on_an_unreachable_server(tmp_path: Path) -> None:
     temporal = FakeProgram(tmp_path, "temporal", "exit 1")
 
     done = run("register-namespace.sh", tmp_path, _SERVER)

@@ -24,7 +24,7 @@ def test_creates_and_updates_both_databases(tmp_path: Path) -> None:
     ]
 
 
-def test_password_is_no_argument(tmp_path: Path) -> None:
+def test_password_is_not_a_process_argument(tmp_path: Path) -> None:
     tool = FakeProgram(tmp_path, "temporal-sql-tool", "")
 
     run("setup-schema.sh", tmp_path, _DATABASE)
@@ -33,7 +33,7 @@ def test_password_is_no_argument(tmp_path: Path) -> None:
     assert not any("s3cret-password" in call for call in tool.calls)
 
 
-def test_second_run_survives_what_exists(tmp_path: Path) -> None:
+def test_second_run_tolerates_existing_databases(tmp_path: Path) -> None:
     FakeProgram(tmp_path, "temporal-sql-tool", 'case "$*" in *update-schema*) exit 0 ;; *) exit 1 ;; esac')
 
     done = run("setup-schema.sh", tmp_path, _DATABASE)
@@ -48,7 +48,7 @@ def test_failed_update_fails_the_job(tmp_path: Path) -> None:
     assert run("setup-schema.sh", tmp_path, _DATABASE).returncode == 1
 
 
-def test_missing_variable_is_named(tmp_path: Path) -> None:
+def test_missing_variable_is_reported(tmp_path: Path) -> None:
     done = run("setup-schema.sh", tmp_path, {})
 
     assert done.returncode != 0

@@ -57,6 +57,8 @@ def running_cloud(
 
     async def serve() -> None:
         context, sockets = open_context(state_dir, config or Config(accounts=(STRANGER,)))
+        # This cloud never loses power, and waiting for the disk would take most of a test's time.
+        context.store._connection.execute("PRAGMA synchronous=OFF")
         storage = ObjectStorage(context)
         application = oss_application(context, storage)
         cloud = Cloud(context, sockets, (storage,), services(context), application)

@@ -14,14 +14,14 @@ from wdrip.errors import InvalidInput
 _ROOT = Path(__file__).parents[2]
 
 
-def test_it_has_the_version_and_names_the_code() -> None:
+def test_build_id_has_the_version_and_a_digest_of_the_code() -> None:
     version, _, digest = build_id({}).partition("-")
     assert version == wdrip.__version__
     assert len(digest) == 8
     assert build_id({}) == build_id({})
 
 
-def test_the_same_code_elsewhere_has_the_same_and_a_changed_one_another(tmp_path: Path) -> None:
+def test_build_id_depends_on_the_code_and_not_on_its_location(tmp_path: Path) -> None:
     for part in ("wdrip", "workflows", "activities"):
         shutil.copytree(_ROOT / part, tmp_path / part)
     shutil.copy(_ROOT / "worker.py", tmp_path)
@@ -43,11 +43,11 @@ def _elsewhere(root: Path) -> str:
     return done.stdout.strip()
 
 
-def test_the_environment_names_another() -> None:
+def test_environment_overrides_the_build_id() -> None:
     assert build_id({BUILD_ID: "0.3.0-nightly.42"}) == "0.3.0-nightly.42"
 
 
 @pytest.mark.parametrize("wanted", ["a b", "-x", "a/b", "x" * 64, "a'b"])
-def test_one_that_temporal_would_trip_over_is_refused(wanted: str) -> None:
+def test_invalid_build_id_is_rejected(wanted: str) -> None:
     with pytest.raises(InvalidInput, match=BUILD_ID):
         build_id({BUILD_ID: wanted})

@@ -1,4 +1,4 @@
-"""Every name that a person may choose gives names that the cloud accepts."""
+"""Every name that a user may choose gives names that the cloud accepts."""
 
 import re
 
@@ -35,5 +35,5 @@ def test_every_accepted_name_gives_a_legal_host_name(cluster: str, part: str, to
         ("c" * 54, "master", f"{'c' * 47}-master-0a1b2c3d"),
     ],
 )
-def test_a_name_changes_only_where_it_must(cluster: str, part: str, name: str) -> None:
+def test_name_changes_only_where_it_must(cluster: str, part: str, name: str) -> None:
     assert names.machine_name(cluster, part, "0a1b2c3d4e5f") == name

@@ -1,7 +1,5 @@
 """ACS3-HMAC-SHA256: the signature in the Authorization header of today's SDKs."""
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 import re

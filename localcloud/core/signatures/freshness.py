@@ -1,7 +1,5 @@
 """Replay protection: the time of a request and its nonce."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
 
@@ -30,13 +28,13 @@ class Freshness:
     def use_nonce(self, access_key_id: str, nonce: str) -> None:
         """Raises SignatureNonceUsed (400) the second time."""
         now = self._now()
-        self._forget(now)
+        self._expire_nonces(now)
         key = f"{access_key_id}/{nonce}"
         if key in self._seen:
             raise nonce_used()
         self._seen[key] = now
 
-    def _forget(self, now: datetime) -> None:
+    def _expire_nonces(self, now: datetime) -> None:
         # Insertion order is time order: only the first ones can be too old.
         for key, seen in list(self._seen.items()):
             if now - seen <= 2 * MAX_SKEW:

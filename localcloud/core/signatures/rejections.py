@@ -1,17 +1,14 @@
 """The gateway's answers to calls without a valid signature, with the codes and messages of the real one."""
 
-from __future__ import annotations
-
 from localcloud.core.errors import ApiError
 
 
 def access_key_not_found() -> ApiError:
-    """The access key id is unknown."""
     return ApiError(404, "InvalidAccessKeyId.NotFound", "Specified access key is not found.")
 
 
 def signature_mismatch(string_to_sign: str) -> ApiError:
-    """The signature was made with another secret or for another text than `string_to_sign`."""
+    """Return the signature was made with another secret or for another text than `string_to_sign`."""
     return ApiError(
         400,
         "SignatureDoesNotMatch",
@@ -39,17 +36,15 @@ def time_malformed() -> ApiError:
 
 
 def nonce_used() -> ApiError:
-    """The nonce was used before."""
     return ApiError(400, "SignatureNonceUsed", "Specified signature nonce was used already.")
 
 
 def unsupported_algorithm(name: str) -> ApiError:
-    """A signing algorithm that this cloud does not verify."""
     return ApiError(400, "InvalidSignatureMethod", f"Specified signature method {name} is not valid.")
 
 
 def security_token_unknown() -> ApiError:
-    """A temporary credential: this cloud issues none."""
+    """Return a temporary credential: this cloud issues none."""
     return ApiError(
         400,
         "InvalidSecurityToken.MismatchWithAccessKey",

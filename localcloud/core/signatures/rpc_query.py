@@ -1,7 +1,5 @@
 """HMAC-SHA1 over the parameters (SignatureVersion 1.0): the signature of older SDKs and of the CLI."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import hmac

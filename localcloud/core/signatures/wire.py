@@ -1,7 +1,5 @@
 """The signed parts of an HTTP request as sent, and the encoding that signatures use."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from urllib.parse import quote
@@ -19,7 +17,7 @@ class WireRequest:
     body: bytes = b""
 
     def header(self, name: str) -> str:
-        """The first value of a header, stripped; empty when absent."""
+        """Return the first value of a header, stripped; empty if absent."""
         values = self.headers.get(name.lower(), ())
         return values[0].strip() if values else ""
 

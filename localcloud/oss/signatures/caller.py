@@ -1,7 +1,5 @@
 """The sender of a request, and the errors for invalid signatures."""
 
-from __future__ import annotations
-
 import hmac
 from dataclasses import dataclass
 from datetime import datetime, timedelta
@@ -22,7 +20,7 @@ class Caller:
 
 
 def find_account(accounts: Accounts, access_key_id: str) -> Account:
-    """The owner of the key. Raises InvalidAccessKeyId (403)."""
+    """Return the owner of the key. Raises InvalidAccessKeyId (403)."""
     account = accounts.find(access_key_id)
     if account is None:
         raise OssError(
@@ -65,7 +63,7 @@ def check_skew(sent: datetime, now: datetime) -> None:
 
 
 def expired(until: datetime, now: datetime) -> OssError:
-    """An expired pre-signed URL."""
+    """Return an expired pre-signed URL."""
     return OssError(
         403,
         "AccessDenied",
@@ -76,7 +74,7 @@ def expired(until: datetime, now: datetime) -> OssError:
 
 
 def malformed_authorization() -> OssError:
-    """An Authorization header or a pre-signed URL with missing parts."""
+    """Return an Authorization header or a pre-signed URL with missing parts."""
     return OssError(
         400, "InvalidArgument", "Authorization header or signed URL is invalid.", ec="0002-00000201"
     )

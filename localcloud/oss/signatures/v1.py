@@ -1,7 +1,5 @@
 """Signature version 1: HMAC-SHA1, in the header `Authorization: OSS <key id>:<signature>` or in the URL."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import hmac
@@ -35,7 +33,7 @@ SUB_RESOURCES = frozenset(_NAMES.split())
 
 
 def verify_header(request: OssRequest, accounts: Accounts, now: datetime) -> Caller:
-    """The caller of a request with `Authorization: OSS …`. Raises OssError."""
+    """Return the caller of a request with `Authorization: OSS …`. Raises OssError."""
     key_id, colon, signature = request.header("authorization").removeprefix("OSS ").partition(":")
     if not (key_id and colon and signature):
         raise malformed_authorization()
@@ -49,7 +47,7 @@ def verify_header(request: OssRequest, accounts: Accounts, now: datetime) -> Cal
 
 
 def verify_url(request: OssRequest, accounts: Accounts, now: datetime) -> Caller:
-    """The caller who signed this URL (`OSSAccessKeyId`, `Expires`, `Signature`). Raises OssError."""
+    """Return the caller who signed this URL (`OSSAccessKeyId`, `Expires`, `Signature`). Raises OssError."""
     params = request.params
     expires = params.get("Expires", "")
     if not (

@@ -1,7 +1,5 @@
 """Signature version 4: OSS4-HMAC-SHA256, its key derived per day and region, in the header or in the URL."""
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 import re
@@ -43,7 +41,7 @@ class _Signed:
 
 
 def verify_header(request: OssRequest, accounts: Accounts, regions: Collection[str], now: datetime) -> Caller:
-    """The caller of a request with `Authorization: OSS4-HMAC-SHA256 …`. Raises OssError."""
+    """Return the caller of a request with `Authorization: OSS4-HMAC-SHA256 …`. Raises OssError."""
     fields = _fields(request.header("authorization").removeprefix(ALGORITHM))
     if not fields.keys() >= {"Credential", "Signature"}:
         raise malformed_authorization()
@@ -53,16 +51,16 @@ def verify_header(request: OssRequest, accounts: Accounts, regions: Collection[s
             "x-oss-content-sha256 must be UNSIGNED-PAYLOAD.", "x-oss-content-sha256", payload
         )
     date = request.header("x-oss-date")
-    check_skew(_moment(date), now)
+    check_skew(_parse_time(date), now)
     credential = _credential(fields["Credential"], date, regions)
-    additional = _additional(fields.get("AdditionalHeaders", ""))
+    additional = _additional_headers(fields.get("AdditionalHeaders", ""))
     signed = _Signed(credential["scope"], date, additional, payload, request.query)
     account = find_account(accounts, credential["key"])
     return _verify(request, account, signed, fields["Signature"], credential["region"])
 
 
 def verify_url(request: OssRequest, accounts: Accounts, regions: Collection[str], now: datetime) -> Caller:
-    """The caller who signed this URL (`x-oss-signature` and its companions). Raises OssError."""
+    """Return the caller who signed this URL (`x-oss-signature` and its companions). Raises OssError."""
     params = request.params
     expires = params.get("x-oss-expires", "")
     if params.get("x-oss-signature-version") != ALGORITHM or not re.fullmatch(r"[0-9]{1,9}", expires):
@@ -70,13 +68,13 @@ def verify_url(request: OssRequest, accounts: Accounts, regions: Collection[str]
     if not 0 < int(expires) <= _MAX_EXPIRY_SECONDS:
         raise invalid_argument("x-oss-expires must be between 1 and 604800.", "x-oss-expires", expires)
     date = params.get("x-oss-date", "")
-    start = _moment(date)
+    start = _parse_time(date)
     if now > start + timedelta(seconds=int(expires)):
         raise expired(start + timedelta(seconds=int(expires)), now)
     if start > now:
         check_skew(start, now)
     credential = _credential(params.get("x-oss-credential", ""), date, regions)
-    additional = _additional(params.get("x-oss-additional-headers", ""))
+    additional = _additional_headers(params.get("x-oss-additional-headers", ""))
     query = tuple((name, value) for name, value in request.query if name != "x-oss-signature")
     signed = _Signed(credential["scope"], date, additional, _UNSIGNED, query)
     account = find_account(accounts, credential["key"])
@@ -128,12 +126,12 @@ def _fields(text: str) -> dict[str, str]:
     return dict(part.strip().partition("=")[::2] for part in text.split(","))
 
 
-def _additional(text: str) -> tuple[str, ...]:
+def _additional_headers(text: str) -> tuple[str, ...]:
     # The sent list may be in another order than the signed one.
     return tuple(sorted(name for name in text.lower().split(";") if name))
 
 
-def _moment(text: str) -> datetime:
+def _parse_time(text: str) -> datetime:
     try:
         return datetime.strptime(text, "%Y%m%dT%H%M%SZ").replace(tzinfo=UTC)
     except ValueError as error:

@@ -1,7 +1,5 @@
 """Finds the signature of a request and verifies it."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from datetime import datetime
 
@@ -13,7 +11,7 @@ from localcloud.oss.signatures.caller import Caller, malformed_authorization
 
 
 def verify(request: OssRequest, accounts: Accounts, regions: Collection[str], now: datetime) -> Caller | None:
-    """The caller, or None for a request without a signature. Raises OssError when it is not valid."""
+    """Return the caller, or None for a request without a signature. Raises OssError when it is not valid."""
     authorization = request.header("authorization")
     params = request.params
     if request.header("x-oss-security-token") or {"security-token", "x-oss-security-token"} & params.keys():

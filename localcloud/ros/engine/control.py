@@ -1,6 +1,4 @@
-"""Interruption of a running operation: cancelled by a person, or timed out."""
-
-from __future__ import annotations
+"""Interrupts a running operation that a user cancelled or that timed out."""
 
 import asyncio
 from collections.abc import Coroutine
@@ -24,14 +22,14 @@ class Control:
         self.reason = ""
 
     def stop(self, reason: str, *, abort: bool) -> None:
-        """Stop; with `abort` also abort waits. The first reason is kept."""
+        """Stop; with `abort` also abort waits. The first reason is preserved."""
         self.reason = self.reason or reason
         self.stopping.set()
         if abort:
             self.aborting.set()
 
     async def unless_aborted(self, work: Coroutine[Any, Any, _Result]) -> _Result:
-        """The result of `work`. Raises ApiError if it is aborted."""
+        """Return the result of `work`. Raises ApiError if it is aborted."""
         task = asyncio.create_task(work)
         aborted = asyncio.create_task(self.aborting.wait())
         try:

@@ -1,7 +1,5 @@
 """Bring a stack's resources to the state of a blueprint: create, update, replace, then remove the rest."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from localcloud.core.errors import ApiError
@@ -25,14 +23,14 @@ class LiveResources:
         self._stack_id = stack_id
 
     def reference(self, logical_id: str) -> Any:
-        """The physical id, UNKNOWN while there is none."""
+        """Return the physical id, UNKNOWN while there is none."""
         resource = self._records.resource(self._stack_id, logical_id)
-        return resource.physical_id if resource and _usable(resource) else UNKNOWN
+        return resource.physical_id if resource and _is_usable(resource) else UNKNOWN
 
     def attribute(self, logical_id: str, name: str) -> Any:
-        """The attribute, UNKNOWN while there is none."""
+        """Return the attribute, UNKNOWN while there is none."""
         resource = self._records.resource(self._stack_id, logical_id)
-        return resource.attributes.get(name, UNKNOWN) if resource and _usable(resource) else UNKNOWN
+        return resource.attributes.get(name, UNKNOWN) if resource and _is_usable(resource) else UNKNOWN
 
 
 class Convergence:
@@ -48,13 +46,13 @@ class Convergence:
         self._operation = operation
 
     async def run(self, blueprint: Blueprint, control: Control) -> Failure | None:
-        """None when everything is as in the blueprint."""
+        """Converge the resources. Return the failure, or None if they all match the blueprint."""
         live = LiveResources(self._records, self._stack.id)
 
-        async def settle(logical_id: str) -> None:
-            await self._settle(blueprint, logical_id, live)
+        async def converge(logical_id: str) -> None:
+            await self._converge_resource(blueprint, logical_id, live)
 
-        failure = await run_graph(blueprint.graph, settle, control, self._stack.parallelism)
+        failure = await run_graph(blueprint.graph, converge, control, self._stack.parallelism)
         if failure is not None:
             return failure
         left = set(self._records.resources(self._stack.id)) - set(blueprint.active)
@@ -66,12 +64,12 @@ class Convergence:
                     self._records.drop_resource(resource)
         return failure
 
-    async def _settle(self, blueprint: Blueprint, logical_id: str, live: LiveResources) -> None:
+    async def _converge_resource(self, blueprint: Blueprint, logical_id: str, live: LiveResources) -> None:
         definition = blueprint.active[logical_id]
         properties = blueprint.properties(logical_id, live)
         waits = sorted(blueprint.graph[logical_id])
         resource = self._records.resource(self._stack.id, logical_id)
-        if resource is None or self._never_made(resource):
+        if resource is None or self._needs_create(resource):
             await self._worker.create(definition, properties, waits)
             return
         if self._is_done(resource):
@@ -82,15 +80,15 @@ class Convergence:
         elif not changed and resource.status.endswith("_COMPLETE"):
             describe(resource, definition, waits)
             self._records.save_resource(resource)
-        elif fixed := self._fixed(resource.type, changed):
+        elif fixed := self._immutable_properties(resource.type, changed):
             if not self._operation.replacement:
                 raise self._worker.refuse(logical_id, _not_updatable(fixed, definition.type))
             await self._worker.replace(definition, properties, waits)
         else:
             await self._worker.update(definition, properties, waits)
 
-    def _never_made(self, resource: Resource) -> bool:
-        """Whether a create is due, started or failed; a replacement between old and new is none of these."""
+    def _needs_create(self, resource: Resource) -> bool:
+        """True if a create is due, was started or has failed. False in the middle of a replacement."""
         return not resource.exists or not (resource.physical_id or resource.replacing)
 
     def _is_done(self, resource: Resource) -> bool:
@@ -101,7 +99,7 @@ class Convergence:
         tainted = resource.logical_id in self._operation.tainted
         return resource.replacing or half_removed or tainted or resource.type != wanted_type
 
-    def _fixed(self, type_name: str, changed: frozenset[str]) -> list[str]:
+    def _immutable_properties(self, type_name: str, changed: frozenset[str]) -> list[str]:
         schema = self._registry.find(type_name).properties
         return sorted(name for name in changed if not schema[name].updatable)
 
@@ -111,5 +109,5 @@ def _not_updatable(names: list[str], type_name: str) -> ApiError:
     return not_supported(f"Updating property {listed} of {type_name} is not supported without replacement.")
 
 
-def _usable(resource: Resource) -> bool:
+def _is_usable(resource: Resource) -> bool:
     return bool(resource.physical_id) and resource.status != "DELETE_COMPLETE"

@@ -1,7 +1,5 @@
 """Runs the operations of stacks, one task per stack; a restart continues unfinished ones."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from datetime import timedelta
@@ -50,7 +48,7 @@ class Engine:
         self._spawn(stack)
 
     def operation(self, action: Action, minutes: int, previous: Version | None = None) -> Operation:
-        """A new operation that times out after `minutes`."""
+        """Return a new operation that times out after `minutes`."""
         deadline = self._context.now() + timedelta(minutes=minutes)
         return Operation(action=action, deadline=deadline, previous=previous)
 
@@ -71,10 +69,10 @@ class Engine:
             stack = self._records.stack(stack_id)
             if stack is None or stack.operation is None:
                 return
-            failure = await self._carry_out(stack, stack.operation)
+            failure = await self._execute(stack, stack.operation)
             self._conclude(stack_id, failure)
 
-    async def _carry_out(self, stack: Stack, operation: Operation) -> Failure | None:
+    async def _execute(self, stack: Stack, operation: Operation) -> Failure | None:
         control = Control()
         self._controls[stack.id] = control
         if operation.cancel:

@@ -1,7 +1,5 @@
 """Why an operation failed, in the fields of the API."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 

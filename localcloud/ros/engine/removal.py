@@ -1,7 +1,5 @@
 """Remove resources of a stack, each after those that depend on it."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from localcloud.ros.engine.control import Control
@@ -18,6 +16,7 @@ async def remove(
     """Remove the named resources in the reverse order of their dependencies; None when all are gone."""
     resources = records.resources(stack.id)
     waits_for = {
-        name: frozenset(each for each in resources[name].dependencies if each in names) for name in names
+        name: frozenset(dependency for dependency in resources[name].dependencies if dependency in names)
+        for name in names
     }
     return await run_graph(reverse(waits_for), worker.delete, control, stack.parallelism)

@@ -1,7 +1,5 @@
 """Work on the nodes of a graph: each after its dependencies, as many at once as allowed."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 
@@ -14,7 +12,7 @@ Perform = Callable[[str], Awaitable[None]]
 async def run_graph(
     graph: Mapping[str, frozenset[str]], perform: Perform, control: Control, limit: int = 0
 ) -> Failure | None:
-    """Perform every node; None when all are done.
+    """Run every node. Return the first failure, or None if all succeed.
 
     After the first failure, or when `control` stops, nothing new is started and running work is awaited.
     `limit`: how many run at once; 0: no limit. Cancelling this coroutine aborts everything.
@@ -24,7 +22,7 @@ async def run_graph(
     try:
         while True:
             if run.failure is None and not control.stopping.is_set():
-                run.begin_ready()
+                run.start_ready()
             if not run.running:
                 break
             watched = {*run.running} if stopping.done() else {*run.running, stopping}
@@ -49,15 +47,15 @@ class _Run:
         self._perform = perform
         self._limit = limit
 
-    def begin_ready(self) -> None:
+    def start_ready(self) -> None:
         for name in list(self._ready()):
             if self._limit and len(self.running) >= self._limit:
                 return
             del self.waiting[name]
-            self.running[asyncio.create_task(self._one(name))] = name
+            self.running[asyncio.create_task(self._run_node(name))] = name
 
     def collect(self) -> None:
-        for task in [each for each in self.running if each.done()]:
+        for task in [started for started in self.running if started.done()]:
             name = self.running.pop(task)
             try:
                 task.result()
@@ -69,5 +67,5 @@ class _Run:
     def _ready(self) -> Iterator[str]:
         return (name for name, waits_for in self.waiting.items() if waits_for <= self._done)
 
-    async def _one(self, name: str) -> None:
+    async def _run_node(self, name: str) -> None:
         await self._perform(name)

@@ -1,7 +1,5 @@
 """Work on one resource: its statuses, events and faults, and the call of its type."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Coroutine, Mapping
@@ -14,7 +12,7 @@ from localcloud.ros.engine.control import Control
 from localcloud.ros.engine.failure import Failure, StepFailedError
 from localcloud.ros.records import Records, Resource, Stack
 from localcloud.ros.template.template import ResourceDefinition
-from localcloud.ros.types.base import Made, Step
+from localcloud.ros.types.base import ResourceResult, Step
 from localcloud.ros.types.registry import Registry
 
 _log = logging.getLogger("localcloud.ros")
@@ -22,7 +20,7 @@ _log = logging.getLogger("localcloud.ros")
 FAULT_SERVICE = "ros.resource"
 """Service name for faults of resources; the action is the resource type."""
 
-Call = Callable[[Step], Coroutine[Any, Any, Made | None]]
+Call = Callable[[Step], Coroutine[Any, Any, ResourceResult | None]]
 
 
 class Worker:
@@ -48,7 +46,7 @@ class Worker:
     ) -> None:
         """Create the resource of the definition; `waits` are its dependencies."""
         resource = self._records.resource(self._stack.id, definition.logical_id)
-        if resource is None or not self._begun(resource, "CREATE_IN_PROGRESS"):
+        if resource is None or not self._has_begun(resource, "CREATE_IN_PROGRESS"):
             now = self._context.now()
             resource = Resource(
                 stack_id=self._stack.id,
@@ -64,15 +62,15 @@ class Worker:
             describe(resource, definition, waits)
             resource.properties = dict(properties)
             self._records.move_resource(self._stack, resource, "CREATE_IN_PROGRESS", "state changed")
-        await self._make(resource, "CREATE")
+        await self._create_resource(resource, "CREATE")
 
     async def update(
         self, definition: ResourceDefinition, properties: Mapping[str, Any], waits: list[str]
     ) -> None:
         """Bring an existing resource to these properties in place."""
-        resource = self._existing(definition.logical_id)
+        resource = self._require_resource(definition.logical_id)
         changed = changed_properties(resource.properties, properties)
-        if not self._begun(resource, "UPDATE_IN_PROGRESS"):
+        if not self._has_begun(resource, "UPDATE_IN_PROGRESS"):
             resource.operation_id = self._operation.id
             resource.started = self._context.now()
             self._records.move_resource(self._stack, resource, "UPDATE_IN_PROGRESS", "state changed")
@@ -80,7 +78,7 @@ class Worker:
         wanted = resource.model_copy(update={"properties": dict(properties)})
         made = None
         # A resource whose update failed comes here on rollback, even if none of its properties can change.
-        if any(each.updatable for each in resource_type.properties.values()):
+        if any(declared.updatable for declared in resource_type.properties.values()):
             made = await self._perform(
                 resource, wanted, "UPDATE", lambda step: resource_type.update(step, changed)
             )
@@ -95,37 +93,37 @@ class Worker:
 
         In this order, as the API reference describes a replacement update.
         """
-        resource = self._existing(definition.logical_id)
+        resource = self._require_resource(definition.logical_id)
         if not (resource.replacing and resource.operation_id == self._operation.id):
             resource.replacing = True
             resource.operation_id = self._operation.id
             resource.started = self._context.now()
             self._records.move_resource(self._stack, resource, "UPDATE_IN_PROGRESS", "state changed")
-        if resource.token != self._successor(resource):
+        if resource.token != self._replacement_token(resource):
             await self._perform(resource, resource, "UPDATE", self._registry.find(resource.type).delete)
             resource.type = definition.type
             resource.physical_id, resource.attributes = "", {}
             resource.properties = dict(properties)
-            resource.token = self._successor(resource)
+            resource.token = self._replacement_token(resource)
             resource.unclear = True
             describe(resource, definition, waits)
             self._records.save_resource(resource)
-        await self._make(resource, "UPDATE")
+        await self._create_resource(resource, "UPDATE")
 
     async def delete(self, logical_id: str) -> None:
         """Remove the resource, unless it has to be retained."""
-        resource = self._existing(logical_id)
+        resource = self._require_resource(logical_id)
         if resource.status == "DELETE_COMPLETE":
             return
         if resource.status == "INIT_COMPLETE":
             self._records.drop_resource(resource)
             return
-        if not self._begun(resource, "DELETE_IN_PROGRESS"):
+        if not self._has_begun(resource, "DELETE_IN_PROGRESS"):
             resource.operation_id = self._operation.id
             resource.started = self._context.now()
             self._records.move_resource(self._stack, resource, "DELETE_IN_PROGRESS", "state changed")
         if resource.unclear:
-            await self._clear_up(resource)
+            await self._resolve_interrupted_create(resource)
         retained = logical_id in self._operation.retained or resource.deletion_policy == "Retain"
         if resource.physical_id and not retained:
             await self._perform(resource, resource, "DELETE", self._registry.find(resource.type).delete)
@@ -133,23 +131,23 @@ class Worker:
 
     def refuse(self, logical_id: str, error: ApiError) -> StepFailedError:
         """Fail a resource before any change to it."""
-        resource = self._existing(logical_id)
+        resource = self._require_resource(logical_id)
         resource.operation_id = self._operation.id
-        return self._failed(resource, "UPDATE", error)
+        return self._record_failure(resource, "UPDATE", error)
 
-    def _successor(self, resource: Resource) -> str:
-        """The token of the replacement: recorded first, so that a kill in between is noticed."""
+    def _replacement_token(self, resource: Resource) -> str:
+        """Return the replacement's token. It is recorded first, so that a kill in between is detected."""
         return f"{self._operation.id}-{resource.logical_id}"
 
-    async def _make(self, resource: Resource, action: str) -> None:
+    async def _create_resource(self, resource: Resource, action: str) -> None:
         made = await self._perform(resource, resource, action, self._registry.find(resource.type).create)
         resource.replacing = False
         self._complete(resource, made, action)
 
-    async def _clear_up(self, resource: Resource) -> None:
-        """Find what an interrupted create has created: repeated with its token it finds the same resource.
+    async def _resolve_interrupted_create(self, resource: Resource) -> None:
+        """Find the resource of an interrupted create by repeating the create with the same token.
 
-        A create that fails now has created nothing that can be found. Waits create nothing.
+        If it fails now, it has not created anything that can be found. Wait conditions create nothing.
         """
         resource_type = self._registry.find(resource.type)
         if not resource_type.waits:
@@ -161,31 +159,33 @@ class Worker:
         resource.unclear = False
         self._records.save_resource(resource)
 
-    def _complete(self, resource: Resource, made: Made | None, action: str) -> None:
+    def _complete(self, resource: Resource, made: ResourceResult | None, action: str) -> None:
         if made is not None:
             resource.physical_id = made.physical_id
             resource.attributes = dict(made.attributes)
             resource.unclear = False
         self._records.move_resource(self._stack, resource, f"{action}_COMPLETE", "state changed")
 
-    async def _perform(self, resource: Resource, wanted: Resource, action: str, call: Call) -> Made | None:
+    async def _perform(
+        self, resource: Resource, wanted: Resource, action: str, call: Call
+    ) -> ResourceResult | None:
         try:
-            await self._control.unless_aborted(self._faults(resource, action))
+            await self._control.unless_aborted(self._apply_faults(resource, action))
             work = call(self._step(wanted))
             if self._registry.find(resource.type).waits:
                 return await self._control.unless_aborted(work)
             return await work
         except ApiError as error:
             resource.unclear = False
-            raise self._failed(resource, action, error) from error
+            raise self._record_failure(resource, action, error) from error
         except Exception as error:
             _log.exception("%s of %s (%s) failed", action, resource.logical_id, resource.type)
             unknown = ApiError(
                 500, "InternalError", "The request processing has failed due to an unknown error."
             )
-            raise self._failed(resource, action, unknown) from error
+            raise self._record_failure(resource, action, unknown) from error
 
-    async def _faults(self, resource: Resource, action: str) -> None:
+    async def _apply_faults(self, resource: Resource, action: str) -> None:
         about = {
             "StackName": self._stack.name,
             "LogicalResourceId": resource.logical_id,
@@ -202,7 +202,7 @@ class Worker:
             fault = faults["error"]
             raise ApiError(fault.status, fault.code, fault.message)
 
-    def _failed(self, resource: Resource, action: str, error: ApiError) -> StepFailedError:
+    def _record_failure(self, resource: Resource, action: str, error: ApiError) -> StepFailedError:
         reason = f"ResponseException: resources.{resource.logical_id}: {error.message} Code: {error.code}"
         self._records.move_resource(self._stack, resource, f"{action}_FAILED", reason)
         info = {
@@ -226,10 +226,10 @@ class Worker:
             attributes=resource.attributes,
         )
 
-    def _begun(self, resource: Resource, status: str) -> bool:
+    def _has_begun(self, resource: Resource, status: str) -> bool:
         return resource.status == status and resource.operation_id == self._operation.id
 
-    def _existing(self, logical_id: str) -> Resource:
+    def _require_resource(self, logical_id: str) -> Resource:
         resource = self._records.resource(self._stack.id, logical_id)
         assert resource is not None  # noqa: S101 - callers choose among the stack's records
         return resource
@@ -244,5 +244,4 @@ def describe(resource: Resource, definition: ResourceDefinition, waits: list[str
 
 
 def changed_properties(old: Mapping[str, Any], new: Mapping[str, Any]) -> frozenset[str]:
-    """Names of the properties that differ."""
     return frozenset(name for name in {*old, *new} if old.get(name) != new.get(name))

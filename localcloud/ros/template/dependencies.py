@@ -1,7 +1,5 @@
 """Dependencies between resources, and the resulting order."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 
 from localcloud.ros.errors import circular_dependency
@@ -11,7 +9,7 @@ Graph = Mapping[str, frozenset[str]]
 
 
 def order(graph: Graph) -> list[str]:
-    """The nodes, each after its dependencies. Raises CircularDependency."""
+    """Return the nodes, each after its dependencies. Raises CircularDependency."""
     remaining = dict(graph)
     ordered: list[str] = []
     done: set[str] = set()
@@ -30,16 +28,16 @@ def reverse(graph: Graph) -> dict[str, frozenset[str]]:
     """For each node, the nodes that depend on it."""
     waiting: dict[str, set[str]] = {name: set() for name in graph}
     for name, waits_for in graph.items():
-        for each in waits_for:
-            waiting.setdefault(each, set()).add(name)
+        for dependency in waits_for:
+            waiting.setdefault(dependency, set()).add(name)
     return {name: frozenset(names) for name, names in waiting.items()}
 
 
 def _in_cycles(stuck: Mapping[str, Iterable[str]]) -> set[str]:
-    """Of nodes that cannot start, those that others depend on: the ends of chains drop out."""
+    """Narrow the blocked nodes down to those in cycles, by dropping those that no other depends on."""
     names = set(stuck)
     while True:
-        needed = {each for name in names for each in stuck[name]} & names
+        needed = {dependency for name in names for dependency in stuck[name]} & names
         if needed == names:
             return names
         names = needed

@@ -1,7 +1,5 @@
 """From template text, JSON or YAML, to plain data."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The intrinsic functions, evaluated in a scope of parameters, conditions and resources."""
 
-from __future__ import annotations
-
 import base64
 import binascii
 import json
@@ -11,7 +9,7 @@ from dataclasses import dataclass, field
 from typing import Any, Protocol
 
 from localcloud.ros.errors import invalid_reference, invalid_template, property_type
-from localcloud.ros.template.values import NO_VALUE, UNKNOWN, holds_unknown, without_no_value
+from localcloud.ros.template.values import NO_VALUE, UNKNOWN, contains_unknown, without_no_value
 
 SUBSTITUTION = re.compile(r"\$\{(!?)([A-Za-z0-9_:.]+)\}")
 """`${Name}`, `${Name.Attribute}`, or `${!Literal}` in the text of Fn::Sub."""
@@ -21,11 +19,11 @@ class Resources(Protocol):
     """Where Ref and Fn::GetAtt look up resources; both may return UNKNOWN."""
 
     def reference(self, logical_id: str) -> Any:
-        """The value of Ref of the resource."""
+        """Return the value of Ref of the resource."""
         ...
 
     def attribute(self, logical_id: str, name: str) -> Any:
-        """The value of Fn::GetAtt of the resource."""
+        """Return the value of Fn::GetAtt of the resource."""
         ...
 
 
@@ -33,17 +31,15 @@ class UnknownResources:
     """No resource exists yet."""
 
     def reference(self, logical_id: str) -> Any:  # noqa: ARG002
-        """UNKNOWN."""
         return UNKNOWN
 
     def attribute(self, logical_id: str, name: str) -> Any:  # noqa: ARG002
-        """UNKNOWN."""
         return UNKNOWN
 
 
 @dataclass(frozen=True)
 class Scope:
-    """The meaning of names.
+    """The values of the names in a template.
 
     parameters: declared and pseudo parameters; a missing value is UNKNOWN.
     conditions: the Conditions section as written.
@@ -58,13 +54,13 @@ class Scope:
     zones: Mapping[str, list[str]] = field(default_factory=dict)
     where: str = "template"
 
-    def at(self, where: str) -> Scope:
-        """The same names, at another place of the template."""
+    def at(self, where: str) -> "Scope":
+        """Return the same scope for another location in the template."""
         return Scope(self.parameters, self.mappings, self.conditions, self.resources, self.zones, where)
 
 
 def function_of(expression: Any) -> str | None:
-    """The function that a mapping calls, or None for plain data."""
+    """Return the function that a mapping calls, or None for plain data."""
     if isinstance(expression, dict) and len(expression) == 1:
         (name,) = expression
         if isinstance(name, str) and (name == "Ref" or name.startswith("Fn::")):
@@ -73,7 +69,7 @@ def function_of(expression: Any) -> str | None:
 
 
 def evaluate(expression: Any, scope: Scope) -> Any:
-    """The value of an expression, without entries that are ALIYUN::NoValue; may contain UNKNOWN.
+    """Return the value of an expression, without entries that are ALIYUN::NoValue; may contain UNKNOWN.
 
     Raises InvalidTemplatePropertyType for wrong arguments and InvalidTemplate for an unknown function.
     """
@@ -84,7 +80,7 @@ def condition_holds(name: str, scope: Scope) -> Any:
     """True, False or UNKNOWN of a named condition. Raises InvalidTemplateReference."""
     if name not in scope.conditions:
         raise invalid_reference(name, scope.where)
-    return _truth(scope.conditions[name], scope.at(f"Conditions.{name}"))
+    return _evaluate_condition(scope.conditions[name], scope.at(f"Conditions.{name}"))
 
 
 def _evaluate(expression: Any, scope: Scope) -> Any:
@@ -92,9 +88,9 @@ def _evaluate(expression: Any, scope: Scope) -> Any:
     if name is not None:
         return _call(name, expression[name], scope)
     if isinstance(expression, dict):
-        return {key: _evaluate(each, scope) for key, each in expression.items()}
+        return {key: _evaluate(item, scope) for key, item in expression.items()}
     if isinstance(expression, list):
-        return [_evaluate(each, scope) for each in expression]
+        return [_evaluate(item, scope) for item in expression]
     return expression
 
 
@@ -105,7 +101,7 @@ def _call(name: str, argument: Any, scope: Scope) -> Any:
     if function is None:
         raise invalid_template(f'Unknown function "{name}" (in {scope.where}).')
     value = without_no_value(_evaluate(argument, scope))
-    if holds_unknown(value):
+    if contains_unknown(value):
         return UNKNOWN
     try:
         return function(value)
@@ -144,12 +140,12 @@ def _if(argument: Any, scope: Scope) -> Any:
         raise property_type(
             scope.where, 'Arguments to "Fn::If" must be [condition, value if true, value if false]'
         )
-    verdict = _truth(argument[0], scope)
+    verdict = _evaluate_condition(argument[0], scope)
     return UNKNOWN if verdict is UNKNOWN else _evaluate(argument[1 if verdict else 2], scope)
 
 
-def _truth(expression: Any, scope: Scope) -> Any:
-    """A condition: its name, a boolean, or one of the logical functions."""
+def _evaluate_condition(expression: Any, scope: Scope) -> Any:
+    """Return a condition: its name, a boolean, or one of the logical functions."""
     if isinstance(expression, bool):
         return expression
     if isinstance(expression, str):
@@ -175,7 +171,7 @@ def _or(argument: Any, scope: Scope) -> Any:
 def _operands(name: str, argument: Any, scope: Scope) -> list[Any]:
     if not (isinstance(argument, list) and len(argument) >= 2):
         raise property_type(scope.where, f'Arguments to "{name}" must be a list of at least two conditions')
-    return [_truth(each, scope) for each in argument]
+    return [_evaluate_condition(item, scope) for item in argument]
 
 
 def _not(argument: Any, scope: Scope) -> Any:
@@ -183,7 +179,7 @@ def _not(argument: Any, scope: Scope) -> Any:
         if len(argument) != 1:
             raise property_type(scope.where, 'Arguments to "Fn::Not" must be one condition')
         argument = argument[0]
-    verdict = _truth(argument, scope)
+    verdict = _evaluate_condition(argument, scope)
     return UNKNOWN if verdict is UNKNOWN else not verdict
 
 
@@ -199,13 +195,13 @@ def _sub(argument: Any, scope: Scope) -> Any:
     values: dict[str, Any] = {}
     for literal, name in SUBSTITUTION.findall(text):
         if not literal:
-            values[name] = own[name] if name in own else _substituted(name, scope)
-    if holds_unknown(values):
+            values[name] = own[name] if name in own else _substitute_name(name, scope)
+    if contains_unknown(values):
         return UNKNOWN
     return SUBSTITUTION.sub(lambda match: f"${{{match[2]}}}" if match[1] else _text(values[match[2]]), text)
 
 
-def _substituted(name: str, scope: Scope) -> Any:
+def _substitute_name(name: str, scope: Scope) -> Any:
     resource, dot, attribute = name.partition(".")
     return scope.resources.attribute(resource, attribute) if dot else _ref(name, scope)
 
@@ -225,7 +221,7 @@ def _find_in_map(argument: Any, scope: Scope) -> Any:
         raise property_type(
             scope.where, 'Arguments to "Fn::FindInMap" must be [map, top-level key, second-level key]'
         )
-    if holds_unknown(keys):
+    if contains_unknown(keys):
         return UNKNOWN
     found: Any = scope.mappings
     for key in keys:
@@ -236,7 +232,7 @@ def _find_in_map(argument: Any, scope: Scope) -> Any:
 
 
 def _text(value: Any) -> str:
-    """A value as part of a text."""
+    """Return a value as part of a text."""
     if isinstance(value, str):
         return value
     return "" if value is None else json.dumps(value, ensure_ascii=False)
@@ -247,7 +243,7 @@ def _join(argument: Any) -> str:
     delimiter, items = argument
     _expect(isinstance(delimiter, str), "the delimiter must be a string")
     _expect(isinstance(items, list), "the values must be a list")
-    return str(delimiter.join(_text(each) for each in items))
+    return str(delimiter.join(_text(item) for item in items))
 
 
 def _select(argument: Any) -> Any:
@@ -270,7 +266,7 @@ def _select(argument: Any) -> Any:
 
 def _slice(index: str, items: list[Any]) -> list[Any]:
     try:
-        bounds = [int(each) if each.strip() else None for each in index.split(":")]
+        bounds = [int(item) if item.strip() else None for item in index.split(":")]
         return items[slice(*bounds)]
     except (ValueError, TypeError):
         raise _BadArgumentError(f"index {index!r} is not a range") from None
@@ -300,9 +296,9 @@ def _replace(argument: Any) -> str:
 def _list_merge(argument: Any) -> list[Any]:
     _expect(isinstance(argument, list), "expects a list of lists")
     merged: list[Any] = []
-    for each in argument:
-        _expect(isinstance(each, list), "expects a list of lists")
-        merged.extend(each)
+    for item in argument:
+        _expect(isinstance(item, list), "expects a list of lists")
+        merged.extend(item)
     return merged
 
 
@@ -343,7 +339,7 @@ def _contains(argument: Any) -> bool:
 
 def _any(argument: Any) -> bool:
     _expect(
-        isinstance(argument, list) and all(isinstance(each, bool) for each in argument), "expects booleans"
+        isinstance(argument, list) and all(isinstance(item, bool) for item in argument), "expects booleans"
     )
     return any(argument)
 
@@ -351,14 +347,14 @@ def _any(argument: Any) -> bool:
 def _add(argument: Any) -> Any:
     _expect(isinstance(argument, list) and len(argument) >= 2, "expects a list of at least two values")
     first = argument[0]
-    if all(isinstance(each, dict) for each in argument):
-        return {key: value for each in argument for key, value in each.items()}
-    same = all(isinstance(each, list) == isinstance(first, list) for each in argument)
-    numbers = all(isinstance(each, int | float) and not isinstance(each, bool) for each in argument)
+    if all(isinstance(item, dict) for item in argument):
+        return {key: value for item in argument for key, value in item.items()}
+    same = all(isinstance(item, list) == isinstance(first, list) for item in argument)
+    numbers = all(isinstance(item, int | float) and not isinstance(item, bool) for item in argument)
     _expect(numbers or (same and isinstance(first, list)), "expects all numbers, all lists or all maps")
     total = first
-    for each in argument[1:]:
-        total = total + each
+    for element in argument[1:]:
+        total = total + element
     return total
 
 
@@ -401,4 +397,3 @@ _EAGER: dict[str, Callable[[Any], Any]] = {
     "Fn::Str": _str,
 }
 FUNCTIONS = frozenset(_LAZY) | frozenset(_EAGER)
-"""Every supported function."""

@@ -1,7 +1,5 @@
 """Declared parameters: their schema, and the values that a caller passes."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping
@@ -61,33 +59,33 @@ class Parameter:
 
     @property
     def no_echo(self) -> bool:
-        """Whether its value is masked in answers."""
+        """True if its value is masked in answers."""
         return str(self.constraints.get("NoEcho", False)).lower() == "true"
 
     @property
     def has_default(self) -> bool:
-        """Whether the caller may omit it."""
+        """True if the caller may omit it."""
         return "Default" in self.constraints
 
     def read(self, text: Any) -> Any:
-        """The typed value that the caller sent, or the default. Raises StackValidationFailed."""
+        """Return the typed value that the caller sent, or the default. Raises StackValidationFailed."""
         value = _READERS[self.type](self, text)
         self._check(value)
         return value
 
-    def refused(self, why: str) -> ApiError:
-        """The error for an invalid value; ConstraintDescription replaces the reason if given."""
+    def invalid_value_error(self, why: str) -> ApiError:
+        """Return the error for an invalid value; ConstraintDescription replaces the reason if given."""
         reason = str(self.constraints.get("ConstraintDescription") or why)
         return validation_failed(f"Parameter '{self.name}' is invalid: {reason}")
 
     def _check(self, value: Any) -> None:
         items = value if self.type == "CommaDelimitedList" else [value]
         allowed = self.constraints.get("AllowedValues")
-        if allowed is not None and any(not _among(each, allowed) for each in items):
-            raise self.refused(f"{value!r} is not an allowed value {allowed}")
+        if allowed is not None and any(not _is_allowed(item, allowed) for item in items):
+            raise self.invalid_value_error(f"{value!r} is not an allowed value {allowed}")
         pattern = self.constraints.get("AllowedPattern")
-        if pattern is not None and any(re.fullmatch(str(pattern), str(each)) is None for each in items):
-            raise self.refused(f"it does not match pattern {pattern!r}")
+        if pattern is not None and any(re.fullmatch(str(pattern), str(item)) is None for item in items):
+            raise self.invalid_value_error(f"it does not match pattern {pattern!r}")
         if self.type == "Number":
             self._check_bounds(value, "MinValue", "MaxValue", "value")
         elif self.type != "Boolean":
@@ -96,9 +94,9 @@ class Parameter:
     def _check_bounds(self, measure: float, low: str, high: str, what: str) -> None:
         minimum, maximum = self.constraints.get(low), self.constraints.get(high)
         if minimum is not None and measure < float(minimum):
-            raise self.refused(f"its {what} {measure} is below the minimum {minimum}")
+            raise self.invalid_value_error(f"its {what} {measure} is below the minimum {minimum}")
         if maximum is not None and measure > float(maximum):
-            raise self.refused(f"its {what} {measure} is above the maximum {maximum}")
+            raise self.invalid_value_error(f"its {what} {measure} is above the maximum {maximum}")
 
 
 def declare(name: str, declaration: Any) -> Parameter:
@@ -144,14 +142,14 @@ def resolve(declared: Mapping[str, Parameter], given: Mapping[str, str]) -> dict
     return values
 
 
-def shown(parameter: Parameter, value: Any) -> str:
-    """A value as the API shows it: text, masked when NoEcho."""
+def display_value(parameter: Parameter, value: Any) -> str:
+    """Return a value as the API shows it: text, masked when NoEcho."""
     if parameter.no_echo:
         return MASK
     if isinstance(value, bool):
         return "true" if value else "false"
     if parameter.type == "CommaDelimitedList":
-        return ",".join(str(each) for each in value)
+        return ",".join(str(item) for item in value)
     return value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)
 
 
@@ -166,8 +164,8 @@ def _check_pattern(name: str, pattern: Any) -> None:
         ) from error
 
 
-def _among(value: Any, allowed: list[Any]) -> bool:
-    return value in allowed or str(value) in [str(each) for each in allowed]
+def _is_allowed(value: Any, allowed: list[Any]) -> bool:
+    return value in allowed or str(value) in [str(item) for item in allowed]
 
 
 def _number(value: Any) -> int | float | None:
@@ -190,29 +188,31 @@ def _read_string(parameter: Parameter, given: Any) -> str:
         return "true" if given else "false"
     if isinstance(given, str | int | float):
         return str(given)
-    raise parameter.refused("Value must be a string")
+    raise parameter.invalid_value_error("Value must be a string")
 
 
 def _read_number(parameter: Parameter, given: Any) -> int | float:
     number = _number(given)
     if number is None:
-        raise parameter.refused("Value is not a number")
+        raise parameter.invalid_value_error("Value is not a number")
     return number
 
 
 def _read_boolean(parameter: Parameter, given: Any) -> bool:
     text = str(given).lower()
     if text not in ("true", "false"):
-        raise parameter.refused(f'Unrecognized value "{given}", acceptable values are: true, false')
+        raise parameter.invalid_value_error(
+            f'Unrecognized value "{given}", acceptable values are: true, false'
+        )
     return text == "true"
 
 
 def _read_list(parameter: Parameter, given: Any) -> list[str]:
     if isinstance(given, list):
-        return [str(each) for each in given]
+        return [str(item) for item in given]
     if not isinstance(given, str):
-        raise parameter.refused("Value must be a comma-delimited list string")
-    return [each.strip() for each in given.split(",")] if given else []
+        raise parameter.invalid_value_error("Value must be a comma-delimited list string")
+    return [item.strip() for item in given.split(",")] if given else []
 
 
 def _read_json(parameter: Parameter, given: Any) -> Any:
@@ -221,9 +221,9 @@ def _read_json(parameter: Parameter, given: Any) -> Any:
         try:
             value = json.loads(given) if given else {}
         except ValueError as error:
-            raise parameter.refused("Value must be valid JSON") from error
+            raise parameter.invalid_value_error("Value must be valid JSON") from error
     if not isinstance(value, dict | list):
-        raise parameter.refused("Value must be a JSON object or array")
+        raise parameter.invalid_value_error("Value must be a JSON object or array")
     return value
 
 

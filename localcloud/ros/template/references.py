@@ -1,7 +1,5 @@
 """The names, attributes, conditions and functions in an expression."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from typing import Any
@@ -27,11 +25,11 @@ def follow_both(_condition: Any) -> bool | None:
 
 
 def references(expression: Any, choose: Chooser = follow_both) -> Iterator[Reference]:
-    """Every Ref, Fn::GetAtt and Fn::Sub name inside, in the branches that `choose` takes."""
+    """Return every Ref, Fn::GetAtt and Fn::Sub name inside, in the branches that `choose` takes."""
     name = function_of(expression)
     if name is None:
-        for each in _children(expression):
-            yield from references(each, choose)
+        for child in _children(expression):
+            yield from references(child, choose)
         return
     argument = expression[name]
     if name == "Ref" and isinstance(argument, str):
@@ -43,36 +41,38 @@ def references(expression: Any, choose: Chooser = follow_both) -> Iterator[Refer
     elif name == "Fn::Sub":
         yield from _substitutions(argument, choose)
     elif name == "Fn::If" and isinstance(argument, list) and len(argument) == 3:
-        verdict = choose(argument[0])
-        for each in argument[1:] if verdict is None else [argument[1 if verdict else 2]]:
-            yield from references(each, choose)
+        result = choose(argument[0])
+        for item in argument[1:] if result is None else [argument[1 if result else 2]]:
+            yield from references(item, choose)
     else:
         yield from references(argument, choose)
 
 
 def functions_used(expression: Any) -> Iterator[str]:
-    """Every function called inside."""
+    """Return every function called inside."""
     name = function_of(expression)
     if name is not None:
         yield name
-    for each in _children(expression):
-        yield from functions_used(each)
+    for child in _children(expression):
+        yield from functions_used(child)
 
 
 def conditions_used(expression: Any) -> Iterator[str]:
-    """Every condition named inside by a Fn::If, a logical function or `Condition`."""
+    """Return every condition named inside by a Fn::If, a logical function or `Condition`."""
     name = function_of(expression)
     if name in ("Fn::If", "Fn::And", "Fn::Or", "Fn::Not"):
         argument = expression[name]
         operands = argument if isinstance(argument, list) else [argument]
         yield from (
-            each for each in (operands[:1] if name == "Fn::If" else operands) if isinstance(each, str)
+            operand
+            for operand in (operands[:1] if name == "Fn::If" else operands)
+            if isinstance(operand, str)
         )
     if isinstance(expression, dict) and set(expression) == {"Condition"}:
         yield str(expression["Condition"])
         return
-    for each in _children(expression):
-        yield from conditions_used(each)
+    for child in _children(expression):
+        yield from conditions_used(child)
 
 
 def _substitutions(argument: Any, choose: Chooser) -> Iterator[Reference]:

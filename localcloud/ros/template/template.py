@@ -1,7 +1,5 @@
 """A template's sections, checked as far as possible without the resource types."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -98,11 +96,11 @@ def parse_template(text: str) -> Template:
     template = Template(
         body=body,
         description=_text(body, "Description"),
-        parameters={name: declare(name, each) for name, each in _section(body, "Parameters").items()},
+        parameters={name: declare(name, entry) for name, entry in _section(body, "Parameters").items()},
         mappings=_mappings(_section(body, "Mappings")),
         conditions=_section(body, "Conditions"),
-        resources={name: _resource(name, each) for name, each in _section(body, "Resources").items()},
-        outputs={name: _output(name, each) for name, each in _section(body, "Outputs").items()},
+        resources={name: _resource(name, entry) for name, entry in _section(body, "Resources").items()},
+        outputs={name: _output(name, entry) for name, entry in _section(body, "Outputs").items()},
     )
     _check_names(template)
     _check_functions(template)
@@ -152,7 +150,7 @@ def _text(body: Mapping[str, Any], name: str) -> str:
 
 def _mappings(section: Mapping[str, Any]) -> Mapping[str, Any]:
     for name, mapping in section.items():
-        if not isinstance(mapping, dict) or not all(isinstance(each, dict) for each in mapping.values()):
+        if not isinstance(mapping, dict) or not all(isinstance(item, dict) for item in mapping.values()):
             raise invalid_section(f"Mappings.{name}")
     return section
 
@@ -195,7 +193,7 @@ def _mapping(entry: Mapping[str, Any], key: str, name: str) -> Mapping[str, Any]
 
 def _names(value: Any, name: str) -> tuple[str, ...]:
     names = [] if value is None else value if isinstance(value, list) else [value]
-    if not all(isinstance(each, str) for each in names):
+    if not all(isinstance(name, str) for name in names):
         raise validation_failed(f"Resources.{name}.DependsOn must be a name or a list of names.")
     return tuple(names)
 

@@ -1,7 +1,5 @@
 """Two values that no template can contain: unknown yet, and omitted."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 
@@ -20,19 +18,18 @@ NO_VALUE: Final = _Marker("NO_VALUE")
 """The value of `ALIYUN::NoValue`: the property or list item with it is dropped."""
 
 
-def holds_unknown(value: Any) -> bool:
-    """Whether a value contains UNKNOWN."""
+def contains_unknown(value: Any) -> bool:
     if isinstance(value, dict):
-        return any(holds_unknown(each) for each in value.values())
+        return any(contains_unknown(item) for item in value.values())
     if isinstance(value, list):
-        return any(holds_unknown(each) for each in value)
+        return any(contains_unknown(item) for item in value)
     return value is UNKNOWN
 
 
 def without_no_value(value: Any) -> Any:
-    """The value without entries that are NO_VALUE."""
+    """Return the value without entries that are NO_VALUE."""
     if isinstance(value, dict):
-        return {key: without_no_value(each) for key, each in value.items() if each is not NO_VALUE}
+        return {key: without_no_value(item) for key, item in value.items() if item is not NO_VALUE}
     if isinstance(value, list):
-        return [without_no_value(each) for each in value if each is not NO_VALUE]
+        return [without_no_value(item) for item in value if item is not NO_VALUE]
     return value

@@ -1,13 +1,11 @@
 """ALIYUN::SLB::BackendServerAttachment."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, ClassVar
 
 from localcloud.core.errors import ApiError
 from localcloud.ros.properties import Property, Schema
-from localcloud.ros.types.base import Made, ResourceType, Step, ignore_gone
+from localcloud.ros.types.base import ResourceResult, ResourceType, Step, ignore_gone
 
 _DEFAULT_WEIGHT = 100
 
@@ -39,36 +37,39 @@ class BackendServerAttachment(ResourceType):
     }
     attributes = frozenset(["LoadBalancerId", "BackendServers"])
 
-    async def create(self, step: Step) -> Made:
-        """Add the machines to the load balancer."""
+    async def create(self, step: Step) -> ResourceResult:
         return await self._set(step, _servers(step.properties))
 
-    async def update(self, step: Step, changed: frozenset[str]) -> Made:  # noqa: ARG002
+    async def update(self, step: Step, changed: frozenset[str]) -> ResourceResult:  # noqa: ARG002
         """Set the backends of the load balancer to exactly those of the template."""
         return await self._set(step, _servers(step.properties))
 
     async def delete(self, step: Step) -> None:
-        """Remove the machines from the load balancer."""
         try:
             await self._set(step, [])
         except ApiError as error:
             ignore_gone(error)
 
-    async def _set(self, step: Step, servers: list[dict[str, Any]]) -> Made:
+    async def _set(self, step: Step, servers: list[dict[str, Any]]) -> ResourceResult:
         balancer = step.properties["LoadBalancerId"]
         await self.network.set_backend_servers(balancer, servers)
-        return Made(step.physical_id or balancer, {"LoadBalancerId": balancer, "BackendServers": servers})
+        return ResourceResult(
+            step.physical_id or balancer, {"LoadBalancerId": balancer, "BackendServers": servers}
+        )
 
 
 def _servers(properties: Mapping[str, Any]) -> list[dict[str, Any]]:
-    """The machines with their weights; a duplicate in one request is ignored."""
+    """Return the machines with their weights; a duplicate in one request is ignored."""
     listed = properties.get("BackendServers")
     if listed is None:
         ids = properties.get("BackendServerList", [])
         weights = list(properties.get("BackendServerWeightList", [])) or [_DEFAULT_WEIGHT]
         # Resource type reference: a short list of weights is filled up with its last one.
         weights += [weights[-1]] * (len(ids) - len(weights))
-        listed = [{"ServerId": each, "Weight": weight} for each, weight in zip(ids, weights, strict=False)]
+        listed = [
+            {"ServerId": identifier, "Weight": weight}
+            for identifier, weight in zip(ids, weights, strict=False)
+        ]
     by_id: dict[str, int] = {}
     for server in listed:
         by_id.setdefault(server["ServerId"], server["Weight"])

@@ -1,7 +1,5 @@
 """Resource types: a schema of properties, attributes, and create, update, delete."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -48,15 +46,15 @@ class Step:
     attributes: Mapping[str, Any] = field(default_factory=dict)
 
     def all_tags(self) -> Tags:
-        """The stack's tags and the resource's own, which take precedence."""
-        merged = {each["Key"]: each.get("Value", "") for each in self.tags}
-        merged.update({each["Key"]: each.get("Value", "") for each in self.properties.get("Tags", [])})
+        """Return the stack's tags and the resource's own, which take precedence."""
+        merged = {tag["Key"]: tag.get("Value", "") for tag in self.tags}
+        merged.update({tag["Key"]: tag.get("Value", "") for tag in self.properties.get("Tags", [])})
         return [{"Key": key, "Value": value} for key, value in merged.items()]
 
 
 @dataclass(frozen=True)
-class Made:
-    """The result of a create or update."""
+class ResourceResult:
+    """The result of a create or update: the physical ID and the attributes."""
 
     physical_id: str
     attributes: Mapping[str, Any] = field(default_factory=dict)
@@ -81,14 +79,14 @@ class ResourceType(ABC):
         self.context = services.context
 
     def check(self, properties: Mapping[str, Any]) -> str | None:  # noqa: ARG002
-        """Why these properties are not valid together, or None. Values may be UNKNOWN."""
+        """Return why these properties are not valid together, or None. Values may be UNKNOWN."""
         return None
 
     @abstractmethod
-    async def create(self, step: Step) -> Made:
+    async def create(self, step: Step) -> ResourceResult:
         """Create the resource, or find the one that an earlier attempt with this token created."""
 
-    async def update(self, step: Step, changed: frozenset[str]) -> Made:
+    async def update(self, step: Step, changed: frozenset[str]) -> ResourceResult:
         """Update the resource to `step.properties`; only called when every changed property is updatable."""
         raise NotImplementedError(f"{self.name} declares updatable properties {sorted(changed)} only in part")
 
@@ -98,13 +96,13 @@ class ResourceType(ABC):
 
 
 def tags_property() -> Property:
-    """The `Tags` property: at most 20 pairs, Key required."""
+    """Return the `Tags` property: at most 20 pairs, Key required."""
     pair = {"Key": Property(required=True, minimum=1, maximum=128), "Value": Property(maximum=128)}
     return Property("list", maximum=20, items=Property("map", fields=pair))
 
 
 def not_emulated(*names: str) -> dict[str, Property]:
-    """Real properties without effect in this cloud."""
+    """Declare real properties that this cloud does not emulate."""
     return {name: Property("any", emulated=False) for name in names}
 
 

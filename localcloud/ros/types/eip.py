@@ -1,12 +1,17 @@
 """ALIYUN::VPC::EIP."""
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from localcloud.core.errors import ApiError
 from localcloud.ros.properties import Property, Schema
-from localcloud.ros.types.base import Made, ResourceType, Step, ignore_gone, not_emulated, tags_property
+from localcloud.ros.types.base import (
+    ResourceResult,
+    ResourceType,
+    Step,
+    ignore_gone,
+    not_emulated,
+    tags_property,
+)
 
 # Resource type reference: default bandwidth in Mbit/s and billing.
 _DEFAULT_BANDWIDTH = 5
@@ -32,8 +37,7 @@ class Eip(ResourceType):
     }
     attributes = frozenset(["AllocationId", "EipAddress", "Isp"])
 
-    async def create(self, step: Step) -> Made:
-        """Allocate the address."""
+    async def create(self, step: Step) -> ResourceResult:
         eip = await self.network.allocate_eip(
             name=step.properties.get("Name", ""),
             bandwidth=step.properties.get("Bandwidth", _DEFAULT_BANDWIDTH),
@@ -41,7 +45,7 @@ class Eip(ResourceType):
             tags=step.all_tags(),
             token=step.token,
         )
-        return Made(
+        return ResourceResult(
             eip["AllocationId"],
             {
                 "AllocationId": eip["AllocationId"],
@@ -51,7 +55,6 @@ class Eip(ResourceType):
         )
 
     async def delete(self, step: Step) -> None:
-        """Release the address."""
         try:
             await self.network.release_eip(step.physical_id)
         except ApiError as error:

@@ -1,13 +1,11 @@
 """ALIYUN::SLB::Listener."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, ClassVar
 
 from localcloud.core.errors import ApiError
 from localcloud.ros.properties import Property, Schema
-from localcloud.ros.types.base import Made, ResourceType, Step, ignore_gone, not_emulated
+from localcloud.ros.types.base import ResourceResult, ResourceType, Step, ignore_gone, not_emulated
 
 _HEALTH_CHECK = {
     "Switch": Property(allowed=("on", "off")),
@@ -60,8 +58,7 @@ class Listener(ResourceType):
             return "BackendServerPort must be specified when no VServerGroupId is"
         return None
 
-    async def create(self, step: Step) -> Made:
-        """Open the port."""
+    async def create(self, step: Step) -> ResourceResult:
         properties = step.properties
         balancer, port = properties["LoadBalancerId"], properties["ListenerPort"]
         check = properties.get("HealthCheck", {})
@@ -75,13 +72,12 @@ class Listener(ResourceType):
             bandwidth=properties["Bandwidth"],
         )
         listening = [{"ListenerPort": port, "ListenerProtocol": properties["Protocol"]}]
-        return Made(
+        return ResourceResult(
             f"{balancer}:{properties['Protocol']}:{port}",
             {"LoadBalancerId": balancer, "ListenerPortsAndProtocol": listening},
         )
 
     async def delete(self, step: Step) -> None:
-        """Close the port."""
         try:
             await self.network.delete_listener(
                 step.properties["LoadBalancerId"], step.properties["ListenerPort"]

@@ -1,14 +1,19 @@
 """ALIYUN::SLB::LoadBalancer (CLB)."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, ClassVar
 
 from localcloud.core.errors import ApiError
 from localcloud.ros.properties import Property, Schema
 from localcloud.ros.template.values import UNKNOWN
-from localcloud.ros.types.base import Made, ResourceType, Step, ignore_gone, not_emulated, tags_property
+from localcloud.ros.types.base import (
+    ResourceResult,
+    ResourceType,
+    Step,
+    ignore_gone,
+    not_emulated,
+    tags_property,
+)
 
 
 class LoadBalancer(ResourceType):
@@ -59,8 +64,7 @@ class LoadBalancer(ResourceType):
             return "VSwitchId must be specified when AddressType is intranet: the classic network is closed"
         return None
 
-    async def create(self, step: Step) -> Made:
-        """Create the load balancer."""
+    async def create(self, step: Step) -> ResourceResult:
         properties = step.properties
         if charge_type(properties) != "PayByCLCU":
             # On sale until 2025-06-01. The code of the real CLB is not documented.
@@ -80,7 +84,7 @@ class LoadBalancer(ResourceType):
             token=step.token,
         )
         vswitch_id = properties.get("VSwitchId", "")
-        return Made(
+        return ResourceResult(
             balancer["LoadBalancerId"],
             {
                 "LoadBalancerId": balancer["LoadBalancerId"],

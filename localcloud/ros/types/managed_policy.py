@@ -1,13 +1,11 @@
 """ALIYUN::RAM::ManagedPolicy and ALIYUN::RAM::AttachPolicyToRole."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, ClassVar
 
 from localcloud.core.errors import ApiError
 from localcloud.ros.properties import Property, Schema
-from localcloud.ros.types.base import Made, ResourceType, Step, ignore_gone, not_emulated
+from localcloud.ros.types.base import ResourceResult, ResourceType, Step, ignore_gone, not_emulated
 from localcloud.ros.types.policy_document import policy_document
 
 
@@ -31,8 +29,7 @@ class ManagedPolicy(ResourceType):
             return None
         return "PolicyDocument must be specified"
 
-    async def create(self, step: Step) -> Made:
-        """Create the policy and attach it."""
+    async def create(self, step: Step) -> ResourceResult:
         name = step.properties["PolicyName"]
         await self.ram.create_policy(
             name, _document(step), step.properties.get("Description", ""), token=step.token
@@ -43,15 +40,13 @@ class ManagedPolicy(ResourceType):
         except ApiError:
             await self.delete(step)
             raise
-        return Made(name, {"PolicyName": name})
+        return ResourceResult(name, {"PolicyName": name})
 
-    async def update(self, step: Step, changed: frozenset[str]) -> Made:  # noqa: ARG002
-        """Replace the document."""
+    async def update(self, step: Step, changed: frozenset[str]) -> ResourceResult:  # noqa: ARG002
         await self.ram.update_policy(step.physical_id, _document(step))
-        return Made(step.physical_id, step.attributes)
+        return ResourceResult(step.physical_id, step.attributes)
 
     async def delete(self, step: Step) -> None:
-        """Detach and remove the policy."""
         name = step.properties["PolicyName"]
         for role in step.properties.get("Roles", []):
             await _detach(self, "Custom", name, role)
@@ -71,15 +66,13 @@ class AttachPolicyToRole(ResourceType):
         "RoleName": Property(required=True),
     }
 
-    async def create(self, step: Step) -> Made:
-        """Attach."""
+    async def create(self, step: Step) -> ResourceResult:
         await self.ram.attach_policy_to_role(
             step.properties["PolicyType"], step.properties["PolicyName"], step.properties["RoleName"]
         )
-        return Made(step.properties["PolicyName"])
+        return ResourceResult(step.properties["PolicyName"])
 
     async def delete(self, step: Step) -> None:
-        """Detach."""
         await _detach(
             self, step.properties["PolicyType"], step.properties["PolicyName"], step.properties["RoleName"]
         )

@@ -1,12 +1,17 @@
 """ALIYUN::VPC::NatGateway."""
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from localcloud.core.errors import ApiError
 from localcloud.ros.properties import Property, Schema
-from localcloud.ros.types.base import Made, ResourceType, Step, ignore_gone, not_emulated, tags_property
+from localcloud.ros.types.base import (
+    ResourceResult,
+    ResourceType,
+    Step,
+    ignore_gone,
+    not_emulated,
+    tags_property,
+)
 
 
 class NatGateway(ResourceType):
@@ -30,8 +35,7 @@ class NatGateway(ResourceType):
     }
     attributes = frozenset(["NatGatewayId", "SNatTableId", "ForwardTableId"])
 
-    async def create(self, step: Step) -> Made:
-        """Create the gateway."""
+    async def create(self, step: Step) -> ResourceResult:
         gateway = await self.network.create_nat_gateway(
             vpc_id=step.properties["VpcId"],
             vswitch_id=step.properties["VSwitchId"],
@@ -39,7 +43,7 @@ class NatGateway(ResourceType):
             tags=step.all_tags(),
             token=step.token,
         )
-        return Made(
+        return ResourceResult(
             gateway["NatGatewayId"],
             {
                 "NatGatewayId": gateway["NatGatewayId"],
@@ -48,23 +52,23 @@ class NatGateway(ResourceType):
             },
         )
 
-    async def update(self, step: Step, changed: frozenset[str]) -> Made:  # noqa: ARG002
+    async def update(self, step: Step, changed: frozenset[str]) -> ResourceResult:  # noqa: ARG002
         """DeletionForce only affects a later delete."""
-        return Made(step.physical_id, step.attributes)
+        return ResourceResult(step.physical_id, step.attributes)
 
     async def delete(self, step: Step) -> None:
         """Remove the gateway; with DeletionForce its entries and elastic addresses are released first."""
         try:
             if step.properties.get("DeletionForce"):
-                await self._let_go(step)
+                await self._release_dependents(step)
             await self.network.delete_nat_gateway(step.physical_id)
         except ApiError as error:
             ignore_gone(error)
 
-    async def _let_go(self, step: Step) -> None:
+    async def _release_dependents(self, step: Step) -> None:
         table = step.attributes["SNatTableId"]
-        for entry in self.network.nat_gateways.entries.all(lambda each: bool(each["SnatTableId"] == table)):
+        for entry in self.network.nat_gateways.entries.all(lambda entry: bool(entry["SnatTableId"] == table)):
             await self.network.delete_snat_entry(entry["SnatEntryId"])
         gateway = step.physical_id
-        for eip in self.network.elastic.eips.all(lambda each: bool(each["InstanceId"] == gateway)):
+        for eip in self.network.elastic.eips.all(lambda eip: bool(eip["InstanceId"] == gateway)):
             await self.network.unassociate_eip(eip["AllocationId"])

@@ -1,7 +1,5 @@
 """The schema of a RAM policy document inside a template."""
 
-from __future__ import annotations
-
 from localcloud.ros.properties import Property
 
 _STATEMENT = {
@@ -15,7 +13,7 @@ _STATEMENT = {
 
 
 def policy_document(*, required: bool = False, updatable: bool = False) -> Property:
-    """A map of Version and Statement; RAM checks the statements."""
+    """Return a map of Version and Statement; RAM checks the statements."""
     return Property(
         "map",
         required=required,

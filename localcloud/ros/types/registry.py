@@ -1,7 +1,5 @@
 """All resource types by name."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from localcloud.core.errors import ApiError
@@ -46,9 +44,9 @@ class Registry:
     """The types that this cloud emulates."""
 
     def __init__(self, services: Services, signals: Signals) -> None:
-        made: list[ResourceType] = [each(services) for each in _PLAIN]
+        made: list[ResourceType] = [plain(services) for plain in _PLAIN]
         made += [WaitCondition(services, signals), WaitConditionHandle(services, signals)]
-        self._types: Mapping[str, ResourceType] = {each.name: each for each in made}
+        self._types: Mapping[str, ResourceType] = {entry.name: entry for entry in made}
 
     def find(self, name: str) -> ResourceType:
         """The type of that name. Raises StackValidationFailed, as ROS does for a type it does not know."""

@@ -1,12 +1,17 @@
 """ALIYUN::RAM::Role."""
 
-from __future__ import annotations
-
 from typing import Any, ClassVar
 
 from localcloud.core.errors import ApiError
 from localcloud.ros.properties import Property, Schema
-from localcloud.ros.types.base import Made, ResourceType, Step, ignore_gone, not_emulated, tags_property
+from localcloud.ros.types.base import (
+    ResourceResult,
+    ResourceType,
+    Step,
+    ignore_gone,
+    not_emulated,
+    tags_property,
+)
 from localcloud.ros.types.policy_document import policy_document
 
 # Resource type reference: default seconds.
@@ -47,7 +52,7 @@ class Role(ResourceType):
     }
     attributes = frozenset(["RoleId", "RoleName", "Arn"])
 
-    async def create(self, step: Step) -> Made:
+    async def create(self, step: Step) -> ResourceResult:
         """Create the role, then its policies, then the attachments."""
         name = step.properties["RoleName"]
         role = await self.ram.create_role(
@@ -63,9 +68,9 @@ class Role(ResourceType):
         except ApiError:
             await self.delete(step)
             raise
-        return Made(name, {"RoleId": role["RoleId"], "RoleName": name, "Arn": role["Arn"]})
+        return ResourceResult(name, {"RoleId": role["RoleId"], "RoleName": name, "Arn": role["Arn"]})
 
-    async def update(self, step: Step, changed: frozenset[str]) -> Made:  # noqa: ARG002
+    async def update(self, step: Step, changed: frozenset[str]) -> ResourceResult:  # noqa: ARG002
         """Change trust, description and session length."""
         await self.ram.update_role(
             step.physical_id,
@@ -73,14 +78,14 @@ class Role(ResourceType):
             step.properties.get("Description", ""),
             step.properties.get("MaxSessionDuration", _DEFAULT_SESSION),
         )
-        return Made(step.physical_id, step.attributes)
+        return ResourceResult(step.physical_id, step.attributes)
 
     async def delete(self, step: Step) -> None:
         """Remove the role with what the template gave it; other policies only with DeletionForce."""
         name = step.properties["RoleName"]
         try:
             role = await self.ram.get_role(name)
-            own = {("Custom", each["PolicyName"]) for each in step.properties.get("Policies", [])}
+            own = {("Custom", policy["PolicyName"]) for policy in step.properties.get("Policies", [])}
             for policy_type, policy_name in list(role["Policies"]):
                 listed = policy_name in step.properties.get("PolicyAttachments", {}).get(policy_type, [])
                 if listed or (policy_type, policy_name) in own or step.properties.get("DeletionForce"):

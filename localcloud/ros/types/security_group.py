@@ -1,14 +1,12 @@
 """ALIYUN::ECS::SecurityGroup."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, ClassVar
 
 from localcloud.core.errors import ApiError
 from localcloud.ros.properties import Property, Schema
-from localcloud.ros.types.base import Made, ResourceType, Step, ignore_gone, tags_property
-from localcloud.ros.types.security_group_rule import EGRESS, INGRESS, rule_peer_missing, security_rule
+from localcloud.ros.types.base import ResourceResult, ResourceType, Step, ignore_gone, tags_property
+from localcloud.ros.types.security_group_rule import EGRESS, INGRESS, check_rule_peer, security_rule
 
 
 class SecurityGroup(ResourceType):
@@ -34,12 +32,11 @@ class SecurityGroup(ResourceType):
         for direction in ("Ingress", "Egress"):
             rules = properties.get(f"SecurityGroup{direction}", [])
             for rule in rules if isinstance(rules, list) else []:
-                if problem := rule_peer_missing(rule, direction):
+                if problem := check_rule_peer(rule, direction):
                     return problem
         return None
 
-    async def create(self, step: Step) -> Made:
-        """Create the group with its rules."""
+    async def create(self, step: Step) -> ResourceResult:
         group = await self.network.create_security_group(
             vpc_id=step.properties["VpcId"],
             name=step.properties.get("SecurityGroupName", ""),
@@ -50,15 +47,14 @@ class SecurityGroup(ResourceType):
         )
         group_id = group["SecurityGroupId"]
         name = step.properties.get("SecurityGroupName", "")
-        return Made(group_id, {"SecurityGroupId": group_id, "SecurityGroupName": name})
+        return ResourceResult(group_id, {"SecurityGroupId": group_id, "SecurityGroupName": name})
 
-    async def update(self, step: Step, changed: frozenset[str]) -> Made:  # noqa: ARG002
+    async def update(self, step: Step, changed: frozenset[str]) -> ResourceResult:  # noqa: ARG002
         """Replace the group's rules with those of the template."""
         await self.network.set_security_group_rules(step.physical_id, _rules(step.properties))
-        return Made(step.physical_id, step.attributes)
+        return ResourceResult(step.physical_id, step.attributes)
 
     async def delete(self, step: Step) -> None:
-        """Remove the group."""
         try:
             await self.network.delete_security_group(step.physical_id)
         except ApiError as error:

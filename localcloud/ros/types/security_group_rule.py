@@ -1,13 +1,11 @@
 """ALIYUN::ECS::SecurityGroupIngress and SecurityGroupEgress, and the rule schema that groups share."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, ClassVar
 
 from localcloud.core.errors import ApiError
 from localcloud.ros.properties import Property, Schema
-from localcloud.ros.types.base import Made, ResourceType, Step, ignore_gone, not_emulated
+from localcloud.ros.types.base import ResourceResult, ResourceType, Step, ignore_gone, not_emulated
 
 _COMMON: Schema = {
     "IpProtocol": Property(required=True, allowed=("tcp", "udp", "icmp", "gre", "all", "icmpv6")),
@@ -24,7 +22,6 @@ INGRESS: Schema = {
     **not_emulated("DestCidrIp", "Ipv6DestCidrIp", "Ipv6SourceCidrIp", "SourceGroupOwnerAccount"),
     **not_emulated("SourceGroupOwnerId", "SourcePortRange", "SourcePrefixListId"),
 }
-"""Properties of one ingress rule."""
 EGRESS: Schema = {
     **_COMMON,
     "DestCidrIp": Property(),
@@ -32,20 +29,19 @@ EGRESS: Schema = {
     **not_emulated("DestGroupOwnerAccount", "DestGroupOwnerId", "DestPrefixListId", "Ipv6DestCidrIp"),
     **not_emulated("Ipv6SourceCidrIp", "SourceCidrIp", "SourcePortRange"),
 }
-"""Properties of one egress rule."""
 
 _PEERS = {"Ingress": ("SourceCidrIp", "SourceGroupId"), "Egress": ("DestCidrIp", "DestGroupId")}
 
 
-def rule_peer_missing(rule: Any, direction: str) -> str | None:
-    """What is wrong with a rule's peer, or None."""
+def check_rule_peer(rule: Any, direction: str) -> str | None:
+    """Return what is wrong with a rule's source or destination, or None."""
     if not isinstance(rule, dict) or any(rule.get(name) for name in _PEERS[direction]):
         return None
     return f"SecurityGroup{direction}: one of {' and '.join(_PEERS[direction])} must be specified"
 
 
 def security_rule(properties: Mapping[str, Any], direction: str) -> dict[str, Any]:
-    """A rule as the network keeps it: the reference's properties with their defaults, and a direction."""
+    """A rule as the network stores it: the reference's properties with their defaults, and a direction."""
     rule = {name: properties[name] for name in (*_COMMON, *_PEERS[direction]) if name in properties}
     return {"Policy": "accept", "Priority": 1, **rule, "Direction": direction.lower()}
 
@@ -56,24 +52,23 @@ class _Rule(ResourceType):
     direction: ClassVar[str]
 
     def check(self, properties: Mapping[str, Any]) -> str | None:
-        """A rule needs a peer."""
-        return rule_peer_missing(dict(properties), self.direction)
+        """Return a rule needs a peer."""
+        return check_rule_peer(dict(properties), self.direction)
 
-    async def create(self, step: Step) -> Made:
+    async def create(self, step: Step) -> ResourceResult:
         """Add the rule; adding it twice has no further effect."""
         group_id = step.properties["SecurityGroupId"]
         rule = security_rule(step.properties, self.direction)
         rules = self._rules_of(group_id)
         if rule not in rules:
             await self.network.set_security_group_rules(group_id, [*rules, rule])
-        return Made(step.logical_id)
+        return ResourceResult(step.logical_id)
 
     async def delete(self, step: Step) -> None:
-        """Remove the rule."""
         group_id = step.properties["SecurityGroupId"]
         rule = security_rule(step.properties, self.direction)
         try:
-            rules = [each for each in self._rules_of(group_id) if each != rule]
+            rules = [item for item in self._rules_of(group_id) if item != rule]
             await self.network.set_security_group_rules(group_id, rules)
         except ApiError as error:
             ignore_gone(error)
@@ -84,16 +79,12 @@ class _Rule(ResourceType):
 
 
 class SecurityGroupIngress(_Rule):
-    """An ingress rule."""
-
     name = "ALIYUN::ECS::SecurityGroupIngress"
     direction = "Ingress"
     properties: ClassVar[Schema] = {**INGRESS, "SecurityGroupId": Property(required=True)}
 
 
 class SecurityGroupEgress(_Rule):
-    """An egress rule."""
-
     name = "ALIYUN::ECS::SecurityGroupEgress"
     direction = "Egress"
     properties: ClassVar[Schema] = {**EGRESS, "SecurityGroupId": Property(required=True)}

@@ -1,13 +1,11 @@
 """ALIYUN::VPC::SnatEntry and the older ALIYUN::ECS::SNatEntry."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, ClassVar
 
 from localcloud.core.errors import ApiError
 from localcloud.ros.properties import Property, Schema
-from localcloud.ros.types.base import Made, ResourceType, Step, ignore_gone, not_emulated
+from localcloud.ros.types.base import ResourceResult, ResourceType, Step, ignore_gone, not_emulated
 
 
 class SnatEntry(ResourceType):
@@ -27,8 +25,7 @@ class SnatEntry(ResourceType):
         """A source is required."""
         return None if properties.get("SourceVSwitchIds") else "SourceVSwitchIds must be specified"
 
-    async def create(self, step: Step) -> Made:
-        """Create the entries."""
+    async def create(self, step: Step) -> ResourceResult:
         made = await self.network.create_snat_entry(
             snat_table_id=step.properties["SnatTableId"],
             vswitch_ids=step.properties["SourceVSwitchIds"],
@@ -36,10 +33,9 @@ class SnatEntry(ResourceType):
             token=step.token,
         )
         entry_ids = list(made["SnatEntryIds"])
-        return Made(",".join(entry_ids), {"SnatEntryIds": entry_ids})
+        return ResourceResult(",".join(entry_ids), {"SnatEntryIds": entry_ids})
 
     async def delete(self, step: Step) -> None:
-        """Remove the entries."""
         for entry_id in step.attributes.get("SnatEntryIds", []):
             try:
                 await self.network.delete_snat_entry(entry_id)
@@ -64,8 +60,7 @@ class EcsSnatEntry(ResourceType):
         """A source is required."""
         return None if properties.get("SourceVSwitchId") else "SourceVSwitchId must be specified"
 
-    async def create(self, step: Step) -> Made:
-        """Create the entry."""
+    async def create(self, step: Step) -> ResourceResult:
         made = await self.network.create_snat_entry(
             snat_table_id=step.properties["SNatTableId"],
             vswitch_ids=[step.properties["SourceVSwitchId"]],
@@ -73,10 +68,9 @@ class EcsSnatEntry(ResourceType):
             token=step.token,
         )
         (entry_id,) = made["SnatEntryIds"]
-        return Made(entry_id, {"SNatEntryId": entry_id})
+        return ResourceResult(entry_id, {"SNatEntryId": entry_id})
 
     async def delete(self, step: Step) -> None:
-        """Remove the entry."""
         try:
             await self.network.delete_snat_entry(step.physical_id)
         except ApiError as error:

@@ -1,12 +1,17 @@
 """ALIYUN::ECS::VPC."""
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from localcloud.core.errors import ApiError
 from localcloud.ros.properties import Property, Schema
-from localcloud.ros.types.base import Made, ResourceType, Step, ignore_gone, not_emulated, tags_property
+from localcloud.ros.types.base import (
+    ResourceResult,
+    ResourceType,
+    Step,
+    ignore_gone,
+    not_emulated,
+    tags_property,
+)
 
 # Resource type reference: the default range of a VPC.
 _DEFAULT_CIDR = "172.16.0.0/12"
@@ -26,8 +31,7 @@ class Vpc(ResourceType):
     }
     attributes = frozenset(["VpcId", "VpcName", "VRouterId", "RouteTableId"])
 
-    async def create(self, step: Step) -> Made:
-        """Create the VPC."""
+    async def create(self, step: Step) -> ResourceResult:
         vpc = await self.network.create_vpc(
             name=step.properties.get("VpcName", ""),
             cidr=step.properties.get("CidrBlock", _DEFAULT_CIDR),
@@ -35,7 +39,7 @@ class Vpc(ResourceType):
             tags=step.all_tags(),
             token=step.token,
         )
-        return Made(
+        return ResourceResult(
             vpc["VpcId"],
             {
                 "VpcId": vpc["VpcId"],
@@ -46,7 +50,6 @@ class Vpc(ResourceType):
         )
 
     async def delete(self, step: Step) -> None:
-        """Remove the VPC."""
         try:
             await self.network.delete_vpc(step.physical_id)
         except ApiError as error:

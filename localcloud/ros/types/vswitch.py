@@ -1,12 +1,17 @@
 """ALIYUN::ECS::VSwitch."""
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from localcloud.core.errors import ApiError
 from localcloud.ros.properties import Property, Schema
-from localcloud.ros.types.base import Made, ResourceType, Step, ignore_gone, not_emulated, tags_property
+from localcloud.ros.types.base import (
+    ResourceResult,
+    ResourceType,
+    Step,
+    ignore_gone,
+    not_emulated,
+    tags_property,
+)
 
 
 class VSwitch(ResourceType):
@@ -24,8 +29,7 @@ class VSwitch(ResourceType):
     }
     attributes = frozenset(["VSwitchId", "VSwitchName", "CidrBlock"])
 
-    async def create(self, step: Step) -> Made:
-        """Create the vSwitch."""
+    async def create(self, step: Step) -> ResourceResult:
         vswitch = await self.network.create_vswitch(
             vpc_id=step.properties["VpcId"],
             zone_id=step.properties["ZoneId"],
@@ -34,7 +38,7 @@ class VSwitch(ResourceType):
             tags=step.all_tags(),
             token=step.token,
         )
-        return Made(
+        return ResourceResult(
             vswitch["VSwitchId"],
             {
                 "VSwitchId": vswitch["VSwitchId"],
@@ -44,7 +48,6 @@ class VSwitch(ResourceType):
         )
 
     async def delete(self, step: Step) -> None:
-        """Remove the vSwitch."""
         try:
             await self.network.delete_vswitch(step.physical_id)
         except ApiError as error:

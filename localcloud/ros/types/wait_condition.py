@@ -4,8 +4,6 @@ Signals come by the SignalResource call. The link-local address that a real hand
 served here, so a handle offers no such attribute.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from datetime import timedelta
@@ -14,7 +12,7 @@ from typing import ClassVar
 from localcloud.core.errors import ApiError
 from localcloud.ros.properties import Property, Schema
 from localcloud.ros.signals import Signals
-from localcloud.ros.types.base import Made, ResourceType, Services, Step
+from localcloud.ros.types.base import ResourceResult, ResourceType, Services, Step
 
 
 class WaitConditionHandle(ResourceType):
@@ -30,9 +28,9 @@ class WaitConditionHandle(ResourceType):
         super().__init__(services)
         self._signals = signals
 
-    async def create(self, step: Step) -> Made:
-        """Only an id."""
-        return Made(f"{step.stack_id}-{step.logical_id}-{step.token}")
+    async def create(self, step: Step) -> ResourceResult:
+        """Return a handle consists only of an ID."""
+        return ResourceResult(f"{step.stack_id}-{step.logical_id}-{step.token}")
 
     async def delete(self, step: Step) -> None:
         """Delete the signals."""
@@ -57,36 +55,36 @@ class WaitCondition(ResourceType):
         super().__init__(services)
         self._signals = signals
 
-    async def create(self, step: Step) -> Made:
+    async def create(self, step: Step) -> ResourceResult:
         """Wait; the time counts from the first start, also across a restart of the cloud."""
         deadline = step.started + timedelta(seconds=step.properties["Timeout"])
         remaining = (deadline - self.context.now()).total_seconds()
         wanted = step.properties.get("Count", 1)
         try:
             async with asyncio.timeout(max(remaining, 0)):
-                while not self._enough(step.properties["Handle"], wanted):
+                while not self._has_enough_signals(step.properties["Handle"], wanted):
                     await self._signals.next_arrival(step.properties["Handle"])
         except TimeoutError:
             received = len(self._signals.of(step.properties["Handle"]))
             raise ApiError(
                 400, "WaitConditionTimeout", f"{received} of {wanted} received. Timed out."
             ) from None
-        return Made(step.logical_id, self._outcome(step.properties["Handle"]))
+        return ResourceResult(step.logical_id, self._outcome(step.properties["Handle"]))
 
     async def delete(self, step: Step) -> None:
         """There is nothing to remove."""
 
-    def _enough(self, handle: str, wanted: int) -> bool:
+    def _has_enough_signals(self, handle: str, wanted: int) -> bool:
         signals = self._signals.of(handle)
-        failures = [each["Data"] for each in signals if each["Status"] == "FAILURE"]
+        failures = [signal["Data"] for signal in signals if signal["Status"] == "FAILURE"]
         if failures:
             raise ApiError(400, "WaitConditionFailure", "; ".join(failures) or "A failure was signalled.")
-        return len([each for each in signals if each["Status"] == "SUCCESS"]) >= wanted
+        return len([signal for signal in signals if signal["Status"] == "SUCCESS"]) >= wanted
 
     def _outcome(self, handle: str) -> dict[str, str]:
         signals = self._signals.of(handle)
-        data = {each["UniqueId"]: each["Data"] for each in signals if each["Status"] == "SUCCESS"}
-        warnings = {each["UniqueId"]: each["Data"] for each in signals if each["Status"] == "WARNING"}
+        data = {signal["UniqueId"]: signal["Data"] for signal in signals if signal["Status"] == "SUCCESS"}
+        warnings = {signal["UniqueId"]: signal["Data"] for signal in signals if signal["Status"] == "WARNING"}
         return {
             "Data": json.dumps(data),
             "ErrorData": json.dumps(warnings),

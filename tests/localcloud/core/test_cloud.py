@@ -14,18 +14,18 @@ from localcloud.oss.storage import ObjectStorage
 
 
 class Part:
-    def __init__(self, name: str, told: list[str], fails: bool = False) -> None:
+    def __init__(self, name: str, events: list[str], fails: bool = False) -> None:
         self._name = name
-        self._told = told
+        self._events = events
         self._fails = fails
 
     async def start(self) -> None:
-        self._told.append(f"start {self._name}")
+        self._events.append(f"start {self._name}")
         if self._fails:
             raise RuntimeError("cannot start")
 
     async def stop(self) -> None:
-        self._told.append(f"stop {self._name}")
+        self._events.append(f"stop {self._name}")
 
 
 def _cloud(state_dir: Path, parts: list[Part]) -> tuple[Cloud, Context]:
@@ -34,24 +34,24 @@ def _cloud(state_dir: Path, parts: list[Part]) -> tuple[Cloud, Context]:
 
 
 async def test_parts_stop_in_reverse_order(tmp_path: Path) -> None:
-    told: list[str] = []
-    cloud, _ = _cloud(tmp_path, [Part("a", told), Part("b", told)])
+    events: list[str] = []
+    cloud, _ = _cloud(tmp_path, [Part("a", events), Part("b", events)])
 
     await cloud.start()
     await cloud.stop()
 
-    assert told == ["start a", "start b", "stop b", "stop a"]
+    assert events == ["start a", "start b", "stop b", "stop a"]
 
 
-async def test_a_part_that_cannot_start_leaves_no_port_open(tmp_path: Path) -> None:
-    told: list[str] = []
-    cloud, context = _cloud(tmp_path, [Part("a", told), Part("b", told, fails=True), Part("c", told)])
+async def test_part_that_cannot_start_leaves_no_port_open(tmp_path: Path) -> None:
+    events: list[str] = []
+    cloud, context = _cloud(tmp_path, [Part("a", events), Part("b", events, fails=True), Part("c", events)])
 
     with pytest.raises(RuntimeError, match="cannot start"):
         await cloud.start()
     await cloud.stop()
 
-    assert told == ["start a", "start b", "stop b", "stop a"]
+    assert events == ["start a", "start b", "stop b", "stop a"]
     with pytest.raises(requests.ConnectionError):
         requests.get(f"http://127.0.0.1:{context.ports['oss']}", timeout=5)
 

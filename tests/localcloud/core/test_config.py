@@ -6,19 +6,19 @@ from localcloud.core.accounts import load_accounts
 from localcloud.core.config import Config, ConfigError, load_config
 
 
-def test_the_guides_own_cluster_fits_the_defaults() -> None:
+def test_example_cluster_fits_the_defaults() -> None:
     config = load_config(None)
 
     region = config.region("cn-hangzhou")
     assert region is not None
     assert "cn-hangzhou-k" in region.zones
     assert "centos_7_9_x64_20G_alibase_20210623.vhd" in [image.id for image in config.images]
-    xlarge = next(each for each in config.instance_types if each.id == "ecs.c6.xlarge")
+    xlarge = next(item for item in config.instance_types if item.id == "ecs.c6.xlarge")
     assert (xlarge.cores, xlarge.memory_gib, xlarge.family) == (4, 8, "ecs.c6")
     assert "cloud_essd" in config.disk_categories
 
 
-def test_a_file_changes_single_keys(tmp_path: Path) -> None:
+def test_file_changes_single_keys(tmp_path: Path) -> None:
     path = tmp_path / "config.yaml"
     path.write_text("ports: {ecs: 21000}\nlimits: {instances: 3}\n")
 
@@ -37,7 +37,7 @@ def test_a_file_changes_single_keys(tmp_path: Path) -> None:
         ("[]", "the file"),
     ],
 )
-def test_a_bad_file_is_refused_by_key(tmp_path: Path, text: str, complaint: str) -> None:
+def test_bad_file_is_rejected_by_key(tmp_path: Path, text: str, complaint: str) -> None:
     path = tmp_path / "config.yaml"
     path.write_text(text)
 
@@ -45,12 +45,12 @@ def test_a_bad_file_is_refused_by_key(tmp_path: Path, text: str, complaint: str)
         load_config(path)
 
 
-def test_a_missing_file_is_refused(tmp_path: Path) -> None:
+def test_missing_file_is_rejected(tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match="cannot be read"):
         load_config(tmp_path / "none.yaml")
 
 
-def test_a_key_pair_is_made_once_and_only_its_owner_can_read_it(tmp_path: Path) -> None:
+def test_access_key_is_generated_once_and_only_its_owner_can_read_it(tmp_path: Path) -> None:
     load_accounts(tmp_path, Config())
     path = tmp_path / "credentials.json"
     first = path.read_text()

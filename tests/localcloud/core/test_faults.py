@@ -32,7 +32,7 @@ def test_throttling_lasts_for_its_count_and_changes_nothing(cloud: RunningCloud,
     assert cloud.admin.faults() == []
 
 
-def test_a_throttle_can_name_the_time_to_wait(cloud: RunningCloud) -> None:
+def test_throttle_can_name_the_time_to_wait(cloud: RunningCloud) -> None:
     cloud.admin.add_fault("ecs", "RunInstances", "throttle", retry_after=200)
 
     with pytest.raises(ThrottlingException) as caught:
@@ -41,7 +41,7 @@ def test_a_throttle_can_name_the_time_to_wait(cloud: RunningCloud) -> None:
     assert caught.value.retry_after == 200
 
 
-def test_an_error_of_any_code_until_it_is_cleared(cloud: RunningCloud) -> None:
+def test_error_of_any_code_until_it_is_cleared(cloud: RunningCloud) -> None:
     cloud.admin.add_fault(
         "ecs", "*", "error", count=None, status=503, code="ServiceUnavailable", message="no"
     )
@@ -53,7 +53,7 @@ def test_an_error_of_any_code_until_it_is_cleared(cloud: RunningCloud) -> None:
     assert _run(cloud) == "i-1"
 
 
-def test_an_answer_that_is_not_the_clouds(cloud: RunningCloud, echo: Echo) -> None:
+def test_fault_can_return_a_foreign_response_body(cloud: RunningCloud, echo: Echo) -> None:
     cloud.admin.add_fault("ecs", "RunInstances", "error", status=502, body="<html>Bad Gateway</html>")
 
     with pytest.raises(UnretryableException):
@@ -62,7 +62,7 @@ def test_an_answer_that_is_not_the_clouds(cloud: RunningCloud, echo: Echo) -> No
     assert echo.effects == []
 
 
-def test_a_lost_reply_has_its_effect_and_the_token_finds_it_again(cloud: RunningCloud, echo: Echo) -> None:
+def test_lost_reply_has_its_effect_and_the_token_finds_it_again(cloud: RunningCloud, echo: Echo) -> None:
     cloud.admin.add_fault("ecs", "RunInstances", "lost_reply")
 
     with pytest.raises(UnretryableException):
@@ -83,7 +83,7 @@ def test_latency_delays_the_answer(cloud: RunningCloud) -> None:
     assert time.monotonic() - start >= 0.3
 
 
-def test_a_hanging_call_never_answers_and_has_no_effect(cloud: RunningCloud, echo: Echo) -> None:
+def test_hanging_call_never_answers_and_has_no_effect(cloud: RunningCloud, echo: Echo) -> None:
     cloud.admin.add_fault("ecs", "RunInstances", "hang")
 
     with pytest.raises(UnretryableException):
@@ -93,7 +93,7 @@ def test_a_hanging_call_never_answers_and_has_no_effect(cloud: RunningCloud, ech
     assert echo.effects == ["after"]
 
 
-def test_a_fault_can_be_bound_to_parameters(cloud: RunningCloud) -> None:
+def test_fault_can_be_bound_to_parameters(cloud: RunningCloud) -> None:
     cloud.admin.add_fault("ecs", "RunInstances", "throttle", match={"InstanceName": "^master"})
 
     assert _run(cloud, "worker-1") == "i-1"
@@ -119,12 +119,12 @@ def test_faults_on_object_storage(cloud: RunningCloud) -> None:
     assert bucket.get_object("lost").read() == b"x"
 
 
-def test_a_fault_that_makes_no_sense_is_refused(cloud: RunningCloud) -> None:
+def test_invalid_fault_is_rejected(cloud: RunningCloud) -> None:
     with pytest.raises(LocalCloudError, match="effect"):
         cloud.admin.add_fault("ecs", "RunInstances", "explode")
 
 
-def test_the_admin_endpoint_wants_its_token(cloud: RunningCloud) -> None:
+def test_admin_endpoint_requires_its_token(cloud: RunningCloud) -> None:
     url = cloud.access.endpoints["admin"]
 
     assert requests.get(f"{url}/calls", timeout=10).status_code == 401

@@ -17,7 +17,7 @@ def _run(cloud: RunningCloud, name: str, token: str, **changes: Any) -> Any:
     return sdk(cloud, **changes).run_instances(request).body
 
 
-def test_a_repeated_token_gives_the_same_answer_once(cloud: RunningCloud, echo: Echo) -> None:
+def test_repeated_token_gives_the_same_answer_once(cloud: RunningCloud, echo: Echo) -> None:
     first, second = _run(cloud, "n", "t"), _run(cloud, "n", "t")
 
     assert first.instance_id_sets.instance_id_set == second.instance_id_sets.instance_id_set
@@ -25,7 +25,7 @@ def test_a_repeated_token_gives_the_same_answer_once(cloud: RunningCloud, echo: 
     assert echo.effects == ["n"]
 
 
-def test_a_token_with_other_parameters_is_refused(cloud: RunningCloud, echo: Echo) -> None:
+def test_token_with_other_parameters_is_rejected(cloud: RunningCloud, echo: Echo) -> None:
     _run(cloud, "n", "t")
 
     with pytest.raises(ClientException) as caught:
@@ -35,7 +35,7 @@ def test_a_token_with_other_parameters_is_refused(cloud: RunningCloud, echo: Ech
     assert echo.effects == ["n"]
 
 
-def test_tokens_of_accounts_do_not_meet(cloud: RunningCloud, echo: Echo) -> None:
+def test_tokens_are_separate_per_account(cloud: RunningCloud, echo: Echo) -> None:
     keys = {"access_key_id": STRANGER.access_key_id, "access_key_secret": STRANGER.access_key_secret}
     _run(cloud, "n", "t")
 
@@ -44,7 +44,7 @@ def test_tokens_of_accounts_do_not_meet(cloud: RunningCloud, echo: Echo) -> None
     assert echo.effects == ["n", "n"]
 
 
-def test_a_token_whose_call_still_runs_is_refused(cloud: RunningCloud, echo: Echo) -> None:
+def test_token_whose_call_still_runs_is_rejected(cloud: RunningCloud, echo: Echo) -> None:
     with ThreadPoolExecutor(1) as pool:
         running = pool.submit(_run, cloud, "slow", "t")
         assert echo.entered.wait(5)
@@ -58,7 +58,7 @@ def test_a_token_whose_call_still_runs_is_refused(cloud: RunningCloud, echo: Ech
     assert echo.effects == ["slow"]
 
 
-def test_a_failed_call_does_not_use_its_token_up(cloud: RunningCloud, echo: Echo) -> None:
+def test_failed_call_does_not_use_its_token_up(cloud: RunningCloud, echo: Echo) -> None:
     request = models.RunInstancesRequest(region_id="nowhere", client_token="t")
     with pytest.raises(ClientException, match="RegionId"):
         sdk(cloud).run_instances(request)
@@ -68,7 +68,7 @@ def test_a_failed_call_does_not_use_its_token_up(cloud: RunningCloud, echo: Echo
     assert echo.effects == ["n"]
 
 
-def test_a_token_of_more_than_64_characters_is_refused(cloud: RunningCloud) -> None:
+def test_token_of_more_than_64_characters_is_rejected(cloud: RunningCloud) -> None:
     with pytest.raises(ClientException, match="64 ASCII characters"):
         _run(cloud, "n", "t" * 65)
 

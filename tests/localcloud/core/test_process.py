@@ -15,9 +15,9 @@ from tests.abandoned import if_killed
 from tests.localcloud.running import wait_until
 
 
-@pytest.fixture
-def cloud(tmp_path: Path) -> Iterator[LocalCloud]:
-    state_dir = tmp_path / "cloud"
+@pytest.fixture(scope="module")
+def shared_cloud(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalCloud]:
+    state_dir = tmp_path_factory.mktemp("process") / "cloud"
     with if_killed(sys.executable, "-m", "tests.localcloud.machines.place", state_dir):
         started = start_local_cloud(state_dir)
         yield started
@@ -25,13 +25,25 @@ def cloud(tmp_path: Path) -> Iterator[LocalCloud]:
         clean_local_cloud(state_dir)
 
 
+@pytest.fixture
+def cloud(shared_cloud: LocalCloud) -> LocalCloud:
+    """One process for all tests, since each start takes a second. It is restarted if a test stopped it."""
+    if shared_cloud.pid is None:
+        shared_cloud.start()
+    return shared_cloud
+
+
+def _files(cloud: LocalCloud) -> set[Path]:
+    return {path for path in (cloud.state_dir / "oss").rglob("*") if path.is_file()}
+
+
 def _bucket(cloud: LocalCloud) -> Any:
     auth = oss2.AuthV4(cloud.access.access_key_id, cloud.access.access_key_secret)
     return oss2.Bucket(auth, cloud.access.oss, "kept", region="cn-hangzhou")
 
 
-def test_a_killed_cloud_comes_back_with_its_ports_keys_and_objects(cloud: LocalCloud) -> None:
-    access = cloud.access
+def test_killed_cloud_comes_back_with_its_ports_keys_and_objects(cloud: LocalCloud) -> None:
+    access, earlier = cloud.access, len(cloud.admin.calls("oss"))
     _bucket(cloud).create_bucket()
     _bucket(cloud).put_object("k", b"x" * 1_000_000)
 
@@ -40,11 +52,13 @@ def test_a_killed_cloud_comes_back_with_its_ports_keys_and_objects(cloud: LocalC
 
     assert cloud.access == access
     assert _bucket(cloud).get_object("k").read() == b"x" * 1_000_000
-    assert [call["action"] for call in cloud.admin.calls("oss")] == ["PutBucket", "PutObject", "GetObject"]
+    calls = cloud.admin.calls("oss")[earlier:]
+    assert [call["action"] for call in calls] == ["PutBucket", "PutObject", "GetObject"]
 
 
-def test_a_half_written_object_is_gone_after_the_restart(cloud: LocalCloud) -> None:
+def test_half_written_object_is_gone_after_the_restart(cloud: LocalCloud) -> None:
     _bucket(cloud).create_bucket()
+    before = _files(cloud)
 
     def stream() -> Iterator[bytes]:
         yield b"x" * 600_000
@@ -52,14 +66,14 @@ def test_a_half_written_object_is_gone_after_the_restart(cloud: LocalCloud) -> N
         yield b"y" * 600_000
 
     with pytest.raises(oss2.exceptions.RequestError):
-        _bucket(cloud).put_object("k", stream())
+        _bucket(cloud).put_object("half", stream())
     cloud.start()
 
-    assert not _bucket(cloud).object_exists("k")
-    assert [path for path in (cloud.state_dir / "oss").rglob("*") if path.is_file()] == []
+    assert not _bucket(cloud).object_exists("half")
+    assert _files(cloud) == before
 
 
-def test_a_second_cloud_on_the_same_state_is_refused(cloud: LocalCloud) -> None:
+def test_second_cloud_on_the_same_state_is_rejected(cloud: LocalCloud) -> None:
     command = [sys.executable, "-m", "localcloud", "--state", str(cloud.state_dir)]
 
     second = subprocess.run(command, capture_output=True, text=True, check=False, timeout=60)
@@ -71,7 +85,7 @@ def test_a_second_cloud_on_the_same_state_is_refused(cloud: LocalCloud) -> None:
     assert cloud.admin.healthy()
 
 
-def test_a_port_that_is_taken_is_named(cloud: LocalCloud, tmp_path: Path) -> None:
+def test_port_that_is_taken_is_reported(cloud: LocalCloud, tmp_path: Path) -> None:
     port = cloud.access.host("oss").partition(":")[2]
     config = tmp_path / "config.yaml"
     config.write_text(f"ports: {{oss: {port}}}\n")
@@ -91,7 +105,7 @@ def test_a_port_that_is_taken_is_named(cloud: LocalCloud, tmp_path: Path) -> Non
     assert second.stderr.startswith(f"localcloud: port {port} of oss is taken")
 
 
-def test_a_bad_configuration_is_one_line(tmp_path: Path) -> None:
+def test_bad_configuration_is_one_line(tmp_path: Path) -> None:
     config = tmp_path / "config.yaml"
     config.write_text("regoins: []\n")
     command = [sys.executable, "-m", "localcloud", "--state", str(tmp_path / "s"), "--config", str(config)]
@@ -103,14 +117,14 @@ def test_a_bad_configuration_is_one_line(tmp_path: Path) -> None:
     assert "regoins" in ended.stderr
 
 
-def test_it_ends_in_order_when_asked(cloud: LocalCloud) -> None:
+def test_cloud_shuts_down_cleanly_on_sigterm(cloud: LocalCloud) -> None:
     assert cloud.stop() == 0
 
     with pytest.raises(requests.ConnectionError):
         requests.get(cloud.access.oss, timeout=5)
 
 
-def test_the_admin_endpoint_can_end_it(cloud: LocalCloud) -> None:
+def test_admin_endpoint_can_shut_the_cloud_down(cloud: LocalCloud) -> None:
     cloud.admin.shutdown()
 
     # Another SIGTERM while Python exits would determine the exit code.
@@ -131,7 +145,7 @@ def test_every_request_is_one_line_without_values(cloud: LocalCloud) -> None:
     assert cloud.access.access_key_secret not in cloud.log.read_text()
 
 
-def test_it_listens_on_loopback_only(cloud: LocalCloud) -> None:
+def test_cloud_listens_on_loopback_only(cloud: LocalCloud) -> None:
     port = int(cloud.access.host("ecs").partition(":")[2])
 
     listening = [line.split()[1] for line in Path("/proc/net/tcp").read_text().splitlines()[1:]]

@@ -20,7 +20,7 @@ def _describe(**changes: Any) -> models.DescribeInstancesRequest:
     return models.DescribeInstancesRequest(region_id="cn-hangzhou", **changes)
 
 
-def test_the_sdk_is_served(cloud: RunningCloud) -> None:
+def test_sdk_is_served(cloud: RunningCloud) -> None:
     tags = [models.DescribeInstancesRequestTag(key=f"k{n}", value="v w+/~ü") for n in range(11)]
 
     body = sdk(cloud).describe_instances(_describe(instance_name="a b+c*", max_results=50, tag=tags)).body
@@ -29,7 +29,7 @@ def test_the_sdk_is_served(cloud: RunningCloud) -> None:
     assert body.request_id
 
 
-def test_the_asynchronous_sdk_is_served(cloud: RunningCloud) -> None:
+def test_asynchronous_sdk_is_served(cloud: RunningCloud) -> None:
     body = asyncio.run(sdk(cloud).describe_instances_async(_describe(instance_name="a:b c"))).body
 
     assert body.next_token == "a:b c"
@@ -81,11 +81,11 @@ def test_wrong_keys_through_the_sdk(
         ({"x_acs_content_sha256": hashlib.sha256(b"other").hexdigest()}, "SignatureDoesNotMatch"),
     ],
 )
-def test_signed_headers_that_do_not_hold(cloud: RunningCloud, changes: dict[str, str], code: str) -> None:
+def test_invalid_signed_headers_are_rejected(cloud: RunningCloud, changes: dict[str, str], code: str) -> None:
     assert error_of(post(cloud, {}, acs3_headers(cloud, {}, **changes))) == (400, code)
 
 
-def test_a_clock_is_refused_beyond_fifteen_minutes_only(cloud: RunningCloud) -> None:
+def test_clock_is_rejected_beyond_fifteen_minutes_only(cloud: RunningCloud) -> None:
     def at(minutes: int) -> requests.Response:
         date = (datetime.now(UTC) + timedelta(minutes=minutes)).strftime("%Y-%m-%dT%H:%M:%SZ")
         return post(cloud, {}, acs3_headers(cloud, {}, x_acs_date=date))
@@ -96,7 +96,7 @@ def test_a_clock_is_refused_beyond_fifteen_minutes_only(cloud: RunningCloud) -> 
         assert at(minutes).json()["Message"] == "Specified time stamp or date value is expired."
 
 
-def test_a_changed_query_header_or_body_breaks_the_signature(cloud: RunningCloud) -> None:
+def test_changed_query_header_or_body_breaks_the_signature(cloud: RunningCloud) -> None:
     params = {"InstanceName": "a"}
     headers = acs3_headers(cloud, params)
     form = {**headers, "Content-Type": "application/x-www-form-urlencoded"}
@@ -110,7 +110,7 @@ def test_a_changed_query_header_or_body_breaks_the_signature(cloud: RunningCloud
     assert "server string to sign is:ACS3-HMAC-SHA256\n" in post(cloud, {}, headers).json()["Message"]
 
 
-def test_a_nonce_is_good_once(cloud: RunningCloud) -> None:
+def test_nonce_is_valid_only_once(cloud: RunningCloud) -> None:
     headers = acs3_headers(cloud, {})
 
     assert post(cloud, {}, headers).status_code == 200
@@ -118,14 +118,14 @@ def test_a_nonce_is_good_once(cloud: RunningCloud) -> None:
 
 
 @pytest.mark.parametrize("algorithm", ["ACS3-HMAC-SM3", "ACS3-RSA-SHA256", "Bearer"])
-def test_other_algorithms_are_refused(cloud: RunningCloud, algorithm: str) -> None:
+def test_other_algorithms_are_rejected(cloud: RunningCloud, algorithm: str) -> None:
     headers = acs3_headers(cloud, {})
     headers["Authorization"] = headers["Authorization"].replace("ACS3-HMAC-SHA256", algorithm)
 
     assert error_of(post(cloud, {}, headers)) == (400, "InvalidSignatureMethod")
 
 
-def test_headers_that_steer_the_call_must_be_signed(cloud: RunningCloud) -> None:
+def test_headers_that_select_the_call_must_be_signed(cloud: RunningCloud) -> None:
     headers = acs3_headers(cloud, {}, x_acs_action="")
     headers["x-acs-action"] = "RunInstances"
 
@@ -133,7 +133,7 @@ def test_headers_that_steer_the_call_must_be_signed(cloud: RunningCloud) -> None
 
 
 @pytest.mark.parametrize("method", ["GET", "POST"])
-def test_the_older_signature_is_verified(cloud: RunningCloud, method: str) -> None:
+def test_older_signature_is_verified(cloud: RunningCloud, method: str) -> None:
     url = cloud.access.endpoints["ecs"] + "/"
     good = signed_query(cloud, method, InstanceName="a b*~/ü")
 
@@ -164,7 +164,7 @@ def test_the_older_signature_is_verified(cloud: RunningCloud, method: str) -> No
         ({"Format": "XML"}, 400, "InvalidFormat"),
     ],
 )
-def test_parameters_of_the_older_signature_that_do_not_hold(
+def test_invalid_parameters_of_the_older_signature_are_rejected(
     cloud: RunningCloud, changes: dict[str, str], status: int, code: str
 ) -> None:
     params = signed_query(cloud, **changes)
@@ -172,11 +172,11 @@ def test_parameters_of_the_older_signature_that_do_not_hold(
     assert error_of(requests.get(cloud.access.endpoints["ecs"], params=params, timeout=10)) == (status, code)
 
 
-def test_an_unsigned_call_is_refused(cloud: RunningCloud) -> None:
+def test_unsigned_call_is_rejected(cloud: RunningCloud) -> None:
     assert error_of(post(cloud, {"Action": "DescribeInstances"}, {})) == (400, "MissingAccessKeyId")
 
 
-def test_a_bug_in_a_service_is_an_internal_error_without_its_text(cloud: RunningCloud) -> None:
+def test_bug_in_a_service_is_an_internal_error_without_its_text(cloud: RunningCloud) -> None:
     with pytest.raises(ServerException) as caught:
         sdk(cloud).stop_instance(models.StopInstanceRequest(instance_id="i-secret"))
 
@@ -184,7 +184,7 @@ def test_a_bug_in_a_service_is_an_internal_error_without_its_text(cloud: Running
     assert "i-secret" not in str(caught.value)
 
 
-def test_a_services_refusal_has_its_code(cloud: RunningCloud) -> None:
+def test_service_error_has_its_code(cloud: RunningCloud) -> None:
     with pytest.raises(ClientException) as caught:
         sdk(cloud).run_instances(models.RunInstancesRequest(region_id="nowhere"))
 

@@ -12,7 +12,7 @@ def _request(**params: str) -> RpcRequest:
     return RpcRequest("ecs", "Do", "2014-05-26", "1", "R", named)
 
 
-def test_values_are_read_as_they_are_meant() -> None:
+def test_parameters_are_parsed_by_type() -> None:
     request = _request(S="a", N="7", T="True", F="false", J='["i-1"]')
 
     assert (request.string("S"), request.string("missing", "d")) == ("a", "d")
@@ -46,7 +46,7 @@ def test_flattened_lists_are_in_the_order_of_their_numbers() -> None:
         (lambda r: r.strings("I", maximum=1), "InvalidParameter"),
     ],
 )
-def test_what_cannot_be_used_is_refused(read: Callable[[RpcRequest], Any], code: str) -> None:
+def test_invalid_parameters_are_rejected(read: Callable[[RpcRequest], Any], code: str) -> None:
     request = _request(S="ab", N="7", Empty="", I__1="a", I__2="b")
 
     with pytest.raises(ApiError) as caught:

@@ -27,7 +27,7 @@ def test_documents_come_back_by_kind_and_id(store: Store) -> None:
     assert store.list("eip") == [{}]
 
 
-def test_a_list_keeps_the_order_of_first_insertion(store: Store) -> None:
+def test_list_keeps_the_order_of_first_insertion(store: Store) -> None:
     for identity in ("b", "a", "c"):
         store.put("k", identity, {"id": identity})
     store.put("k", "a", {"id": "a", "changed": True})
@@ -35,7 +35,7 @@ def test_a_list_keeps_the_order_of_first_insertion(store: Store) -> None:
     assert [document["id"] for document in store.list("k")] == ["b", "a", "c"]
 
 
-def test_a_scan_is_in_byte_order_and_bounded(store: Store) -> None:
+def test_scan_is_in_byte_order_and_bounded(store: Store) -> None:
     for identity in ("b", "a", "\U0001f600", "嗨", "aa"):
         store.put("k", identity, {})
 
@@ -44,7 +44,7 @@ def test_a_scan_is_in_byte_order_and_bounded(store: Store) -> None:
     assert [identity for identity, _ in store.scan("k", limit=2)] == ["a", "aa"]
 
 
-def test_a_transaction_is_all_or_nothing(store: Store) -> None:
+def test_transaction_is_all_or_nothing(store: Store) -> None:
     def change(fail: bool) -> None:
         with store.transaction():
             store.put("k", "a", {})
@@ -60,7 +60,7 @@ def test_a_transaction_is_all_or_nothing(store: Store) -> None:
     assert len(store.list("k")) == 2
 
 
-async def test_a_transaction_across_an_await_is_refused(store: Store) -> None:
+async def test_transaction_across_an_await_is_rejected(store: Store) -> None:
     entered, leave = asyncio.Event(), asyncio.Event()
 
     async def hold() -> None:
@@ -92,7 +92,7 @@ def test_threads_wait_for_each_other(store: Store) -> None:
     assert len(store.list("k")) == 60
 
 
-def test_what_was_put_survives_kill_9(tmp_path: Path) -> None:
+def test_stored_documents_survive_sigkill(tmp_path: Path) -> None:
     program = (
         "import os, sys, pathlib; from localcloud.core.store import Store\n"
         "store = Store(pathlib.Path(sys.argv[1]))\n"

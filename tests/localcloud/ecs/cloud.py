@@ -34,7 +34,7 @@ TYPE = "ecs.c6.xlarge"
 
 
 @dataclass(frozen=True)
-class Place:
+class StackContext:
     """The network of the machines: a vSwitch of 192.168.0.0/24 and a security group."""
 
     vpc_id: str
@@ -45,7 +45,7 @@ class Place:
 class Ecs:
     """A caller of one running cloud."""
 
-    def __init__(self, cloud: RunningCloud, runtime: InMemoryRuntime, place: Place) -> None:
+    def __init__(self, cloud: RunningCloud, runtime: InMemoryRuntime, place: StackContext) -> None:
         self.cloud, self.runtime, self.place = cloud, runtime, place
         self.store = cloud.context.store
         self.client = Client(
@@ -132,7 +132,7 @@ class Ecs:
         """The runtime's id of the command, once it was delivered."""
 
         def found() -> list[str]:
-            return [each for each in self.runtime.commands if each.startswith(invoke_id)]
+            return [command for command in self.runtime.commands if command.startswith(invoke_id)]
 
         assert wait_until(lambda: bool(found()))
         return found()[0]
@@ -158,8 +158,8 @@ def running_ecs(
 def small_config(**changes: Any) -> Config:
     """The default configuration with images that need no preparation."""
     images = tuple(
-        Image(id=each.id, family=each.family, os_name=each.os_name, rootfs=Path("/"))
-        for each in Config().images
+        Image(id=image.id, family=image.family, os_name=image.os_name, rootfs=Path("/"))
+        for image in Config().images
     )
     return Config(images=images, **changes)
 
@@ -173,17 +173,17 @@ def refused(code: str, status: int) -> Iterator[None]:
     assert (caught.value.code, caught.value.status_code) == (code, status), caught.value.message
 
 
-def _place(state_dir: Path, config: Config) -> Place:
+def _place(state_dir: Path, config: Config) -> StackContext:
     state_dir.mkdir(parents=True, exist_ok=True)
     context, sockets = open_context(state_dir, config)
 
-    async def make() -> Place:
+    async def make() -> StackContext:
         network = Network(context, InMemoryFabric())
         vpc = await network.create_vpc("vpc", "192.168.0.0/16", token="vpc")
         vswitch = await network.create_vswitch(vpc["VpcId"], ZONE, "192.168.0.0/24", "vsw", token="vsw")
         group = await network.create_security_group(vpc["VpcId"], "group", token="group")
         await network.stop()
-        return Place(vpc["VpcId"], vswitch["VSwitchId"], group["SecurityGroupId"])
+        return StackContext(vpc["VpcId"], vswitch["VSwitchId"], group["SecurityGroupId"])
 
     place = asyncio.run(make())
     context.store.close()

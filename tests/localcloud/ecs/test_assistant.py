@@ -16,7 +16,7 @@ def _status(ecs: Ecs, instance_id: str) -> str:
     return str(found[0].cloud_assistant_status)
 
 
-def test_a_command_runs_and_its_result_is_read(ecs: Ecs) -> None:
+def test_command_runs_and_its_result_is_read(ecs: Ecs) -> None:
     instance_id = ecs.running()
     invoke_id = ecs.command(instance_id, "echo hello", timeout=90, working_dir="/tmp")
     task = ecs.task(invoke_id)
@@ -37,14 +37,16 @@ def test_a_command_runs_and_its_result_is_read(ecs: Ecs) -> None:
         (Outcome.KILLED, None, "Failed", "ExecutionInterrupted"),
     ],
 )
-def test_other_ends(ecs: Ecs, outcome: Outcome, code: int | None, status: str, error: str) -> None:
+def test_failed_and_timed_out_commands_are_reported(
+    ecs: Ecs, outcome: Outcome, code: int | None, status: str, error: str
+) -> None:
     invoke_id = ecs.command(ecs.running())
     ecs.runtime.end(ecs.task(invoke_id), outcome, code)
     result = ecs.await_result(invoke_id, status)
     assert (result.error_code, result.exit_code) == (error, code)
 
 
-def test_a_stopped_invocation_is_terminated(ecs: Ecs) -> None:
+def test_stopped_invocation_is_terminated(ecs: Ecs) -> None:
     invoke_id = ecs.command(ecs.running())
     ecs.task(invoke_id)
     ecs.await_result(invoke_id, "Running")
@@ -52,7 +54,7 @@ def test_a_stopped_invocation_is_terminated(ecs: Ecs) -> None:
     assert ecs.result(invoke_id).invocation_status == "Terminated"
 
 
-def test_a_command_on_a_stopped_machine_fails_at_once(ecs: Ecs) -> None:
+def test_command_on_a_stopped_machine_fails_at_once(ecs: Ecs) -> None:
     instance_id = ecs.running()
     ecs.stop(instance_id)
     result = ecs.result(ecs.command(instance_id))
@@ -67,7 +69,7 @@ def test_stopping_the_machine_interrupts_the_command(ecs: Ecs) -> None:
     assert ecs.await_result(invoke_id, "Failed").error_code == "ExecutionInterrupted"
 
 
-def test_a_command_of_an_earlier_boot_is_interrupted(ecs: Ecs) -> None:
+def test_command_of_an_earlier_boot_is_interrupted(ecs: Ecs) -> None:
     instance_id = ecs.running()
     invoke_id = ecs.command(instance_id)
     ecs.await_result(invoke_id, "Running")
@@ -86,7 +88,7 @@ def test_results_outlive_the_machine(ecs: Ecs) -> None:
     assert ecs.result(invoke_id).output == "done"
 
 
-def test_a_command_waits_for_the_assistant(ecs: Ecs) -> None:
+def test_command_waits_for_the_assistant(ecs: Ecs) -> None:
     ecs.runtime.deaf = True
     instance_id = ecs.running()
     assert _status(ecs, instance_id) == "false"
@@ -97,13 +99,13 @@ def test_a_command_waits_for_the_assistant(ecs: Ecs) -> None:
     ecs.await_result(invoke_id, "Running")
 
 
-def test_the_same_token_gives_the_same_invocation(ecs: Ecs) -> None:
+def test_same_token_gives_the_same_invocation(ecs: Ecs) -> None:
     instance_id = ecs.running()
     first = ecs.command(instance_id, client_token="token-1")
     assert ecs.command(instance_id, client_token="token-1") == first
 
 
-def test_an_invocation_is_described_without_output(ecs: Ecs) -> None:
+def test_invocation_is_described_without_output(ecs: Ecs) -> None:
     invoke_id = ecs.command(ecs.running())
     ecs.runtime.end(ecs.task(invoke_id), Outcome.EXITED, 0, b"done")
     ecs.await_result(invoke_id, "Success")
@@ -113,7 +115,7 @@ def test_an_invocation_is_described_without_output(ecs: Ecs) -> None:
     assert invocation.invoke_instances.invoke_instance[0].output == ""
 
 
-def test_bad_commands_are_refused(ecs: Ecs) -> None:
+def test_bad_commands_are_rejected(ecs: Ecs) -> None:
     instance_id = ecs.running()
     with refused("InvalidInstance.NotFound", 404):
         ecs.command("i-bp1none")

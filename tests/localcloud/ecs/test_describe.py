@@ -17,7 +17,7 @@ def _tag(key: str, value: str | None = None) -> Any:
 
 
 def _ids(found: list[Any]) -> set[str]:
-    return {each.instance_id for each in found}
+    return {item.instance_id for item in found}
 
 
 def _pages(ecs: Ecs, **more: Any) -> list[list[str]]:
@@ -25,7 +25,7 @@ def _pages(ecs: Ecs, **more: Any) -> list[list[str]]:
     while True:
         request = models.DescribeInstancesRequest(region_id=REGION, next_token=token, **more)
         body = ecs.client.describe_instances(request).body
-        pages.append([each.instance_id for each in body.instances.instance])
+        pages.append([instance.instance_id for instance in body.instances.instance])
         token = body.next_token
         if not token:
             return pages
@@ -54,10 +54,10 @@ def test_filters(ecs: Ecs) -> None:
     assert _ids(ecs.find(security_group_id="sg-other")) == set()
 
 
-def test_pages_hold_everything_once_whatever_goes_in_between(ecs: Ecs) -> None:
+def test_pages_list_every_instance_once_despite_deletions(ecs: Ecs) -> None:
     ids = ecs.run(amount=25)
-    for each in ids:
-        ecs.await_status(each, "Running")
+    for item in ids:
+        ecs.await_status(item, "Running")
     pages = _pages(ecs, max_results=10)
     assert [len(page) for page in pages] == [10, 10, 5]
     assert sorted(chain.from_iterable(pages)) == sorted(ids)
@@ -66,7 +66,7 @@ def test_pages_hold_everything_once_whatever_goes_in_between(ecs: Ecs) -> None:
     ecs.delete(first.instances.instance[0].instance_id)
     request.next_token = first.next_token
     second = ecs.client.describe_instances(request).body
-    assert [each.instance_id for each in second.instances.instance] == pages[1]
+    assert [instance.instance_id for instance in second.instances.instance] == pages[1]
 
 
 def test_pages_by_number(ecs: Ecs) -> None:
@@ -75,10 +75,10 @@ def test_pages_by_number(ecs: Ecs) -> None:
     body = ecs.client.describe_instances(request).body
     assert (body.total_count, body.page_number, body.page_size) == (5, 2, 3)
     # Newest first, so the second page has the first two.
-    assert [each.instance_id for each in body.instances.instance] == [ids[1], ids[0]]
+    assert [instance.instance_id for instance in body.instances.instance] == [ids[1], ids[0]]
 
 
-def test_bad_lists_and_tokens_are_refused(idle_ecs: Ecs) -> None:
+def test_bad_lists_and_tokens_are_rejected(idle_ecs: Ecs) -> None:
     with refused("InvalidParameter", 400):
         idle_ecs.find(instance_ids="i-1")
     with refused("InvalidParameter", 400):
@@ -89,7 +89,7 @@ def test_bad_lists_and_tokens_are_refused(idle_ecs: Ecs) -> None:
         idle_ecs.find(status="Sleeping")
 
 
-def test_tags_are_put_replaced_listed_and_taken(ecs: Ecs) -> None:
+def test_tags_are_added_replaced_listed_and_removed(ecs: Ecs) -> None:
     instance_id = ecs.run()[0]
 
     def put(key: str, value: str) -> None:
@@ -121,7 +121,7 @@ def test_tags_are_put_replaced_listed_and_taken(ecs: Ecs) -> None:
         put("acs:x", "1")
 
 
-def test_tagging_what_does_not_exist_is_refused(idle_ecs: Ecs) -> None:
+def test_tagging_what_does_not_exist_is_rejected(idle_ecs: Ecs) -> None:
     request = models.TagResourcesRequest(
         region_id=REGION,
         resource_type="instance",
@@ -132,14 +132,14 @@ def test_tagging_what_does_not_exist_is_refused(idle_ecs: Ecs) -> None:
         idle_ecs.client.tag_resources(request)
 
 
-def test_the_catalogue_has_what_the_guide_asks_for(idle_ecs: Ecs) -> None:
+def test_catalogue_has_what_the_example_cluster_needs(idle_ecs: Ecs) -> None:
     client = idle_ecs.client
     zones = client.describe_zones(models.DescribeZonesRequest(region_id=REGION)).body.zones.zone
-    zone = next(each for each in zones if each.zone_id == "cn-hangzhou-k")
+    zone = next(zone for zone in zones if zone.zone_id == "cn-hangzhou-k")
     assert TYPE in zone.available_instance_types.instance_types
     assert "cloud_essd" in zone.available_disk_categories.disk_categories
     request = models.DescribeImagesRequest(region_id=REGION, image_id=IMAGE)
-    assert [each.image_id for each in client.describe_images(request).body.images.image] == [IMAGE]
+    assert [image.image_id for image in client.describe_images(request).body.images.image] == [IMAGE]
     asked = models.DescribeInstanceTypesRequest(instance_types=[TYPE])
     kind = client.describe_instance_types(asked).body.instance_types.instance_type[0]
     assert (kind.cpu_core_count, kind.memory_size) == (4, 8.0)
@@ -150,26 +150,26 @@ def test_instance_types_by_size(idle_ecs: Ecs) -> None:
         minimum_cpu_core_count=4, maximum_cpu_core_count=4, minimum_memory_size=16
     )
     found = idle_ecs.client.describe_instance_types(request).body.instance_types.instance_type
-    assert {each.instance_type_id for each in found} == {"ecs.g6.xlarge", "ecs.g7.xlarge"}
+    assert {item.instance_type_id for item in found} == {"ecs.g6.xlarge", "ecs.g7.xlarge"}
 
 
-def test_an_instance_type_tells_its_gpus(idle_ecs: Ecs) -> None:
+def test_instance_type_reports_its_gpus(idle_ecs: Ecs) -> None:
     request = models.DescribeInstanceTypesRequest(instance_types=["ecs.gn6i-c4g1.xlarge"])
     kind = idle_ecs.client.describe_instance_types(request).body.instance_types.instance_type[0]
     assert (kind.gpuamount, kind.gpuspec) == (1, "NVIDIA T4")
 
 
-def test_stock_is_told_by_zone(idle_ecs: Ecs) -> None:
+def test_stock_is_reported_by_zone(idle_ecs: Ecs) -> None:
     request = models.DescribeAvailableResourceRequest(
         region_id=REGION, destination_resource="InstanceType", instance_type=TYPE, zone_id=ZONE
     )
     zone = idle_ecs.client.describe_available_resource(request).body.available_zones.available_zone[0]
     supported = zone.available_resources.available_resource[0].supported_resources.supported_resource
-    assert [(each.value, each.status_category) for each in supported] == [(TYPE, "WithStock")]
+    assert [(item.value, item.status_category) for item in supported] == [(TYPE, "WithStock")]
 
 
 @pytest.mark.parametrize("action", ["describe_zones", "describe_images", "describe_instances"])
-def test_an_unknown_region_is_refused(idle_ecs: Ecs, action: str) -> None:
+def test_unknown_region_is_rejected(idle_ecs: Ecs, action: str) -> None:
     name = "".join(part.capitalize() for part in action.split("_")) + "Request"
     with refused("InvalidRegionId.NotFound", 404):
         getattr(idle_ecs.client, action)(getattr(models, name)(region_id="mars-1"))

@@ -39,7 +39,7 @@ def test_reboot_boots_again(ecs: Ecs) -> None:
     ecs.await_status(instance_id, "Running")
 
 
-def test_orders_that_do_not_fit_the_state_are_refused(ecs: Ecs) -> None:
+def test_power_actions_in_the_wrong_state_are_rejected(ecs: Ecs) -> None:
     instance_id = ecs.running()
     with refused("IncorrectInstanceStatus", 403):
         ecs.start(instance_id)
@@ -54,7 +54,7 @@ def test_orders_that_do_not_fit_the_state_are_refused(ecs: Ecs) -> None:
         ecs.client.reboot_instance(models.RebootInstanceRequest(instance_id=instance_id))
 
 
-def test_a_new_disk_is_not_smaller_than_the_old_one(ecs: Ecs) -> None:
+def test_new_disk_is_not_smaller_than_the_old_one(ecs: Ecs) -> None:
     instance_id = ecs.running(system_disk=models.RunInstancesRequestSystemDisk(size="100"))
     ecs.stop(instance_id)
     before = _disk(ecs, instance_id)
@@ -64,7 +64,7 @@ def test_a_new_disk_is_not_smaller_than_the_old_one(ecs: Ecs) -> None:
     assert _replace_disk(ecs, instance_id, size=100) != before
 
 
-def test_a_machine_just_created_cannot_be_deleted_yet(ecs: Ecs) -> None:
+def test_machine_just_created_cannot_be_deleted_yet(ecs: Ecs) -> None:
     ecs.runtime.allow_boot.clear()
     instance_id = ecs.run()[0]
     with refused("IncorrectInstanceStatus.Initializing", 403):
@@ -72,7 +72,7 @@ def test_a_machine_just_created_cannot_be_deleted_yet(ecs: Ecs) -> None:
     ecs.runtime.allow_boot.set()
 
 
-def test_a_deleted_machine_disappears_and_frees_its_address(ecs: Ecs) -> None:
+def test_deleted_machine_disappears_and_frees_its_address(ecs: Ecs) -> None:
     instance_id = ecs.running(private_ip_address="192.168.0.9")
     ecs.delete(instance_id)
     assert ecs.find() == []
@@ -100,7 +100,7 @@ def test_deleting_several_is_all_or_none(ecs: Ecs) -> None:
     assert len(ecs.find()) == 2
 
 
-def test_a_replaced_disk_is_new_and_from_the_other_image(ecs: Ecs) -> None:
+def test_replaced_disk_is_new_and_from_the_other_image(ecs: Ecs) -> None:
     instance_id = ecs.running()
     before = _disk(ecs, instance_id)
     ecs.stop(instance_id)
@@ -123,27 +123,27 @@ def test_user_data_changes_only_while_stopped(ecs: Ecs) -> None:
     assert ecs.client.describe_user_data(asked).body.user_data == "IyEvYmluL3No"
 
 
-def test_a_machine_that_powers_itself_off_is_stopped(ecs: Ecs) -> None:
+def test_machine_that_powers_itself_off_is_stopped(ecs: Ecs) -> None:
     instance_id = ecs.running()
     ecs.runtime.end_machine(instance_id, PowerEnd.OFF)
     assert ecs.get(instance_id).status == "Stopped"
 
 
-def test_a_machine_that_reboots_itself_runs_again(ecs: Ecs) -> None:
+def test_machine_that_reboots_itself_runs_again(ecs: Ecs) -> None:
     instance_id = ecs.running()
     ecs.runtime.end_machine(instance_id, PowerEnd.REBOOT)
     assert ecs.get(instance_id).status == "Running"
     assert len(ecs.runtime.booted) == 2
 
 
-def test_a_planned_crash_leaves_the_machine_stopped(ecs: Ecs) -> None:
+def test_injected_crash_leaves_the_machine_stopped(ecs: Ecs) -> None:
     instance_id = ecs.running()
     ecs.cloud.admin.request("POST", f"/machines/{instance_id}/power-off")
     assert ecs.get(instance_id).status == "Stopped"
     assert not ecs.runtime.on
 
 
-def test_a_planned_disk_loss_erases_and_stops(ecs: Ecs) -> None:
+def test_injected_disk_loss_erases_the_disk_and_stops_the_machine(ecs: Ecs) -> None:
     instance_id = ecs.running()
     ecs.cloud.admin.request("POST", f"/machines/{instance_id}/wipe-disk")
     assert ecs.runtime.erased == [instance_id]
@@ -151,7 +151,7 @@ def test_a_planned_disk_loss_erases_and_stops(ecs: Ecs) -> None:
 
 
 @pytest.mark.parametrize("action", ["start", "stop", "delete"])
-def test_an_unknown_machine_is_not_found(idle_ecs: Ecs, action: str) -> None:
+def test_unknown_machine_is_not_found(idle_ecs: Ecs, action: str) -> None:
     with refused("InvalidInstanceId.NotFound", 404):
         getattr(idle_ecs, action)("i-bp1none")
 

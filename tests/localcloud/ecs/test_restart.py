@@ -18,7 +18,7 @@ def test_running_machines_are_found_and_not_booted_again(tmp_path: Path) -> None
     assert len(runtime.booted) == 1
 
 
-def test_a_boot_that_was_cut_off_goes_on(tmp_path: Path) -> None:
+def test_interrupted_boot_continues(tmp_path: Path) -> None:
     runtime = InMemoryRuntime()
     runtime.allow_boot.clear()
     with running_ecs(tmp_path / "cloud", runtime) as ecs:
@@ -30,7 +30,7 @@ def test_a_boot_that_was_cut_off_goes_on(tmp_path: Path) -> None:
         assert len(ecs.find()) == 1
 
 
-def test_a_machine_that_was_lost_with_its_host_boots_again(tmp_path: Path) -> None:
+def test_machine_that_was_lost_with_its_host_boots_again(tmp_path: Path) -> None:
     runtime = InMemoryRuntime()
     with running_ecs(tmp_path / "cloud", runtime) as ecs:
         instance_id = ecs.running()
@@ -40,7 +40,7 @@ def test_a_machine_that_was_lost_with_its_host_boots_again(tmp_path: Path) -> No
     assert len(runtime.booted) == 2
 
 
-def test_a_command_that_ended_meanwhile_has_its_result(tmp_path: Path) -> None:
+def test_command_that_ended_meanwhile_has_its_result(tmp_path: Path) -> None:
     runtime = InMemoryRuntime()
     with running_ecs(tmp_path / "cloud", runtime) as ecs:
         invoke_id = ecs.command(ecs.running())
@@ -51,7 +51,7 @@ def test_a_command_that_ended_meanwhile_has_its_result(tmp_path: Path) -> None:
         assert ecs.await_result(invoke_id, "Success").output == "meanwhile"
 
 
-def test_an_accepted_command_is_delivered_after_the_restart(tmp_path: Path) -> None:
+def test_accepted_command_is_delivered_after_the_restart(tmp_path: Path) -> None:
     runtime = InMemoryRuntime()
     runtime.deaf = True
     with running_ecs(tmp_path / "cloud", runtime) as ecs:

@@ -14,7 +14,7 @@ from tests.localcloud.core.raw import acs3_headers, post
 from tests.localcloud.ecs.cloud import IMAGE, TYPE, ZONE, Ecs, refused, running_ecs, small_config
 
 
-def test_a_machine_goes_through_pending_and_starting_to_running(ecs: Ecs) -> None:
+def test_machine_goes_through_pending_and_starting_to_running(ecs: Ecs) -> None:
     ecs.runtime.allow_boot.clear()
     instance_id = ecs.run()[0]
     assert ecs.get(instance_id).status in ("Pending", "Starting")
@@ -22,7 +22,7 @@ def test_a_machine_goes_through_pending_and_starting_to_running(ecs: Ecs) -> Non
     ecs.await_status(instance_id, "Running")
 
 
-def test_what_was_asked_for_is_described(ecs: Ecs) -> None:
+def test_launched_instance_is_described_as_requested(ecs: Ecs) -> None:
     instance_id = ecs.running(
         instance_name="node-a",
         host_name="node-a",
@@ -39,7 +39,7 @@ def test_what_was_asked_for_is_described(ecs: Ecs) -> None:
     assert [(tag.tag_key, tag.tag_value) for tag in found.tags.tag] == [("k", "v")]
 
 
-def test_the_machine_gets_name_address_and_memory_of_its_type(ecs: Ecs) -> None:
+def test_machine_gets_name_address_and_memory_of_its_type(ecs: Ecs) -> None:
     instance_id = ecs.running(host_name="node-a")
     machine = ecs.runtime.booted[0]
     assert (machine.id, machine.hostname, machine.address) == (instance_id, "node-a", "192.168.0.1")
@@ -48,30 +48,30 @@ def test_the_machine_gets_name_address_and_memory_of_its_type(ecs: Ecs) -> None:
 
 def test_several_machines_get_numbered_names_and_addresses_of_their_own(ecs: Ecs) -> None:
     ids = ecs.run(amount=3, host_name="node", unique_suffix=True)
-    found = [ecs.get(each) for each in ids]
-    assert [each.host_name for each in found] == ["node001", "node002", "node003"]
-    assert len({each.vpc_attributes.private_ip_address.ip_address[0] for each in found}) == 3
+    found = [ecs.get(item) for item in ids]
+    assert [item.host_name for item in found] == ["node001", "node002", "node003"]
+    assert len({item.vpc_attributes.private_ip_address.ip_address[0] for item in found}) == 3
 
 
-def test_a_pattern_numbers_names_from_where_it_says(ecs: Ecs) -> None:
+def test_name_pattern_sets_the_first_number(ecs: Ecs) -> None:
     ids = ecs.run(amount=2, instance_name="node-[7,3]-x")
-    assert [ecs.get(each).instance_name for each in ids] == ["node-007-x", "node-008-x"]
+    assert [ecs.get(item).instance_name for item in ids] == ["node-007-x", "node-008-x"]
 
 
-def test_the_same_token_gives_the_same_machine(ecs: Ecs) -> None:
+def test_same_token_gives_the_same_machine(ecs: Ecs) -> None:
     first = ecs.run(client_token="token-1")
     assert ecs.run(client_token="token-1") == first
     assert len(ecs.find()) == 1
 
 
-def test_a_token_with_other_parameters_is_refused(ecs: Ecs) -> None:
+def test_token_with_other_parameters_is_rejected(ecs: Ecs) -> None:
     ecs.run(client_token="token-1")
     with refused("IdempotentParameterMismatch", 400):
         ecs.run(client_token="token-1", amount=2)
     assert len(ecs.find()) == 1
 
 
-def test_a_lost_reply_makes_no_second_machine(ecs: Ecs) -> None:
+def test_lost_reply_makes_no_second_machine(ecs: Ecs) -> None:
     ecs.cloud.admin.add_fault("ecs", "RunInstances", "lost_reply")
     with pytest.raises(Exception, match="onnection"):
         ecs.run(client_token="token-1")
@@ -79,18 +79,18 @@ def test_a_lost_reply_makes_no_second_machine(ecs: Ecs) -> None:
     assert len(ecs.find()) == 1
 
 
-def test_a_dry_run_answers_with_its_own_code_and_makes_nothing(ecs: Ecs) -> None:
+def test_dry_run_answers_with_its_own_code_and_makes_nothing(ecs: Ecs) -> None:
     with refused("DryRunOperation", 400):
         ecs.run(dry_run=True)
     assert ecs.find() == []
 
 
-def test_an_image_family_means_its_newest_image(ecs: Ecs) -> None:
+def test_image_family_means_its_newest_image(ecs: Ecs) -> None:
     instance_id = ecs.run(image_id=None, image_family="acs:alibaba_cloud_linux_3_2104_lts_x64")[0]
     assert ecs.get(instance_id).image_id == "aliyun_3_x64_20G_alibase_20260513.vhd"
 
 
-def test_a_machine_that_cannot_boot_is_stopped(ecs: Ecs) -> None:
+def test_machine_that_cannot_boot_is_stopped(ecs: Ecs) -> None:
     ecs.runtime.broken = True
     instance_id = ecs.run()[0]
     ecs.await_status(instance_id, "Stopped")
@@ -126,7 +126,7 @@ _TOO_LONG = base64.b64encode(b"x" * (32 * 1024 + 1)).decode()
         ({"private_ip_address": "10.0.0.1"}, "InvalidPrivateIpAddress.Malformed", 400),
     ],
 )
-def test_a_bad_parameter_is_refused_with_the_real_code(
+def test_bad_parameter_is_rejected_with_the_real_code(
     idle_ecs: Ecs, changes: dict[str, Any], code: str, status: int
 ) -> None:
     with refused(code, status):
@@ -142,26 +142,26 @@ def test_a_bad_parameter_is_refused_with_the_real_code(
         ("cloud_essd", "99999", "InvalidSystemDiskSize.ValueNotSupported", 400),
     ],
 )
-def test_a_bad_disk_is_refused(idle_ecs: Ecs, category: str, size: str, code: str, status: int) -> None:
+def test_bad_disk_is_rejected(idle_ecs: Ecs, category: str, size: str, code: str, status: int) -> None:
     with refused(code, status):
         idle_ecs.run(system_disk=models.RunInstancesRequestSystemDisk(category=category, size=size))
 
 
-def test_user_data_of_32_kib_is_taken(ecs: Ecs) -> None:
+def test_user_data_of_32_kib_is_accepted(ecs: Ecs) -> None:
     text = base64.b64encode(b"#" * 32 * 1024).decode()
     instance_id = ecs.run(user_data=text)[0]
     request = models.DescribeUserDataRequest(region_id="cn-hangzhou", instance_id=instance_id)
     assert ecs.client.describe_user_data(request).body.user_data == text
 
 
-def test_a_vswitch_that_is_not_ready_is_refused(ecs: Ecs) -> None:
+def test_vswitch_that_is_not_ready_is_rejected(ecs: Ecs) -> None:
     vswitch = ecs.store.get("vswitch", ecs.place.vswitch_id) or {}
     ecs.store.put("vswitch", ecs.place.vswitch_id, {**vswitch, "Status": "Pending"})
     with refused("IncorrectVSwitchStatus", 400):
         ecs.run()
 
 
-def test_an_address_is_given_once(ecs: Ecs) -> None:
+def test_address_is_assigned_only_once(ecs: Ecs) -> None:
     ecs.run(private_ip_address="192.168.0.9")
     with refused("InvalidPrivateIpAddress.Duplicated", 400):
         ecs.run(private_ip_address="192.168.0.9")

@@ -49,21 +49,21 @@ def test_user_data_runs_once_per_system_disk(image: Path, tmp_path: Path) -> Non
     assert said == ["first boot", "hello from /var/lib/user-data/script", "second boot"]
 
 
-def test_a_script_that_fails_is_not_run_again(image: Path, tmp_path: Path) -> None:
+def test_script_that_fails_is_not_run_again(image: Path, tmp_path: Path) -> None:
     said = two_boots(image, tmp_path, "#!/bin/sh\nexit 3\n")
     assert said == ["first boot", "exit code 3", "second boot"]
 
 
-def test_a_machine_without_user_data_asks_once(image: Path, tmp_path: Path) -> None:
+def test_machine_without_user_data_asks_once(image: Path, tmp_path: Path) -> None:
     assert two_boots(image, tmp_path) == ["first boot", "no user data", "second boot"]
 
 
-def test_what_is_no_script_is_refused_in_words(image: Path, tmp_path: Path) -> None:
+def test_user_data_that_is_not_a_script_is_rejected_with_a_message(image: Path, tmp_path: Path) -> None:
     said = two_boots(image, tmp_path, "#cloud-config\n")
     assert said[1:3] == ["user data: only scripts that begin with #! are run", "exit code 1"]
 
 
-def test_the_image_holds_nothing_of_the_host(image: Path) -> None:
+def test_image_holds_nothing_of_the_host(image: Path) -> None:
     assert not (image / "etc/hostname").exists()
     assert "nameserver" not in (image / "etc/resolv.conf").read_text()
     assert list((image / "etc/apt").rglob("*.list")) == []
@@ -71,7 +71,7 @@ def test_the_image_holds_nothing_of_the_host(image: Path) -> None:
     assert (image / "etc/machine-id").read_text() == ""
 
 
-def test_the_image_has_the_tools_that_a_node_needs(image: Path) -> None:
+def test_image_has_the_tools_that_a_node_needs(image: Path) -> None:
     tools = "systemctl curl tar gzip openssl ip iptables conntrack socat ethtool mount flock nsenter findmnt"
     for tool in tools.split():
         # Links such as those of alternatives lead to the image's own files, not to the host's.

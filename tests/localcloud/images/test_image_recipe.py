@@ -3,7 +3,7 @@ from dataclasses import replace
 from localcloud.images.recipe import ImageFile, machine_recipe
 
 
-def test_the_digest_follows_everything_that_the_image_is_made_from() -> None:
+def test_digest_changes_with_every_input_of_the_image() -> None:
     recipe = machine_recipe()
     changed = [
         replace(recipe, codename="other"),
@@ -18,11 +18,11 @@ def test_the_digest_follows_everything_that_the_image_is_made_from() -> None:
     assert machine_recipe().digest() == recipe.digest()
 
 
-def test_the_machine_image_holds_no_part_of_a_node() -> None:
+def test_machine_image_holds_no_part_of_a_node() -> None:
     assert not {"containerd", "runc", "etcd-server", "kubernetes-client"} & set(machine_recipe().packages)
 
 
-def test_every_enabled_unit_is_in_the_image_and_says_what_wants_it() -> None:
+def test_every_enabled_unit_is_in_the_image_and_has_wanted_by() -> None:
     recipe = machine_recipe()
     contents = {file.path: file.content for file in recipe.files}
     for unit in recipe.enabled_units:

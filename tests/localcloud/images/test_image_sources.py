@@ -31,7 +31,7 @@ def test_entries_are_those_that_debian_signs_for_the_release(
     ]
 
 
-def test_a_new_host_updates_its_lists_first(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_new_host_updates_its_lists_first(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     marker = tmp_path / "updated"
     line = "bookworm main http://mirror.test/debian/ bookworm"
     fake_apt(
@@ -42,13 +42,13 @@ def test_a_new_host_updates_its_lists_first(tmp_path: Path, monkeypatch: pytest.
     assert len(debian.archive_entries("bookworm")) == 1
 
 
-def test_a_host_without_such_a_source_is_told_so(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_host_without_a_debian_source_gets_an_error(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     fake_apt(tmp_path, monkeypatch, "exit 0")
     with pytest.raises(ImageError, match="no package source for Debian bookworm"):
         debian.archive_entries("bookworm")
 
 
-def test_apts_own_words_are_in_the_error(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_error_includes_the_output_of_apt(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     fake_apt(tmp_path, monkeypatch, "echo 'E: Temporary failure resolving' >&2; exit 100")
     with pytest.raises(ImageError, match="exit code 100:\nE: Temporary failure resolving"):
         debian.archive_entries("bookworm")

@@ -47,7 +47,7 @@ def quiet(_line: str) -> None:
     pass
 
 
-def test_the_image_gets_its_files_and_units(tmp_path: Path) -> None:
+def test_image_gets_its_files_and_units(tmp_path: Path) -> None:
     root = prepare.prepare(tmp_path, quiet, RECIPE, Bootstrap())
     assert root == image_directory(tmp_path, RECIPE) / "rootfs"
     assert (root / "etc/resolv.conf").read_text() == "# none\n"
@@ -58,7 +58,7 @@ def test_the_image_gets_its_files_and_units(tmp_path: Path) -> None:
     assert not (root / "etc/hostname").exists()
 
 
-def test_a_file_replaces_a_link_instead_of_writing_where_it_points(tmp_path: Path) -> None:
+def test_file_replaces_a_link_instead_of_writing_where_it_points(tmp_path: Path) -> None:
     bootstrap = Bootstrap()
     bootstrap.outside = tmp_path / "host-resolv.conf"
     bootstrap.outside.write_text("nameserver of the host\n")
@@ -67,7 +67,7 @@ def test_a_file_replaces_a_link_instead_of_writing_where_it_points(tmp_path: Pat
     assert (root / "etc/resolv.conf").read_text() == "# none\n"
 
 
-def test_the_second_run_makes_nothing_and_says_nothing(tmp_path: Path) -> None:
+def test_second_run_builds_and_reports_nothing(tmp_path: Path) -> None:
     bootstrap = Bootstrap()
     first = prepare.prepare(tmp_path, quiet, RECIPE, bootstrap)
     said: list[str] = []
@@ -76,21 +76,21 @@ def test_the_second_run_makes_nothing_and_says_nothing(tmp_path: Path) -> None:
     assert said == []
 
 
-def test_a_failed_run_leaves_nothing_and_the_next_one_succeeds(tmp_path: Path) -> None:
+def test_failed_run_leaves_nothing_and_the_next_one_succeeds(tmp_path: Path) -> None:
     with pytest.raises(ImageError, match="no archive"):
         prepare.prepare(tmp_path, quiet, RECIPE, Bootstrap(ImageError("no archive")))
     assert [path.name for path in (tmp_path / "images").iterdir() if path.is_dir()] == []
     assert prepare.prepare(tmp_path, quiet, RECIPE, Bootstrap()).is_dir()
 
 
-def test_what_a_killed_run_left_is_removed(tmp_path: Path) -> None:
+def test_leftovers_of_a_killed_run_are_removed(tmp_path: Path) -> None:
     leftover = tmp_path / "images" / f".{RECIPE.digest()}.part-dead" / "rootfs"
     leftover.mkdir(parents=True)
     prepare.prepare(tmp_path, quiet, RECIPE, Bootstrap())
     assert not leftover.parent.exists()
 
 
-def test_a_run_waits_for_another_that_makes_the_same_image(tmp_path: Path) -> None:
+def test_run_waits_for_another_that_makes_the_same_image(tmp_path: Path) -> None:
     waiting = threading.Event()
     bootstrap = Bootstrap()
     roots: list[Path] = []
@@ -110,7 +110,7 @@ def test_a_run_waits_for_another_that_makes_the_same_image(tmp_path: Path) -> No
     assert bootstrap.runs == 0
 
 
-def test_waiting_for_another_run_has_an_end(tmp_path: Path) -> None:
+def test_waiting_for_another_run_times_out(tmp_path: Path) -> None:
     directory = image_directory(tmp_path, RECIPE)
     with (
         exclusive(directory, quiet),
@@ -120,7 +120,7 @@ def test_waiting_for_another_run_has_an_end(tmp_path: Path) -> None:
         pass
 
 
-def test_what_machines_lack_is_one_line_with_the_remedy(
+def test_missing_host_requirements_are_one_line_with_the_remedy(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(os, "geteuid", lambda: 0)
@@ -133,7 +133,7 @@ def test_what_machines_lack_is_one_line_with_the_remedy(
     assert host.lacking(tmp_path) == ""
 
 
-def test_looking_up_an_image_that_was_never_made_says_how_to_make_it(tmp_path: Path) -> None:
+def test_missing_image_error_says_how_to_build_it(tmp_path: Path) -> None:
     with pytest.raises(ImageError, match=r"python -m localcloud\.images prepare"):
         rootfs(tmp_path)
     made = image_directory(tmp_path, machine_recipe()) / "rootfs"

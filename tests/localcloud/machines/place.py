@@ -29,7 +29,7 @@ _BOOT_SECONDS = 40
 _UNFINISHED = ("Pending", "Running")
 
 
-class Place:
+class StackContext:
     """A cloud; `stack` makes networks, `boot` machines, `run` commands."""
 
     def __init__(self, state_dir: Path) -> None:
@@ -54,7 +54,7 @@ class Place:
         assert wait_until(lambda: "PROGRESS" not in self.get_stack(stack_id).status, 60)
         stack = self.get_stack(stack_id)
         assert stack.status == "CREATE_COMPLETE", stack.status_reason
-        return stack_id, {each["OutputKey"]: each["OutputValue"] for each in stack.outputs}
+        return stack_id, {output["OutputKey"]: output["OutputValue"] for output in stack.outputs}
 
     def get_stack(self, stack_id: str) -> Any:
         """GetStack."""
@@ -73,8 +73,8 @@ class Place:
         }
         body = self.ecs.run_instances(ecs_models.RunInstancesRequest(**asked)).body
         ids = list(body.instance_id_sets.instance_id_set)
-        for each in ids:
-            self.await_status(each, "Running")
+        for item in ids:
+            self.await_status(item, "Running")
         return ids
 
     def get(self, instance_id: str) -> Any:
@@ -142,10 +142,10 @@ class Place:
 
 
 @contextmanager
-def real_cloud(state_dir: Path) -> Iterator[Place]:
+def real_cloud(state_dir: Path) -> Iterator[StackContext]:
     """A cloud until the block ends; then nothing of it may remain on the host."""
     with if_killed(sys.executable, "-m", "tests.localcloud.machines.place", state_dir):
-        place = Place(state_dir)
+        place = StackContext(state_dir)
         try:
             yield place
         finally:

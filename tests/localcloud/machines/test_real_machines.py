@@ -12,7 +12,7 @@ from alibabacloud_ecs20140526 import models
 
 from localcloud.client import clean_local_cloud
 from tests.localcloud.machines.hang import hang
-from tests.localcloud.machines.place import IMAGE, REGION, Place, leftovers, networked, real_cloud
+from tests.localcloud.machines.place import IMAGE, REGION, StackContext, leftovers, networked, real_cloud
 from tests.localcloud.running import wait_until
 
 pytestmark = [pytest.mark.machines, pytest.mark.timeout(300)]
@@ -25,14 +25,14 @@ _SERVER = (
 
 
 @pytest.fixture(scope="module")
-def place(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Place]:
+def place(tmp_path_factory: pytest.TempPathFactory) -> Iterator[StackContext]:
     """One cloud for the module."""
     with real_cloud(tmp_path_factory.mktemp("machines")) as place:
         yield place
 
 
 @pytest.fixture(scope="module")
-def network(place: Place) -> dict[str, Any]:
+def network(place: StackContext) -> dict[str, Any]:
     """One network for the module."""
     return place.stack("network", *networked())[1]
 
@@ -52,7 +52,7 @@ def _asking(address: str, port: int) -> str:
     return f"socat -u TCP:{address}:{port},connect-timeout=2 -"
 
 
-def test_a_machine_is_an_ordinary_server(place: Place, network: dict[str, Any]) -> None:
+def test_machine_is_an_ordinary_server(place: StackContext, network: dict[str, Any]) -> None:
     instance_id = place.launch(network, _FIRST_BOOT, host_name="node-a")[0]
     assert place.run(instance_id, "hostname") == "node-a\n"
     assert place.run(instance_id, "cat /proc/1/comm") == "systemd\n"
@@ -67,7 +67,9 @@ def test_a_machine_is_an_ordinary_server(place: Place, network: dict[str, Any]) 
     place.delete(instance_id)
 
 
-def test_metadata_and_the_bucket_are_reached_from_inside(place: Place, network: dict[str, Any]) -> None:
+def test_metadata_and_the_bucket_are_reached_from_inside(
+    place: StackContext, network: dict[str, Any]
+) -> None:
     instance_id = place.launch(network)[0]
     metadata = "curl -sf http://100.100.100.200/latest/meta-data/instance-id"
     assert place.run(instance_id, metadata) == instance_id
@@ -76,7 +78,7 @@ def test_metadata_and_the_bucket_are_reached_from_inside(place: Place, network: 
     place.delete(instance_id)
 
 
-def test_machines_have_name_servers_that_answer_at_once(place: Place, network: dict[str, Any]) -> None:
+def test_machines_have_name_servers_that_answer_at_once(place: StackContext, network: dict[str, Any]) -> None:
     instance_id = place.launch(network)[0]
     servers = "sed -n 's/^nameserver //p' /etc/resolv.conf"
     assert place.run(instance_id, servers).split() == ["100.100.2.136", "100.100.2.138"]
@@ -90,7 +92,7 @@ def test_machines_have_name_servers_that_answer_at_once(place: Place, network: d
     place.delete(instance_id)
 
 
-def test_ends_of_commands(place: Place, network: dict[str, Any]) -> None:
+def test_commands_report_how_they_ended(place: StackContext, network: dict[str, Any]) -> None:
     instance_id = place.launch(network)[0]
     failed = place.end(place.begin(instance_id, "echo out; echo err >&2; exit 3"))
     assert (failed.invocation_status, failed.exit_code, failed.output) == ("Failed", 3, "out\nerr\n")
@@ -106,7 +108,9 @@ def test_ends_of_commands(place: Place, network: dict[str, Any]) -> None:
     place.delete(instance_id)
 
 
-def test_disk_and_user_data_through_power_and_replacement(place: Place, network: dict[str, Any]) -> None:
+def test_disk_and_user_data_through_power_and_replacement(
+    place: StackContext, network: dict[str, Any]
+) -> None:
     instance_id = place.launch(network, _FIRST_BOOT)[0]
 
     def ran() -> str:
@@ -130,8 +134,8 @@ def test_disk_and_user_data_through_power_and_replacement(place: Place, network:
     place.delete(instance_id)
 
 
-def test_a_machine_that_hangs_is_silent_and_comes_back_by_a_forced_reboot(
-    place: Place, network: dict[str, Any]
+def test_hung_machine_does_not_respond_until_a_forced_reboot(
+    place: StackContext, network: dict[str, Any]
 ) -> None:
     instance_id = place.launch(network)[0]
     place.run(instance_id, "hostname > /run/volatile; hostname > /srv/kept")
@@ -151,8 +155,8 @@ def test_a_machine_that_hangs_is_silent_and_comes_back_by_a_forced_reboot(
     place.delete(instance_id)
 
 
-def test_a_machine_that_does_not_boot_is_stopped_and_can_be_started_again(
-    place: Place, network: dict[str, Any]
+def test_machine_that_does_not_boot_is_stopped_and_can_be_started_again(
+    place: StackContext, network: dict[str, Any]
 ) -> None:
     instance_id = place.launch(network)[0]
     place.run(instance_id, "cp /bin/true /srv/init && mv /srv/init /usr/lib/systemd/systemd")
@@ -167,7 +171,7 @@ def test_a_machine_that_does_not_boot_is_stopped_and_can_be_started_again(
     place.delete(instance_id)
 
 
-def test_a_machine_that_powers_itself_off_or_reboots(place: Place, network: dict[str, Any]) -> None:
+def test_machine_that_powers_itself_off_or_reboots(place: StackContext, network: dict[str, Any]) -> None:
     instance_id = place.launch(network)[0]
     boot = place.run(instance_id, "cat /proc/sys/kernel/random/boot_id; hostname > /run/volatile")
     place.begin(instance_id, "systemctl reboot")
@@ -185,13 +189,13 @@ def test_a_machine_that_powers_itself_off_or_reboots(place: Place, network: dict
     place.delete(instance_id)
 
 
-def test_equal_addresses_in_two_networks_do_not_meet(place: Place, network: dict[str, Any]) -> None:
+def test_equal_addresses_in_two_vpcs_are_isolated(place: StackContext, network: dict[str, Any]) -> None:
     _, other = place.stack("other", *networked())
     here = place.launch(network, private_ip_address="192.168.0.100")[0]
     there = place.launch(other, private_ip_address="192.168.0.100")[0]
     neighbour = place.launch(other, private_ip_address="192.168.0.101", host_name="neighbour")[0]
-    for each in (here, there, neighbour):
-        place.run(each, _SERVER)
+    for item in (here, there, neighbour):
+        place.run(item, _SERVER)
     ask = _asking("192.168.0.101", 8080)
     assert place.run(there, ask) == "neighbour\n"
     assert place.end(place.begin(here, ask)).exit_code != 0
@@ -204,7 +208,7 @@ def test_equal_addresses_in_two_networks_do_not_meet(place: Place, network: dict
     place.delete(here, there, neighbour)
 
 
-def test_a_balancer_spreads_checks_and_is_reached_from_the_host(place: Place) -> None:
+def test_load_balancer_distributes_checks_health_and_is_reachable_from_the_host(place: StackContext) -> None:
     balancer = {
         "Type": "ALIYUN::SLB::LoadBalancer",
         "Properties": {
@@ -238,8 +242,8 @@ def test_a_balancer_spreads_checks_and_is_reached_from_the_host(place: Place) ->
     _, network = place.stack("balanced", resources, outputs)
     ids = place.launch(network, amount=3, host_name="server", unique_suffix=True)
     first, second, client = ids
-    for each in (first, second):
-        place.run(each, _SERVER)
+    for item in (first, second):
+        place.run(item, _SERVER)
     attach = {
         "Type": "ALIYUN::SLB::BackendServerAttachment",
         "Properties": {"LoadBalancerId": network["Balancer"], "BackendServerList": [first, second]},
@@ -259,8 +263,8 @@ def test_a_balancer_spreads_checks_and_is_reached_from_the_host(place: Place) ->
     place.delete(*ids)
 
 
-def test_a_killed_cloud_finds_machines_balancers_and_results_again(
-    place: Place, network: dict[str, Any]
+def test_killed_cloud_finds_machines_balancers_and_results_again(
+    place: StackContext, network: dict[str, Any]
 ) -> None:
     instance_id = place.launch(network)[0]
     booted = place.run(instance_id, "stat -c %Y /proc/1")
@@ -276,7 +280,7 @@ def test_a_killed_cloud_finds_machines_balancers_and_results_again(
 
 
 def test_cleaning_after_a_kill_leaves_nothing(tmp_path: Path) -> None:
-    place = Place(tmp_path)
+    place = StackContext(tmp_path)
     place.launch(place.stack("network", *networked())[1], amount=2)
     assert leftovers(tmp_path)
     place.cloud.kill()

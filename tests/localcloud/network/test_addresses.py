@@ -7,7 +7,7 @@ from ipaddress import IPv4Address, IPv4Network
 import pytest
 
 from localcloud.core.errors import ApiError
-from localcloud.network.addresses import gateway, next_free, usable, vpc_network, vswitch_network
+from localcloud.network.addresses import gateway, is_usable, next_free, vpc_network, vswitch_network
 
 _VPC = IPv4Network("192.168.0.0/16")
 _SWITCH = IPv4Network("192.168.0.0/24")
@@ -21,7 +21,7 @@ def test_private_ranges_are_vpcs(cidr: str) -> None:
 @pytest.mark.parametrize(
     "cidr", ["8.8.8.0/24", "192.168.0.0/29", "0.0.0.0/0", "192.168.0.1/16", "192.168.0.0", "x", ""]
 )
-def test_other_ranges_are_not(cidr: str) -> None:
+def test_public_ranges_are_not_vpcs(cidr: str) -> None:
     with pytest.raises(ApiError) as refused:
         vpc_network(cidr)
     assert (refused.value.status, refused.value.code) == (400, "InvalidCidrBlock.Malformed")
@@ -35,19 +35,19 @@ def test_other_ranges_are_not(cidr: str) -> None:
         ("192.168.1.0/30", "InvalidCidrBlock.Malformed"),
     ],
 )
-def test_a_vswitch_lies_in_its_vpc_beside_the_others(cidr: str, code: str) -> None:
+def test_vswitch_must_be_inside_its_vpc_and_overlap_no_other(cidr: str, code: str) -> None:
     with pytest.raises(ApiError) as refused:
         vswitch_network(cidr, _VPC, [_SWITCH])
     assert refused.value.code == code
 
 
-def test_the_first_and_the_last_three_addresses_are_reserved() -> None:
+def test_first_and_the_last_three_addresses_are_reserved() -> None:
     assert str(gateway(_SWITCH)) == "192.168.0.253"
-    taken = [address for address in _SWITCH if usable(_SWITCH, address)]
+    taken = [address for address in _SWITCH if is_usable(_SWITCH, address)]
     assert (taken[0], taken[-1]) == (IPv4Address("192.168.0.1"), IPv4Address("192.168.0.252"))
 
 
-def test_a_released_address_rests_until_the_range_has_gone_round() -> None:
+def test_released_address_is_reused_only_after_wraparound() -> None:
     small = IPv4Network("192.168.0.0/29")
     assert next_free(small, [], None) == "192.168.0.1"
     assert next_free(small, [], "192.168.0.1") == "192.168.0.2"

@@ -38,7 +38,7 @@ async def vswitch(network: Network, vpc: dict[str, Any]) -> dict[str, Any]:
     return await network.create_vswitch(vpc["VpcId"], ZONE, "192.168.0.0/24", "vsw")
 
 
-async def test_a_vpc_goes_only_when_nothing_is_left_in_it(
+async def test_vpc_can_be_deleted_only_when_empty(
     network: Network, vpc: dict[str, Any], vswitch: dict[str, Any]
 ) -> None:
     group = await network.create_security_group(vpc["VpcId"], "group")
@@ -53,14 +53,14 @@ async def test_a_vpc_goes_only_when_nothing_is_left_in_it(
         await network.delete_vpc(vpc["VpcId"])
 
 
-async def test_the_same_token_gives_the_same_resource(network: Network, vpc: dict[str, Any]) -> None:
+async def test_same_token_gives_the_same_resource(network: Network, vpc: dict[str, Any]) -> None:
     first = await network.create_vswitch(vpc["VpcId"], ZONE, "192.168.0.0/24", "vsw", token="t")
     again = await network.create_vswitch(vpc["VpcId"], ZONE, "192.168.0.0/24", "vsw", token="t")
     assert again["VSwitchId"] == first["VSwitchId"]
     assert len(network.vpcs.vswitches_of(vpc["VpcId"])) == 1
 
 
-async def test_a_vswitch_needs_a_known_zone_and_vpc(network: Network, vpc: dict[str, Any]) -> None:
+async def test_vswitch_needs_a_known_zone_and_vpc(network: Network, vpc: dict[str, Any]) -> None:
     with refused("InvalidZoneId.NotFound"):
         await network.create_vswitch(vpc["VpcId"], "cn-hangzhou-z", "192.168.0.0/24", "vsw")
     with refused("InvalidVpcId.NotFound"):
@@ -96,7 +96,7 @@ async def test_snat_needs_the_address_at_the_gateway_and_holds_it(
     await network.delete_vswitch(vswitch["VSwitchId"])
 
 
-async def test_a_load_balancer_is_described_to_the_fabric(
+async def test_load_balancer_is_described_to_the_fabric(
     network: Network, fabric: InMemoryFabric, vswitch: dict[str, Any]
 ) -> None:
     machine = network.interfaces.reserve("i-1", vswitch)
@@ -123,7 +123,7 @@ async def test_a_load_balancer_is_described_to_the_fabric(
     assert not fabric.balancers
 
 
-async def test_a_load_balancer_refuses_what_the_real_one_refuses(
+async def test_load_balancer_rejects_what_the_real_one_rejects(
     network: Network, vswitch: dict[str, Any]
 ) -> None:
     with refused("InvalidParameter"):
@@ -145,9 +145,7 @@ async def test_a_load_balancer_refuses_what_the_real_one_refuses(
         await network.create_listener(balancer_id, 53, 53, protocol="udp")
 
 
-async def test_a_backend_must_stand_in_the_load_balancers_vpc(
-    network: Network, vswitch: dict[str, Any]
-) -> None:
+async def test_backend_must_be_in_the_load_balancers_vpc(network: Network, vswitch: dict[str, Any]) -> None:
     other = await network.create_vpc("other", "192.168.0.0/16")
     elsewhere = await network.create_vswitch(other["VpcId"], ZONE, "192.168.0.0/24", "vsw")
     network.interfaces.reserve("i-elsewhere", elsewhere)
@@ -164,7 +162,7 @@ async def test_elastic_addresses_are_loopback_and_never_given_twice(network: Net
     assert all(address.startswith("127.47.") for address in given)
 
 
-async def test_a_second_elastic_address_at_one_balancer_is_refused(
+async def test_second_elastic_address_at_one_balancer_is_rejected(
     network: Network, vswitch: dict[str, Any]
 ) -> None:
     balancer_id = (await network.create_load_balancer("lb", vswitch_id=vswitch["VSwitchId"]))[
@@ -186,7 +184,7 @@ async def _another(network: Network, vswitch: dict[str, Any]) -> str:
     return str(made["LoadBalancerId"])
 
 
-async def test_a_restart_realises_what_the_records_hold(context: Context, vswitch: dict[str, Any]) -> None:
+async def test_restart_recreates_the_recorded_networks(context: Context, vswitch: dict[str, Any]) -> None:
     before = Network(context, InMemoryFabric())
     balancer_id = (await before.create_load_balancer("lb", vswitch_id=vswitch["VSwitchId"]))["LoadBalancerId"]
     await before.create_listener(balancer_id, 6443, 6443)

@@ -32,7 +32,7 @@ def test_every_backend_is_reached_in_the_vpc_with_its_weight_and_check() -> None
     assert "balance leastconn" in text
 
 
-def test_backends_are_kept_from_their_own_balancer() -> None:
+def test_backends_cannot_reach_their_own_load_balancer() -> None:
     rules = own_backend_rules(_BALANCER)
     assert "ip saddr { 192.168.0.6, 192.168.0.7 } ip daddr { 192.168.0.5 } drop" in rules
 

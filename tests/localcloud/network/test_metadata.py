@@ -29,11 +29,11 @@ _INSTANCE = {
 }
 _TTL = {"X-aliyun-ecs-metadata-token-ttl-seconds": "60"}
 Client = Any
-Place = Callable[..., None]
+StackContext = Callable[..., None]
 
 
 @pytest.fixture
-def place(context: Context) -> Place:
+def place(context: Context) -> StackContext:
     """Give the machine of this test the address from which the test calls."""
 
     def put(**changes: str) -> None:
@@ -57,7 +57,7 @@ async def _text(client: Client, path: str, **headers: str) -> tuple[int, str]:
     return answer.status, await answer.text()
 
 
-async def test_values_and_directories(client: Client, place: Place) -> None:
+async def test_values_and_directories(client: Client, place: StackContext) -> None:
     place()
     assert await _text(client, "meta-data/instance-id") == (200, "i-1")
     assert await _text(client, "meta-data/private-ipv4") == (200, "127.0.0.1")
@@ -68,18 +68,20 @@ async def test_values_and_directories(client: Client, place: Place) -> None:
     assert (await _text(client, "meta-data/none"))[0] == 404
 
 
-async def test_user_data_is_decoded_and_absent_when_none_was_given(client: Client, place: Place) -> None:
+async def test_user_data_is_decoded_and_absent_when_none_was_given(
+    client: Client, place: StackContext
+) -> None:
     place()
     assert await _text(client, "user-data") == (200, "#!/bin/sh\n")
     place(UserData="")
     assert (await _text(client, "user-data"))[0] == 404
 
 
-async def test_a_caller_that_is_no_machine_reads_nothing(client: Client) -> None:
+async def test_unknown_caller_reads_nothing(client: Client) -> None:
     assert (await _text(client, "meta-data/instance-id"))[0] == 404
 
 
-async def test_tokens_where_they_are_required(client: Client, place: Place) -> None:
+async def test_tokens_where_they_are_required(client: Client, place: StackContext) -> None:
     place(HttpTokens="required")
     assert (await _text(client, "meta-data/instance-id"))[0] == 403
     token = await (await client.put("/latest/api/token", headers=_TTL)).text()
@@ -89,7 +91,7 @@ async def test_tokens_where_they_are_required(client: Client, place: Place) -> N
 
 
 @pytest.mark.parametrize("ttl", ["", "0", "21601", "x"])
-async def test_a_token_needs_a_sound_life(client: Client, place: Place, ttl: str) -> None:
+async def test_token_needs_a_valid_ttl(client: Client, place: StackContext, ttl: str) -> None:
     place()
     headers = {"X-aliyun-ecs-metadata-token-ttl-seconds": ttl}
     assert (await client.put("/latest/api/token", headers=headers)).status == 400

@@ -51,9 +51,7 @@ def said_to(query: dns.message.Message) -> dns.message.Message:
         ("example.com", "AXFR", "REFUSED"),
     ],
 )
-def test_names_beyond_the_vpc_cannot_be_found_out_and_those_of_nowhere_do_not_exist(
-    name: str, kind: str, code: str
-) -> None:
+def test_external_names_fail_and_reserved_names_do_not_exist(name: str, kind: str, code: str) -> None:
     response = ask(name, kind)
     assert dns.rcode.to_text(response.rcode()) == code
     assert not response.answer
@@ -67,31 +65,31 @@ def test_names_beyond_the_vpc_cannot_be_found_out_and_those_of_nowhere_do_not_ex
         ("1.0.0.127.in-addr.arpa", "PTR", "localhost."),
     ],
 )
-def test_every_resolver_knows_the_machine_itself(name: str, kind: str, value: str) -> None:
+def test_localhost_is_resolved(name: str, kind: str, value: str) -> None:
     (records,) = ask(name, kind).answer
     assert [record.to_text() for record in records] == [value]
 
 
-def test_another_class_and_a_query_without_recursion_are_refused() -> None:
+def test_another_class_and_a_query_without_recursion_are_rejected() -> None:
     assert ask("localhost", dns_class="CH").rcode() == dns.rcode.REFUSED
     query = dns.message.make_query("localhost", "A", flags=0)
     assert said_to(query).rcode() == dns.rcode.REFUSED
 
 
-def test_what_is_no_query_is_not_implemented() -> None:
+def test_other_opcodes_are_not_implemented() -> None:
     query = dns.message.make_query("localhost", "A")
     query.set_opcode(dns.opcode.NOTIFY)
     assert said_to(query).rcode() == dns.rcode.NOTIMP
 
 
-def test_a_later_edns_is_refused_and_the_known_one_answered() -> None:
+def test_later_edns_is_rejected_and_the_known_one_answered() -> None:
     later = dns.message.make_query("localhost", "A", use_edns=1)
     assert said_to(later).rcode() == dns.rcode.BADVERS
     response = said_to(dns.message.make_query("localhost", "A", use_edns=0))
     assert (response.edns, response.rcode()) == (0, dns.rcode.NOERROR)
 
 
-def test_a_broken_question_is_a_format_error_with_its_number() -> None:
+def test_malformed_question_is_a_format_error_with_its_id() -> None:
     whole = dns.message.make_query("localhost", "A").to_wire()
     said = answer(whole[:-3])
     assert said is not None
@@ -99,14 +97,14 @@ def test_a_broken_question_is_a_format_error_with_its_number() -> None:
     assert (number, flags & 0xF, questions) == (struct.unpack("!H", whole[:2])[0], dns.rcode.FORMERR, 0)
 
 
-def test_a_query_without_a_question_is_a_format_error() -> None:
+def test_query_without_a_question_is_a_format_error() -> None:
     said = answer(dns.message.Message().to_wire())
     assert said is not None
     assert dns.message.from_wire(said).rcode() == dns.rcode.FORMERR
 
 
 @given(st.binary(max_size=80))
-def test_no_answer_is_ever_given_to_an_answer_and_nothing_breaks_it(packet: bytes) -> None:
+def test_responses_are_never_answered_and_no_input_crashes_the_server(packet: bytes) -> None:
     said = answer(packet)
     if len(packet) < 12 or packet[2] & 0x80:
         assert said is None
@@ -136,7 +134,7 @@ async def test_both_protocols_answer_alike(port: int) -> None:
     assert by_datagram.answer == by_stream.answer != []
 
 
-async def test_a_connection_carries_several_questions_however_they_are_cut(port: int) -> None:
+async def test_tcp_connection_carries_several_queries_however_they_are_split(port: int) -> None:
     reader, writer = await asyncio.open_connection("127.0.0.1", port)
     asked = [dns.message.make_query(name, "A") for name in ("localhost", "example.com")]
     packets = [query.to_wire() for query in asked]
@@ -156,7 +154,7 @@ async def test_a_connection_carries_several_questions_however_they_are_cut(port:
     writer.close()
 
 
-async def test_each_vpc_has_both_name_servers_until_it_goes(context: Context) -> None:
+async def test_each_vpc_has_both_name_servers_until_it_is_deleted(context: Context) -> None:
     opened: list[tuple[str, int, int]] = []
     sockets: list[socket.socket] = []
 
@@ -175,4 +173,4 @@ async def test_each_vpc_has_both_name_servers_until_it_goes(context: Context) ->
     assert wanted <= set(opened)
     await network.internal_services.close_in("vpc-1")
     await asyncio.sleep(0)
-    assert all(each.fileno() == -1 for each in sockets)
+    assert all(socket.fileno() == -1 for socket in sockets)

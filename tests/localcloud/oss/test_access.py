@@ -16,7 +16,7 @@ from tests.localcloud.oss.conftest import REGION, open_bucket
 from tests.localcloud.running import RunningCloud
 
 
-def test_a_signed_url_reads_and_writes_without_keys(bucket: Any) -> None:
+def test_signed_url_reads_and_writes_without_keys(bucket: Any) -> None:
     put = bucket.sign_url("PUT", "a/b c", 60, headers={"Content-Type": "text/x"})
     get = bucket.sign_url("GET", "a/b c", 60, slash_safe=True)
 
@@ -26,7 +26,7 @@ def test_a_signed_url_reads_and_writes_without_keys(bucket: Any) -> None:
     assert (answer.content, answer.headers["Content-Type"]) == (b"x", "text/x")
 
 
-def test_a_signed_url_holds_for_its_method_object_and_headers_only(bucket: Any) -> None:
+def test_signed_url_is_valid_only_for_its_method_object_and_headers(bucket: Any) -> None:
     bucket.put_object("mine", b"x")
     url = bucket.sign_url("GET", "mine", 60)
 
@@ -41,7 +41,7 @@ def test_a_signed_url_holds_for_its_method_object_and_headers_only(bucket: Any) 
         assert "<StringToSign>" in answer.text
 
 
-def test_a_signed_url_expires(bucket: Any, cloud: RunningCloud, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_signed_url_expires(bucket: Any, cloud: RunningCloud, monkeypatch: pytest.MonkeyPatch) -> None:
     bucket.put_object("k", b"x")
     url = bucket.sign_url("GET", "k", 60)
     later = datetime.now(UTC) + timedelta(seconds=62)
@@ -53,7 +53,7 @@ def test_a_signed_url_expires(bucket: Any, cloud: RunningCloud, monkeypatch: pyt
     assert "<Message>Request has expired.</Message>" in answer.text
 
 
-def test_a_clock_more_than_fifteen_minutes_off_is_refused(
+def test_clock_more_than_fifteen_minutes_off_is_rejected(
     bucket: Any, cloud: RunningCloud, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     now = datetime.now(UTC)
@@ -69,7 +69,7 @@ def test_a_clock_more_than_fifteen_minutes_off_is_refused(
 
 
 @pytest.mark.parametrize("kind", [oss2.Auth, oss2.AuthV4])
-def test_wrong_keys_are_told_apart(cloud: RunningCloud, kind: Any) -> None:
+def test_unknown_key_and_wrong_secret_have_different_errors(cloud: RunningCloud, kind: Any) -> None:
     unknown = open_bucket(cloud, kind("LTAInobody", "secret"), "any-bucket")
     wrong = open_bucket(cloud, kind(cloud.access.access_key_id, "wrong"), "any-bucket")
 
@@ -95,7 +95,7 @@ def test_anonymous_callers_get_what_the_acl_grants(bucket: Any, cloud: RunningCl
 
 
 @pytest.mark.parametrize("version", ["v1", "v4"])
-def test_temporary_credentials_are_nobodys(cloud: RunningCloud, version: str) -> None:
+def test_temporary_credentials_are_rejected(cloud: RunningCloud, version: str) -> None:
     auth = oss2.StsAuth(
         cloud.access.access_key_id, cloud.access.access_key_secret, "token", auth_version=version
     )
@@ -107,7 +107,7 @@ def test_temporary_credentials_are_nobodys(cloud: RunningCloud, version: str) ->
     assert "InvalidSecurityToken" in requests.get(bucket.sign_url("GET", "k", 60), timeout=10).text
 
 
-def test_an_unknown_region_in_the_scope_is_refused(cloud: RunningCloud) -> None:
+def test_unknown_region_in_the_scope_is_rejected(cloud: RunningCloud) -> None:
     auth = oss2.AuthV4(cloud.access.access_key_id, cloud.access.access_key_secret)
     bucket = oss2.Bucket(auth, cloud.access.oss, "any-bucket", region="mars-north")
 
@@ -116,7 +116,7 @@ def test_an_unknown_region_in_the_scope_is_refused(cloud: RunningCloud) -> None:
 
 
 @pytest.mark.parametrize("name", ["ab", "a" * 64, "-abc", "abc-"])
-def test_bucket_names_that_oss_refuses(cloud: RunningCloud, name: str) -> None:
+def test_bucket_names_that_oss_rejects(cloud: RunningCloud, name: str) -> None:
     answer = _send_v1(cloud, "PUT", f"/{name}", f"/{name}/")
 
     assert answer.status_code == 400
@@ -165,7 +165,7 @@ def test_v4_over_raw_http_with_additional_headers(bucket: Any, cloud: RunningClo
     "authorization",
     ["OSS", "OSS id", "OSS4-HMAC-SHA256 Credential=x", "AWS4-HMAC-SHA256 Credential=a/b, Signature=c", "x"],
 )
-def test_a_malformed_authorization_is_refused(cloud: RunningCloud, authorization: str) -> None:
+def test_malformed_authorization_is_rejected(cloud: RunningCloud, authorization: str) -> None:
     answer = requests.get(cloud.access.oss + "/b/k", headers={"Authorization": authorization}, timeout=10)
 
     assert answer.status_code == 400

@@ -37,11 +37,11 @@ def test_parts_in_any_order_make_the_object(bucket: Any) -> None:
     assert bucket.list_multipart_uploads().upload_list == []
 
 
-def test_a_resumable_upload_of_a_file(bucket: Any, tmp_path: Path) -> None:
+def test_resumable_upload_of_a_file(bucket: Any, tmp_path: Path) -> None:
     file = tmp_path / "package.tar.gz"
     file.write_bytes(os.urandom(5 * _PART + 17))
 
-    # By default it would create a folder in the person's home.
+    # By default it would create a folder in the user's home.
     store = oss2.ResumableStore(root=str(tmp_path))
     oss2.resumable_upload(
         bucket, "package", str(file), store, multipart_threshold=_PART, part_size=2 * _PART, num_threads=2
@@ -55,15 +55,15 @@ def test_uploads_and_parts_are_listed_until_aborted(bucket: Any, cloud: RunningC
     for number in range(1, 4):
         bucket.upload_part("k", upload, number, b"x" * number)
 
-    assert [each.size for each in oss2.PartIterator(bucket, "k", upload, max_parts=2)] == [1, 2, 3]
-    assert [each.key for each in oss2.MultipartUploadIterator(bucket)] == ["k"]
+    assert [item.size for item in oss2.PartIterator(bucket, "k", upload, max_parts=2)] == [1, 2, 3]
+    assert [item.key for item in oss2.MultipartUploadIterator(bucket)] == ["k"]
     bucket.abort_multipart_upload("k", upload)
     assert bucket.list_multipart_uploads().upload_list == []
     with pytest.raises(oss2.exceptions.NoSuchUpload):
         bucket.upload_part("k", upload, 1, b"x")
 
 
-def test_an_object_or_part_whose_place_went_while_it_was_sent_is_refused(
+def test_object_or_part_is_rejected_if_its_target_is_deleted_during_the_upload(
     bucket: Any, cloud: RunningCloud
 ) -> None:
     files = blob_count(cloud)
@@ -89,7 +89,7 @@ def test_an_object_or_part_whose_place_went_while_it_was_sent_is_refused(
     assert blob_count(cloud) == files
 
 
-def test_a_part_sent_again_replaces_the_first(bucket: Any) -> None:
+def test_part_sent_again_replaces_the_first(bucket: Any) -> None:
     upload = bucket.init_multipart_upload("k").upload_id
     bucket.upload_part("k", upload, 1, b"first")
     sent = bucket.upload_part("k", upload, 1, b"second")
@@ -99,7 +99,7 @@ def test_a_part_sent_again_replaces_the_first(bucket: Any) -> None:
     assert bucket.get_object("k").read() == b"second"
 
 
-def test_completion_refuses_what_does_not_fit(bucket: Any) -> None:
+def test_completion_rejects_invalid_parts(bucket: Any) -> None:
     upload = bucket.init_multipart_upload("k").upload_id
     sent = {number: bucket.upload_part("k", upload, number, b"small").etag for number in (1, 2)}
 

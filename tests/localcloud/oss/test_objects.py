@@ -13,7 +13,7 @@ from tests.localcloud.oss.conftest import blob_count
 from tests.localcloud.running import RunningCloud, wait_until
 
 
-def test_an_object_comes_back_as_written(bucket: Any) -> None:
+def test_object_comes_back_as_written(bucket: Any) -> None:
     written = bucket.put_object(
         "state/a b+c%ü.json", b"{}", headers={"Content-Type": "application/json", "x-oss-meta-owner": "me"}
     )
@@ -27,7 +27,7 @@ def test_an_object_comes_back_as_written(bucket: Any) -> None:
     assert written.crc == read.server_crc
 
 
-def test_a_stream_without_length_is_stored_whole(bucket: Any) -> None:
+def test_stream_without_length_is_stored_whole(bucket: Any) -> None:
     parts = [os.urandom(100_000) for _ in range(20)]
 
     def stream() -> Iterator[bytes]:
@@ -45,7 +45,7 @@ def test_an_empty_object(bucket: Any) -> None:
     assert bucket.head_object("empty").content_length == 0
 
 
-def test_a_missing_object_is_told_by_get_and_head(bucket: Any) -> None:
+def test_missing_object_is_reported_by_get_and_head(bucket: Any) -> None:
     for read in (bucket.get_object, bucket.head_object):
         with pytest.raises(oss2.exceptions.NoSuchKey) as caught:
             read("nowhere")
@@ -64,7 +64,7 @@ def test_overwriting_replaces_and_removes_the_old_bytes(bucket: Any, cloud: Runn
     assert blob_count(cloud) == files
 
 
-def test_forbidding_overwrite_refuses_the_second_write(bucket: Any) -> None:
+def test_forbidding_overwrite_rejects_the_second_write(bucket: Any) -> None:
     forbid = {"x-oss-forbid-overwrite": "true"}
     bucket.put_object("once", b"one", headers=forbid)
 
@@ -88,7 +88,7 @@ def test_deleting_twice_is_a_success(bucket: Any) -> None:
     ("asked", "expected"),
     [((0, 3), b"0123"), ((5, None), b"56789"), ((None, 2), b"89"), ((4, 4), b"4")],
 )
-def test_a_range_within_the_object(bucket: Any, asked: tuple[int, int], expected: bytes) -> None:
+def test_range_within_the_object(bucket: Any, asked: tuple[int, int], expected: bytes) -> None:
     bucket.put_object("digits", b"0123456789")
 
     read = bucket.get_object("digits", byte_range=asked)
@@ -97,7 +97,7 @@ def test_a_range_within_the_object(bucket: Any, asked: tuple[int, int], expected
     assert read.read() == expected
 
 
-def test_a_range_beyond_the_object_gives_all_of_it_unless_standard_behaviour_is_asked(bucket: Any) -> None:
+def test_range_beyond_the_object_gives_all_of_it_unless_standard_behaviour_is_asked(bucket: Any) -> None:
     bucket.put_object("digits", b"0123456789")
     standard = {"x-oss-range-behavior": "standard"}
 
@@ -138,7 +138,7 @@ def test_object_meta(bucket: Any) -> None:
     assert (meta.content_length, meta.etag) == (5, written.etag)
 
 
-def test_copy_keeps_the_description_or_replaces_it(bucket: Any) -> None:
+def test_copy_preserves_or_replaces_the_metadata(bucket: Any) -> None:
     bucket.put_object("a/ä", b"data", headers={"Content-Type": "text/x", "x-oss-meta-n": "1"})
 
     bucket.copy_object(bucket.bucket_name, "a/ä", "kept")
@@ -168,17 +168,17 @@ def test_copy_honours_forbid_overwrite(bucket: Any) -> None:
     assert bucket.get_object("b").read() == b"b"
 
 
-def test_deleting_many_tells_what_is_gone(bucket: Any) -> None:
+def test_bulk_delete_lists_the_deleted_objects(bucket: Any) -> None:
     for key in ("a", "b/ü", "c"):
         bucket.put_object(key, b"")
 
     result = bucket.batch_delete_objects(["a", "b/ü", "missing"])
 
     assert result.deleted_keys == ["a", "b/ü", "missing"]
-    assert [each.key for each in bucket.list_objects().object_list] == ["c"]
+    assert [item.key for item in bucket.list_objects().object_list] == ["c"]
 
 
-def test_append_goes_on_where_it_ended(bucket: Any) -> None:
+def test_append_continues_at_the_end(bucket: Any) -> None:
     first = bucket.append_object("log", 0, b"one ")
     second = bucket.append_object("log", first.next_position, b"two")
 
@@ -217,7 +217,7 @@ def test_tags_and_acl_of_an_object(bucket: Any) -> None:
 
 
 @pytest.mark.parametrize("key", ["/leading", "\\leading", "x" * 1024])
-def test_names_that_oss_refuses(bucket: Any, key: str) -> None:
+def test_names_that_oss_rejects(bucket: Any, key: str) -> None:
     # The SDK rejects some of them itself, so the URL is signed and sent manually.
     url = bucket.sign_url("PUT", key, 60)
 
@@ -227,7 +227,7 @@ def test_names_that_oss_refuses(bucket: Any, key: str) -> None:
     assert "<Code>InvalidObjectName</Code>" in answer.text
 
 
-def test_an_upload_that_breaks_off_leaves_nothing(bucket: Any, cloud: RunningCloud) -> None:
+def test_interrupted_upload_leaves_nothing(bucket: Any, cloud: RunningCloud) -> None:
     files, lost = blob_count(cloud), _lost_connections(cloud)
 
     def broken() -> Iterator[bytes]:
@@ -243,7 +243,7 @@ def test_an_upload_that_breaks_off_leaves_nothing(bucket: Any, cloud: RunningClo
     assert blob_count(cloud) == files
 
 
-def test_what_is_not_emulated_is_refused(bucket: Any) -> None:
+def test_operation_that_is_not_emulated_is_rejected(bucket: Any) -> None:
     with pytest.raises(oss2.exceptions.ServerError) as caught:
         bucket.put_symlink("target", "link")
 

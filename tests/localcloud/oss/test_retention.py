@@ -30,7 +30,7 @@ def refused(call: Any) -> tuple[int, str]:
     return found.value.status, found.value.code
 
 
-def test_a_locked_policy_lets_objects_be_added_and_read_only(protected: Any) -> None:
+def test_locked_policy_lets_objects_be_added_and_read_only(protected: Any) -> None:
     policy = protected.get_bucket_worm()
     assert (policy.state, policy.retention_period_days) == ("Locked", 1)
     immutable = (409, "FileImmutable")

@@ -15,8 +15,8 @@ from tests.localcloud.running import RunningCloud
 def versioned(bucket: Any) -> Iterator[Any]:
     bucket.put_bucket_versioning(BucketVersioningConfig("Enabled"))
     yield bucket
-    for each in versions(bucket):
-        bucket.delete_object(each.key, params={"versionId": each.versionid})
+    for version in versions(bucket):
+        bucket.delete_object(version.key, params={"versionId": version.versionid})
 
 
 def versions(bucket: Any, key: str = "") -> list[Any]:
@@ -33,7 +33,7 @@ def write_once(bucket: Any, content: bytes) -> Any:
     return bucket.put_object("k", content, headers={"x-oss-forbid-overwrite": "true"})
 
 
-def test_a_bucket_says_its_state(bucket: Any) -> None:
+def test_bucket_reports_its_versioning_state(bucket: Any) -> None:
     assert bucket.get_bucket_versioning().status is None
     assert bucket.get_bucket_info().versioning_status is None
     for state in ("Enabled", "Suspended"):
@@ -47,24 +47,24 @@ def test_forbidding_to_overwrite_has_no_effect(versioned: Any) -> None:
 
     assert versioned.get_object("k").read() == b"second"
     assert versioned.get_object("k", params={"versionId": first.versionid}).read() == b"first"
-    assert [each.versionid for each in versions(versioned)] == [second.versionid, first.versionid]
+    assert [version.versionid for version in versions(versioned)] == [second.versionid, first.versionid]
     suspend(versioned)
     write_once(versioned, b"third")
     assert versioned.get_object("k").read() == b"third"
 
 
-def test_what_was_there_before_is_the_version_null(bucket: Any) -> None:
+def test_object_from_before_versioning_has_the_null_version(bucket: Any) -> None:
     bucket.put_object("k", b"old")
     bucket.put_bucket_versioning(BucketVersioningConfig("Enabled"))
     new = bucket.put_object("k", b"new")
 
-    assert [each.versionid for each in versions(bucket)] == [new.versionid, "null"]
+    assert [version.versionid for version in versions(bucket)] == [new.versionid, "null"]
     assert bucket.get_object("k", params={"versionId": "null"}).read() == b"old"
-    for each in versions(bucket):
-        bucket.delete_object("k", params={"versionId": each.versionid})
+    for item in versions(bucket):
+        bucket.delete_object("k", params={"versionId": item.versionid})
 
 
-def test_a_deleted_object_is_hidden_behind_a_marker(versioned: Any) -> None:
+def test_deleted_object_is_hidden_behind_a_marker(versioned: Any) -> None:
     written = versioned.put_object("k", b"x")
     deleted = versioned.delete_object("k")
 
@@ -81,7 +81,7 @@ def test_a_deleted_object_is_hidden_behind_a_marker(versioned: Any) -> None:
     assert versioned.get_object("k").read() == b"x"
 
 
-def test_a_deleted_version_gives_way_to_the_one_before(versioned: Any, cloud: RunningCloud) -> None:
+def test_deleting_a_version_makes_the_previous_one_current(versioned: Any, cloud: RunningCloud) -> None:
     versioned.put_object("k", b"first")
     files = blob_count(cloud)
     second = versioned.put_object("k", b"second")
@@ -95,16 +95,16 @@ def test_a_deleted_version_gives_way_to_the_one_before(versioned: Any, cloud: Ru
     assert refused.value.code == "NoSuchVersion"
 
 
-def test_a_suspended_bucket_keeps_earlier_versions_and_one_more(versioned: Any) -> None:
+def test_suspended_bucket_keeps_earlier_versions_and_one_more(versioned: Any) -> None:
     kept = versioned.put_object("k", b"kept")
     suspend(versioned)
     versioned.put_object("k", b"lost")
     versioned.put_object("k", b"last")
 
-    assert [each.versionid for each in versions(versioned)] == ["null", kept.versionid]
+    assert [version.versionid for version in versions(versioned)] == ["null", kept.versionid]
     assert versioned.get_object("k").read() == b"last"
     versioned.delete_object("k")
-    assert {each.versionid for each in versions(versioned)} == {"null", kept.versionid}
+    assert {version.versionid for version in versions(versioned)} == {"null", kept.versionid}
     assert not versioned.object_exists("k")
 
 
@@ -112,7 +112,7 @@ def test_versions_are_listed_in_pages(versioned: Any) -> None:
     for key in ("a", "b", "c"):
         for _ in range(3):
             versioned.put_object(key, b"")
-    whole = [(each.key, each.versionid) for each in versions(versioned)]
+    whole = [(version.key, version.versionid) for version in versions(versioned)]
 
     pages, found = [versioned.list_object_versions(max_keys=2)], []
     while pages[-1].is_truncated:
@@ -122,7 +122,7 @@ def test_versions_are_listed_in_pages(versioned: Any) -> None:
                 max_keys=2, key_marker=last.next_key_marker, versionid_marker=last.next_versionid_marker
             )
         )
-    found = [(each.key, each.versionid) for page in pages for each in page.versions]
+    found = [(version.key, version.versionid) for page in pages for version in page.versions]
 
     assert found == whole
     assert [key for key, _ in whole] == [*"aaabbbccc"]

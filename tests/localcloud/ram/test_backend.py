@@ -29,12 +29,12 @@ _POLICY: dict[str, Any] = {
 def ram(tmp_path: Path) -> Iterator[Ram]:
     context, sockets = open_context(tmp_path, Config())
     yield Ram(context)
-    for each in sockets.values():
-        each.close()
+    for socket in sockets.values():
+        socket.close()
     context.store.close()
 
 
-async def test_a_role_has_an_id_and_an_arn(ram: Ram) -> None:
+async def test_role_has_an_id_and_an_arn(ram: Ram) -> None:
     role = await ram.create_role("Master", _TRUST, "of masters")
 
     assert role["Arn"] == "acs:ram::1470000000000001:role/master"
@@ -42,7 +42,7 @@ async def test_a_role_has_an_id_and_an_arn(ram: Ram) -> None:
     assert await ram.get_role("Master") == role
 
 
-async def test_a_name_is_given_once_but_for_the_same_token(ram: Ram) -> None:
+async def test_role_name_is_unique_except_for_the_same_token(ram: Ram) -> None:
     first = await ram.create_role("r", _TRUST, token="t1")
 
     assert await ram.create_role("r", _TRUST, token="t1") == first
@@ -63,7 +63,7 @@ async def test_a_name_is_given_once_but_for_the_same_token(ram: Ram) -> None:
         ("r", _POLICY, 3600, "MalformedPolicyDocument"),
     ],
 )
-async def test_bad_roles_are_refused(
+async def test_bad_roles_are_rejected(
     ram: Ram, name: str, trust: dict[str, Any], seconds: int, code: str
 ) -> None:
     with pytest.raises(ApiError) as caught:
@@ -71,7 +71,7 @@ async def test_bad_roles_are_refused(
     assert caught.value.code == code
 
 
-async def test_attached_policies_hold_role_and_policy(ram: Ram) -> None:
+async def test_attachment_blocks_deleting_role_and_policy(ram: Ram) -> None:
     await ram.create_role("r", _TRUST)
     await ram.create_policy("p", _POLICY)
     await ram.attach_policy_to_role("Custom", "p", "r")

@@ -107,7 +107,7 @@ class Ros:
 
     def outputs(self, stack_id: str) -> dict[str, Any]:
         """Output values by key."""
-        return {each["OutputKey"]: each["OutputValue"] for each in self.get(stack_id).outputs}
+        return {output["OutputKey"]: output["OutputValue"] for output in self.get(stack_id).outputs}
 
     def events(self, stack_id: str, **more: Any) -> list[tuple[str, str]]:
         """Logical id and status of every event, oldest first."""
@@ -117,7 +117,7 @@ class Ros:
                 region_id=REGION, stack_id=stack_id, page_number=page, page_size=50, **more
             )
             answer = self.client.list_stack_events(request).body
-            found += [(each.logical_resource_id, each.status) for each in answer.events]
+            found += [(event.logical_resource_id, event.status) for event in answer.events]
             if len(found) == answer.total_count:
                 break
         return found[::-1]
@@ -126,11 +126,11 @@ class Ros:
         """ListStackResources by logical id."""
         request = models.ListStackResourcesRequest(region_id=REGION, stack_id=stack_id)
         found = self.client.list_stack_resources(request).body.resources
-        return {each.logical_resource_id: each for each in found}
+        return {item.logical_resource_id: item for item in found}
 
     def statuses(self, stack_id: str) -> dict[str, str]:
         """Status of every resource."""
-        return {name: each.status for name, each in self.resources(stack_id).items()}
+        return {name: resource.status for name, resource in self.resources(stack_id).items()}
 
     def validate(self, body: Mapping[str, Any] | str) -> Any:
         """ValidateTemplate; the answer's body."""

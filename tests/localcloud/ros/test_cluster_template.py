@@ -10,7 +10,7 @@ from wdrip.infrastructure.template import parse_stack_outputs, stack_parameters,
 _MACHINES = ("i-1", "i-2")
 
 
-def test_a_cluster_s_stack_lives_and_dies(ros: Ros) -> None:
+def test_cluster_stack_is_created_and_deleted(ros: Ros) -> None:
     body = stack_template(guide_config("k1"))
     ros.validate(body)
 
@@ -22,7 +22,7 @@ def test_a_cluster_s_stack_lives_and_dies(ros: Ros) -> None:
     assert shown["LoadBalancerId"] == balancer.id
     assert balancer.addresses == (outputs.private_endpoint,)
     assert balancer.public == (outputs.public_endpoint,)
-    assert [each.port for each in balancer.listeners] == [6443]
+    assert [listener.port for listener in balancer.listeners] == [6443]
 
     interfaces = Interfaces(ros.store)
     for machine in _MACHINES:
@@ -32,7 +32,7 @@ def test_a_cluster_s_stack_lives_and_dies(ros: Ros) -> None:
         settled = ros.settled(stack.stack_id)
         assert settled.status == "UPDATE_COMPLETE", settled.status_reason
         (balancer,) = ros.fabric.balancers.values()
-        assert tuple(sorted(each.id for each in balancer.servers)) == behind
+        assert tuple(sorted(server.id for server in balancer.servers)) == behind
 
     for machine in _MACHINES:
         interfaces.release(machine)

@@ -87,14 +87,14 @@ _NETWORK = template(
 )
 
 
-def test_everything_is_made_and_told(ros: Ros) -> None:
+def test_all_resources_are_created_and_reported(ros: Ros) -> None:
     stack = ros.made(_NETWORK, {"Secret": "hush"}, tags=[models.CreateStackRequestTags(key="k", value="v w")])
 
     assert stack.status_reason == "Stack CREATE completed successfully"
     assert stack.stack_name == "c1"
     assert re.fullmatch(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d", stack.create_time)
     assert [(tag.key, tag.value) for tag in stack.tags] == [("k", "v w")]
-    parameters = {each.parameter_key: each.parameter_value for each in stack.parameters}
+    parameters = {parameter.parameter_key: parameter.parameter_value for parameter in stack.parameters}
     assert parameters["Name"] == "c1"
     assert parameters["Secret"] == "******"
     assert parameters["ALIYUN::StackId"] == stack.stack_id
@@ -114,7 +114,7 @@ def test_everything_is_made_and_told(ros: Ros) -> None:
     assert ros.store.list("vpc")[0]["Tags"] == [{"Key": "k", "Value": "v w"}]
 
 
-def test_a_listener_gets_the_health_check_of_the_template(ros: Ros) -> None:
+def test_listener_gets_the_health_check_of_the_template(ros: Ros) -> None:
     ros.made(_NETWORK, {"Secret": "hush"})
 
     (balancer,) = ros.fabric.balancers.values()
@@ -125,7 +125,7 @@ def test_a_listener_gets_the_health_check_of_the_template(ros: Ros) -> None:
     assert listener.check.healthy_threshold == 2
 
 
-def test_nothing_begins_before_what_it_waits_for_is_complete(ros: Ros) -> None:
+def test_resource_starts_only_after_its_dependencies(ros: Ros) -> None:
     stack = ros.made(_NETWORK, {"Secret": "hush"})
 
     events = ros.events(stack.stack_id)
@@ -135,7 +135,7 @@ def test_nothing_begins_before_what_it_waits_for_is_complete(ros: Ros) -> None:
         assert events.index((before, "CREATE_COMPLETE")) < events.index((after, "CREATE_IN_PROGRESS"))
 
 
-def test_what_does_not_wait_for_each_other_runs_together(ros: Ros) -> None:
+def test_independent_resources_are_created_in_parallel(ros: Ros) -> None:
     ros.fail("RAM::Role", "hang", count=2)
     stack_id = ros.create(template({"A": role("a"), "B": role("b")}))
 
@@ -144,7 +144,7 @@ def test_what_does_not_wait_for_each_other_runs_together(ros: Ros) -> None:
     )
 
 
-def test_parallelism_bounds_what_runs_together(ros: Ros) -> None:
+def test_parallelism_limits_concurrent_resources(ros: Ros) -> None:
     ros.fail("RAM::Role", "hang")
     stack_id = ros.create(template({"A": role("a"), "B": role("b")}), parallelism=1)
 
@@ -152,7 +152,7 @@ def test_parallelism_bounds_what_runs_together(ros: Ros) -> None:
     assert sorted(ros.statuses(stack_id).values()) == ["CREATE_IN_PROGRESS", "INIT_COMPLETE"]
 
 
-def test_a_false_condition_leaves_resource_and_output_out(ros: Ros) -> None:
+def test_false_condition_leaves_resource_and_output_out(ros: Ros) -> None:
     body = template(
         {"A": role("a"), "B": {**role("b"), "Condition": "Wanted"}},
         Parameters={"Want": {"Type": "Boolean", "Default": False}},
@@ -174,7 +174,7 @@ def test_a_false_condition_leaves_resource_and_output_out(ros: Ros) -> None:
     assert ros.outputs(with_it.stack_id) == {"A": "a2", "B": "b2"}
 
 
-def test_the_same_token_gives_the_same_stack(ros: Ros) -> None:
+def test_same_token_gives_the_same_stack(ros: Ros) -> None:
     body = template({"A": role()})
 
     first = ros.create(body, client_token="t-1")
@@ -185,7 +185,7 @@ def test_the_same_token_gives_the_same_stack(ros: Ros) -> None:
         ros.create(body, client_token="t-1", timeout_in_minutes=20)
 
 
-def test_a_living_name_is_taken_and_a_deleted_one_is_free(ros: Ros) -> None:
+def test_name_of_an_existing_stack_is_taken_and_that_of_a_deleted_one_is_free(ros: Ros) -> None:
     body = template({"A": role()})
     stack = ros.made(body)
     with refused("StackExists", 409) as caught:
@@ -210,7 +210,7 @@ def test_a_living_name_is_taken_and_a_deleted_one_is_free(ros: Ros) -> None:
         ({"template_url": "oss://b/t"}, "NotSupported"),
     ],
 )
-def test_bad_parameters_of_the_call_are_refused(ros: Ros, more: dict[str, Any], code: str) -> None:
+def test_bad_parameters_of_the_call_are_rejected(ros: Ros, more: dict[str, Any], code: str) -> None:
     with refused(code):
         ros.create(template({"A": role()}), **more)
     assert ros.store.list("ros-stack") == []
@@ -235,14 +235,14 @@ def test_template_parameters_are_checked_before_anything_is_made(ros: Ros) -> No
     assert ros.store.list("ros-stack") == []
 
 
-def test_the_quota_of_stacks_holds(tmp_path: Path) -> None:
+def test_stack_quota_is_enforced(tmp_path: Path) -> None:
     with running_ros(tmp_path / "cloud", config=Config(limits=Limits(stacks=1))) as ros:
         ros.made(template({"A": role("a")}))
         with refused("StackQuotaExceeded", 403):
             ros.create(template({"A": role("b")}), stack_name="c2")
 
 
-def test_unknown_places_and_stacks_are_refused(ros: Ros) -> None:
+def test_unknown_regions_and_stacks_are_rejected(ros: Ros) -> None:
     with refused("InvalidRegionId.NotFound", 404):
         ros.client.get_stack(models.GetStackRequest(region_id="cn-nowhere", stack_id="x"))
     with refused("MissingStackId"):

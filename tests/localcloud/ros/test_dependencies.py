@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 
 import pytest
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 
 from localcloud.core.errors import ApiError
@@ -14,8 +14,6 @@ from localcloud.ros.engine.failure import Failure, StepFailedError
 from localcloud.ros.engine.scheduling import run_graph
 from localcloud.ros.template.dependencies import order, reverse
 
-# A slow machine must not fail a property test.
-_unhurried = settings(deadline=None)
 Graph = dict[str, frozenset[str]]
 
 
@@ -23,35 +21,34 @@ Graph = dict[str, frozenset[str]]
 def _acyclic(draw: st.DrawFn) -> Graph:
     """A graph in which each node waits for earlier ones only, in shuffled order."""
     names = [f"n{number}" for number in range(draw(st.integers(1, 12)))]
+    # One bit for each earlier node: drawing a number is much cheaper than drawing a set.
+    edges = [draw(st.integers(0, 2**index - 1)) for index in range(len(names))]
     graph = {
-        name: frozenset(draw(st.sets(st.sampled_from(names[:index])) if index else st.just(set())))
+        name: frozenset(names[bit] for bit in range(index) if edges[index] >> bit & 1)
         for index, name in enumerate(names)
     }
     return {name: graph[name] for name in draw(st.permutations(names))}
 
 
-@_unhurried
 @given(_acyclic())
-def test_order_puts_each_after_what_it_waits_for(graph: Graph) -> None:
+def test_order_puts_each_node_after_its_dependencies(graph: Graph) -> None:
     ordered = order(graph)
 
     assert sorted(ordered) == sorted(graph)
     for name, waits_for in graph.items():
-        assert all(ordered.index(each) < ordered.index(name) for each in waits_for)
+        assert all(ordered.index(wait) < ordered.index(name) for wait in waits_for)
 
 
-@_unhurried
 @given(_acyclic())
 def test_reversing_twice_gives_the_graph_back(graph: Graph) -> None:
     assert reverse(reverse(graph)) == graph
 
 
-@_unhurried
 @given(_acyclic(), st.data())
 def test_any_edge_back_is_a_cycle(graph: Graph, data: st.DataObject) -> None:
     ordered = order(graph)
     last = data.draw(st.sampled_from(ordered))
-    before = [each for each in ordered if last == each or last in _all_behind(graph, each)]
+    before = [item for item in ordered if last == item or last in _all_behind(graph, item)]
     first = data.draw(st.sampled_from(before))
     graph[last] = graph[last] | {first}
 
@@ -61,7 +58,6 @@ def test_any_edge_back_is_a_cycle(graph: Graph, data: st.DataObject) -> None:
     assert last in caught.value.message
 
 
-@_unhurried
 @given(_acyclic(), st.integers(0, 3))
 def test_scheduling_respects_order_and_limit(graph: Graph, limit: int) -> None:
     running: set[str] = set()
@@ -79,9 +75,8 @@ def test_scheduling_respects_order_and_limit(graph: Graph, limit: int) -> None:
     assert sorted(done) == sorted(graph)
 
 
-@_unhurried
 @given(_acyclic(), st.data())
-def test_nothing_begins_on_top_of_a_failure(graph: Graph, data: st.DataObject) -> None:
+def test_dependents_of_a_failed_node_do_not_start(graph: Graph, data: st.DataObject) -> None:
     broken = data.draw(st.sampled_from(sorted(graph)))
     begun: list[str] = []
 

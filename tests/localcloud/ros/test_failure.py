@@ -10,7 +10,7 @@ from tests.localcloud.running import wait_until
 _TWO = template({"Vpc": vpc(), "Switch": vswitch(), "Role": role()})
 
 
-def test_a_failed_resource_rolls_the_stack_back(ros: Ros) -> None:
+def test_failed_resource_rolls_the_stack_back(ros: Ros) -> None:
     ros.fail("ECS::VSwitch", code="QuotaExceeded.VSwitch", message="VSwitch quota exceeded.", status=400)
 
     stack = ros.settled(ros.create(_TWO))
@@ -53,7 +53,7 @@ def test_without_rollback_everything_stays(ros: Ros) -> None:
     assert ros.store.list("vpc") == []
 
 
-def test_the_error_of_a_service_reaches_the_reason(ros: Ros) -> None:
+def test_error_of_a_service_reaches_the_reason(ros: Ros) -> None:
     body = template({"Vpc": vpc(), "Switch": vswitch(cidr="10.0.0.0/24")})
 
     assert "InvalidCidrBlock.Malformed" in ros.settled(ros.create(body)).status_reason
@@ -62,7 +62,7 @@ def test_the_error_of_a_service_reaches_the_reason(ros: Ros) -> None:
 @pytest.mark.parametrize(
     "billing", [{"InstanceChargeType": "PayBySpec"}, {"LoadBalancerSpec": "slb.s1.small"}]
 )
-def test_load_balancers_by_specification_are_sold_no_more(ros: Ros, billing: dict[str, str]) -> None:
+def test_pay_by_specification_load_balancers_are_rejected(ros: Ros, billing: dict[str, str]) -> None:
     balancer = resource("SLB::LoadBalancer", {"AddressType": "internet", **billing})
 
     stack = ros.settled(ros.create(template({"Balancer": balancer})))
@@ -71,7 +71,7 @@ def test_load_balancers_by_specification_are_sold_no_more(ros: Ros, billing: dic
     assert "PayByCLCU" in stack.status_reason
 
 
-def test_an_address_is_used_for_snat_only_once_it_is_bound(ros: Ros) -> None:
+def test_address_is_used_for_snat_only_once_it_is_bound(ros: Ros) -> None:
     body = template(
         {
             "Vpc": vpc(),
@@ -92,7 +92,7 @@ def test_an_address_is_used_for_snat_only_once_it_is_bound(ros: Ros) -> None:
     assert "EIP_NOT_IN_GATEWAY" in ros.settled(ros.create(body)).status_reason
 
 
-def test_a_quick_cancel_breaks_off_and_rolls_back(ros: Ros) -> None:
+def test_quick_cancel_aborts_and_rolls_back(ros: Ros) -> None:
     ros.fail("RAM::Role", "hang")
     stack_id = ros.create(_TWO)
     assert wait_until(lambda: ros.statuses(stack_id)["Role"] == "CREATE_IN_PROGRESS")
@@ -105,7 +105,7 @@ def test_a_quick_cancel_breaks_off_and_rolls_back(ros: Ros) -> None:
     assert ros.store.list("vpc") == []
 
 
-def test_a_safe_cancel_begins_nothing_more(ros: Ros) -> None:
+def test_safe_cancel_starts_nothing_more(ros: Ros) -> None:
     ros.fail("ECS::VPC", "latency", seconds=0.5)
     stack_id = ros.create(template({"Vpc": vpc(), "Switch": vswitch()}), disable_rollback=True)
 
@@ -118,7 +118,7 @@ def test_a_safe_cancel_begins_nothing_more(ros: Ros) -> None:
         ros.cancel(stack_id)
 
 
-def test_a_busy_stack_takes_no_second_operation(ros: Ros) -> None:
+def test_busy_stack_takes_no_second_operation(ros: Ros) -> None:
     ros.fail("ECS::VPC", "hang")
     stack_id = ros.create(_TWO)
 

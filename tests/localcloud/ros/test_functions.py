@@ -7,7 +7,7 @@ import json
 from typing import Any
 
 import pytest
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 
 from localcloud.core.errors import ApiError
@@ -25,8 +25,6 @@ _SCOPE = Scope(
     },
     zones={"cn-x": ["cn-x-a", "cn-x-b"]},
 )
-# A slow machine must not fail a property test.
-_unhurried = settings(deadline=None)
 _NO_VALUE = {"Ref": "ALIYUN::NoValue"}
 _TEXT = st.text(max_size=20)
 _JSON = st.recursive(
@@ -108,55 +106,48 @@ def test_values(expression: Any, value: Any) -> None:
         {"Ref": ["P"]},
     ],
 )
-def test_wrong_arguments_are_refused(expression: Any) -> None:
+def test_wrong_arguments_are_rejected(expression: Any) -> None:
     with pytest.raises(ApiError) as caught:
         evaluate(expression, _SCOPE)
     assert caught.value.code in ("InvalidTemplatePropertyType", "InvalidTemplateReference")
 
 
-@_unhurried
 @given(_JSON)
 def test_plain_data_stays_as_it_is(value: Any) -> None:
     assert evaluate(value, _SCOPE) == value
 
 
-@_unhurried
 @given(st.lists(st.text("abc", max_size=3), min_size=1))
 def test_split_undoes_join(items: list[str]) -> None:
     assert evaluate({"Fn::Split": ["|", {"Fn::Join": ["|", items]}]}, _SCOPE) == items
 
 
-@_unhurried
 @given(st.lists(_JSON, max_size=5), st.integers(0, 10))
 def test_select_takes_an_item_or_nothing(items: list[Any], index: int) -> None:
     expected = items[index] if index < len(items) else ""
     assert evaluate({"Fn::Select": [index, items]}, _SCOPE) == expected
 
 
-@_unhurried
 @given(st.lists(st.lists(_TEXT, max_size=3), max_size=4))
 def test_merging_adds_the_lengths(lists: list[list[str]]) -> None:
     merged = {"Fn::Length": {"Fn::ListMerge": lists}}
-    assert evaluate(merged, _SCOPE) == sum(len(each) for each in lists)
+    assert evaluate(merged, _SCOPE) == sum(len(item) for item in lists)
 
 
-@_unhurried
 @given(_TEXT)
-def test_base64_is_that_of_everybody(text: str) -> None:
+def test_base64_is_the_standard_encoding(text: str) -> None:
     encoded = evaluate({"Fn::Base64Encode": text}, _SCOPE)
     assert base64.b64decode(encoded).decode() == text
     assert evaluate({"Fn::Base64Decode": encoded}, _SCOPE) == text
 
 
-@_unhurried
 @given(_JSON)
-def test_str_of_what_is_no_text_is_json(value: Any) -> None:
+def test_str_of_a_non_string_is_json(value: Any) -> None:
     shown = evaluate({"Fn::Str": value}, _SCOPE)
     if value is not None and not isinstance(value, str):
         assert json.loads(shown) == value
 
 
-@_unhurried
 @given(st.dictionaries(st.text("ab", min_size=1, max_size=2), _TEXT), st.text("abc", max_size=10))
 def test_replacements_are_not_replaced_again(replacements: dict[str, str], text: str) -> None:
     marked = {key: f"<{index}>" for index, key in enumerate(replacements)}

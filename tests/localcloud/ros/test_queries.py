@@ -24,7 +24,7 @@ def test_events_come_newest_first_in_pages(ros: Ros) -> None:
     assert first.events[0].resource_type == "ALIYUN::ROS::Stack"
     assert (len(first.events), len(second.events)) == (10, 4)
     assert second.events[-1].status_reason == "Stack CREATE started"
-    assert len({each.event_id for each in (*first.events, *second.events)}) == 14
+    assert len({item.event_id for item in (*first.events, *second.events)}) == 14
     with refused("InvalidParameter"):
         _events(ros, stack.stack_id, page_size=51)
 
@@ -35,7 +35,7 @@ def test_events_are_filtered(ros: Ros) -> None:
     by_type = _events(ros, stack.stack_id, resource_type=["ALIYUN::ECS::VPC"])
     by_both = _events(ros, stack.stack_id, logical_resource_id=["A"], status=["CREATE_COMPLETE"])
 
-    assert {each.logical_resource_id for each in by_type.events} == {"Vpc"}
+    assert {event.logical_resource_id for event in by_type.events} == {"Vpc"}
     (event,) = by_both.events
     assert (event.logical_resource_id, event.physical_resource_id) == ("A", "a")
 
@@ -47,7 +47,7 @@ def test_stacks_are_filtered_and_paged(ros: Ros) -> None:
 
     def listed(**more: object) -> list[str]:
         request = models.ListStacksRequest(region_id=REGION, **more)
-        return [each.stack_name for each in ros.client.list_stacks(request).body.stacks]
+        return [stack.stack_name for stack in ros.client.list_stacks(request).body.stacks]
 
     assert listed() == ["c2", "c1", "c0"]
     assert listed(page_size=2, page_number=2) == ["c0"]
@@ -57,7 +57,7 @@ def test_stacks_are_filtered_and_paged(ros: Ros) -> None:
     assert listed(end_time="2020-01-01T00:00:00Z") == []
 
 
-def test_progress_is_told_while_a_stack_is_made(ros: Ros) -> None:
+def test_progress_is_reported_while_a_stack_is_made(ros: Ros) -> None:
     ros.fail("RAM::Role", "hang", match={"LogicalResourceId": "B"})
     stack_id = ros.create(template({"A": role("a"), "B": role("b"), "C": {**role("c"), "DependsOn": "B"}}))
     assert wait_until(lambda: ros.statuses(stack_id)["A"] == "CREATE_COMPLETE")
@@ -72,7 +72,7 @@ def test_progress_is_told_while_a_stack_is_made(ros: Ros) -> None:
     assert percent.stack_operation_progress == 33
 
 
-def test_a_resource_tells_its_attributes_when_asked(ros: Ros) -> None:
+def test_resource_reports_its_attributes_on_request(ros: Ros) -> None:
     stack = ros.made(template({"Vpc": {**vpc(VpcName="v"), "Metadata": {"a": 1}, "Description": "mine"}}))
     asked = models.GetStackResourceRequest(
         region_id=REGION, stack_id=stack.stack_id, logical_resource_id="Vpc", show_resource_attributes=True
@@ -81,14 +81,15 @@ def test_a_resource_tells_its_attributes_when_asked(ros: Ros) -> None:
     found = ros.client.get_stack_resource(asked).body
 
     attributes = {
-        each["ResourceAttributeKey"]: each["ResourceAttributeValue"] for each in found.resource_attributes
+        attribute["ResourceAttributeKey"]: attribute["ResourceAttributeValue"]
+        for attribute in found.resource_attributes
     }
     assert attributes["VpcName"] == "v"
     assert attributes["VpcId"] == found.physical_resource_id
     assert (found.metadata, found.description) == ({"a": 1}, "mine")
 
 
-def test_a_template_comes_back_as_sent(ros: Ros) -> None:
+def test_template_comes_back_as_sent(ros: Ros) -> None:
     text = json.dumps(template({"A": role()}, Description="mine"))
     stack = ros.made(text)
 
@@ -98,7 +99,7 @@ def test_a_template_comes_back_as_sent(ros: Ros) -> None:
     assert ros.get(stack.stack_id).template_description == "mine"
 
 
-def test_a_preview_changes_nothing(ros: Ros) -> None:
+def test_preview_changes_nothing(ros: Ros) -> None:
     body = template({"Vpc": vpc(), "Switch": vswitch()})
     preview = models.PreviewStackRequest(
         region_id=REGION, stack_name="c1", template_body=json.dumps(body), timeout_in_minutes=20
@@ -106,19 +107,19 @@ def test_a_preview_changes_nothing(ros: Ros) -> None:
 
     stack = ros.client.preview_stack(preview).body.stack
 
-    assert {each.logical_resource_id: each.action for each in stack.resources} == {
+    assert {resource.logical_resource_id: resource.action for resource in stack.resources} == {
         "Vpc": "Add",
         "Switch": "Add",
     }
-    (switch,) = [each for each in stack.resources if each.logical_resource_id == "Switch"]
+    (switch,) = [resource for resource in stack.resources if resource.logical_resource_id == "Switch"]
     assert switch.properties["VpcId"] is None
-    assert next(each for each in stack.resources if each.logical_resource_id == "Vpc").required_by == [
-        "Switch"
-    ]
+    assert next(
+        resource for resource in stack.resources if resource.logical_resource_id == "Vpc"
+    ).required_by == ["Switch"]
     assert ros.store.list("ros-stack") == ros.store.list("vpc") == []
 
 
-def test_a_preview_of_an_update_names_what_changes(ros: Ros) -> None:
+def test_preview_of_an_update_names_what_changes(ros: Ros) -> None:
     stack_id = ros.made(template({"Vpc": vpc(), "A": role("a"), "Gone": role("g")})).stack_id
     body = template({"Vpc": vpc("10.0.0.0/8"), "A": role("a", Description="new"), "New": role("n")})
 
@@ -126,9 +127,11 @@ def test_a_preview_of_an_update_names_what_changes(ros: Ros) -> None:
         models.PreviewStackRequest(region_id=REGION, stack_id=stack_id, template_body=json.dumps(body))
     )
 
-    actions = {each.logical_resource_id: each.action for each in answer.body.stack.resources}
+    actions = {resource.logical_resource_id: resource.action for resource in answer.body.stack.resources}
     assert actions == {"Vpc": "Modify", "A": "Modify", "New": "Add", "Gone": "Remove"}
-    replaced = {each.logical_resource_id: each.replacement for each in answer.body.stack.resources}
+    replaced = {
+        resource.logical_resource_id: resource.replacement for resource in answer.body.stack.resources
+    }
     assert (replaced["Vpc"], replaced["A"]) == ("True", "False")
     assert ros.get(stack_id).status == "CREATE_COMPLETE"
 
@@ -147,15 +150,15 @@ def test_validation_describes_the_template(ros: Ros) -> None:
     answer = ros.validate(body)
 
     assert answer.description == "mine"
-    parameters = {each["ParameterKey"]: each for each in answer.parameters}
+    parameters = {parameter["ParameterKey"]: parameter for parameter in answer.parameters}
     assert parameters["Range"]["Type"] == "String"
     assert "Default" not in parameters["Secret"]
-    assert [each.output_key for each in answer.outputs] == ["Id"]
+    assert [output.output_key for output in answer.outputs] == ["Id"]
     assert answer.resource_types.resources == ["ALIYUN::ECS::VPC", "ALIYUN::RAM::Role"]
 
 
 @pytest.mark.parametrize("query", [{"Action": "GetStack", "Version": "2019-09-10"}, {}])
-def test_unsigned_calls_are_refused(ros: Ros, query: dict[str, str]) -> None:
+def test_unsigned_calls_are_rejected(ros: Ros, query: dict[str, str]) -> None:
     url = f"{ros.cloud.access.endpoints['ros']}/?{urlencode(query)}"
     answer = requests.post(url, timeout=5, proxies={"http": ""})
 
@@ -163,7 +166,7 @@ def test_unsigned_calls_are_refused(ros: Ros, query: dict[str, str]) -> None:
     assert answer.json()["Code"]
 
 
-def test_unknown_properties_of_a_backend_are_refused(ros: Ros) -> None:
+def test_unknown_properties_of_a_backend_are_rejected(ros: Ros) -> None:
     attachment = resource("SLB::BackendServerAttachment", {"LoadBalancerId": "lb-1", "Backends": [ref("A")]})
 
     with refused("StackValidationFailed") as caught:

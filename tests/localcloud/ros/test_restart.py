@@ -40,7 +40,7 @@ def _record_of(stuck: str) -> str:
     return "load_balancer" if stuck == "balancer" else stuck
 
 
-def test_a_create_goes_on_after_a_kill_at_any_resource(tmp_path: Path) -> None:
+def test_create_continues_after_a_kill_at_any_resource(tmp_path: Path) -> None:
     for stuck, logical_id in [("vpc", "Vpc"), ("vswitch", "Switch"), ("balancer", "Balancer")]:
         state_dir = tmp_path / stuck
         stack_id = _killed_while(state_dir, stuck, logical_id)
@@ -51,7 +51,7 @@ def test_a_create_goes_on_after_a_kill_at_any_resource(tmp_path: Path) -> None:
             assert len(begun) == len(set(begun)) == 5
 
 
-def test_time_runs_while_the_cloud_is_away(tmp_path: Path) -> None:
+def test_timeout_keeps_running_while_the_cloud_is_down(tmp_path: Path) -> None:
     with running_ros(tmp_path / "cloud") as ros:
         ros.fail("RAM::Role", "hang")
         stack_id = ros.create(_BODY)
@@ -70,7 +70,7 @@ def test_time_runs_while_the_cloud_is_away(tmp_path: Path) -> None:
         assert _counts(ros) == dict.fromkeys(_KINDS, 0)
 
 
-def test_what_was_cut_off_in_making_is_rolled_back_too(tmp_path: Path) -> None:
+def test_interrupted_create_is_rolled_back_too(tmp_path: Path) -> None:
     with running_ros(tmp_path / "cloud", InMemoryFabric(frozenset(["vpc"]))) as ros:
         stack_id = ros.create(_BODY)
         assert wait_until(lambda: len(ros.store.list("vpc")) == 1)
@@ -81,7 +81,7 @@ def test_what_was_cut_off_in_making_is_rolled_back_too(tmp_path: Path) -> None:
         assert _counts(ros) == dict.fromkeys(_KINDS, 0)
 
 
-def test_an_update_goes_on_after_a_kill(tmp_path: Path) -> None:
+def test_update_continues_after_a_kill(tmp_path: Path) -> None:
     with running_ros(tmp_path / "cloud") as ros:
         stack_id = ros.made(_BODY).stack_id
         ros.fail("RAM::Role", "hang")
@@ -94,20 +94,20 @@ def test_an_update_goes_on_after_a_kill(tmp_path: Path) -> None:
         assert ros.store.list("ram-role")[0]["Description"] == "new"
 
 
-def test_a_replacement_goes_on_after_a_kill_between_old_and_new(tmp_path: Path) -> None:
+def test_replacement_continues_after_a_kill_between_old_and_new(tmp_path: Path) -> None:
     wider = template({"Vpc": vpc("10.0.0.0/8")})
     with running_ros(tmp_path / "cloud") as ros:
         stack_id = ros.made(template({"Vpc": vpc()})).stack_id
     with running_ros(tmp_path / "cloud", InMemoryFabric(frozenset(["vpc"]))) as ros:
         ros.update(stack_id, wider, replacement_option="Enabled")
-        assert wait_until(lambda: [each["CidrBlock"] for each in ros.store.list("vpc")] == ["10.0.0.0/8"])
+        assert wait_until(lambda: [item["CidrBlock"] for item in ros.store.list("vpc")] == ["10.0.0.0/8"])
 
     with running_ros(tmp_path / "cloud") as ros:
         assert ros.settled(stack_id).status == "UPDATE_COMPLETE"
-        assert [each["CidrBlock"] for each in ros.store.list("vpc")] == ["10.0.0.0/8"]
+        assert [item["CidrBlock"] for item in ros.store.list("vpc")] == ["10.0.0.0/8"]
 
 
-def test_a_delete_goes_on_after_a_kill(tmp_path: Path) -> None:
+def test_delete_continues_after_a_kill(tmp_path: Path) -> None:
     with running_ros(tmp_path / "cloud") as ros:
         stack_id = ros.made(_BODY).stack_id
         ros.fail("ECS::VPC", "hang")
@@ -119,7 +119,7 @@ def test_a_delete_goes_on_after_a_kill(tmp_path: Path) -> None:
         assert _counts(ros) == dict.fromkeys(_KINDS, 0)
 
 
-def test_a_rollback_goes_on_after_a_kill(tmp_path: Path) -> None:
+def test_rollback_continues_after_a_kill(tmp_path: Path) -> None:
     with running_ros(tmp_path / "cloud") as ros:
         ros.fail("RAM::Role", code="Broken", message="broken")
         ros.fail("ECS::VPC", "hang", match={"Operation": "DELETE"})

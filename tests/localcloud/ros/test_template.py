@@ -101,7 +101,7 @@ def _with(**changes: Any) -> dict[str, Any]:
         ),
     ],
 )
-def test_mistakes_are_refused(idle_ros: Ros, body: Any, code: str) -> None:
+def test_mistakes_are_rejected(idle_ros: Ros, body: Any, code: str) -> None:
     with refused(code):
         idle_ros.validate(body)
     with refused(code):
@@ -109,7 +109,7 @@ def test_mistakes_are_refused(idle_ros: Ros, body: Any, code: str) -> None:
     assert idle_ros.store.list("ros-stack") == []
 
 
-def test_the_cycle_is_named_without_what_hangs_on_it(idle_ros: Ros) -> None:
+def test_cycle_error_omits_resources_that_only_depend_on_it(idle_ros: Ros) -> None:
     body = template({"A": vpc(VpcName=ref("B")), "B": vpc(VpcName=ref("A")), "C": vpc(VpcName=ref("B"))})
 
     with refused("CircularDependency") as caught:
@@ -117,7 +117,7 @@ def test_the_cycle_is_named_without_what_hangs_on_it(idle_ros: Ros) -> None:
     assert "Circular Dependency Found: A, B" in caught.value.message
 
 
-def test_a_value_from_a_parameter_is_checked_before_anything_is_made(ros: Ros) -> None:
+def test_value_from_a_parameter_is_checked_before_anything_is_made(ros: Ros) -> None:
     listener = resource(
         "SLB::Listener",
         {
@@ -146,7 +146,7 @@ def test_yaml_with_short_functions_makes_a_stack(ros: Ros) -> None:
     assert ros.outputs(stack.stack_id)["Zone"] == f"{switch['VSwitchId']}/cn-hangzhou-b"
 
 
-def test_a_false_condition_takes_the_dependency_away(ros: Ros) -> None:
+def test_false_condition_takes_the_dependency_away(ros: Ros) -> None:
     body = template(
         {
             "Made": vpc(),
@@ -161,6 +161,6 @@ def test_a_false_condition_takes_the_dependency_away(ros: Ros) -> None:
     assert set(ros.resources(stack.stack_id)) == {"Made", "Free"}
 
 
-def test_a_template_has_a_limit(idle_ros: Ros) -> None:
+def test_template_size_is_limited(idle_ros: Ros) -> None:
     with refused("InvalidTemplate"):
         idle_ros.validate(_with(Description="x" * 524288))

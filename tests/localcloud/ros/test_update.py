@@ -40,7 +40,7 @@ def _machine(ros: Ros, name: str) -> None:
 
 def _behind_it(ros: Ros) -> list[str]:
     (balancer,) = ros.fabric.balancers.values()
-    return sorted(each.id for each in balancer.servers)
+    return sorted(server.id for server in balancer.servers)
 
 
 def test_machines_behind_a_load_balancer_change_in_place(ros: Ros) -> None:
@@ -57,14 +57,14 @@ def test_machines_behind_a_load_balancer_change_in_place(ros: Ros) -> None:
     assert ros.settled(stack.stack_id).status == "UPDATE_COMPLETE"
     assert _behind_it(ros) == ["i-2"]
     after = ros.resources(stack.stack_id)
-    assert {name: each.physical_resource_id for name, each in before.items()} == {
-        name: each.physical_resource_id for name, each in after.items()
+    assert {name: item.physical_resource_id for name, item in before.items()} == {
+        name: item.physical_resource_id for name, item in after.items()
     }
     touched = [name for name, status in ros.events(stack.stack_id) if status == "UPDATE_IN_PROGRESS"]
     assert touched == ["c1", "Masters", "c1", "Masters"]
 
 
-def test_an_update_without_a_change_is_refused(ros: Ros) -> None:
+def test_update_without_a_change_is_rejected(ros: Ros) -> None:
     stack = ros.made(_behind())
 
     with refused("NotSupported"):
@@ -73,7 +73,7 @@ def test_an_update_without_a_change_is_refused(ros: Ros) -> None:
     assert ros.get(stack.stack_id).status == "CREATE_COMPLETE"
 
 
-def test_a_failed_update_rolls_back(ros: Ros) -> None:
+def test_failed_update_rolls_back(ros: Ros) -> None:
     stack = ros.made(_behind())
 
     body = _behind()
@@ -83,22 +83,24 @@ def test_a_failed_update_rolls_back(ros: Ros) -> None:
     settled = ros.settled(stack.stack_id)
     assert settled.status == "ROLLBACK_COMPLETE"
     assert "ObtainIpFail" in settled.status_reason
-    assert {each.parameter_key: each.parameter_value for each in settled.parameters}["Ids"] == ""
+    assert {parameter.parameter_key: parameter.parameter_value for parameter in settled.parameters}[
+        "Ids"
+    ] == ""
     assert set(ros.resources(stack.stack_id)) == {"Vpc", "Switch", "Balancer", "Masters"}
     assert ros.store.list("ram-role") == []
 
 
-def test_resources_come_and_go(ros: Ros) -> None:
+def test_update_adds_and_removes_resources(ros: Ros) -> None:
     stack = ros.made(template({"A": role("a"), "B": {**role("b"), "DependsOn": "A"}}))
 
     ros.update(stack.stack_id, template({"C": role("c"), "A": role("a")}))
 
     assert ros.settled(stack.stack_id).status == "UPDATE_COMPLETE"
     assert ros.statuses(stack.stack_id) == {"A": "CREATE_COMPLETE", "C": "CREATE_COMPLETE"}
-    assert sorted(each["RoleName"] for each in ros.store.list("ram-role")) == ["a", "c"]
+    assert sorted(item["RoleName"] for item in ros.store.list("ram-role")) == ["a", "c"]
 
 
-def test_a_fixed_property_changes_only_by_replacement(ros: Ros) -> None:
+def test_immutable_property_changes_only_by_replacement(ros: Ros) -> None:
     stack = ros.made(template({"Vpc": vpc()}))
     old = ros.resources(stack.stack_id)["Vpc"].physical_resource_id
     wider = template({"Vpc": vpc("10.0.0.0/8")})
@@ -110,7 +112,7 @@ def test_a_fixed_property_changes_only_by_replacement(ros: Ros) -> None:
     ros.update(stack.stack_id, wider, replacement_option="Enabled")
     assert ros.settled(stack.stack_id).status == "UPDATE_COMPLETE"
     assert ros.resources(stack.stack_id)["Vpc"].physical_resource_id != old
-    assert [each["CidrBlock"] for each in ros.store.list("vpc")] == ["10.0.0.0/8"]
+    assert [item["CidrBlock"] for item in ros.store.list("vpc")] == ["10.0.0.0/8"]
 
 
 def test_two_replacements_in_one_update_make_two_resources(ros: Ros) -> None:
@@ -120,10 +122,10 @@ def test_two_replacements_in_one_update_make_two_resources(ros: Ros) -> None:
     ros.update(stack.stack_id, body, replacement_option="Enabled")
 
     assert ros.settled(stack.stack_id).status == "UPDATE_COMPLETE"
-    assert {each["CidrBlock"] for each in ros.store.list("vpc")} == {"10.0.0.0/8", "172.16.0.0/12"}
+    assert {item["CidrBlock"] for item in ros.store.list("vpc")} == {"10.0.0.0/8", "172.16.0.0/12"}
 
 
-def test_an_update_finishes_what_a_create_left(ros: Ros) -> None:
+def test_update_finishes_what_a_create_left(ros: Ros) -> None:
     ros.made(template({"A": role("taken")}), stack_name="other")
     stack = ros.settled(ros.create(template({"A": role("taken"), "V": vpc()}), disable_rollback=True))
     assert ros.statuses(stack.stack_id)["A"] == "CREATE_FAILED"
@@ -131,10 +133,10 @@ def test_an_update_finishes_what_a_create_left(ros: Ros) -> None:
     ros.update(stack.stack_id, template({"A": role("free"), "V": vpc()}))
 
     assert ros.settled(stack.stack_id).status == "UPDATE_COMPLETE"
-    assert sorted(each["RoleName"] for each in ros.store.list("ram-role")) == ["free", "taken"]
+    assert sorted(item["RoleName"] for item in ros.store.list("ram-role")) == ["free", "taken"]
 
 
-def test_a_tainted_resource_is_made_anew(ros: Ros) -> None:
+def test_tainted_resource_is_recreated(ros: Ros) -> None:
     body = template({"Vpc": vpc()})
     stack = ros.made(body)
     old = ros.resources(stack.stack_id)["Vpc"].physical_resource_id
@@ -145,7 +147,7 @@ def test_a_tainted_resource_is_made_anew(ros: Ros) -> None:
     assert ros.resources(stack.stack_id)["Vpc"].physical_resource_id != old
 
 
-def test_a_role_is_updated_in_place(ros: Ros) -> None:
+def test_role_is_updated_in_place(ros: Ros) -> None:
     stack = ros.made(template({"A": role("a")}))
 
     ros.update(stack.stack_id, template({"A": role("a", Description="new")}))
@@ -154,7 +156,7 @@ def test_a_role_is_updated_in_place(ros: Ros) -> None:
     assert ros.store.list("ram-role")[0]["Description"] == "new"
 
 
-def test_deleted_stacks_are_told_by_id_only(ros: Ros) -> None:
+def test_deleted_stacks_are_found_only_by_id(ros: Ros) -> None:
     stack = ros.made(template({"Vpc": vpc(), "Switch": vswitch()}))
 
     ros.delete(stack.stack_id)
@@ -168,10 +170,10 @@ def test_deleted_stacks_are_told_by_id_only(ros: Ros) -> None:
     listed = ros.client.list_stacks(models.ListStacksRequest(region_id=REGION)).body
     assert listed.stacks == []
     by_status = models.ListStacksRequest(region_id=REGION, status=["DELETE_COMPLETE"])
-    assert [each.stack_id for each in ros.client.list_stacks(by_status).body.stacks] == [stack.stack_id]
+    assert [stack.stack_id for stack in ros.client.list_stacks(by_status).body.stacks] == [stack.stack_id]
 
 
-def test_a_delete_that_fails_can_be_repeated(ros: Ros) -> None:
+def test_delete_that_fails_can_be_repeated(ros: Ros) -> None:
     stack = ros.made(template({"Vpc": vpc()}))
     ros.fail("ECS::VPC", code="DependencyViolation", message="in use", match={"Operation": "DELETE"})
 
@@ -184,7 +186,7 @@ def test_a_delete_that_fails_can_be_repeated(ros: Ros) -> None:
     assert ros.settled(stack.stack_id).status == "DELETE_COMPLETE"
 
 
-def test_what_somebody_else_removed_is_no_obstacle(ros: Ros) -> None:
+def test_resource_deleted_externally_does_not_block_the_deletion(ros: Ros) -> None:
     stack = ros.made(template({"Role": role(), "Eip": resource("VPC::EIP")}))
     ros.store.delete("ram-role", "r1")
     ros.store.delete("eip", ros.resources(stack.stack_id)["Eip"].physical_resource_id)
@@ -202,7 +204,7 @@ def test_retained_resources_stay(ros: Ros, by_policy: bool) -> None:
     ros.delete(stack.stack_id, retain_resources=None if by_policy else ["Keep"])
 
     assert ros.settled(stack.stack_id).status == "DELETE_COMPLETE"
-    assert [each["RoleName"] for each in ros.store.list("ram-role")] == ["keep"]
+    assert [item["RoleName"] for item in ros.store.list("ram-role")] == ["keep"]
 
 
 def test_deletion_protection_holds_until_it_is_lifted(ros: Ros) -> None:

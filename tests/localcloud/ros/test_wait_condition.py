@@ -48,14 +48,14 @@ def test_one_failure_fails_the_stack(ros: Ros) -> None:
     assert ros.settled(stack_id).status == "CREATE_ROLLBACK_COMPLETE"
 
 
-def test_silence_fails_the_stack_in_time(ros: Ros) -> None:
+def test_wait_condition_without_signals_times_out(ros: Ros) -> None:
     stack = ros.settled(ros.create(_waiting(timeout=1)))
 
     assert stack.status == "CREATE_ROLLBACK_COMPLETE"
     assert "0 of 1 received" in stack.status_reason
 
 
-def test_a_signal_survives_a_restart(tmp_path: Path) -> None:
+def test_signal_survives_a_restart(tmp_path: Path) -> None:
     with running_ros(tmp_path / "cloud") as ros:
         stack_id = _begun(ros, _waiting(count=2))
         ros.signal(stack_id, "Handle", "SUCCESS", "a")

@@ -1,6 +1,7 @@
 """A provider whose services are a running local cloud."""
 
-from collections.abc import Callable
+import socket
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
@@ -15,8 +16,16 @@ MakeProvider = Callable[[Access, str], Provider]
 
 @pytest.fixture(autouse=True)
 def _nothing_throttled() -> None:
-    """What one test's cloud refused is no matter of the next one's."""
+    """Throttling in one test must not affect the next."""
     throttling.cache_clear()
+
+
+@pytest.fixture
+def closed_address() -> Iterator[str]:
+    """`host:port` of a socket that is bound but not listening, so connections to it are refused."""
+    with socket.socket() as bound:
+        bound.bind(("127.0.0.1", 0))
+        yield f"127.0.0.1:{bound.getsockname()[1]}"
 
 
 @pytest.fixture(scope="session")

@@ -48,7 +48,7 @@ def test_a_node(status: str, health: Health) -> None:
     assert found.lease_renewed == datetime(2026, 1, 1, 0, 0, 9, 123456, tzinfo=UTC)
 
 
-def test_a_node_that_has_said_nothing_yet_is_unknown() -> None:
+def test_node_without_conditions_is_unknown() -> None:
     found = objects.node_state({"metadata": {"name": "n"}}, None)
     assert (found.ready, found.ready_changed, found.lease_renewed) == (Health.UNKNOWN, None, None)
 
@@ -62,14 +62,14 @@ def test_a_node_that_has_said_nothing_yet_is_unknown() -> None:
         ("PLEG is not healthy", False),
     ],
 )
-def test_a_node_that_waits_for_a_persons_own_network_is_healthy(message: str, ready: bool) -> None:
+def test_node_that_waits_for_the_users_pod_network_is_healthy(message: str, ready: bool) -> None:
     condition = {"type": "Ready", "status": "False", "message": message}
     node = {"metadata": {"name": "n"}, "status": {"conditions": [condition]}}
     assert not objects.node_state(node).is_ready
     assert objects.node_state(node, manages_pod_network=False).is_ready is ready
 
 
-def test_a_node_as_the_scheduler_sees_it() -> None:
+def test_node_as_the_scheduler_sees_it() -> None:
     node = {
         "metadata": {"name": "n", "labels": {"a": "b"}},
         "spec": {"taints": [{"key": "k", "effect": "NoSchedule"}]},
@@ -80,7 +80,7 @@ def test_a_node_as_the_scheduler_sees_it() -> None:
     assert (room.pool, room.ready, room.labels, room.taints[0].value) == ("pool", False, {"a": "b"}, "")
 
 
-def test_a_pod_asks_for_its_containers_or_its_largest_first_one() -> None:
+def test_pod_requests_the_sum_of_its_containers_or_its_largest_init_container() -> None:
     def asks(cpu: str) -> dict[str, Any]:
         return {"resources": {"requests": {"cpu": cpu}}}
 
@@ -107,7 +107,7 @@ def test_sidecars_overhead_and_requests_of_a_whole_pod_count() -> None:
     assert found.requests == {"cpu": 4000}
 
 
-def test_a_pod_with_all_that_matters() -> None:
+def test_pod_is_converted_with_all_scheduling_fields() -> None:
     item = pod(
         nodeName="n",
         priority=5,
@@ -138,7 +138,7 @@ def test_a_pod_with_all_that_matters() -> None:
     assert found.node_affinity[0].requirements == (Requirement(key="k", operator="In", values=("v",)),)
 
 
-def test_a_pod_that_found_no_node_says_since_when() -> None:
+def test_unschedulable_pod_has_the_time_of_its_condition() -> None:
     item = pod()
     item["status"] = {
         "phase": "Pending",
@@ -193,7 +193,7 @@ def test_rules_between_pods_are_read(spec: dict[str, Any], rules: tuple[PodRule,
         ({"configMap": {}}, ""),
     ],
 )
-def test_data_on_the_machine_is_seen_unless_declared_safe(volume: dict[str, Any], data: str) -> None:
+def test_local_data_is_detected_unless_declared_safe(volume: dict[str, Any], data: str) -> None:
     item = pod(volumes=[{"name": "v", **volume}])
     assert objects.pod_state(item).local_data == data
     item["metadata"]["annotations"] = {SAFE_LOCAL_VOLUMES: "other, v"}
@@ -212,14 +212,14 @@ def test_data_on_the_machine_is_seen_unless_declared_safe(volume: dict[str, Any]
         ("0/3 nodes are available: 3 Insufficient cpu.", ""),
     ],
 )
-def test_a_pod_whose_volumes_are_missing_goes_nowhere(message: str, why: str) -> None:
+def test_pod_with_missing_volumes_is_unplaceable(message: str, why: str) -> None:
     item = pod()
     scheduled = {"type": "PodScheduled", "status": "False", "reason": "Unschedulable", "message": message}
     item["status"] = {"phase": "Pending", "conditions": [{**scheduled, "lastTransitionTime": AT}]}
     assert objects.pod_state(item).unplaceable == why
 
 
-def test_a_pod_goes_where_its_volumes_are() -> None:
+def test_pod_gets_the_node_affinity_of_its_volumes() -> None:
     found = objects.pod_state(pod(volumes=[{"name": "v", "persistentVolumeClaim": {"claimName": "c"}}]))
     claim = {"metadata": {"namespace": "default", "name": "c"}, "spec": {"volumeName": "pv"}}
     in_k = {"matchExpressions": [{"key": "disk/zone", "operator": "In", "values": ["k"]}]}
@@ -236,7 +236,7 @@ def test_a_pod_goes_where_its_volumes_are() -> None:
     assert objects.with_volumes([found], [], [], []) == (found,)
 
 
-def test_volumes_count_against_what_their_driver_attaches_to_a_node() -> None:
+def test_volumes_count_against_the_attach_limit_of_their_driver() -> None:
     volumes = [
         {"name": name, "persistentVolumeClaim": {"claimName": name}} for name in ("old", "new", "gone")
     ]
@@ -258,7 +258,7 @@ def test_volumes_count_against_what_their_driver_attaches_to_a_node() -> None:
     ("version", "selector", "matches_all"),
     [("policy/v1", {}, True), ("policy/v1beta1", {}, False), ("policy/v1", None, False)],
 )
-def test_an_empty_selector_means_what_its_version_says(
+def test_meaning_of_an_empty_selector_depends_on_the_api_version(
     version: str, selector: dict[str, Any] | None, matches_all: bool
 ) -> None:
     budget = {
@@ -272,7 +272,7 @@ def test_an_empty_selector_means_what_its_version_says(
     assert found.disruptions_allowed == 1
 
 
-def test_a_budget_selects_by_labels_and_expressions() -> None:
+def test_budget_selects_by_labels_and_expressions() -> None:
     selector = {"matchLabels": {"a": "b"}, "matchExpressions": [{"key": "c", "operator": "Exists"}]}
     budget = {"metadata": {"namespace": "default", "name": "b"}, "spec": {"selector": selector}}
     found = objects.budget_state(budget)
@@ -298,7 +298,7 @@ def test_a_node_pool() -> None:
     assert found.deleting
 
 
-def test_a_node_pool_of_another_definition_is_refused() -> None:
+def test_node_pool_of_another_crd_version_is_rejected() -> None:
     with pytest.raises(InvalidInput):
         objects.node_pool_state({"metadata": {"name": "p"}, "spec": {"infra": {"desiredCapacity": "3"}}})
 
@@ -319,13 +319,13 @@ def test_a_node_pool_of_another_definition_is_refused() -> None:
         ([130, 250, 370, 490, 610], False),
     ],
 )
-def test_a_kubelet_that_starts_again_and_again_is_crashing(seconds_ago: list[int], *, crashing: bool) -> None:
+def test_kubelet_that_restarts_repeatedly_is_crashing(seconds_ago: list[int], *, crashing: bool) -> None:
     now = datetime(2026, 3, 1, 12, 0, tzinfo=UTC)
     events = [
         {
             "involvedObject": {"kind": "Node", "name": "n"},
-            "lastTimestamp": (now - timedelta(seconds=each)).isoformat(),
+            "lastTimestamp": (now - timedelta(seconds=second)).isoformat(),
         }
-        for each in seconds_ago
+        for second in seconds_ago
     ]
     assert objects.is_crashing(objects.starts_by_node(events).get("n", ()), now) is crashing

@@ -64,7 +64,7 @@ class OlderCluster:
         """Never reached."""
 
 
-async def test_a_request_that_an_older_worker_does_not_know_is_refused_with_the_remedy() -> None:
+async def test_request_that_an_older_worker_does_not_know_is_rejected_with_the_remedy() -> None:
     async with temporal_server() as environment:
         client = environment.client
         runner = UnsandboxedWorkflowRunner()
@@ -94,7 +94,7 @@ async def test_answers_of_a_newer_worker_are_read_without_its_new_fields(tmp_pat
             assert found == state().progress
 
 
-def test_an_answer_that_is_not_understood_names_the_remedy() -> None:
+def test_answer_that_is_not_understood_names_the_remedy() -> None:
     answer = Operations(operations=state().reconcile.operations).model_dump_json()
     with pytest.raises(PermanentError, match=r"operations\.0\.outcome: .*`wdrip rollout status`"):
         read_answer(Operations, answer.replace('"done"', '"levitated"').encode())

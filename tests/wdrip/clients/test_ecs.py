@@ -112,7 +112,7 @@ def asked(name: str) -> dict[str, str]:
     return calls(name)[-1]
 
 
-def test_zones_tell_what_they_sell(ecs: EcsClient, answers: dict[str, Any]) -> None:
+def test_zones_list_their_instance_and_disk_types(ecs: EcsClient, answers: dict[str, Any]) -> None:
     zone = {
         "ZoneId": "cn-hangzhou-k",
         "AvailableInstanceTypes": {"InstanceTypes": ["ecs.c6.xlarge"]},
@@ -133,10 +133,10 @@ def test_only_nvidias_gpus_count(ecs: EcsClient, answers: dict[str, Any]) -> Non
         {"InstanceTypeId": "ecs.c6.xlarge", **size},
     ]
     answers["DescribeInstanceTypes"] = {"InstanceTypes": {"InstanceType": types}}
-    assert [each.gpus for each in ecs.instance_types()] == [1, 0, 0]
+    assert [item.gpus for item in ecs.instance_types()] == [1, 0, 0]
 
 
-def test_an_unknown_region_is_not_found(ecs: EcsClient, answers: dict[str, Any]) -> None:
+def test_unknown_region_is_not_found(ecs: EcsClient, answers: dict[str, Any]) -> None:
     answers["DescribeZones"] = ApiError(
         404, "InvalidRegionId.NotFound", "The RegionId provided does not exist."
     )
@@ -144,7 +144,7 @@ def test_an_unknown_region_is_not_found(ecs: EcsClient, answers: dict[str, Any])
         ecs.zones()
 
 
-def test_an_image_is_found_or_none(ecs: EcsClient, answers: dict[str, Any]) -> None:
+def test_image_is_found_or_none(ecs: EcsClient, answers: dict[str, Any]) -> None:
     image = {"ImageId": "centos_7_9", "ImageName": "CentOS", "Status": "Available", "Size": 20}
     answers["DescribeImages"] = [{"Images": {"Image": [image]}}, {"Images": {"Image": []}}]
     found = ecs.image("centos_7_9")
@@ -153,7 +153,7 @@ def test_an_image_is_found_or_none(ecs: EcsClient, answers: dict[str, Any]) -> N
     assert ecs.image("no-such-image") is None
 
 
-def test_an_instance_type_is_found_or_none(ecs: EcsClient, answers: dict[str, Any]) -> None:
+def test_instance_type_is_found_or_none(ecs: EcsClient, answers: dict[str, Any]) -> None:
     entry = {"InstanceTypeId": "ecs.c6.xlarge", "CpuCoreCount": 4, "MemorySize": 8.0}
     unknown = ApiError(404, "InvalidInstanceType.NotFound", "Unknown.")
     answers["DescribeInstanceTypes"] = [{"InstanceTypes": {"InstanceType": [entry]}}, {}, unknown]
@@ -181,7 +181,7 @@ def run_instance(ecs: EcsClient, **changed: Any) -> str:
     return ecs.run_instance(**{**arguments, **changed})
 
 
-def test_a_machine_is_asked_for_with_token_tags_and_nothing_public(
+def test_launch_sends_token_and_tags_and_requests_no_public_address(
     ecs: EcsClient, answers: dict[str, Any]
 ) -> None:
     answers["RunInstances"] = {"InstanceIdSets": {"InstanceIdSet": ["i-1"]}}
@@ -198,7 +198,7 @@ def test_a_machine_is_asked_for_with_token_tags_and_nothing_public(
 
 
 @pytest.mark.parametrize(
-    ("code", "status", "word"),
+    ("code", "status", "error_class"),
     [
         ("OperationDenied.NoStock", 403, OutOfStockError),
         ("QuotaExceed.PostPaidDisk", 403, QuotaExceededError),
@@ -207,15 +207,17 @@ def test_a_machine_is_asked_for_with_token_tags_and_nothing_public(
         ("Throttling.User", 400, TemporaryError),
     ],
 )
-def test_a_refused_machine_has_its_word(
-    ecs: EcsClient, answers: dict[str, Any], code: str, status: int, word: type[Exception]
+def test_launch_error_is_classified(
+    ecs: EcsClient, answers: dict[str, Any], code: str, status: int, error_class: type[Exception]
 ) -> None:
     answers["RunInstances"] = ApiError(status, code, "Words of the cloud.")
-    with pytest.raises(word, match=r"cannot start machine c1-master \(ecs.c6.xlarge in cn-hangzhou-k\)"):
+    with pytest.raises(
+        error_class, match=r"cannot start machine c1-master \(ecs.c6.xlarge in cn-hangzhou-k\)"
+    ):
         run_instance(ecs)
 
 
-def test_a_failed_call_uses_up_its_token_and_repetitions_come_to_the_same_machine(
+def test_failed_call_uses_up_its_token_and_retries_reach_the_same_machine(
     ecs: EcsClient, answers: dict[str, Any]
 ) -> None:
     used_up = ApiError(400, "IdempotentFailed", "A request with this token has failed.")
@@ -224,12 +226,12 @@ def test_a_failed_call_uses_up_its_token_and_repetitions_come_to_the_same_machin
     with pytest.raises(TemporaryError):
         run_instance(ecs)
     assert [run_instance(ecs), run_instance(ecs)] == ["i-1", "i-1"]
-    first, *again = (each["ClientToken"] for each in calls("RunInstances"))
+    first, *again = (call["ClientToken"] for call in calls("RunInstances"))
     assert again == [first, again[1]] * 2
     assert again[1] != first and len(again[1]) <= 64
 
 
-def test_a_lost_answer_is_temporary_and_asked_once(
+def test_lost_response_is_temporary_and_not_retried(
     ecs: EcsClient, cloud: RunningCloud, answers: dict[str, Any]
 ) -> None:
     answers["RunInstances"] = {"InstanceIdSets": {"InstanceIdSet": ["i-1"]}}
@@ -239,7 +241,7 @@ def test_a_lost_answer_is_temporary_and_asked_once(
     assert len(calls("RunInstances")) == 1
 
 
-def test_a_machine_is_read_with_all_that_matters(ecs: EcsClient, answers: dict[str, Any]) -> None:
+def test_instance_is_parsed_with_all_fields(ecs: EcsClient, answers: dict[str, Any]) -> None:
     answers["DescribeInstances"] = {"Instances": {"Instance": [INSTANCE]}}
     found = ecs.instance("i-1")
     assert found is not None
@@ -248,7 +250,7 @@ def test_a_machine_is_read_with_all_that_matters(ecs: EcsClient, answers: dict[s
     assert found.created == datetime(2021, 10, 2, 15, 31, tzinfo=UTC)
 
 
-def test_a_machine_without_address_or_tags_is_read(ecs: EcsClient, answers: dict[str, Any]) -> None:
+def test_machine_without_address_or_tags_is_read(ecs: EcsClient, answers: dict[str, Any]) -> None:
     young = {"InstanceId": "i-1", "Status": "Pending"}
     answers["DescribeInstances"] = {"Instances": {"Instance": [young]}}
     found = ecs.instance("i-1")
@@ -262,18 +264,16 @@ def test_machines_of_many_pages_are_all_found(ecs: EcsClient, answers: dict[str,
         {"Instances": {"Instance": [{**INSTANCE, "InstanceId": "i-2"}]}, "NextToken": ""},
     ]
     found = ecs.instances(tags={"wdrip/cluster": "c1"})
-    assert [each.instance_id for each in found] == ["i-1", "i-2"]
+    assert [item.instance_id for item in found] == ["i-1", "i-2"]
     params = asked("DescribeInstances")
     assert params["NextToken"] == "more"
     assert (params["Tag.1.Key"], params["Tag.1.Value"]) == ("wdrip/cluster", "c1")
 
 
-def test_more_ids_than_one_question_takes_are_asked_in_batches(
-    ecs: EcsClient, answers: dict[str, Any]
-) -> None:
+def test_many_ids_are_requested_in_batches(ecs: EcsClient, answers: dict[str, Any]) -> None:
     answers["DescribeInstances"] = {"Instances": {"Instance": []}}
     assert ecs.instances(ids=[f"i-{number}" for number in range(150)]) == []
-    assert [len(json.loads(each["InstanceIds"])) for each in calls("DescribeInstances")] == [100, 50]
+    assert [len(json.loads(call["InstanceIds"])) for call in calls("DescribeInstances")] == [100, 50]
 
 
 def test_no_ids_find_no_machine_instead_of_all(ecs: EcsClient) -> None:
@@ -281,7 +281,7 @@ def test_no_ids_find_no_machine_instead_of_all(ecs: EcsClient) -> None:
     assert calls("DescribeInstances") == []
 
 
-def test_power_is_switched(ecs: EcsClient, answers: dict[str, Any]) -> None:
+def test_start_stop_and_reboot_call_ecs(ecs: EcsClient, answers: dict[str, Any]) -> None:
     for name in ("StartInstance", "StopInstance", "RebootInstance"):
         answers[name] = {}
     ecs.start_instance("i-1")
@@ -292,7 +292,7 @@ def test_power_is_switched(ecs: EcsClient, answers: dict[str, Any]) -> None:
     assert asked("RebootInstance")["ForceStop"].lower() == "false"
 
 
-def test_the_size_of_a_system_disk_is_read(ecs: EcsClient, answers: dict[str, Any]) -> None:
+def test_size_of_a_system_disk_is_read(ecs: EcsClient, answers: dict[str, Any]) -> None:
     disks = [{"DiskId": "d-1", "Type": "data", "Size": 500}, {"DiskId": "d-2", "Type": "system", "Size": 100}]
     answers["DescribeDisks"] = [{"Disks": {"Disk": disks}}, {"Disks": {"Disk": []}}]
     assert ecs.system_disk_gigabytes("i-1") == 100
@@ -303,14 +303,14 @@ def test_the_size_of_a_system_disk_is_read(ecs: EcsClient, answers: dict[str, An
     assert asked("StopInstance")["StoppedMode"] == "KeepCharging"
 
 
-def test_a_machine_that_is_gone_counts_as_deleted(ecs: EcsClient, answers: dict[str, Any]) -> None:
+def test_machine_that_is_gone_counts_as_deleted(ecs: EcsClient, answers: dict[str, Any]) -> None:
     answers["DeleteInstance"] = [{}, ApiError(404, "InvalidInstanceId.NotFound", "Gone.")]
     ecs.delete_instance("i-1")
     ecs.delete_instance("i-1")
     assert asked("DeleteInstance")["Force"].lower() == "true"
 
 
-def test_a_machine_that_cannot_be_deleted_yet_is_temporary(ecs: EcsClient, answers: dict[str, Any]) -> None:
+def test_machine_that_cannot_be_deleted_yet_is_temporary(ecs: EcsClient, answers: dict[str, Any]) -> None:
     answers["DeleteInstance"] = ApiError(403, "IncorrectInstanceStatus.Initializing", "Wait.")
     with pytest.raises(TemporaryError):
         ecs.delete_instance("i-1")
@@ -323,8 +323,8 @@ def test_machines_are_tagged_in_batches_of_what_one_call_takes(
     ids = [f"i-{number}" for number in range(60)]
     ecs.tag_instances(ids, {"wdrip/role": "retired", "wdrip/recovery": "a"})
     tagged = [
-        [each[f"ResourceId.{n}"] for n in range(1, 51) if f"ResourceId.{n}" in each]
-        for each in calls("TagResources")
+        [call[f"ResourceId.{n}"] for n in range(1, 51) if f"ResourceId.{n}" in call]
+        for call in calls("TagResources")
     ]
     assert tagged == [ids[:50], ids[50:]]
     params = asked("TagResources")
@@ -340,7 +340,7 @@ def test_no_machines_need_no_tags(ecs: EcsClient) -> None:
     assert calls("TagResources") == []
 
 
-def test_a_machine_that_is_gone_cannot_be_tagged(ecs: EcsClient, answers: dict[str, Any]) -> None:
+def test_machine_that_is_gone_cannot_be_tagged(ecs: EcsClient, answers: dict[str, Any]) -> None:
     answers["TagResources"] = ApiError(404, "InvalidResourceId.NotFound", "Gone.")
     with pytest.raises(NotFoundError, match="cannot tag machines i-1, i-2"):
         ecs.tag_instances(["i-1", "i-2"], {"wdrip/role": "retired"})
@@ -354,7 +354,7 @@ def test_a_machine_that_is_gone_cannot_be_tagged(ecs: EcsClient, answers: dict[s
         for name, text in (("i-1", "false"), ("i-2", "true"))
     ],
 )
-def test_the_cloud_assistant_is_ready_when_it_says_so(
+def test_cloud_assistant_status_is_read(
     ecs: EcsClient, answers: dict[str, Any], status: list[dict[str, str]], ready: bool
 ) -> None:
     answers["DescribeCloudAssistantStatus"] = {
@@ -363,7 +363,7 @@ def test_the_cloud_assistant_is_ready_when_it_says_so(
     assert ecs.assistant_ready("i-1") is ready
 
 
-def test_a_command_goes_as_base64_with_token_and_time(ecs: EcsClient, answers: dict[str, Any]) -> None:
+def test_command_is_sent_as_base64_with_token_and_timeout(ecs: EcsClient, answers: dict[str, Any]) -> None:
     answers["RunCommand"] = {"CommandId": "c-1", "InvokeId": "t-1"}
     made = ecs.run_command("i-1", "echo ü\n", name="greet", timeout_seconds=90, client_token="token-2")
     assert made == "t-1"
@@ -397,7 +397,7 @@ def result(**more: Any) -> dict[str, Any]:
         (result(InvocationStatus="Aborted", ErrorCode="DeliveryTimeout"), True, None),
     ],
 )
-def test_an_invocation_is_read_as_it_stands(
+def test_invocation_status_is_parsed(
     ecs: EcsClient, answers: dict[str, Any], entry: dict[str, Any], finished: bool, exit_code: int | None
 ) -> None:
     answers["DescribeInvocationResults"] = results(entry)
@@ -417,14 +417,14 @@ def test_output_is_text_even_when_the_cut_split_a_character(ecs: EcsClient, answ
     assert read.dropped == 1
 
 
-def test_an_output_that_is_not_base64_is_refused(ecs: EcsClient, answers: dict[str, Any]) -> None:
+def test_output_that_is_not_base64_is_rejected(ecs: EcsClient, answers: dict[str, Any]) -> None:
     entry = result(InvocationStatus="Success", ExitCode=0) | {"Output": "not base64!"}
     answers["DescribeInvocationResults"] = results(entry)
     with pytest.raises(PermanentError, match="not base64"):
         ecs.command_result("t-1", "i-1")
 
 
-def test_an_invocation_that_is_not_known_yet_is_none(ecs: EcsClient, answers: dict[str, Any]) -> None:
+def test_invocation_that_is_not_known_yet_is_none(ecs: EcsClient, answers: dict[str, Any]) -> None:
     other = result(InvocationStatus="Success", ExitCode=0) | {"InstanceId": "i-2"}
     answers["DescribeInvocationResults"] = [
         results(),

@@ -1,4 +1,4 @@
-"""Every answer of the cloud becomes the word that its callers act on."""
+"""Every answer of the cloud becomes the classified that its callers act on."""
 
 import pytest
 from alibabacloud_tea_openapi.exceptions import ClientException, ServerException, ThrottlingException
@@ -35,7 +35,7 @@ def refused(code: str, status: int = 400, message: str = "Words of the cloud.") 
 
 
 @pytest.mark.parametrize(
-    ("code", "status", "word"),
+    ("code", "status", "classified"),
     [
         ("Throttling", 400, ThrottledError),
         ("Throttling.User", 400, ThrottledError),
@@ -67,9 +67,9 @@ def refused(code: str, status: int = 400, message: str = "Words of the cloud.") 
         ("InsufficientBalance", 403, PermanentError),
     ],
 )
-def test_a_code_has_its_word(code: str, status: int, word: type[WdripError]) -> None:
+def test_error_code_is_classified(code: str, status: int, classified: type[WdripError]) -> None:
     error = classify(refused(code, status), "start a machine")
-    assert type(error) is word or (word is PermanentError and isinstance(error, word))
+    assert type(error) is classified or (classified is PermanentError and isinstance(error, classified))
     assert str(error).startswith(f"cannot start a machine: {code} Words of the cloud.")
     assert "1-2-3" not in str(error)
 
@@ -89,22 +89,22 @@ KINDS: dict[str, tuple[type[WdripError], str]] = {
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_each_documented_code_is_what_can_be_done_about_it(kind: str) -> None:
-    word, remedy = KINDS[kind]
-    documented = [each for each in CODES if each.kind == kind]
+def test_every_documented_code_is_classified_by_its_remedy(kind: str) -> None:
+    classified, remedy = KINDS[kind]
+    documented = [code for code in CODES if code.kind == kind]
     assert documented
-    for each in documented:
-        error = classify(refused(each.code, each.http), "do it")
-        assert type(error) is word or (isinstance(error, ThrottledError) and kind == "temporary"), each
-        assert remedy in str(error), each
-        assert remedy or "; " not in str(error), each
+    for item in documented:
+        error = classify(refused(item.code, item.http), "do it")
+        assert type(error) is classified or (isinstance(error, ThrottledError) and kind == "temporary"), item
+        assert remedy in str(error), item
+        assert remedy or "; " not in str(error), item
 
 
 @pytest.mark.parametrize(
     ("code", "status"),
     [("InvalidInstanceType.NotSupportDiskCategory", 403), ("InvalidResourceType.NotSupported", 400)],
 )
-def test_what_is_wrong_with_one_type_or_zone_may_work_with_another(code: str, status: int) -> None:
+def test_error_of_one_type_or_zone_allows_trying_another(code: str, status: int) -> None:
     assert type(classify(refused(code, status), "start a machine")) is OutOfStockError
 
 
@@ -115,7 +115,7 @@ def test_what_is_wrong_with_one_type_or_zone_may_work_with_another(code: str, st
         ("Forbidden", 'admission webhook "a" denied the request: no', False),
     ],
 )
-def test_a_permission_is_asked_for_only_where_one_is_missing(code: str, message: str, advised: bool) -> None:
+def test_permission_is_asked_for_only_where_one_is_missing(code: str, message: str, advised: bool) -> None:
     error = classify(refused(code, 403, message), "do it")
     assert isinstance(error, ForbiddenError)
     assert ("grant" in str(error)) is advised
@@ -124,38 +124,38 @@ def test_a_permission_is_asked_for_only_where_one_is_missing(code: str, message:
 @pytest.mark.parametrize(
     "code", ["InvalidAccessKeyId.NotFound", "InvalidAccessKeyId", "Forbidden.AccessKeyDisabled"]
 )
-def test_an_unknown_key_names_the_field(code: str) -> None:
+def test_unknown_key_names_the_field(code: str) -> None:
     error = classify(refused(code, 404), "list")
     assert isinstance(error, InvalidInput)
     assert error.field == "accessKeyId"
 
 
 @pytest.mark.parametrize("code", ["SignatureDoesNotMatch", "IncompleteSignature"])
-def test_a_wrong_secret_names_the_field(code: str) -> None:
+def test_wrong_secret_names_the_field(code: str) -> None:
     error = classify(refused(code), "list")
     assert isinstance(error, InvalidInput)
     assert error.field == "accessKeySecret"
 
 
 @pytest.mark.parametrize("code", ["InvalidTimeStamp.Expired", "RequestTimeTooSkewed"])
-def test_a_skewed_clock_names_the_clock(code: str) -> None:
+def test_skewed_clock_names_the_clock(code: str) -> None:
     error = classify(refused(code), "list")
     assert isinstance(error, InvalidInput)
     assert "clock" in error.field
     assert "NTP" in error.remedy
 
 
-def test_a_named_time_is_waited_and_otherwise_a_default() -> None:
+def test_throttling_uses_the_requested_delay_or_a_default() -> None:
     named = ThrottlingException(
         status_code=400, code="Throttling.User", message="slow down", retry_after=2500
     )
     for error, seconds in ((named, 2.5), (refused("Throttling"), 15.0)):
-        word = classify(error, "list")
-        assert isinstance(word, TemporaryError)
-        assert word.retry_after == seconds
+        classified = classify(error, "list")
+        assert isinstance(classified, TemporaryError)
+        assert classified.retry_after == seconds
 
 
-def test_an_answer_of_the_server_side_is_temporary() -> None:
+def test_server_error_is_temporary() -> None:
     error = ServerException(status_code=500, code="UnexpectedThing", message="code: 500, oops request id: 9")
     assert isinstance(classify(error, "list"), TemporaryError)
 
@@ -168,34 +168,38 @@ NO_CONNECTION = [
 
 
 @pytest.mark.parametrize(("text", "kind", "why"), NO_CONNECTION)
-def test_no_connection_is_told_in_words_and_apart_from_a_lost_answer(text: str, kind: str, why: str) -> None:
-    told = f"HTTPConnectionPool(host='cloud', port=80): Max retries exceeded (Caused by {kind}(\"{text}\"))"
-    unretryable = UnretryableException(RetryPolicyContext(exception=RetryError(told)))
-    for error in (unretryable, RequestError(OSError(told))):
-        word = classify(error, "list")
-        assert isinstance(word, UnreachableError)
-        assert str(word) == f"cannot list: cloud:80 cannot be reached, {why}"
+def test_connection_failure_is_explained_and_differs_from_a_lost_response(
+    text: str, kind: str, why: str
+) -> None:
+    message = (
+        f"HTTPConnectionPool(host='cloud', port=80): Max retries exceeded (Caused by {kind}(\"{text}\"))"
+    )
+    unretryable = UnretryableException(RetryPolicyContext(exception=RetryError(message)))
+    for error in (unretryable, RequestError(OSError(message))):
+        classified = classify(error, "list")
+        assert isinstance(classified, UnreachableError)
+        assert str(classified) == f"cannot list: cloud:80 cannot be reached, {why}"
 
 
 @pytest.mark.parametrize(
-    ("told", "why"),
+    ("message", "why"),
     [
         ("Read timed out. (read timeout=30)", "no answer in time"),
         ("('Connection aborted.', RemoteDisconnected('closed'))", "the connection closed before the answer"),
     ],
 )
-def test_an_answer_that_got_lost_may_have_had_its_effect(told: str, why: str) -> None:
-    word = classify(RequestError(OSError(told)), "list")
-    assert type(word) is TemporaryError
-    assert f"cannot list: {why}" in str(word)
+def test_answer_that_got_lost_may_have_had_its_effect(message: str, why: str) -> None:
+    classified = classify(RequestError(OSError(message)), "list")
+    assert type(classified) is TemporaryError
+    assert f"cannot list: {why}" in str(classified)
 
 
-def test_a_request_signed_for_another_region_names_the_field() -> None:
+def test_request_signed_for_another_region_names_the_field() -> None:
     message = "Invalid signing region in Authorization header."
     answer = OssServerError(400, {}, b"", {"Code": "InvalidArgument", "Message": message})
-    word = classify(answer, "create the bucket")
-    assert isinstance(word, InvalidInput)
-    assert word.field == "region"
+    classified = classify(answer, "create the bucket")
+    assert isinstance(classified, InvalidInput)
+    assert classified.field == "region"
 
 
 def test_no_answer_at_all_is_temporary_because_the_outcome_is_unknown() -> None:
@@ -210,7 +214,7 @@ def test_no_answer_at_all_is_temporary_because_the_outcome_is_unknown() -> None:
 
 
 @pytest.mark.parametrize(
-    ("error", "word"),
+    ("error", "classified"),
     [
         (NoSuchKey(404, {}, b"", {"Code": "NoSuchKey"}), NotFoundError),
         (AccessDenied(403, {}, b"", {"Code": "AccessDenied"}), ForbiddenError),
@@ -221,8 +225,8 @@ def test_no_answer_at_all_is_temporary_because_the_outcome_is_unknown() -> None:
         (OssServerError(403, {}, b"", {"Code": "RequestTimeTooSkewed"}), InvalidInput),
     ],
 )
-def test_oss_answers_have_their_word(error: Exception, word: type[WdripError]) -> None:
-    assert type(classify(error, "read")) is word
+def test_oss_errors_are_classified(error: Exception, classified: type[WdripError]) -> None:
+    assert type(classify(error, "read")) is classified
 
 
 def test_our_own_errors_pass_unchanged() -> None:
@@ -240,6 +244,6 @@ def test_translation_hides_the_sdks_exception() -> None:
     assert raised.value.__suppress_context__
 
 
-def test_a_mistake_of_our_own_does_not_look_temporary() -> None:
+def test_bug_in_wdrip_is_not_reported_as_temporary() -> None:
     with pytest.raises(KeyError), translate_errors("read"):
         raise KeyError("oops")

@@ -7,7 +7,7 @@ import ssl
 import threading
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import IO, Any
@@ -64,12 +64,21 @@ class ApiServer:
         """Whether it compresses its answers for whoever accepts that."""
 
 
-@contextmanager
-def api_server(bundle: SecretsBundle, folder: Path) -> Iterator[ApiServer]:
+@pytest.fixture(scope="module")
+def tls(bundle: SecretsBundle, tmp_path_factory: pytest.TempPathFactory) -> ssl.SSLContext:
+    folder = tmp_path_factory.mktemp("tls")
     pair = pki.issue_server_and_client(bundle.cluster_ca, "api", ("127.0.0.1",), pki.SESSION_LIFETIME)
     for name, text in (("ca", bundle.cluster_ca.certificate), ("crt", pair.certificate), ("key", pair.key)):
         (folder / name).write_text(text, encoding="ascii")
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(folder / "crt", folder / "key")
+    context.load_verify_locations(folder / "ca")
+    context.verify_mode = ssl.CERT_REQUIRED
+    return context
 
+
+@pytest.fixture
+def server(tls: ssl.SSLContext) -> Iterator[ApiServer]:
     class Handler(BaseHTTPRequestHandler):
         protocol_version = "HTTP/1.1"
 
@@ -100,13 +109,9 @@ def api_server(bundle: SecretsBundle, folder: Path) -> Iterator[ApiServer]:
             """Say nothing."""
 
     server = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    context.load_cert_chain(folder / "crt", folder / "key")
-    context.load_verify_locations(folder / "ca")
-    context.verify_mode = ssl.CERT_REQUIRED
-    server.socket = context.wrap_socket(server.socket, server_side=True)
+    server.socket = tls.wrap_socket(server.socket, server_side=True)
     state = ApiServer(f"https://127.0.0.1:{server.server_address[1]}")
-    thread = threading.Thread(target=server.serve_forever, kwargs={"poll_interval": 0.05}, daemon=True)
+    thread = threading.Thread(target=server.serve_forever, kwargs={"poll_interval": 0.005}, daemon=True)
     thread.start()
     try:
         yield state
@@ -122,35 +127,29 @@ def bundle() -> SecretsBundle:
 
 
 @pytest.fixture
-def server(bundle: SecretsBundle, tmp_path: Path) -> Iterator[ApiServer]:
-    with api_server(bundle, tmp_path) as running:
-        yield running
-
-
-@pytest.fixture
 def api(server: ApiServer, bundle: SecretsBundle) -> Iterator[ClusterApi]:
     with ClusterApi.open(server.url, bundle) as opened:
         yield opened
 
 
-def test_nodes_are_read_with_what_matters(server: ApiServer, api: ClusterApi) -> None:
+def test_nodes_are_listed_and_converted(server: ApiServer, api: ClusterApi) -> None:
     server.answers["GET /api/v1/nodes"] = (200, {"apiVersion": "v1", "items": [node("True", "")]})
     (found,) = api.nodes()
     assert (found.name, found.is_ready) == ("192.168.0.75.i-1", True)
 
 
-def test_a_node_that_is_not_there_is_none(api: ClusterApi) -> None:
+def test_missing_node_is_none(api: ClusterApi) -> None:
     assert api.node("192.168.0.75.i-1") is None
 
 
-def test_a_node_is_not_ready_before_it_says_so(server: ApiServer, api: ClusterApi) -> None:
+def test_node_is_not_ready_until_its_condition_is_true(server: ApiServer, api: ClusterApi) -> None:
     server.answers["GET /api/v1/nodes/n"] = (200, node("False", "no network"))
     found = api.node("n")
     assert found is not None
     assert (found.is_ready, found.not_ready) == (False, "no network")
 
 
-def test_a_definition_is_created(server: ApiServer, api: ClusterApi) -> None:
+def test_crd_is_created(server: ApiServer, api: ClusterApi) -> None:
     definition = master_set_crd()
     server.answers[f"POST {CRD}"] = (201, definition)
     api.apply_crd(definition)
@@ -159,7 +158,7 @@ def test_a_definition_is_created(server: ApiServer, api: ClusterApi) -> None:
     assert body == definition
 
 
-def test_a_definition_that_is_there_is_brought_up_to_date(server: ApiServer, api: ClusterApi) -> None:
+def test_existing_crd_is_updated(server: ApiServer, api: ClusterApi) -> None:
     definition = master_set_crd()
     server.answers[f"POST {CRD}"] = (409, {"reason": "AlreadyExists"})
     server.answers[f"PATCH {CRD}/mastersets.alibabacloud.com"] = (200, definition)
@@ -171,7 +170,7 @@ def test_a_definition_that_is_there_is_brought_up_to_date(server: ApiServer, api
 
 
 @pytest.mark.parametrize(("status", "established"), [("True", True), ("False", False), (None, False)])
-def test_a_definition_is_established_when_it_says_so(
+def test_crd_is_established_when_its_condition_is_true(
     server: ApiServer, api: ClusterApi, status: str | None, established: bool
 ) -> None:
     conditions = [{"type": "Established", "status": status}] if status else []
@@ -180,7 +179,7 @@ def test_a_definition_is_established_when_it_says_so(
     assert api.is_established("mastersets.alibabacloud.com") is established
 
 
-def test_an_object_is_created_and_left_alone_when_it_is_there(server: ApiServer, api: ClusterApi) -> None:
+def test_object_is_created_only_if_missing(server: ApiServer, api: ClusterApi) -> None:
     path = "/apis/alibabacloud.com/v1/nodepools"
     server.answers[f"POST {path}"] = (201, default_node_pool())
     api.create_if_missing("nodepools", default_node_pool())
@@ -190,7 +189,7 @@ def test_an_object_is_created_and_left_alone_when_it_is_there(server: ApiServer,
 
 
 @pytest.mark.parametrize(
-    ("status", "reason", "word"),
+    ("status", "reason", "error_class"),
     [
         (403, "Forbidden", ForbiddenError),
         (404, "NotFound", NotFoundError),
@@ -199,28 +198,28 @@ def test_an_object_is_created_and_left_alone_when_it_is_there(server: ApiServer,
         (500, "InternalError", TemporaryError),
     ],
 )
-def test_a_refusal_has_its_word(
-    server: ApiServer, api: ClusterApi, status: int, reason: str, word: type[Exception]
+def test_api_error_is_classified(
+    server: ApiServer, api: ClusterApi, status: int, reason: str, error_class: type[Exception]
 ) -> None:
     server.answers["GET /api/v1/nodes"] = (status, {"reason": reason, "message": "Words of the server."})
-    with pytest.raises(word, match=f"cannot list the cluster's nodes: {reason} Words of the server"):
+    with pytest.raises(error_class, match=f"cannot list the cluster's nodes: {reason} Words of the server"):
         api.nodes()
     assert len(server.asked) == 1
 
 
-def test_a_server_of_another_authority_is_not_talked_to(server: ApiServer) -> None:
+def test_server_with_another_ca_is_rejected(server: ApiServer) -> None:
     stranger = SecretsBundle.new("abcdef.0123456789abcdef")
     with ClusterApi.open(server.url, stranger) as api, pytest.raises(TemporaryError):
         api.nodes()
     assert server.asked == []
 
 
-def test_a_server_that_is_down_is_temporary(bundle: SecretsBundle) -> None:
-    with ClusterApi.open("https://127.0.0.1:9", bundle) as api, pytest.raises(TemporaryError):
+def test_server_that_is_down_is_temporary(bundle: SecretsBundle, closed_address: str) -> None:
+    with ClusterApi.open(f"https://{closed_address}", bundle) as api, pytest.raises(TemporaryError):
         api.nodes()
 
 
-def test_a_server_whose_machine_hangs_is_given_up_soon(
+def test_health_check_of_a_hung_server_fails_quickly(
     bundle: SecretsBundle, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Its kernel takes connections, and nobody answers."""
@@ -250,7 +249,7 @@ EVICTION = "POST /api/v1/namespaces/kube-system/pods/p/eviction"
 
 
 @pytest.mark.parametrize(("minor", "version"), [("20+", "v1beta1"), ("21", "v1beta1"), ("22", "v1")])
-def test_an_eviction_is_asked_for_in_the_words_of_the_server(
+def test_eviction_uses_the_api_version_of_the_server(
     server: ApiServer, api: ClusterApi, minor: str, version: str
 ) -> None:
     server.answers["GET /version"] = (200, {"minor": minor})
@@ -270,7 +269,7 @@ def test_an_eviction_is_asked_for_in_the_words_of_the_server(
         (403, "Forbidden", 'admission webhook "guard.example.com" denied the request: not today'),
     ],
 )
-def test_a_rejected_eviction_is_an_answer_not_a_failure(
+def test_rejected_eviction_is_an_answer_not_a_failure(
     server: ApiServer, api: ClusterApi, status: int, reason: str, message: str
 ) -> None:
     server.answers["GET /version"] = (200, {"minor": "20"})
@@ -278,19 +277,19 @@ def test_a_rejected_eviction_is_an_answer_not_a_failure(
     assert message in api.evict("kube-system", "p")
 
 
-def test_a_pod_that_is_gone_has_left(server: ApiServer, api: ClusterApi) -> None:
+def test_missing_pod_counts_as_evicted(server: ApiServer, api: ClusterApi) -> None:
     server.answers["GET /version"] = (200, {"minor": "20"})
     assert api.evict("kube-system", "p") == ""
 
 
-def test_budgets_say_their_version(server: ApiServer, api: ClusterApi) -> None:
+def test_budgets_have_their_api_version(server: ApiServer, api: ClusterApi) -> None:
     server.answers["GET /version"] = (200, {"minor": "20"})
     path = "/apis/policy/v1beta1/poddisruptionbudgets"
     server.answers[f"GET {path}"] = (200, {"items": [{"metadata": {"name": "b"}}]})
-    assert [each["apiVersion"] for each in api.list_budgets()] == ["policy/v1beta1"]
+    assert [budget["apiVersion"] for budget in api.list_budgets()] == ["policy/v1beta1"]
 
 
-def test_what_is_gone_needs_no_change(server: ApiServer, api: ClusterApi) -> None:
+def test_changes_to_missing_objects_are_ignored(server: ApiServer, api: ClusterApi) -> None:
     api.delete_node("n")
     api.set_status("/apis/alibabacloud.com/v1/nodepools", "p", {"replicas": 1})
     assert not api.set_unschedulable("n", True)
@@ -301,14 +300,14 @@ def test_what_is_gone_needs_no_change(server: ApiServer, api: ClusterApi) -> Non
     assert (api.served_node_pools(), api.crd("nodepools.alibabacloud.com")) == (None, None)
 
 
-def test_a_status_is_merged_into_the_subresource(server: ApiServer, api: ClusterApi) -> None:
+def test_status_is_merged_into_the_subresource(server: ApiServer, api: ClusterApi) -> None:
     path = "PATCH /apis/alibabacloud.com/v1/mastersets/masterset/status"
     server.answers[path] = (200, {})
     api.set_status("/apis/alibabacloud.com/v1/mastersets", "masterset", {"replicas": 3})
     assert server.asked[-1] == (path, "application/merge-patch+json", {"status": {"replicas": 3}})
 
 
-def test_a_pool_that_was_changed_meanwhile_keeps_its_finalizers(server: ApiServer, api: ClusterApi) -> None:
+def test_pool_that_was_changed_meanwhile_keeps_its_finalizers(server: ApiServer, api: ClusterApi) -> None:
     pool = {"metadata": {"name": "p", "resourceVersion": "7"}}
     path = "PATCH /apis/alibabacloud.com/v1/nodepools/p"
     server.answers[path] = (409, {"reason": "Conflict", "message": "the object has been modified"})
@@ -317,7 +316,7 @@ def test_a_pool_that_was_changed_meanwhile_keeps_its_finalizers(server: ApiServe
     assert server.asked[-1][2] == {"metadata": {"finalizers": ["f"], "resourceVersion": "7"}}
 
 
-def test_a_pool_is_changed_where_it_is_said_and_nowhere_else(server: ApiServer, api: ClusterApi) -> None:
+def test_pool_patch_changes_only_the_given_fields(server: ApiServer, api: ClusterApi) -> None:
     path = "PATCH /apis/alibabacloud.com/v1/nodepools/p"
     server.answers[path] = (200, {})
     changes = {"spec": {"infra": {"zones": None}}}
@@ -325,7 +324,7 @@ def test_a_pool_is_changed_where_it_is_said_and_nowhere_else(server: ApiServer, 
     assert server.asked[-1] == (path, "application/merge-patch+json", changes)
 
 
-def test_a_pool_that_is_gone_cannot_be_changed(api: ClusterApi) -> None:
+def test_pool_that_is_gone_cannot_be_changed(api: ClusterApi) -> None:
     with pytest.raises(NotFoundError, match="cannot change node pool p"):
         api.change_node_pool("p", {"spec": {}})
 
@@ -338,7 +337,7 @@ def test_only_the_pods_with_these_labels_are_deleted(server: ApiServer, api: Clu
     assert server.query == {"labelSelector": ["k8s-app=kube-proxy"]}
 
 
-def test_an_event_that_was_told_is_not_told_twice(server: ApiServer, api: ClusterApi) -> None:
+def test_existing_event_is_not_created_again(server: ApiServer, api: ClusterApi) -> None:
     server.answers["POST /api/v1/namespaces/default/events"] = (409, {"reason": "AlreadyExists"})
     api.add_event({"metadata": {"name": "e", "namespace": "default"}})
     assert len(server.asked) == 1
@@ -357,7 +356,7 @@ def test_all_pods_come_from_the_servers_cache_and_those_of_a_node_from_etcd(
     assert (server.query["fieldSelector"], server.query["resourceVersion"]) == (["spec.nodeName=n"], ["0"])
 
 
-def test_the_pods_of_api_servers_are_selected_by_the_server(server: ApiServer, api: ClusterApi) -> None:
+def test_pods_of_api_servers_are_selected_by_the_server(server: ApiServer, api: ClusterApi) -> None:
     server.answers[f"GET {PODS}"] = (200, {"items": []})
     assert api.list_api_server_pods() == []
     assert server.query["labelSelector"] == ["component=kube-apiserver"]
@@ -365,13 +364,13 @@ def test_the_pods_of_api_servers_are_selected_by_the_server(server: ApiServer, a
 
 def table(columns: list[str], *rows: list[str]) -> tuple[int, Any]:
     return 200, {
-        "columnDefinitions": [{"name": each} for each in columns],
-        "rows": [{"cells": each, "object": {"metadata": {"name": each[0]}}} for each in rows],
+        "columnDefinitions": [{"name": column} for column in columns],
+        "rows": [{"cells": row, "object": {"metadata": {"name": row[0]}}} for row in rows],
     }
 
 
 @pytest.mark.parametrize("status", ["NotReady", "Unknown", "Ready,SchedulingDisabled"])
-def test_only_a_node_that_is_not_simply_ready_is_read_whole(
+def test_only_a_not_ready_or_cordoned_node_is_read_in_full(
     server: ApiServer, api: ClusterApi, status: str
 ) -> None:
     server.answers["GET /api/v1/nodes"] = table(["Name", "Status"], ["a", "Ready"], ["b", status])
@@ -383,18 +382,16 @@ def test_only_a_node_that_is_not_simply_ready_is_read_whole(
 
 
 @pytest.mark.parametrize(("unwell", "requests"), [(11, 2), (1, 3)], ids=["many", "one that is not found"])
-def test_the_whole_list_is_read_for_nodes_that_are_not_read_one_by_one(
+def test_full_list_is_the_fallback_for_single_node_reads(
     server: ApiServer, api: ClusterApi, unwell: int, requests: int
 ) -> None:
-    _, rows = table(["Name", "Status"], *([f"n{each}", "NotReady"] for each in range(unwell)))
+    _, rows = table(["Name", "Status"], *([f"n{item}", "NotReady"] for item in range(unwell)))
     server.answers["GET /api/v1/nodes"] = (200, {**rows, "items": [node("False", "why")]})
     assert api.list_node_summaries() == [node("False", "why")]
     assert len(server.asked) == requests
 
 
-def test_an_answer_that_is_no_table_is_not_a_cluster_without_nodes(
-    server: ApiServer, api: ClusterApi
-) -> None:
+def test_response_that_is_not_a_table_does_not_count_as_no_nodes(server: ApiServer, api: ClusterApi) -> None:
     server.answers["GET /api/v1/nodes"] = (200, {"items": [node("True", "")]})
     with pytest.raises(UnreadableError):
         api.list_node_summaries()
@@ -405,13 +402,13 @@ def test_pods_are_counted_by_node(server: ApiServer, api: ClusterApi) -> None:
     assert api.count_pods() == {"n": 2, "m": 1}
 
 
-def test_a_list_may_be_compressed(server: ApiServer, api: ClusterApi) -> None:
+def test_list_may_be_compressed(server: ApiServer, api: ClusterApi) -> None:
     server.answers["GET /api/v1/nodes"] = (200, {"items": [{"metadata": {"name": "n"}}]})
     server.compressed = True
     assert api.list_nodes() == [{"metadata": {"name": "n"}}]
 
 
-def test_a_long_list_is_read_to_its_end(bundle: SecretsBundle, server: ApiServer, api: ClusterApi) -> None:
+def test_long_list_is_read_to_its_end(bundle: SecretsBundle, server: ApiServer, api: ClusterApi) -> None:
     pages = iter(
         [
             {"items": [{"metadata": {"name": "a"}}], "metadata": {"continue": "more"}},
@@ -424,26 +421,26 @@ def test_a_long_list_is_read_to_its_end(bundle: SecretsBundle, server: ApiServer
             return (200, next(pages)) if key == "GET /api/v1/pods" else default
 
     server.answers = Answers()
-    assert [each["metadata"]["name"] for each in api.list_pods()] == ["a", "b"]
+    assert [pod["metadata"]["name"] for pod in api.list_pods()] == ["a", "b"]
 
 
 PODS = "/api/v1/namespaces/kube-system/pods"
 
 
-def test_a_log_is_read_as_text_of_the_run_that_is_meant(server: ApiServer, api: ClusterApi) -> None:
+def test_log_is_read_from_the_requested_container_run(server: ApiServer, api: ClusterApi) -> None:
     server.answers[f"GET {PODS}/p/log"] = (200, "one\ntwo\n")
     assert api.system_log("p", "main", previous=True) == "one\ntwo\n"
     assert server.query == {"container": ["main"], "tailLines": ["500"], "previous": ["true"]}
 
 
-def test_why_a_log_cannot_be_read_is_told(server: ApiServer, api: ClusterApi) -> None:
+def test_log_error_includes_the_reason(server: ApiServer, api: ClusterApi) -> None:
     message = "previous terminated container main in pod p not found"
     server.answers[f"GET {PODS}/p/log"] = (400, {"reason": "BadRequest", "message": message})
     with pytest.raises(PermanentError, match=f"cannot read the log of p: BadRequest {message}"):
         api.system_log("p", "main", previous=True)
 
 
-def test_the_add_ons_of_the_system_are_listed_with_their_pods(server: ApiServer, api: ClusterApi) -> None:
+def test_add_ons_of_the_system_are_listed_with_their_pods(server: ApiServer, api: ClusterApi) -> None:
     item = {"metadata": {"name": "kube-proxy"}}
     server.answers["GET /apis/apps/v1/namespaces/kube-system/daemonsets"] = (200, {"items": [item]})
     server.answers[f"GET {PODS}"] = (200, {"items": [item]})
@@ -458,7 +455,7 @@ def test_names_of_add_ons_are_read_from_a_table(server: ApiServer, api: ClusterA
     assert (api.list_system_names("daemonsets"), api.list_system_names("deployments")) == (["kube-proxy"], [])
 
 
-def test_an_add_on_that_was_changed_meanwhile_is_left(server: ApiServer, api: ClusterApi) -> None:
+def test_concurrently_changed_add_on_is_not_overwritten(server: ApiServer, api: ClusterApi) -> None:
     path = "PATCH /apis/apps/v1/namespaces/kube-system/daemonsets/kube-proxy"
     server.answers[path] = (409, {"reason": "Conflict", "message": "the object has been modified"})
     found = {"metadata": {"name": "kube-proxy", "resourceVersion": "7"}}
@@ -468,14 +465,14 @@ def test_an_add_on_that_was_changed_meanwhile_is_left(server: ApiServer, api: Cl
     assert server.asked[-1] == (path, "application/merge-patch+json", merged)
 
 
-def test_the_images_of_a_machine_are_those_that_its_node_reports(server: ApiServer, api: ClusterApi) -> None:
+def test_images_of_a_machine_are_those_that_its_node_reports(server: ApiServer, api: ClusterApi) -> None:
     images = [{"names": ["a/kube-proxy:v1", "b/kube-proxy:v1"]}, {"names": None}]
     server.answers["GET /api/v1/nodes/n"] = (200, {"status": {"images": images}})
     assert api.node_images("n") == {"a/kube-proxy:v1", "b/kube-proxy:v1"}
     assert api.node_images("none") == frozenset()
 
 
-def test_an_object_of_any_kind_is_applied_under_our_field_manager(server: ApiServer, api: ClusterApi) -> None:
+def test_object_of_any_kind_is_applied_under_our_field_manager(server: ApiServer, api: ClusterApi) -> None:
     kinds = [("deployments/status", True), ("deployments", True), ("clusterthings", False)]
     server.answers["GET /apis/apps/v1"] = (
         200,
@@ -503,7 +500,7 @@ def test_an_object_of_any_kind_is_applied_under_our_field_manager(server: ApiSer
         api.apply({**thing, "apiVersion": "apps/"})
 
 
-def test_a_service_is_applied_with_the_protocol_that_an_api_server_of_1_20_needs(
+def test_service_is_applied_with_the_protocol_that_an_api_server_of_1_20_needs(
     server: ApiServer, api: ClusterApi
 ) -> None:
     kind = {"name": "services", "kind": "Service", "namespaced": True}
@@ -512,11 +509,11 @@ def test_a_service_is_applied_with_the_protocol_that_an_api_server_of_1_20_needs
     ports = [{"port": 80}, {"port": 53, "protocol": "UDP"}]
     api.apply({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "web"}, "spec": {"ports": ports}})
     body = server.asked[-1][2]
-    assert [each["protocol"] for each in body["spec"]["ports"]] == ["TCP", "UDP"]
+    assert [port["protocol"] for port in body["spec"]["ports"]] == ["TCP", "UDP"]
 
 
 @pytest.mark.parametrize("ports", [{"port": 80}, [80], "80"])
-def test_a_service_whose_ports_are_none_is_left_to_the_api_server(
+def test_service_with_invalid_ports_is_left_to_the_api_server(
     server: ApiServer, api: ClusterApi, ports: object
 ) -> None:
     kind = {"name": "services", "kind": "Service", "namespaced": True}
@@ -529,7 +526,7 @@ def test_a_service_whose_ports_are_none_is_left_to_the_api_server(
 
 
 @pytest.mark.parametrize("text", ["<html>Please log in</html>", "[]", "", "[" * 100_000])
-def test_what_no_api_server_sends_is_named(server: ApiServer, api: ClusterApi, text: str) -> None:
+def test_invalid_response_is_reported(server: ApiServer, api: ClusterApi, text: str) -> None:
     server.answers["GET /api/v1/nodes"] = (200, text)
     with pytest.raises(
         UnreadableError, match="cannot list the cluster's nodes: not a valid API server response"
@@ -538,7 +535,7 @@ def test_what_no_api_server_sends_is_named(server: ApiServer, api: ClusterApi, t
 
 
 @pytest.mark.parametrize("limit", ["RESPONSE_SECONDS", "MAX_BYTES"])
-def test_an_answer_without_an_end_takes_neither_a_thread_for_ever_nor_all_memory(
+def test_endless_response_is_limited_in_time_and_size(
     server: ApiServer, api: ClusterApi, monkeypatch: pytest.MonkeyPatch, limit: str
 ) -> None:
     monkeypatch.setattr(transport, limit, 1)
@@ -560,7 +557,7 @@ def test_an_answer_without_an_end_takes_neither_a_thread_for_ever_nor_all_memory
     ("status", "text", "error"),
     [(500, "etcd failed: reason withheld", EtcdCheckError), (200, "<html>", UnreadableError)],
 )
-def test_a_server_is_reached_only_if_it_reads_from_etcd(server, api, status, text, error):
+def test_server_is_healthy_only_if_it_reads_from_etcd(server, api, status, text, error):
     server.answers["GET /readyz/etcd"] = (200, "ok")
     api.check_health()
     server.answers["GET /readyz/etcd"] = (status, text)
@@ -568,14 +565,14 @@ def test_a_server_is_reached_only_if_it_reads_from_etcd(server, api, status, tex
         api.check_health()
 
 
-def test_an_answer_without_items_is_not_an_empty_list(server, api):
+def test_answer_without_items_is_not_an_empty_list(server, api):
     server.answers["GET /api/v1/nodes"] = (200, {"kind": "Status"})
     with pytest.raises(UnreadableError):
         api.list_nodes()
 
 
 @pytest.mark.parametrize("status", [400, 403, 404, 409, 500])
-def test_a_denied_deletion_names_the_webhook_whatever_status_it_chose(server, api, status):
+def test_denied_deletion_names_the_webhook_whatever_status_it_chose(server, api, status):
     message = 'admission webhook "guard.example.com" denied the request: \n\nnodes are protected'
     server.answers["DELETE /api/v1/nodes/a"] = (status, {"message": message})
     with pytest.raises((PermanentError, TemporaryError), match="nodes are protected; find it with") as raised:

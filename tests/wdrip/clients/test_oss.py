@@ -49,31 +49,31 @@ def as_stranger(provider: Provider) -> Provider:
     return Provider(**values)
 
 
-def test_a_missing_bucket_is_made_once(provider: Provider) -> None:
+def test_missing_bucket_is_made_once(provider: Provider) -> None:
     assert Bucket(provider).ensure() is True
     assert Bucket(provider).ensure() is False
 
 
-def test_a_new_bucket_is_private(cloud: RunningCloud, bucket: Bucket) -> None:
+def test_new_bucket_is_private(cloud: RunningCloud, bucket: Bucket) -> None:
     bucket.put("a", b"content")
     answer = requests.get(f"{cloud.access.oss}/{bucket.name}/a", timeout=10)
     assert answer.status_code == 403
 
 
-def test_someone_elses_bucket_is_refused(provider: Provider, bucket: Bucket) -> None:
+def test_someone_elses_bucket_is_rejected(provider: Provider, bucket: Bucket) -> None:
     with pytest.raises(InvalidInput) as refused:
         Bucket(as_stranger(provider)).ensure()
     assert refused.value.field == "bucketName"
     assert bucket.name in refused.value.problem
 
 
-def test_what_was_put_is_got_back(bucket: Bucket) -> None:
+def test_written_object_is_read_back(bucket: Bucket) -> None:
     bucket.put("wdrip/clusters/a b.json", b"\x00content\xff")
     bucket.put("wdrip/clusters/a b.json", b"newer")
     assert bucket.get("wdrip/clusters/a b.json") == b"newer"
 
 
-def test_what_is_not_there_is_none_and_deleting_it_is_fine(bucket: Bucket, provider: Provider) -> None:
+def test_missing_object_is_none_and_can_be_deleted(bucket: Bucket, provider: Provider) -> None:
     assert bucket.get("missing") is None
     assert bucket.head("missing") is None
     bucket.delete("missing")
@@ -115,7 +115,7 @@ def test_of_two_creates_at_one_time_the_first_version_wins(
     assert bucket.get("key") == b"first"
 
 
-def test_the_first_owner_stays_when_a_second_one_dies_before_it_steps_back(bucket: Bucket) -> None:
+def test_first_owner_wins_when_a_second_dies_before_deleting_its_version(bucket: Bucket) -> None:
     set_versioning(bucket, "Enabled")
     first, second = (
         Owner(epoch=1, installation="here", run=run, since=datetime.now(UTC)) for run in ("first", "second")
@@ -126,7 +126,7 @@ def test_the_first_owner_stays_when_a_second_one_dies_before_it_steps_back(bucke
     assert find_owner(bucket, "uid") == first
 
 
-def test_a_bucket_whose_versioning_is_suspended_is_refused_with_the_remedy(bucket: Bucket) -> None:
+def test_bucket_whose_versioning_is_suspended_is_rejected_with_the_remedy(bucket: Bucket) -> None:
     set_versioning(bucket, "Enabled")
     set_versioning(bucket, "Suspended")
     for refused in (bucket.ensure, lambda: bucket.create("key", b"x")):
@@ -135,21 +135,21 @@ def test_a_bucket_whose_versioning_is_suspended_is_refused_with_the_remedy(bucke
     assert bucket.get("key") is None
 
 
-def test_deleting_makes_room(bucket: Bucket) -> None:
+def test_deleted_object_can_be_created_again(bucket: Bucket) -> None:
     bucket.put("key", b"x")
     bucket.delete("key")
     assert bucket.get("key") is None
     assert bucket.create("key", b"y")
 
 
-def test_a_listing_has_everything_below_the_prefix_in_order(bucket: Bucket) -> None:
+def test_listing_has_everything_below_the_prefix_in_order(bucket: Bucket) -> None:
     for key in ("a/2", "a/1", "b/1", "a/3/x"):
         bucket.put(key, key.encode())
-    assert [each.key for each in bucket.list("a/")] == ["a/1", "a/2", "a/3/x"]
-    assert [each.size for each in bucket.list("b/")] == [3]
+    assert [item.key for item in bucket.list("a/")] == ["a/1", "a/2", "a/3/x"]
+    assert [item.size for item in bucket.list("b/")] == [3]
 
 
-def test_a_listing_of_many_pages_is_whole(bucket: Bucket, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_listing_of_many_pages_is_whole(bucket: Bucket, monkeypatch: pytest.MonkeyPatch) -> None:
     keys = [f"many/{number:02}" for number in range(7)]
     for key in keys:
         bucket.put(key, b"")
@@ -161,12 +161,12 @@ def test_a_listing_of_many_pages_is_whole(bucket: Bucket, monkeypatch: pytest.Mo
         return original(**{**arguments, "max_keys": 3})
 
     monkeypatch.setattr(bucket._oss, "list_objects_v2", small)
-    assert [each.key for each in bucket.list("many/")] == keys
+    assert [item.key for item in bucket.list("many/")] == keys
     assert len(pages) == 3
 
 
 @pytest.mark.parametrize("size", [0, 1000, PART_BYTES, 2 * PART_BYTES + 17])
-def test_a_file_of_any_size_arrives_whole(bucket: Bucket, tmp_path: Path, size: int) -> None:
+def test_file_of_any_size_arrives_whole(bucket: Bucket, tmp_path: Path, size: int) -> None:
     content = bytes(range(256)) * (size // 256) + b"x" * (size % 256)
     path = tmp_path / "package.tar.gz"
     path.write_bytes(content)
@@ -175,7 +175,7 @@ def test_a_file_of_any_size_arrives_whole(bucket: Bucket, tmp_path: Path, size: 
     assert bucket.get("wdrip/packages/package.tar.gz") == content
 
 
-def test_an_upload_that_fails_leaves_no_parts(bucket: Bucket, tmp_path: Path, cloud: RunningCloud) -> None:
+def test_upload_that_fails_leaves_no_parts(bucket: Bucket, tmp_path: Path, cloud: RunningCloud) -> None:
     path = tmp_path / "file"
     path.write_bytes(b"x" * (PART_BYTES + 1))
     details = {"code": "ServiceUnavailable", "status": 503, "count": 1}
@@ -186,7 +186,7 @@ def test_an_upload_that_fails_leaves_no_parts(bucket: Bucket, tmp_path: Path, cl
     assert bucket._oss.list_multipart_uploads().upload_list == []
 
 
-def test_an_upload_whose_completion_lost_its_answer_is_temporary(
+def test_upload_whose_completion_lost_its_answer_is_temporary(
     bucket: Bucket, tmp_path: Path, cloud: RunningCloud
 ) -> None:
     path = tmp_path / "file"
@@ -199,7 +199,7 @@ def test_an_upload_whose_completion_lost_its_answer_is_temporary(
     assert head.size == PART_BYTES + 1
 
 
-def test_a_presigned_url_reads_that_object_only(bucket: Bucket) -> None:
+def test_presigned_url_reads_that_object_only(bucket: Bucket) -> None:
     bucket.put("wdrip/transit/a.cms", b"for the machine")
     url = bucket.presigned_get("wdrip/transit/a.cms", 60, internal=False)
     assert requests.get(url, timeout=10).content == b"for the machine"
@@ -224,18 +224,18 @@ def test_parts_that_a_machine_sent_make_an_object_once(bucket: Bucket, provider:
         bucket.complete_parts("wdrip/backup/snapshot.db", upload, etags)
 
 
-def test_a_presigned_url_is_for_machines_unless_said_otherwise(bucket: Bucket, provider: Provider) -> None:
+def test_presigned_url_uses_the_internal_endpoint_by_default(bucket: Bucket, provider: Provider) -> None:
     assert bucket.presigned_get("key", 60).startswith(provider.oss_internal_endpoint + "/")
     assert bucket.presigned_get("key", 60, internal=False).startswith(provider.oss_endpoint + "/")
 
 
-def test_a_presigned_url_has_nothing_that_a_shell_would_read(bucket: Bucket) -> None:
+def test_presigned_url_has_no_shell_metacharacters(bucket: Bucket) -> None:
     url = bucket.presigned_get("wdrip/packages/kubernetes-v1.20.2.tar.gz", 60)
     assert not set(url) & set(" \"'\\$`\n")
     assert "/wdrip/packages/kubernetes-v1.20.2.tar.gz?" in url
 
 
-def test_wrong_keys_are_told_by_field(provider: Provider) -> None:
+def test_wrong_access_key_error_names_the_field(provider: Provider) -> None:
     values = vars(provider)
     unknown = Bucket(Provider(**{**values, "access_key_id": "LTAInobody"}))
     wrong = Bucket(Provider(**{**values, "access_key_secret": SecretStr("wrong")}))
@@ -245,7 +245,7 @@ def test_wrong_keys_are_told_by_field(provider: Provider) -> None:
         assert refused.value.field == field
 
 
-def test_a_service_that_is_down_is_temporary(provider: Provider) -> None:
-    endpoints = provider.endpoints.model_copy(update={"oss": "http://127.0.0.1:9"})
+def test_service_that_is_down_is_temporary(closed_address: str, provider: Provider) -> None:
+    endpoints = provider.endpoints.model_copy(update={"oss": f"http://{closed_address}"})
     with pytest.raises(TemporaryError, match=r"cannot read oss://"):
         Bucket(Provider(**{**vars(provider), "endpoints": endpoints})).get("key")

@@ -21,11 +21,11 @@ from wdrip.clients.kubernetes.quantities import parse_amount
         ("ephemeral-storage", "1E", 10**18),
     ],
 )
-def test_an_amount(resource: str, quantity: str, expected: int) -> None:
+def test_quantity_is_parsed(resource: str, quantity: str, expected: int) -> None:
     assert parse_amount(resource, quantity) == expected
 
 
 @pytest.mark.parametrize("quantity", ["", "many", "1Xi", "1x"])
-def test_what_is_no_quantity(quantity: str) -> None:
+def test_invalid_quantity_is_rejected(quantity: str) -> None:
     with pytest.raises(ValueError, match=r"nvalid number format|unknown suffix"):
         parse_amount("memory", quantity)

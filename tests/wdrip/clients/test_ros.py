@@ -55,7 +55,7 @@ def settled(client: RosClient, stack_id: str) -> Stack:
     return stacks[-1]
 
 
-def test_a_stack_is_created_with_parameters_tags_and_outputs(client: RosClient) -> None:
+def test_stack_is_created_with_parameters_tags_and_outputs(client: RosClient) -> None:
     stack = settled(client, create(client, Name="two"))
     assert stack.created, stack.reason
     assert stack.name == "c1"
@@ -63,11 +63,11 @@ def test_a_stack_is_created_with_parameters_tags_and_outputs(client: RosClient) 
     assert stack.outputs["Both"] == [stack.outputs["VpcId"], "two"]
 
 
-def test_the_same_token_gives_the_same_stack(client: RosClient) -> None:
+def test_same_token_gives_the_same_stack(client: RosClient) -> None:
     assert create(client) == create(client)
 
 
-def test_a_lost_answer_makes_no_second_stack(client: RosClient, ros: Ros) -> None:
+def test_lost_response_makes_no_second_stack(client: RosClient, ros: Ros) -> None:
     ros.cloud.admin.add_fault("ros", "CreateStack", "lost_reply", count=1)
     with pytest.raises(TemporaryError):
         create(client)
@@ -75,13 +75,13 @@ def test_a_lost_answer_makes_no_second_stack(client: RosClient, ros: Ros) -> Non
     assert client.find_stack("c1") == stack_id
 
 
-def test_a_taken_name_is_told_apart(client: RosClient) -> None:
+def test_taken_stack_name_has_its_own_error(client: RosClient) -> None:
     settled(client, create(client))
     with pytest.raises(AlreadyExistsError):
         create(client, token="token-2")
 
 
-def test_a_stack_is_found_by_name_until_it_is_deleted(client: RosClient) -> None:
+def test_stack_is_found_by_name_until_it_is_deleted(client: RosClient) -> None:
     assert client.find_stack("c1") is None
     stack_id = create(client)
     assert client.find_stack("c1") == stack_id
@@ -91,7 +91,7 @@ def test_a_stack_is_found_by_name_until_it_is_deleted(client: RosClient) -> None
     assert client.find_stack("c1") is None
 
 
-def test_an_update_changes_parameters_and_a_second_one_finds_nothing_to_do(client: RosClient) -> None:
+def test_update_changes_parameters_and_a_second_one_finds_nothing_to_do(client: RosClient) -> None:
     stack_id = create(client)
     settled(client, stack_id)
     client.update_parameters(stack_id, TEMPLATE, {"Name": "three"}, "token-2")
@@ -102,26 +102,26 @@ def test_an_update_changes_parameters_and_a_second_one_finds_nothing_to_do(clien
         client.update_parameters(stack_id, TEMPLATE, {"Name": "three"}, "token-3")
 
 
-def test_an_update_of_a_stack_at_work_is_temporary(client: RosClient, ros: Ros) -> None:
+def test_update_of_a_busy_stack_is_temporary(client: RosClient, ros: Ros) -> None:
     ros.fail("ECS::VPC", "latency", seconds=1)
     stack_id = create(client)
     with pytest.raises(TemporaryError, match="ActionInProgress"):
         client.update_parameters(stack_id, TEMPLATE, {"Name": "three"}, "token-2")
 
 
-def test_resources_and_events_tell_what_happened(client: RosClient) -> None:
+def test_resources_and_events_are_listed(client: RosClient) -> None:
     stack_id = create(client)
     settled(client, stack_id)
     (made,) = client.resources(stack_id)
     assert (made.name, made.type, made.status) == ("Vpc", "ALIYUN::ECS::VPC", "CREATE_COMPLETE")
     assert made.created is not None
     assert made.created.utcoffset() is not None
-    told = [(event.name, event.status) for event in reversed(client.events(stack_id))]
-    assert told[0] == ("c1", "CREATE_IN_PROGRESS")
-    assert ("Vpc", "CREATE_COMPLETE") in told
+    events = [(event.name, event.status) for event in reversed(client.events(stack_id))]
+    assert events[0] == ("c1", "CREATE_IN_PROGRESS")
+    assert ("Vpc", "CREATE_COMPLETE") in events
 
 
-def test_events_of_many_pages_are_whole(client: RosClient) -> None:
+def test_events_of_all_pages_are_listed(client: RosClient) -> None:
     many = template({f"Vpc{number}": vpc() for number in range(30)})
     stack_id = client.create_stack("c1", many, {}, "token-1", {})
     settled(client, stack_id)
@@ -130,7 +130,7 @@ def test_events_of_many_pages_are_whole(client: RosClient) -> None:
     assert len({event.event_id for event in events}) == len(events)
 
 
-def test_why_a_stack_failed_is_told_by_resource(client: RosClient, ros: Ros) -> None:
+def test_stack_failure_is_reported_by_resource(client: RosClient, ros: Ros) -> None:
     ros.fail("ECS::VPC", code="QuotaExceeded.Vpc", status=400, message="No more VPCs.")
     stack_id = create(client)
     stack = settled(client, stack_id)
@@ -141,14 +141,14 @@ def test_why_a_stack_failed_is_told_by_resource(client: RosClient, ros: Ros) -> 
     assert "No more VPCs." in reason
 
 
-def test_a_failed_create_is_not_rolled_back_behind_our_back(client: RosClient, ros: Ros) -> None:
+def test_failed_create_is_not_rolled_back(client: RosClient, ros: Ros) -> None:
     ros.fail("ECS::VPC")
     stack_id = create(client)
     assert settled(client, stack_id).status == "CREATE_FAILED"
     assert client.find_stack("c1") == stack_id
 
 
-def test_what_ros_does_not_know_is_none_and_counts_as_deleted(client: RosClient) -> None:
+def test_unknown_stack_is_none_and_counts_as_deleted(client: RosClient) -> None:
     unknown = "00000000-0000-0000-0000-000000000000"
     assert client.stack(unknown) is None
     assert client.resources(unknown) == []
@@ -163,7 +163,7 @@ def test_what_ros_does_not_know_is_none_and_counts_as_deleted(client: RosClient)
         template({"Vpc": vpc(VpcName=ref("Nowhere"))}),
     ],
 )
-def test_an_invalid_template_is_refused_with_the_services_verdict(
+def test_invalid_template_is_rejected_with_the_message_of_ros(
     client: RosClient, wrong: Mapping[str, Any]
 ) -> None:
     with pytest.raises(PermanentError, match="cannot validate the template: "):
@@ -180,7 +180,7 @@ def test_throttling_names_the_time_to_wait(client: RosClient, ros: Ros) -> None:
     assert len(ros.cloud.admin.calls("ros", "GetStack")) == 1
 
 
-def test_a_gateways_error_page_is_temporary_and_tried_once(client: RosClient, ros: Ros) -> None:
+def test_gateways_error_page_is_temporary_and_tried_once(client: RosClient, ros: Ros) -> None:
     ros.cloud.admin.add_fault(
         "ros", "GetStack", "error", status=502, body="<html>Bad Gateway</html>", count=1
     )
@@ -189,7 +189,7 @@ def test_a_gateways_error_page_is_temporary_and_tried_once(client: RosClient, ro
     assert len(ros.cloud.admin.calls("ros", "GetStack")) == 1
 
 
-def test_wrong_keys_are_told_by_field(provider: Provider) -> None:
+def test_wrong_access_key_error_names_the_field(provider: Provider) -> None:
     values = vars(provider)
     for changed, field in (
         ({"access_key_id": "LTAInobody"}, "accessKeyId"),

@@ -26,7 +26,7 @@ def endpoints(provider: Provider) -> tuple[str, str]:
     return provider.oss_endpoint, provider.oss_internal_endpoint
 
 
-def test_the_first_bucket_is_no_second_one() -> None:
+def test_primary_bucket_cannot_hold_second_copies() -> None:
     with pytest.raises(InvalidInput, match="primary bucket"):
         second_bucket(PROVIDER, "first", "cn-beijing")
 
@@ -39,7 +39,7 @@ def test_another_region_is_reached_over_the_public_network() -> None:
     assert endpoints(within.with_bucket("second", "cn-beijing")) == (public, public)
 
 
-def test_an_endpoint_without_a_region_serves_all() -> None:
+def test_endpoint_without_a_region_serves_all() -> None:
     own = Endpoints(oss="http://127.0.0.1:8080")
     there = replace(PROVIDER, endpoints=own).with_bucket("second", "cn-beijing")
     assert (there.oss_endpoint, there.region, there.bucket) == (own.oss, "cn-beijing", "second")

@@ -55,18 +55,18 @@ def config(folder: Path, section: dict[str, object] | None = None, **environment
 # --- who names the server -------------------------------------------------------------------------
 
 
-def test_without_anything_it_is_the_local_one(tmp_path: Path) -> None:
+def test_default_is_the_local_server(tmp_path: Path) -> None:
     found = connect_settings(config(tmp_path, TEMPORAL_CONFIG_FILE="/dev/null"))
     assert found == {"target_host": "localhost:7233", "namespace": "default"}
 
 
-def test_the_default_profile_fills_in_what_is_left_out(toml: Path, tmp_path: Path) -> None:
+def test_default_profile_fills_in_what_is_left_out(toml: Path, tmp_path: Path) -> None:
     assert connect_settings(config(tmp_path))["target_host"] == "from-default:7233"
     found = connect_settings(config(tmp_path, {"address": "ours:7233"}))
     assert (found["target_host"], found["namespace"]) == ("ours:7233", "default-namespace")
 
 
-def test_a_profile_that_is_chosen_goes_before_the_configuration(toml: Path, tmp_path: Path) -> None:
+def test_selected_profile_overrides_the_configuration(toml: Path, tmp_path: Path) -> None:
     chosen = config(tmp_path, {"address": "ours:7233", "namespace": "ours"}, TEMPORAL_PROFILE="cloud")
     assert connect_settings(chosen) == {
         "target_host": "from-cloud:7233",
@@ -76,13 +76,13 @@ def test_a_profile_that_is_chosen_goes_before_the_configuration(toml: Path, tmp_
     }
 
 
-def test_the_environment_goes_before_everything(toml: Path, tmp_path: Path) -> None:
+def test_environment_overrides_everything(toml: Path, tmp_path: Path) -> None:
     environment = {"TEMPORAL_PROFILE": "cloud", "TEMPORAL_ADDRESS": "env:7233", "TEMPORAL_API_KEY": "env-key"}
     found = connect_settings(config(tmp_path, {"address": "ours:7233"}, **environment))
     assert (found["target_host"], found["api_key"]) == ("env:7233", "env-key")
 
 
-def test_the_configuration_may_have_an_api_key_and_certificates(tmp_path: Path) -> None:
+def test_configuration_may_have_an_api_key_and_certificates(tmp_path: Path) -> None:
     for name in ("ca", "cert", "key"):
         (tmp_path / name).write_text(name, encoding="utf-8")
     section: dict[str, object] = {"address": "ours:7233", "apiKey": "ours"}
@@ -108,7 +108,7 @@ def test_the_configuration_may_have_an_api_key_and_certificates(tmp_path: Path) 
         ({}, {"TEMPORAL_PROFILE": "nowhere"}, "temporal.toml"),
     ],
 )
-def test_what_cannot_be_read_is_named(
+def test_unreadable_file_is_reported(
     section: dict[str, object], environment: dict[str, str], field: str, tmp_path: Path
 ) -> None:
     with pytest.raises(InvalidInput) as refused:
@@ -184,46 +184,48 @@ def _tls(folder: Path) -> ssl.SSLContext:
     return context
 
 
-async def _said(folder: Path, section: dict[str, object]) -> str:
+async def _connection_error(folder: Path, section: dict[str, object]) -> str:
     with pytest.raises(InvalidInput) as refused:
         await connect(config(folder, section, TEMPORAL_CONFIG_FILE="/dev/null"))
     return str(refused.value)
 
 
-async def test_a_refused_api_key_is_named(tmp_path: Path) -> None:
+async def test_refused_api_key_is_reported(tmp_path: Path) -> None:
     async with server() as address:
-        said = await _said(tmp_path, {"address": address})
-    assert said.startswith(f"temporal.apiKey: {address} refuses it (Request unauthorized); ")
+        message = await _connection_error(tmp_path, {"address": address})
+    assert message.startswith(f"temporal.apiKey: {address} refuses it (Request unauthorized); ")
 
 
-async def test_a_certificate_that_is_not_trusted_is_named(tmp_path: Path) -> None:
+async def test_certificate_that_is_not_trusted_is_reported(tmp_path: Path) -> None:
     async with server(_tls(tmp_path)) as address:
-        said = await _said(tmp_path, {"address": address, "tls": {}})
-    assert said.startswith(f"temporal.tls: no TLS connection to {address}: ")
-    assert "serverCaFile" in said
+        message = await _connection_error(tmp_path, {"address": address, "tls": {}})
+    assert message.startswith(f"temporal.tls: no TLS connection to {address}: ")
+    assert "serverCaFile" in message
 
 
-async def test_a_clients_certificate_without_its_key_is_named(tmp_path: Path) -> None:
+async def test_clients_certificate_without_its_key_is_reported(tmp_path: Path) -> None:
     async with server(_tls(tmp_path)) as address:
         certificate, _ = _certificate(tmp_path)
-        said = await _said(tmp_path, {"address": address, "tls": {"clientCertFile": str(certificate)}})
-    assert said.startswith(f"temporal.tls: no TLS connection to {address}: ")
-    assert "clientKeyFile" in said
+        message = await _connection_error(
+            tmp_path, {"address": address, "tls": {"clientCertFile": str(certificate)}}
+        )
+    assert message.startswith(f"temporal.tls: no TLS connection to {address}: ")
+    assert "clientKeyFile" in message
 
 
-async def test_a_server_that_wants_tls_is_named(tmp_path: Path) -> None:
+async def test_server_that_requires_tls_is_reported(tmp_path: Path) -> None:
     async with server(_tls(tmp_path)) as address:
-        said = await _said(tmp_path, {"address": address})
-    assert said.startswith(f"temporal.tls: {address} ends a connection without TLS; add `tls: {{}}`")
+        message = await _connection_error(tmp_path, {"address": address})
+    assert message.startswith(f"temporal.tls: {address} ends a connection without TLS; add `tls: {{}}`")
 
 
-async def test_a_server_without_tls_is_named(tmp_path: Path) -> None:
+async def test_server_without_tls_is_reported(tmp_path: Path) -> None:
     async with server() as address:
-        said = await _said(tmp_path, {"address": address, "apiKey": "secret"})
-    assert said.startswith(f"temporal.tls: {address} does not use TLS; ")
-    assert "secret" not in said
+        message = await _connection_error(tmp_path, {"address": address, "apiKey": "secret"})
+    assert message.startswith(f"temporal.tls: {address} does not use TLS; ")
+    assert "secret" not in message
 
 
-async def test_nobody_there_is_named(tmp_path: Path) -> None:
-    said = await _said(tmp_path, {"address": "127.0.0.1:1"})
-    assert said.startswith("temporal.address: no Temporal server answers at 127.0.0.1:1; ")
+async def test_unreachable_server_is_reported(closed_address: str, tmp_path: Path) -> None:
+    message = await _connection_error(tmp_path, {"address": closed_address})
+    assert message.startswith(f"temporal.address: no Temporal server answers at {closed_address}; ")

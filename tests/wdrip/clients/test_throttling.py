@@ -23,7 +23,7 @@ def now(monkeypatch: pytest.MonkeyPatch) -> list[float]:
     return times
 
 
-def test_an_api_that_was_refused_is_closed_until_the_minute_ends(now: list[float]) -> None:
+def test_throttled_api_is_blocked_until_the_minute_ends(now: list[float]) -> None:
     found = Throttling()
     found.admit("GetStack")
     assert 40 <= found.record_throttled("GetStack", None) <= 45
@@ -35,21 +35,21 @@ def test_an_api_that_was_refused_is_closed_until_the_minute_ends(now: list[float
     found.admit("GetStack")
 
 
-def test_the_time_that_the_cloud_named_counts(now: list[float]) -> None:
+def test_delay_that_the_cloud_requests_is_used(now: list[float]) -> None:
     found = Throttling()
     assert 2 <= found.record_throttled("GetStack", 2.0) <= 7
     now.append(MINUTE + 22.1)
     found.admit("GetStack")
 
 
-def test_a_time_that_cannot_be_meant_is_not_believed(now: list[float]) -> None:
+def test_excessive_delay_is_capped(now: list[float]) -> None:
     found = Throttling()
     assert found.record_throttled("GetStack", 1e9) <= 65
     now.append(MINUTE + 90)
     found.admit("GetStack")
 
 
-def test_a_busy_cluster_leaves_room_for_the_others(now: list[float]) -> None:
+def test_busy_cluster_leaves_room_for_the_others(now: list[float]) -> None:
     found = Throttling()
     for cluster in ("quiet", *["busy"] * 19):
         found.admit("GetStack", cluster)
@@ -71,13 +71,13 @@ def test_a_busy_cluster_leaves_room_for_the_others(now: list[float]) -> None:
         found.admit("GetStack", "busy")
 
 
-def test_clients_of_one_account_and_region_know_it_together() -> None:
+def test_clients_of_one_account_and_region_share_the_throttling_state() -> None:
     assert throttling("a", "cn-hangzhou") is throttling("a", "cn-hangzhou")
     assert throttling("a", "cn-hangzhou") is not throttling("a", "cn-beijing")
     assert throttling("a", "cn-hangzhou") is not throttling("b", "cn-hangzhou")
 
 
-def test_the_backups_of_a_cluster_share_its_calls(now: list[float]) -> None:
+def test_backups_of_a_cluster_share_its_calls(now: list[float]) -> None:
     """Each has a workflow of its own."""
     provider = SimpleNamespace(access_key_id="shared", region="cn-hangzhou", key="alibaba.test")
     calls = CloudCalls(cast(Provider, provider))
@@ -99,7 +99,7 @@ def test_the_backups_of_a_cluster_share_its_calls(now: list[float]) -> None:
 
 
 @pytest.mark.parametrize(("others", "calls"), [((), 100), (("another",), 5)])
-def test_a_refusal_that_others_caused_stops_no_pass_in_the_next_minutes(
+def test_throttling_caused_by_others_leaves_enough_calls_for_a_pass(
     now: list[float], others: tuple[str, ...], calls: int
 ) -> None:
     """Other programs use the same account, so that this process saw hardly any call succeed."""

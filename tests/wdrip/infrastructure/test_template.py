@@ -33,12 +33,12 @@ def in_zones(*zones: str) -> ClusterConfig:
 def resources(config: ClusterConfig, kind: str) -> dict[str, dict[str, Any]]:
     """Properties of the template's resources of one type, by logical id."""
     found = stack_template(config)["Resources"]
-    return {name: each["Properties"] for name, each in found.items() if each["Type"] == f"ALIYUN::{kind}"}
+    return {name: item["Properties"] for name, item in found.items() if item["Type"] == f"ALIYUN::{kind}"}
 
 
 def ids(ros: Ros, stack_id: str) -> dict[str, str]:
     """Physical id of every resource of the stack, by logical id."""
-    return {name: each.physical_resource_id for name, each in ros.resources(stack_id).items()}
+    return {name: resource.physical_resource_id for name, resource in ros.resources(stack_id).items()}
 
 
 def test_ros_makes_the_stack_and_its_outputs_are_complete(ros: Ros) -> None:
@@ -53,7 +53,7 @@ def test_ros_makes_the_stack_and_its_outputs_are_complete(ros: Ros) -> None:
     assert outputs.master_role == f"{NAME}-master-role"
 
 
-def test_a_stack_in_three_zones_has_a_vswitch_in_each(ros: Ros) -> None:
+def test_stack_in_three_zones_has_a_vswitch_in_each(ros: Ros) -> None:
     config = in_zones("cn-hangzhou-h", "cn-hangzhou-i")
     stack = ros.made(stack_template(config), stack_parameters(NAME), stack_name=NAME)
     outputs = parse_stack_outputs(stack.stack_id, ros.outputs(stack.stack_id))
@@ -61,13 +61,13 @@ def test_a_stack_in_three_zones_has_a_vswitch_in_each(ros: Ros) -> None:
     assert len(set(outputs.vswitch_ids.values())) == 3
 
 
-def test_two_clusters_stand_beside_each_other(ros: Ros) -> None:
+def test_stacks_of_two_clusters_coexist(ros: Ros) -> None:
     for name in ("one", "two"):
         config = guide_config(name)
         ros.made(stack_template(config), stack_parameters(name), stack_name=name)
 
 
-def test_masters_come_and_go_behind_the_load_balancer_by_parameter_alone(ros: Ros) -> None:
+def test_masters_behind_the_load_balancer_change_by_parameter_alone(ros: Ros) -> None:
     template = stack_template(CONFIG)
     stack_id = ros.made(template, stack_parameters(NAME), stack_name=NAME).stack_id
     assert "ApiBackends" not in ros.resources(stack_id)
@@ -88,22 +88,22 @@ def test_masters_come_and_go_behind_the_load_balancer_by_parameter_alone(ros: Ro
 
 
 def test_no_machine_is_in_the_stack() -> None:
-    kinds = {each["Type"] for each in stack_template(CONFIG)["Resources"].values()}
+    kinds = {resource["Type"] for resource in stack_template(CONFIG)["Resources"].values()}
     assert not kinds & {"ALIYUN::ECS::Instance", "ALIYUN::ECS::InstanceGroup", "ALIYUN::ESS::ScalingGroup"}
 
 
-def test_a_zone_added_later_moves_no_vswitch() -> None:
+def test_zone_added_later_moves_no_vswitch() -> None:
     before = resources(CONFIG, "ECS::VSwitch")
     after = resources(in_zones("cn-hangzhou-h"), "ECS::VSwitch")
     assert before.items() <= after.items()
 
 
-def test_vswitches_lie_in_the_vpc_and_apart() -> None:
+def test_vswitches_are_inside_the_vpc_and_do_not_overlap() -> None:
     config = in_zones(*(f"cn-hangzhou-{letter}" for letter in "bcdefgh"))
-    (vpc,) = (IPv4Network(each["CidrBlock"]) for each in resources(config, "ECS::VPC").values())
-    ranges = [IPv4Network(each["CidrBlock"]) for each in resources(config, "ECS::VSwitch").values()]
+    (vpc,) = (IPv4Network(resource["CidrBlock"]) for resource in resources(config, "ECS::VPC").values())
+    ranges = [IPv4Network(resource["CidrBlock"]) for resource in resources(config, "ECS::VSwitch").values()]
     assert len(ranges) == 8
-    assert all(each.subnet_of(vpc) for each in ranges)
+    assert all(item.subnet_of(vpc) for item in ranges)
     assert not any(one.overlaps(other) for one in ranges for other in ranges if one != other)
 
 
@@ -115,19 +115,19 @@ def test_from_outside_only_the_api_server_is_reached() -> None:
     assert inside == {"192.168.0.0/16", "172.16.0.0/16"}
 
 
-def test_the_load_balancer_is_internal_with_an_address_bound_to_it() -> None:
+def test_load_balancer_is_internal_with_an_address_bound_to_it() -> None:
     (balancer,) = resources(CONFIG, "SLB::LoadBalancer").values()
     assert (balancer["AddressType"], balancer["InstanceChargeType"]) == ("intranet", "PayByCLCU")
-    bound = [each["InstanceId"] for each in resources(CONFIG, "VPC::EIPAssociation").values()]
+    bound = [resource["InstanceId"] for resource in resources(CONFIG, "VPC::EIPAssociation").values()]
     assert {"Ref": "ApiLoadBalancer"} in bound
 
 
-def test_the_order_of_masters_does_not_change_the_parameters() -> None:
+def test_order_of_masters_does_not_change_the_parameters() -> None:
     assert stack_parameters(NAME, ["i-2", "i-1"]) == stack_parameters(NAME, ["i-1", "i-2"])
     assert stack_parameters(NAME)["MasterInstanceIds"] == ""
 
 
-def test_an_output_that_is_missing_is_named() -> None:
+def test_output_that_is_missing_is_reported() -> None:
     with pytest.raises(KeyError, match="VpcId"):
         parse_stack_outputs("stack", {})
 
@@ -135,7 +135,7 @@ def test_an_output_that_is_missing_is_named() -> None:
 @given(name=st.from_regex(r"[a-z]([a-z0-9-]{0,61}[a-z0-9])?", fullmatch=True))
 def test_names_of_every_length_fit_the_services(name: str) -> None:
     config = CONFIG.model_copy(update={"clusterid": name})
-    roles = [each["RoleName"] for each in resources(config, "RAM::Role").values()]
+    roles = [resource["RoleName"] for resource in resources(config, "RAM::Role").values()]
     assert len(set(roles)) == 2
     assert all(len(role) <= 64 and role.endswith("-role") for role in roles)
     # 524,288 bytes are ROS' own limit for a template.
@@ -144,7 +144,7 @@ def test_names_of_every_length_fit_the_services(name: str) -> None:
 
 def test_long_names_that_differ_at_the_end_get_different_roles() -> None:
     one, other = (
-        {each["RoleName"] for each in resources(guide_config("a" * 53 + last), "RAM::Role").values()}
+        {resource["RoleName"] for resource in resources(guide_config("a" * 53 + last), "RAM::Role").values()}
         for last in "xy"
     )
     assert not one & other

@@ -29,13 +29,13 @@ def test_normalising_clears_exactly_the_host_bits(address: IPv4Address, prefix: 
 @pytest.mark.parametrize(
     "text", ["", "10.0.0.0", "10.0.0.0/", "10.0.0.0/33", "10.0.0.0/-1", "/8", "10.0.0/8", "::/0"]
 )
-def test_what_is_no_range_is_refused(text: str) -> None:
+def test_invalid_range_is_rejected(text: str) -> None:
     with pytest.raises(ValueError, match=r"."):
         parse_cidr(text)
 
 
 @given(text=st.text(max_size=20))
-def test_any_text_is_a_range_or_refused(text: str) -> None:
+def test_any_text_is_a_range_or_rejected(text: str) -> None:
     try:
         assert isinstance(parse_cidr(text), IPv4Network)
     except ValueError:
@@ -79,12 +79,12 @@ def test_capacity_is_the_number_of_subnets(prefix: int, mask: int) -> None:
         st.tuples(ADDRESSES, st.integers(4, 24)).map(lambda pair: IPv4Network(pair, strict=False))
     ),
 )
-def test_a_free_range_is_private_and_overlaps_nothing(prefix: int, taken: list[IPv4Network]) -> None:
+def test_free_range_is_private_and_overlaps_nothing(prefix: int, taken: list[IPv4Network]) -> None:
     found = find_free_range(prefix, taken)
     if found is not None:
         assert found.is_private
         assert found.prefixlen == prefix
-        assert not any(found.overlaps(each) for each in taken)
+        assert not any(found.overlaps(item) for item in taken)
 
 
 @given(
@@ -98,15 +98,15 @@ def test_a_free_range_is_private_and_overlaps_nothing(prefix: int, taken: list[I
         max_size=6,
     ),
 )
-def test_a_free_range_is_found_whenever_there_is_one(prefix: int, taken: list[IPv4Network]) -> None:
+def test_free_range_is_found_whenever_there_is_one(prefix: int, taken: list[IPv4Network]) -> None:
     elsewhere = [IPv4Network("10.0.0.0/8"), IPv4Network("192.168.0.0/16")]
     brute = [
-        each
-        for each in IPv4Network("172.16.0.0/12").subnets(new_prefix=prefix)
-        if not any(each.overlaps(other) for other in taken)
+        subnet
+        for subnet in IPv4Network("172.16.0.0/12").subnets(new_prefix=prefix)
+        if not any(subnet.overlaps(other) for other in taken)
     ]
     assert find_free_range(prefix, [*taken, *elsewhere]) == (brute[0] if brute else None)
 
 
-def test_no_free_range_is_said_so() -> None:
+def test_no_free_range_returns_none() -> None:
     assert find_free_range(16, [IPv4Network("0.0.0.0/0")]) is None

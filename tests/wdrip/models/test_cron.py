@@ -31,7 +31,7 @@ MINUTE = timedelta(minutes=1)
     ],
 )
 def test_last_before(expression: str, moment: str, last: str) -> None:
-    at, expected = (datetime.fromisoformat(f"{each}+00:00") for each in (moment, last))
+    at, expected = (datetime.fromisoformat(f"{item}+00:00") for item in (moment, last))
     assert Cron(expression).last_before(at) == expected
 
 
@@ -42,7 +42,7 @@ def test_last_before(expression: str, moment: str, last: str) -> None:
     weekday=st.sampled_from(["*", "0", "1-5"]),
     at=st.datetimes(datetime(2020, 1, 1), datetime(2022, 1, 1)),
 )
-def test_what_was_last_never_is_later_and_is_its_own_last(
+def test_last_before_is_never_later_and_is_idempotent(
     minute: str, hour: str, day: str, weekday: str, at: datetime
 ) -> None:
     cron = Cron(f"{minute} {hour} {day} * {weekday}")
@@ -75,7 +75,7 @@ def test_what_was_last_never_is_later_and_is_its_own_last(
         ("0 0 31 2 *", "matches no date"),
     ],
 )
-def test_what_cron_does_not_know_is_refused(expression: str, problem: str) -> None:
+def test_invalid_expression_is_rejected(expression: str, problem: str) -> None:
     with pytest.raises(ValueError, match=problem):
         Cron(expression)
 
@@ -116,5 +116,5 @@ async def _agrees(client: Client, name: str, expression: str) -> None:
     handle = await client.create_schedule(name, Schedule(action=action, spec=spec, state=state))
     coming = list((await handle.describe()).info.next_action_times)
     assert len(coming) > 2
-    assert [cron.last_before(each) for each in coming] == coming
-    assert [cron.last_before(each - MINUTE) for each in coming[1:]] == coming[:-1], expression
+    assert [cron.last_before(item) for item in coming] == coming
+    assert [cron.last_before(item - MINUTE) for item in coming[1:]] == coming[:-1], expression

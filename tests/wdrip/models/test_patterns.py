@@ -47,20 +47,20 @@ def fits(pattern: str, text: str) -> bool:
         (names.BACKUP_DATE, ["20211002-1024"], ["20211002", "20211002-102", "x20211002-1024"]),
     ],
 )
-def test_a_form(pattern: str, good: list[str], bad: list[str]) -> None:
-    assert [each for each in good if not fits(pattern, each)] == []
-    assert [each for each in bad if fits(pattern, each)] == []
+def test_patterns_accept_and_reject(pattern: str, good: list[str], bad: list[str]) -> None:
+    assert [item for item in good if not fits(pattern, item)] == []
+    assert [item for item in bad if fits(pattern, item)] == []
     anchored = patterns.anchor(pattern)
-    assert [each for each in good if not re.search(anchored, each)] == []
-    assert [each for each in bad if re.search(anchored, each)] == []
+    assert [item for item in good if not re.search(anchored, item)] == []
+    assert [item for item in bad if re.search(anchored, item)] == []
 
 
-def test_a_disks_size_by_number_and_by_form_are_one_rule() -> None:
+def test_disk_size_range_and_pattern_agree() -> None:
     accepted = [size for size in range(3000) if fits(patterns.DISK_SIZE, f"{size}G")]
     assert accepted == list(patterns.DISK_GIGABYTES)
 
 
-def test_a_new_token_has_the_form_of_one() -> None:
+def test_new_token_matches_the_token_pattern() -> None:
     assert fits(patterns.KUBEADM_TOKEN, new_token())
 
 
@@ -73,24 +73,24 @@ def test_a_new_token_has_the_form_of_one() -> None:
         ("v19.03.5", (19, 3, 5)),
     ],
 )
-def test_the_numbers_of_a_version(version: str, expected: tuple[int, int, int]) -> None:
+def test_version_is_parsed(version: str, expected: tuple[int, int, int]) -> None:
     assert parse_version(version) == expected
     assert minor(version) == expected[:2]
 
 
 @pytest.mark.parametrize("version", ["", "latest", "1", "vv1.2"])
-def test_what_is_not_a_version(version: str) -> None:
+def test_invalid_version_is_rejected(version: str) -> None:
     with pytest.raises(ValueError, match="is not a version"):
         parse_version(version)
 
 
-def test_a_nodes_name_is_read_as_it_is_made() -> None:
+def test_node_name_round_trips() -> None:
     name = names.node_name("192.168.0.77", "i-bp12a2wcmbrd4383cai3")
     assert (address_of(name), instance_of(name)) == ("192.168.0.77", "i-bp12a2wcmbrd4383cai3")
-    assert [instance_of(each) for each in ("worker-1", "192.168.0.77", "192.168.0.77.vm-1")] == [""] * 3
+    assert [instance_of(item) for item in ("worker-1", "192.168.0.77", "192.168.0.77.vm-1")] == [""] * 3
 
 
-def test_an_objects_key_tells_its_backup() -> None:
+def test_backup_date_is_read_from_an_object_key() -> None:
     assert names.backup_date("c1", names.backup_key("c1", "20211002-1024")) == "20211002-1024"
     assert names.backup_date("c1", names.backup_index_key("c1")) == ""
     assert names.backup_date("c2", names.backup_key("c1", "20211002-1024")) == ""

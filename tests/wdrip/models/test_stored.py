@@ -1,4 +1,4 @@
-"""What is stored keeps what a newer version wrote, at every depth; what people write is judged strictly."""
+"""Stored documents preserve what a newer version wrote, at every depth. User input is validated strictly."""
 
 import copy
 import json
@@ -117,15 +117,15 @@ _NO_FIELDS = ("etags", "labels", "annotations", "definitions", "left_out", "extr
 def with_future(document: Any) -> Any:
     """The document with an unknown field in each of its objects."""
     if isinstance(document, list):
-        return [with_future(each) for each in document]
+        return [with_future(item) for item in document]
     if not isinstance(document, dict):
         return document
-    inner = {key: each if key in _NO_FIELDS else with_future(each) for key, each in document.items()}
+    inner = {key: item if key in _NO_FIELDS else with_future(item) for key, item in document.items()}
     return {**inner, "future": FUTURE}
 
 
-@pytest.mark.parametrize("stored", STORED, ids=lambda each: type(each).__name__)
-def test_unknown_fields_at_every_depth_are_kept_and_written_back(stored: Stored) -> None:
+@pytest.mark.parametrize("stored", STORED, ids=lambda item: type(item).__name__)
+def test_unknown_fields_at_every_depth_are_preserved_and_written_back(stored: Stored) -> None:
     written = with_future(json.loads(stored.model_dump_json(by_alias=True)))
     read = read_stored(type(stored), json.dumps(written).encode(), "key")
     assert json.loads(read.model_dump_json(by_alias=True)) == written
@@ -146,14 +146,14 @@ def parts_of(model: type[BaseModel], seen: set[Any]) -> Iterator[Any]:
                 yield from parts_of(kind, seen)
 
 
-@pytest.mark.parametrize("stored", STORED, ids=lambda each: type(each).__name__)
+@pytest.mark.parametrize("stored", STORED, ids=lambda item: type(item).__name__)
 def test_every_part_of_a_stored_document_is_tolerant(stored: Stored) -> None:
     parts = [type(stored), *parts_of(type(stored), set())]
-    models = [each for each in parts if isinstance(each, type) and issubclass(each, BaseModel)]
-    assert [each for each in models if each.model_config.get("extra") != "allow"] == []
-    enums = [each for each in parts if isinstance(each, type) and issubclass(each, Enum)]
-    assert [each for each in enums if not issubclass(each, StoredEnum)] == []
-    assert [each for each in parts if get_origin(each) is Literal] == []
+    models = [part for part in parts if isinstance(part, type) and issubclass(part, BaseModel)]
+    assert [model for model in models if model.model_config.get("extra") != "allow"] == []
+    enums = [part for part in parts if isinstance(part, type) and issubclass(part, Enum)]
+    assert [enum for enum in enums if not issubclass(enum, StoredEnum)] == []
+    assert [part for part in parts if get_origin(part) is Literal] == []
 
 
 VALUES = {
@@ -178,7 +178,7 @@ def placed(document: dict[str, Any], path: str, value: object) -> dict[str, Any]
 
 
 @pytest.mark.parametrize(("path", "value"), VALUES.items())
-def test_unknown_values_of_a_record_are_kept_and_written_back(path: str, value: str) -> None:
+def test_unknown_values_of_a_record_are_preserved_and_written_back(path: str, value: str) -> None:
     written = placed(json.loads(record().model_dump_json(by_alias=True)), path, value)
     read = read_stored(ClusterRecord, json.dumps(written).encode(), "key")
     assert read.phase is not Phase.RUNNING or path != "phase"
@@ -186,7 +186,7 @@ def test_unknown_values_of_a_record_are_kept_and_written_back(path: str, value: 
     assert json.loads(read.model_dump_json(by_alias=True)) == written
 
 
-def test_what_is_kept_survives_the_workflow_and_a_recovery_from_another_cluster() -> None:
+def test_unknown_fields_survive_the_workflow_and_a_recovery_from_another_cluster() -> None:
     written = with_future(json.loads(record().model_dump_json(by_alias=True)))
     written = placed(placed(written, "phase", "Hibernating"), "config.iaas.disk.type", "cloud_next")
     read = ClusterRecord.model_validate(written)
@@ -200,7 +200,7 @@ def test_what_is_kept_survives_the_workflow_and_a_recovery_from_another_cluster(
     assert found["config"]["iaas"]["disk"]["type"] == "cloud_next"
 
 
-def test_a_verdict_of_an_unknown_kind_stays_and_speaks() -> None:
+def test_unknown_verification_kind_is_preserved() -> None:
     newer = Verification.model_validate(
         {"verified_at": moment(DATE), "kind": "live", "ok": True, "future": 1}
     )
@@ -211,38 +211,38 @@ def test_a_verdict_of_an_unknown_kind_stays_and_speaks() -> None:
     assert (drilled.verdicts, drilled.quality) == ((newer, drill), Quality.VERIFIED)
     worse = drilled.with_verdict(newer.model_copy(update={"ok": False, "reason": "it does not serve"}))
     assert (worse.quality, worse.rejection) == (Quality.BAD, "it does not serve")
-    assert [str(each.kind) for each in worse.verdicts] == ["drill", "live"]
+    assert [str(verdict.kind) for verdict in worse.verdicts] == ["drill", "live"]
 
 
-def test_an_index_keeps_its_own_unknown_fields_when_entries_come_and_go() -> None:
+def test_index_keeps_its_own_unknown_fields_when_entries_come_and_go() -> None:
     index = BackupIndex.model_validate({"entries": [entry(DATE)], "future": FUTURE})
     changed = index.with_entry(entry("20211002-1034")).without({DATE})
     assert json.loads(changed.model_dump_json())["future"] == FUTURE
 
 
-def test_an_index_that_is_understood_whole_is_one_that_older_versions_read() -> None:
+def test_fully_readable_index_stays_readable_for_older_versions() -> None:
     assert set(json.loads(BackupIndex.of([entry(DATE)]).model_dump_json())) == {"entries"}
 
 
-def test_a_package_that_is_not_understood_stays_and_loses_no_other() -> None:
+def test_unreadable_package_entry_is_preserved_and_affects_no_other() -> None:
     newer = {"name": "newer", "parts": ["a", "b"]}
     text = json.dumps({"packages": [newer, package().model_dump()], "future": FUTURE})
     index = read_stored(PackageIndex, text.encode(), "key")
     assert index.packages == [package()]
     added = package().model_copy(update={"name": "another"})
     written = json.loads(index.with_entry(added).model_dump_json())
-    assert [each["name"] for each in written["packages"]] == ["another", "p", "newer"]
+    assert [package["name"] for package in written["packages"]] == ["another", "p", "newer"]
     assert (written["packages"][-1], written["future"]) == (newer, FUTURE)
     assert set(written) == {"packages", "addons", "future"}
 
 
-def test_sealed_secrets_keep_what_a_newer_version_added() -> None:
+def test_secrets_bundle_preserves_fields_of_a_newer_version() -> None:
     document = with_future(json.loads(SecretsBundle.new("abcdef.0123456789abcdef").to_bytes()))
     assert json.loads(SecretsBundle.from_bytes(json.dumps(document).encode()).to_bytes()) == document
 
 
 @pytest.mark.parametrize(
-    ("content", "words"),
+    ("content", "message"),
     [
         (b"{", "key is damaged: it is not JSON"),
         (
@@ -256,19 +256,19 @@ def test_sealed_secrets_keep_what_a_newer_version_added() -> None:
         ),
     ],
 )
-def test_what_is_not_understood_is_named_without_its_content(content: bytes, words: str) -> None:
+def test_unreadable_document_is_reported_without_its_content(content: bytes, message: str) -> None:
     with pytest.raises(NotUnderstoodError) as found:
         read_stored(BackupClaim, content, "key")
-    assert str(found.value).startswith(words)
+    assert str(found.value).startswith(message)
     assert "secret" not in str(found.value)
     assert found.value.__context__ is None
 
 
-# --- what people write, and requests -------------------------------------------------------------
+# --- user input and requests ---------------------------------------------------------------------
 
 
 @pytest.mark.parametrize("path", [path.removeprefix("config.") for path in VALUES if path != "phase"])
-def test_a_persons_file_may_not_have_values_that_are_not_known(path: str) -> None:
+def test_users_file_must_not_have_unknown_values(path: str) -> None:
     document = placed(yaml.safe_load(CONFIG.format(name="c1", region="cn-hangzhou")), path, "unheard-of")
     with pytest.raises(InvalidInput, match=f"{path}: has a value that is not supported"):
         ClusterConfig.from_yaml(yaml.safe_dump(document))
@@ -277,7 +277,7 @@ def test_a_persons_file_may_not_have_values_that_are_not_known(path: str) -> Non
 @pytest.mark.parametrize(
     "path", ["future", "iaas.future", "iaas.disk.future", "backup.future", "quorumLoss.future"]
 )
-def test_a_persons_file_may_not_have_keys_that_are_not_known(path: str) -> None:
+def test_users_file_must_not_have_unknown_keys(path: str) -> None:
     document = yaml.safe_load(CONFIG.format(name="c1", region="cn-hangzhou"))
     document |= {"backup": {}, "quorumLoss": {}}
     with pytest.raises(InvalidInput, match=f"{path}: is unknown"):
@@ -285,7 +285,7 @@ def test_a_persons_file_may_not_have_keys_that_are_not_known(path: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("path", "value", "words"),
+    ("path", "value", "message"),
     [
         ("future", 1, "future"),
         ("config.iaas.disk.future", 1, "iaas.disk.future: is unknown"),
@@ -293,17 +293,17 @@ def test_a_persons_file_may_not_have_keys_that_are_not_known(path: str) -> None:
         ("config.backup", {"keep": 0}, "backup.keep: would retain no backup"),
     ],
 )
-def test_a_request_is_judged_as_strictly(path: str, value: object, words: str) -> None:
+def test_request_is_validated_as_strictly_as_a_file(path: str, value: object, message: str) -> None:
     request = CreateRequest(config=guide_config("c1"), provider="alibaba.test")
     document = json.loads(request.model_dump_json(by_alias=True))
     assert CreateRequest.model_validate_json(json.dumps(document)) == request
     with pytest.raises(ValidationError) as refused:
         CreateRequest.model_validate_json(json.dumps(placed(document, path, value)))
-    assert words in str(refused.value)
+    assert message in str(refused.value)
     assert "cn-hangzhou" not in str(refused.value), "the rest of it is nobody's business"
 
 
-def test_a_request_has_no_option_that_the_person_left_out() -> None:
+def test_request_omits_options_that_the_user_left_out() -> None:
     """An earlier worker would reject one that it does not know."""
     request = CreateRequest(config=guide_config("c1"), provider="alibaba.test")
     sent = json.loads(request.model_dump_json())["config"]
@@ -312,11 +312,11 @@ def test_a_request_has_no_option_that_the_person_left_out() -> None:
     assert CreateRequest.model_validate_json(request.model_dump_json()).config == request.config
 
 
-def test_a_pool_is_judged_as_strictly() -> None:
+def test_pool_is_validated_as_strictly_as_a_file() -> None:
     disk = {"size": "40G", "type": "cloud_essd"}
-    for change, words in (
+    for change, message in (
         ({"future": 1}, "infra.disk.future: is unknown"),
         ({"type": "x"}, "infra.disk.type: has"),
     ):
-        with pytest.raises(InvalidInput, match=words):
+        with pytest.raises(InvalidInput, match=message):
             NodePoolSpec.read({"infra": {"desiredCapacity": 1, "disk": {**disk, **change}}})

@@ -28,7 +28,7 @@ LOG = "begins " + "x" * 16_000 + " log: wdrip/logs/c1/uid/20260102-000000-join-w
 
 
 @given(st.text(max_size=2000))
-def test_a_text_keeps_its_beginning_and_its_end(text: str) -> None:
+def test_text_keeps_its_beginning_and_its_end(text: str) -> None:
     short = truncate(text)
     assert len(short) <= MAX_TEXT_LENGTH
     assert truncate(short) == short
@@ -40,7 +40,7 @@ def test_a_text_keeps_its_beginning_and_its_end(text: str) -> None:
 
 
 @given(st.text(max_size=1000), st.text(max_size=100), st.text(max_size=1000), st.integers(1, 5))
-def test_a_text_keeps_a_scripts_reason_and_its_log(before: str, reason: str, after: str, times: int) -> None:
+def test_text_keeps_a_scripts_reason_and_its_log(before: str, reason: str, after: str, times: int) -> None:
     failure = f"{reason}; log: `wdrip logs c1 20260102-000000-join-worker-ab12`"
     short = truncate(f"{before * 20}{failure}{after * 20}" * times)
     assert failure in short
@@ -90,7 +90,7 @@ LASTING = [
     (Step(name="", title=""), "detail"),
     *((Progress(), field) for field in ("waiting_for", "then", "failure")),
     (PoolObservation(), "refusal"),
-    (Wait(reason=""), "reason"),
+    (Wait(message=""), "message"),
     (Act(step=StepKind.REBOOT, reason=""), "reason"),
     (QuorumLost(reason="", evidence=()), "reason"),
     (Condition(type="Ready", status="False", reason="Waiting"), "message"),
@@ -99,9 +99,9 @@ LASTING = [
 
 
 @pytest.mark.parametrize(
-    ("model", "field"), LASTING, ids=lambda each: each if isinstance(each, str) else type(each).__name__
+    ("model", "field"), LASTING, ids=lambda item: item if isinstance(item, str) else type(item).__name__
 )
-def test_no_text_that_lasts_is_long(model: BaseModel, field: str) -> None:
+def test_stored_texts_are_truncated(model: BaseModel, field: str) -> None:
     read = type(model).model_validate({**model.model_dump(), field: LOG})
     copied = model.model_copy(update={field: LOG})
     for shown in (getattr(read, field), read.model_dump()[field], copied.model_dump(mode="json")[field]):
@@ -110,20 +110,20 @@ def test_no_text_that_lasts_is_long(model: BaseModel, field: str) -> None:
 
 
 @pytest.mark.parametrize(("model", "field"), [(Progress(), "failure"), (Step(name="", title=""), "detail")])
-def test_what_is_written_into_progress_is_short_at_once(model: Any, field: str) -> None:
+def test_progress_text_is_truncated_immediately(model: Any, field: str) -> None:
     setattr(model, field, LOG)
     assert len(getattr(model, field)) <= MAX_TEXT_LENGTH
 
 
-def test_an_index_entry_has_the_latest_notes_and_no_long_ones() -> None:
+def test_index_entry_has_the_latest_notes_and_no_long_ones() -> None:
     notes = [f"{number} {LOG}" for number in range(50)]
     for entry in (record(notes), record([]).model_copy(update={"notes": notes})):
         kept = ClusterRecord.model_validate_json(entry.model_dump_json(by_alias=True)).notes
-        assert [each.split()[0] for each in kept] == [str(number) for number in range(50 - MAX_NOTES, 50)]
+        assert [item.split()[0] for item in kept] == [str(number) for number in range(50 - MAX_NOTES, 50)]
         assert max(map(len, kept)) <= MAX_TEXT_LENGTH
 
 
-def test_attempts_fall_out_by_count_and_by_age() -> None:
+def test_attempts_expire_by_count_and_by_age() -> None:
     memory = Memory()
     for number in range(2 * MAX_ATTEMPTS):
         memory = memory.record(attempt(finished=NOW + timedelta(seconds=number)))

@@ -35,13 +35,13 @@ def tools(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def built(cache: Path, said: list[str]) -> list[BuiltAddon]:
-    return [build_addon(cache, each, said.append, _Go) for each in OPTIONAL_ADDONS]
+    return [build_addon(cache, addon, said.append, _Go) for addon in OPTIONAL_ADDONS]
 
 
-def test_a_package_holds_the_image_that_the_add_ons_objects_name(tmp_path: Path) -> None:
+def test_package_holds_the_image_that_the_add_ons_objects_name(tmp_path: Path) -> None:
     for addon, package in zip(OPTIONAL_ADDONS, built(tmp_path, []), strict=True):
         with tarfile.open(package.archive) as archive:
-            names = [each for each in archive.getnames() if each.endswith((".tar", ".json"))]
+            names = [getname for getname in archive.getnames() if getname.endswith((".tar", ".json"))]
             assert names == [f"images/{addon.name}.tar", "manifest.json"]
             archive.extract(names[0], tmp_path)
             manifest = archive.extractfile("manifest.json")
@@ -52,10 +52,10 @@ def test_a_package_holds_the_image_that_the_add_ons_objects_name(tmp_path: Path)
             assert described is not None
             assert json.load(described)[0]["RepoTags"] == [addon.image]
         assert (package.entry.name, package.entry.image) == (addon.package, addon.image)
-        assert "MIT" in [each.licence for each in package.manifest.licences]
+        assert "MIT" in [licence.licence for licence in package.manifest.licences]
 
 
-def test_it_is_built_once(tmp_path: Path) -> None:
+def test_add_on_is_built_once(tmp_path: Path) -> None:
     said: list[str] = []
     assert built(tmp_path, said) == built(tmp_path, said)
     assert sum("compiling" in line for line in said) == len(OPTIONAL_ADDONS)

@@ -12,7 +12,7 @@ def written(members: dict[str, Member]) -> bytes:
     return target.getvalue()
 
 
-def test_the_same_files_give_the_same_bytes_whatever_their_times_and_order(tmp_path: Path) -> None:
+def test_same_files_give_the_same_bytes_whatever_their_times_and_order(tmp_path: Path) -> None:
     one, other = tmp_path / "one", tmp_path / "other"
     for path, modified in ((one, 1_000_000_000), (other, 1_700_000_000)):
         path.write_text("content")
@@ -41,7 +41,7 @@ def test_members_keep_content_mode_and_links_and_belong_to_root(tmp_path: Path) 
     assert {(member.uid, member.gid, member.mtime) for member in found.values()} == {(0, 0, MODIFIED)}
 
 
-def test_a_tree_becomes_members_with_its_modes_and_links(tmp_path: Path) -> None:
+def test_tree_becomes_members_with_its_modes_and_links(tmp_path: Path) -> None:
     (tmp_path / "usr/bin").mkdir(parents=True)
     (tmp_path / "usr/bin/tool").write_text("#!/bin/sh\n")
     (tmp_path / "usr/bin/tool").chmod(0o750)

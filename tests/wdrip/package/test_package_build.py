@@ -42,7 +42,7 @@ def contents(archive: Path) -> dict[str, tuple[int, bytes]]:
     return found
 
 
-def test_a_package_holds_what_a_machine_installs(workshop: Workshop) -> None:
+def test_package_holds_what_a_machine_installs(workshop: Workshop) -> None:
     built = workshop.build("v1.37.3")
     files = contents(built.archive)
     programs = ["containerd", "containerd-shim-runc-v2", "crictl", "ctr", "etcd", "etcdctl", "etcdutl"]
@@ -61,7 +61,7 @@ def test_a_package_holds_what_a_machine_installs(workshop: Workshop) -> None:
     assert all(mode == 0o755 for name, (mode, _) in files.items() if name.startswith(("bin/", "cni/")))
 
 
-def test_the_manifest_describes_the_archive_exactly(workshop: Workshop) -> None:
+def test_manifest_describes_the_archive_exactly(workshop: Workshop) -> None:
     built = workshop.build()
     files = contents(built.archive)
     manifest = PackageManifest.model_validate_json(files.pop("manifest.json")[1])
@@ -75,11 +75,11 @@ def test_the_manifest_describes_the_archive_exactly(workshop: Workshop) -> None:
     versions = manifest.versions
     assert (versions.etcd, versions.coredns, versions.pause) == ("3.7.4", "1.14.6", "3.10.2")
     assert ("k8s.io/kubernetes", "1.37.3", "Apache-2.0") in [
-        (each.what, each.version, each.licence) for each in manifest.licences
+        (licence.what, licence.version, licence.licence) for licence in manifest.licences
     ]
 
 
-def test_images_carry_the_names_that_kubeadm_wants_and_coredns_the_one_that_it_is(workshop: Workshop) -> None:
+def test_images_have_kubeadms_names_and_coredns_has_its_own_version(workshop: Workshop) -> None:
     built = workshop.build()
     assert built.manifest.images == [
         "wdrip.local/coredns:v1.14.6",
@@ -97,7 +97,7 @@ def test_images_carry_the_names_that_kubeadm_wants_and_coredns_the_one_that_it_i
         assert json.load(content)[0]["RepoTags"] == ["wdrip.local/kube-proxy:v1.37.3"]
 
 
-def test_the_second_run_uses_no_network_and_gives_the_same(workshop: Workshop) -> None:
+def test_second_run_uses_no_network_and_gives_the_same(workshop: Workshop) -> None:
     first = workshop.build()
     workshop.downloads.asked.clear()
     assert workshop.build() == first
@@ -110,7 +110,7 @@ def test_two_builds_give_the_same_bytes(tmp_path: Path) -> None:
     assert first.archive.read_bytes() == second.archive.read_bytes()
 
 
-def test_a_damaged_package_in_the_cache_is_made_anew(workshop: Workshop) -> None:
+def test_damaged_package_in_the_cache_is_recreated(workshop: Workshop) -> None:
     built = workshop.build()
     built.archive.write_bytes(b"damaged")
     again = workshop.build()
@@ -118,7 +118,7 @@ def test_a_damaged_package_in_the_cache_is_made_anew(workshop: Workshop) -> None
     assert any("damaged" in line for line in workshop.said)
 
 
-def test_the_index_entry_names_an_object_that_another_build_never_overwrites(workshop: Workshop) -> None:
+def test_index_entry_names_an_object_that_another_build_never_overwrites(workshop: Workshop) -> None:
     built = workshop.build()
     entry = built.entry
     assert entry.key == f"wdrip/packages/kubernetes-v1.37.3-linux-amd64-{built.sha256[:12]}.tar.gz"
@@ -126,13 +126,13 @@ def test_the_index_entry_names_an_object_that_another_build_never_overwrites(wor
 
 
 @pytest.mark.parametrize("version", ["", "latest", "1.20", "1.20.4-aliyun.1", "1.20.2/../x"])
-def test_what_is_no_version_is_refused(workshop: Workshop, version: str) -> None:
+def test_invalid_kubernetes_version_is_rejected(workshop: Workshop, version: str) -> None:
     with pytest.raises(InvalidInput, match="is not a Kubernetes version"):
         workshop.build(version)
     assert workshop.downloads.asked == []
 
 
-def test_a_kubeadm_that_names_unknown_images_is_refused(
+def test_kubeadm_that_names_unknown_images_is_rejected(
     workshop: Workshop, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("wdrip.package.build.image_names", lambda *_: ["wdrip.local/other:v1"])

@@ -17,7 +17,7 @@ from wdrip.package import debian
         ("7", "7"),
     ],
 )
-def test_upstreams_version_is_found_in_debians(version: str, upstream: str) -> None:
+def test_upstream_version_is_extracted_from_debian_version(version: str, upstream: str) -> None:
     assert debian.upstream_version(version) == upstream
 
 
@@ -37,7 +37,9 @@ def test_source_entries_are_derived_from_the_hosts_own(
     assert debian.host_entries() == [f"deb {place}", f"deb-src {place}"]
 
 
-def test_another_distribution_is_told_what_is_needed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_other_distribution_gets_an_error_with_the_requirement(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     fake_apt(tmp_path, monkeypatch, "exit 0")
     with pytest.raises(PermanentError, match="run this on Debian 12"):
         debian.host_entries()
@@ -49,7 +51,7 @@ def test_without_apt_the_error_names_it(tmp_path: Path, monkeypatch: pytest.Monk
         debian.host_entries()
 
 
-def test_an_unreachable_archive_fails_with_apts_own_words(
+def test_unreachable_archive_fails_with_the_output_of_apt(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     refuse = "case \"$*\" in *indextargets*) echo 'bookworm main http://mirror.test/ bookworm';; "
@@ -60,7 +62,7 @@ def test_an_unreachable_archive_fails_with_apts_own_words(
         archive.extract(["runc"], tmp_path / "root")
 
 
-def test_missing_tools_are_named_to_who_may_not_install_them(
+def test_missing_tools_are_listed_for_a_user_who_cannot_install_them(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     query = tmp_path / "dpkg-query"

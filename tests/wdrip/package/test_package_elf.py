@@ -8,7 +8,7 @@ from wdrip.errors import PermanentError
 from wdrip.package.elf import is_static, minimum_glibc, require_static
 
 
-def test_the_newest_symbol_version_decides(tmp_path: Path) -> None:
+def test_newest_symbol_version_decides(tmp_path: Path) -> None:
     old, new, static = tmp_path / "old", tmp_path / "new", tmp_path / "static"
     old.write_bytes(b"\x7fELF\0GLIBC_2.9\0GLIBC_2.2.5\0")
     new.write_bytes(b"\x7fELF\0GLIBC_2.34\0GLIBC_2.4\0")
@@ -30,7 +30,7 @@ def elf(*kinds: int) -> bytes:
     return header.ljust(64, b"\0") + b"".join(struct.pack("<I", kind).ljust(56, b"\0") for kind in kinds)
 
 
-def test_a_program_is_static_when_it_names_no_dynamic_loader(tmp_path: Path) -> None:
+def test_binary_is_static_when_it_names_no_dynamic_loader(tmp_path: Path) -> None:
     static, dynamic, script = tmp_path / "static", tmp_path / "dynamic", tmp_path / "script"
     static.write_bytes(elf(1, 2) + b"GLIBC_2.36\0")
     dynamic.write_bytes(elf(1, 3) + b"GLIBC_2.31\0")
@@ -41,13 +41,13 @@ def test_a_program_is_static_when_it_names_no_dynamic_loader(tmp_path: Path) -> 
         require_static(dynamic)
 
 
-def test_the_c_library_inside_a_static_program_asks_nothing_of_the_machine(tmp_path: Path) -> None:
+def test_static_binary_needs_no_glibc(tmp_path: Path) -> None:
     static = tmp_path / "runc"
     static.write_bytes(elf(1) + b"GLIBC_2.36\0")
     assert minimum_glibc([static]) is None
 
 
-def test_what_the_host_really_has_is_told_apart(tmp_path: Path) -> None:
+def test_real_host_binaries_are_classified(tmp_path: Path) -> None:
     source = tmp_path / "main.c"
     source.write_text("int main(void) { return 0; }\n")
     for name, flag in (("static", "-static"), ("dynamic", "-no-pie")):

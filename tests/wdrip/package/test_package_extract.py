@@ -30,7 +30,7 @@ def built(tmp_path: Path) -> BuiltPackage:
     return BuiltPackage(archive, manifest, archive.stat().st_size, digest)
 
 
-def test_a_program_is_written_executable_in_the_place_of_an_older_one(
+def test_extracted_binary_is_executable_and_replaces_an_older_one(
     built: BuiltPackage, tmp_path: Path
 ) -> None:
     target = tmp_path / "kubectl"
@@ -42,21 +42,19 @@ def test_a_program_is_written_executable_in_the_place_of_an_older_one(
 
 
 @pytest.mark.parametrize("program", ["helm", "../images/pause.tar", ""])
-def test_what_is_no_program_of_the_package_is_refused_with_what_there_is(
+def test_unknown_binary_is_rejected_with_the_available_ones(
     built: BuiltPackage, tmp_path: Path, program: str
 ) -> None:
     with pytest.raises(InvalidInput, match="choose one of etcd, kubectl"):
         extract_binary(built, program, tmp_path / "target")
 
 
-def test_a_directory_that_is_not_there_is_told(built: BuiltPackage, tmp_path: Path) -> None:
+def test_missing_directory_is_reported(built: BuiltPackage, tmp_path: Path) -> None:
     with pytest.raises(PermanentError, match="cannot write"):
         extract_binary(built, "kubectl", tmp_path / "absent" / "kubectl")
 
 
-def test_the_control_planes_programs_are_asked_once_for_their_arguments(
-    built: BuiltPackage, tmp_path: Path
-) -> None:
+def test_control_plane_flags_are_read_once(built: BuiltPackage, tmp_path: Path) -> None:
     archive = tmp_path / "package" / "package.tar.gz"
     archive.parent.mkdir()
     write_package_archive(archive, {f"images/{name}.tar": Member(image(name)) for name in CONTROL_PLANE})

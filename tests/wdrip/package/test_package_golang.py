@@ -128,7 +128,7 @@ def test_directories_of_a_project_that_publishes_its_modules_by_their_own_versio
     assert not any("k8s.io/api" in line for line in go.lines("go.mod"))
 
 
-def test_a_build_is_stripped_without_paths_of_this_host_and_by_this_go_alone(
+def test_build_is_stripped_without_paths_of_this_host_and_by_this_go_alone(
     go: FakeGo, kubeadm: Project, tmp_path: Path, said: list[str]
 ) -> None:
     build(go, kubeadm, tmp_path, said)
@@ -137,7 +137,7 @@ def test_a_build_is_stripped_without_paths_of_this_host_and_by_this_go_alone(
     assert set(go.lines("environment")) == {f"local 0 {tmp_path}/go/compiled "}
 
 
-def test_cgo_and_the_hosts_linker_are_for_the_program_that_needs_them(
+def test_cgo_and_the_hosts_linker_are_for_the_binary_that_needs_them(
     go: FakeGo, kubeadm: Project, tmp_path: Path, said: list[str]
 ) -> None:
     build(go, Project(**{**vars(kubeadm), "external_linker": True, "tags": ("seccomp",)}), tmp_path, said)
@@ -147,11 +147,11 @@ def test_cgo_and_the_hosts_linker_are_for_the_program_that_needs_them(
     assert f"local 1 {tmp_path}/go/compiled " in go.lines("environment")
 
 
-def test_what_is_in_a_program_is_listed_with_its_licence_once(
+def test_dependencies_of_a_binary_are_listed_once_with_their_licences(
     go: FakeGo, kubeadm: Project, tmp_path: Path, said: list[str]
 ) -> None:
     entries, texts = read_licences(build(go, kubeadm, tmp_path, said))
-    assert [(each.what, each.version, each.licence) for each in entries] == [
+    assert [(entry.what, entry.version, entry.licence) for entry in entries] == [
         ("Go's standard library", GO, "BSD-2-Clause"),
         ("example.test/lib", "v1.2.3", "Apache-2.0"),
     ]
@@ -162,7 +162,7 @@ def test_what_is_in_a_program_is_listed_with_its_licence_once(
     ]
 
 
-def test_a_build_that_fails_says_what_the_compiler_said_and_leaves_nothing(
+def test_failed_build_reports_the_compiler_output_and_leaves_nothing(
     go: FakeGo, kubeadm: Project, tmp_path: Path, said: list[str]
 ) -> None:
     (go.home / "broken").touch()
@@ -173,7 +173,7 @@ def test_a_build_that_fails_says_what_the_compiler_said_and_leaves_nothing(
     assert not (tmp_path / "built").exists()
 
 
-def test_a_program_that_says_another_version_is_refused(
+def test_binary_with_the_wrong_version_is_rejected(
     go: FakeGo, kubeadm: Project, tmp_path: Path, said: list[str]
 ) -> None:
     go.program_says("v1.37.31", "-static")
@@ -181,7 +181,7 @@ def test_a_program_that_says_another_version_is_refused(
         build(go, kubeadm, tmp_path, said)
 
 
-def test_a_program_that_came_out_dynamic_is_refused(
+def test_dynamically_linked_binary_is_rejected(
     go: FakeGo, kubeadm: Project, tmp_path: Path, said: list[str]
 ) -> None:
     go.program_says("v1.37.3")
@@ -192,7 +192,7 @@ def test_a_program_that_came_out_dynamic_is_refused(
 @pytest.mark.parametrize(
     ("version", "there"), [("1.37.1", "there are 1.37.0, 1.37.3"), ("1.35.0", "there is none of 1.35")]
 )
-def test_a_version_that_is_not_published_is_refused_with_those_that_are(
+def test_version_that_is_not_published_is_rejected_with_those_that_are(
     go: FakeGo, version: str, there: str
 ) -> None:
     go.require_published("k8s.io/kubernetes", "1.37.3")
@@ -202,7 +202,7 @@ def test_a_version_that_is_not_published_is_refused_with_those_that_are(
         go.require_published("k8s.io/kubernetes", version)
 
 
-def test_settings_that_turn_the_checksum_database_off_are_said(
+def test_settings_that_disable_the_checksum_database_are_reported(
     go: FakeGo, said: list[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     go.require_published("k8s.io/kubernetes", "1.37.3")
@@ -212,7 +212,7 @@ def test_settings_that_turn_the_checksum_database_off_are_said(
     assert said == ["note: Go's settings on this host turn its checksum database off"]
 
 
-def test_progress_is_packages_compiled_of_how_many(monkeypatch: pytest.MonkeyPatch, said: list[str]) -> None:
+def test_progress_counts_compiled_packages(monkeypatch: pytest.MonkeyPatch, said: list[str]) -> None:
     clock = [100.0]
     monkeypatch.setattr("wdrip.package.golang.time.monotonic", lambda: clock[0])
     progress = Progress("kubernetes 1.37.3", 2873, said.append)
@@ -228,8 +228,8 @@ def test_progress_is_packages_compiled_of_how_many(monkeypatch: pytest.MonkeyPat
 @pytest.mark.parametrize("minor", from_modules.MINORS)
 def test_everything_that_a_package_needs_is_built_in_the_versions_of_the_table(minor: str) -> None:
     table = companions(f"{minor}.2")
-    built = {each.name: each for each in from_modules.projects(f"{minor}.2", table)}
-    assert {name: each.version for name, each in built.items()} == {
+    built = {project.name: project for project in from_modules.projects(f"{minor}.2", table)}
+    assert {name: item.version for name, item in built.items()} == {
         "runc": table.runc,
         "cni-plugins": table.cni,
         "etcd": table.etcd,
@@ -238,16 +238,16 @@ def test_everything_that_a_package_needs_is_built_in_the_versions_of_the_table(m
         "coredns": table.coredns,
         "kubernetes": f"{minor}.2",
     }
-    programs = [program for each in built.values() for program in each.programs]
+    programs = [program for item in built.values() for program in item.programs]
     assert len(programs) == len(set(programs))
-    assert all(set(each.version_arguments) == set(each.programs) for each in built.values())
+    assert all(set(item.version_arguments) == set(item.programs) for item in built.values())
 
 
-def test_modules_have_every_minor_of_the_table_but_the_guides() -> None:
+def test_modules_source_has_every_minor_except_1_20() -> None:
     assert {*from_modules.MINORS, "1.20"} == set(COMPANIONS)
 
 
-def test_kubernetes_knows_its_own_version_in_both_places_where_it_stands() -> None:
+def test_kubernetes_version_is_stamped_in_both_packages() -> None:
     variables = from_modules.kubernetes("1.37.3").variables
     for package in ("k8s.io/component-base/version", "k8s.io/client-go/pkg/version"):
         stamps = [variables[f"{package}.{name}"] for name in ("gitVersion", "gitMajor", "gitMinor")]

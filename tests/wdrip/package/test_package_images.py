@@ -22,7 +22,7 @@ def members_of(path: Path) -> dict[str, bytes]:
         return files
 
 
-def test_an_image_is_a_docker_archive_whose_digests_hold(tmp_path: Path) -> None:
+def test_image_is_a_docker_archive_with_correct_digests(tmp_path: Path) -> None:
     target = tmp_path / "pause.tar"
     write_image(target, IMAGE, "amd64")
     files = members_of(target)
@@ -39,14 +39,14 @@ def test_an_image_is_a_docker_archive_whose_digests_hold(tmp_path: Path) -> None
     assert members_of(tmp_path / "layer") == {"pause": b"program"}
 
 
-def test_the_same_image_gives_the_same_bytes(tmp_path: Path) -> None:
+def test_same_image_gives_the_same_bytes(tmp_path: Path) -> None:
     first, second = tmp_path / "1.tar", tmp_path / "2.tar"
     write_image(first, IMAGE, "amd64")
     write_image(second, IMAGE, "amd64")
     assert first.read_bytes() == second.read_bytes()
 
 
-def test_a_published_image_gets_our_name_and_keeps_its_content(tmp_path: Path) -> None:
+def test_published_image_gets_our_name_and_keeps_its_content(tmp_path: Path) -> None:
     published, renamed = tmp_path / "published.tar", tmp_path / "renamed.tar"
     write_image(published, IMAGE, "amd64")
     write_renamed(renamed, published, "wdrip.local/other:1")
@@ -71,7 +71,7 @@ def test_no_other_description_keeps_the_published_name(tmp_path: Path) -> None:
     assert "oci-layout" not in members_of(renamed)
 
 
-def test_what_is_no_archive_is_refused(tmp_path: Path) -> None:
+def test_invalid_archive_is_rejected(tmp_path: Path) -> None:
     source = tmp_path / "page.tar"
     source.write_text("<html>not found</html>")
     with pytest.raises(PermanentError, match=r"page\.tar is not a docker-archive: tar: "):
@@ -96,7 +96,9 @@ def test_no_member_leaves_the_scratch_directory(tmp_path: Path) -> None:
         ({"manifest.json": Member(b"[{}, {}]")}, "exactly one image"),
     ],
 )
-def test_what_is_not_one_image_is_refused(tmp_path: Path, members: dict[str, Member], problem: str) -> None:
+def test_archive_without_exactly_one_image_is_rejected(
+    tmp_path: Path, members: dict[str, Member], problem: str
+) -> None:
     source = tmp_path / "source.tar"
     with source.open("wb") as output:
         write_tar(output, members)

@@ -36,11 +36,11 @@ APACHE = "\n          Apache License\n          Version 2.0, January 2004\n"
         ("All rights reserved", UNNAMED),
     ],
 )
-def test_a_licence_is_known_by_its_text(text: str, name: str) -> None:
+def test_licence_is_known_by_its_text(text: str, name: str) -> None:
     assert licence_name(text) == name
 
 
-def test_a_modules_licence_files_are_found_and_nothing_else(tmp_path: Path) -> None:
+def test_modules_licence_files_are_found_and_nothing_else(tmp_path: Path) -> None:
     for name, text in {"LICENSE": MIT, "NOTICE.md": "by us", "license_test.go": "x", "main.go": "x"}.items():
         (tmp_path / name).write_text(text)
     (found,) = module_licences([("example.test/m", "v1.2.3", str(tmp_path))])
@@ -59,7 +59,7 @@ def test_equal_texts_are_packed_once_and_come_back_as_written(tmp_path: Path) ->
     found = [Found("a", "1", (first,)), Found("b", "2", (second,)), Found("c", "3", declared="BSD-3-Clause")]
     write_licences(target, found)
     entries, texts = read_licences(target)
-    assert [(each.what, each.version, each.licence) for each in entries] == [
+    assert [(entry.what, entry.version, entry.licence) for entry in entries] == [
         ("a", "1", "Apache-2.0"),
         ("b", "2", "Apache-2.0"),
         ("c", "3", "BSD-3-Clause"),
@@ -67,10 +67,10 @@ def test_equal_texts_are_packed_once_and_come_back_as_written(tmp_path: Path) ->
     assert [path.read_text() for path in texts.values()] == [APACHE]
 
 
-def test_a_debian_package_is_described_by_its_copyright_file(tmp_path: Path) -> None:
+def test_debian_package_is_described_by_its_copyright_file(tmp_path: Path) -> None:
     copyright_file = tmp_path / "usr/share/doc/ipset/copyright"
     copyright_file.parent.mkdir(parents=True)
     copyright_file.write_text("Format: x\nLicense: GPL-2\n")
     entries, texts = describe(debian_licences(tmp_path, [("ipset", "7.17")]))
-    assert [(each.what, each.licence) for each in entries] == [("debian:ipset", "GPL-2")]
+    assert [(entry.what, entry.licence) for entry in entries] == [("debian:ipset", "GPL-2")]
     assert list(texts.values()) == [copyright_file]

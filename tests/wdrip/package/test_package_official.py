@@ -36,7 +36,7 @@ def test_reachable_downloads_have_no_obstacle(tmp_path: Path, downloads: Downloa
         urllib.error.HTTPError("https://x.test", 503, "Service Unavailable", None, None),  # type: ignore[arg-type]
     ],
 )
-def test_an_unreachable_site_is_told_with_its_reason(
+def test_unreachable_site_is_reported_with_its_reason(
     tmp_path: Path, downloads: Downloads, problem: OSError
 ) -> None:
     downloads.down = problem
@@ -55,7 +55,7 @@ def test_both_sites_must_be_reachable(tmp_path: Path, downloads: Downloads) -> N
     assert "refused" in (site.unreachable("1.37.3", "amd64") or "")
 
 
-def test_a_site_that_never_answers_does_not_hold_up_the_build(tmp_path: Path) -> None:
+def test_site_that_never_answers_does_not_hold_up_the_build(tmp_path: Path) -> None:
     released = threading.Event()
 
     def hang(_url: str, _timeout: float) -> object:
@@ -69,12 +69,12 @@ def test_a_site_that_never_answers_does_not_hold_up_the_build(tmp_path: Path) ->
     assert "no answer within" in (obstacle or "")
 
 
-def test_a_version_that_was_never_released_is_refused(tmp_path: Path, downloads: Downloads) -> None:
+def test_version_that_was_never_released_is_rejected(tmp_path: Path, downloads: Downloads) -> None:
     with pytest.raises(InvalidInput, match=r"v1\.37\.9/\S+ is not published; the newest 1\.37 is 1\.37\.3;"):
         OfficialSite(tmp_path, quiet, downloads.open).unreachable("1.37.9", "amd64")
 
 
-def test_a_mirror_serves_every_file_below_the_names_of_the_projects_hosts(
+def test_mirror_serves_every_file_below_the_names_of_the_projects_hosts(
     tmp_path: Path, downloads: Downloads
 ) -> None:
     downloads.files = {
@@ -87,21 +87,19 @@ def test_a_mirror_serves_every_file_below_the_names_of_the_projects_hosts(
     assert all(url.startswith("https://mirror.test/files/") for url in downloads.asked)
 
 
-def test_a_mirror_that_is_no_address_is_refused_with_the_name_of_the_variable(tmp_path: Path) -> None:
+def test_invalid_mirror_is_rejected_with_the_name_of_the_variable(tmp_path: Path) -> None:
     with pytest.raises(InvalidInput, match=r"WDRIP_DOWNLOAD_MIRROR: 'mirror\.test' is not a URL"):
         OfficialSite(tmp_path, quiet, mirror="mirror.test")
 
 
-def test_a_file_is_fetched_once_and_verified(tmp_path: Path, downloads: Downloads) -> None:
+def test_file_is_fetched_once_and_verified(tmp_path: Path, downloads: Downloads) -> None:
     site = OfficialSite(tmp_path, quiet, downloads.open)
     assert site.fetch(RUNC).read_bytes() == b"runc"
     assert site.fetch(RUNC).read_bytes() == b"runc"
     assert downloads.asked.count(RUNC.url) == 1
 
 
-def test_a_file_that_is_not_what_was_published_is_refused_and_not_kept(
-    tmp_path: Path, downloads: Downloads
-) -> None:
+def test_file_with_a_wrong_checksum_is_rejected_and_not_cached(tmp_path: Path, downloads: Downloads) -> None:
     downloads.files[RUNC.url] = b"something else"
     site = OfficialSite(tmp_path, quiet, downloads.open)
     with pytest.raises(PermanentError, match="not what its project published"):
@@ -110,7 +108,7 @@ def test_a_file_that_is_not_what_was_published_is_refused_and_not_kept(
     assert site.fetch(RUNC).read_bytes() == b"runc"
 
 
-def test_a_broken_connection_is_worth_another_try(tmp_path: Path, downloads: Downloads) -> None:
+def test_broken_connection_is_temporary(tmp_path: Path, downloads: Downloads) -> None:
     def break_off(url: str, timeout: float) -> object:
         if url == RUNC.url:
             raise ConnectionResetError("reset by peer")
@@ -137,17 +135,17 @@ def test_published_checksums_come_in_several_forms(listing: str) -> None:
     "listing",
     ["", "<html>Sign in to this network</html>", f"{SHA256}  runc.arm64\n", f"{'a' * 40}  runc.amd64\n"],
 )
-def test_a_listing_without_the_file_is_refused(listing: str) -> None:
+def test_listing_without_the_file_is_rejected(listing: str) -> None:
     with pytest.raises(PermanentError, match=r"holds no sha256 of runc\.amd64"):
         published_checksum(listing, RUNC)
 
 
-def test_the_hash_of_a_download_may_be_sha512() -> None:
+def test_hash_of_a_download_may_be_sha512() -> None:
     download = Download("https://x.test/f", "https://x.test/f.sha512", "sha512")
     assert published_checksum("c" * 128, download) == "c" * 128
 
 
-def test_an_archive_of_another_layout_is_refused(tmp_path: Path) -> None:
+def test_archive_of_another_layout_is_rejected(tmp_path: Path) -> None:
     archive = tmp_path / "a.tar.gz"
     archive.write_bytes(packed({"bin/ctr": Member(b"ctr")}))
     unpack(archive, {"bin/ctr": "ctr"}, tmp_path)

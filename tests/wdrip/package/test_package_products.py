@@ -32,7 +32,7 @@ def output(*command: object) -> str:
     return done.stdout
 
 
-def test_every_program_starts_and_says_the_version_of_the_manifest(
+def test_every_binary_starts_and_reports_the_version_of_the_manifest(
     built: BuiltPackage, unpacked: Path
 ) -> None:
     versions = built.manifest.versions
@@ -47,9 +47,9 @@ def test_every_program_starts_and_says_the_version_of_the_manifest(
     assert versions.containerd in output(programs / "ctr", "--version")
 
 
-def test_no_program_needs_a_library_of_the_machine(built: BuiltPackage, unpacked: Path) -> None:
+def test_no_binary_needs_a_library_of_the_machine(built: BuiltPackage, unpacked: Path) -> None:
     programs = [*unpacked.glob("bin/*"), *unpacked.glob("cni/*")]
-    dynamic = {each.name for each in programs if b"ld-linux" in each.read_bytes()[:4096]}
+    dynamic = {program.name for program in programs if b"ld-linux" in program.read_bytes()[:4096]}
     assert dynamic <= ({"kubelet"} if built.manifest.origin == "official" else set())
 
 
@@ -76,7 +76,7 @@ def test_kube_proxys_image_brings_packet_filter_tools_that_work(unpacked: Path, 
     assert "Kubernetes v" in output(*inside, "/usr/local/bin/kube-proxy", "--version")
 
 
-def test_pause_leaves_when_it_is_asked_to(unpacked: Path, tmp_path: Path) -> None:
+def test_pause_exits_on_a_signal(unpacked: Path, tmp_path: Path) -> None:
     output("tar", "-xf", unpacked / "images/pause.tar", "-C", tmp_path)
     (layer,) = tmp_path.glob("*.tar")
     output("tar", "-xf", layer, "-C", tmp_path)

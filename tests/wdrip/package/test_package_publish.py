@@ -84,7 +84,7 @@ def send(built: BuiltPackage, bucket: MemoryBucket) -> None:
     publish(built, cast(Bucket, bucket), lambda _line: None)
 
 
-def test_the_index_is_written_last_and_names_the_package(bucket: MemoryBucket, built: BuiltPackage) -> None:
+def test_index_is_written_last_and_names_the_package(bucket: MemoryBucket, built: BuiltPackage) -> None:
     send(built, bucket)
     assert bucket.made
     assert bucket.writes[0] == built.entry.key
@@ -93,7 +93,7 @@ def test_the_index_is_written_last_and_names_the_package(bucket: MemoryBucket, b
     assert bucket.objects[built.entry.key] == b"package"
 
 
-def test_a_package_that_is_there_is_not_uploaded_again(bucket: MemoryBucket, built: BuiltPackage) -> None:
+def test_existing_package_is_not_uploaded_again(bucket: MemoryBucket, built: BuiltPackage) -> None:
     send(built, bucket)
     bucket.writes.clear()
     send(built, bucket)
@@ -101,9 +101,7 @@ def test_a_package_that_is_there_is_not_uploaded_again(bucket: MemoryBucket, bui
     assert bucket.index().packages == [built.entry]
 
 
-def test_a_package_of_another_content_in_its_place_is_replaced(
-    bucket: MemoryBucket, built: BuiltPackage
-) -> None:
+def test_object_with_other_content_is_replaced(bucket: MemoryBucket, built: BuiltPackage) -> None:
     bucket.put(built.entry.key, b"PACKAGE")
     send(built, bucket)
     assert bucket.objects[built.entry.key] == b"package"
@@ -124,24 +122,20 @@ def test_other_packages_stay_in_the_index_and_an_older_build_leaves_it(
     assert bucket.index().packages == [newer.entry, other.entry]
 
 
-def test_an_archive_that_changed_after_the_build_is_refused(
-    bucket: MemoryBucket, built: BuiltPackage
-) -> None:
+def test_archive_that_changed_after_the_build_is_rejected(bucket: MemoryBucket, built: BuiltPackage) -> None:
     built.archive.write_bytes(b"changed")
     with pytest.raises(PermanentError, match="has changed since it was built"):
         send(built, bucket)
     assert PACKAGE_INDEX_KEY not in bucket.objects
 
 
-def test_an_upload_that_breaks_off_names_nothing_in_the_index(
-    bucket: MemoryBucket, built: BuiltPackage
-) -> None:
+def test_interrupted_upload_adds_nothing_to_the_index(bucket: MemoryBucket, built: BuiltPackage) -> None:
     with bucket.cut_off(built.entry.key), pytest.raises(PermanentError):
         send(built, bucket)
     assert PACKAGE_INDEX_KEY not in bucket.objects
 
 
-def test_a_damaged_index_is_not_overwritten(bucket: MemoryBucket, built: BuiltPackage) -> None:
+def test_damaged_index_is_not_overwritten(bucket: MemoryBucket, built: BuiltPackage) -> None:
     bucket.put(PACKAGE_INDEX_KEY, b"<xml>")
     with pytest.raises(PermanentError, match="is not a package index"):
         send(built, bucket)

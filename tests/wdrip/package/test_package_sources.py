@@ -1,4 +1,4 @@
-"""Which source a package takes: said in words, always with the version that was asked for."""
+"""The choice of a package's source: it is reported, and always has the requested version."""
 
 from pathlib import Path
 
@@ -54,7 +54,7 @@ def test_official_downloads_come_first_when_they_can_be_reached(packages: Packag
 
 
 @pytest.mark.parametrize("version", ["1.34.4", "1.35.4", "1.36.3", "1.37.3"])
-def test_without_official_downloads_the_same_version_is_built_from_modules_and_said_to_be(
+def test_without_official_downloads_the_version_is_built_from_modules_and_reported(
     offline: Packages, version: str
 ) -> None:
     with pytest.raises(TakenError, match=f"^modules {version}$"):
@@ -70,7 +70,7 @@ def test_without_official_downloads_1_20_2_is_built_from_the_distribution(offlin
     assert offline.said[1] == "not from modules: no Kubernetes 1.20.2; there are 1.34, 1.35, 1.36, 1.37"
 
 
-def test_a_version_that_no_source_has_is_refused_naming_what_each_has(offline: Packages) -> None:
+def test_version_that_no_source_has_is_rejected_naming_what_each_has(offline: Packages) -> None:
     with pytest.raises(InvalidInput) as refused:
         offline.take("1.20.4")
     message = str(refused.value)
@@ -87,7 +87,7 @@ def test_a_version_that_no_source_has_is_refused_naming_what_each_has(offline: P
         ("1.20.2", "modules", "there are 1.34, 1.35, 1.36, 1.37"),
     ],
 )
-def test_a_version_that_the_wanted_source_lacks_is_refused_naming_what_it_has(
+def test_version_that_the_requested_source_lacks_is_rejected_naming_what_it_has(
     packages: Packages, version: str, source: Source, there: str
 ) -> None:
     with pytest.raises(InvalidInput, match=rf"^--from: {source}: no Kubernetes {version}; {there};"):
@@ -95,20 +95,20 @@ def test_a_version_that_the_wanted_source_lacks_is_refused_naming_what_it_has(
     assert packages.downloads.asked == []
 
 
-def test_a_wanted_source_is_taken_though_an_earlier_one_could_be(packages: Packages) -> None:
+def test_requested_source_is_used_even_if_an_earlier_one_is_available(packages: Packages) -> None:
     with pytest.raises(TakenError, match=r"modules 1\.37\.3"):
         packages.take("1.37.3", "modules")
     assert packages.downloads.asked == []
 
 
-def test_official_downloads_that_were_wanted_and_cannot_be_reached_are_no_reason_for_another_source(
+def test_unreachable_requested_official_source_has_no_fallback(
     offline: Packages,
 ) -> None:
     with pytest.raises(TemporaryError, match=r"cannot be reached .*refused.*WDRIP_DOWNLOAD_MIRROR.*--from"):
         offline.take("1.37.3", "official")
 
 
-def test_a_patch_that_was_never_released_is_refused_by_the_official_source_with_the_newest(
+def test_patch_that_was_never_released_is_rejected_by_the_official_source_with_the_newest(
     packages: Packages,
 ) -> None:
     with pytest.raises(InvalidInput, match=r"not published; the newest 1\.37 is 1\.37\.3"):
@@ -116,7 +116,7 @@ def test_a_patch_that_was_never_released_is_refused_by_the_official_source_with_
 
 
 @pytest.mark.parametrize("source", [None, "official", "modules", "distribution"])
-def test_an_unknown_minor_version_is_refused_with_those_that_are_known(
+def test_unknown_minor_version_is_rejected_with_those_that_are_known(
     packages: Packages, source: Source | None
 ) -> None:
     with pytest.raises(
@@ -126,7 +126,7 @@ def test_an_unknown_minor_version_is_refused_with_those_that_are_known(
     assert packages.downloads.asked == []
 
 
-def test_what_the_cache_has_is_taken_without_asking_anybody_and_said_to_be(packages: Packages) -> None:
+def test_cached_package_is_used_without_network_and_reported(packages: Packages) -> None:
     packages.take("1.37.3")
     packages.downloads.asked.clear()
     packages.said.clear()
@@ -135,7 +135,7 @@ def test_what_the_cache_has_is_taken_without_asking_anybody_and_said_to_be(packa
     assert packages.downloads.asked == []
 
 
-def test_a_wanted_source_is_not_served_by_what_the_cache_has_from_another(packages: Packages) -> None:
+def test_requested_source_ignores_cached_packages_of_other_sources(packages: Packages) -> None:
     packages.take("1.37.3")
     with pytest.raises(TakenError):
         packages.take("1.37.3", "modules")

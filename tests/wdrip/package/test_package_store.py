@@ -26,7 +26,7 @@ def quiet(_line: str) -> None:
     pass
 
 
-def test_a_result_is_made_once(tmp_path: Path) -> None:
+def test_result_is_made_once(tmp_path: Path) -> None:
     builder = Builder()
     directory = tmp_path / "things" / "tool-1"
     assert cached(directory, builder, quiet) == directory
@@ -36,7 +36,7 @@ def test_a_result_is_made_once(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("failure", [PermanentError("apt is not there"), KeyboardInterrupt()])
-def test_a_failed_build_leaves_nothing_under_the_name(tmp_path: Path, failure: BaseException) -> None:
+def test_failed_build_leaves_nothing_under_the_name(tmp_path: Path, failure: BaseException) -> None:
     directory = tmp_path / "tool-1"
     with pytest.raises(type(failure)):
         cached(directory, Builder(failure), quiet)
@@ -44,13 +44,13 @@ def test_a_failed_build_leaves_nothing_under_the_name(tmp_path: Path, failure: B
     assert cached(directory, Builder(), quiet).is_dir()
 
 
-def test_a_full_disk_is_told_in_words(tmp_path: Path) -> None:
+def test_full_disk_is_explained(tmp_path: Path) -> None:
     full = OSError(errno.ENOSPC, "No space left on device")
     with pytest.raises(PermanentError, match=r"No space left on device; check free space"):
         cached(tmp_path / "tool-1", Builder(full), quiet)
 
 
-def test_what_a_killed_build_left_is_removed(tmp_path: Path) -> None:
+def test_leftovers_of_a_killed_build_are_removed(tmp_path: Path) -> None:
     leftover = tmp_path / ".tool-1.part-dead"
     leftover.mkdir()
     cached(tmp_path / "tool-1", Builder(), quiet)
@@ -58,7 +58,7 @@ def test_what_a_killed_build_left_is_removed(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("damage", ["change", "remove", "no checksums", "broken checksums"])
-def test_a_damaged_result_is_made_anew_and_said_to_be(tmp_path: Path, damage: str) -> None:
+def test_damaged_result_is_rebuilt_and_reported(tmp_path: Path, damage: str) -> None:
     builder = Builder()
     directory = cached(tmp_path / "tool-1", builder, quiet)
     match damage:
@@ -95,7 +95,7 @@ def test_two_runs_make_it_once(tmp_path: Path) -> None:
     assert builder.runs == 1
 
 
-def test_waiting_for_another_run_has_an_end(tmp_path: Path) -> None:
+def test_waiting_for_another_run_times_out(tmp_path: Path) -> None:
     directory = tmp_path / "tool-1"
     with (
         exclusive(directory, quiet),

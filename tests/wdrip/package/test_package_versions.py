@@ -16,7 +16,7 @@ def test_etcd_is_of_the_minor_that_kubeadm_of_that_version_starts() -> None:
     }
 
 
-def test_the_runtime_of_1_20_still_speaks_v1alpha2_and_every_later_one_is_containerd_2() -> None:
+def test_runtime_of_1_20_still_speaks_v1alpha2_and_every_later_one_is_containerd_2() -> None:
     assert companions("1.20.2").containerd.startswith("1.")
     assert all(
         companions(f"{minor}.0").containerd.startswith("2.") for minor in COMPANIONS if minor != "1.20"
@@ -28,6 +28,6 @@ def test_every_version_of_a_minor_has_the_same_companions() -> None:
 
 
 @pytest.mark.parametrize("version", ["1.33.9", "1.38.0", "1.3.7", "2.37.0"])
-def test_an_unknown_minor_is_refused_with_the_known_ones(version: str) -> None:
+def test_unknown_minor_is_rejected_with_the_known_ones(version: str) -> None:
     with pytest.raises(InvalidInput, match=r"1\.20, 1\.34, 1\.35, 1\.36, 1\.37"):
         companions(version)

@@ -17,31 +17,31 @@ KEY = MasterKey(bytes(range(32)))
 
 
 @given(content=st.binary(max_size=2000), purpose=st.text(max_size=40))
-def test_what_was_sealed_is_unsealed(content: bytes, purpose: str) -> None:
+def test_encrypted_content_is_decrypted(content: bytes, purpose: str) -> None:
     assert decrypt_object(encrypt_object(content, KEY, purpose), KEY, purpose) == content
 
 
-def test_the_content_does_not_show() -> None:
+def test_ciphertext_does_not_contain_the_plaintext() -> None:
     assert b"very secret" not in encrypt_object(b"very secret", KEY, "a")
 
 
-def test_two_sealings_of_one_content_differ() -> None:
+def test_two_encryptions_of_the_same_content_differ() -> None:
     assert encrypt_object(b"same", KEY, "a") != encrypt_object(b"same", KEY, "a")
 
 
-def test_another_key_is_named_in_the_refusal() -> None:
+def test_error_for_another_key_names_it() -> None:
     other = MasterKey(bytes(32))
     with pytest.raises(PermanentError, match=f"another key \\(id {KEY.id}, this one is {other.id}\\)"):
         decrypt_object(encrypt_object(b"x", KEY, "a"), other, "a")
 
 
-def test_an_object_moved_to_another_name_is_refused() -> None:
+def test_object_moved_to_another_name_is_rejected() -> None:
     with pytest.raises(PermanentError, match="b is damaged, or was encrypted for another location"):
         decrypt_object(encrypt_object(b"x", KEY, "a"), KEY, "b")
 
 
 @pytest.mark.parametrize("part", ["dataKey", "content"])
-def test_a_flipped_bit_is_refused(part: str) -> None:
+def test_flipped_bit_is_rejected(part: str) -> None:
     envelope = json.loads(encrypt_object(b"content", KEY, "a"))
     first = envelope[part][0]
     envelope[part] = ("B" if first == "A" else "A") + envelope[part][1:]
@@ -50,28 +50,28 @@ def test_a_flipped_bit_is_refused(part: str) -> None:
 
 
 @pytest.mark.parametrize("damaged", [b"", b"{}", b"[]", b"not json", b'{"version": 1, "keyId": "x"}'])
-def test_what_is_no_sealed_object_is_refused(damaged: bytes) -> None:
+def test_invalid_envelope_is_rejected(damaged: bytes) -> None:
     with pytest.raises(PermanentError, match="a is damaged: not an encrypted object"):
         decrypt_object(damaged, KEY, "a")
 
 
-def test_a_newer_format_is_refused() -> None:
+def test_newer_format_is_rejected() -> None:
     envelope = {**json.loads(encrypt_object(b"x", KEY, "a")), "version": 2}
     with pytest.raises(PermanentError, match="newer version of wdrip"):
         decrypt_object(json.dumps(envelope).encode(), KEY, "a")
 
 
-def test_a_key_file_is_made_once_for_its_owner_alone(tmp_path: Path) -> None:
+def test_key_file_is_generated_once_and_only_its_owner_can_read_it(tmp_path: Path) -> None:
     path = tmp_path / "folder" / "encryption.key"
     generate_key_file(path)
     first = read_keys(path)
     generate_key_file(path)
     assert read_keys(path) == first
     assert path.stat().st_mode & 0o777 == 0o600
-    assert [each.name for each in path.parent.iterdir()] == ["encryption.key"]
+    assert [item.name for item in path.parent.iterdir()] == ["encryption.key"]
 
 
-def test_a_missing_key_is_not_made_again_on_a_read(tmp_path: Path) -> None:
+def test_missing_key_is_not_generated_on_a_read(tmp_path: Path) -> None:
     path = tmp_path / "encryption.key"
     with pytest.raises(PermanentError, match=r"restore it from a copy.*no kubeconfig"):
         read_keys(path)
@@ -81,7 +81,7 @@ def test_a_missing_key_is_not_made_again_on_a_read(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     "sealed", ["wdrip/secrets/c1.sealed", "wdrip/backup/c1/20260101-0000/secrets.sealed"]
 )
-def test_a_key_is_made_only_when_nothing_was_sealed_before(tmp_path: Path, sealed: str) -> None:
+def test_key_is_generated_only_if_nothing_was_encrypted_before(tmp_path: Path, sealed: str) -> None:
     cloud = MemoryCloud(tmp_path)
     provider, bucket = cloud.provider(""), cloud.bucket("")
     path = provider.encryption_key_file
@@ -95,7 +95,7 @@ def test_a_key_is_made_only_when_nothing_was_sealed_before(tmp_path: Path, seale
 
 
 @pytest.mark.parametrize("text", ["", "c2hvcnQ=\n", "no base64 ü"])
-def test_a_key_file_that_holds_no_key_is_refused(tmp_path: Path, text: str) -> None:
+def test_key_file_that_holds_no_key_is_rejected(tmp_path: Path, text: str) -> None:
     path = tmp_path / "encryption.key"
     path.write_text(text, encoding="utf-8")
     with pytest.raises(PermanentError, match="encryptionKeyFile"):

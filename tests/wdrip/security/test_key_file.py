@@ -29,11 +29,11 @@ TEXT = BOTH.text()
         (TEXT + TEXT).encode(),
     ],
 )
-def test_a_copy_is_read_however_it_was_saved(content):
+def test_copy_is_read_however_it_was_saved(content):
     assert parse_keys(content, "copy") == BOTH
 
 
-def test_a_file_that_is_cut_inside_a_key_is_refused_without_quoting_it():
+def test_file_that_is_cut_inside_a_key_is_rejected_without_quoting_it():
     for length in (*range(1, 44), *range(61, 89)):
         with pytest.raises(InvalidInput, match="copy is truncated") as error:
             parse_keys(TEXT[:length].encode(), "copy")
@@ -50,22 +50,22 @@ def test_a_file_that_is_cut_inside_a_key_is_refused_without_quoting_it():
     ],
     ids=["blank", "comment", "beginning lost", "large"],
 )
-def test_what_is_no_key_file_is_refused(content, problem):
+def test_invalid_key_file_is_rejected(content, problem):
     with pytest.raises(InvalidInput, match=problem):
         parse_keys(content, "copy")
 
 
-def test_a_folder_is_refused(tmp_path):
+def test_folder_is_rejected(tmp_path):
     with pytest.raises(InvalidInput, match="cannot be read"):
         read_keys(tmp_path)
 
 
-def test_every_key_of_a_file_opens_and_the_selected_one_seals():
+def test_every_key_of_a_file_decrypts_and_the_selected_one_encrypts():
     assert decrypt_object(encrypt_object(b"x", SECOND, "a"), BOTH, "a") == b"x"
     assert decrypt_object(encrypt_object(b"x", BOTH.select(SECOND.id), "a"), SECOND, "a") == b"x"
 
 
-def test_a_rewritten_file_has_its_link_mode_and_comments(tmp_path):
+def test_rewritten_file_has_its_link_mode_and_comments(tmp_path):
     real, link = tmp_path / "real", tmp_path / "link"
     real.write_text(f"{FIRST.text()}# production\n", encoding="ascii")
     real.chmod(0o640)
@@ -77,6 +77,6 @@ def test_a_rewritten_file_has_its_link_mode_and_comments(tmp_path):
 
 
 @pytest.mark.parametrize("note", ["=", "prod", "bucket=prod"])
-def test_a_note_after_the_key_is_ignored_as_it_was_before(note):
+def test_note_after_the_key_is_ignored_as_it_was_before(note):
     keys = MasterKey.generate()
     assert parse_keys(f"{keys.text()}{note}\n".encode(), "copy").ids == keys.ids

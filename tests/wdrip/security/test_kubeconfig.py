@@ -16,9 +16,11 @@ def bundle() -> SecretsBundle:
     return SecretsBundle.new("abcdef.0123456789abcdef")
 
 
-def test_it_names_server_user_and_context(bundle: SecretsBundle) -> None:
+def test_kubeconfig_names_server_user_and_context(bundle: SecretsBundle) -> None:
     kubeconfig = signed_kubeconfig("c1", "https://47.96.27.46:6443", bundle, KubeconfigUser())
-    context = next(each for each in kubeconfig["contexts"] if each["name"] == kubeconfig["current-context"])
+    context = next(
+        context for context in kubeconfig["contexts"] if context["name"] == kubeconfig["current-context"]
+    )
     assert context["context"] == {"cluster": "c1", "user": "c1-admin"}
     assert kubeconfig["clusters"][0]["cluster"]["server"] == "https://47.96.27.46:6443"
 
@@ -29,9 +31,9 @@ def test_merging_keeps_the_others_and_replaces_its_own(bundle: SecretsBundle) ->
     both = merge_kubeconfig(yaml.safe_dump(old), other)
     new = signed_kubeconfig("c1", "https://3.3.3.3:6443", bundle, KubeconfigUser())
     result = merge_kubeconfig(yaml.safe_dump({**both, "preferences": {"colors": True}}), new)
-    servers = {each["name"]: each["cluster"]["server"] for each in result["clusters"]}
+    servers = {cluster["name"]: cluster["cluster"]["server"] for cluster in result["clusters"]}
     assert servers == {"c1": "https://3.3.3.3:6443", "c2": "https://2.2.2.2:6443"}
-    assert [each["name"] for each in result["users"]] == ["c2-admin", "c1-admin"]
+    assert [user["name"] for user in result["users"]] == ["c2-admin", "c1-admin"]
     assert result["current-context"] == "c1"
     assert result["preferences"] == {"colors": True}
 
@@ -50,7 +52,7 @@ def test_merging_keeps_the_others_and_replaces_its_own(bundle: SecretsBundle) ->
         b"apiVersion: alibabacloud.com/v1\nkind: NodePool\n",
     ],
 )
-def test_a_file_that_is_no_kubeconfig_is_not_touched(
+def test_file_that_is_not_a_kubeconfig_is_not_touched(
     tmp_path: Path, bundle: SecretsBundle, content: bytes, merge: bool
 ) -> None:
     path = tmp_path / "config"
@@ -60,10 +62,10 @@ def test_a_file_that_is_no_kubeconfig_is_not_touched(
     assert path.read_bytes() == content
 
 
-def test_the_file_is_its_owners_alone_even_when_it_was_not(tmp_path: Path, bundle: SecretsBundle) -> None:
+def test_kubeconfig_is_always_readable_only_by_its_owner(tmp_path: Path, bundle: SecretsBundle) -> None:
     path = tmp_path / "config"
     write(path, signed_kubeconfig("c1", "https://1.1.1.1:6443", bundle, KubeconfigUser()))
     path.chmod(0o644)
     write(path, signed_kubeconfig("c1", "https://1.1.1.1:6443", bundle, KubeconfigUser()))
     assert path.stat().st_mode & 0o777 == 0o600
-    assert [each.name for each in path.parent.iterdir()] == ["config"]
+    assert [item.name for item in path.parent.iterdir()] == ["config"]

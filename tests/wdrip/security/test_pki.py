@@ -41,23 +41,23 @@ def members(archive: bytes) -> dict[str, str]:
         return {member.name: tar.extractfile(member).read().decode() for member in tar}  # type: ignore[union-attr]
 
 
-def test_a_bundle_survives_its_bytes(bundle: SecretsBundle) -> None:
+def test_bundle_round_trips_through_bytes(bundle: SecretsBundle) -> None:
     assert SecretsBundle.from_bytes(bundle.to_bytes()) == bundle
 
 
-def test_a_damaged_bundle_is_refused_without_quoting_it(bundle: SecretsBundle) -> None:
+def test_damaged_bundle_is_rejected_without_quoting_it(bundle: SecretsBundle) -> None:
     with pytest.raises(PermanentError, match="bundle is damaged") as caught:
         SecretsBundle.from_bytes(bundle.to_bytes()[:-10])
     assert caught.value.__cause__ is None
     assert "PRIVATE KEY" not in str(caught.value)
 
 
-def test_a_bundle_does_not_print_its_content(bundle: SecretsBundle) -> None:
+def test_bundle_does_not_print_its_content(bundle: SecretsBundle) -> None:
     assert "PRIVATE" not in repr(bundle)
     assert "abcdef" not in repr(bundle)
 
 
-def test_the_key_of_backups_is_the_clusters_own_and_stays(bundle: SecretsBundle) -> None:
+def test_backup_key_is_stable_and_unique_per_cluster(bundle: SecretsBundle) -> None:
     again = SecretsBundle.from_bytes(bundle.to_bytes())
     assert bundle.backup_key == again.backup_key
     assert len(bundle.backup_key) == 64
@@ -65,7 +65,7 @@ def test_the_key_of_backups_is_the_clusters_own_and_stays(bundle: SecretsBundle)
     assert SecretsBundle.new("abcdef.0123456789abcdef").backup_key != bundle.backup_key
 
 
-def test_a_master_gets_what_it_needs_and_etcd_trusts_it(bundle: SecretsBundle, tmp_path: Path) -> None:
+def test_master_gets_what_it_needs_and_etcd_trusts_it(bundle: SecretsBundle, tmp_path: Path) -> None:
     files = members(master_archive(bundle, "192.168.0.77.i-abc", "192.168.0.77"))
     assert tuple(files) == MASTER_SECRET_FILES
     assert files[BOOTSTRAP_TOKEN_FILE] == "abcdef.0123456789abcdef\n"
@@ -73,7 +73,7 @@ def test_a_master_gets_what_it_needs_and_etcd_trusts_it(bundle: SecretsBundle, t
         (tmp_path / name.replace("/", "_")).write_text(text)
     end = openssl("x509", "-noout", "-enddate", "-in", "etc_etcd_pki_ca.crt", folder=tmp_path)
     last = datetime.strptime(end.strip(), "notAfter=%b %d %H:%M:%S %Y GMT").replace(tzinfo=UTC)
-    # Nothing renews them: they have to be valid as long as their authority.
+    # Nothing renews them: they have to be valid as long as their CA.
     etcds = ("verify", "-CAfile", "etc_etcd_pki_ca.crt", "-attime", str(int(last.timestamp()) - 1))
     for role in ("server", "peer"):
         for purpose in ("sslserver", "sslclient"):
@@ -89,12 +89,12 @@ def test_a_master_gets_what_it_needs_and_etcd_trusts_it(bundle: SecretsBundle, t
     assert public == files["etc/kubernetes/pki/sa.pub"]
 
 
-def test_the_key_of_etcds_authority_reaches_no_machine(bundle: SecretsBundle) -> None:
+def test_key_of_the_etcd_ca_reaches_no_machine(bundle: SecretsBundle) -> None:
     archive = master_archive(bundle, "n", "192.168.0.77")
     assert bundle.etcd_ca.key not in "".join(members(archive).values())
 
 
-def test_a_worker_gets_nothing_that_signs(bundle: SecretsBundle) -> None:
+def test_worker_node_gets_no_signing_key(bundle: SecretsBundle) -> None:
     files = members(worker_archive(bundle, "n", "192.168.0.77"))
     assert tuple(files) == WORKER_SECRET_FILES
     everything = "".join(files.values())
@@ -103,7 +103,7 @@ def test_a_worker_gets_nothing_that_signs(bundle: SecretsBundle) -> None:
     assert bundle.service_account_key not in everything
 
 
-def test_a_machine_may_join_for_an_hour_and_do_nothing_else(bundle: SecretsBundle, tmp_path: Path) -> None:
+def test_machine_may_join_for_an_hour_and_do_nothing_else(bundle: SecretsBundle, tmp_path: Path) -> None:
     for archive in (worker_archive(bundle, "n", "192.168.0.77"), master_archive(bundle, "n", "192.168.0.77")):
         (tmp_path / "c.crt").write_text(members(archive)[BOOTSTRAP_CERTIFICATE_FILE])
         text = openssl("x509", "-in", "c.crt", "-noout", "-subject", folder=tmp_path)
@@ -115,9 +115,7 @@ def test_a_machine_may_join_for_an_hour_and_do_nothing_else(bundle: SecretsBundl
         assert expired.returncode == 1
 
 
-def test_clients_can_verify_a_kubelet_and_nobody_is_a_client_with_its_certificate(
-    bundle: SecretsBundle, tmp_path: Path
-) -> None:
+def test_kubelet_certificate_is_valid_for_a_server_only(bundle: SecretsBundle, tmp_path: Path) -> None:
     for archive in (worker_archive(bundle, "n", "192.168.0.77"), master_archive(bundle, "n", "192.168.0.77")):
         files = members(archive)
         (tmp_path / "ca.crt").write_text(files["etc/kubernetes/pki/ca.crt"])
@@ -128,7 +126,7 @@ def test_clients_can_verify_a_kubelet_and_nobody_is_a_client_with_its_certificat
             openssl(*verify, "sslclient", "kubelet.crt", folder=tmp_path)
 
 
-def test_a_client_certificate_carries_user_and_group(bundle: SecretsBundle, tmp_path: Path) -> None:
+def test_client_certificate_carries_user_and_group(bundle: SecretsBundle, tmp_path: Path) -> None:
     pair = pki.issue_client(bundle.cluster_ca, "kubernetes-admin", ("system:masters",), pki.SESSION_LIFETIME)
     (tmp_path / "client.crt").write_text(pair.certificate)
     text = openssl("x509", "-in", "client.crt", "-noout", "-subject", "-enddate", folder=tmp_path)
@@ -157,6 +155,6 @@ def test_only_the_machine_reads_what_was_encrypted_for_it(tmp_path: Path) -> Non
     )
 
 
-def test_a_certificate_that_is_none_is_refused() -> None:
+def test_invalid_certificate_is_rejected() -> None:
     with pytest.raises(PermanentError, match="machine's certificate cannot be used"):
         encrypt_for_machine(b"x", "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n")

@@ -36,7 +36,7 @@ JWT = "eyJhbGciOiJSUzI1NiJ9.eyJzdWIiOiJ4In0.c2lnbmF0dXJl"
         *((f'"ca.key": "{b64encode(key.encode()).decode()}"', "LS0tLS1CRUdJTiB") for key in (KEY, PKCS8, EC)),
     ],
 )
-def test_a_secret_is_hidden(log: str, secret: str) -> None:
+def test_secret_is_hidden(log: str, secret: str) -> None:
     assert secret in log
     shown = redact(log)
     assert secret not in shown
@@ -58,5 +58,5 @@ def test_a_secret_is_hidden(log: str, secret: str) -> None:
         f"ca.crt: {b64encode(b'-----BEGIN CERTIFICATE-----').decode()}",
     ],
 )
-def test_what_explains_a_failure_stays(log: str) -> None:
+def test_diagnostic_text_is_not_redacted(log: str) -> None:
     assert redact(log) == log

@@ -11,7 +11,7 @@ from wdrip.security.snapshot_cipher import decrypt
 
 
 @pytest.mark.parametrize("size", [1, 16, (1 << 20) + 5])
-def test_what_openssl_encrypted_is_opened_only_with_its_password(tmp_path: Path, size: int) -> None:
+def test_openssl_ciphertext_is_decrypted_only_with_its_password(tmp_path: Path, size: int) -> None:
     plain, encrypted, opened = (tmp_path / name for name in ("plain", "encrypted", "opened"))
     plain.write_bytes(b"x" * size)
     (tmp_path / "key").write_text("secret\n")

@@ -102,9 +102,10 @@ LASTING = [
     ("model", "field"), LASTING, ids=lambda item: item if isinstance(item, str) else type(item).__name__
 )
 def test_stored_texts_are_truncated(model: BaseModel, field: str) -> None:
-    read = type(model).model_validate({**model.model_dump(), field: LOG})
+    read = type(model).model_validate({**model.model_dump(by_alias=False), field: LOG})
     copied = model.model_copy(update={field: LOG})
-    for shown in (getattr(read, field), read.model_dump()[field], copied.model_dump(mode="json")[field]):
+    dumps = (read.model_dump(by_alias=False), copied.model_dump(mode="json", by_alias=False))
+    for shown in (getattr(read, field), *(dump[field] for dump in dumps)):
         assert len(shown) <= MAX_TEXT_LENGTH
         assert shown.endswith("20260102-000000-join-worker-ab12.log")
 

@@ -10,14 +10,13 @@ from temporalio.exceptions import ApplicationError, ChildWorkflowError
 
 from starters.local.stack import cluster_list_url
 from tests.workflows.test_memory import attributes
-from tests.world.stage import Stage
+from tests.world.stage import ENOUGH_SECONDS, POLL_SECONDS, Stage
 from tests.world.world import Fault
 from wdrip import names
 from wdrip.failures import INVALID_INPUT, PERMANENT
 from wdrip.models.backup.health import BackupDue, BackupHealth
 from wdrip.models.backup.index import BackupEntry, Quality
 from wdrip.models.backup.requests import BackupRequest, VerifyRequest, VerifyResult
-from wdrip.models.cluster.record import Phase
 from workflows.backup.verify import VerifyBackup
 from workflows.backup.workflow import Backup, ScheduledBackup
 
@@ -35,8 +34,7 @@ async def backed_up(stage: Stage) -> BackupEntry:
 
 
 async def running(stage: Stage) -> None:
-    await stage.create()
-    await stage.until(Phase.RUNNING)
+    await stage.start_running()
 
 
 async def test_a_backup_is_taken_and_older_ones_are_looked_after(stage: Stage) -> None:
@@ -45,7 +43,6 @@ async def test_a_backup_is_taken_and_older_ones_are_looked_after(stage: Stage) -
 
     assert entry.name == stage.name
     assert [each for each in stage.world.calls if "backup" in each] == [
-        "schedule_backups",
         "take_backup",
         "retain_backups",
     ]
@@ -73,7 +70,7 @@ async def test_the_loop_starts_a_backup_that_is_due_after_the_create(
 ) -> None:
     stage.world.backup_health = BackupHealth(ok=True, reason="BackupExpected", message="", due=due)
     stage.world.fail(call, Fault.HANGS)
-    await running(stage)
+    await stage.create()
     await stage.until_called(call)
     assert (await stage.progress()).settled, "the create does not wait for it"
 
@@ -95,9 +92,9 @@ async def test_the_first_backup_is_known_at_once(stage: Stage) -> None:
     now = datetime.now(UTC)
     stage.world.backup_health = BackupHealth(ok=True, reason="BackupRecent", message="", last_good=now)
     await backed_up(stage)
-    async with asyncio.timeout(30):
+    async with asyncio.timeout(ENOUGH_SECONDS):
         while (await attributes(stage))[names.SEARCH_BACKUP] != "BackupRecent":
-            await asyncio.sleep(0.05)
+            await asyncio.sleep(POLL_SECONDS)
 
 
 async def test_a_backup_without_the_clusters_workflow_is_a_backup(stage: Stage) -> None:
@@ -119,9 +116,9 @@ async def test_the_link_that_up_prints_shows_clusters_without_their_backups(stag
     async def shown(query: str) -> set[str]:
         return {each.id async for each in stage.client.list_workflows(query)}
 
-    async with asyncio.timeout(30):
+    async with asyncio.timeout(ENOUGH_SECONDS):
         while names.backup_workflow_id(stage.name) not in await shown(own):
-            await asyncio.sleep(0.05)
+            await asyncio.sleep(POLL_SECONDS)
     assert await shown(f"{link} AND {own}") == {names.cluster_workflow_id(stage.name)}
 
 

@@ -7,7 +7,7 @@ import pytest
 from temporalio.client import WorkflowExecutionStatus, WorkflowFailureError
 
 from tests.wdrip.backup_entries import entry
-from tests.world.stage import Stage
+from tests.world.stage import ENOUGH_SECONDS, POLL_SECONDS, Stage
 from tests.world.world import Fault
 from wdrip import names
 from wdrip.models.backup.index import Quality
@@ -19,8 +19,7 @@ BACKUP = "20211002-1024"
 
 
 async def running(stage: Stage) -> None:
-    await stage.create()
-    await stage.until(Phase.RUNNING)
+    await stage.start_running()
     stage.world.store = [entry(BACKUP, Quality.SOUND, name=stage.name)]
 
 
@@ -28,9 +27,9 @@ async def cancel(stage: Stage) -> None:
     """Request it, and wait until the workflow has answered."""
     asked = sum(each.what == "cancel" for each in await stage.operations())
     await stage.handle.cancel()
-    async with asyncio.timeout(30):
+    async with asyncio.timeout(ENOUGH_SECONDS):
         while sum(each.what == "cancel" for each in await stage.operations()) == asked:
-            await asyncio.sleep(0.02)
+            await asyncio.sleep(POLL_SECONDS)
 
 
 async def status(stage: Stage) -> WorkflowExecutionStatus | None:
@@ -38,9 +37,9 @@ async def status(stage: Stage) -> WorkflowExecutionStatus | None:
 
 
 async def recovered(stage: Stage) -> Progress:
-    async with asyncio.timeout(60):
+    async with asyncio.timeout(ENOUGH_SECONDS):
         while (progress := await stage.progress()).phase is Phase.RECOVERING:
-            await asyncio.sleep(0.02)
+            await asyncio.sleep(POLL_SECONDS)
     return progress
 
 
@@ -141,10 +140,10 @@ async def test_each_run_of_a_cluster_refuses_it(short_runs: Stage) -> None:
     await running(stage)
     await cancel(stage)
     run = (await stage.handle.describe()).run_id
-    async with asyncio.timeout(60):
+    async with asyncio.timeout(ENOUGH_SECONDS):
         while (await stage.handle.describe()).run_id == run:
             stage.world.cluster.tick()
-            await asyncio.sleep(0.05)
+            await asyncio.sleep(POLL_SECONDS)
     await cancel(stage)
     await stage.scale(3)
     await stage.until_masters(3)

@@ -7,9 +7,10 @@ import pytest
 from temporalio.client import WorkflowFailureError, WorkflowUpdateFailedError
 from temporalio.exceptions import ApplicationError
 
-from tests.world.stage import Stage
+from tests.world.existing import add_running_cluster
+from tests.world.stage import ENOUGH_SECONDS, POLL_SECONDS, Stage
 from tests.world.stocked import PACKAGE
-from tests.world.world import Fault
+from tests.world.world import Fault, World
 from wdrip.failures import CREATE_FAILED, INVALID_INPUT
 from wdrip.models.cluster.progress import StepStatus
 from wdrip.models.cluster.record import Phase
@@ -54,6 +55,25 @@ async def test_a_create_ends_running_with_everything_recorded(stage: Stage) -> N
     assert stage.world.transit == set()
     assert stage.name in stage.world.objects
     assert set(stage.world.calls) >= set(ACTIVITIES_OF_A_CREATE)
+
+
+async def test_the_shortcut_of_other_tests_leaves_what_a_create_leaves(stage: Stage) -> None:
+    await stage.create()
+    await stage.until(Phase.RUNNING)
+    created, shortcut = stage.world, World()
+    add_running_cluster(shortcut, stage.request().config)
+
+    def describe(world: World) -> str:
+        record, cluster = world.index[stage.name], world.cluster
+        parts = [
+            record.model_dump(exclude={"created", "updated"}),
+            [(owner.epoch, owner.installation) for owner in world.owners.values()],
+            (world.secrets, world.objects, world.stacks, world.backends, world.machines, world.schedules),
+            (cluster.members, cluster.nodes, cluster.backends, cluster.master_set, cluster.pools),
+        ]
+        return repr(parts).replace(record.uid, "UID").replace(record.uid[:8], "UID")
+
+    assert describe(shortcut) == describe(created)
 
 
 async def test_manifests_are_applied_and_what_was_rejected_is_noted(stage: Stage) -> None:
@@ -121,9 +141,9 @@ async def test_a_create_waits_for_the_add_ons_and_does_the_rest_beside(stage: St
     await stage.create()
     await stage.until_called("schedule_backups")
     # What runs beside it is named first while it lasts.
-    async with asyncio.timeout(30):
+    async with asyncio.timeout(ENOUGH_SECONDS):
         while "kube-proxy" not in (progress := await stage.progress()).waiting_for:
-            await asyncio.sleep(0.02)
+            await asyncio.sleep(POLL_SECONDS)
     assert progress.phase is Phase.CREATING
     stage.world.lift_faults()
     await stage.until(Phase.RUNNING)

@@ -22,8 +22,7 @@ ACTIVITIES_OF_A_DELETE = (
 
 
 async def running(stage: Stage) -> None:
-    await stage.create()
-    await stage.until(Phase.RUNNING)
+    await stage.start_running()
 
 
 async def test_a_delete_removes_everything_and_ends_the_workflow(stage: Stage) -> None:

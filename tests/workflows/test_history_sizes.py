@@ -10,7 +10,7 @@ from tests.world.activities import SimulatedActivities
 from tests.world.sized import SIZES, Size, pass_bytes
 from tests.world.stage import Stage
 from tests.world.world import Fault, World
-from wdrip.models.cluster.record import ClusterRecord, Phase
+from wdrip.models.cluster.record import ClusterRecord
 
 OF_A_CREATE_OR_DELETE = {
     *("claim_name", "issue_secrets", "create_stack", "await_stack", "start_first_master", "await_machine"),
@@ -51,8 +51,7 @@ async def test_a_pass_adds_few_bytes_to_the_history(stage: Stage, size: Size) ->
 async def test_a_long_step_repeats_all_attempts_only_when_the_bucket_lacks_them(
     stage: Stage, stored: bool, given: int
 ) -> None:
-    await stage.create()
-    await stage.until(Phase.RUNNING)
+    await stage.start_running()
     world = stage.world
     if not stored:
         world.fail("write_memory", Fault.REFUSED)

@@ -7,10 +7,10 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 from temporalio.api.enums.v1 import EventType
-from temporalio.client import Client, WorkflowUpdateFailedError
-from temporalio.contrib.pydantic import pydantic_data_converter
+from temporalio.client import WorkflowUpdateFailedError
 from temporalio.exceptions import ApplicationError
 
+from tests.world.fast import connect
 from tests.world.sized import (
     LONGEST_DRAIN,
     MOST_HISTORY_BYTES,
@@ -21,7 +21,7 @@ from tests.world.sized import (
     fill,
     longest_drain,
 )
-from tests.world.stage import Stage
+from tests.world.stage import ENOUGH_SECONDS, POLL_SECONDS, Stage
 from tests.world.world import Fault
 from wdrip import names
 from wdrip.failures import INVALID_INPUT
@@ -39,17 +39,15 @@ MOST_BACKUPS_A_DAY = 24 * 60
 """By the shortest interval that a policy may have."""
 
 
-async def running(stage: Stage) -> None:
-    await stage.create()
-    await stage.until(Phase.RUNNING)
-    await stage.until_called("await_change")
+async def running(stage: Stage, masters: int = 1, workers: int = 0) -> None:
+    await stage.start_running(masters, workers)
 
 
-async def waiting(stage: Stage, words: str, seconds: int = 30) -> Progress:
+async def waiting(stage: Stage, words: str) -> Progress:
     """The progress, once its wait contains these words."""
-    async with asyncio.timeout(seconds):
+    async with asyncio.timeout(ENOUGH_SECONDS):
         while words not in (progress := await stage.progress()).waiting_for:
-            await asyncio.sleep(0.02)
+            await asyncio.sleep(POLL_SECONDS)
     return progress
 
 
@@ -119,9 +117,9 @@ async def test_the_status_tells_of_every_attempt_once(stage: Stage) -> None:
         return sum(len(status.done) for status in stage.world.statuses)
 
     # The last step may be remembered, and reported, a moment after the world shows it.
-    async with asyncio.timeout(30):
+    async with asyncio.timeout(ENOUGH_SECONDS):
         while reported() != len(await stage.operations()):
-            await asyncio.sleep(0.02)
+            await asyncio.sleep(POLL_SECONDS)
     assert any(isinstance(each.masters, Act) for each in stage.world.statuses)
 
 
@@ -163,10 +161,8 @@ async def test_pools_grow_and_shrink_and_go(stage: Stage) -> None:
 async def test_a_deleted_definition_comes_back_with_its_objects_and_no_machine_goes(
     stage: Stage, definitions: tuple[str, ...]
 ) -> None:
-    await running(stage)
+    await running(stage, masters=3)
     cluster = stage.world.cluster
-    cluster.scale(3)
-    await stage.until_masters(3)
     await with_workers(stage, blue=2, green=1)
     machines, before = dict(stage.world.machines), dict(cluster.definitions)
     cluster.delete_definitions(*definitions)
@@ -194,7 +190,7 @@ async def test_definitions_that_are_missing_are_looked_at_twice_and_made_again(s
     progress = await waiting(stage, "the definition mastersets.alibabacloud.com is gone")
     assert "restore_definitions" not in stage.world.calls
     assert progress.waiting_until is not None
-    cluster.hurry(100)
+    cluster.fast_forward(90)
     cluster.tick()
     await stage.until_seen("defined again", lambda: again(stage, before, *before))
 
@@ -401,7 +397,7 @@ async def test_a_machine_that_fails_is_healed(stage: Stage) -> None:
     cluster.apply_pool("blue", 3)
     await stage.until_seen("grown", lambda: len(cluster.workers("blue")) == 3)
     # A minute of the cluster's passes in a second: patience is counted in minutes.
-    cluster.hurry(60)
+    cluster.fast_forward(90)
     ill = cluster.workers("blue")[0]
     cluster.break_machine(ill.id)
     await stage.until_seen("healed", lambda: ill.works)
@@ -412,10 +408,8 @@ async def test_a_machine_that_fails_is_healed(stage: Stage) -> None:
 
 
 async def test_machines_whose_tags_are_missing_for_minutes_stay(stage: Stage) -> None:
-    await running(stage)
+    await running(stage, masters=3)
     cluster = stage.world.cluster
-    cluster.scale(3)
-    await stage.until_masters(3)
     cluster.apply_pool("blue", 3)
     await stage.until_seen("grown", lambda: len(cluster.workers("blue")) == 3)
     await stage.until_idle()
@@ -441,12 +435,10 @@ async def test_machines_whose_tags_are_missing_for_minutes_stay(stage: Stage) ->
 
 
 async def test_a_lost_quorum_without_a_backup_is_reported_and_destroys_nothing(stage: Stage) -> None:
-    await running(stage)
+    await running(stage, masters=3)
     cluster = stage.world.cluster
-    cluster.scale(3)
-    await stage.until_masters(3)
     machines = dict(stage.world.machines)
-    cluster.hurry(60)
+    cluster.fast_forward(90)
     for host in cluster.masters()[:2]:
         cluster.lose(host.id)
     progress = await waiting(stage, "no recovery can be offered")
@@ -464,10 +456,10 @@ async def test_a_step_that_cannot_end_gives_way_to_a_lost_quorum(stage: Stage) -
     stage.world.fail("join_control_plane", Fault.HANGS)
     cluster.scale(3)
     await stage.until_called("join_control_plane")
-    cluster.hurry(60)
+    cluster.fast_forward(90)
     for host in cluster.masters()[:2]:
         cluster.lose(host.id)
-    await waiting(stage, "no recovery can be offered", seconds=60)
+    await waiting(stage, "no recovery can be offered")
 
     preempted = next(each for each in await stage.operations() if each.what == "JoinControlPlane")
     assert "preempted: etcd has lost its quorum" in preempted.detail
@@ -475,17 +467,15 @@ async def test_a_step_that_cannot_end_gives_way_to_a_lost_quorum(stage: Stage) -
 
 
 async def test_pools_wait_while_a_master_is_healed(stage: Stage) -> None:
-    await running(stage)
+    await running(stage, masters=3)
     cluster = stage.world.cluster
-    cluster.scale(3)
-    await stage.until_masters(3)
     stage.world.fail("grow_pools", Fault.HANGS)
     cluster.apply_pool("blue", 2)
     await stage.until_called("grow_pools")
-    cluster.hurry(60)
+    cluster.fast_forward(90)
     ill = cluster.masters()[0]
     cluster.break_machine(ill.id)
-    await stage.until_seen("healed", lambda: ill.works, seconds=60)
+    await stage.until_seen("healed", lambda: ill.works)
     stage.world.lift_faults()
     await stage.until_seen("grown", lambda: len(cluster.workers("blue")) == 2)
 
@@ -524,9 +514,9 @@ async def test_a_drain_of_a_day_adds_only_its_backups_to_the_history(
 
 @pytest.mark.parametrize("step", ["launch_master"])
 async def test_a_worker_that_comes_back_goes_on_where_the_other_was(temporal_address: str, step: str) -> None:
-    client = await Client.connect(temporal_address, data_converter=pydantic_data_converter)
+    client = await connect(temporal_address)
     stage = Stage(client)
-    async with stage.worker():
+    async with stage.worker(grace=timedelta()):
         await running(stage)
         stage.world.fail(step, Fault.HANGS)
         stage.world.cluster.scale(3)
@@ -543,7 +533,7 @@ async def test_a_watch_takes_no_slot_of_steps_or_passes(
     temporal_address: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("worker.SLOTS", dict.fromkeys(names.Queue, 1))
-    client = await Client.connect(temporal_address, data_converter=pydantic_data_converter)
+    client = await connect(temporal_address)
     stage = Stage(client)
     async with stage.worker():
         await running(stage)
@@ -590,9 +580,9 @@ async def idle_rounds(stage: Stage, count: int) -> None:
     for _ in range(count):
         watches = stage.world.looks.count("await_change") + 1
         stage.world.cluster.tick()
-        async with asyncio.timeout(30):
+        async with asyncio.timeout(ENOUGH_SECONDS):
             while stage.world.looks.count("await_change") < watches:
-                await asyncio.sleep(0.02)
+                await asyncio.sleep(POLL_SECONDS)
         await stage.until_idle()
 
 

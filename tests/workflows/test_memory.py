@@ -54,8 +54,7 @@ async def current_details(stage: Stage) -> str:
 
 async def test_the_record_query_answers_what_the_index_holds_without_the_workers(stage: Stage) -> None:
     """docs/operations/other-systems.md promises this."""
-    await stage.create()
-    await stage.until(Phase.RUNNING)
+    await stage.start_running()
     index, query = stage.world.index, stage.handle.query
     assert await query("record", result_type=ClusterRecord) == index[stage.name].without_workers
 
@@ -87,8 +86,7 @@ async def test_a_long_life_goes_over_runs_and_forgets_nothing(short_runs: Stage)
 
 async def test_a_scaling_goes_over_runs_and_loses_nothing(short_runs: Stage) -> None:
     stage = short_runs
-    await stage.create()
-    await stage.until(Phase.RUNNING)
+    await stage.start_running()
     first = (await stage.handle.describe()).run_id
     await stage.scale(3)
     await stage.until_masters(3)

@@ -14,8 +14,7 @@ ELSEWHERE = "default at other.test:7233"
 
 async def unkept(stage: Stage) -> None:
     """A Running cluster whose workflow is gone."""
-    await stage.create()
-    await stage.until(Phase.RUNNING)
+    await stage.start_running()
     await stage.until_idle()
     await stage.handle.terminate("the Temporal database is lost")
 
@@ -83,8 +82,7 @@ async def test_a_cluster_that_an_earlier_version_made_gets_an_owner_once(stage: 
 
 
 async def test_whoever_no_longer_owns_a_cluster_leaves_it_alone(stage: Stage) -> None:
-    await stage.create()
-    await stage.until(Phase.RUNNING)
+    await stage.start_running()
     await stage.until_idle()
     before = list(stage.world.calls)
     record = stage.world.index[stage.name]

@@ -2,7 +2,7 @@
 replies are lost, and the worker dies again and again. The cluster ends as it was asked.
 
 `tests/world/adversarial` plays many more against the planners alone. WDRIP_WORKFLOW_SEEDS has the first seed
-and how many, e.g. `17:1` to play that of seed 17 again.
+and how many, e.g. `17:1` to play that of seed 17 again. `make test-long PART=histories` plays fifty.
 """
 
 import asyncio
@@ -12,19 +12,16 @@ from datetime import timedelta
 from random import Random
 
 import pytest
-from temporalio.client import Client
-from temporalio.contrib.pydantic import pydantic_data_converter
-from temporalio.worker import UnsandboxedWorkflowRunner
 
 from tests.world.cluster import SimulatedCluster
+from tests.world.fast import connect
 from tests.world.stage import Stage
 from tests.world.world import Fault
-from wdrip.models.cluster.record import Phase
 
-_FIRST, _COUNT = map(int, os.environ.get("WDRIP_WORKFLOW_SEEDS", "0:50").split(":"))
+_FIRST, _COUNT = map(int, os.environ.get("WDRIP_WORKFLOW_SEEDS", "0:8").split(":"))
 POOL = "a"
 DEATHS = 3
-AT_ONCE = 10
+AT_ONCE = 4
 PATIENCE = 120.0
 """Seconds: Temporal notices a dead worker late."""
 STEPS = ("launch_master", "join_etcd", "promote_member", "join_control_plane", "set_backends", "grow_pools")
@@ -58,24 +55,20 @@ EVENTS: tuple[Callable[[Stage, Random], str], ...] = (
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("first", range(_FIRST, _FIRST + _COUNT, AT_ONCE))
 async def test_a_cluster_ends_as_it_was_asked_however_often_its_worker_dies(
-    temporal_address: str, monkeypatch: pytest.MonkeyPatch, first: int
+    temporal_address: str, first: int
 ) -> None:
-    # Each start of a worker would cost a second of computing; other tests use the sandbox.
-    monkeypatch.setattr("tests.world.stage.sandbox", UnsandboxedWorkflowRunner)
-    client = await Client.connect(temporal_address, data_converter=pydantic_data_converter)
+    client = await connect(temporal_address)
     seeds = range(first, min(first + AT_ONCE, _FIRST + _COUNT))
-    # Mostly they wait until Temporal notices a death; their creates would compute all at once.
-    creates = asyncio.Semaphore(3)
-    await asyncio.gather(*(play(Stage(client), seed, creates) for seed in seeds))
+    # Together, because they mostly wait until Temporal notices a dead worker.
+    await asyncio.gather(*(play(Stage(client), seed) for seed in seeds))
 
 
-async def play(stage: Stage, seed: int, creates: asyncio.Semaphore) -> None:
+async def play(stage: Stage, seed: int) -> None:
     """One history. Raises AssertionError with all that happened."""
     random, happened = Random(seed), [f"seed {seed}"]
     world, cluster = stage.world, stage.world.cluster
-    async with creates, stage.worker():
-        await stage.create()
-        await stage.until(Phase.RUNNING)
+    async with stage.worker():
+        await stage.start_running()
         cluster.apply_pool(POOL, 1)
     # Temporal delivers one cancellation to a run. Every fourth history has none.
     cancelled = seed % (DEATHS + 1)

@@ -5,13 +5,13 @@ from datetime import datetime, timedelta
 from typing import Any
 
 import pytest
-from temporalio.client import Client, WorkflowHandle, WorkflowUpdateFailedError
-from temporalio.contrib.pydantic import pydantic_data_converter
+from temporalio.client import WorkflowHandle, WorkflowUpdateFailedError
 from temporalio.exceptions import ApplicationError
 
 from tests.wdrip.backup_entries import entry
 from tests.world import recovering
-from tests.world.stage import Stage
+from tests.world.fast import connect
+from tests.world.stage import ENOUGH_SECONDS, POLL_SECONDS, Stage
 from tests.world.world import Fault
 from wdrip import names
 from wdrip.failures import INVALID_INPUT
@@ -48,16 +48,8 @@ AFTER_THE_SWITCH = ("bind_addons", "renew_workers", "await_workers", "resume_bac
 
 async def running(stage: Stage, masters: int = 1, workers: int = 0) -> None:
     """A cluster with two good backups."""
-    await stage.create()
-    await stage.until(Phase.RUNNING)
+    await stage.start_running(masters, workers)
     stage.world.store = [entry(date, Quality.SOUND, name=stage.name) for date in (NEWEST, OLDER)]
-    cluster = stage.world.cluster
-    if masters > 1:
-        cluster.scale(masters)
-        await stage.until_masters(masters)
-    if workers:
-        cluster.apply_pool("blue", workers)
-        await stage.until_seen("grown", lambda: len(cluster.workers("blue")) == workers)
 
 
 def lose_masters(stage: Stage, left: int = 0) -> None:
@@ -69,17 +61,17 @@ def lose_masters(stage: Stage, left: int = 0) -> None:
 
 async def ended(stage: Stage) -> Progress:
     """The progress, once the recovery is over."""
-    async with asyncio.timeout(60):
+    async with asyncio.timeout(ENOUGH_SECONDS):
         while (progress := await stage.progress()).phase is Phase.RECOVERING:
-            await asyncio.sleep(0.02)
+            await asyncio.sleep(POLL_SECONDS)
     return progress
 
 
 async def waits_for(stage: Stage, words: str) -> Progress:
     """The progress, once it waits for something with these words."""
-    async with asyncio.timeout(90):
+    async with asyncio.timeout(ENOUGH_SECONDS):
         while words not in (progress := await stage.progress()).waiting_for:
-            await asyncio.sleep(0.02)
+            await asyncio.sleep(POLL_SECONDS)
     return progress
 
 
@@ -102,7 +94,7 @@ async def test_a_lost_cluster_comes_back_grows_and_keeps_its_workers(stage: Stag
     progress = await ended(stage)
 
     assert (progress.phase, progress.failure) == (Phase.RUNNING, "")
-    await stage.until_seen("grown again", lambda: stage.world.cluster.voting() == 3, 90)
+    await stage.until_seen("grown again", lambda: stage.world.cluster.voting() == 3)
     assert stage.world.cluster.broken_rules == []
     assert {each.id for each in stage.world.cluster.workers("blue")} == workers
     assert stage.name in stage.world.schedules
@@ -115,24 +107,18 @@ async def test_a_lost_cluster_comes_back_grows_and_keeps_its_workers(stage: Stag
 
 async def running_by_policy(stage: Stage, masters: int) -> None:
     """A cluster with a good backup that wdrip may recover by itself."""
-    request = stage.request()
     policy = QuorumLossPolicy(act_after_seconds=300)
-    config = request.config.model_copy(update={"quorum_loss": policy})
-    await stage.create(request.model_copy(update={"config": config}))
-    await stage.until(Phase.RUNNING)
+    await stage.start_running(
+        masters, config=stage.request().config.model_copy(update={"quorum_loss": policy})
+    )
     stage.world.store = [entry(NEWEST, Quality.SOUND, name=stage.name)]
-    if masters > 1:
-        stage.world.cluster.scale(masters)
-        await stage.until_masters(masters)
-    # Its members are remembered as healthy from here on.
-    await stage.until_called("write_status")
 
 
 async def test_a_hung_only_master_is_rebooted_and_no_recovery_is_offered(stage: Stage) -> None:
     await running_by_policy(stage, masters=1)
     cluster = stage.world.cluster
     (host,) = cluster.masters()
-    cluster.hurry(60)
+    cluster.fast_forward(90)
     cluster.hang(host.id)
     await stage.until_seen("rebooted", lambda: host.works)
     await stage.until_seen("Ready", lambda: cluster.nodes[host.node_name].ready)
@@ -147,7 +133,7 @@ async def test_silence_of_three_masters_is_waited_out_and_nothing_is_offered(sta
     await running_by_policy(stage, masters=3)
     cluster = stage.world.cluster
     masters = [each.id for each in cluster.masters()]
-    cluster.hurry(600)
+    cluster.fast_forward(600)
     cluster.fall_silent()
     progress = await waits_for(stage, "silence does not prove a loss")
     looks = stage.world.looks.count("observe")
@@ -158,9 +144,9 @@ async def test_silence_of_three_masters_is_waited_out_and_nothing_is_offered(sta
     assert (await stage.handle.query(Cluster.offer)).offer is None
     assert progress.phase is Phase.RUNNING
     cluster.fall_silent(silent=False)
-    async with asyncio.timeout(60):
+    async with asyncio.timeout(ENOUGH_SECONDS):
         while "silence" in (await stage.progress()).waiting_for:
-            await asyncio.sleep(0.02)
+            await asyncio.sleep(POLL_SECONDS)
     done = {each.what for each in await stage.operations()}
     assert not done & {"RestartServices", "Reboot", "recover"}
     assert [each.id for each in cluster.masters()] == masters
@@ -170,7 +156,7 @@ async def test_what_is_left_of_a_lost_quorum_goes_only_when_the_new_masters_are_
     stage: Stage,
 ) -> None:
     await running(stage, masters=3)
-    stage.world.cluster.hurry(60)
+    stage.world.cluster.fast_forward(90)
     lose_masters(stage, left=1)
     progress = await waits_for(stage, "approval of a recovery")
     assert "wdrip approve" in progress.waiting_for
@@ -196,7 +182,7 @@ async def test_what_is_left_of_a_lost_quorum_goes_only_when_the_new_masters_are_
 
 async def test_a_look_that_sees_nothing_does_not_end_the_offer(stage: Stage) -> None:
     await running(stage, masters=3)
-    stage.world.cluster.hurry(60)
+    stage.world.cluster.fast_forward(90)
     lose_masters(stage, left=1)
     await waits_for(stage, "approval of a recovery")
     stage.world.fail("observe", Fault.REFUSED)
@@ -209,7 +195,7 @@ async def test_a_look_that_sees_nothing_does_not_end_the_offer(stage: Stage) -> 
 async def test_a_policy_that_cannot_be_asked_consents_to_nothing_and_ends_nothing(stage: Stage) -> None:
     await running_by_policy(stage, masters=3)
     stage.world.fail("judge_consent", Fault.REFUSED)
-    stage.world.cluster.hurry(600)
+    stage.world.cluster.fast_forward(600)
     lose_masters(stage, left=1)
     await waits_for(stage, "the policy could not be checked")
     assert "recover" not in {each.what for each in await stage.operations()}
@@ -223,16 +209,16 @@ async def test_a_quorum_without_an_api_server_ends_the_loss_and_the_next_one_sta
     await running(stage, masters=3)
     cluster, machines = stage.world.cluster, dict(stage.world.machines)
     masters = cluster.masters()[:2]
-    cluster.hurry(60)
+    cluster.fast_forward(90)
     lose_masters(stage, left=1)
     await waits_for(stage, "approval of a recovery")
     cluster.api_up = False
     for host in masters:
         cluster.find_again(host)
         stage.world.machines[host.id] = machines[host.id]
-    async with asyncio.timeout(60):
+    async with asyncio.timeout(ENOUGH_SECONDS):
         while (await stage.handle.query(Cluster.offer)).offer is not None:
-            await asyncio.sleep(0.02)
+            await asyncio.sleep(POLL_SECONDS)
 
     stage.world.store.append(entry(LATER, Quality.SOUND, name=stage.name))
     lose_masters(stage, left=1)
@@ -253,7 +239,7 @@ async def test_a_loss_does_not_show_what_a_person_left_unanswered_before_it(stag
         progress=Progress(phase=Phase.RUNNING),
         offer=offer.model_copy(update={"at": offer.at - timedelta(hours=5)}),
     )
-    stage.world.cluster.hurry(600)
+    stage.world.cluster.fast_forward(600)
     await stage.client.start_workflow(Cluster.run, state, id=stage.name, task_queue=stage.name)
     await waits_for(stage, "approval of a recovery")
     await stage.approve(NEWEST)
@@ -332,9 +318,9 @@ async def test_the_policy_consents_to_nothing_that_a_person_left_unanswered(
     stage.world.store.append(entry(OLDER, Quality.SOUND, name=stage.name))
     await stage.recover(date=OLDER)
     monkeypatch.setattr(recovering, "consent", lambda *_, **__: AutoApproval("policy"))
-    stage.world.cluster.hurry(600)
+    stage.world.cluster.fast_forward(600)
     lose_masters(stage)
-    await stage.until_seen("recovered", lambda: "switch_endpoint" in stage.world.calls, 90)
+    await stage.until_seen("recovered", lambda: "switch_endpoint" in stage.world.calls)
     assert (await ended(stage)).failure == ""
 
     assert f"recovered from backup {NEWEST} of {stage.name}" in stage.world.index[stage.name].notes
@@ -351,13 +337,13 @@ async def test_a_recovery_by_policy_that_failed_does_not_use_up_the_one_a_day(
     await running_by_policy(stage, masters=1)
     monkeypatch.setattr(recovering, "consent", once)
     stage.world.fail("build_recovery_master", Fault.REFUSED)
-    stage.world.cluster.hurry(600)
+    stage.world.cluster.fast_forward(600)
     lose_masters(stage)
-    async with asyncio.timeout(90):
+    async with asyncio.timeout(ENOUGH_SECONDS):
         while not any(each.what == "recover" for each in await stage.operations()):
-            await asyncio.sleep(0.02)
+            await asyncio.sleep(POLL_SECONDS)
     stage.world.lift_faults()
-    await stage.until_seen("recovered", lambda: "switch_endpoint" in stage.world.calls, 90)
+    await stage.until_seen("recovered", lambda: "switch_endpoint" in stage.world.calls)
 
 
 async def test_an_offer_waits_for_consent_and_only_backs_up_what_would_be_replaced(stage: Stage) -> None:
@@ -489,9 +475,9 @@ async def test_the_loop_resumes_backups_that_a_recovery_left_paused(stage: Stage
     await stage.until_seen("resumed", lambda: stage.name in stage.world.schedules)
 
     why = "a recovery that has ended left them paused"
-    async with asyncio.timeout(30):
+    async with asyncio.timeout(ENOUGH_SECONDS):
         while why not in {each.why for each in await stage.operations()}:
-            await asyncio.sleep(0.02)
+            await asyncio.sleep(POLL_SECONDS)
 
 
 async def test_add_ons_that_are_not_well_are_named_and_nothing_is_undone(stage: Stage) -> None:
@@ -535,9 +521,9 @@ async def test_old_machines_stay_while_the_recovered_cluster_cannot_be_backed_up
     await stage.recover(date=NEWEST, consented=True)
     await ended(stage)
     await stage.until_called("take_backup")
-    async with asyncio.timeout(30):
+    async with asyncio.timeout(ENOUGH_SECONDS):
         while not any(each.what == "retire" for each in await stage.operations()):
-            await asyncio.sleep(0.02)
+            await asyncio.sleep(POLL_SECONDS)
 
     assert "retire_old_machines" not in stage.world.calls
     assert len(stage.world.machines) == 2
@@ -586,9 +572,9 @@ async def test_no_backup_that_restores_leaves_everything_as_it_is(stage: Stage) 
     stage.world.bad_backups = {NEWEST, OLDER}
     machines = dict(stage.world.machines)
     await stage.recover(consented=True)
-    async with asyncio.timeout(60):
+    async with asyncio.timeout(ENOUGH_SECONDS):
         while "no backup of" not in (await stage.progress()).failure:
-            await asyncio.sleep(0.02)
+            await asyncio.sleep(POLL_SECONDS)
 
     assert stage.world.machines == machines
     assert "set_old_aside" not in stage.world.calls
@@ -722,9 +708,9 @@ async def test_a_cluster_whose_workflow_is_gone_is_recovered_by_its_index_entry(
 async def test_a_worker_that_comes_back_goes_on_where_the_other_was(
     temporal_address: str, activity: str
 ) -> None:
-    client = await Client.connect(temporal_address, data_converter=pydantic_data_converter)
+    client = await connect(temporal_address)
     stage = Stage(client)
-    async with stage.worker():
+    async with stage.worker(grace=timedelta()):
         await running(stage)
         stage.world.fail(activity, Fault.HANGS)
         await stage.recover(consented=True)
@@ -744,7 +730,7 @@ async def test_a_worker_that_comes_back_goes_on_where_the_other_was(
 async def test_a_quorum_that_is_back_before_anything_is_disturbed_ends_the_recovery(stage: Stage) -> None:
     await running(stage, masters=3)
     masters, machines = stage.world.cluster.masters()[:2], dict(stage.world.machines)
-    stage.world.cluster.hurry(60)
+    stage.world.cluster.fast_forward(90)
     lose_masters(stage, left=1)
     stage.world.fail("prove_backup", Fault.HANGS)
     await waits_for(stage, "approval of a recovery")
@@ -775,7 +761,7 @@ async def test_a_quorum_that_is_back_after_the_last_look_ends_the_recovery_too(s
     """As when the worker is away between the look and the next step."""
     await running(stage, masters=3)
     masters, machines = stage.world.cluster.masters()[:2], dict(stage.world.machines)
-    stage.world.cluster.hurry(60)
+    stage.world.cluster.fast_forward(90)
     lose_masters(stage, left=1)
     stage.world.fail("look_again", Fault.HANGS)
     await waits_for(stage, "approval of a recovery")
@@ -797,7 +783,7 @@ async def test_a_quorum_that_is_back_after_the_last_look_ends_the_recovery_too(s
 
 async def test_a_quorum_that_stays_lost_is_recovered(stage: Stage) -> None:
     await running(stage, masters=3)
-    stage.world.cluster.hurry(60)
+    stage.world.cluster.fast_forward(90)
     lose_masters(stage, left=1)
     await waits_for(stage, "approval of a recovery")
     await stage.approve(NEWEST)
@@ -809,7 +795,7 @@ async def test_a_quorum_that_stays_lost_is_recovered(stage: Stage) -> None:
 async def test_a_person_s_own_recovery_in_a_loss_ends_with_it(stage: Stage) -> None:
     await running(stage, masters=3)
     masters, machines = stage.world.cluster.masters()[:2], dict(stage.world.machines)
-    stage.world.cluster.hurry(60)
+    stage.world.cluster.fast_forward(90)
     lose_masters(stage, left=1)
     await waits_for(stage, "approval of a recovery")
     named = (await stage.recover(date=OLDER)).offer
@@ -850,7 +836,7 @@ async def test_an_older_backup_takes_no_worker_and_no_master_away(stage: Stage) 
     stage.world.restored = (1, {"blue": 1, "gone-since": 4})
     await stage.recover(date=OLDER, consented=True)
     assert (await ended(stage)).failure == ""
-    await stage.until_seen("retired", lambda: "forget_former" in stage.world.calls, 90)
+    await stage.until_seen("retired", lambda: "forget_former" in stage.world.calls)
 
     assert cluster.voting() == 3
     assert {name: each.desired for name, each in cluster.pools.items()} == {
@@ -888,7 +874,7 @@ async def test_nothing_acts_on_what_was_restored_before_the_sizes_are_written(st
     await stage.scale(3)
     stage.world.lift_faults()
     stage.world.cluster.tick()
-    await stage.until_seen("grown", lambda: stage.world.cluster.voting() == 3, 90)
+    await stage.until_seen("grown", lambda: stage.world.cluster.voting() == 3)
 
     assert len(stage.world.cluster.workers("blue")) == 2
     assert "shrink_pool" not in stage.world.calls
@@ -916,7 +902,7 @@ async def test_onto_another_cluster_nothing_of_the_target_shrinks(stage: Stage) 
     assert (await ended(stage)).failure == ""
     calls = stage.world.calls
     assert calls.index("bind_pools") < calls.index("write_sizes")
-    await stage.until_seen("grown", lambda: stage.world.cluster.voting() == 3, 90)
+    await stage.until_seen("grown", lambda: stage.world.cluster.voting() == 3)
     sizes = {name: each.desired for name, each in stage.world.cluster.pools.items()}
     assert sizes == {"blue": 3, "of-the-other": 1, "default-nodepool": 0}
 
@@ -1078,7 +1064,7 @@ async def test_the_policy_consents_to_its_own_old_offer_only_after_it_is_planned
     stage: Stage, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     await running(stage)
-    stage.world.cluster.hurry(600)
+    stage.world.cluster.fast_forward(600)
     lose_masters(stage)
     await waits_for(stage, "approval of a recovery")
     offer = (await stage.handle.query(Cluster.offer)).offer
@@ -1095,7 +1081,7 @@ async def test_the_policy_consents_to_its_own_old_offer_only_after_it_is_planned
         lost_since=then,
     )
     await stage.client.start_workflow(Cluster.run, state, id=stage.name, task_queue=stage.name)
-    await stage.until_seen("recovered", lambda: "switch_endpoint" in stage.world.calls, 90)
+    await stage.until_seen("recovered", lambda: "switch_endpoint" in stage.world.calls)
     assert (await ended(stage)).failure == ""
 
     assert f"recovered from backup {LATER} of {stage.name}" in stage.world.index[stage.name].notes

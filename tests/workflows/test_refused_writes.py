@@ -5,6 +5,7 @@ import asyncio
 from activities.reconcile.writes import IncompleteStatusError
 from tests.workflows.test_keep import running, waiting
 from tests.world.access import SimulatedAccess
+from tests.world.stage import ENOUGH_SECONDS, POLL_SECONDS
 from tests.world.world import Fault
 
 DENIED = 'admission webhook "guard.example.com" denied the request: managed by Git'
@@ -34,8 +35,8 @@ async def test_refused_status_is_retried_although_the_cluster_is_settled(stage, 
     monkeypatch.setattr(SimulatedAccess, "write_status", refuse)
     await running(stage)
 
-    async with asyncio.timeout(120):
+    async with asyncio.timeout(ENOUGH_SECONDS):
         while len(settled_tries) < 3 or (await stage.progress()).settled is None:
-            await asyncio.sleep(0.05)
+            await asyncio.sleep(POLL_SECONDS)
     (stored,) = stage.world.memories.values()
     assert [obstacle.message for obstacle in stored.memory.obstacles] == [DENIED]

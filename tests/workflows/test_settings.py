@@ -9,14 +9,12 @@ from tests.workflows.test_recover import ended, waits_for
 from tests.workflows.test_recover import running as recoverable
 from tests.world.stage import Stage
 from tests.world.world import Fault
-from wdrip.models.cluster.record import Phase
 from wdrip.models.cluster.settings import Settings
 from wdrip.models.config.backup_policy import BackupPolicy
 
 
 async def running(stage: Stage) -> None:
-    await stage.create()
-    await stage.until(Phase.RUNNING)
+    await stage.start_running()
     await stage.until_idle()
 
 

@@ -194,8 +194,7 @@ def test_failed_joins_do_not_displace_what_was_done_to_masters() -> None:
 async def test_a_pool_whose_joins_fail_leaves_short_words_and_a_cluster_that_can_be_deleted(
     stage: Stage,
 ) -> None:
-    await stage.create()
-    await stage.until(Phase.RUNNING)
+    await stage.start_running()
     stage.world.log_tail = "x" * 16_000
     stage.world.fail("grow_pools", Fault.REFUSED)
     stage.world.cluster.apply_pool("blue", 10)

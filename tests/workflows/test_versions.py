@@ -17,7 +17,7 @@ from temporalio.worker import Worker
 from tests.temporal_server import temporal_server
 from tests.wdrip.backup_entries import entry
 from tests.world.sandbox import sandbox
-from tests.world.stage import ENOUGH_SECONDS, Stage
+from tests.world.stage import ENOUGH_SECONDS, POLL_SECONDS, Stage
 from tests.world.workers import copy_code, serving, worker_process
 from tests.world.world import Fault
 from wdrip import names
@@ -67,7 +67,7 @@ class Versions:
     async def _until_known(self, build: str) -> None:
         async with asyncio.timeout(ENOUGH_SECONDS):
             while not (await describe_deployment(self.client)).version(build):
-                await asyncio.sleep(0.05)
+                await asyncio.sleep(POLL_SECONDS)
 
     async def stop(self, build: str) -> None:
         """Stop this build's workers."""
@@ -106,7 +106,7 @@ class Versions:
         """Wait until every task queue knows of the change."""
         async with asyncio.timeout(ENOUGH_SECONDS):
             while not (await describe_deployment(self.client)).propagated:
-                await asyncio.sleep(0.05)
+                await asyncio.sleep(POLL_SECONDS)
 
     async def go_over(self) -> None:
         """As `wdrip rollout` does."""
@@ -154,7 +154,7 @@ async def keeps(stage: Stage) -> str:
 async def until_kept_by(stage: Stage, build: str) -> None:
     async with asyncio.timeout(ENOUGH_SECONDS):
         while await keeps(stage) != build:
-            await asyncio.sleep(0.02)
+            await asyncio.sleep(POLL_SECONDS)
 
 
 async def until_masters(stage: Stage, count: int) -> None:
@@ -270,8 +270,7 @@ async def test_a_ramp_moves_a_share_of_the_clusters_and_ending_it_moves_them_bac
     await versions.start(OLD)
     await versions.promote(OLD)
     for stage in versions.stages:
-        await stage.create()
-        await stage.until(Phase.RUNNING)
+        await stage.start_running()
         await stage.until_idle()
     await versions.start(NEW)
     await versions.ramp(NEW, 100)
@@ -288,8 +287,7 @@ async def test_an_idle_cluster_goes_over_with_its_next_pass_when_nobody_tells_it
     await versions.start(OLD)
     await versions.promote(OLD)
     stage = versions.stages[0]
-    await stage.create()
-    await stage.until(Phase.RUNNING)
+    await stage.start_running()
     await stage.until_idle()
     await versions.start(NEW)
     await versions.promote(NEW, wake=False)
@@ -329,8 +327,7 @@ async def test_an_approved_recovery_is_carried_out_by_the_version_that_planned_i
     del versions.stages[1:]
     await versions.start(OLD)
     await versions.promote(OLD)
-    await stage.create()
-    await stage.until(Phase.RUNNING)
+    await stage.start_running()
     stage.world.store = [entry("20211002-1024", Quality.SOUND, name=stage.name)]
     stage.world.fail("grow_pools", Fault.HANGS)
     stage.world.cluster.apply_pool("blue", 1)
@@ -359,8 +356,7 @@ async def test_the_way_back_leads_to_a_version_that_knows_fewer_queues(versions:
     async with former:
         await versions.start(NEW)
         await versions.promote(NEW)
-        await stage.create()
-        await stage.until(Phase.RUNNING)
+        await stage.start_running()
         await stage.until_idle()
         with pytest.raises(RPCError, match="missing active task queues"):
             await set_current_version(versions.client, await describe_deployment(versions.client), OLD)

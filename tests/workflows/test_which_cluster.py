@@ -29,8 +29,7 @@ STARTS: dict[str, dict[str, Any]] = {
 
 async def running(stage: Stage) -> dict[str, str]:
     """What a request must say of the cluster, as another system reads it."""
-    await stage.create()
-    await stage.until(Phase.RUNNING)
+    await stage.start_running()
     await stage.until_called("await_change")
     record: dict[str, str] = await stage.client.get_workflow_handle(stage.name).query("record")
     return {"uid": record["uid"], "provider": record["provider"], "region": record["region"]}
@@ -175,7 +174,7 @@ async def test_the_loop_writes_a_schedule_of_before_again(stage: Stage) -> None:
     stage.world.backup_health = stage.world.backup_health.model_copy(update={"schedule_current": False})
     await running(stage)
     await stage.until_seen(
-        "the schedule written again", lambda: stage.world.calls.count("schedule_backups") == 2
+        "the schedule written again", lambda: stage.world.calls.count("schedule_backups") == 1
     )
     assert [(each.what, each.why) for each in await stage.operations()] == [
         ("schedule", "the schedule was out of date")

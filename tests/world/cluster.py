@@ -86,6 +86,7 @@ class SimulatedCluster(Machines):
         self._make_definitions()
         self._origin = self._since = datetime.now(UTC)
         self._speed = 1.0
+        self._jump = timedelta()
         self._former: tuple[dict[str, Member], dict[str, Node], str] | None = None
 
     # --- how it begins --------------------------------------------------------------------------
@@ -103,6 +104,23 @@ class SimulatedCluster(Machines):
         with self.changed:
             self.apply_pool(pool, workers)
             return list(self._start(f"{pool}-", workers, names.ROLE_WORKER, pool))
+
+    def add_masters(self, amount: int) -> None:
+        """Add healthy masters that were started just now, and declare them in the MasterSet."""
+        with self.changed:
+            for number in range(amount):
+                host = self.add_host(f"added-master{number}", ZONES[0])
+                self._add_member(host, learner=False, leader=False, revision=NEWEST)
+                self.nodes[host.node_name] = Node(ready=True)
+            self.master_set = MasterSetState(replicas=len(self.masters()), generation=1)
+
+    def add_workers(self, pool: str, amount: int) -> None:
+        """Add a NodePool with healthy workers that were started just now."""
+        with self.changed:
+            self.apply_pool(pool, amount)
+            for number in range(amount):
+                host = self.add_host(f"added-{pool}{number}", ZONES[0], names.ROLE_WORKER, pool)
+                self.nodes[host.node_name] = Node(ready=True)
 
     def _start(self, token: str, amount: int, role: str, pool: str = "") -> Iterator[Host]:
         for number in range(amount):
@@ -217,6 +235,11 @@ class SimulatedCluster(Machines):
         with self.changed:
             self._origin, self._since, self._speed = self.now(), datetime.now(UTC), speed
 
+    def fast_forward(self, seconds: float) -> None:
+        """From now on, advance the cluster's clock by this much after each observation."""
+        with self.changed:
+            self._jump = timedelta(seconds=seconds)
+
     def stop_clock(self, at: datetime) -> None:
         """Let it be that time, until `advance`."""
         with self.changed:
@@ -231,7 +254,7 @@ class SimulatedCluster(Machines):
         """Let the clock run normally again; nothing may still remember a later time."""
         with self.changed:
             self._origin = self._since = datetime.now(UTC)
-            self._speed = 1.0
+            self._speed, self._jump = 1.0, timedelta()
 
     def tick(self) -> None:
         """The time of every watch is up."""
@@ -403,6 +426,7 @@ class SimulatedCluster(Machines):
         }
 
     def _time_passes(self) -> None:
+        self._origin += self._jump
         for host in self.hosts.values():
             node = self.nodes.get(host.node_name)
             if node and host.kubelet_works and not node.ready:

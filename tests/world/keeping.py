@@ -17,12 +17,13 @@ from activities.tasks import (
 )
 from tests.world.access import SimulatedAccess
 from tests.world.cluster import SimulatedCluster
+from tests.world.fast import SPEED
 from tests.world.world import World
 from wdrip import names
 from wdrip.errors import PermanentError, TemporaryError
 from wdrip.models.backup.index import BackupEntry, SecondCopy
 
-_GLANCE_SECONDS = 0.02
+_GLANCE_SECONDS = 0.05
 """How often a simulated watch looks."""
 
 
@@ -50,12 +51,13 @@ class KeepingActivities:
     @activity.defn
     async def await_change(self, task: WatchTask) -> Change:
         with self._world.look("await_change"):
-            ticks = self._cluster.ticks
+            ticks, objects, seen = self._cluster.ticks, None, ""
             while True:
                 if activity.is_worker_shutdown():
                     # As the real one: otherwise every test would wait for the whole grace period.
                     raise TemporaryError("the worker is stopping")
-                seen = sha256(repr(sorted(self._cluster.seen().items())).encode()).hexdigest()
+                if (current := self._cluster.seen()) != objects:
+                    objects, seen = current, sha256(repr(sorted(current.items())).encode()).hexdigest()
                 changed = bool(task.seen) and seen != task.seen
                 over = task.until is not None and datetime.now(UTC) >= task.until
                 if changed or over or ticks != self._cluster.ticks:
@@ -98,8 +100,8 @@ class KeepingActivities:
 
 
 def wait(seconds: float) -> None:
-    """Wait that long, or until the step ends."""
-    activity.wait_for_cancelled_sync(seconds)
+    """Wait that long on the fast clock, or until the step ends."""
+    activity.wait_for_cancelled_sync(seconds / SPEED)
     if activity.is_worker_shutdown():
         raise TemporaryError("the worker is stopping")
     if activity.is_cancelled():

@@ -13,7 +13,6 @@ from tests.world.stage import Stage
 from tests.world.world import Fault
 from wdrip import names
 from wdrip.models.api.node_pool import MAX_DRAIN_SECONDS, NodePoolSpec
-from wdrip.models.cluster.record import Phase
 from workflows.backup.workflow import BACKED_UP
 from workflows.cluster.state import MAX_ATTEMPTS
 
@@ -55,8 +54,7 @@ async def pass_bytes(stage: Stage, size: Size, worst: bool = False) -> list[int]
     worst: where Nodes are NotReady, continue until the workflow carries as many failed attempts as it can,
     and then let a remedy take so long that the cluster is watched during it.
     """
-    await stage.create()
-    await stage.until(Phase.RUNNING)
+    await stage.start_running()
     await stage.until_idle()
     world, before = stage.world, len(await _passes(stage))
     # Each failure is remembered, and given to the passes after it.

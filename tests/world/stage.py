@@ -12,6 +12,7 @@ from temporalio.common import WorkflowIDConflictPolicy
 from temporalio.service import RPCError
 
 from tests.world.activities import SimulatedActivities
+from tests.world.existing import add_running_cluster
 from tests.world.guide import guide_config
 from tests.world.sandbox import sandbox
 from tests.world.world import World
@@ -21,13 +22,16 @@ from wdrip.models.cluster.record import ClusterRecord, Phase
 from wdrip.models.cluster.reference import ClusterRef
 from wdrip.models.cluster.requests import Accepted, AdoptRequest, CreateRequest, DeleteRequest, ScaleRequest
 from wdrip.models.cluster.settings import ConfigureRequest, Settings
+from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.recovery.plan import ApproveRequest, OfferResponse, RecoverRequest, SizesChoice
 from worker import GRACE, running_workers
 from workflows.cluster.state import ClusterState
 from workflows.cluster.workflow import Cluster
 
-ENOUGH_SECONDS = 30.0
-"""Far more than anything in the simulated world takes."""
+ENOUGH_SECONDS = 90.0
+"""Far more than anything in the simulated world takes, also on a busy host."""
+POLL_SECONDS = 0.1
+"""Pause between two queries. Each costs as much processor time as an activity."""
 
 
 @dataclass
@@ -87,6 +91,18 @@ class Stage:
             "create", request or self.request(), start_workflow_operation=self._start(), result_type=Accepted
         )
         return accepted
+
+    async def start_running(
+        self, masters: int = 1, workers: int = 0, config: ClusterConfig | None = None
+    ) -> None:
+        """Start the workflow of a cluster that exists already, and wait for its first pass.
+
+        Much cheaper than `create`. The workers are in the pool `blue`.
+        """
+        config = config or guide_config(self.name)
+        state = add_running_cluster(self.world, config, masters=masters, workers=workers)
+        await self.client.start_workflow(Cluster.run, state, id=self.name, task_queue=self.queue or self.name)
+        await self.until_called("write_status")
 
     async def ref(self, record: ClusterRecord | None = None) -> ClusterRef:
         """Which cluster a request means: the record's, or the one that the workflow keeps."""
@@ -184,7 +200,7 @@ class Stage:
         """Wait until as many operations are on record: what the world shows is there before its record."""
         async with asyncio.timeout(ENOUGH_SECONDS):
             while len(done := await self.operations()) < count:
-                await asyncio.sleep(0.02)
+                await asyncio.sleep(POLL_SECONDS)
         return done
 
     async def until_seen(self, what: str, seen: Callable[[], bool], seconds: float = ENOUGH_SECONDS) -> None:
@@ -208,7 +224,7 @@ class Stage:
                 and set(cluster.backends) == ids
             )
 
-        await self.until_seen(f"{count} masters", there, 3 * ENOUGH_SECONDS)
+        await self.until_seen(f"{count} masters", there)
 
     async def progress(self) -> Progress:
         """The workflow's own word."""
@@ -218,7 +234,7 @@ class Stage:
         """Wait until the workflow reports this phase of the cluster."""
         async with asyncio.timeout(ENOUGH_SECONDS):
             while (progress := await self.progress()).phase is not phase:
-                await asyncio.sleep(0.02)
+                await asyncio.sleep(POLL_SECONDS)
         return progress
 
     async def until_called(self, activity: str) -> None:
@@ -235,7 +251,7 @@ class Stage:
                 names = [each.activity_type.name for each in pending.pending_activities]
                 if names == ["await_change"] and not pending.HasField("pending_workflow_task"):
                     return
-                await asyncio.sleep(0.02)
+                await asyncio.sleep(POLL_SECONDS)
 
     async def result(self) -> str:
         """The workflow's end."""

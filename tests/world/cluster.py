@@ -42,7 +42,7 @@ class ApiAnswer:
     nodes: tuple[NodeState, ...]
     master_set: MasterSetState | None
     pools: tuple[NodePoolState, ...]
-    definitions: tuple[CrdState, ...]
+    crds: tuple[CrdState, ...]
     objects: StoredObjects | None
     ending: tuple[StoredObject, ...]
     ready_api_servers: frozenset[str]

@@ -239,7 +239,7 @@ class Stage:
 
     async def until_called(self, activity: str) -> None:
         """Wait until that activity has been entered."""
-        assert await asyncio.to_thread(self.world.await_call, activity, ENOUGH_SECONDS), activity
+        await self.until_seen(f"called {activity}", lambda: self.world.await_call(activity, 0))
 
     async def until_idle(self) -> None:
         """Wait until nothing but a watch runs. What a watch compares with is read by the same activity before

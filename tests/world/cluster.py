@@ -44,7 +44,7 @@ class ApiAnswer:
     pools: tuple[NodePoolState, ...]
     crds: tuple[CrdState, ...]
     objects: StoredObjects | None
-    ending: tuple[StoredObject, ...]
+    terminating_pools: tuple[StoredObject, ...]
     ready_api_servers: frozenset[str]
     leaders: dict[str, datetime | None]
 

@@ -1,7 +1,8 @@
-"""What the documents say stays true: links, steps, commands, both languages."""
+"""The manual matches the code: links, paths, steps, commands, and both READMEs."""
 
 import importlib
 import re
+from functools import cache
 from pathlib import Path
 
 import click
@@ -21,42 +22,68 @@ _DOCUMENTS = sorted([*_ROOT.glob("*.md"), *(_ROOT / "docs").rglob("*.md")])
 _READMES = (_ROOT / "README.md", _ROOT / "README.zh-CN.md")
 
 
+def _anchors(page):
+    headings = re.findall(r"^#+ (.*)", page.read_text(encoding="utf-8"), re.MULTILINE)
+    return {re.sub(r"[^\w\- ]", "", heading.lower()).replace(" ", "-") for heading in headings}
+
+
 @pytest.mark.parametrize("document", _DOCUMENTS, ids=lambda path: path.relative_to(_ROOT).as_posix())
-def test_links_lead_somewhere(document: Path) -> None:
-    targets = re.findall(r"\]\(([^)#\s]+)[^)]*\)", document.read_text(encoding="utf-8"))
-    broken = [each for each in targets if "://" not in each and not (document.parent / each).exists()]
-    assert broken == []
+def test_links_and_their_anchors_exist(document: Path) -> None:
+    for path, anchor in re.findall(
+        r"\]\((?!http)([^)#\s]*)#?([^)]*)\)", document.read_text(encoding="utf-8")
+    ):
+        target = document.parent / path if path else document
+        assert target.exists(), path
+        assert not anchor or anchor in _anchors(target), f"{path}#{anchor}"
 
 
-@pytest.mark.parametrize("start", [_ROOT / "docs/index.md", *_READMES], ids=lambda path: path.name)
-def test_every_document_is_found_from(start: Path) -> None:
-    text = start.read_text(encoding="utf-8")
-    linked = {(start.parent / each).resolve() for each in re.findall(r"\]\(([^)#\s]+\.md)", text)}
-    assert set((_ROOT / "docs").rglob("*.md")) - linked - {start} == set()
+@pytest.mark.parametrize("readme", _READMES, ids=lambda path: path.name)
+def test_readme_links_every_page(readme: Path) -> None:
+    linked = {_ROOT / path for path in re.findall(r"\]\(([^)#\s]+\.md)", readme.read_text(encoding="utf-8"))}
+    assert set((_ROOT / "docs").rglob("*.md")) - linked == set()
 
 
-_CODE = ("activities", "starters", "tests", "wdrip", "workflows")
+_CODE = ("activities", "benchmarks", "hack", "starters", "tests", "wdrip", "workflows")
+_BUCKET_KEY = re.compile(r"wdrip/(backup|clusters|keys|logs|memory|nodepool|objects|owners|secrets)\b")
 
 
-@pytest.mark.parametrize("document", ["architecture.md", "extending.md"])
-def test_paths_of_the_code_exist(document: str) -> None:
-    text = (_ROOT / "docs" / document).read_text(encoding="utf-8")
-    paths = re.findall(rf"`((?:{'|'.join(_CODE)})/[\w./-]*)`", text)
-    assert paths
-    assert [each for each in paths if not (_ROOT / each).exists()] == []
+def test_paths_in_pages_exist() -> None:
+    pattern = rf"`((?:{'|'.join(_CODE)})/[\w./-]*)`"
+    paths = {path for page in _DOCUMENTS for path in re.findall(pattern, page.read_text(encoding="utf-8"))}
+    assert len(paths) > 100
+    assert [path for path in paths if not (_ROOT / path).exists() and not _BUCKET_KEY.match(path)] == []
 
 
-def test_the_table_of_flows_has_every_room_and_command() -> None:
+def test_pages_that_the_source_names_exist() -> None:
+    pages = set(re.findall(r"docs/[\w/-]+\.md", _source()))
+    assert pages
+    assert [page for page in pages if not (_ROOT / page).exists()] == []
+
+
+@pytest.mark.parametrize("page", ["architecture.md", "extending.md"])
+def test_python_names_in_pages_exist(page: str) -> None:
+    names = set(re.findall(r"`([A-Za-z_]\w*)`", (_ROOT / "docs" / page).read_text(encoding="utf-8")))
+    assert names
+    assert names - set(re.findall(r"\w+", _source())) - {"BaseException"} == set()
+
+
+@cache
+def _source():
+    folders = ("activities", "starters", "wdrip", "workflows")
+    files = [path for folder in folders for path in (_ROOT / folder).rglob("*.py")]
+    return "".join(path.read_text(encoding="utf-8") for path in [*files, _ROOT / "worker.py"])
+
+
+def test_the_map_of_the_code_has_every_subject_and_command() -> None:
     text = (_ROOT / "docs/architecture.md").read_text(encoding="utf-8")
-    table = text.partition("## Where each flow is")[2].partition("\n## ")[0]
-    of_the_command_itself = {"completion", "help", "version"}
-    verbs = VERBS.keys() - of_the_command_itself
-    assert [each for each in sorted(verbs) if f"`starters/{each}.py`" not in table] == []
-    floors = [_ROOT / each for each in ("activities", "workflows", "wdrip/planning")]
-    rooms = [path for floor in floors for path in floor.iterdir() if (path / "__init__.py").exists()]
-    # What every room uses is no flow's own.
-    own = [path.relative_to(_ROOT).as_posix() for path in rooms if path.name != "support"]
-    assert [each for each in own if f"`{each}/" not in table] == []
+    tables = text.partition("## Where to find the code")[2].partition("\n## ")[0]
+    verbs = VERBS.keys() - {"completion", "help", "version"}
+    assert [verb for verb in sorted(verbs) if f"`starters/{verb}.py`" not in tables] == []
+    layers = [_ROOT / layer for layer in ("activities", "workflows", "wdrip/planning")]
+    folders = [path for layer in layers for path in layer.iterdir() if (path / "__init__.py").exists()]
+    shared = ("api", "runtime", "support")
+    subjects = [path.relative_to(_ROOT).as_posix() for path in folders if path.name not in shared]
+    assert [subject for subject in subjects if f"`{subject}/" not in tables] == []
 
 
 def test_configuration_reference_is_up_to_date() -> None:
@@ -76,56 +103,39 @@ def test_create_lists_every_step_with_its_deadline() -> None:
     assert rows == [(step.title, f"{step.deadline.total_seconds() / 60:.0f}") for step in CREATE_STEPS]
 
 
-@pytest.mark.parametrize("readme", _READMES, ids=lambda path: path.name)
-def test_readme_shows_every_verb(readme: Path) -> None:
-    text = readme.read_text(encoding="utf-8")
-    assert [verb for verb in VERBS if f"wdrip {verb}" not in text] == []
+def test_both_readmes_have_the_same_commands_and_figures() -> None:
+    english, chinese = (readme.read_text(encoding="utf-8") for readme in _READMES)
+    commands = re.compile(r"^make [\w-]+", re.MULTILINE)
+    assert "make test" in commands.findall(english)
+    assert commands.findall(english) == commands.findall(chinese)
+    figures = re.compile(r"^\| .* \| ([\d.]+) \w+ \| ([\d.]+) \|$", re.MULTILINE)
+    assert figures.findall(english) == figures.findall(chinese) != []
+    benchmarks = (_ROOT / "docs/benchmarks.md").read_text(encoding="utf-8")
+    for seconds, ratio in figures.findall(english):
+        assert re.search(rf"\| {seconds} s \|.*\| {ratio} \|", benchmarks), (seconds, ratio)
 
 
-def test_both_languages_show_the_same_commands() -> None:
-    english, chinese = (_commands(readme) for readme in _READMES)
-    assert english == chinese
-
-
-@pytest.mark.parametrize("readme", _READMES, ids=lambda path: path.name)
-def test_the_readmes_own_files_are_accepted(readme: Path) -> None:
-    access, cluster = re.findall(r"```yaml\n(.*?)```", readme.read_text(encoding="utf-8"), re.DOTALL)
+def test_the_installation_pages_files_are_valid() -> None:
+    text = (_ROOT / "docs/install.md").read_text(encoding="utf-8")
+    access, cluster = re.findall(r"```yaml\n(.*?)```", text, re.DOTALL)
     assert ConfigFile.model_validate(yaml.safe_load(access.replace("replace-with-", ""))).contexts
     assert ClusterConfig.from_yaml(cluster).kubernetes.version == NEWEST_VERSION
 
 
-def test_the_two_commands_come_first() -> None:
-    for readme in _READMES:
-        head = readme.read_text(encoding="utf-8").splitlines()[:6]
-        assert [line.split("#")[0].strip() for line in head if line.startswith("make ")] == [
-            "make demo",
-            "make test",
-        ]
+def test_the_tutorials_file_is_valid() -> None:
+    text = (_ROOT / "docs/tutorial.md").read_text(encoding="utf-8")
+    cluster = text.partition("cat > demo.yaml <<EOT\n")[2].partition("EOT")[0]
+    assert ClusterConfig.from_yaml(cluster).kubernetes.version == NEWEST_VERSION
+    assert f"hack/prepare-machines.sh {NEWEST_VERSION}" in text
 
 
-def _commands(readme: Path) -> list[str]:
-    """Every line of the code blocks, without comments, and the first column of tables of commands."""
-    text = readme.read_text(encoding="utf-8")
-    blocks = "".join(re.findall(r"```(?:bash|yaml)\n(.*?)```", text, re.DOTALL))
-    cells = re.findall(r"^\| (`wdrip .*?) \| [^|]*\|$", text.replace(r"\|", "/"), re.MULTILINE)
-    lines = [line.split("  #")[0].split(" # ")[0].rstrip() for line in blocks.splitlines()]
-    return [*lines, *cells]
-
-
-def test_pages_say_what_commands_and_images_do() -> None:
-    create = (_ROOT / "docs/operations/create.md").read_text(encoding="utf-8")
-    # As tests/starters/test_create_and_watch.py sees it.
-    assert "Exit code 2, too, when no Temporal server answers" in create
-    architecture = (_ROOT / "docs/architecture.md").read_text(encoding="utf-8")
-    assert "before it enters history" not in architecture
-    for page in (*_READMES, _ROOT / "docker-compose.yml"):
-        assert "docker compose up --detach --build --wait" in page.read_text(encoding="utf-8"), page
-    # Nothing of the worker starts a program `openssl`; the machines have their own.
-    assert "openssl" not in (_ROOT / "Dockerfile").read_text(encoding="utf-8")
+def test_the_installation_page_and_the_compose_file_show_the_same_command() -> None:
+    for page in ("docs/install.md", "docker-compose.yml"):
+        assert "docker compose up --detach --build --wait" in (_ROOT / page).read_text(encoding="utf-8"), page
 
 
 @pytest.mark.parametrize("document", _DOCUMENTS, ids=lambda path: path.relative_to(_ROOT).as_posix())
-def test_commands_in_documents_have_the_options_that_are_shown(document: Path) -> None:
+def test_commands_in_pages_use_options_that_exist(document: Path) -> None:
     text = document.read_text(encoding="utf-8")
     blocks = "".join(re.findall(r"```bash\n(.*?)```", text, re.DOTALL))
     shown = re.findall(r"`wdrip ([a-z][^`\n]*)`", text) + re.findall(
@@ -136,6 +146,6 @@ def test_commands_in_documents_have_the_options_that_are_shown(document: Path) -
         assert verb in VERBS, line
         command = importlib.import_module(f"starters.{verb}").command
         if isinstance(command, click.Group):
-            command = next((command.commands[each] for each in words if each in command.commands), command)
-        known = {option for each in command.params for option in (*each.opts, *each.secondary_opts)}
+            command = next((command.commands[word] for word in words if word in command.commands), command)
+        known = {option for param in command.params for option in (*param.opts, *param.secondary_opts)}
         assert set(re.findall(r"(?<![\w-])--?[a-z][\w-]*", line)) <= {*known, "-h", "--help"}, line

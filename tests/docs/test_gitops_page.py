@@ -36,7 +36,7 @@ def test_the_manifests_fit_the_crds_and_the_models():
         assert (spec.infra.desired_capacity is None) == (spec.autoscaling is not None)
 
 
-def test_the_command_that_consents_is_the_one_that_the_status_names():
+def test_the_page_shows_the_command_that_the_status_names_to_approve_a_deletion():
     pruned = manifests()["web"]
     pruned["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z"
     waiting = node_pool_state(pruned)

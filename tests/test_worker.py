@@ -115,10 +115,10 @@ async def test_a_create_and_a_delete_by_the_real_activities(stage: Stage, cloud:
     assert not [key for key in cloud.oss.objects if stage.name in key]
 
 
-async def test_the_metrics_are_served_that_the_page_about_sizing_names(
+async def test_the_metrics_are_served_that_the_page_about_metrics_names(
     cloud: MemoryCloud, tmp_path: Path
 ) -> None:
-    page = Path(__file__).parents[1] / "docs" / "sizing.md"
+    page = Path(__file__).parents[1] / "docs" / "metrics.md"
     named = set(re.findall(r"`((?:temporal|wdrip)_\w+)`", page.read_text(encoding="utf-8")))
     # A refused call and a backup are counted in tests/activities.
     named -= {METRIC_THROTTLED_CALLS, METRIC_LAST_GOOD_BACKUP, METRIC_BACKUP_ALARMS}

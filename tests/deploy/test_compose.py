@@ -136,8 +136,8 @@ def test_docker_accepts_the_file() -> None:
 def test_default_key_file_is_in_the_mount_for_any_uid_and_is_never_generated(tmp_path: Path) -> None:
     """Without $HOME, Docker takes the home folder from the image's /etc/passwd, by uid."""
     (tmp_path / ".wdrip").mkdir()
-    readme = (_ROOT / "README.md").read_text(encoding="utf-8")
-    access = re.findall(r"```yaml\n(.*?)```", readme, re.DOTALL)[0].replace("replace-with-", "")
+    page = (_ROOT / "docs/install.md").read_text(encoding="utf-8")
+    access = re.findall(r"```yaml\n(.*?)```", page, re.DOTALL)[0].replace("replace-with-", "")
     (tmp_path / ".wdrip" / "config").write_text(access, encoding="utf-8")
     provider = WdripConfig.load(worker_environment(tmp_path)).provider()
     assert provider.encryption_key_file == tmp_path / ".wdrip" / "encryption.key"

@@ -83,8 +83,8 @@ def test_a_dump_is_read_back_as_the_same_configuration() -> None:
 @pytest.mark.parametrize(
     ("path", "value", "line"),
     [
-        ("clusterid", MISSING, "clusterid: is missing; add it as in the README's file"),
-        ("iaas.disk.size", MISSING, "iaas.disk.size: is missing; add it as in the README's file"),
+        ("clusterid", MISSING, "clusterid: is missing; add it as in docs/install.md"),
+        ("iaas.disk.size", MISSING, "iaas.disk.size: is missing; add it as in docs/install.md"),
         ("network.podCidr", "10.0.0.0/16", "network.podCidr: is unknown; did you mean `podcidr`?"),
         (
             "kubernetes.version",
@@ -242,8 +242,8 @@ def test_names_that_every_service_accepts_are_accepted(name: str) -> None:
     ("text", "line"),
     [
         ("a: [", "configuration file: is not YAML (line 1, column 5); fix the file"),
-        ("", "configuration file: has no keys; write `key: value` lines as in the README"),
-        ("- a", "configuration file: has no keys; write `key: value` lines as in the README"),
+        ("", "configuration file: has no keys; write `key: value` lines as in docs/install.md"),
+        ("- a", "configuration file: has no keys; write `key: value` lines as in docs/install.md"),
     ],
 )
 def test_what_is_no_mapping_is_refused(text: str, line: str) -> None:

@@ -168,7 +168,7 @@ def test_a_context_of_the_environment_that_is_not_there_is_named_as_such(tmp_pat
 
 def test_without_a_file_the_remedy_is_told(tmp_path: Path) -> None:
     assert refusal(tmp_path, None) == (
-        f"{tmp_path}/.wdrip/config: there is no configuration file; write it as in the README, or start "
+        f"{tmp_path}/.wdrip/config: there is no configuration file; write it as in docs/install.md, or start "
         "the local cloud with `wdrip up`"
     )
 

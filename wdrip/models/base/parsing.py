@@ -22,9 +22,9 @@ from wdrip.errors import InvalidInput, SeveralInvalid
 _FIELD_ERROR = "wdrip_refused"
 
 _NUMBER = ("must be a whole number", "write digits only, without quotes")
-_KEYS = ("must have keys below it", "indent its keys as in the README's file")
+_KEYS = ("must have keys below it", "indent its keys as in docs/install.md")
 _MESSAGES = {
-    "missing": ("is missing", "add it as in the README's file"),
+    "missing": ("is missing", "add it as in docs/install.md"),
     "string_type": ("must be text", "write a string, in quotes if it looks like a number"),
     "int_type": _NUMBER,
     "int_parsing": _NUMBER,
@@ -122,7 +122,7 @@ def read_yaml(model: type[Model], text: str, what: str) -> Model:
     except yaml.YAMLError as error:
         raise InvalidInput(what, f"is not YAML{_describe_position(error)}", "fix the file") from None
     if not isinstance(document, dict):
-        raise InvalidInput(what, "has no keys", "write `key: value` lines as in the README")
+        raise InvalidInput(what, "has no keys", "write `key: value` lines as in docs/install.md")
     return read_document(model, document)
 
 

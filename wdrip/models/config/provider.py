@@ -233,7 +233,7 @@ class WdripConfig:
             text = path.read_text(encoding="utf-8")
             mode = stat.S_IMODE(path.stat().st_mode)
         except FileNotFoundError:
-            remedy = "write it as in the README, or start the local cloud with `wdrip up`"
+            remedy = "write it as in docs/install.md, or start the local cloud with `wdrip up`"
             raise InvalidInput(str(path), "there is no configuration file", remedy) from None
         except (OSError, UnicodeDecodeError) as error:
             raise InvalidInput(str(path), f"cannot be read ({error})", "fix the file") from None

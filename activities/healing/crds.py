@@ -1,4 +1,4 @@
-"""The step that recreates the definitions of wdrip's own objects."""
+"""The step that recreates wdrip's CRDs and their objects."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -6,12 +6,11 @@ from typing import Any
 
 from activities.api.session import cluster_api
 from activities.observation.workload import read_crds, was_deleted_with_earlier_crd
-from activities.runtime.attempts import run_attempt
-from activities.runtime.step_activity import StepCall, step_activity
+from activities.runtime.attempt_activity import attempt_activity
+from activities.runtime.step_activity import StepCall
 from activities.store.index import read_stored_objects
 from activities.support.clients import Clients
 from activities.support.waiting import Pending, wait_for
-from activities.tasks import StepResult
 from wdrip.clients.errors import extract_refusal
 from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.errors import PermanentError, WdripError
@@ -21,126 +20,126 @@ from wdrip.models.observation.cluster import CrdState
 
 
 class CrdSteps:
-    """Recreates definitions and objects. It may be repeated, however far it came before."""
+    """The activity is idempotent, wherever an earlier attempt stopped."""
 
     def __init__(self, clients: Clients) -> None:
         self._clients = clients
 
-    @step_activity("restore_definitions")
-    def restore_definitions(self, task: StepCall) -> StepResult:
-        """Let the deletion of definitions finish, define missing ones, and recreate those objects of the
-        bucket's copy that are missing, or that are still being deleted with an earlier definition. All other
-        objects stay unchanged."""
-
-        def work() -> None:
-            kept = read_stored_objects(self._clients, task.record)
-            with cluster_api(self._clients, task.record) as api:
-                await_crds(api, kept)
-                if kept is not None:
-                    _make_objects(api, kept)
-
-        return run_attempt(task, work)
+    @attempt_activity("restore_definitions")
+    def restore_definitions(self, task: StepCall) -> None:
+        """Let terminating CRDs finish, and create missing ones. Then recreate each object of the stored copy
+        that is missing, or is terminating because its CRD was deleted. Other objects are not changed."""
+        stored = read_stored_objects(self._clients, task.record)
+        with cluster_api(self._clients, task.record) as api:
+            await_crds(api, stored)
+            if stored is not None:
+                _make_objects(api, stored)
 
 
-def await_crds(api: ClusterApi, kept: StoredObjects | None) -> None:
-    """Let the deletion of definitions finish, together with those of their NodePools that have a copy, and
-    define missing ones."""
+def await_crds(api: ClusterApi, stored: StoredObjects | None) -> None:
+    """Let terminating CRDs finish, including their NodePools that have a stored copy, and create missing
+    CRDs."""
     wait_for(
-        "deleted definitions to be gone",
-        lambda: _ended(api, kept),
-        "find with `kubectl get crd,nodepool -o yaml` whose finalizers block them",
+        "the deleted CRDs to be gone",
+        lambda: _finish_deletion(api, stored),
+        "run `kubectl get crd,nodepool -o yaml` to see which finalizers block them",
     )
-    wait_for("MasterSet and NodePool to be served", lambda: _served(api), "check the API server's log")
+    wait_for(
+        "MasterSet and NodePool to be served", lambda: _establish_crds(api), "check the API server's log"
+    )
 
 
-def _ended(api: ClusterApi, kept: StoredObjects | None) -> bool | Pending:
-    """Remove wdrip's finalizer from objects that are deleted with their definition; returns what else blocks
-    that."""
-    terminating = [each for each in read_crds(api) if each.terminating]
+def _finish_deletion(api: ClusterApi, stored: StoredObjects | None) -> bool | Pending:
+    """Remove wdrip's finalizer from the objects of terminating CRDs. True once the CRDs are gone."""
+    terminating = [crd for crd in read_crds(api) if crd.terminating]
     if not terminating:
         return True
-    held = []
-    for each in api.node_pools() if _are_pools(terminating) else ():
-        metadata = each["metadata"]
+    blockers = []
+    for pool in api.node_pools() if _includes_node_pool_crd(terminating) else ():
+        metadata = pool["metadata"]
         finalizers = metadata.get("finalizers") or []
         others = [finalizer for finalizer in finalizers if finalizer != resources.POOL_FINALIZER]
         # Without a copy it could not be recreated.
-        if kept is None or kept.pool(metadata["name"]) is None:
-            held.append(f"NodePool {metadata['name']}, which has no copy")
+        if stored is None or stored.pool(metadata["name"]) is None:
+            blockers.append(f"NodePool {metadata['name']}, which has no copy")
         elif len(others) < len(finalizers) and "deletionTimestamp" in metadata:
-            api.set_finalizers(each, others)
+            api.set_finalizers(pool, others)
         if others:
-            held.append(f"NodePool {metadata['name']} with {', '.join(others)}")
-    names = " and ".join(each.name for each in terminating)
-    return Pending(seen=f"{names}, blocked by {'; '.join(held)}" if held else f"{names} is being deleted")
+            blockers.append(f"NodePool {metadata['name']} with {', '.join(others)}")
+    names = " and ".join(crd.name for crd in terminating)
+    return Pending(
+        seen=f"{names}, blocked by {'; '.join(blockers)}" if blockers else f"{names} is being deleted"
+    )
 
 
-def _are_pools(definitions: list[CrdState]) -> bool:
-    return any(each.name == resources.NODE_POOL_CRD for each in definitions)
+def _includes_node_pool_crd(crds: list[CrdState]) -> bool:
+    return any(crd.name == resources.NODE_POOL_CRD for crd in crds)
 
 
-def _served(api: ClusterApi) -> bool | Pending:
-    definitions = [resources.master_set_crd(), resources.node_pool_crd()]
-    there = {each.name for each in read_crds(api) if each.uid}
-    for each in definitions:
-        if each["metadata"]["name"] not in there:
-            api.apply_crd(each)
-    missing = [name for each in definitions if not api.is_established(name := each["metadata"]["name"])]
+def _establish_crds(api: ClusterApi) -> bool | Pending:
+    """Create missing CRDs. True once all are established."""
+    crds = [resources.master_set_crd(), resources.node_pool_crd()]
+    existing = {crd.name for crd in read_crds(api) if crd.uid}
+    for crd in crds:
+        if crd["metadata"]["name"] not in existing:
+            api.apply_crd(crd)
+    missing = [name for crd in crds if not api.is_established(name := crd["metadata"]["name"])]
     return not missing or Pending(seen=f"not served yet: {', '.join(missing)}")
 
 
 def release_pool(api: ClusterApi, name: str) -> None:
-    """Release a NodePool that is being deleted, and wait until it is gone."""
+    """Remove wdrip's finalizer from a terminating NodePool, and wait until it is gone."""
 
-    def gone() -> bool | Pending:
+    def is_gone() -> bool | Pending:
         found = api.node_pool(name)
         if found is None or "deletionTimestamp" not in found["metadata"]:
             return True
-        left = [
-            each for each in found["metadata"].get("finalizers") or [] if each != resources.POOL_FINALIZER
+        remaining = [
+            finalizer
+            for finalizer in found["metadata"].get("finalizers") or []
+            if finalizer != resources.POOL_FINALIZER
         ]
-        api.set_finalizers(found, left)
-        return Pending(seen=f"it is still blocked by {', '.join(left)}" if left else "it is being deleted")
+        api.set_finalizers(found, remaining)
+        return Pending(
+            seen=f"it is still blocked by {', '.join(remaining)}" if remaining else "it is being deleted"
+        )
 
-    wait_for(f"node pool {name} to be gone", gone, "remove the finalizers with kubectl")
+    wait_for(f"node pool {name} to be gone", is_gone, "remove the finalizers with kubectl")
 
 
-def _make_objects(api: ClusterApi, kept: StoredObjects) -> None:
-    """Raises the first refusal once all other objects exist."""
+def _make_objects(api: ClusterApi, stored: StoredObjects) -> None:
+    """Recreate the stored objects. If one is refused, raises PermanentError after creating the others."""
     refusals: list[str] = []
-    with _noting_refusal(refusals):
-        api.create_if_missing("mastersets", resources.restored_manifest("MasterSet", kept.master_set))
-    definitions = read_crds(api)
-    ended = {
-        each["metadata"]["name"]
-        for each in api.node_pools()
-        if was_deleted_with_earlier_crd(definitions, each)
+    with _collect_refusal(refusals):
+        api.create_if_missing("mastersets", resources.restored_manifest("MasterSet", stored.master_set))
+    crds = read_crds(api)
+    leftovers = {
+        pool["metadata"]["name"] for pool in api.node_pools() if was_deleted_with_earlier_crd(crds, pool)
     }
-    without = sorted(name for name in ended if kept.pool(name) is None)
-    # One blocked by somebody else's finalizer does not prevent others from being recreated.
-    for each in sorted(kept.node_pools, key=lambda pool: _is_held(api, pool.name)):
-        with _noting_refusal(refusals):
-            if each.name in ended:
-                release_pool(api, each.name)
-            manifest: dict[str, Any] = resources.restored_manifest("NodePool", each)
+    without_copy = sorted(name for name in leftovers if stored.pool(name) is None)
+    # Pools that another controller's finalizer blocks come last, so that they do not delay the others.
+    for pool in sorted(stored.node_pools, key=lambda pool: _has_foreign_finalizer(api, pool.name)):
+        with _collect_refusal(refusals):
+            if pool.name in leftovers:
+                release_pool(api, pool.name)
+            manifest: dict[str, Any] = resources.restored_manifest("NodePool", pool)
             # With the finalizer as before: it has machines, so its deletion waits for them.
             manifest["metadata"]["finalizers"] = [resources.POOL_FINALIZER]
             api.create_if_missing("nodepools", manifest)
-            if each.name in kept.deleted:
-                # Deleted by a person, when its definition was established.
-                api.delete_node_pool(each.name)
+            if pool.name in stored.deleted:
+                # A user deleted it before its CRD was deleted.
+                api.delete_node_pool(pool.name)
     if refusals:
         raise PermanentError(refusals[0])
-    if without:
+    if without_copy:
         raise PermanentError(
-            f"there is no copy of {', '.join(without)}, still being deleted with an earlier "
-            "definition; save these "
-            "NodePools, remove their finalizers with kubectl, and apply them again"
+            f"there is no copy of {', '.join(without_copy)}, which the deletion of an earlier CRD is still "
+            "removing; save these NodePools, remove their finalizers with kubectl, and apply them again"
         )
 
 
 @contextmanager
-def _noting_refusal(refusals: list[str]) -> Iterator[None]:
+def _collect_refusal(refusals: list[str]) -> Iterator[None]:
     try:
         yield
     except WdripError as error:
@@ -149,6 +148,6 @@ def _noting_refusal(refusals: list[str]) -> Iterator[None]:
         refusals.append(str(error))
 
 
-def _is_held(api: ClusterApi, name: str) -> bool:
+def _has_foreign_finalizer(api: ClusterApi, name: str) -> bool:
     metadata = (api.node_pool(name) or {}).get("metadata", {})
-    return any(each != resources.POOL_FINALIZER for each in metadata.get("finalizers") or ())
+    return any(finalizer != resources.POOL_FINALIZER for finalizer in metadata.get("finalizers") or ())

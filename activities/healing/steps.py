@@ -1,4 +1,4 @@
-"""The steps that any machine may need."""
+"""The steps that apply to any machine, master or worker."""
 
 from functools import partial
 
@@ -9,16 +9,17 @@ from activities.machine.bootstrap import replace_kubelet_certificate
 from activities.machine.drain import drain
 from activities.machine.join import NodeJoiner
 from activities.machine.lookup import (
-    answers_once_up,
     await_running,
     await_status,
     cluster_tags,
     delete_and_await,
     find_machine,
     require_machine,
+    responds_after_boot,
 )
 from activities.machine.run_command import DELIVERY_TIMEOUT, run_operation
-from activities.runtime.attempts import make_attempt, run_attempt, run_attempt_on
+from activities.runtime.attempt_activity import attempt_activity
+from activities.runtime.attempts import make_attempt, run_attempt_on
 from activities.runtime.step_activity import StepCall, step_activity
 from activities.support.clients import Clients
 from activities.tasks import NodeTask, StepResult
@@ -34,164 +35,148 @@ from wdrip.models.reconcile.memory import Outcome
 from wdrip.nodes.operations import lacks_kubelet_certificate, renew_certificates, restart_services
 from wdrip.planning.pools.drain import DrainOutcome
 
-ANSWER_SECONDS = 120
-"""How long a rebooted machine may take until its Cloud Assistant answers; 20 s are usual."""
+RESPONSE_SECONDS = 120
+"""How long Cloud Assistant may take to respond after a reboot; 20 s is usual."""
 
 HEALING_DRAIN_SECONDS = 900
-"""The longest drain before a remedy: the machine is unhealthy, whatever time its pool allows for others. It
-ends before the step's own deadline, so that the result names what blocked it."""
+"""The maximum drain time before a remediation, even if the pool allows more. It is shorter than the step's
+deadline, so that the result can name what blocked the drain."""
 
 MASTER_DRAIN = DrainPolicy(timeout_seconds=300)
-"""A master's pods are mostly its own; pods that a budget still blocks after that are reported, not waited
-for."""
+"""A master runs few pods besides its own. Those that a budget still blocks after this are only reported."""
 
 
 class MachineSteps:
-    """Drains, heals and deletes machines. Every step may be repeated."""
+    """The activities that drain, heal and delete machines. All are idempotent."""
 
     def __init__(self, clients: Clients) -> None:
         self._clients = clients
-        self._joining = NodeJoiner(clients)
+        self._joiner = NodeJoiner(clients)
 
     @step_activity("drain")
     def drain(self, task: StepCall) -> StepResult:
-        """Cordon, and evict what can be evicted until the deadline; what is left is reported."""
+        """Cordon the Node and evict its pods until the deadline. Remaining pods are only reported."""
         name = self._node_name(task)
         if not name:
             return StepResult(attempts=(make_attempt(task, Outcome.DONE, "it has no Node"),))
         with cluster_api(self._clients, task.record) as api:
-            machine = self._found(task)
+            machine = self._find_machine(task)
             pool = api.node_pool(machine.node_pool) if machine and machine.node_pool else None
             policy = node_pool_state(pool).spec.drain if pool else MASTER_DRAIN
-            longest = min(policy.timeout_seconds, HEALING_DRAIN_SECONDS)
-            policy = policy.model_copy(update={"timeout_seconds": longest})
+            timeout = min(policy.timeout_seconds, HEALING_DRAIN_SECONDS)
+            policy = policy.model_copy(update={"timeout_seconds": timeout})
             try:
-                last = drain(api, name, policy)
+                result = drain(api, name, policy)
             except WdripError as error:
                 if extract_refusal(error) is None:
                     raise
                 # Temporal would retry a webhook that is down until the deadline, and all else would wait.
                 return StepResult(attempts=(make_attempt(task, Outcome.FAILED, str(error)),))
-        outcome = Outcome.DONE if last.outcome is DrainOutcome.EMPTY else Outcome.FAILED
-        blocked_by = last.blocked[0].budget if last.blocked else ""
-        # The pool's advice for a refused eviction does not apply: after this drain the machine goes anyway.
-        refusal = find_refusal(last.message)
-        detail = refusal.describe("pods were left on the Node: ") if refusal else last.message
+        outcome = Outcome.DONE if result.outcome is DrainOutcome.EMPTY else Outcome.FAILED
+        blocked_by = result.blocked[0].budget if result.blocked else ""
+        # The advice for a pool's refused eviction does not apply: the next step runs regardless.
+        refusal = find_refusal(result.message)
+        detail = refusal.describe("pods were left on the Node: ") if refusal else result.message
         return StepResult(attempts=(make_attempt(task, outcome, detail, blocked_by=blocked_by),))
 
-    @step_activity("uncordon")
-    def uncordon(self, task: StepCall) -> StepResult:
+    @attempt_activity("uncordon")
+    def uncordon(self, task: StepCall) -> None:
         """Uncordon the Node; a missing one is ignored."""
+        with cluster_api(self._clients, task.record) as api:
+            api.set_unschedulable(self._node_name(task), False)
 
-        def work() -> None:
-            with cluster_api(self._clients, task.record) as api:
-                api.set_unschedulable(self._node_name(task), False)
+    @attempt_activity("start_machine")
+    def start_machine(self, task: StepCall) -> None:
+        """Start a stopped machine, and wait until its Cloud Assistant responds."""
+        ecs, instance_id = self._ecs(task), task.act.target.instance_id
+        machine = self._require_machine(task)
+        if machine.status == "Stopped":
+            ecs.start_instance(instance_id)
+        await_running(ecs, instance_id)
 
-        return run_attempt(task, work)
+    @attempt_activity("restart_services")
+    def restart_services(self, task: StepCall) -> None:
+        """Restart containerd, the kubelet and a stopped etcd, and replace an expired kubelet certificate.
 
-    @step_activity("start_machine")
-    def start_machine(self, task: StepCall) -> StepResult:
-        """Start a stopped machine, until its Cloud Assistant answers."""
-
-        def work() -> None:
-            ecs, instance_id = self._ecs(task), task.act.target.instance_id
-            machine = self._required(task)
-            if machine.status == "Stopped":
-                ecs.start_instance(instance_id)
-            await_running(ecs, instance_id)
-
-        return run_attempt(task, work)
-
-    @step_activity("restart_services")
-    def restart_services(self, task: StepCall) -> StepResult:
-        """Restart containerd and the kubelet, and on a master an etcd that has stopped. A kubelet whose
-        certificate has expired gets another one.
-
-        A machine that starts no command has failed after a minute: the next remedy needs no answer from it.
+        Fails if the machine starts no command within a minute: the next remediation needs no response.
         """
+        machine, ecs = self._require_machine(task), self._ecs(task)
+        output = run_operation(ecs, machine.instance_id, restart_services(), start_within=DELIVERY_TIMEOUT)
+        if lacks_kubelet_certificate(output):
+            replace_kubelet_certificate(self._clients, _node_task(task, machine))
 
-        def work() -> None:
-            machine, ecs = self._required(task), self._ecs(task)
-            output = run_operation(
-                ecs, machine.instance_id, restart_services(), start_within=DELIVERY_TIMEOUT
+    @attempt_activity("renew_certificates")
+    def renew_certificates(self, task: StepCall) -> None:
+        """Renew a master's certificates, and wait until its API server uses the new one."""
+        machine, ecs = self._require_machine(task), self._ecs(task)
+        output = run_operation(ecs, machine.instance_id, renew_certificates())
+        if lacks_kubelet_certificate(output):
+            replace_kubelet_certificate(self._clients, _node_task(task, machine))
+            run_operation(ecs, machine.instance_id, renew_certificates())
+
+    @attempt_activity("reboot")
+    def reboot(self, task: StepCall) -> str:
+        """Force a reboot, since the machine's fault may prevent a clean shutdown.
+
+        Succeeds once the machine is running, even if it does not respond: then the reboot had no effect.
+        """
+        ecs, instance_id = self._ecs(task), task.act.target.instance_id
+        if self._require_machine(task).status == "Stopped":
+            ecs.start_instance(instance_id)
+        elif not activity.info().heartbeat_details:
+            # A retry, which has heartbeat details, must not interrupt the boot.
+            ecs.reboot_instance(instance_id, force=True)
+        responds = responds_after_boot(ecs, instance_id, RESPONSE_SECONDS)
+        return "" if responds else "it is running again, but its Cloud Assistant is not responding"
+
+    @attempt_activity("replace_system_disk")
+    def replace_system_disk(self, task: StepCall) -> None:
+        """Replace the system disk, and wait until Cloud Assistant responds."""
+        record, ecs, instance_id = task.record, self._ecs(task), task.act.target.instance_id
+        machine = self._require_machine(task)
+        token = names.client_token(record.uid, f"disk/{task.attempt_id}")
+        # Check what ECS would reject before the machine is stopped.
+        gigabytes = max(ecs.system_disk_gigabytes(instance_id), self._desired_disk_gigabytes(task, machine))
+        image = ecs.image(machine.image_id)
+        if image is None or image.status != "Available":
+            raise PermanentError(
+                f"its image {machine.image_id} is not available, so its disk was not replaced"
             )
-            if lacks_kubelet_certificate(output):
-                replace_kubelet_certificate(self._clients, _node(task, machine))
+        if machine.status != "Stopped":
+            ecs.stop_instance(instance_id, force=True, keep_capacity=True)
+            await_status(ecs, instance_id, "Stopped")
+        try:
+            # The token makes a retry idempotent: it only starts the machine again.
+            ecs.replace_system_disk(instance_id, machine.image_id, gigabytes, token)
+        except PermanentError:
+            ecs.start_instance(instance_id)
+            raise
+        ecs.start_instance(instance_id)
+        await_running(ecs, instance_id)
 
-        return run_attempt(task, work)
+    @attempt_activity("join_worker")
+    def join_worker(self, task: StepCall) -> None:
+        """Install the software, join the machine to its pool, and wait until its Node is Ready."""
+        machine = self._require_machine(task)
+        with cluster_api(self._clients, task.record) as api:
+            pool = api.node_pool(machine.node_pool)
+        if pool is None:
+            raise PermanentError(f"there is no node pool {machine.node_pool}")
+        self.join_and_await(task, machine.instance_id, machine.node_pool, node_pool_state(pool).spec)
 
-    @step_activity("renew_certificates")
-    def renew_certificates(self, task: StepCall) -> StepResult:
-        """Renew a master's certificates, until its API server uses the new one."""
-
-        def work() -> None:
-            machine, ecs = self._required(task), self._ecs(task)
-            output = run_operation(ecs, machine.instance_id, renew_certificates())
-            if lacks_kubelet_certificate(output):
-                replace_kubelet_certificate(self._clients, _node(task, machine))
-                run_operation(ecs, machine.instance_id, renew_certificates())
-
-        return run_attempt(task, work)
-
-    @step_activity("reboot")
-    def reboot(self, task: StepCall) -> StepResult:
-        """Restart the machine as with its reset button, since its fault may prevent a clean shutdown.
-
-        Done when the machine runs again. One that still does not answer was rebooted without effect.
-        """
-
-        def work() -> str:
-            ecs, instance_id = self._ecs(task), task.act.target.instance_id
-            if self._required(task).status == "Stopped":
-                ecs.start_instance(instance_id)
-            elif not activity.info().heartbeat_details:
-                # A repetition (known from the earlier heartbeats) must not interrupt the boot.
-                ecs.reboot_instance(instance_id, force=True)
-            answers = answers_once_up(ecs, instance_id, ANSWER_SECONDS)
-            return "" if answers else "it runs again, but its Cloud Assistant does not answer"
-
-        return run_attempt(task, work)
-
-    @step_activity("replace_system_disk")
-    def replace_system_disk(self, task: StepCall) -> StepResult:
-        """Replace the system disk by a fresh one, until the Cloud Assistant answers."""
-        return run_attempt(task, lambda: self._replace_disk(task))
-
-    @step_activity("join_worker")
-    def join_worker(self, task: StepCall) -> StepResult:
-        """Install and `kubeadm join` as a worker of the machine's pool, up to a Ready Node."""
-
-        def work() -> None:
-            machine = self._required(task)
-            with cluster_api(self._clients, task.record) as api:
-                pool = api.node_pool(machine.node_pool)
-            if pool is None:
-                raise PermanentError(f"there is no node pool {machine.node_pool}")
-            self.join_and_await(task, machine.instance_id, machine.node_pool, node_pool_state(pool).spec)
-
-        return run_attempt(task, work)
-
-    @step_activity("delete_machine")
-    def delete_machine(self, task: StepCall) -> StepResult:
+    @attempt_activity("delete_machine")
+    def delete_machine(self, task: StepCall) -> None:
         """Delete the machine with its disk, and wait until it is gone."""
+        delete_and_await(self._ecs(task), task.record, task.act.target.instance_id)
 
-        def work() -> None:
-            delete_and_await(self._ecs(task), task.record, task.act.target.instance_id)
-
-        return run_attempt(task, work)
-
-    @step_activity("delete_node")
-    def delete_node(self, task: StepCall) -> StepResult:
+    @attempt_activity("delete_node")
+    def delete_node(self, task: StepCall) -> None:
         """Delete the Node object, unless its machine exists after all."""
-
-        def work() -> None:
-            target = task.act.target
-            if self._found(task) is not None:
-                raise PermanentError(f"machine {target.instance_id} exists; its Node stays")
-            with cluster_api(self._clients, task.record) as api:
-                api.delete_node(target.node_name)
-
-        return run_attempt(task, work)
+        target = task.act.target
+        if self._find_machine(task) is not None:
+            raise PermanentError(f"machine {target.instance_id} still exists, so its Node was not deleted")
+        with cluster_api(self._clients, task.record) as api:
+            api.delete_node(target.node_name)
 
     @step_activity("tag_machines")
     def tag_machines(self, task: StepCall) -> StepResult:
@@ -209,35 +194,14 @@ class MachineSteps:
             raise PermanentError(f"machine {instance_id} is gone, or has another cluster's tags")
         instance = ecs.instance(instance_id)
         if instance is None or instance.vpc_id != record.vpc_id:
-            raise PermanentError(f"machine {instance_id} is not in the cluster's network and is not tagged")
+            raise PermanentError(f"machine {instance_id} is not in the cluster's VPC, so it was not tagged")
         role = names.ROLE_WORKER if pool else names.ROLE_MASTER
         tags = {names.TAG_ROLE: role, **({names.TAG_NODE_POOL: pool} if pool else {})}
         ecs.tag_instances([instance_id], {**cluster_tags(record), **tags})
         return f"tagged as a {role}"
 
-    def _replace_disk(self, task: StepCall) -> None:
-        record, ecs, instance_id = task.record, self._ecs(task), task.act.target.instance_id
-        machine = self._required(task)
-        token = names.client_token(record.uid, f"disk/{task.attempt_id}")
-        # Whatever ECS would reject is found out before the machine is stopped.
-        gigabytes = max(ecs.system_disk_gigabytes(instance_id), self._disk_asked_for(task, machine))
-        image = ecs.image(machine.image_id)
-        if image is None or image.status != "Available":
-            raise PermanentError(f"its image {machine.image_id} is not available; it keeps its disk")
-        if machine.status != "Stopped":
-            ecs.stop_instance(instance_id, force=True, keep_capacity=True)
-            await_status(ecs, instance_id, "Stopped")
-        try:
-            # On a repetition the token makes it the same replacement; the machine is only started once more.
-            ecs.replace_system_disk(instance_id, machine.image_id, gigabytes, token)
-        except PermanentError:
-            ecs.start_instance(instance_id)
-            raise
-        ecs.start_instance(instance_id)
-        await_running(ecs, instance_id)
-
-    def _disk_asked_for(self, task: StepCall, machine: MachineState) -> int:
-        """GiB of the system disk that the machine's pool, or else the cluster, asks for."""
+    def _desired_disk_gigabytes(self, task: StepCall, machine: MachineState) -> int:
+        """Return the system disk size that the machine's pool, or else the cluster, specifies."""
         pool = None
         if machine.node_pool:
             with cluster_api(self._clients, task.record) as api:
@@ -246,30 +210,30 @@ class MachineSteps:
         return (disk or task.record.config.iaas.disk).gigabytes
 
     def join_and_await(self, task: StepCall, instance_id: str, pool: str, spec: NodePoolSpec) -> None:
-        """Let the machine join as a worker of the pool and wait for its Ready Node."""
+        """Join the machine as a worker of the pool, and wait until its Node is Ready."""
         machine = require_machine(self._ecs(task), task.record, instance_id)
         node = NodeTask(record=task.record, machine=machine)
-        self._joining.join_worker(node, pool, spec)
+        self._joiner.join_worker(node, pool, spec)
         with cluster_api(self._clients, task.record) as api:
             await_node(api, machine.node_name)
 
     def _ecs(self, task: StepCall) -> EcsClient:
         return self._clients.ecs(task.record.provider)
 
-    def _found(self, task: StepCall) -> MachineState | None:
+    def _find_machine(self, task: StepCall) -> MachineState | None:
         return find_machine(self._ecs(task), task.record, task.act.target.instance_id)
 
-    def _required(self, task: StepCall) -> MachineState:
-        machine = self._found(task)
+    def _require_machine(self, task: StepCall) -> MachineState:
+        machine = self._find_machine(task)
         if machine is None:
             raise PermanentError(f"machine {task.act.target.instance_id} is gone")
         return machine
 
     def _node_name(self, task: StepCall) -> str:
-        """The Node that the act names, else the machine's; empty when neither exists."""
-        machine = None if task.act.target.node_name else self._found(task)
+        """Return the target's Node name, or else its machine's; empty if the machine is gone too."""
+        machine = None if task.act.target.node_name else self._find_machine(task)
         return task.act.target.node_name or (machine.node_name if machine else "")
 
 
-def _node(task: StepCall, machine: MachineState) -> NodeTask:
+def _node_task(task: StepCall, machine: MachineState) -> NodeTask:
     return NodeTask(record=task.record, machine=machine.record)

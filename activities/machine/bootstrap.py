@@ -1,7 +1,6 @@
-"""What every machine gets before it becomes a node: the software, an identity, the keys of its role.
+"""What every machine gets before it joins: the software, an identity, and the keys of its role.
 
-Each function is idempotent on the machine itself, and raises PermanentError with the last words of the
-operation's log when it failed.
+Each function is idempotent on the machine. On failure it raises PermanentError with the end of the log.
 """
 
 import hashlib
@@ -26,12 +25,12 @@ URL_SECONDS = 600
 
 
 def run(clients: Clients, task: NodeTask, operation: NodeOperation) -> str:
-    """Carry an operation out on the machine; returns its output."""
+    """Run an operation on the machine and return its output."""
     return run_operation(clients.ecs(task.record.provider), task.machine.instance_id, operation)
 
 
 def prepare_identity(clients: Clients, task: NodeTask) -> str:
-    """The machine's certificate (PEM), of a key that never leaves it."""
+    """Return the machine's certificate (PEM), whose private key never leaves the machine."""
     output = run(clients, task, operations.prepare_identity(task.machine.node_name))
     try:
         return operations.parse_certificate(output)
@@ -59,7 +58,7 @@ def install_package(clients: Clients, task: NodeTask) -> None:
 
 
 def hand_over_secrets(clients: Clients, task: HandoverTask) -> None:
-    """Put the cluster's keys on the machine, encrypted on the way to the machine's own key.
+    """Send the cluster's keys to the machine, encrypted to the machine's certificate.
 
     The encrypted archive is in the bucket only while the machine fetches it.
     """
@@ -78,7 +77,7 @@ def hand_over_secrets(clients: Clients, task: HandoverTask) -> None:
 
 
 def replace_kubelet_certificate(clients: Clients, task: NodeTask) -> None:
-    """Bring a kubelet back whose certificate has expired: a machine that was off for months."""
+    """Replace the kubelet's expired certificate, e.g. on a machine that was off for months."""
     archive = kubelet_archive(read_bundle(clients, task.record), task.machine.node_name)
     _send(clients, task, archive, prepare_identity(clients, task))
     run(clients, task, operations.restart_services())
@@ -95,6 +94,5 @@ def _send(clients: Clients, task: NodeTask, archive: bytes, certificate: str) ->
 
 
 def image_repository(config: ClusterConfig) -> str:
-    """Where kubeadm requests images: the registry's public name space `acs`, like Alibaba's own
-    components."""
+    """Return where kubeadm pulls images: the registry's public namespace `acs`, like Alibaba's components."""
     return f"{config.registry}/acs"

@@ -1,4 +1,4 @@
-"""The cluster's DNS on more than one machine."""
+"""Spreading CoreDNS over more than one machine."""
 
 from contextlib import suppress
 
@@ -12,14 +12,17 @@ from wdrip.planning.create.addons import DNS, choose_pod_to_move
 
 
 def spread_dns(clients: Clients, record: ClusterRecord) -> None:
-    """Evict one of CoreDNS' pods when all are on one Node: they were placed there when there was no other,
-    and Kubernetes moves no pod by itself. Failures are ignored; the next new master is another chance."""
+    """Evict one CoreDNS pod if all run on one Node.
+
+    They were scheduled when there was no other Node, and Kubernetes does not move pods. Failures are ignored:
+    the next new master tries again.
+    """
     with suppress(WdripError), cluster_api(clients, record) as api:
-        found = api.system_object("deployments", DNS)
-        if found is None:
+        deployment = api.system_object("deployments", DNS)
+        if deployment is None:
             return
-        pods = [objects.addon_pod(each) for each in api.list_system_pods()]
-        free = {each.name for each in api.nodes() if each.is_ready and not each.unschedulable}
-        pod = choose_pod_to_move(objects.deployment_addon(found), pods, free)
+        pods = [objects.addon_pod(pod) for pod in api.list_system_pods()]
+        schedulable = {node.name for node in api.nodes() if node.is_ready and not node.unschedulable}
+        pod = choose_pod_to_move(objects.deployment_addon(deployment), pods, schedulable)
         if pod:
             api.evict(SYSTEM, pod)

@@ -25,24 +25,23 @@ from wdrip.planning.pools.drain import (
 )
 
 ROUND_SECONDS = 3.0
-"""Pause between two rounds: pods mostly take longer to end, and budgets are updated within a second."""
+"""The pause between rounds: most pods take longer to terminate, and budgets are updated within a second."""
 
 _LIST_TRIES = 3
 
-_NAMED = 3
-"""Volumes that a message names."""
+_MAX_NAMED_VOLUMES = 3
 
 
 def drain(
     api: ClusterApi, node: str, policy: DrainPolicy, interrupted: Callable[[], bool] | None = None
 ) -> DrainRound:
-    """Cordon the Node and evict until a round is the last one; returns that round. A missing Node counts as
-    empty. An emptied Node gets some time for its volumes to be detached.
+    """Cordon the Node and evict its pods in rounds; return the last round.
 
-    The policy's time counts from when the activity was first scheduled, so that a repetition gives no more.
+    A missing Node counts as empty. An emptied Node gets some time for its volumes to be detached. The
+    policy's timeout counts from when the activity was first scheduled, so a retry does not extend it.
 
-    interrupted: makes the drain resumable. When it returns True, the round that goes on is returned; the
-    policy's time then counts from the cordon.
+    interrupted: makes the drain resumable. When it returns True, the unfinished round is returned. The
+    timeout then counts from the cordon.
     """
     since = activity.info().scheduled_time
     if interrupted is not None:
@@ -53,18 +52,18 @@ def drain(
     rejected: dict[str, str] = {}
     reported = False
     while True:
-        found = _round(api, node, policy, since, rejected)
-        if found.outcome is DrainOutcome.EMPTY:
+        round_ = _plan_round(api, node, policy, since, rejected)
+        if round_.outcome is DrainOutcome.EMPTY:
             attached = _await_detach(api, node)
-            return replace(found, attached=attached) if attached else found
-        if found.outcome is not DrainOutcome.IN_PROGRESS or (interrupted is not None and interrupted()):
-            return found
+            return replace(round_, attached=attached) if attached else round_
+        if round_.outcome is not DrainOutcome.IN_PROGRESS or (interrupted is not None and interrupted()):
+            return round_
         waiting = WaitHeartbeat(
-            waiting_for=f"{node} to be empty", since=since, until=until, seen=found.message
+            waiting_for=f"{node} to be empty", since=since, until=until, seen=round_.message
         )
         rejected = {}
-        for pod in found.evict:
-            # One eviction may take as long as an admission webhook that does not answer.
+        for pod in round_.evict:
+            # One eviction can block for as long as a hanging admission webhook.
             activity.heartbeat(waiting)
             if why := api.evict(pod.namespace, pod.name):
                 rejected[pod.full_name] = why
@@ -76,9 +75,9 @@ def drain(
 
 
 def _report_refusal(api: ClusterApi, node: str, rejected: Mapping[str, str]) -> bool:
-    """Name a webhook or policy that refuses an eviction in an Event of the Node; False if none does.
+    """Write an Event on the Node if a webhook or policy refuses an eviction; False if none does.
 
-    The step's result names it, too, but that may be hours away.
+    The step's result reports it too, but that may be hours away.
     """
     for pod, why in rejected.items():
         if (refusal := find_refusal(why)) is None:
@@ -105,15 +104,14 @@ def _report_refusal(api: ClusterApi, node: str, rejected: Mapping[str, str]) -> 
 
 
 def _await_detach(api: ClusterApi, node: str) -> str:
-    """Wait until the volumes of the evicted pods are detached; returns what is still attached at the
-    deadline."""
+    """Wait until the evicted pods' volumes are detached. Returns a message if some remain at the deadline."""
     since = datetime.now(UTC)
     until = since + DETACH_DEADLINE
     while (state := api.node(node)) is not None and state.volumes_attached:
         pods = read_pods(api, node, cached=True)
         if not count_attached_volumes(state, () if isinstance(pods, str) else pods):
             break
-        seen = f"still attached: {abbreviate_list(state.volumes_attached, _NAMED)}"
+        seen = f"still attached: {abbreviate_list(state.volumes_attached, _MAX_NAMED_VOLUMES)}"
         if datetime.now(UTC) >= until:
             return f"{DETACH_DEADLINE.total_seconds():g} s after the drain, volumes were {seen}"
         activity.heartbeat(
@@ -125,7 +123,7 @@ def _await_detach(api: ClusterApi, node: str) -> str:
     return ""
 
 
-def _round(
+def _plan_round(
     api: ClusterApi, node: str, policy: DrainPolicy, since: datetime, rejected: Mapping[str, str]
 ) -> DrainRound:
     state, pods = api.node(node), read_pods(api, node)
@@ -133,7 +131,7 @@ def _round(
         return DrainRound(DrainOutcome.GAVE_UP, message=pods)
     return plan_drain(
         pods,
-        _budgets(api),
+        _read_budgets(api),
         policy,
         since,
         datetime.now(UTC),
@@ -143,9 +141,9 @@ def _round(
 
 
 def read_pods(api: ClusterApi, node: str, *, cached: bool = False) -> list[PodState] | str:
-    """The Node's pods, or the error if a healthy API server keeps failing to list them.
+    """Return the Node's pods, or the error message if a healthy API server keeps failing to list them.
 
-    That is not raised: all other steps would wait while Temporal retries this one.
+    The error is not raised, because all other steps would wait while Temporal retries this one.
     """
     for tries in range(1, _LIST_TRIES + 1):
         try:
@@ -156,11 +154,12 @@ def read_pods(api: ClusterApi, node: str, *, cached: bool = False) -> list[PodSt
             failure = str(error)
         if tries < _LIST_TRIES:
             pause(ROUND_SECONDS)
-    return f"its pods are unknown: {failure}"
+    return f"its pods could not be listed: {failure}"
 
 
-def _budgets(api: ClusterApi) -> list[BudgetState]:
-    """Empty if they cannot be listed: they only order the evictions, and the API server enforces them."""
+def _read_budgets(api: ClusterApi) -> list[BudgetState]:
+    """Return the budgets; none if the list fails. They only order the evictions: the API server enforces
+    them."""
     try:
         return [objects.budget_state(budget) for budget in api.list_budgets()]
     except UnreachableError:

@@ -1,4 +1,4 @@
-"""etcd's members as its machines report them, and commands on a healthy member."""
+"""Reading etcd's members from the masters, and running commands on a healthy member."""
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -14,41 +14,36 @@ from wdrip.models.observation.cluster import MachineState
 from wdrip.models.reconcile.members import EtcdMember, Health
 from wdrip.models.reconcile.memory import CertificateEnd
 from wdrip.nodes.certificate_report import parse_earliest_expiry
-from wdrip.nodes.etcd_operations import (
-    check_etcd_data,
-    compare_etcd_data,
-    data_is_gone,
-    list_etcd_members,
-)
+from wdrip.nodes.etcd_operations import check_etcd_data, compare_etcd_data, data_is_gone, list_etcd_members
 from wdrip.nodes.etcd_report import has_several_leaders, read_hashes, read_report
 from wdrip.nodes.launcher import NodeOperation
 from wdrip.planning.etcd.consistency import find_differing_members
 from wdrip.planning.etcd.quorum import choose_report, describe_disagreement, describe_split, has_quorum
 from wdrip.planning.topology import belongs
 
-LOOK_SECONDS = 20
-"""How long one machine may take to list the members: a healthy one takes one second."""
+QUERY_SECONDS = 20
+"""How long one master may take to list the members; a healthy one takes a second."""
 
-MOST_ASKED_AT_ONCE = 7
-"""The most masters that a cluster may have."""
+MAX_PARALLEL_QUERIES = 7
+"""The largest recommended number of masters."""
 
 
 @dataclass(frozen=True)
 class MasterReports:
-    """The answers of the masters' Cloud Assistants."""
+    """What the masters reported through Cloud Assistant."""
 
     members: tuple[EtcdMember, ...] | None = None
-    """None: no master lists them."""
+    """None if no master listed them."""
     machines: tuple[str, ...] = ()
-    """Ids of those that answered at all. While etcd has its quorum, not all are queried."""
+    """Instance ids of the masters that responded. While etcd has a quorum, not all are queried."""
     certificates: Mapping[str, CertificateEnd] = field(default_factory=dict)
     """By instance id, of those that reported one."""
     refused: str = ""
-    """Why the cloud did not pass every query on; otherwise empty."""
+    """Why the cloud rejected a query; otherwise empty."""
     disagreement: str = ""
-    """Which of the queried masters contradict the believed one; otherwise empty."""
+    """Which masters contradict the chosen report; otherwise empty."""
     split: str = ""
-    """Which of them belong to different clusters of etcd: then none is believed. Otherwise empty."""
+    """Which masters belong to different etcd clusters, so that no report is trusted; otherwise empty."""
 
 
 @dataclass(frozen=True)
@@ -59,7 +54,6 @@ class Membership:
     machines: tuple[MachineState, ...]
 
     def member_on(self, instance_id: str) -> EtcdMember | None:
-        """The member of that machine."""
         return next(
             (
                 member
@@ -71,8 +65,8 @@ class Membership:
         )
 
     def healthy_voters(self, besides: Iterable[str] = ()) -> list[tuple[MachineState, EtcdMember]]:
-        """Healthy voters on running machines, the leader first, without the members of those ids."""
-        left_out = frozenset(besides)
+        """Return the healthy voters on running machines, the leader first. besides: member ids to omit."""
+        omitted = frozenset(besides)
         found = [
             (machine, member)
             for machine in self.machines
@@ -81,9 +75,9 @@ class Membership:
             and machine.status == "Running"
             and not member.learner
             and member.health is Health.HEALTHY
-            and member.id not in left_out
+            and member.id not in omitted
         ]
-        return sorted(found, key=lambda each: (not each[1].leader, each[0].instance_id))
+        return sorted(found, key=lambda item: (not item[1].leader, item[0].instance_id))
 
 
 def query_masters(
@@ -94,77 +88,77 @@ def query_masters(
     *,
     at_once: bool = False,
 ) -> MasterReports:
-    """What the masters report of etcd's members.
+    """Ask the masters for etcd's members.
 
-    The oldest machine first: a joining master has no etcd yet, or a learner, which takes seconds to reject a
-    query. Unless that machine reports a quorum, the others are queried as well: it may be the isolated one.
-    So they are when it reports several leaders: one may lead a cluster of its own.
-    For members that do not answer, their own machines are queried whether they still have their data.
+    The oldest is asked first: a joining master has no etcd yet, or a learner, which takes seconds to reject a
+    query. The others are asked if it reports no quorum (it may be isolated) or several leaders (one may lead
+    its own cluster). The machines of unhealthy members are checked for their data directory.
 
-    also: instance ids of masters to query in any case, e.g. for certificates. joined: of those that once
-    had a Node. If the oldest lists no member of two of them, they may have a quorum of their own.
-    at_once: one is suspected of being cut off, so all are queried together: each report then takes seconds.
+    also: instance ids of masters to query in any case, e.g. for certificates. joined: those that once had a
+    Node; if the oldest lists no member for two of them, they may have their own quorum. at_once: query all in
+    parallel, because one is probably isolated and each report then takes seconds.
     """
-    running = [each for each in machines if each.role == names.ROLE_MASTER and each.status == "Running"]
-    masters = sorted(running, key=lambda each: (each.created, each.instance_id))
-    urls = [names.etcd_client_url(each.private_ip) for each in masters if each.private_ip]
-    answering: list[str] = []
+    running = [
+        machine for machine in machines if machine.role == names.ROLE_MASTER and machine.status == "Running"
+    ]
+    masters = sorted(running, key=lambda machine: (machine.created, machine.instance_id))
+    urls = [names.etcd_client_url(machine.private_ip) for machine in masters if machine.private_ip]
+    responding: list[str] = []
     certificates: dict[str, CertificateEnd] = {}
     refusals: list[str] = []
     several_leaders: list[bool] = []
 
-    def asked(machine: MachineState) -> tuple[EtcdMember, ...] | None:
-        found = query_machine(ecs, machine.instance_id, list_etcd_members(urls), LOOK_SECONDS)
-        if found.answered:
-            answering.append(machine.instance_id)
-        if found.refused:
-            refusals.append(found.refused)
-        if found.output is None:
+    def query(machine: MachineState) -> tuple[EtcdMember, ...] | None:
+        result = query_machine(ecs, machine.instance_id, list_etcd_members(urls), QUERY_SECONDS)
+        if result.answered:
+            responding.append(machine.instance_id)
+        if result.refused:
+            refusals.append(result.refused)
+        if result.output is None:
             return None
-        if certificate := parse_earliest_expiry(found.output, clock.now()):
+        if certificate := parse_earliest_expiry(result.output, clock.now()):
             certificates[machine.instance_id] = certificate
-        several_leaders.append(has_several_leaders(found.output))
-        return read_report(found.output)
+        several_leaders.append(has_several_leaders(result.output))
+        return read_report(result.output)
 
     first = masters if at_once else masters[:1]
-    lists = run_parallel([partial(asked, machine) for machine in first], MOST_ASKED_AT_ONCE)
-    quorate = any(each and has_quorum(each) for each in lists)
-    listed = [member for each in lists for member in each or ()]
-    former = [each for each in masters if each.instance_id in joined]
-    unlisted = [each for each in former if not any(belongs(member, each) for member in listed)]
-    doubted = not quorate or len(unlisted) > 1 or any(several_leaders)
-    others = [each for each in masters[len(first) :] if doubted or each.instance_id in also]
-    lists += run_parallel([partial(asked, each) for each in others], MOST_ASKED_AT_ONCE)
-    reports = dict(zip((each.instance_id for each in (*first, *others)), lists, strict=True))
-    heard, refused = tuple(sorted(answering)), next(iter(refusals), "")
+    lists = run_parallel([partial(query, machine) for machine in first], MAX_PARALLEL_QUERIES)
+    quorum_holds = any(report and has_quorum(report) for report in lists)
+    listed = [member for report in lists for member in report or ()]
+    once_joined = [machine for machine in masters if machine.instance_id in joined]
+    unlisted = [machine for machine in once_joined if not any(belongs(member, machine) for member in listed)]
+    ask_all = not quorum_holds or len(unlisted) > 1 or any(several_leaders)
+    others = [machine for machine in masters[len(first) :] if ask_all or machine.instance_id in also]
+    lists += run_parallel([partial(query, machine) for machine in others], MAX_PARALLEL_QUERIES)
+    reports = dict(zip((machine.instance_id for machine in (*first, *others)), lists, strict=True))
+    responded, refused = tuple(sorted(responding)), next(iter(refusals), "")
     if split := describe_split(reports):
-        return MasterReports(None, heard, certificates, refused, split=split)
+        return MasterReports(None, responded, certificates, refused, split=split)
     members = choose_report(lists)
     if members is not None:
-        members = _with_losses(ecs, members, masters)
-    return MasterReports(members, heard, certificates, refused, describe_disagreement(reports))
+        members = _mark_lost_data(ecs, members, masters)
+    return MasterReports(members, responded, certificates, refused, describe_disagreement(reports))
 
 
 def read_members(ecs: EcsClient, machines: Sequence[MachineState]) -> tuple[EtcdMember, ...] | None:
-    """The members, from a master that reports a quorum, else from the oldest that lists them; None when none
-    does.
+    """Return the members from the most reliable report; None if no master lists them.
 
-    Raises TemporaryError when none reports a quorum, and the cloud did not let wdrip ask them all.
+    Raises TemporaryError if none reports a quorum and the cloud rejected a query.
     """
-    heard = query_masters(ecs, machines)
-    if heard.refused and not has_quorum(heard.members or ()):
-        raise TemporaryError(f"the masters cannot be asked for etcd's members: {heard.refused}")
-    return heard.members
+    reports = query_masters(ecs, machines)
+    if reports.refused and not has_quorum(reports.members or ()):
+        raise TemporaryError(f"the masters cannot be asked for etcd's members: {reports.refused}")
+    return reports.members
 
 
 def different_members(ecs: EcsClient, etcd: Membership) -> tuple[str, ...] | None:
-    """Ids of the members whose data differs from that of most, in two comparisons; None when no master
-    compares them."""
+    """Return the ids of members whose data differs from the majority's, confirmed by a second comparison;
+    None if the comparison failed."""
     found: frozenset[str] = frozenset()
-    well = etcd.healthy_voters()
-    operation = compare_etcd_data([member.client_url for _, member in well])
+    healthy = etcd.healthy_voters()
+    operation = compare_etcd_data([member.client_url for _, member in healthy])
     for _ in range(2):
-        output = query_machine(ecs, well[0][0].instance_id, operation, LOOK_SECONDS).output
+        output = query_machine(ecs, healthy[0][0].instance_id, operation, QUERY_SECONDS).output
         hashes = None if output is None else read_hashes(output)
         if hashes is None:
             return None
@@ -174,34 +168,34 @@ def different_members(ecs: EcsClient, etcd: Membership) -> tuple[str, ...] | Non
     return tuple(sorted(found))
 
 
-def _with_losses(
+def _mark_lost_data(
     ecs: EcsClient, members: Sequence[EtcdMember], masters: Sequence[MachineState]
 ) -> tuple[EtcdMember, ...]:
-    """The members; those whose machine reports that the data is gone are marked."""
+    """Set `data_missing` on the unhealthy members whose machine has no data directory."""
 
-    def looked(member: EtcdMember) -> EtcdMember:
-        machine = next((each for each in masters if belongs(member, each)), None)
+    def check_data(member: EtcdMember) -> EtcdMember:
+        machine = next((master for master in masters if belongs(member, master)), None)
         if not member.started or member.health is Health.HEALTHY or machine is None:
             return member
-        output = query_machine(ecs, machine.instance_id, check_etcd_data(), LOOK_SECONDS).output
+        output = query_machine(ecs, machine.instance_id, check_etcd_data(), QUERY_SECONDS).output
         return member.model_copy(update={"data_missing": output is not None and data_is_gone(output)})
 
-    return tuple(run_parallel([partial(looked, each) for each in members], len(members)))
+    return tuple(run_parallel([partial(check_data, member) for member in members], len(members)))
 
 
-def membership(ecs: EcsClient, machines: Sequence[MachineState]) -> Membership:
-    """The membership. Raises PermanentError when no master lists it."""
+def read_membership(ecs: EcsClient, machines: Sequence[MachineState]) -> Membership:
+    """Read the members. Raises PermanentError if no master lists them."""
     members = read_members(ecs, machines)
     if members is None:
         raise PermanentError("no master lists etcd's members; its quorum may be lost")
     return Membership(members, tuple(machines))
 
 
-def on_a_member(
+def run_on_voter(
     ecs: EcsClient, etcd: Membership, operation: NodeOperation, besides: Iterable[str] = ()
 ) -> str:
-    """Carry the operation out on a healthy voter. Raises PermanentError when there is none."""
-    well = etcd.healthy_voters(besides)
-    if not well:
+    """Run the operation on a healthy voter. Raises PermanentError if there is none."""
+    healthy = etcd.healthy_voters(besides)
+    if not healthy:
         raise PermanentError("etcd has no healthy voter to run the command on")
-    return run_operation(ecs, well[0][0].instance_id, operation)
+    return run_operation(ecs, healthy[0][0].instance_id, operation)

@@ -1,4 +1,4 @@
-"""From a running machine to a node: the part that masters, workers and healed machines share."""
+"""Joining a running machine to the cluster: the part that masters and workers share."""
 
 from functools import partial
 
@@ -15,14 +15,16 @@ from wdrip.nodes.launcher import NodeOperation
 
 
 class NodeJoiner:
-    """Carries out the operations of a join. Each is idempotent on the machine itself."""
+    """Runs the operations of a join. Each is idempotent on the machine."""
 
     def __init__(self, clients: Clients) -> None:
         self._clients = clients
 
     def prepare(self, node: NodeTask, secrets_key: str = "") -> None:
-        """Install the software, and put the keys of its role on the machine: the cluster's own, or those
-        under another key of the bucket."""
+        """Install the software and send the keys of the machine's role.
+
+        secrets_key: the bucket key of the secrets to send; empty for the cluster's own.
+        """
         run_both(
             partial(bootstrap.install_package, self._clients, node),
             partial(self._hand_over, node, secrets_key),
@@ -36,68 +38,48 @@ class NodeJoiner:
         bootstrap.hand_over_secrets(self._clients, handover)
 
     def join_control_plane(self, node: NodeTask) -> None:
-        """`kubeadm join` as a master, and the pod network. The keys are handed over again: the certificate
-        that the machine shows the API server is valid for an hour."""
+        """Run `kubeadm join` for a master, and configure the pod network. The keys are sent again, because
+        the machine's client certificate for the join is valid for only an hour."""
         self.prepare(node)
-        config = join_config(
-            JoinInput(node.record.kubernetes_version, _identity(node, None), control_plane=True)
-        )
+        record, machine = node.record, node.machine
+        config = join_config(JoinInput(record.kubernetes_version, _identity(node), control_plane=True))
+        endpoint = names.endpoint_name(record.name), record.endpoints.private
         self._join(
-            node,
-            operations.join_control_plane(
-                config,
-                node.machine.node_name,
-                names.endpoint_name(node.record.name),
-                node.record.endpoints.private,
-                node.machine.private_ip,
-            ),
+            node, operations.join_control_plane(config, machine.node_name, *endpoint, machine.private_ip)
         )
 
     def join_worker(self, node: NodeTask, pool: str, spec: NodePoolSpec) -> None:
-        """Install and `kubeadm join` as a worker of a pool, and the pod network."""
+        """Install the software, join the machine to the pool, and configure the pod network."""
         self.prepare(node)
-        config = join_config(
-            JoinInput(node.record.kubernetes_version, _identity(node, (pool, spec)), control_plane=False)
-        )
-        self._join(
-            node,
-            operations.join_worker(
-                config,
-                node.machine.node_name,
-                names.endpoint_name(node.record.name),
-                node.record.endpoints.private,
-            ),
-        )
+        record, identity = node.record, _identity(node, pool, spec)
+        config = join_config(JoinInput(record.kubernetes_version, identity, control_plane=False))
+        endpoint = names.endpoint_name(record.name), record.endpoints.private
+        self._join(node, operations.join_worker(config, node.machine.node_name, *endpoint))
 
     def run(self, node: NodeTask, operation: NodeOperation) -> str:
-        """Carry an operation out on the machine; returns its output."""
+        """Run an operation on the machine and return its output."""
         return bootstrap.run(self._clients, node, operation)
 
     def _join(self, node: NodeTask, join: NodeOperation) -> None:
         if not node.record.config.network.is_ours:
             self.run(node, join)
             return
-        self._join_with_network(node, join)
-
-    def _join_with_network(self, node: NodeTask, join: NodeOperation) -> None:
-        """The kubelet reports a Node that has its network at once, and one that lacks it some ten seconds
-        later: so the network is prepared in parallel."""
+        # In parallel with the join: a kubelet that starts without its network is Ready ten seconds later.
         name, pod_cidr = node.machine.node_name, str(node.record.config.network.podcidr)
         prepared = operations.configure_pod_network(name, pod_cidr, deadline_seconds=0)
         run_parallel([partial(self.run, node, join), partial(self.run, node, prepared)], 2)
         self.run(node, operations.configure_pod_network(name, pod_cidr))
 
 
-def _identity(node: NodeTask, pool: tuple[str, NodePoolSpec] | None) -> NodeIdentity:
-    """How the machine enters the cluster; for a pool, with the pool's settings for its Nodes."""
-    name, spec = pool or ("", None)
+def _identity(node: NodeTask, pool: str = "", spec: NodePoolSpec | None = None) -> NodeIdentity:
+    """Return the name, labels and taints with which the machine registers its Node."""
     return NodeIdentity(
         name=node.machine.node_name,
         ip=node.machine.private_ip,
         provider_id=names.provider_id(node.record.region, node.machine.instance_id),
         kubelet_arguments=spec.kubelet_arguments if spec else {},
         labels={
-            **({**spec.labels, names.TAG_NODE_POOL: name} if spec else {}),
+            **({**spec.labels, names.TAG_NODE_POOL: pool} if spec else {}),
             REGION: node.record.region,
             ZONE: node.machine.zone_id,
         },

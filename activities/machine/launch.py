@@ -11,10 +11,10 @@ from wdrip.models.cluster.record import ClusterRecord, InfrastructureOutputs
 
 
 def read_outputs(clients: Clients, record: ClusterRecord) -> InfrastructureOutputs:
-    """The outputs of the cluster's stack for its machines. Raises PermanentError when the stack is gone."""
+    """Return the outputs of the cluster's stack. Raises PermanentError if the stack is gone."""
     stack = clients.ros(record.provider).stack(record.stack_id)
     if stack is None or stack.deleted:
-        raise PermanentError(f"stack {record.stack_id} is gone; without it there is no network")
+        raise PermanentError(f"stack {record.stack_id} is gone, and with it the cluster's network")
     return parse_stack_outputs(stack.stack_id, stack.outputs)
 
 
@@ -26,10 +26,9 @@ def run_master(
     tags: Mapping[str, str],
     client_token: str,
 ) -> str:
-    """Request a master's machine in that zone, with the cluster's own tags in addition to `tags`; returns its
-    id.
+    """Launch a master's machine in the zone, with `tags` and the cluster's tags, and return its id.
 
-    The same client token gives the same machine. Raises what `EcsClient.run_instance` raises.
+    The same client token returns the same machine. Raises what `EcsClient.run_instance` raises.
     """
     iaas = record.config.iaas
     return clients.ecs(record.provider).run_instance(

@@ -1,4 +1,4 @@
-"""Carrying out a `NodeOperation` on a machine through Cloud Assistant, to its end."""
+"""Running a `NodeOperation` on a machine through Cloud Assistant."""
 
 import re
 from collections.abc import Mapping
@@ -22,30 +22,30 @@ from wdrip.nodes.launcher import NodeOperation, launch
 from wdrip.security.redaction import redact
 
 LAUNCHER_SECONDS = 50
-"""How long the launcher waits on the machine: most operations have ended by then, without another command,
-and the total stays within the 60 s that Cloud Assistant gives a command by default."""
+"""How long the launcher script waits for the operation. Most end by then and need no second command, and the
+total stays within Cloud Assistant's default timeout of 60 s."""
 COMMAND_SECONDS = LAUNCHER_SECONDS + 10
 
 DELIVERY_TIMEOUT = timedelta(seconds=60)
 """How long Cloud Assistant tries to deliver a command to a running machine before it gives up."""
 
-BEGUN_SECONDS = 10
-"""How soon a healthy machine has started a command; two seconds are usual. An observation waits no longer for
-a silent one: while a control plane is down, each observation waits for every master."""
+START_SECONDS = 10
+"""How long a query waits for its command to start; two seconds is usual. It must be short, because during an
+outage each observation waits for every master."""
 
-SHORTEST_COMMAND_SECONDS = 10
-"""The least that Cloud Assistant allows a command (RunCommand, Timeout)."""
+MIN_COMMAND_SECONDS = 10
+"""The minimum `Timeout` that RunCommand accepts."""
 
 LOG_TAIL_LENGTH = 160
-"""Characters of the end of a failed operation's log that go into the failure; the log is kept apart."""
+"""How many characters from the end of a log go into an error message. The whole log is stored separately."""
 
 _TRAP = re.compile(r"ERROR: line \d+: exit code \d+ from: ")
 """The line of the scripts' ERR trap, which names a command but not why it failed."""
 _TRAP_BYTES = 120
 _CONTEXT_BYTES = 300
-"""Earlier lines are quoted with a reason up to this length."""
+"""Earlier log lines are added to a failure's reason up to this length."""
 
-_LOOK = "check the machine's log under /var/lib/wdrip/operations"
+_CHECK_LOG = "check the machine's log under /var/lib/wdrip/operations"
 
 _TRANSFERS: Mapping[int, str] = {ExitCode.DOWNLOAD_FAILED: "download", ExitCode.UPLOAD_FAILED: "upload"}
 """Exit codes that are retried with a new URL, with their meaning."""
@@ -64,43 +64,43 @@ class QueryResult:
     """The result of a quick query of a machine."""
 
     answered: bool
-    """Whether the machine started the query, which is a sign of life."""
+    """True if the machine started the command, which shows that it is alive."""
     output: str | None = None
     """None: the query failed, or did not end in time."""
     refused: str = ""
-    """Why the cloud passed it on to no machine: then silence says nothing of this one. Otherwise empty."""
+    """Why the cloud rejected the command, which says nothing about the machine; otherwise empty."""
 
 
 def run_operation(
     ecs: EcsClient, instance_id: str, operation: NodeOperation, start_within: timedelta | None = None
 ) -> str:
-    """Run `operation` on the machine, or attach to its run, until it ends; returns its output.
+    """Run `operation` on the machine, or attach to it if it is running, and return its output when it ends.
 
-    start_within: how long, since the activity was scheduled, to try a machine that starts no command;
-    None: until the activity's deadline.
+    start_within: how long after the activity was scheduled to give up on a machine that starts no command;
+    None: at the activity's deadline.
 
-    Raises PermanentError with the script's own reason and the command that prints its log when it
-    failed, when no command was started or the activity's deadline passed; TemporaryError when the machine or
-    its Cloud Assistant did not answer.
+    Raises PermanentError if the script fails (with its reason and the command that prints its log), no
+    command starts, or the deadline passes. Raises TemporaryError if the machine or Cloud Assistant does not
+    respond.
     """
-    silence = _Silence(f"{operation.name} on {instance_id}", start_within)
+    timer = _StartTimer(f"{operation.name} on {instance_id}", start_within)
     while True:
         try:
-            result = _once(ecs, instance_id, operation, silence)
+            result = _run_launcher(ecs, instance_id, operation, timer)
         except ThrottledError as error:
             if start_within is None:
                 raise
-            # The cloud did not ask the machine, whose time must not pass meanwhile.
-            check_deadline(silence.what, str(error), _LOOK)
+            # The command never reached the machine, so this time must not count against it.
+            check_deadline(timer.what, str(error), _CHECK_LOG)
             pause(error.retry_after or 0)
-            silence.broken()
+            timer.reset()
             continue
         except TemporaryError as error:
-            silence.check(str(error))
+            timer.check(str(error))
             raise
         if result.exit_code is None:
             reason = f"{result.error_code or result.status} {result.error_info}".strip()
-            silence.check(reason)
+            timer.check(reason)
             raise TemporaryError(f"{operation.name} on {instance_id}: {reason}")
         if result.exit_code == 0:
             return result.output
@@ -116,23 +116,23 @@ def run_operation(
         message = ": ".join(
             filter(None, (f"{operation.name} on {instance_id}", problem, failure_reason(result.output)))
         )
-        raise PermanentError(located(message, operation.name, result.output))
+        raise PermanentError(with_stored_log(message, operation.name, result.output))
 
 
 def start_unattended(ecs: EcsClient, instance_id: str, operation: NodeOperation) -> None:
-    """Fire and forget: start an operation on the machine; failures are ignored."""
+    """Start an operation on the machine without waiting for it. Failures are ignored."""
     with suppress(WdripError):
-        _command(ecs, instance_id, operation, LAUNCHER_SECONDS, COMMAND_SECONDS)
+        _send_launcher(ecs, instance_id, operation, LAUNCHER_SECONDS, COMMAND_SECONDS)
 
 
 def query_machine(ecs: EcsClient, instance_id: str, operation: NodeOperation, seconds: int) -> QueryResult:
-    """The result of a quick read-only operation within `seconds`, if it starts within BEGUN_SECONDS."""
+    """Run a quick read-only operation. Waits START_SECONDS for it to start, and `seconds` in all."""
     now = monotonic()
-    until, begun_until = now + seconds, now + min(seconds, BEGUN_SECONDS)
+    until, start_by = now + seconds, now + min(seconds, START_SECONDS)
     answered = False
     try:
-        invocation = _command(ecs, instance_id, operation, seconds, max(seconds, SHORTEST_COMMAND_SECONDS))
-        while monotonic() < (until if answered else begun_until):
+        invocation = _send_launcher(ecs, instance_id, operation, seconds, max(seconds, MIN_COMMAND_SECONDS))
+        while monotonic() < (until if answered else start_by):
             result = ecs.command_result(invocation, instance_id)
             answered = answered or (result is not None and result.started)
             if result is not None and result.finished:
@@ -146,48 +146,50 @@ def query_machine(ecs: EcsClient, instance_id: str, operation: NodeOperation, se
     return QueryResult(answered)
 
 
-class _Silence:
-    """How long a machine has started none of an activity's commands."""
+class _StartTimer:
+    """Limits how long a machine may go without starting any of an activity's commands."""
 
     def __init__(self, what: str, limit: timedelta | None) -> None:
         self.what = what
         self._limit = limit
-        self._heard = activity.info().scheduled_time
+        self._since = activity.info().scheduled_time
 
-    def broken(self) -> None:
-        """The machine has started a command, or could not be asked until now."""
-        self._heard = datetime.now(UTC)
+    def reset(self) -> None:
+        """Restart the timer: the machine has started a command, or could not be asked until now."""
+        self._since = datetime.now(UTC)
 
     def check(self, seen: str) -> None:
-        """Raise PermanentError when it has lasted for too long."""
-        if self._limit is not None and datetime.now(UTC) - self._heard >= self._limit:
+        """Raise PermanentError if the limit has passed."""
+        if self._limit is not None and datetime.now(UTC) - self._since >= self._limit:
             seconds = self._limit.total_seconds()
             raise PermanentError(
                 f"{self.what}: Cloud Assistant did not start it within {seconds:.0f} s; last seen: {seen}"
             )
 
 
-def _once(ecs: EcsClient, instance_id: str, operation: NodeOperation, silence: _Silence) -> CommandResult:
-    """Launch, or attach, and wait for the launcher's report."""
-    invocation = _command(ecs, instance_id, operation, LAUNCHER_SECONDS, COMMAND_SECONDS)
+def _run_launcher(
+    ecs: EcsClient, instance_id: str, operation: NodeOperation, timer: _StartTimer
+) -> CommandResult:
+    """Launch or attach to the operation, and wait for the launcher's result."""
+    invocation = _send_launcher(ecs, instance_id, operation, LAUNCHER_SECONDS, COMMAND_SECONDS)
 
-    def finished() -> CommandResult | Pending:
+    def poll() -> CommandResult | Pending:
         result = ecs.command_result(invocation, instance_id)
         if result is not None and result.started:
-            silence.broken()
+            timer.reset()
         if result is not None and result.finished:
             return result
         seen = "not delivered yet" if result is None else f"{result.status}: {_last_line(result.output)}"
-        silence.check(seen)
+        timer.check(seen)
         return Pending(seen=seen)
 
-    return wait_for(f"{operation.name} on {instance_id}", finished, _LOOK)
+    return wait_for(f"{operation.name} on {instance_id}", poll, _CHECK_LOG)
 
 
-def _command(
+def _send_launcher(
     ecs: EcsClient, instance_id: str, operation: NodeOperation, wait_seconds: int, timeout_seconds: int
 ) -> str:
-    """Launch; returns the id of the invocation."""
+    """Send the launcher, and return the invocation id."""
     return ecs.run_command(
         instance_id,
         launch(operation, wait_seconds),
@@ -199,33 +201,30 @@ def _command(
 
 
 def _check_deadline(operation: NodeOperation, instance_id: str, log: str) -> None:
-    """Raise PermanentError, with the log so far kept, when the activity's deadline has passed."""
+    """If the activity's deadline has passed, store the log so far and raise PermanentError."""
     try:
-        check_deadline(f"{operation.name} on {instance_id}", log_tail(log), _LOOK)
+        check_deadline(f"{operation.name} on {instance_id}", log_tail(log), _CHECK_LOG)
     except PermanentError as error:
-        raise PermanentError(located(str(error), operation.name, log)) from None
+        raise PermanentError(with_stored_log(str(error), operation.name, log)) from None
 
 
-def describe_failure(words: str, subject: str, log: str) -> str:
-    """What went wrong, the end of the log that shows it, and the command that prints the log.
-
-    subject: part of the log's ID.
-    """
-    return located(f"{words}: {log_tail(log)}", subject, log)
+def describe_failure(message: str, subject: str, log: str) -> str:
+    """Return the message, the log's end, and the command that prints the log. subject: part of its ID."""
+    return with_stored_log(f"{message}: {log_tail(log)}", subject, log)
 
 
-def located(words: str, subject: str, log: str) -> str:
-    """Store the log; returns the message with the command that prints it."""
-    return append_log_reference(words, store_log(subject, log)) if log.strip() else words
+def with_stored_log(message: str, subject: str, log: str) -> str:
+    """Store the log, and return the message with the command that prints it."""
+    return append_log_reference(message, store_log(subject, log)) if log.strip() else message
 
 
 def failure_reason(log: str) -> str:
-    """Why a script failed, in its own words: without secrets, on one line, in QUOTE_BYTES at most.
+    """Extract why a script failed from its log: without secrets, on one line, in at most QUOTE_BYTES.
 
-    That is its last `ERROR:` line, after as many of the lines before it as fit: after the ERR trap's line,
-    they are the failing program's output.
+    That is the last `ERROR:` line and as many preceding lines as fit. If it comes from the ERR trap, those
+    are the output of the failed command.
     """
-    lines = [each.strip() for each in redact(log).splitlines() if each.strip()]
+    lines = [line.strip() for line in redact(log).splitlines() if line.strip()]
     errors = [number for number, line in enumerate(lines) if line.startswith("ERROR:")]
     # What follows is the script's cleanup.
     lines = lines[: errors[-1] + 1] if errors else lines
@@ -244,15 +243,15 @@ def failure_reason(log: str) -> str:
 
 
 def log_tail(log: str) -> str:
-    """The last lines of a log, as many as fit into LOG_TAIL_LENGTH, without secrets, on one line."""
-    lines = [each.strip() for each in redact(log).splitlines() if each.strip()]
-    words = ""
+    """Return the last lines of a log that fit into LOG_TAIL_LENGTH, without secrets, on one line."""
+    lines = [line.strip() for line in redact(log).splitlines() if line.strip()]
+    tail = ""
     for line in reversed(lines):
-        longer = f"{line} / {words}" if words else line
-        if words and len(longer) > LOG_TAIL_LENGTH:
+        longer = f"{line} / {tail}" if tail else line
+        if tail and len(longer) > LOG_TAIL_LENGTH:
             break
-        words = longer
-    return words[-LOG_TAIL_LENGTH:]
+        tail = longer
+    return tail[-LOG_TAIL_LENGTH:]
 
 
 def _last_line(log: str) -> str:

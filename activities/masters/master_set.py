@@ -1,4 +1,4 @@
-"""The MasterSet as a person's request changes it."""
+"""Writing the MasterSet for `wdrip scale`."""
 
 from temporalio import activity
 
@@ -11,15 +11,16 @@ from wdrip.errors import PermanentError, TemporaryError
 
 
 class MasterSets:
-    """Writes what a person requested by a command instead of kubectl."""
-
     def __init__(self, clients: Clients) -> None:
         self._clients = clients
 
     @activity.defn(no_thread_cancel_exception=True)
     def set_replicas(self, task: ScaleTask) -> None:
-        """Write the MasterSet's `spec.replicas`, as `kubectl scale` does. Raises PermanentError when there is
-        no MasterSet, or the write is refused: the loop tries again, and does other work meanwhile."""
+        """Write the MasterSet's `spec.replicas`, as `kubectl scale` does.
+
+        Raises PermanentError if there is no MasterSet or the write is refused. The workflow retries later,
+        and does other work meanwhile.
+        """
         with cluster_api(self._clients, read_record(self._clients, task.cluster)) as api:
             try:
                 api.set_replicas(task.replicas)

@@ -1,10 +1,10 @@
-"""Repairs of a control plane on masters that run: its controllers, and the objects that joins need."""
+"""Repairs on running masters: the controllers, and the objects that joins need."""
 
 from functools import partial
 
 from activities.api.session import cluster_api
 from activities.create.first_master import kubeadm_input
-from activities.machine.etcd_members import LOOK_SECONDS, MOST_ASKED_AT_ONCE
+from activities.machine.etcd_members import MAX_PARALLEL_QUERIES, QUERY_SECONDS
 from activities.machine.lookup import require_machine
 from activities.machine.run_command import DELIVERY_TIMEOUT, query_machine, run_operation
 from activities.observation.join_check import find_join_problems
@@ -27,23 +27,23 @@ _CONFIG_MAP = f"ConfigMap {SYSTEM}/"
 def restart_controllers(clients: Clients, task: StepCall) -> StepResult:
     """See `StepKind.RESTART_CONTROLLERS`.
 
-    A program that any master runs without its lease is left alone on all of them: another instance would
-    become the leader, and work beside that one.
+    A component that any master runs without leader election is not restarted on any: another instance would
+    become the leader, and both would be active.
     """
     ecs, masters = clients.ecs(task.record.provider), task.act.target.instance_ids
-    asked = [
-        partial(query_machine, ecs, master, operations.find_unelected(), LOOK_SECONDS) for master in masters
+    queries = [
+        partial(query_machine, ecs, master, operations.find_unelected(), QUERY_SECONDS) for master in masters
     ]
-    outputs = [answer.output or "" for answer in run_parallel(asked, MOST_ASKED_AT_ONCE)]
+    outputs = [answer.output or "" for answer in run_parallel(queries, MAX_PARALLEL_QUERIES)]
     unelected = operations.parse_unelected("\n".join(outputs))
-    programs = [name for name in LEADER_LEASES if name not in unelected]
+    components = [name for name in LEADER_LEASES if name not in unelected]
     notes = [f"{name} {NOT_ELECTED}" for name in sorted(unelected)]
 
     def restart(instance_id: str) -> str:
-        if not programs:
+        if not components:
             return "; ".join(notes)
         config = _kubeadm_config(task.record, require_machine(ecs, task.record, instance_id))
-        operation = operations.restart_controllers(config, programs)
+        operation = operations.restart_controllers(config, components)
         try:
             output = run_operation(ecs, instance_id, operation, start_within=DELIVERY_TIMEOUT)
         except PermanentError as error:
@@ -51,19 +51,19 @@ def restart_controllers(clients: Clients, task: StepCall) -> StepResult:
         return "; ".join([*notes, *_describe_replaced(output)])
 
     calls = [partial(run_attempt_on, task, master, partial(restart, master)) for master in masters]
-    return StepResult(attempts=tuple(run_parallel(calls, MOST_ASKED_AT_ONCE)))
+    return StepResult(attempts=tuple(run_parallel(calls, MAX_PARALLEL_QUERIES)))
 
 
 def repair_joins(clients: Clients, task: StepCall) -> StepResult:
     """See `StepKind.REPAIR_JOINS`. The objects are read again first: a user may have repaired them."""
     record, (instance_id,) = task.record, task.act.target.instance_ids
 
-    def problems() -> dict[str, str]:
+    def read_problems() -> dict[str, str]:
         with cluster_api(clients, record) as api:
             return find_join_problems(api)
 
     def repair() -> str:
-        found = problems()
+        found = read_problems()
         if not found:
             return "nothing is damaged any more"
         ecs = clients.ecs(record.provider)
@@ -85,4 +85,4 @@ def _kubeadm_config(record: ClusterRecord, machine: MachineRecord) -> str:
 
 def _describe_replaced(output: str) -> list[str]:
     paths = operations.parse_replaced_paths(output)
-    return [f"what was replaced is saved on the machine as {', '.join(paths)}"] if paths else []
+    return [f"the replaced content is saved on the machine as {', '.join(paths)}"] if paths else []

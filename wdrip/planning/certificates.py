@@ -1,7 +1,7 @@
-"""When the masters' certificates expire, and what is done about it.
+"""When the masters' certificates expire, and when to renew them.
 
-kubeadm's are valid for a year, and only an upgrade renews them by itself: a cluster that nobody upgrades
-would end on its first birthday.
+kubeadm's certificates are valid for a year and only an upgrade renews them, so a cluster that is never
+upgraded would stop working after a year.
 """
 
 import re
@@ -15,138 +15,142 @@ from wdrip.models.reconcile.memory import CertificateEnd, Memory, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 
 if TYPE_CHECKING:
-    # `wdrip status` puts dates in words with this module, and should not wait for the planners.
+    # `wdrip status` imports this module, and starts faster without the planners.
     from wdrip.models.observation.cluster import MachineState
     from wdrip.planning.control_plane import ControlPlane
     from wdrip.planning.topology import Master
 
-WARN_BEFORE_END = timedelta(days=60)
-RENEW_BEFORE_END = timedelta(days=30)
+WARN_BEFORE_EXPIRY = timedelta(days=60)
+RENEW_BEFORE_EXPIRY = timedelta(days=30)
 
-WARN_BEFORE_LAST = timedelta(days=180)
-"""How long before the end of what cannot be renewed a person should know: moving to another cluster takes
-time."""
+WARN_BEFORE_CA_EXPIRY = timedelta(days=180)
+"""For certificates that cannot be renewed: moving to another cluster takes time."""
 
-_LASTING = re.compile(r"/etc/(kubernetes/pki/((front-proxy-)?ca|apiserver-etcd-client)|etcd/pki/\w+)\.crt")
-"""The authorities, and what is valid as long as they are (`wdrip.security.machine_files`)."""
+_NOT_RENEWABLE = re.compile(
+    r"/etc/(kubernetes/pki/((front-proxy-)?ca|apiserver-etcd-client)|etcd/pki/\w+)\.crt"
+)
+"""The CAs, and the certificates that expire with them (`wdrip.security.machine_files`)."""
 
 URGENT = timedelta(hours=1)
-"""Of certificates that expire so soon, the renewal comes before other steps."""
+"""A certificate that expires within this time is renewed before other steps."""
 
 READ_EVERY = timedelta(days=1)
-"""How old what is known of a master's certificates may be."""
 
 
 def certificates_to_read(memory: Memory, machines: Sequence["MachineState"], now: datetime) -> frozenset[str]:
-    """The masters (instance ids) whose certificates are not known, or not known well enough."""
+    """Return the instance ids of masters whose certificates are unknown or must be read again."""
 
-    def known(instance_id: str) -> bool:
-        found = memory.certificates.get(instance_id)
+    def is_current(instance_id: str) -> bool:
+        certificate = memory.certificates.get(instance_id)
         return (
-            found is not None
-            and found.written is not None
-            and now - found.read < READ_EVERY
-            and not _renewed_since(memory, instance_id, found.read)
+            certificate is not None
+            and certificate.written is not None
+            and now - certificate.read < READ_EVERY
+            and not _renewed_since(memory, instance_id, certificate.read)
         )
 
-    masters = (each.instance_id for each in machines if each.role == names.ROLE_MASTER)
-    return frozenset(each for each in masters if not known(each))
+    masters = (machine.instance_id for machine in machines if machine.role == names.ROLE_MASTER)
+    return frozenset(master for master in masters if not is_current(master))
 
 
 def plan_urgent_renewal(plane: "ControlPlane") -> Act | Settled:
-    """Renew what has expired or expires within the hour, before anything else.
+    """Renew certificates that have expired or expire within the hour, before anything else.
 
-    Nobody can use an API server whose certificate has expired, and no other remedy helps. Another step, such
-    as a join, might take longer than what is left.
+    An API server with an expired certificate is unusable, and no other remediation helps. Another step, such
+    as a join, might take longer than the time that is left.
     """
 
-    def is_urgent(_: "Master", found: CertificateEnd) -> bool:
-        return found.ends <= plane.at or (plane.nodes_readable and found.ends - URGENT <= plane.at)
+    def is_urgent(_: "Master", certificate: CertificateEnd) -> bool:
+        return certificate.ends <= plane.at or (
+            plane.nodes_readable and certificate.ends - URGENT <= plane.at
+        )
 
     return _renew(plane, is_urgent)
 
 
 def plan_certificates(plane: "ControlPlane") -> Act | Settled:
-    """Renew what expires soon, or was made before the time that a person set, one master at a time."""
+    """Renew certificates that expire soon or whose renewal a user has requested, one master at a time."""
 
-    def is_due(master: "Master", found: CertificateEnd) -> bool:
-        return found.ends - RENEW_BEFORE_END <= plane.at or _is_too_old(plane, master, found)
+    def is_due(master: "Master", certificate: CertificateEnd) -> bool:
+        expires = certificate.ends - RENEW_BEFORE_EXPIRY <= plane.at
+        return expires or _is_renewal_requested(plane, master, certificate)
 
     return _renew(plane, is_due)
 
 
-def _is_too_old(plane: "ControlPlane", master: "Master", found: CertificateEnd) -> bool:
-    """Whether it was made before the time that a person set. A machine whose clock is behind is not renewed
-    again and again."""
+def _is_renewal_requested(plane: "ControlPlane", master: "Master", certificate: CertificateEnd) -> bool:
+    """True if the certificate is older than the user's renewal request, and was not renewed since.
+
+    The second check keeps a machine whose clock is behind from being renewed endlessly.
+    """
     after = plane.config.certificates_after
-    if after is None or after > plane.at or found.written is None or found.written >= after:
+    if after is None or after > plane.at or certificate.written is None or certificate.written >= after:
         return False
     return not _renewed_since(plane.memory, master.id, after)
 
 
 def _renew(plane: "ControlPlane", is_due: "Callable[[Master, CertificateEnd], bool]") -> Act | Settled:
     due = [
-        (found.ends, master.id, master)
+        (certificate.ends, master.id, master)
         for master in plane.masters
-        if (found := plane.memory.certificates.get(master.id)) is not None
-        and is_due(master, found)
-        and not _renewed_since(plane.memory, master.id, found.read)
-        # One that has just failed must not hold up healing and pools.
+        if (certificate := plane.memory.certificates.get(master.id)) is not None
+        and is_due(master, certificate)
+        and not _renewed_since(plane.memory, master.id, certificate.read)
+        # A renewal that has just failed must not block healing and pools.
         and plane.pause_until(master.id, StepKind.RENEW_CERTIFICATES) is None
-        and _may_be_renewed(plane, master, found)
+        and _may_be_renewed(plane, master, certificate)
     ]
     if not due:
         return Settled()
-    ends, _, master = min(due, key=lambda each: each[:2])
+    ends, _, master = min(due, key=lambda item: item[:2])
     why = f"its certificates expire on {ends:%Y-%m-%d}"
-    if ends - RENEW_BEFORE_END > plane.at:
+    if ends - RENEW_BEFORE_EXPIRY > plane.at:
         why = "new certificates were requested"
     return master.act(StepKind.RENEW_CERTIFICATES, why)
 
 
-def _may_be_renewed(plane: "ControlPlane", master: "Master", found: CertificateEnd) -> bool:
-    """Whether its API server may restart now: another one serves, it is the only one, or it serves nobody."""
-    others = [each for each in plane.serving if each.id != master.id]
-    restarts = len(plane.masters) == 1 or found.ends <= plane.at or bool(others)
-    return master.running and master.machine.is_confirmed and restarts
+def _may_be_renewed(plane: "ControlPlane", master: "Master", certificate: CertificateEnd) -> bool:
+    """True if its API server may restart now: another one serves, it is the only one, or it is unusable."""
+    others = [other for other in plane.serving_masters if other.id != master.id]
+    may_restart = len(plane.masters) == 1 or certificate.ends <= plane.at or bool(others)
+    return master.running and master.machine.is_confirmed and may_restart
 
 
 def _renewed_since(memory: Memory, instance_id: str, since: datetime) -> bool:
-    """Whether the master's certificates were renewed after that time."""
     renewed = memory.tried(instance_id, (StepKind.RENEW_CERTIFICATES,), since)
-    return any(each.outcome is Outcome.DONE for each in renewed)
+    return any(attempt.outcome is Outcome.DONE for attempt in renewed)
 
 
-def is_ending(certificates: Mapping[str, CertificateEnd], now: datetime) -> bool:
-    """Whether a person should know."""
-    ending = any(each.ends - now < WARN_BEFORE_END for each in certificates.values())
-    return ending or bool(_last_in_words(certificates, now))
+def expires_soon(certificates: Mapping[str, CertificateEnd], now: datetime) -> bool:
+    """True if a certificate expires soon enough to warn."""
+    expiring = any(certificate.ends - now < WARN_BEFORE_EXPIRY for certificate in certificates.values())
+    return expiring or bool(_describe_ca_expiry(certificates, now))
 
 
 def describe_expiry(certificates: Mapping[str, CertificateEnd], now: datetime) -> str:
-    """Until when all certificates are valid; empty when none is known. By instance id of the master."""
+    """Say until when all certificates are valid; empty if none is known. certificates: by instance id."""
     if not certificates:
         return ""
-    machine, first = min(certificates.items(), key=lambda each: (each[1].ends, each[0]))
-    words = f"valid until {first.ends:%Y-%m-%d}"
-    if first.ends - now < WARN_BEFORE_END:
-        renewal = f"wdrip renews them from {first.ends - RENEW_BEFORE_END:%Y-%m-%d} on"
-        words += f", when {first.file} on {machine} expires; {renewal}"
-    return "; ".join(filter(None, (words, _last_in_words(certificates, now))))
+    machine, first = min(certificates.items(), key=lambda item: (item[1].ends, item[0]))
+    message = f"valid until {first.ends:%Y-%m-%d}"
+    if first.ends - now < WARN_BEFORE_EXPIRY:
+        renewal = f"wdrip starts renewing them on {first.ends - RENEW_BEFORE_EXPIRY:%Y-%m-%d}"
+        message += f", when {first.file} on {machine} expires; {renewal}"
+    return "; ".join(filter(None, (message, _describe_ca_expiry(certificates, now))))
 
 
-def _last_in_words(certificates: Mapping[str, CertificateEnd], now: datetime) -> str:
-    """Which certificate that cannot be renewed expires first, if it is time to act."""
-    lasting = [
+def _describe_ca_expiry(certificates: Mapping[str, CertificateEnd], now: datetime) -> str:
+    """Name the first non-renewable certificate to expire, if it is time to warn."""
+    expiring = [
         (ends, path, machine)
-        for machine, each in certificates.items()
-        for path, ends in each.every.items()
-        if _LASTING.fullmatch(path) and ends - now < WARN_BEFORE_LAST
+        for machine, certificate in certificates.items()
+        for path, ends in certificate.every.items()
+        if _NOT_RENEWABLE.fullmatch(path) and ends - now < WARN_BEFORE_CA_EXPIRY
     ]
-    if not lasting:
+    if not expiring:
         return ""
-    ends, path, machine = min(lasting)
+    ends, path, machine = min(expiring)
     return (
-        f"{path} on {machine} expires on {ends:%Y-%m-%d} and cannot be renewed: before that, create another "
-        "cluster and move everything to it"
+        f"{path} on {machine} expires on {ends:%Y-%m-%d} and cannot be renewed; create another cluster and "
+        "move your workloads to it before then"
     )

@@ -1,8 +1,7 @@
-"""What to do when the definition (CRD) of MasterSet or NodePool is deleted, missing, or was recreated.
+"""What to do when the CRD of MasterSet or NodePool is terminating, missing, or was recreated.
 
-Deleting a definition deletes all its objects. Nobody asked for that: while a definition is not established,
-the deletion of its objects is not consent to anything, and no machine is deleted. Definition and objects are
-recreated from the kept copy.
+Deleting a CRD deletes all its objects, but is no request to delete machines. While a CRD is not established,
+no machine is deleted. The CRD and its objects are recreated from the stored copy.
 """
 
 from collections.abc import Sequence
@@ -20,97 +19,98 @@ from wdrip.planning.healing import symptoms
 from wdrip.planning.healing.remediation import CONFIRM_AFTER
 
 
-def plan_crds(plane: ControlPlane, kept: StoredObjects | None) -> Act | Wait | Settled:
-    """Recreate the definitions and their objects where needed.
+def plan_crds(plane: ControlPlane, stored: StoredObjects | None) -> Act | Wait | Settled:
+    """Recreate the CRDs and their objects if needed.
 
-    kept: as completed by this observation, so that it includes every object that is being deleted.
+    stored: updated with this observation, so that it includes every terminating object.
     """
     observation = plane.observation
     if observation.api is not Health.HEALTHY or observation.crds is None:
         return Settled()
-    unwell = [each for each in observation.crds if not each.is_usable]
-    if not unwell:
-        return _still_ending(observation, kept) or _without_objects(observation.crds, kept)
-    words = "; ".join(map(_words, unwell))
-    if kept is None and any(each.terminating for each in unwell):
-        return _no_copy(words)
-    # A definition being deleted says so itself; one that is missing may be created in a moment.
+    unusable = [crd for crd in observation.crds if not crd.is_usable]
+    if not unusable:
+        return _plan_leftovers(observation, stored) or _plan_missing_objects(observation.crds, stored)
+    problem = "; ".join(map(_describe_crd, unusable))
+    if stored is None and any(crd.terminating for crd in unusable):
+        return _wait_without_copy(problem)
+    # A terminating CRD is certain. A missing one may be about to be created.
     since = max(
-        (_missing_since(plane, each) for each in unwell if not each.terminating),
+        (_missing_since(plane, crd) for crd in unusable if not crd.terminating),
         default=observation.at - CONFIRM_AFTER,
     )
     if observation.at - since < CONFIRM_AFTER:
-        return Wait(message=words, until=since + CONFIRM_AFTER, reason_code=Reason.CRD_DELETED)
-    return Act(step=StepKind.RESTORE_DEFINITIONS, reason=f"{words}; no machine is touched for that")
+        return Wait(message=problem, until=since + CONFIRM_AFTER, reason_code=Reason.CRD_DELETED)
+    return Act(step=StepKind.RESTORE_DEFINITIONS, reason=f"{problem}; no machine is affected")
 
 
 def describe_crd_problem(plane: ControlPlane, pool: NodePoolState | None = None) -> str:
-    """Why NodePools do not show what a person wants; empty when they do.
+    """Return why the NodePools may not reflect what the user wants; empty if they do.
 
-    pool: the pool in question. Its deletion is a person's wish only if the definition was observed
-    established and is not younger than the deletion.
+    pool: the pool in question. Its deletion counts as a user's only if the CRD is established and is older
+    than the deletion.
     """
     observation, deleting = plane.observation, pool is not None and pool.deleting
     if observation.crds is None:
-        return f"whether {NODE_POOL_CRD} is being deleted could not be read" if deleting else ""
-    pools = [each for each in observation.crds if each.name == NODE_POOL_CRD]
-    unwell = next((_words(each) for each in pools if not each.is_usable), "")
-    return unwell or (_ended_words([pool]) if pool is not None and _has_ended(observation, pool) else "")
+        return f"could not check whether CRD {NODE_POOL_CRD} is being deleted" if deleting else ""
+    crds = [crd for crd in observation.crds if crd.name == NODE_POOL_CRD]
+    unusable = next((_describe_crd(crd) for crd in crds if not crd.is_usable), "")
+    return unusable or (
+        _describe_leftovers([pool]) if pool is not None and _is_leftover(observation, pool) else ""
+    )
 
 
-def _has_ended(observation: ClusterObservation, pool: NodePoolState) -> bool:
-    """Whether the pool is still being deleted because an earlier definition ended."""
+def _is_leftover(observation: ClusterObservation, pool: NodePoolState) -> bool:
+    """True if the pool is terminating because an earlier CRD was deleted."""
     return any(
-        each.name == NODE_POOL_CRD and each.was_created_after(pool.deleted) for each in observation.crds or ()
+        crd.name == NODE_POOL_CRD and crd.was_created_after(pool.deleted) for crd in observation.crds or ()
     )
 
 
-def _still_ending(observation: ClusterObservation, kept: StoredObjects | None) -> Act | Wait | None:
-    """Somebody removed the finalizer from the definition itself, and it was recreated: its objects exist
-    again, still being deleted."""
-    ended = [each for each in observation.node_pools or () if _has_ended(observation, each)]
-    if not ended:
+def _plan_leftovers(observation: ClusterObservation, stored: StoredObjects | None) -> Act | Wait | None:
+    """Handle a CRD whose own finalizer was removed and that was then recreated: its objects reappear, still
+    terminating."""
+    leftovers = [pool for pool in observation.node_pools or () if _is_leftover(observation, pool)]
+    if not leftovers:
         return None
-    if kept is None:
-        return _no_copy(_ended_words(ended))
+    if stored is None:
+        return _wait_without_copy(_describe_leftovers(leftovers))
     return Act(
-        step=StepKind.RESTORE_DEFINITIONS,
-        reason=f"{_ended_words(ended)}; no machine is touched for that",
+        step=StepKind.RESTORE_DEFINITIONS, reason=f"{_describe_leftovers(leftovers)}; no machine is affected"
     )
 
 
-def _no_copy(words: str) -> Wait:
+def _wait_without_copy(problem: str) -> Wait:
     return Wait(
-        message=f"{words}, and wdrip has no copy of them; no machine is touched. Save the NodePools, remove "
-        "their finalizers, and apply MasterSet and NodePools again",
+        message=f"{problem}, and wdrip has no copy of them. No machine is deleted. Save the NodePools, "
+        "remove their finalizers, and apply the MasterSet and NodePools again",
         reason_code=Reason.CRD_DELETED,
     )
 
 
-def _ended_words(pools: Sequence[NodePoolState]) -> str:
-    named = ", ".join(f"pool {each.name}" for each in sorted(pools, key=lambda pool: pool.name))
-    return f"{NODE_POOL_CRD} was recreated, and {named} is still being deleted with the earlier definition"
+def _describe_leftovers(pools: Sequence[NodePoolState]) -> str:
+    named = ", ".join(f"pool {pool.name}" for pool in sorted(pools, key=lambda pool: pool.name))
+    return f"CRD {NODE_POOL_CRD} was recreated, but the deletion of the earlier CRD is still removing {named}"
 
 
-def _without_objects(definitions: tuple[CrdState, ...], kept: StoredObjects | None) -> Act | Settled:
-    """Somebody else recreated a definition, but not all of its objects: until all exist, the copy of the
-    earlier definitions is kept."""
-    if kept is None or not kept.definitions:
+def _plan_missing_objects(crds: tuple[CrdState, ...], stored: StoredObjects | None) -> Act | Settled:
+    """Handle a CRD that another client recreated without all of its objects. Until they all exist, the stored
+    copy has the UID of the earlier CRD."""
+    if stored is None or not stored.definitions:
         return Settled()
-    others = [each.name for each in definitions if kept.definitions.get(each.name, each.uid) != each.uid]
-    if not others:
+    recreated = [crd.name for crd in crds if stored.definitions.get(crd.name, crd.uid) != crd.uid]
+    if not recreated:
         return Settled()
     return Act(
         step=StepKind.RESTORE_DEFINITIONS,
-        reason=f"{' and '.join(others)} was deleted and recreated, without all of its objects",
+        reason=f"{' and '.join(recreated)} was deleted and recreated, without all of its objects",
     )
 
 
-def _missing_since(plane: ControlPlane, definition: CrdState) -> datetime:
-    return plane.since(symptoms.DEFINITION_MISSING, definition.name) or plane.at
+def _missing_since(plane: ControlPlane, crd: CrdState) -> datetime:
+    return plane.since(symptoms.CRD_MISSING, crd.name) or plane.at
 
 
-def _words(definition: CrdState) -> str:
-    if definition.terminating:
-        return f"the definition {definition.name} is being deleted, together with all its objects"
-    return f"the definition {definition.name} is gone, together with all its objects"
+def _describe_crd(crd: CrdState) -> str:
+    if crd.terminating:
+        return f"CRD {crd.name} is being deleted, together with all its objects"
+    return f"CRD {crd.name} was deleted, together with all its objects"

@@ -1,4 +1,4 @@
-"""What has to wait while a healthy API server fails one read. Everything else goes on."""
+"""Which steps must wait when the API server is healthy but one read fails. All other steps continue."""
 
 from collections.abc import Iterator
 
@@ -10,26 +10,23 @@ from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.control_plane import ControlPlane
 
-READ_FAILED = "ReadFailed"
-"""Condition of work that waits for a read."""
-
 
 def wait_for_reads(plane: ControlPlane, *reads: ApiRead) -> Wait | Settled:
-    """The wait for the first of these reads that failed, with the server's error."""
+    """Return a wait with the error of the first of these reads that failed."""
     for read in reads:
         if (error := plane.observation.unreadable.get(read)) is not None:
             return Wait(
-                message=describe_failure("the API server answers, but wdrip ", error),
+                message=describe_failure("the API server responds, but wdrip ", error),
                 reason_code=Reason.READ_FAILED,
             )
     return Settled()
 
 
 def require_reads(plane: ControlPlane, decision: Decision) -> Decision:
-    """The decision, or a wait if it is a step that is only safe with a read that failed."""
+    """Return the decision, or a wait if it is a step that is unsafe without a read that failed."""
     if not isinstance(decision, Act) or not plane.observation.unreadable:
         return decision
-    for read in _needed(plane, decision):
+    for read in _required_reads(plane, decision):
         if (error := plane.observation.unreadable.get(read)) is not None:
             return Wait(
                 message=describe_failure(f"{decision.step.value} waits: ", error),
@@ -38,10 +35,10 @@ def require_reads(plane: ControlPlane, decision: Decision) -> Decision:
     return decision
 
 
-def _needed(plane: ControlPlane, act: Act) -> Iterator[ApiRead]:
-    """The pool planner itself holds what depends on pods, volumes and budgets."""
+def _required_reads(plane: ControlPlane, act: Act) -> Iterator[ApiRead]:
+    """Yield the reads that the step needs. The pool planner itself checks pods, volumes and budgets."""
     if act.step is StepKind.RESTORE_DEFINITIONS:
-        # It lets objects be deleted, so their copy must be complete.
+        # The step lets objects be deleted, so their stored copy must be complete.
         yield from (ApiRead.MASTER_SET, ApiRead.NODE_POOLS)
     if act.step is StepKind.JOIN_WORKER:
         # It reads the pool's spec.
@@ -57,13 +54,13 @@ def _needed(plane: ControlPlane, act: Act) -> Iterator[ApiRead]:
     if act.step.traits.replaces and act.group:
         # If the API server cannot read these objects, no replacement can join.
         yield ApiRead.JOIN
-    if _lease_may_clear(plane, act.target.instance_id):
+    if _depends_on_lease(plane, act.target.instance_id):
         yield ApiRead.LEASES
 
 
-def _lease_may_clear(plane: ControlPlane, instance_id: str) -> bool:
-    """Whether a fresh lease would show the machine to be healthy. A controller manager that cannot read the
-    leases either marks healthy Nodes as unknown."""
+def _depends_on_lease(plane: ControlPlane, instance_id: str) -> bool:
+    """True if a fresh lease would show that the machine is healthy. A controller manager that cannot read the
+    leases either marks healthy Nodes as Unknown."""
     machine = next((found for found in plane.observation.machines if found.instance_id == instance_id), None)
     node = plane.nodes.get(machine.node_name) if machine and machine.status == "Running" else None
     broken = any(master.id == instance_id and not master.etcd_healthy for master in plane.masters)

@@ -1,16 +1,16 @@
-"""The labels by which the scheduler and volume drivers know where a Node is and what it is."""
+"""The topology labels of Nodes, which the scheduler and volume drivers use."""
 
 from wdrip.models.observation.cluster import ClusterObservation
 from wdrip.models.observation.workload import INSTANCE_TYPE, REGION, ZONE
 
 
 def missing_labels(observation: ClusterObservation, region: str) -> dict[str, dict[str, str]]:
-    """Region, zone and instance type where a Node lacks them, by its name.
+    """Return the region, zone and instance type labels that each Node lacks, by Node name.
 
-    Nodes of before 0.4.0 were registered without. A label that is there is left as it is: a cloud controller
-    manager writes them, too.
+    Nodes created before 0.4.0 were registered without them. An existing label is never changed: a cloud
+    controller manager writes these labels too.
     """
-    machines = {each.node_name: each for each in observation.machines if each.zone_id}
+    machines = {machine.node_name: machine for machine in observation.machines if machine.zone_id}
     missing = {}
     for node in observation.nodes or ():
         machine = machines.get(node.name)

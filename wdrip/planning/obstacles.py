@@ -1,4 +1,4 @@
-"""What hinders wdrip in a cluster whose API server is healthy, for `wdrip status` and the MasterSet."""
+"""Problems that block wdrip although the API server is healthy, for `wdrip status` and the MasterSet."""
 
 from collections.abc import Iterable, Sequence
 from datetime import timedelta
@@ -9,11 +9,6 @@ from wdrip.models.observation.addon import AddonHealth
 from wdrip.models.observation.cluster import ClusterObservation
 from wdrip.models.observation.refusal import find_refusal
 from wdrip.models.reconcile.memory import Obstacle
-
-NODE_TERMINATING = "NodeTerminating"
-WRITE_REFUSED = "WriteRefused"
-WRITE_FAILED = "WriteFailed"
-"""Values of `Obstacle.reason`, beside READ_FAILED."""
 
 _CONDITION_TYPES: dict[str, ConditionType] = {
     Reason.READ_FAILED: ConditionType.API_READABLE,
@@ -26,24 +21,27 @@ FINALIZER_GRACE = timedelta(minutes=1)
 """How long a deleted Node may be terminating before its finalizers are reported."""
 
 MAX_PER_KIND = 5
-"""Failed writes, or sets of finalizers, that are reported."""
+"""How many failed writes, and how many sets of finalizers, are reported."""
 
 
 def observed_obstacles(observation: ClusterObservation) -> tuple[Obstacle, ...]:
-    """The reads that failed, and the Nodes that finalizers hold."""
+    """Return the failed reads, and the deleted Nodes that finalizers block."""
     reads = [
         Obstacle(reason=Reason.READ_FAILED, message=error, serious=True)
         for _, error in sorted(observation.unreadable.items())
     ]
-    held: dict[tuple[str, ...], list[str]] = {}
+    blocked: dict[tuple[str, ...], list[str]] = {}
     for node in observation.nodes or ():
         if node.finalizers and node.deleted is not None and observation.at - node.deleted >= FINALIZER_GRACE:
-            held.setdefault(node.finalizers, []).append(node.name)
-    return (*reads, *(_terminating(sorted(held[key]), key) for key in sorted(held)[:MAX_PER_KIND]))
+            blocked.setdefault(node.finalizers, []).append(node.name)
+    return (
+        *reads,
+        *(_finalizer_obstacle(sorted(blocked[key]), key) for key in sorted(blocked)[:MAX_PER_KIND]),
+    )
 
 
 def recovery_obstacles(addons: AddonHealth | None) -> tuple[Obstacle, ...]:
-    """What the latest recovery has left; serious if the cluster cannot free itself."""
+    """Return what is still wrong after the last recovery; serious if it will not resolve itself."""
     if addons is None or addons.ok:
         return ()
     return (
@@ -54,7 +52,7 @@ def recovery_obstacles(addons: AddonHealth | None) -> tuple[Obstacle, ...]:
 
 
 def write_obstacles(errors: Iterable[str]) -> tuple[Obstacle, ...]:
-    """One obstacle for each refuser, and for each other error. Only a refusal is certain to last."""
+    """Return one obstacle per refusing webhook or policy, and per other error. Only refusals are serious."""
     found: dict[str, Obstacle] = {}
     for error in errors:
         refusal = find_refusal(error)
@@ -65,20 +63,19 @@ def write_obstacles(errors: Iterable[str]) -> tuple[Obstacle, ...]:
 
 
 def select_write_obstacles(obstacles: Iterable[Obstacle]) -> tuple[Obstacle, ...]:
-    """Those that `write_obstacles` made."""
     return tuple(
         obstacle for obstacle in obstacles if obstacle.reason in (Reason.WRITE_REFUSED, Reason.WRITE_FAILED)
     )
 
 
 def may_hang(obstacle: Obstacle) -> bool:
-    """Whether a failed write may have taken long: it was not simply denied."""
+    """True if the failed write may have been slow, because it was not simply denied."""
     refusal = find_refusal(obstacle.message)
     return refusal is None or refusal.unreachable
 
 
 def obstacle_conditions(obstacles: Iterable[Obstacle]) -> list[Condition]:
-    """Conditions for the MasterSet, each with the first message of its kind. None of them is ever True."""
+    """Return the MasterSet's conditions for the obstacles, each with its first message. All are False."""
     found: dict[str, Condition] = {}
     for obstacle in obstacles:
         if kind := _CONDITION_TYPES.get(obstacle.reason):
@@ -87,10 +84,10 @@ def obstacle_conditions(obstacles: Iterable[Obstacle]) -> list[Condition]:
     return list(found.values())
 
 
-def _terminating(nodes: Sequence[str], finalizers: Sequence[str]) -> Obstacle:
+def _finalizer_obstacle(nodes: Sequence[str], finalizers: Sequence[str]) -> Obstacle:
     patch = '{"metadata":{"finalizers":null}}'
     message = (
-        f"finalizer {abbreviate_list(finalizers)} holds the deleted Node {abbreviate_list(nodes, 1)}; check its controller, or run "
-        f"`kubectl patch node {nodes[0]} --type merge -p '{patch}'`"
+        f"finalizer {abbreviate_list(finalizers)} blocks the deletion of Node {abbreviate_list(nodes, 1)}; "
+        f"check its controller, or run `kubectl patch node {nodes[0]} --type merge -p '{patch}'`"
     )
     return Obstacle(reason=Reason.NODE_TERMINATING, message=message)

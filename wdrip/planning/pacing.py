@@ -1,8 +1,7 @@
-"""Pacing steps that fail or have no effect, each by itself.
+"""Exponential backoff for steps that fail or have no effect.
 
-A step that the planners call for again right after it was carried out has failed, was undone by somebody
-else, or shows its effect late. It waits longer each time, and only it waits: every other subject's step
-goes first.
+If the planners ask for a step again right after it ran, then it failed, another client reverted it, or its
+effect shows late. Only that step backs off: steps on other subjects go ahead.
 """
 
 import hashlib
@@ -23,18 +22,18 @@ STEP_FAILED = "StepFailed"
 MAX_PAUSE = timedelta(minutes=5)
 
 MAX_REPEATS = 200
-"""Steps that are paced at a time; the oldest are forgotten first."""
+"""How many steps are tracked for backoff; the oldest are dropped first."""
 
 RETRY_GAP = timedelta(seconds=30)
-"""Between a failure on one worker and a retry on another. Otherwise the retries for a hundred Nodes, each
-waiting for a webhook that hangs, would leave no time for anything else."""
+"""The pause between a failure on one worker node and a retry on another. Otherwise the retries for a hundred
+Nodes, each waiting for a hanging webhook, would leave no time for anything else."""
 
-_SUSPICIOUS = 5
-"""Repetitions within half a minute that no lagging list explains."""
+_SUSPICIOUS_REPEATS = 5
+"""This many repetitions take half a minute, which a lagging list does not explain."""
 
 
 def count_repeat(memory: Memory, key: str, repeated: int, at: datetime) -> Memory:
-    """The memory with the step that the workflow carried out last. Calling it twice changes nothing more.
+    """Return the memory with the workflow's last step counted. Idempotent.
 
     key: see `Act.key`; empty if there is no such step. repeated: how often it ran in a row.
     """
@@ -47,7 +46,7 @@ def count_repeat(memory: Memory, key: str, repeated: int, at: datetime) -> Memor
         if not ran_again and repeated <= before.count:
             return memory
         count = before.count + 1
-    # A step's worker may have a clock that is ahead of this one.
+    # The Temporal worker that ran the step may have a clock that is ahead of this one.
     seen = max([at, *(attempt.finished for attempt in memory.attempts)])
     repeats = {**memory.repeats, _digest(key): Repeat(count=count, at=seen)}
     newest = sorted(repeats.items(), key=lambda item: item[1].at)[-MAX_REPEATS:]
@@ -55,34 +54,34 @@ def count_repeat(memory: Memory, key: str, repeated: int, at: datetime) -> Memor
 
 
 def released_by_waits(memory: Memory, key: str, waits: int) -> bool:
-    """Whether the last step may be repeated because the workflow has waited once for each time it ran."""
+    """True if the last step's backoff is over, because the workflow has waited once for each time it ran."""
     repeat = memory.repeats.get(_digest(key))
     return repeat is not None and waits >= repeat.count
 
 
 def drop_finished_repeats(memory: Memory, pending: Collection[str]) -> Memory:
-    """The memory without the steps that are no longer called for. pending: see `Pacer.pending`."""
+    """Return the memory without the steps that no planner asks for. pending: see `Pacer.pending`."""
     repeats = {digest: repeat for digest, repeat in memory.repeats.items() if digest in pending}
     return memory.model_copy(update={"repeats": repeats})
 
 
 @dataclass
 class Pacer:
-    """Paces the steps of one decision."""
+    """Applies the backoff to the steps of one decision."""
 
     plane: ControlPlane
     released: str = ""
-    """The key of a step that has been observed often enough since it ran, whatever the time."""
+    """The key of a step whose backoff is over regardless of the time, see `released_by_waits`."""
     pending: set[str] = field(default_factory=set)
-    """The keys of `Memory.repeats` whose steps were called for again."""
-    _unseen: Wait | None = None
+    """The keys of `Memory.repeats` whose steps a planner asked for again."""
+    _unobserved_etcd_change: Wait | None = None
     """The wait for a change to etcd's members that is not observed yet."""
 
     def pace(self, decision: Decision) -> Decision:
-        """The decision, or a wait if it is a step that was carried out a moment ago.
+        """Return the decision, or a wait if it is a step that is backing off.
 
-        Call it in the order of priority: a change to etcd whose effect is not observed yet holds every later
-        one, since quorum would be judged on old data.
+        Call it in order of priority: a change to etcd whose effect is not observed yet blocks every later
+        one, since the quorum would be evaluated on stale data.
         """
         if not isinstance(decision, Act):
             return decision
@@ -93,10 +92,10 @@ class Pacer:
         failure = self._failure(decision)
         until = max(self._repeat_at(decision, repeat), self._retry_at(decision, failure))
         if until <= self.plane.at:
-            return self._unseen if changes_etcd and self._unseen else decision
-        wait = _wait(decision, until, repeat, failure)
+            return self._unobserved_etcd_change if changes_etcd and self._unobserved_etcd_change else decision
+        wait = _backoff(decision, until, repeat, failure)
         if changes_etcd and failure is None:
-            self._unseen = self._unseen or wait
+            self._unobserved_etcd_change = self._unobserved_etcd_change or wait
         return wait
 
     def _repeat_at(self, act: Act, repeat: Repeat | None) -> datetime:
@@ -118,7 +117,7 @@ class Pacer:
         return max(times)
 
     def _failure(self, act: Act) -> Attempt | None:
-        """The step's last attempt, if that failed."""
+        """Return the step's last attempt if it failed."""
         subjects = (act.target.subject, *act.target.instance_ids)
         attempts = [
             attempt for subject in subjects for attempt in self.plane.memory.tried(subject, (act.step,))
@@ -129,20 +128,22 @@ class Pacer:
         return last if last is not None and last.outcome is Outcome.FAILED else None
 
 
-def _wait(act: Act, until: datetime, repeat: Repeat | None, failure: Attempt | None) -> Wait:
+def _backoff(act: Act, until: datetime, repeat: Repeat | None, failure: Attempt | None) -> Wait:
     subject = act.target.instance_id or (act.target.node_pool and f"pool {act.target.node_pool}")
     step = f"{act.step.value} of {subject}" if subject else act.step.value
     if failure is not None:
-        reason = describe_failure(f"{step} failed and will be retried: ", failure.detail or "no reason given")
-        return Wait(message=reason, until=until, reason_code=Reason.STEP_FAILED)
-    if repeat is not None and repeat.count >= _SUSPICIOUS:
-        reason = (
-            f"{step} was carried out {repeat.count} times without effect ({act.reason}); check whether a "
-            "controller or a mutating webhook undoes it"
+        message = describe_failure(
+            f"{step} failed and will be retried: ", failure.detail or "no reason given"
+        )
+        return Wait(message=message, until=until, reason_code=Reason.STEP_FAILED)
+    if repeat is not None and repeat.count >= _SUSPICIOUS_REPEATS:
+        message = (
+            f"{step} ran {repeat.count} times without effect ({act.reason}); check whether a controller or "
+            "a mutating webhook reverts it"
         )
     else:
-        reason = f"{step} was carried out, and its effect is not observed yet"
-    return Wait(message=reason, until=until, reason_code=Reason.NOT_SEEN_YET)
+        message = f"{step} has run, and its effect is not observed yet"
+    return Wait(message=message, until=until, reason_code=Reason.NOT_SEEN_YET)
 
 
 def _digest(key: str) -> str:

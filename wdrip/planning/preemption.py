@@ -17,10 +17,10 @@ _PLANNERS: Mapping[Preemption, Callable[[ControlPlane], Act | Wait | Settled | Q
 
 
 def preempts(plane: ControlPlane, step: Act) -> str:
-    """Why the running step is preempted; empty when it continues.
+    """Return why the running step must be preempted; empty if it continues.
 
-    plane: as observed while the step runs. The step itself handles trouble with its own machines, unless
-    the quorum is lost.
+    plane: observed while the step runs. The step handles problems of its own machines, unless the quorum is
+    lost.
     """
     urgent = _PLANNERS[step.step.traits.preempted_by](plane)
     if isinstance(urgent, QuorumLost):

@@ -19,52 +19,51 @@ LEASE_FRESH = timedelta(seconds=40)
 (`--node-monitor-grace-period`)."""
 
 _NODE_NAME = re.compile(r"(\d{1,3}(?:\.\d{1,3}){3})\.(i-[a-z0-9-]+)")
-"""What `names.node_name` makes; a Node with another name is not wdrip's and is left alone."""
+"""The format of `names.node_name`. A Node with another name is not wdrip's and is ignored."""
 
 
 @dataclass(frozen=True)
 class Master:
-    """A master's machine and what belongs to it."""
+    """A master's machine, with its etcd member and its Node."""
 
     machine: MachineState
     member: EtcdMember | None = None
     node: NodeState | None = None
-    behind: bool = False
-    """It is behind the load balancer."""
+    is_backend: bool = False
+    """True if it is a backend of the load balancer."""
 
     @property
     def id(self) -> str:
-        """Its instance id."""
         return self.machine.instance_id
 
     @property
     def running(self) -> bool:
-        """Whether its machine is up."""
         return self.machine.status == "Running"
 
     @property
-    def votes(self) -> bool:
-        """Whether it is a voting member."""
+    def is_voter(self) -> bool:
         return self.member is not None and not self.member.learner
 
     @property
     def lost_data(self) -> bool:
-        """Whether its member's data is gone: that member can never come back."""
+        """True if its member's data is gone, so the member can never return."""
         return self.member is not None and self.member.data_missing
 
     @property
     def etcd_healthy(self) -> bool:
-        """Whether its member is known to be healthy; an unstarted one is not."""
+        """True if its member has started and is known to be healthy."""
         return self.member is not None and self.member.started and self.member.health is Health.HEALTHY
 
     @property
-    def leads(self) -> bool:
-        """Whether its member leads etcd."""
+    def is_healthy_voter(self) -> bool:
+        return self.running and self.is_voter and self.etcd_healthy
+
+    @property
+    def is_leader(self) -> bool:
         return self.member is not None and self.member.leader
 
     @property
     def target(self) -> Target:
-        """A step's target, with everything known of the master."""
         return Target(
             instance_id=self.id,
             node_name=self.node.name if self.node is not None else "",
@@ -73,31 +72,31 @@ class Master:
         )
 
     def act(self, step: StepKind, reason: str) -> Act:
-        """The decision to carry out the step on this master."""
+        """Return the decision to run the step on this master."""
         return Act(step=step, target=self.target, reason=reason, group=MASTERS)
 
 
-def masters_of(observation: ClusterObservation) -> tuple[Master, ...]:
-    """Every master's machine, oldest first."""
+def list_masters(observation: ClusterObservation) -> tuple[Master, ...]:
+    """Return the masters, oldest first."""
     members, nodes = observation.members or (), nodes_by_name(observation)
     backends = observation.backends or ()
-    machines = [each for each in observation.machines if each.role == names.ROLE_MASTER]
+    machines = [machine for machine in observation.machines if machine.role == names.ROLE_MASTER]
     return tuple(
         Master(
             machine,
-            next((each for each in members if belongs(each, machine)), None),
+            next((member for member in members if belongs(member, machine)), None),
             nodes.get(machine.node_name),
             machine.instance_id in backends,
         )
-        for machine in sorted(machines, key=lambda each: (each.created, each.instance_id))
+        for machine in sorted(machines, key=lambda machine: (machine.created, machine.instance_id))
     )
 
 
 def belongs(member: EtcdMember, machine: MachineState) -> bool:
-    """Whether the member is this machine's.
+    """True if the member runs on this machine.
 
-    A started one by its name: its address may have gone to a later machine. An unstarted one by its address,
-    since it has nothing else.
+    A started member is matched by name, since its address may have been reused. An unstarted one has only an
+    address.
     """
     if member.started:
         return member.name == machine.node_name
@@ -105,7 +104,6 @@ def belongs(member: EtcdMember, machine: MachineState) -> bool:
 
 
 def members_without_machine(observation: ClusterObservation) -> tuple[EtcdMember, ...]:
-    """Orphaned members: their machine is gone."""
     machines = observation.machines
     return tuple(
         member
@@ -115,39 +113,39 @@ def members_without_machine(observation: ClusterObservation) -> tuple[EtcdMember
 
 
 def nodes_without_machine(observation: ClusterObservation) -> tuple[NodeState, ...]:
-    """Orphaned Nodes: their machine is gone. One that only finalizers still hold has been dealt with."""
-    machines = {each.instance_id: each.private_ip for each in observation.machines}
+    """Return the orphaned Nodes, except those that are already terminating."""
+    machines = {machine.instance_id: machine.private_ip for machine in observation.machines}
     nodes = (node for node in observation.nodes or () if node.deleted is None)
     return tuple(node for node in nodes if is_orphaned(node.name, machines))
 
 
 def is_orphaned(node_name: str, machines: Mapping[str, str]) -> bool:
-    """Whether wdrip named the Node and its machine is gone. machines: instance id to private address, empty
-    while unknown: then a Node of any address may belong to the machine."""
+    """True if wdrip named the Node and its machine is gone.
+
+    machines: the private address by instance id. While it is empty, a Node with any address may match.
+    """
     instance, address = instance_of(node_name), address_of(node_name)
     return bool(instance) and machines.get(instance) not in ("", address)
 
 
 def instance_of(node_name: str) -> str:
-    """The instance id in a Node's name; empty when wdrip did not name it."""
+    """Return the instance id in a Node's name; empty if wdrip did not name the Node."""
     match = _NODE_NAME.fullmatch(node_name)
     return match.group(2) if match else ""
 
 
 def address_of(node_name: str) -> str:
-    """The address in a Node's name; empty when wdrip did not name it."""
+    """Return the address in a Node's name; empty if wdrip did not name the Node."""
     match = _NODE_NAME.fullmatch(node_name)
     return match.group(1) if match else ""
 
 
 def nodes_by_name(observation: ClusterObservation) -> dict[str, NodeState]:
-    """The Nodes by name; none when they could not be read."""
-    return {each.name: each for each in observation.nodes or ()}
+    return {node.name: node for node in observation.nodes or ()}
 
 
 def is_well(node: NodeState, at: datetime) -> bool:
-    """Whether a Node is Ready, or its kubelet renews its lease and only the controller manager does not see
-    that."""
+    """True if the Node is Ready, or is marked Unknown although its kubelet renews its lease."""
     if node.crashing:
         return False
     if node.ready is Health.UNKNOWN:
@@ -156,16 +154,16 @@ def is_well(node: NodeState, at: datetime) -> bool:
 
 
 def is_alive(node: NodeState, at: datetime) -> bool:
-    """Whether the Node is alive: it is Ready, or its kubelet renews its lease."""
+    """True if the Node is Ready, or its kubelet renews its lease."""
     renewed = node.lease_renewed
     return node.ready is Health.HEALTHY or (renewed is not None and at - renewed < LEASE_FRESH)
 
 
 def describe_machines(machines: Sequence[MachineState]) -> str:
-    """The first few instance ids, for a sentence."""
-    return abbreviate_list([each.instance_id for each in machines])
+    """List the first few instance ids, for a message."""
+    return abbreviate_list([machine.instance_id for machine in machines])
 
 
-def in_words(masters: Sequence[Master]) -> str:
-    """Their instance ids, for a sentence."""
-    return ", ".join(each.id for each in masters)
+def describe_masters(masters: Sequence[Master]) -> str:
+    """List the instance ids, for a message."""
+    return ", ".join(master.id for master in masters)

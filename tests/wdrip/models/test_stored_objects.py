@@ -48,7 +48,7 @@ def test_a_copy_says_the_same_whenever_it_was_seen() -> None:
 
 def test_what_is_kept_is_bounded_and_says_what_it_left_out() -> None:
     large = pool("large")
-    large["spec"]["labels"] = {"x": "y" * kept_objects.MOST_BYTES}
+    large["spec"]["labels"] = {"x": "y" * kept_objects.MAX_BYTES}
     kept = StoredObjects.of("uid-1", NOW, master_set(), [large, pool("blue")])
     assert [each.name for each in kept.node_pools] == ["blue"]
     assert kept.left_out == {"large": 1}
@@ -82,7 +82,7 @@ def test_a_pool_that_went_with_its_definition_stays_kept_until_it_is_there_again
 
 def test_what_ends_with_its_definition_is_kept_as_it_was_last() -> None:
     large = pool("large")
-    large["spec"]["labels"] = {"x": "y" * kept_objects.MOST_BYTES}
+    large["spec"]["labels"] = {"x": "y" * kept_objects.MAX_BYTES}
     ending = [
         StoredObject.of(each) for each in (pool("blue", 7, deletionTimestamp="now"), pool("new"), large)
     ]

@@ -11,7 +11,7 @@ from wdrip.models.reconcile.decision import Act, Settled
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Attempt, CertificateEnd, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
-from wdrip.planning.certificates import certificates_to_read, describe_expiry, is_ending
+from wdrip.planning.certificates import certificates_to_read, describe_expiry, expires_soon
 from wdrip.planning.decide import decide
 
 HOUR, DAY = timedelta(hours=1), timedelta(days=1)
@@ -175,6 +175,6 @@ def test_half_a_year_before_an_authority_ends_people_learn_what_to_do(file: str,
     def ending(days: int) -> dict[str, CertificateEnd]:
         return {machine: found.model_copy(update={"every": {f"/etc/{file}": now + days * DAY}})}
 
-    assert not is_ending(ending(181), now)
-    assert is_ending(ending(179), now) == told
+    assert not expires_soon(ending(181), now)
+    assert expires_soon(ending(179), now) == told
     assert ("create another cluster" in describe_expiry(ending(179), now)) == told

@@ -15,7 +15,7 @@ from wdrip.models.observation.cluster import Discovery, Observed
 from wdrip.models.reconcile.decision import Act, Decision, StepKind, Wait
 from wdrip.models.reconcile.memory import Attempt, Memory, Outcome, pool_group
 from wdrip.planning.decide import decide
-from wdrip.planning.healing.circuit_breakers import BELIEVED_AFTER
+from wdrip.planning.healing.circuit_breakers import CONFIRM_GONE_AFTER
 from wdrip.planning.healing.symptoms import keep_only_workers, refresh_memory
 from wdrip.planning.machine_guards import RETAG_AFTER, LookupResult, MachineInventory
 from wdrip.planning.pools.scale import plan_pools
@@ -263,7 +263,7 @@ def test_voters_whose_machines_go_at_once_stay_for_ten_minutes(joined: bool) -> 
         host = cluster.hosts[each]
         host.role = names.ROLE_RETIRED
         cluster.nodes.pop(host.node_name)
-    hold = held(history.watch(BELIEVED_AFTER - LOOK_EVERY))
+    hold = held(history.watch(CONFIRM_GONE_AFTER - LOOK_EVERY))
     assert hold.reason_code == "Brake"
     assert "2 of 3 machines of the masters disappeared at once" in hold.reason
     assert [each.step for each in history.acts()] == []
@@ -277,7 +277,7 @@ def test_voters_whose_machines_go_at_once_stay_for_ten_minutes(joined: bool) -> 
 def test_many_machines_that_go_at_once_are_believed_gone_after_ten_minutes() -> None:
     history = History()
     history.dead(history.workers[:3])
-    hold = held(history.watch(BELIEVED_AFTER - LOOK_EVERY))
+    hold = held(history.watch(CONFIRM_GONE_AFTER - LOOK_EVERY))
     assert hold.reason_code == "Brake"
     assert "3 of 6 machines of pool a disappeared at once, more than 40%" in hold.reason
     assert history.acts() == []

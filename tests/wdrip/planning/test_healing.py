@@ -337,7 +337,7 @@ def test_no_master_is_taken_away_on_the_vote_of_one_that_reboots_in_a_loop() -> 
     def may_pause(host: Host) -> bool:
         member = cluster.member_of(host)
         assert member is not None
-        return plane_.projected(ChangeKind.INTERRUPT, member.id).safe
+        return plane_.project_change(ChangeKind.INTERRUPT, member.id).safe
 
     assert [may_pause(each) for each in (looping, healthy, third)] == [True, False, False]
     # One that does not serve takes nothing away.

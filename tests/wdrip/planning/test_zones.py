@@ -9,7 +9,7 @@ from tests.world.machines import ZONES, Host
 from tests.world.planes import plane
 from tests.world.planned import PlannedCluster
 from wdrip.models.reconcile.decision import Act, Settled, StepKind, Wait
-from wdrip.planning.healing.circuit_breakers import BELIEVED_AFTER
+from wdrip.planning.healing.circuit_breakers import CONFIRM_GONE_AFTER
 from wdrip.planning.pools.scale import plan_pools
 
 DISRUPTED = ZONES[0]
@@ -129,11 +129,11 @@ def test_machines_of_a_zone_that_disappear_at_once_are_believed_gone_after_ten_m
     for each in inside:
         cluster.lose(each.id)
     waits: list[object] = []
-    while cluster.now() - begin < BELIEVED_AFTER and len(waits) < 100:
+    while cluster.now() - begin < CONFIRM_GONE_AFTER and len(waits) < 100:
         waits.append(cluster.turn())
     assert {type(each) for each in waits} == {Wait}
     brake = next(each for each in waits if isinstance(each, Wait) and each.condition == "Brake")
     assert f"4 of 4 workers of zone {DISRUPTED} failed or disappeared at once" in brake.reason
     assert cluster.run(50) == Settled()
     assert cluster.steps() == [StepKind.DELETE_NODE] * 4
-    assert cluster.now() - begin < BELIEVED_AFTER + timedelta(minutes=5)
+    assert cluster.now() - begin < CONFIRM_GONE_AFTER + timedelta(minutes=5)

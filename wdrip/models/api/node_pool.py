@@ -1,8 +1,7 @@
-"""A node pool: the `spec` that a person writes, and the `status` that wdrip writes.
+"""The `spec` of a NodePool, which users write, and its `status`, which wdrip writes.
 
-The spec accepts exactly what the schema of the definition (`wdrip/models/api/resources.py`) accepts. What a
-schema cannot express, for example min ≤ max, is checked by `wdrip/planning/pools/spec.py` and reported in a
-condition.
+The spec accepts exactly what the CRD's schema (`resources.py`) accepts. What a schema cannot express, such as
+min ≤ max, is checked by `wdrip/planning/pools/spec.py` and reported in a condition.
 """
 
 from collections.abc import Mapping
@@ -19,24 +18,24 @@ from wdrip.models.base.patterns import anchor
 from wdrip.models.base.text import Text
 from wdrip.models.config.cluster import Disk
 
-MOST_MACHINES = 1000
-"""The most machines of one pool."""
+MAX_MACHINES = 1000
+"""Per pool."""
 
-MOST_ZONES = 8
-"""As many as fit into a cluster (`wdrip/planning/create/vswitches.py`)."""
+MAX_ZONES = 8
+"""The number of zones that fit into a cluster's network (`wdrip/planning/create/vswitches.py`)."""
 
-MOST_TAGS = 16
+MAX_TAGS = 16
 """ECS allows 20 tags on a machine; four are wdrip's own."""
 
-MOST_CPU = 1024
+MAX_CPU = 1024
 """Virtual CPUs: more than the largest instance type has."""
 
-MOST_MEMORY = 24576
+MAX_MEMORY = 24576
 """GiB: more than the largest instance type has."""
 
-MOST_TAINTS = 32
-MOST_LABELS = 64
-MOST_ARGUMENTS = 64
+MAX_TAINTS = 32
+MAX_LABELS = 64
+MAX_ARGUMENTS = 64
 
 DRAIN_SECONDS = 900
 """Default of `drain.timeoutSeconds`: 15 minutes, as in kOps."""
@@ -55,7 +54,7 @@ EFFECTS: tuple[Effect, ...] = ("NoSchedule", "PreferNoSchedule", "NoExecute")
 OnTimeout = Literal["Stop", "Delete"]
 ON_TIMEOUT: tuple[OnTimeout, ...] = ("Stop", "Delete")
 
-_Count = Annotated[int, Strict(), Field(ge=0, le=MOST_MACHINES)]
+_Count = Annotated[int, Strict(), Field(ge=0, le=MAX_MACHINES)]
 
 _NullIsEmpty = BeforeValidator(lambda value: "" if value is None else value)
 """The CRD must accept null wherever it accepts an empty string (see `wdrip/models/api/resources.py`)."""
@@ -76,25 +75,25 @@ class PoolInfrastructure(Document):
     desired_capacity: _Count | None = Field(
         default=None, alias="desiredCapacity", exclude_if=lambda number: number is None
     )
-    """May be missing only beside `autoscaling`."""
-    cpu: Annotated[int, Strict(), Field(ge=1, le=MOST_CPU)] | None = None
-    """Virtual CPUs of each machine; with `memory` it chooses the instance type."""
-    memory: Annotated[int, Strict(), Field(ge=1, le=MOST_MEMORY)] | None = None
+    """Optional only if the pool has `autoscaling`."""
+    cpu: Annotated[int, Strict(), Field(ge=1, le=MAX_CPU)] | None = None
+    """vCPUs of each machine; with `memory` it selects the instance type."""
+    memory: Annotated[int, Strict(), Field(ge=1, le=MAX_MEMORY)] | None = None
     """GiB of each machine."""
     instance_type: Annotated[str, StringConstraints(pattern=anchor(patterns.INSTANCE_TYPE))] | None = Field(
         default=None, alias="instanceType"
     )
-    """Chosen by name; cpu and memory, if given as well, must match this type."""
+    """If cpu and memory are set too, they must match this type."""
     image_id: Annotated[str, StringConstraints(pattern=anchor(patterns.IMAGE_OR_NONE)), _NullIsEmpty] = Field(
         default="", alias="imageId"
     )
-    """The cluster's own image when empty."""
-    zones: Annotated[list[_Zone], Field(max_length=MOST_ZONES)] = Field(default_factory=list)
-    """Zones to spread over; those of the cluster when empty."""
+    """Empty: the cluster's image."""
+    zones: Annotated[list[_Zone], Field(max_length=MAX_ZONES)] = Field(default_factory=list)
+    """Empty: all zones of the cluster."""
     disk: Disk | None = None
-    """System disk; the cluster's own when missing."""
-    tags: Annotated[dict[str, _TagValue], Field(max_length=MOST_TAGS)] = Field(default_factory=dict)
-    """Tags of the machines, in addition to those of wdrip."""
+    """The system disk. None: the cluster's disk settings."""
+    tags: Annotated[dict[str, _TagValue], Field(max_length=MAX_TAGS)] = Field(default_factory=dict)
+    """ECS tags, in addition to wdrip's own."""
 
 
 class Taint(Document):
@@ -119,19 +118,19 @@ class DrainPolicy(Document):
         default=DRAIN_SECONDS, alias="timeoutSeconds"
     )
     on_timeout: OnTimeout = Field(default="Stop", alias="onTimeout")
-    """`Stop`: the machine is kept and uncordoned, and retried later. `Delete`: it is deleted, with the pods
-    that a PodDisruptionBudget still blocks."""
+    """`Stop`: uncordon the Node and retry later. `Delete`: delete the machine, even with pods that a
+    PodDisruptionBudget protects."""
 
 
 class NodePoolSpec(Document):
-    """What a person asks for."""
+    """The desired state of a pool."""
 
     id: Annotated[str, StringConstraints(max_length=IDENTIFIER_LENGTH), _NullIsEmpty] = ""
-    """An identifier of the person's own; wdrip only keeps it."""
+    """For the user's own purposes; wdrip ignores it."""
     infra: PoolInfrastructure
-    labels: Annotated[dict[str, _LabelValue], Field(max_length=MOST_LABELS)] = Field(default_factory=dict)
-    taints: Annotated[list[Taint], Field(max_length=MOST_TAINTS)] = Field(default_factory=list)
-    kubelet_arguments: Annotated[dict[str, _ArgumentValue], Field(max_length=MOST_ARGUMENTS)] = Field(
+    labels: Annotated[dict[str, _LabelValue], Field(max_length=MAX_LABELS)] = Field(default_factory=dict)
+    taints: Annotated[list[Taint], Field(max_length=MAX_TAINTS)] = Field(default_factory=list)
+    kubelet_arguments: Annotated[dict[str, _ArgumentValue], Field(max_length=MAX_ARGUMENTS)] = Field(
         default_factory=dict, alias="kubeletArguments"
     )
     """Flags of the kubelet without the leading hyphens, e.g. `{"max-pods": "64"}`."""
@@ -140,7 +139,7 @@ class NodePoolSpec(Document):
     deletion_protection: Annotated[bool, Strict()] = Field(
         default=False, alias="deletionProtection", exclude_if=lambda protected: not protected
     )
-    """A deletion of the pool waits until this is turned off."""
+    """While it is set, deleting the pool deletes no machine."""
 
     @model_validator(mode="after")
     def _require_size(self) -> Self:
@@ -160,8 +159,8 @@ class NodePoolSpec(Document):
 
     @classmethod
     def read(cls, spec: Mapping[str, Any]) -> Self:
-        """The spec as the API server returns it. Raises InvalidInput when an older or newer definition
-        accepted something that this version does not know."""
+        """Parse a spec from the API server. Raises InvalidInput if the CRD of another wdrip version accepted
+        something that this version does not know."""
         return read_document(cls, spec)
 
 
@@ -173,9 +172,9 @@ class PoolPhase(StrEnum):
     SHRINKING = "Shrinking"
     REPLACING = "Replacing"
     WAITING = "Waiting"
-    """There is something to do that cannot be done now; the message says why."""
+    """There is work that cannot be done now; the message says why."""
     REFUSED = "Refused"
-    """The spec cannot be carried out; the message says what to change."""
+    """The spec cannot be applied; the message says what to change."""
     DELETING = "Deleting"
 
 
@@ -187,24 +186,24 @@ class NodePoolStatus(Document):
     ready_replicas: int = Field(alias="readyReplicas")
     phase: PoolPhase
     message: Text = ""
-    """What it waits for, for people."""
+    """What wdrip is doing or waiting for."""
     instance_type: str = Field(default="", alias="instanceType")
-    """The one that cpu and memory chose."""
+    """The type selected by cpu and memory."""
     blocking_budget: str = Field(default="", alias="blockingBudget")
     """`namespace/name` of the PodDisruptionBudget that blocks a drain."""
     autoscaling_reason: Text = Field(default="", alias="autoscalingReason")
-    """The reason of the autoscaler's last decision, also when it does nothing."""
+    """Why the autoscaler last scaled the pool, or why it did not."""
     conditions: list[Condition] = Field(default_factory=list)
 
 
 class AutoscalingMemory(Document):
-    """What is remembered about a pool's autoscaling from one pass to the next."""
+    """The autoscaler's state for one pool, stored from one pass to the next."""
 
     under_used_since: dict[str, datetime] = Field(default_factory=dict)
-    """By name of the Node, from the last verdict."""
+    """By Node name, from the autoscaler's last decision."""
     in_vain: tuple[str, ...] = ()
-    """Uids of pods that a new machine did not help, from the last verdict."""
+    """UIDs of pending pods that a new machine did not help, from the autoscaler's last decision."""
     grew: datetime | None = None
-    """When the autoscaler last made the pool larger."""
+    """When the autoscaler last scaled the pool up."""
     shrank: datetime | None = None
-    """When it last made it smaller."""
+    """When it last scaled the pool down."""

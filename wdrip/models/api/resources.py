@@ -1,7 +1,7 @@
-"""The custom resources with which people ask for masters and workers: MasterSet and NodePool.
+"""The CRDs of MasterSet and NodePool, with which users request masters and workers.
 
 Both are cluster-scoped: there is one control plane, and a pool's machines belong to no namespace. kubectl
-accepts them with and without `-n kube-system`, as in the guide.
+accepts them with and without `-n kube-system`.
 """
 
 import copy
@@ -20,36 +20,36 @@ VERSION = "v1"
 API_VERSION = f"{GROUP}/{VERSION}"
 
 MASTER_SET_NAME = "masterset"
-"""The one MasterSet of a cluster; its definition rejects every other name."""
+"""A cluster has one MasterSet; the CRD rejects every other name."""
 
 DEFAULT_NODE_POOL = "default-nodepool"
 
 MASTER_SET_CRD = f"mastersets.{GROUP}"
 NODE_POOL_CRD = f"nodepools.{GROUP}"
-"""Names of the CustomResourceDefinitions of MasterSet and NodePool."""
 
 POOL_FINALIZER = f"{GROUP}/machines"
-"""Keeps a deleted NodePool until its machines are gone; set before the first of them is launched."""
+"""Blocks the deletion of a NodePool until its machines are gone. Added before the first one is launched."""
 
 REVISION_ANNOTATION = f"{GROUP}/schema-revision"
 REVISION = 1
-"""Raise it with every change to a CRD: running clusters get the CRDs again when theirs have a lower one."""
+"""Raise it with every change to a schema: wdrip upgrades the CRDs of a cluster that has a lower revision. A
+reworded description needs no new revision, but then reaches only new clusters."""
 
 _CEL_FIELD_PATH_SINCE = 28
-"""Minor version of Kubernetes."""
+"""The first minor version of Kubernetes whose CEL rules have `fieldPath`."""
 
 _Schema = dict[str, Any]
-_EMPTY_TEXT: _Schema = {"type": "string", "nullable": True}
-"""A text that may be empty. The API server of the software package (1.20.2, built with a newer Go than its
-own release) treats an empty text as null in validation, and rejects it where null is not allowed.
-Its OpenAPI v2 has no null, so there `kubectl explain` shows `<>` as the type."""
+_NULLABLE_STRING: _Schema = {"type": "string", "nullable": True}
+"""A string that may be empty. The API server of the software package (1.20.2, built with a newer Go than its
+release) validates an empty string as null, and rejects it unless the field is nullable. Its OpenAPI v2 has no
+null, so there `kubectl explain` shows `<>` as the type."""
 
 _Column = tuple[str, str, str]
 """Title, type and path of a column of `kubectl get`."""
 
 
 def master_set_crd() -> dict[str, Any]:
-    """The CustomResourceDefinition of MasterSet, with status and scale."""
+    """Return the CRD of MasterSet, with the status and scale subresources."""
     spec: _Schema = {
         "type": "object",
         "description": "The desired control plane.",
@@ -64,7 +64,7 @@ def master_set_crd() -> dict[str, Any]:
             }
         },
     }
-    return _definition(
+    return _crd(
         kind="MasterSet",
         plural="mastersets",
         short_names=["ms"],
@@ -77,7 +77,7 @@ def master_set_crd() -> dict[str, Any]:
 
 
 def node_pool_crd() -> dict[str, Any]:
-    """The CustomResourceDefinition of NodePool, with status and scale."""
+    """Return the CRD of NodePool, with the status and scale subresources."""
     spec: _Schema = {
         "type": "object",
         "description": "The desired pool.",
@@ -88,71 +88,77 @@ def node_pool_crd() -> dict[str, Any]:
             {"required": ["autoscaling"]},
         ],
         "properties": {
-            "id": _text("Your own identifier; wdrip does not use it.", most=node_pool.IDENTIFIER_LENGTH),
+            "id": _string(
+                "An identifier for your own use. wdrip ignores it.", max_length=node_pool.IDENTIFIER_LENGTH
+            ),
             "infra": _infrastructure(),
             "labels": {
                 "type": "object",
                 "description": "Labels of the pool's Nodes.",
-                "maxProperties": node_pool.MOST_LABELS,
-                "additionalProperties": {**_EMPTY_TEXT, "pattern": anchor(patterns.LABEL_VALUE)},
+                "maxProperties": node_pool.MAX_LABELS,
+                "additionalProperties": {**_NULLABLE_STRING, "pattern": anchor(patterns.LABEL_VALUE)},
             },
             "taints": _taints(),
             "kubeletArguments": {
                 "type": "object",
-                "description": 'Flags of the kubelet without the leading hyphens, e.g. max-pods: "64". Only '
-                "those that wdrip's documentation of node pools lists.",
-                "maxProperties": node_pool.MOST_ARGUMENTS,
+                "description": 'Kubelet flags without the leading dashes, e.g. max-pods: "64". Only the '
+                "flags listed in wdrip's documentation of node pools are accepted.",
+                "maxProperties": node_pool.MAX_ARGUMENTS,
                 "additionalProperties": {
-                    **_EMPTY_TEXT,
+                    **_NULLABLE_STRING,
                     "pattern": anchor(patterns.ARGUMENT_VALUE),
                     "maxLength": node_pool.ARGUMENT_VALUE_LENGTH,
                 },
             },
             "autoscaling": {
                 "type": "object",
-                "description": "Lets wdrip change desiredCapacity itself: up for unschedulable pods, down "
-                "for underused machines.",
+                "description": (
+                    "Enables the autoscaler, which adds machines for unschedulable pods and "
+                    "removes underused machines."
+                ),
                 "required": ["min", "max"],
                 "properties": {
-                    "min": _count("The fewest machines."),
-                    "max": _count("The most machines; not below min."),
+                    "min": _count("Minimum number of machines."),
+                    "max": _count("Maximum number of machines. Must be at least min."),
                 },
             },
             "deletionProtection": {
                 "type": "boolean",
-                "description": "If true, a deletion of the pool waits, and its machines stay, until this is "
-                "set to false.",
+                "description": (
+                    "If true, deleting the pool deletes no machine until this field is set to false."
+                ),
             },
             "drain": {
                 "type": "object",
                 "description": "How a machine is drained before it is deleted.",
                 "properties": {
-                    "timeoutSeconds": _whole(
-                        f"How long evictions are tried, in seconds; default {node_pool.DRAIN_SECONDS}.",
+                    "timeoutSeconds": _integer(
+                        f"Seconds for which evictions are retried. Defaults to {node_pool.DRAIN_SECONDS}.",
                         1,
                         node_pool.MAX_DRAIN_SECONDS,
                     ),
                     "onTimeout": {
                         "type": "string",
                         "enum": list(node_pool.ON_TIMEOUT),
-                        "description": "Stop (the default): the machine is kept, and retried later. Delete: "
-                        "it is deleted, with the pods that a PodDisruptionBudget still blocks.",
+                        "description": (
+                            "What happens after the timeout. Stop (the default): leave the machine "
+                            "and retry later. Delete: delete it, even with pods that a "
+                            "PodDisruptionBudget protects."
+                        ),
                     },
                 },
             },
         },
     }
-    return _definition(
+    return _crd(
         kind="NodePool",
         plural="nodepools",
         short_names=["np"],
         spec=spec,
         status=_status(
-            instanceType=_text("The instance type that cpu and memory chose."),
-            blockingBudget=_text("namespace/name of the PodDisruptionBudget that blocks a drain."),
-            autoscalingReason=_text(
-                "The reason of the autoscaler's last decision, also when it does nothing."
-            ),
+            instanceType=_string("The instance type selected by cpu and memory."),
+            blockingBudget=_string("namespace/name of the PodDisruptionBudget that blocks a drain."),
+            autoscalingReason=_string("Why the autoscaler last scaled the pool, or why it did not."),
         ),
         desired_path=".spec.infra.desiredCapacity",
         columns=[("Type", "string", ".status.instanceType")],
@@ -167,14 +173,14 @@ def node_pool_crd() -> dict[str, Any]:
     )
 
 
-def adapt_to_server(definition: dict[str, Any], minor: Callable[[], int]) -> dict[str, Any]:
-    """The CRD as it is applied. minor: asks for the API server's minor version, if that matters.
+def adapt_to_server(crd: dict[str, Any], minor: Callable[[], int]) -> dict[str, Any]:
+    """Return the CRD to apply. minor: fetches the API server's minor version; called only if needed.
 
-    Where CEL rules can name a field, one replaces NodePool's `anyOf`, whose error cannot say what to do.
+    If the server supports it, a CEL rule replaces NodePool's `anyOf`, whose error cannot say what to do.
     """
-    if definition["metadata"]["name"] != NODE_POOL_CRD or minor() < _CEL_FIELD_PATH_SINCE:
-        return definition
-    adapted = copy.deepcopy(definition)
+    if crd["metadata"]["name"] != NODE_POOL_CRD or minor() < _CEL_FIELD_PATH_SINCE:
+        return crd
+    adapted = copy.deepcopy(crd)
     spec = adapted["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"]
     spec.pop("anyOf", None)
     spec["x-kubernetes-validations"] = [
@@ -194,34 +200,34 @@ def _infrastructure() -> _Schema:
         "description": "The machines of the pool.",
         "properties": {
             "desiredCapacity": _count(
-                "Number of machines; required without autoscaling. With autoscaling, machines above it are "
-                "removed only when they are underused."
+                "Number of machines. Required without autoscaling. With autoscaling, additional machines "
+                "are removed only when they are underused."
             ),
-            "cpu": _whole(
-                "Virtual CPUs of each machine; with memory it determines the instance type.",
+            "cpu": _integer(
+                "vCPUs of each machine. Together with memory, it selects the instance type.",
                 1,
-                node_pool.MOST_CPU,
+                node_pool.MAX_CPU,
             ),
-            "memory": _whole("Memory of each machine, in GiB.", 1, node_pool.MOST_MEMORY),
-            "instanceType": _text(
+            "memory": _integer("Memory of each machine, in GiB.", 1, node_pool.MAX_MEMORY),
+            "instanceType": _string(
                 "The instance type by name, e.g. ecs.c6.xlarge, instead of cpu and memory.",
                 anchor(patterns.INSTANCE_TYPE),
             ),
-            "imageId": _text(
-                "Image of the machines; the cluster's when empty.", anchor(patterns.IMAGE_OR_NONE)
+            "imageId": _string(
+                "ECS image of the machines. Defaults to the cluster's image.", anchor(patterns.IMAGE_OR_NONE)
             ),
             "zones": {
                 "type": "array",
-                "description": "Zones to spread the machines over; all those of the cluster when empty.",
-                "maxItems": node_pool.MOST_ZONES,
+                "description": "Zones to spread the machines over. Defaults to all zones of the cluster.",
+                "maxItems": node_pool.MAX_ZONES,
                 "items": {"type": "string", "pattern": anchor(patterns.REGION_OR_ZONE)},
             },
             "disk": {
                 "type": "object",
-                "description": "System disk; the cluster's when missing.",
+                "description": "System disk. Defaults to the cluster's disk settings.",
                 "required": ["size", "type"],
                 "properties": {
-                    "size": _text("Size in GiB, e.g. 40G; 20G to 2048G.", anchor(patterns.DISK_SIZE)),
+                    "size": _string("Size in GiB, e.g. 40G; 20G to 2048G.", anchor(patterns.DISK_SIZE)),
                     "type": {
                         "type": "string",
                         "enum": list(DISK_TYPES),
@@ -231,9 +237,9 @@ def _infrastructure() -> _Schema:
             },
             "tags": {
                 "type": "object",
-                "description": "Tags of the machines in the cloud, in addition to those of wdrip.",
-                "maxProperties": node_pool.MOST_TAGS,
-                "additionalProperties": {**_EMPTY_TEXT, "maxLength": node_pool.TAG_VALUE_LENGTH},
+                "description": "ECS tags of the machines, in addition to wdrip's own.",
+                "maxProperties": node_pool.MAX_TAGS,
+                "additionalProperties": {**_NULLABLE_STRING, "maxLength": node_pool.TAG_VALUE_LENGTH},
             },
         },
     }
@@ -243,7 +249,7 @@ def _taints() -> _Schema:
     return {
         "type": "array",
         "description": "Taints that the pool's Nodes are registered with.",
-        "maxItems": node_pool.MOST_TAINTS,
+        "maxItems": node_pool.MAX_TAINTS,
         "x-kubernetes-list-type": "map",
         "x-kubernetes-list-map-keys": ["key", "effect"],
         "items": {
@@ -251,60 +257,60 @@ def _taints() -> _Schema:
             "required": ["key", "effect"],
             "properties": {
                 "key": {"type": "string", "pattern": anchor(patterns.LABEL_KEY)},
-                "value": {**_EMPTY_TEXT, "pattern": anchor(patterns.LABEL_VALUE)},
+                "value": {**_NULLABLE_STRING, "pattern": anchor(patterns.LABEL_VALUE)},
                 "effect": {"type": "string", "enum": list(node_pool.EFFECTS)},
             },
         },
     }
 
 
-def _text(description: str, pattern: str | None = None, most: int | None = None) -> _Schema:
-    """A text; it may be empty if the pattern allows it, or there is none."""
-    limits = {"pattern": pattern, "maxLength": most}
+def _string(description: str, pattern: str | None = None, max_length: int | None = None) -> _Schema:
+    """Return the schema of a string, which may be empty unless the pattern forbids that."""
+    limits = {"pattern": pattern, "maxLength": max_length}
     may_be_empty = pattern is None or re.fullmatch(pattern, "") is not None
     return {
-        **(_EMPTY_TEXT if may_be_empty else {"type": "string"}),
+        **(_NULLABLE_STRING if may_be_empty else {"type": "string"}),
         "description": description,
         **{name: limit for name, limit in limits.items() if limit is not None},
     }
 
 
-def _whole(description: str, least: int, most: int) -> _Schema:
+def _integer(description: str, minimum: int, maximum: int) -> _Schema:
     return {
         "type": "integer",
         "format": "int32",
-        "minimum": least,
-        "maximum": most,
+        "minimum": minimum,
+        "maximum": maximum,
         "description": description,
     }
 
 
 def _count(description: str) -> _Schema:
-    return _whole(description, 0, node_pool.MOST_MACHINES)
+    return _integer(description, 0, node_pool.MAX_MACHINES)
 
 
 def master_set() -> dict[str, Any]:
-    """The MasterSet that every cluster starts with."""
+    """Return the MasterSet that every cluster starts with."""
     return _object("MasterSet", MASTER_SET_NAME, {"replicas": 1})
 
 
 def default_node_pool() -> dict[str, Any]:
-    """The pool that every cluster starts with: empty, to be scaled with kubectl."""
+    """Return the empty pool that every cluster starts with."""
     return _object("NodePool", DEFAULT_NODE_POOL, {"infra": {"desiredCapacity": 0}})
 
 
-def restored_manifest(kind: str, kept: StoredObject) -> dict[str, Any]:
-    """A MasterSet or NodePool as it was kept."""
-    made = _object(kind, kept.name, kept.spec)
-    made["metadata"] |= {"labels": dict(kept.labels), "annotations": dict(kept.annotations)}
-    return made
+def restored_manifest(kind: str, stored: StoredObject) -> dict[str, Any]:
+    """Return the manifest that recreates a MasterSet or NodePool from its stored copy."""
+    manifest = _object(kind, stored.name, stored.spec)
+    manifest["metadata"] |= {"labels": dict(stored.labels), "annotations": dict(stored.annotations)}
+    return manifest
 
 
 def _object(kind: str, name: str, spec: Mapping[str, Any]) -> dict[str, Any]:
     return {"apiVersion": API_VERSION, "kind": kind, "metadata": {"name": name}, "spec": dict(spec)}
 
 
-def _definition(
+def _crd(
     kind: str,
     plural: str,
     short_names: list[str],
@@ -377,8 +383,8 @@ def _definition(
     }
 
 
-def _status(**more: _Schema) -> _Schema:
-    text = _EMPTY_TEXT
+def _status(**extra_properties: _Schema) -> _Schema:
+    text = _NULLABLE_STRING
     condition: _Schema = {
         "type": "object",
         "required": ["type", "status"],
@@ -397,10 +403,14 @@ def _status(**more: _Schema) -> _Schema:
         "properties": {
             "observedGeneration": {"type": "integer", "format": "int64"},
             "replicas": {"type": "integer", "format": "int32", "description": "Existing machines."},
-            "readyReplicas": {"type": "integer", "format": "int32", "description": "Working machines."},
+            "readyReplicas": {
+                "type": "integer",
+                "format": "int32",
+                "description": "Healthy machines.",
+            },
             "phase": text,
             "message": {**text, "description": "What wdrip is waiting for, and why."},
-            **more,
+            **extra_properties,
             "conditions": {
                 "type": "array",
                 "items": condition,

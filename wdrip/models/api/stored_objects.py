@@ -1,7 +1,7 @@
-"""The MasterSet and NodePools of a cluster as they were last seen, kept outside the cluster.
+"""The last observed MasterSet and NodePools of a cluster, stored in the bucket.
 
-On the worst day the API server does not answer, and a restored backup or a definition that was created again
-does not have what people asked for last. This copy does.
+This copy has the latest desired state when the API server is down, when an older backup has been restored,
+and when a CRD has been deleted together with its objects.
 """
 
 import hashlib
@@ -14,34 +14,34 @@ from pydantic import AwareDatetime, ConfigDict, Field
 
 from wdrip.models.base.stored import Stored
 
-MOST_BYTES = 128 * 1024
-"""Of all NodePools together: every pass reads the copy, and every backup contains it."""
+MAX_BYTES = 128 * 1024
+"""For all NodePools together: every pass reads the copy, and every backup contains it."""
 
-MOST_ANNOTATION = 1024
-"""Characters of an annotation's value; longer ones are not kept."""
+MAX_ANNOTATION_LENGTH = 1024
+"""Annotations with longer values are not stored."""
 
 _LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
 """kubectl's own copy of the spec; the next `kubectl apply` writes it again."""
 
 
 def explicit_capacity(spec: Mapping[str, Any]) -> int | None:
-    """`desiredCapacity` of a NodePool's spec as JSON; None if it is missing."""
+    """Return `desiredCapacity` from a NodePool's JSON spec; None if it is not set."""
     number = (spec.get("infra") or {}).get("desiredCapacity")
     return None if number is None else int(number)
 
 
 def desired_capacity(spec: Mapping[str, Any]) -> int:
-    """The least that a NodePool's spec as JSON asks for: `desiredCapacity`, or else `autoscaling.min`."""
+    """Return `desiredCapacity` from a NodePool's JSON spec, or else `autoscaling.min`."""
     number = explicit_capacity(spec)
     return int((spec.get("autoscaling") or {}).get("min") or 0) if number is None else number
 
 
-class _Kept(Stored):
+class _Frozen(Stored):
     model_config = ConfigDict(frozen=True)
 
 
-class StoredObject(_Kept):
-    """A MasterSet or NodePool as a person wrote it, without what the API server adds."""
+class StoredObject(_Frozen):
+    """A MasterSet or NodePool as the user wrote it, without the fields that the API server adds."""
 
     name: str
     labels: dict[str, str] = Field(default_factory=dict)
@@ -51,18 +51,18 @@ class StoredObject(_Kept):
     """As the API server returned it, even where this version does not understand it."""
 
     @classmethod
-    def of(cls, found: dict[str, Any]) -> "StoredObject":
-        """From the API server's JSON."""
-        metadata = found["metadata"]
+    def of(cls, manifest: dict[str, Any]) -> "StoredObject":
+        """Build it from the API server's JSON."""
+        metadata = manifest["metadata"]
         return cls(
             name=metadata["name"],
             labels=metadata.get("labels") or {},
             annotations={
                 key: value
                 for key, value in (metadata.get("annotations") or {}).items()
-                if key != _LAST_APPLIED and len(value) <= MOST_ANNOTATION
+                if key != _LAST_APPLIED and len(value) <= MAX_ANNOTATION_LENGTH
             },
-            spec=found["spec"],
+            spec=manifest["spec"],
         )
 
     @property
@@ -72,27 +72,27 @@ class StoredObject(_Kept):
 
     @property
     def bytes(self) -> int:
-        """Its size as JSON."""
+        """The size as JSON."""
         return len(self.model_dump_json().encode())
 
 
-class StoredObjects(_Kept):
-    """All of them as observed in one pass."""
+class StoredObjects(_Frozen):
+    """The MasterSet and all NodePools, as observed in one pass."""
 
     cluster_uid: str
     """Distinguishes clusters of the same name."""
     seen: AwareDatetime
-    """When they were last seen like this."""
+    """When they were last observed with this content."""
     master_set: StoredObject
     node_pools: tuple[StoredObject, ...] = ()
-    """By name; without those that a user has deleted, unless `deletionProtection` holds that back."""
+    """Sorted by name. Pools that a user has deleted are omitted, unless `deletionProtection` is set."""
     left_out: dict[str, int] = Field(default_factory=dict)
-    """`desiredCapacity`, by name, of NodePools whose specs are too large to be kept."""
+    """`desiredCapacity`, by name, of NodePools whose specs are too large to store."""
     definitions: dict[str, str] = Field(default_factory=dict)
-    """By name, the uid of each definition under which they were seen; empty: unknown. An empty uid: some
-    of its objects still have to be created again."""
+    """The UID of each CRD at the time of the observation, by name; empty if unknown. An empty UID means that
+    some of the CRD's objects must still be recreated."""
     deleted: tuple[str, ...] = ()
-    """Names of NodePools that a person has deleted and whose machines are being removed."""
+    """Names of NodePools that a user has deleted and whose machines are being removed."""
 
     @classmethod
     def of(
@@ -104,64 +104,64 @@ class StoredObjects(_Kept):
         definitions: Mapping[str, str] = MappingProxyType({}),
         ended: Collection[str] = (),
     ) -> "StoredObjects":
-        """From the API server's JSON. The largest pools are left out when all together are too large.
+        """Build it from the API server's JSON, omitting the largest pools if the total is too large.
 
-        ended: names of the NodePools that are being deleted because an earlier definition ended. No person
+        ended: names of NodePools that are terminating because their CRD was deleted, not because a user
         deleted them.
         """
         found = list(node_pools)
         deleted = [
             name
-            for each in found
-            if "deletionTimestamp" in each["metadata"]
-            and not each["spec"].get("deletionProtection")
-            and (name := each["metadata"]["name"]) not in ended
+            for pool in found
+            if "deletionTimestamp" in pool["metadata"]
+            and not pool["spec"].get("deletionProtection")
+            and (name := pool["metadata"]["name"]) not in ended
         ]
-        pools = [StoredObject.of(each) for each in found if each["metadata"]["name"] not in deleted]
-        kept, room = list[StoredObject](), MOST_BYTES
-        for each in sorted(pools, key=lambda pool: (pool.bytes, pool.name)):
-            room -= each.bytes
+        pools = [StoredObject.of(pool) for pool in found if pool["metadata"]["name"] not in deleted]
+        stored, room = list[StoredObject](), MAX_BYTES
+        for pool in sorted(pools, key=lambda pool: (pool.bytes, pool.name)):
+            room -= pool.bytes
             if room < 0:
                 break
-            kept.append(each)
-        names = {each.name for each in kept}
+            stored.append(pool)
+        names = {pool.name for pool in stored}
         return cls(
             cluster_uid=cluster_uid,
             seen=seen,
             master_set=StoredObject.of(master_set),
-            node_pools=tuple(sorted(kept, key=lambda pool: pool.name)),
-            left_out={each.name: each.desired for each in pools if each.name not in names},
+            node_pools=tuple(sorted(stored, key=lambda pool: pool.name)),
+            left_out={pool.name: pool.desired for pool in pools if pool.name not in names},
             definitions=dict(definitions),
             deleted=tuple(sorted(deleted)),
         )
 
     def followed_by(self, new: "StoredObjects", ended: Collection[str] = ()) -> "StoredObjects":
-        """The copy after an observation of `new`, with all definitions in place.
+        """Return the copy to store after `new` was observed while all CRDs were established.
 
-        A pool that is gone was deleted by a person, unless the definition under which it was seen is gone as
-        well: then it ended with its whole kind, and stays in the copy.
+        A missing pool was deleted by a user, unless the CRD has changed too: then the pool was deleted with
+        its CRD, and stays in the copy.
 
-        ended: names of the NodePools that are still being deleted because an earlier definition ended. Those
-        that a person was deleting before stay deleted.
+        ended: names of NodePools that are terminating because their CRD was deleted. Those that a user had
+        deleted before that remain deleted.
         """
-        there = {*new.deleted, *new.left_out, *(each.name for each in new.node_pools)}
-        lost = {each.name for each in self.node_pools} - there
+        present = {*new.deleted, *new.left_out, *(pool.name for pool in new.node_pools)}
+        lost = {pool.name for pool in self.node_pools} - present
         if self.definitions and self.definitions != new.definitions and lost:
             return self
         before = set(self.deleted).intersection(ended)
         return new.model_copy(update={"deleted": tuple(sorted({*new.deleted, *before}))})
 
-    def completed(self, ending: Iterable[StoredObject]) -> "StoredObjects":
-        """The copy after an observation of these NodePools ending with their definition.
+    def completed(self, terminating: Iterable[StoredObject]) -> "StoredObjects":
+        """Return the copy with the latest specs of NodePools that are terminating because their CRD is.
 
-        Their specs are the newest. One for which there is no room is not kept.
+        A pool that does not fit into MAX_BYTES is not stored.
         """
-        kept = {each.name: each for each in self.node_pools}
-        for each in ending:
-            others = sum(other.bytes for name, other in kept.items() if name != each.name)
-            if others + each.bytes <= MOST_BYTES:
-                kept[each.name] = each
-        return self.model_copy(update={"node_pools": tuple(kept[name] for name in sorted(kept))})
+        stored = {pool.name: pool for pool in self.node_pools}
+        for candidate in terminating:
+            others = sum(other.bytes for name, other in stored.items() if name != candidate.name)
+            if others + candidate.bytes <= MAX_BYTES:
+                stored[candidate.name] = candidate
+        return self.model_copy(update={"node_pools": tuple(stored[name] for name in sorted(stored))})
 
     @property
     def replicas(self) -> int:
@@ -171,14 +171,14 @@ class StoredObjects(_Kept):
     @property
     def desired(self) -> dict[str, int]:
         """The requested number of machines of each NodePool, by name."""
-        return {**{each.name: each.desired for each in self.node_pools}, **self.left_out}
+        return {**{pool.name: pool.desired for pool in self.node_pools}, **self.left_out}
 
     @property
     def digest(self) -> str:
-        """Equal for two copies with the same content, whenever they were seen."""
-        said = self.model_dump(mode="json", exclude={"seen"})
-        return hashlib.sha256(json.dumps(said, sort_keys=True).encode()).hexdigest()
+        """A hash of the content, without the time of the observation."""
+        content = self.model_dump(mode="json", exclude={"seen"})
+        return hashlib.sha256(json.dumps(content, sort_keys=True).encode()).hexdigest()
 
     def pool(self, name: str) -> StoredObject | None:
-        """The NodePool of that name; None when there was none, or it was left out."""
-        return next((each for each in self.node_pools if each.name == name), None)
+        """Return the NodePool with this name; None if there was none, or it was too large to store."""
+        return next((pool for pool in self.node_pools if pool.name == name), None)

@@ -1,4 +1,4 @@
-"""What a decision can be: act, wait, settled, or quorum lost."""
+"""The outcomes of a decision: act, wait, settled, or quorum lost."""
 
 from collections.abc import Callable, Iterable
 from typing import Annotated, Literal
@@ -30,27 +30,27 @@ class _Model(BaseModel):
 
 
 class Launch(_Model):
-    """A machine to be launched, or to be completed up to a Ready Node."""
+    """A machine to launch, or one that exists and must still get a Ready Node."""
 
     node_pool: str = ""
     """Empty: a master."""
     instance_id: str = ""
-    """A worker that already exists: the step that launched it was interrupted."""
+    """Set if the worker exists already, because the step that launched it was interrupted."""
     zone_id: str
     """The preferred zone; a worker is launched in another zone of its pool if this one has no stock."""
     only_here: bool = Field(False, exclude_if=lambda only: not only)
-    """In another zone the worker would not help the pods that it is for."""
+    """True if a worker in another zone would not help the pending pods."""
 
 
 class Target(_Model):
-    """The target of a step: the fields of its kind are set, the others empty."""
+    """What a step acts on. Each kind of step sets only the fields that it needs."""
 
     instance_id: str = ""
     node_name: str = ""
     member_id: str = ""
     to_member_id: str = ""
     zone_id: str = ""
-    """Of the machine; empty when it is gone, or the step has none."""
+    """The machine's zone; empty if the machine is gone or the step has none."""
     node_pool: str = ""
     instance_ids: tuple[str, ...] = ()
     launches: tuple[Launch, ...] = ()
@@ -58,26 +58,26 @@ class Target(_Model):
 
     @property
     def subject(self) -> str:
-        """Under which the attempt is recorded, see `Attempt.subject`."""
+        """The key under which the attempt is recorded, see `Attempt.subject`."""
         return self.instance_id or self.zone_id
 
 
 class Act(_Model):
-    """Carry out one step, then observe again."""
+    """Run one step, then observe again."""
 
     kind: Literal["act"] = "act"
     step: StepKind
     target: Target = Target()
     reason: Text
-    """Why, for the person who reads the history."""
+    """Why the step is needed, for users."""
     group: str = ""
     """See `Attempt.group`."""
     seconds: int | None = Field(None, exclude_if=lambda seconds: seconds is None)
-    """How long it may take at most; None: as long as is usual for its kind."""
+    """The step's timeout; None: the default of its kind."""
 
     @property
     def key(self) -> str:
-        """Step and target: two acts of one key do the same."""
+        """Step and target. Two acts with the same key do the same."""
         return f"{self.step.value} {self.target.model_dump_json(exclude_defaults=True)}"
 
 
@@ -112,40 +112,37 @@ class Settled(_Model):
 
 
 class QuorumLost(_Model):
-    """etcd has permanently lost its quorum: only a backup, or a survivor's data, can bring the cluster
-    back."""
+    """etcd has permanently lost its quorum: only a backup or a surviving member's data can restore it."""
 
     kind: Literal["quorum-lost"] = "quorum-lost"
     reason: Text
     evidence: tuple[Text, ...]
     """One line for each voter: what happened to it."""
     silent: tuple[Text, ...] = ()
-    """Instance ids of running masters that no remedy brought back and that nothing was heard of. They may
-    still serve where wdrip cannot see it. Empty when the quorum is lost without them."""
+    """Instance ids of running masters that did not respond, even after remediation. They may still serve
+    clients that wdrip cannot see. Empty if the quorum is lost regardless of them."""
 
 
 Decision = Annotated[Act | Wait | Settled | QuorumLost, Field(discriminator="kind")]
 
 
 Gate = Callable[[Decision], Decision]
-"""May replace one subject's step by a wait, before the steps of several subjects are compared."""
+"""Replaces a step by a wait if it may not run now. Applied to each step before one is chosen."""
 
 
 def first_of(decisions: Iterable[Act | Wait | Settled | QuorumLost]) -> Act | Wait | Settled | QuorumLost:
-    """The one to follow: the first that acts or finds quorum lost, else the first that waits, else settled.
+    """Return the first Act or QuorumLost, else the first Wait, else Settled.
 
-    A wait has the reason of the first one, and lasts until the earliest of them ends.
-
-    A wait of one planner does not stop the next: each checks itself what must not happen meanwhile. A lost
-    quorum stops all after it.
+    The wait has the message of the first one, and ends when the earliest one ends. One planner's wait does
+    not block later planners: each checks for itself what must not happen meanwhile.
     """
-    held: list[Wait] = []
+    waits: list[Wait] = []
     for decision in decisions:
         if isinstance(decision, Act | QuorumLost):
             return decision
         if isinstance(decision, Wait):
-            held.append(decision)
-    if not held:
+            waits.append(decision)
+    if not waits:
         return Settled()
-    until = min((each.until for each in held if each.until is not None), default=None)
-    return held[0].model_copy(update={"until": until})
+    until = min((wait.until for wait in waits if wait.until is not None), default=None)
+    return waits[0].model_copy(update={"until": until})

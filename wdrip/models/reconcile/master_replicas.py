@@ -1,4 +1,4 @@
-"""How many masters a cluster may be asked to have."""
+"""Validation of the desired number of masters."""
 
 from dataclasses import dataclass
 
@@ -7,26 +7,25 @@ from wdrip.models.config.cluster import MASTERS_EXPECTED
 
 
 @dataclass(frozen=True)
-class TargetVerdict:
-    """The verdict on a number of masters."""
+class ReplicasCheck:
+    """Whether a number of masters is accepted."""
 
     accepted: bool
-    reason: str
-    """CamelCase, for a condition."""
+    reason: Reason
     message: str
-    """The warning, or why it is rejected; otherwise empty."""
+    """The warning, or why the number is rejected; otherwise empty."""
 
 
-def check_replicas(replicas: int) -> TargetVerdict:
-    """Whether this number of masters is possible, and recommended."""
+def check_replicas(replicas: int) -> ReplicasCheck:
+    """Check whether this number of masters is valid, and whether it is recommended."""
     if replicas < 1:
-        return TargetVerdict(
+        return ReplicasCheck(
             False,
             Reason.REPLICAS_REFUSED,
             f"{replicas} masters cannot run a cluster; set replicas to 1 or more, or delete the cluster",
         )
     if replicas > MASTERS_EXPECTED:
-        return TargetVerdict(
+        return ReplicasCheck(
             True,
             Reason.MANY_MASTERS,
             f"{replicas} masters: more than {MASTERS_EXPECTED} make every write slower; {MASTERS_EXPECTED} "
@@ -34,10 +33,10 @@ def check_replicas(replicas: int) -> TargetVerdict:
         )
     if replicas % 2 == 0:
         tolerated = (replicas - 1) // 2
-        return TargetVerdict(
+        return ReplicasCheck(
             True,
             Reason.EVEN_MASTERS,
             f"{replicas} masters tolerate {tolerated} failure{'' if tolerated == 1 else 's'}, no more than "
             f"{replicas - 1}; an odd number is better",
         )
-    return TargetVerdict(True, Reason.REPLICAS_ACCEPTED, "")
+    return ReplicasCheck(True, Reason.REPLICAS_ACCEPTED, "")

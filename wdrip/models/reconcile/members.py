@@ -1,4 +1,4 @@
-"""The members of etcd as they were observed."""
+"""The observed state of etcd's members."""
 
 from enum import StrEnum
 from typing import NamedTuple
@@ -7,7 +7,7 @@ from wdrip.models.base.workflow_state import WorkflowState
 
 
 class Health(StrEnum):
-    """How something is."""
+    """The health of an etcd member, a Node or the API server."""
 
     HEALTHY = "healthy"
     UNHEALTHY = "unhealthy"
@@ -32,20 +32,20 @@ class EtcdMember(WorkflowState):
     db_size: int | None = None
     """Bytes of its database file."""
     db_in_use: int | None = None
-    """The part of them that holds data; defragmentation returns the rest."""
+    """Bytes of the file that hold data; defragmentation frees the rest."""
     db_limit: int | None = None
-    """The size at which it takes no more writes; None: its version does not report it."""
+    """The quota in bytes, at which it rejects writes; None if its version does not report it."""
     full: bool = False
-    """Its alarm NOSPACE is raised: etcd takes no writes."""
+    """True if its NOSPACE alarm is raised: etcd rejects writes."""
     corrupt: bool = False
-    """It reports the alarm CORRUPT. All members do, whichever has the wrong data: etcd takes no writes."""
+    """True if it reports the CORRUPT alarm: etcd rejects writes. All members report it, whichever is corrupt.
+    """
     data_missing: bool = False
-    """Its machine was checked and has no data directory of this member, which can therefore never come
-    back."""
+    """True if its machine was checked and lacks the data directory, so the member can never return."""
 
     @property
     def started(self) -> bool:
-        """Whether it has ever joined; until then etcd does not know its name."""
+        """True if it has ever joined; until then etcd does not know its name."""
         return bool(self.name)
 
 
@@ -53,6 +53,5 @@ class DataHash(NamedTuple):
     """A member's hash of its data at a revision."""
 
     compacted: int
-    """The revision before which it has forgotten everything: only hashes with the same one can be
-    compared."""
+    """The compaction revision. Only hashes with the same one can be compared."""
     hash: int

@@ -1,4 +1,4 @@
-"""What is known of a cluster beyond one observation: what was tried, and what was seen before."""
+"""The memory: what one reconcile pass stores for the next, such as past attempts and known machines."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime, timedelta
@@ -13,38 +13,37 @@ from wdrip.models.reconcile.members import EtcdMember
 from wdrip.models.reconcile.step_kind import StepKind
 
 MASTERS = "masters"
-"""The group of the masters in `Attempt.group`; a pool's is `pool_group`."""
+"""The value of `Attempt.group` for masters; see `pool_group` for workers."""
 
 RETENTION = timedelta(hours=24)
-"""How long attempts are kept; no decision uses older ones."""
+"""How long attempts are retained; no decision uses older ones."""
 
-GROWTHS_REMEMBERED = timedelta(hours=48)
-"""How long attempts to grow pools are kept: six failures that are six hours apart must still count as a
-series."""
+GROWTH_RETENTION = timedelta(hours=48)
+"""The same for attempts to grow pools: six failures, six hours apart, must still count as one series."""
 
 MAX_ATTEMPTS = 400
-"""Remembered attempts to grow pools, and as many of all other steps."""
+"""Applies separately to attempts to grow pools and to all other attempts."""
 
 
 class CertificateEnd(WorkflowState):
-    """The first to expire of a master's certificates that wdrip renews."""
+    """The certificate of a master that expires first, among those that wdrip renews."""
 
     file: str
-    """Its path there; of a kubeconfig the client certificate in it."""
+    """The path on the machine. For a kubeconfig, the client certificate in it is meant."""
     ends: AwareDatetime
     written: AwareDatetime | None = None
-    """When it came onto the machine's disk, by the machine's clock. None: an earlier version read it."""
+    """When the file was written, by the machine's clock; None if an earlier version of wdrip read it."""
     read: AwareDatetime
     """When the machine reported it."""
     every: dict[str, AwareDatetime] = Field(default_factory=dict)
-    """When each certificate on the machine expires, by its path, also those that wdrip does not renew."""
+    """The expiry of every certificate on the machine by path, including those that wdrip does not renew."""
 
 
 class Outcome(StrEnum):
     """The result of an attempt."""
 
     DONE = "done"
-    """The step was carried out. Whether it helped, the next observation shows."""
+    """The step ran to its end. The next observation shows whether it helped."""
     FAILED = "failed"
 
 
@@ -57,12 +56,12 @@ class Resize(WorkflowState):
 
 
 class Attempt(WorkflowState):
-    """One step that was carried out, on one subject."""
+    """One run of a step on one subject."""
 
     subject: Text
     """Instance id; zone id for a launch; empty for the cluster."""
     group: Text = ""
-    """MASTERS or `pool_group(name)`: what limits count together; empty for the cluster."""
+    """MASTERS or `pool_group(name)`; empty for the cluster. Rate limits count attempts by group."""
     step: StepKind
     started: AwareDatetime
     finished: AwareDatetime
@@ -72,30 +71,30 @@ class Attempt(WorkflowState):
     blocked_by: Text = ""
     """`namespace/name` of the PodDisruptionBudget that blocked a drain; otherwise empty."""
     not_deletable: bool = False
-    """The machine was to be removed, and deleting it was rejected: it counts as one of those to remove, and
-    no other is removed in its place."""
+    """True if deleting the machine was rejected. It still counts towards the scale-down, so no other machine
+    is removed in its place."""
     over_quota: bool = Field(False, exclude_if=lambda over: not over)
-    """It failed because the account's quota is used up."""
+    """True if it failed because a quota of the account is used up."""
     only_in: Text = Field("", exclude_if=lambda zone: not zone)
-    """The zone that had no machine for pods that can go nowhere else; otherwise empty. Other zones may still
-    have some."""
+    """The zone that had no stock for pods that can run only there; otherwise empty. Other zones may have
+    stock."""
     resize: Resize | None = Field(None, exclude_if=lambda resize: resize is None)
-    """What the step wrote, so that another writer who undoes it is noticed."""
+    """What the step wrote, so that wdrip notices when another client reverts it."""
 
 
-def latest_attempts(attempts: Sequence[Attempt], most: int) -> tuple[Attempt, ...]:
-    """The latest attempts, oldest first: `most` to grow pools, and as many of all other steps.
+def latest_attempts(attempts: Sequence[Attempt], limit: int) -> tuple[Attempt, ...]:
+    """Return the latest attempts, oldest first: up to `limit` that grow pools, and up to `limit` others.
 
-    However often pools fail to grow, what was done to masters is not forgotten.
+    The limits are separate so that a pool that keeps failing cannot push out the attempts on masters.
     """
-    growths = [each for each in attempts if each.step is StepKind.GROW_POOLS]
-    others = [each for each in attempts if each.step is not StepKind.GROW_POOLS]
-    kept = {id(each) for each in (*growths[-most:], *others[-most:])}
-    return tuple(each for each in attempts if id(each) in kept)
+    growths = [attempt for attempt in attempts if attempt.step is StepKind.GROW_POOLS]
+    others = [attempt for attempt in attempts if attempt.step is not StepKind.GROW_POOLS]
+    retained = {id(attempt) for attempt in (*growths[-limit:], *others[-limit:])}
+    return tuple(attempt for attempt in attempts if id(attempt) in retained)
 
 
 class KnownMachine(WorkflowState):
-    """What is remembered of a machine, for when ECS does not list it or its tags are missing."""
+    """The last known facts of a machine, for when ECS does not list it or its tags are missing."""
 
     role: str = ""
     node_pool: str = ""
@@ -107,32 +106,32 @@ class KnownMachine(WorkflowState):
 
 
 class PoolMemory(WorkflowState):
-    """What is remembered of the last time that a pool could be read."""
+    """The last known state of a pool."""
 
     generation: int = 0
-    """Of the spec."""
+    """`metadata.generation` of the NodePool."""
     shape: str = ""
     """See `NodePoolState.spec_digest`."""
     instance_type: str = ""
     """The instance type of new machines; empty: unknown."""
     gpus: int | None = None
-    """Of that type; None: not known."""
+    """GPUs of that instance type; None: unknown."""
     refusal: Text = ""
     """Why the cloud cannot launch such machines; empty when it can."""
     changed: AwareDatetime | None = None
-    """When this shape was first seen; None: at the very first observation."""
+    """When this spec digest was first observed; None: at the very first observation."""
     under_used_since: dict[str, AwareDatetime] = Field(default_factory=dict)
-    """By name of the Node."""
+    """By Node name."""
     measured: dict[str, int] = Field(default_factory=dict)
-    """What a machine of this instance type and shape offered pods; empty when none was seen."""
+    """Allocatable resources observed on a Node with this instance type and spec; empty if there was none."""
     in_vain: tuple[str, ...] = ()
-    """Uids of waiting pods that a new machine of this shape did not help."""
+    """UIDs of pending pods that a new machine with this spec did not help."""
     opened: AwareDatetime | None = None
     """See `PoolObservation.opened`."""
 
 
 class Comparison(WorkflowState):
-    """Comparisons of etcd's data that had the same result in a row."""
+    """Consecutive comparisons of the etcd members' data that had the same result."""
 
     first: AwareDatetime
     last: AwareDatetime
@@ -141,54 +140,54 @@ class Comparison(WorkflowState):
 
 
 class Repeat(WorkflowState):
-    """A step that was carried out and is still called for."""
+    """A step that has run and that the planners still ask for."""
 
     count: int
     at: AwareDatetime
-    """When a pass first saw the latest of them ended."""
+    """When a pass first saw that the latest run had ended."""
 
 
 class Obstacle(WorkflowState):
-    """Something in the cluster that hinders wdrip although the API server is healthy."""
+    """A problem in the cluster that blocks wdrip although the API server is healthy."""
 
     reason: str
-    """See `wdrip/planning/obstacles.py`."""
+    """A `Reason`, of this or another version."""
     message: Text
     serious: bool = False
     """True if it makes the cluster unhealthy; otherwise `wdrip status` shows it as a note."""
 
 
 class Memory(WorkflowState):
-    """What is known beyond one observation; `wdrip/planning/healing/symptoms.py` updates it before each decision."""
+    """What is known beyond one observation. `refresh_memory` updates it before each decision."""
 
     attempts: tuple[Attempt, ...] = ()
     """Oldest first."""
     first_seen: dict[str, AwareDatetime] = Field(default_factory=dict)
-    """Symptom to the time when it was first seen; dropped when an observation does not see it."""
+    """When each symptom was first observed. An observation without the symptom removes it."""
     joined: tuple[str, ...] = ()
-    """Instance ids of machines that once had a Node, or are older than this memory: one without a Node has
-    lost it."""
+    """Instance ids of machines that once had a Node, or are older than this memory. If one of them has no
+    Node, it has lost it."""
     last_members: tuple[EtcdMember, ...] = ()
     """The last membership that could be read."""
     members_read: AwareDatetime | None = None
-    """When masters last listed it; None: not recorded."""
+    """When a master last listed the members; None: not recorded."""
     split: bool = False
-    """Whether the masters were seen as two clusters of etcd, and not as one since."""
+    """True if the masters were observed as two etcd clusters, and not as one since."""
     different_members: tuple[str, ...] = ()
-    """Ids of the members whose data differed from that of most when it was last compared."""
+    """Ids of the members whose data differed from the majority's in the last comparison."""
     data_compared: AwareDatetime | None = None
-    """When wdrip last tried to; None: a comparison is due."""
+    """When wdrip last tried to compare the data; None: a comparison is due."""
     comparison_failed: bool = False
-    """Whether that try gave no result."""
+    """True if that attempt gave no result."""
     comparisons: tuple[Comparison, ...] = ()
     """The latest results, oldest first, for `wdrip get -r operations`."""
     certificates: dict[str, CertificateEnd] = Field(default_factory=dict)
     """By instance id, as the existing masters last reported it."""
     addons: dict[str, bool] = Field(default_factory=lambda: {"DaemonSet kube-proxy": True})
-    """The workloads of add-ons that the cluster has had, and whether each was there at the last look. Every
-    cluster begins with kube-proxy."""
+    """The add-on workloads that the cluster has had, and whether each existed at the last observation. Every
+    cluster starts with kube-proxy."""
     machines: dict[str, KnownMachine] = Field(default_factory=dict)
-    """By instance id: those of the last observation, and earlier ones for a day."""
+    """By instance id: those of the last observation, and for a day those that are gone."""
     repeats: dict[str, Repeat] = Field(default_factory=dict)
     """By digest of `Act.key`; see `wdrip/planning/pacing.py`."""
     obstacles: tuple[Obstacle, ...] = ()
@@ -196,46 +195,47 @@ class Memory(WorkflowState):
     pools: dict[str, PoolMemory] | None = None
     """By name of the pool; None: not read yet."""
     unelected: tuple[str, ...] = ()
-    """Of controller manager and scheduler, those that a user runs without their leader lease."""
+    """Those of kube-controller-manager and kube-scheduler that a user runs without leader election."""
     reported: str = ""
     """Digest of the last status."""
 
     @property
     def deleted_addons(self) -> tuple[str, ...]:
-        """Those that a person has deleted: wdrip deletes none, and makes none again."""
+        """The add-ons that a user has deleted. wdrip neither deletes nor recreates add-ons."""
         return tuple(addon for addon, is_there in self.addons.items() if not is_there)
 
     def record(self, attempt: Attempt) -> "Memory":
-        """The memory with one more attempt, without those too old to matter."""
+        """Return the memory with one more attempt, and without expired ones."""
         return self.model_copy(update={"attempts": (*self.attempts, attempt)}).at(attempt.finished)
 
     def at(self, now: datetime) -> "Memory":
-        """The memory at a later time, without the attempts that are too old or too many to matter."""
-        kept = tuple(
-            each
-            for each in latest_attempts(self.attempts, MAX_ATTEMPTS)
-            if each.finished >= now - (GROWTHS_REMEMBERED if each.step is StepKind.GROW_POOLS else RETENTION)
+        """Return the memory as of `now`, without attempts that are too old or too many."""
+        retained = tuple(
+            attempt
+            for attempt in latest_attempts(self.attempts, MAX_ATTEMPTS)
+            if attempt.finished
+            >= now - (GROWTH_RETENTION if attempt.step is StepKind.GROW_POOLS else RETENTION)
         )
-        return self if kept == self.attempts else self.model_copy(update={"attempts": kept})
+        return self if retained == self.attempts else self.model_copy(update={"attempts": retained})
 
     def tried(
         self, subject: str, steps: Iterable[StepKind], since: datetime | None = None
     ) -> tuple[Attempt, ...]:
-        """Attempts of any of `steps` on `subject` that ended after `since`, oldest first."""
+        """Return the attempts of any of `steps` on `subject` that ended after `since`, oldest first."""
         wanted = frozenset(steps)
         return tuple(
-            each
-            for each in _by_subject(_Attempts(self.attempts)).get(subject, ())
-            if each.step in wanted and (since is None or each.finished > since)
+            attempt
+            for attempt in _by_subject(_Attempts(self.attempts)).get(subject, ())
+            if attempt.step in wanted and (since is None or attempt.finished > since)
         )
 
     def last(self, subject: str, *steps: StepKind) -> Attempt | None:
-        """The newest attempt of any of `steps` on `subject`."""
+        """Return the newest attempt of any of `steps` on `subject`."""
         return next(reversed(self.tried(subject, steps)), None)
 
 
 class _Attempts:
-    """Attempts as a cache's key: the same only if they are the same object, so nothing is compared."""
+    """A cache key that compares attempts by identity, which is faster than by value."""
 
     def __init__(self, attempts: tuple[Attempt, ...]) -> None:
         self.all = attempts
@@ -249,13 +249,13 @@ class _Attempts:
 
 @lru_cache(maxsize=16)
 def _by_subject(attempts: _Attempts) -> Mapping[str, Sequence[Attempt]]:
-    """One decision asks a thousand times what was tried on a machine."""
+    """Index the attempts by subject: one decision looks them up thousands of times."""
     found: dict[str, list[Attempt]] = {}
-    for each in attempts.all:
-        found.setdefault(each.subject, []).append(each)
+    for attempt in attempts.all:
+        found.setdefault(attempt.subject, []).append(attempt)
     return found
 
 
 def pool_group(pool: str) -> str:
-    """The group of a pool's machines in `Attempt.group`."""
+    """Return the value of `Attempt.group` for a pool's machines."""
     return f"pool/{pool}"

@@ -1,7 +1,4 @@
-"""The kinds of step that a decision can ask for, and what planning has to know about each.
-
-How they are carried out is in workflows/cluster/steps.py.
-"""
+"""The kinds of step and their properties. workflows/cluster/steps.py says how each is run."""
 
 from dataclasses import dataclass
 from enum import Enum, StrEnum, auto
@@ -11,34 +8,34 @@ class Preemption(Enum):
     """What may preempt a running step."""
 
     NEVER = auto()
-    """It heals, or takes only seconds, or must not stop halfway."""
+    """Nothing: the step heals, or takes only seconds, or must not stop halfway."""
     OUTAGE = auto()
-    """It cannot proceed while the control plane is down, and may wait half an hour for it."""
+    """An outage of the control plane, during which the step would be stuck for up to half an hour."""
     MASTERS = auto()
-    """It can wait until the masters are healthy."""
+    """Healing a master."""
     HEALING = auto()
-    """It may last as long as budgets block a drain, and can wait until every machine is healthy."""
+    """Healing any machine: the step lasts for as long as a PodDisruptionBudget blocks a drain."""
 
 
 @dataclass(frozen=True)
 class StepTraits:
-    """What planning has to know about a kind of step."""
+    """What the planners must know about a kind of step."""
 
     preempted_by: Preemption = Preemption.NEVER
     needs_backup: bool = False
-    """It changes etcd's membership, or takes a member away for a while: a backup comes first, and another one
-    before the next such step on another machine."""
+    """The step changes etcd's membership or stops a member. A backup is taken before it, and another one
+    before the next such step on a different machine."""
     destructive: bool = False
-    """It ends pods, a machine or data: never done to a machine that does not certainly belong to the cluster,
-    and limited while many machines are unhealthy at once."""
+    """The step deletes pods, a machine or data. It runs only on a machine that certainly belongs to the
+    cluster, and is limited while many machines are unhealthy."""
     replaces: bool = False
-    """Another machine, disk or member replaces what it removes: limited per hour."""
+    """The step removes a machine, disk or member that is then replaced. Such steps have an hourly limit."""
     needs_bucket: bool = False
-    """It buys or deletes a machine, wipes its disk, or installs software. Never while the bucket is silent:
-    another installation may have taken the cluster over, and the software comes from there."""
+    """The step launches or deletes a machine, wipes its disk, or installs software. It waits while the bucket
+    is unreachable: the software is there, and another installation may have taken over the cluster."""
 
 
-_ALONE = StepTraits()
+_DEFAULT = StepTraits()
 _UNLESS_OUTAGE = StepTraits(preempted_by=Preemption.OUTAGE)
 _UNLESS_MASTERS = StepTraits(preempted_by=Preemption.MASTERS)
 _NEW_MASTER = StepTraits(preempted_by=Preemption.OUTAGE, needs_bucket=True)
@@ -55,47 +52,42 @@ class StepKind(StrEnum):
     _value_: str
     traits: StepTraits
 
-    def __new__(cls, word: str, traits: StepTraits = _ALONE) -> "StepKind":
-        """word: how it is stored and shown."""
-        kind = str.__new__(cls, word)
-        kind._value_ = word
+    def __new__(cls, value: str, traits: StepTraits = _DEFAULT) -> "StepKind":
+        kind = str.__new__(cls, value)
+        kind._value_ = value
         kind.traits = traits
         return kind
 
-    # Masters, on the way in.
+    # Adding a master.
     LAUNCH_MASTER = "LaunchMaster", _NEW_MASTER
-    """Launch the masters' machines of `launches` in parallel, including the software."""
-    JOIN_ETCD = (
-        "JoinEtcd",
-        StepTraits(preempted_by=Preemption.OUTAGE, needs_backup=True, needs_bucket=True),
-    )
+    """Launch the machines of `launches` in parallel, and install the software."""
+    JOIN_ETCD = ("JoinEtcd", StepTraits(preempted_by=Preemption.OUTAGE, needs_backup=True, needs_bucket=True))
     """Install, hand over secrets, add the machine as a learner, start its etcd on an empty directory."""
     PROMOTE_MEMBER = "PromoteMember", StepTraits(preempted_by=Preemption.OUTAGE, needs_backup=True)
     """Make a caught-up learner a voter. etcd itself rejects one that is behind."""
     JOIN_CONTROL_PLANE = "JoinControlPlane", _NEW_MASTER
     """`kubeadm join` as masters of `instance_ids`, in parallel, until their Nodes exist."""
 
-    # Masters, on the way out, and all along.
+    # Removing and maintaining masters.
     SET_BACKENDS = "SetBackends"
     """Put exactly `instance_ids` behind the load balancer."""
     MOVE_LEADER = "MoveLeader"
     """Move etcd's leadership from this machine's member to `to_member_id`."""
     REMOVE_MEMBER = "RemoveMember", StepTraits(needs_backup=True, destructive=True, replaces=True)
-    """Remove the member from etcd; one that is already gone is success."""
+    """Remove the member from etcd. Succeeds if it is already gone."""
     DEFRAGMENT = "Defragment"
-    """Return the space that deletions have freed from the member's database file; ends the alarm of a full
-    etcd."""
+    """Free the unused space in the member's database file, and clear the NOSPACE alarm."""
     BACK_UP = "BackUp", _UNLESS_OUTAGE
     """Take a backup and check its structure."""
     RESTART_CONTROLLERS = "RestartControllers"
-    """On the masters of `instance_ids`, in parallel: restart controller manager and scheduler, and write
-    their manifests again where these are missing or do not start them."""
+    """Restart kube-controller-manager and kube-scheduler on the masters of `instance_ids`, in parallel.
+    Rewrite their manifests if these are missing or broken."""
     REPAIR_JOINS = "RepairJoins"
-    """On the one master of `instance_ids`: write again what is damaged of the objects that joins need."""
+    """Rewrite the damaged objects that `kubeadm join` needs, from the one master of `instance_ids`."""
 
     # Any machine.
     DRAIN = "Drain", StepTraits(preempted_by=Preemption.OUTAGE, destructive=True)
-    """Cordon, and evict what can be evicted until the deadline; what is left is reported, not waited for."""
+    """Cordon the Node and evict its pods until the deadline. Remaining pods are only reported."""
     UNCORDON = "Uncordon"
     START_MACHINE = "StartMachine"
     RESTART_SERVICES = "RestartServices"
@@ -107,7 +99,7 @@ class StepKind(StrEnum):
         "ReplaceSystemDisk",
         StepTraits(needs_backup=True, destructive=True, replaces=True, needs_bucket=True),
     )
-    """Replace the disk, with the same identity and address; joining comes after it."""
+    """Replace the disk. The instance id and the address stay, and the machine must join again."""
     JOIN_WORKER = "JoinWorker", _NEW_WORKER
     """Install and `kubeadm join` as a worker, until the Node exists."""
     DELETE_MACHINE = "DeleteMachine", StepTraits(destructive=True, replaces=True, needs_bucket=True)
@@ -123,8 +115,8 @@ class StepKind(StrEnum):
         "ShrinkPool",
         StepTraits(preempted_by=Preemption.HEALING, destructive=True, needs_bucket=True),
     )
-    """Set desiredCapacity when `desired` is given; then, for each of `instance_ids` in parallel: cordon,
-    drain, check again whether it still has to go, delete the machine, delete its Node."""
+    """Set desiredCapacity if `desired` is given. Then, for all `instance_ids` in parallel: cordon, drain,
+    check that the removal is still needed, delete the machine, delete its Node."""
     SET_DESIRED = "SetDesired"
     """Write the autoscaler's `desired` to the pool's desiredCapacity."""
     RELEASE_POOL = "ReleasePool"
@@ -132,5 +124,5 @@ class StepKind(StrEnum):
 
     # wdrip's own objects.
     RESTORE_DEFINITIONS = "RestoreDefinitions", _UNLESS_MASTERS
-    """Let definitions of MasterSet and NodePool that are being deleted end, define them again, and recreate
-    their objects from the copy. No machine is touched."""
+    """Let the deletion of wdrip's CRDs finish, then recreate them and their objects from the stored copy. No
+    machine is changed."""

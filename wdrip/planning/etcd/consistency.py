@@ -1,6 +1,6 @@
-"""Whether all members of etcd have the same data.
+"""Whether all etcd members have the same data.
 
-A member with other data stays healthy, answers reads with it, and may become the source of a backup.
+A member with different data stays healthy, serves reads from it, and may become the source of a backup.
 """
 
 from collections import Counter
@@ -13,80 +13,80 @@ from wdrip.models.reconcile.memory import Comparison, Memory
 from wdrip.planning.etcd.quorum import has_quorum
 
 COMPARE_EVERY = timedelta(hours=6)
-"""How often members are compared: each reads its whole database for that."""
+"""A comparison is expensive: each member reads its whole database."""
 
 RETRY_AFTER = timedelta(hours=1)
-"""The same while comparisons fail."""
+"""The interval after a failed comparison."""
 
-MOST_COMPARISONS = 10
-"""Results that are remembered."""
+MAX_COMPARISONS = 10
+"""How many results the memory retains."""
 
 
 def needs_comparison(memory: Memory, members: Sequence[EtcdMember], at: datetime) -> bool:
-    """Whether the members' data has to be compared: not while one of them is not well.
+    """True if a comparison is due and all members are healthy voters.
 
-    What else is wrong in the cluster may last for weeks.
+    Other problems of the cluster do not delay it, since they may last for weeks.
     """
-    well = all(each.health is Health.HEALTHY and not each.learner for each in members)
+    all_healthy = all(member.health is Health.HEALTHY and not member.learner for member in members)
     last, interval = memory.data_compared, RETRY_AFTER if memory.comparison_failed else COMPARE_EVERY
     due = last is None or not timedelta() <= at - last < interval
-    return due and len(members) > 1 and well
+    return due and len(members) > 1 and all_healthy
 
 
 def last_comparison(memory: Memory, members: Sequence[EtcdMember]) -> tuple[tuple[str, ...], datetime | None]:
-    """What still holds of the last comparison: the members that differed, and its time; None: another is due.
+    """Return the members that differed in the last comparison, and its time; None if it must be repeated.
 
-    members: as they are now; none when no master lists them.
+    members: the current ones; empty if no master lists them.
     """
-    if members and not set(memory.different_members) <= {each.id for each in members}:
-        # Of two that differed, the one that is left would look like the wrong one.
+    if members and not set(memory.different_members) <= {member.id for member in members}:
+        # If two members differed and one was removed, the remaining one must not look wrong.
         return (), None
-    # A member may come back with other data.
-    down = any(each.health is Health.UNHEALTHY and not each.learner for each in members)
+    # A member that was down may return with different data.
+    down = any(member.health is Health.UNHEALTHY and not member.learner for member in members)
     return memory.different_members, None if down else memory.data_compared
 
 
-def comparisons(memory: Memory, observation: ClusterObservation) -> tuple[Comparison, ...]:
-    """The remembered results, with that of this observation if it has one."""
+def update_comparisons(memory: Memory, observation: ClusterObservation) -> tuple[Comparison, ...]:
+    """Return the stored results, plus the result of this observation if it has one."""
     before, different, problem = memory.comparisons, observation.different_members, ""
     if observation.comparison_failed:
         problem = "the masters gave no result"
     elif different is None:
         return before
     elif different:
-        found = sorted(each.name for each in observation.members or () if each.id in different)
+        found = sorted(member.name for member in observation.members or () if member.id in different)
         problem = f"the data of {' and '.join(found)} differs"
     new = Comparison(first=observation.at, last=observation.at, problem=problem)
     if before and before[-1].problem == new.problem:
         return (*before[:-1], new.model_copy(update={"first": before[-1].first}))
-    return (*before, new)[-MOST_COMPARISONS:]
+    return (*before, new)[-MAX_COMPARISONS:]
 
 
 def find_differing_members(hashes: Mapping[str, DataHash]) -> frozenset[str]:
-    """The members whose data is not that of the majority; without a majority, all of them.
+    """Return the members whose data differs from the majority's; all of them if there is no majority.
 
-    hashes: by id of the member, all of the same revision.
+    hashes: by member id, all for the same revision.
     """
     if not hashes:
         return frozenset()
-    compacted = Counter(each.compacted for each in hashes.values()).most_common(1)
-    comparable = {key: each.hash for key, each in hashes.items() if each.compacted == compacted[0][0]}
-    [(most, count), *others] = Counter(comparable.values()).most_common()
+    compacted = Counter(data.compacted for data in hashes.values()).most_common(1)
+    comparable = {key: data.hash for key, data in hashes.items() if data.compacted == compacted[0][0]}
+    [(common_hash, count), *others] = Counter(comparable.values()).most_common()
     if not others:
         return frozenset()
     majority = 2 * count > len(comparable)
-    return frozenset(key for key, found in comparable.items() if not majority or found != most)
+    return frozenset(key for key, found in comparable.items() if not majority or found != common_hash)
 
 
 def describe_data_difference(members: Sequence[EtcdMember], different: Collection[str]) -> str:
-    """Which members have other data, and what a person can do; empty when none has. different: their ids."""
-    found = sorted(each.name for each in members if each.id in different)
+    """Say which members have different data, and what to do; empty if none does. different: their ids."""
+    found = sorted(member.name for member in members if member.id in different)
     if not found:
         return ""
     if len(found) > 1:
         return (
-            f"the data of {' and '.join(found)} differs, and no majority shows which is right; find out with "
-            "`etcdctl get --consistency=s` on each, then replace the wrong master: `kubectl delete node NAME`"
+            f"the data of {' and '.join(found)} differs, and there is no majority; compare them with "
+            "`etcdctl get --consistency=s`, then replace the wrong master: `kubectl delete node NAME`"
         )
     return (
         f"the data of {found[0]} differs from that of the other members; replace this master: "
@@ -95,11 +95,11 @@ def describe_data_difference(members: Sequence[EtcdMember], different: Collectio
 
 
 def describe_corrupt_alarm(members: Sequence[EtcdMember]) -> str:
-    """The alarm CORRUPT, and what a person can do; empty when there is none, or a quorum has cleared it."""
-    if not any(each.corrupt for each in members) or has_quorum(members):
+    """Explain the CORRUPT alarm and what to do; empty if there is none, or etcd has a quorum again."""
+    if not any(member.corrupt for member in members) or has_quorum(members):
         return ""
     return (
-        "etcd has raised the alarm CORRUPT and takes no writes; wdrip heals nothing meanwhile. On a master, "
-        "`etcdctl alarm list` names the member: `etcdctl member remove` it, then `etcdctl alarm disarm`; "
-        "or restore a backup with `wdrip recover`"
+        "etcd has raised the alarm CORRUPT and rejects writes; healing is paused. On a master, find the "
+        "member with `etcdctl alarm list`, remove it with `etcdctl member remove`, then run `etcdctl alarm "
+        "disarm`. Or restore a backup with `wdrip recover`"
     )

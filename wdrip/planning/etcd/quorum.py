@@ -1,8 +1,7 @@
-"""Which change to etcd's membership is safe.
+"""Which changes to etcd's membership are safe.
 
-A change is judged by the worst membership that can follow it: a new member counts as unhealthy, and so does
-every member of unknown health. Learners never vote. Members of unknown health may well be the healthy ones,
-so they count as voters, but never as healthy.
+A change is evaluated by its worst outcome. A new member counts as an unhealthy voter, and so does every
+member of unknown health. Learners never vote.
 """
 
 from collections.abc import Mapping, Sequence
@@ -25,7 +24,7 @@ class ChangeKind(StrEnum):
 
 @dataclass(frozen=True)
 class Change:
-    """A change to the membership; `member_id` names whom, except for a new member, which has no id yet."""
+    """A change to the membership. `member_id` is empty for a new member, which has no id yet."""
 
     kind: ChangeKind
     member_id: str = ""
@@ -33,164 +32,159 @@ class Change:
 
 @dataclass(frozen=True)
 class Projection:
-    """The verdict on a change."""
+    """Whether a change is safe."""
 
     safe: bool
     reason: str
-    """Why not; when safe, what remains."""
+    """Why it is unsafe, or how many healthy voters remain."""
 
 
 def voters(members: Sequence[EtcdMember]) -> tuple[EtcdMember, ...]:
-    """The members that vote, unstarted ones included: etcd counts them from the moment they are added."""
-    return tuple(each for each in members if not each.learner)
-
-
-def learners(members: Sequence[EtcdMember]) -> tuple[EtcdMember, ...]:
-    """The members that do not vote."""
-    return tuple(each for each in members if each.learner)
+    """Return the members that can vote, including those that were added and never started."""
+    return tuple(member for member in members if not member.learner)
 
 
 def quorum(votes: int) -> int:
-    """How many of these voters must be healthy: ⌊votes/2⌋ + 1."""
+    """Return how many of this many voters must be healthy."""
     return votes // 2 + 1
 
 
 def healthy(members: Sequence[EtcdMember]) -> tuple[EtcdMember, ...]:
-    """The members known to be healthy. One that never started is not, whatever its reported health."""
-    return tuple(each for each in members if each.health is Health.HEALTHY and each.started)
+    """Return the members that have started and are known to be healthy."""
+    return tuple(member for member in members if member.health is Health.HEALTHY and member.started)
 
 
 def has_quorum(members: Sequence[EtcdMember]) -> bool:
-    """Whether enough voters are known to be healthy, so that etcd can take a change at all."""
+    """True if enough voters are known to be healthy for etcd to accept a change."""
     votes = voters(members)
     return len(healthy(votes)) >= quorum(len(votes))
 
 
 def choose_report(reports: Sequence[Sequence[EtcdMember] | None]) -> tuple[EtcdMember, ...] | None:
-    """The membership, from what several masters report; None when none lists it.
+    """Choose the most reliable of the masters' member lists; None if there is none.
 
-    One that reports a quorum is right. Without any, the one that knows the latest revision: a master that is
-    cut off, or that was removed, lists the members as they once were. Terms do not rank them: see "The whole
-    control plane" in docs/operations/healing.md. reports: oldest master first.
+    A list that shows a quorum wins. Otherwise the one with the latest revision does: a master that is
+    isolated or was removed reports a stale list. Raft terms are not compared, since an isolated member can
+    raise its own. reports: oldest master first.
     """
-    listed = [tuple(each) for each in reports if each]
-    return max(listed, key=lambda each: (has_quorum(each), _newest(each)), default=None)
+    listed = [tuple(report) for report in reports if report]
+    return max(listed, key=lambda report: (has_quorum(report), _latest_revision(report)), default=None)
 
 
 def describe_split(reports: Mapping[str, Sequence[EtcdMember] | None]) -> str:
-    """Which masters see quorums that have no voter in common; empty when none do.
+    """Name two masters whose quorums have no voter in common; empty if there are none.
 
-    They are two clusters that both take writes, e.g. after `etcd --force-new-cluster` on one master.
+    They are two clusters that both accept writes, e.g. after `etcd --force-new-cluster` on one master.
     reports: by instance id.
     """
-    quorate = {master: members for master, members in reports.items() if members and has_quorum(members)}
-    for (first, one), (second, other) in combinations(quorate.items(), 2):
+    with_quorum = {master: members for master, members in reports.items() if members and has_quorum(members)}
+    for (first, one), (second, other) in combinations(with_quorum.items(), 2):
         if _has_quorum_without(one, other) or _has_quorum_without(other, one):
             return f"{first} and {second}"
     return ""
 
 
 def _has_quorum_without(members: Sequence[EtcdMember], others: Sequence[EtcdMember]) -> bool:
-    """A member that became a cluster of its own keeps its id: its former peers may report it as healthy."""
-    taken = {each.id for each in healthy(voters(others))}
-    left = [each for each in healthy(voters(members)) if each.id not in taken]
-    return len(left) >= quorum(len(voters(members)))
+    """True if `members` have a quorum without the healthy voters of `others`. A member that formed a new
+    cluster keeps its id, so its former peers may report it as healthy."""
+    taken = {member.id for member in healthy(voters(others))}
+    remaining = [member for member in healthy(voters(members)) if member.id not in taken]
+    return len(remaining) >= quorum(len(voters(members)))
 
 
 def describe_disagreement(reports: Mapping[str, Sequence[EtcdMember] | None]) -> str:
-    """Which masters contradict the believed one about the quorum or the members; empty when none does.
+    """Say which masters contradict the chosen report about the quorum or the members; empty if none does.
 
     reports: by instance id, oldest master first.
     """
-    listed = {master: tuple(each) for master, each in reports.items() if each}
-    right = choose_report(list(listed.values())) or ()
+    listed = {master: tuple(report) for master, report in reports.items() if report}
+    chosen = choose_report(list(listed.values())) or ()
     found = []
     for master, members in listed.items():
-        if {each.id for each in members} != {each.id for each in right}:
-            found.append(f"{master} lists other members")
-        elif has_quorum(members) != has_quorum(right):
+        if {member.id for member in members} != {member.id for member in chosen}:
+            found.append(f"{master} lists different members")
+        elif has_quorum(members) != has_quorum(chosen):
             found.append(f"{master} reports {describe_quorum(members)}")
     if not found:
         return ""
-    source = next(master for master, members in listed.items() if members == right)
+    source = next(master for master, members in listed.items() if members == chosen)
     return (
-        f"{'; '.join(found)}; wdrip believes {source}: {describe_quorum(right)}; "
+        f"{'; '.join(found)}; wdrip trusts {source}: {describe_quorum(chosen)}; "
         "check ports 2379 and 2380 between the masters"
     )
 
 
-def _newest(members: Sequence[EtcdMember]) -> int:
-    return max((each.revision or 0 for each in members), default=0)
+def _latest_revision(members: Sequence[EtcdMember]) -> int:
+    return max((member.revision or 0 for member in members), default=0)
 
 
 def describe_quorum(members: Sequence[EtcdMember]) -> str:
-    """`2 of 3 voters healthy, 2 needed`."""
+    """Return e.g. `2 of 3 voters healthy, 2 needed`."""
     votes = voters(members)
     return f"{len(healthy(votes))} of {len(votes)} voters healthy, {quorum(len(votes))} needed"
 
 
 def projection(members: Sequence[EtcdMember], change: Change) -> Projection:
-    """Whether quorum holds before and after `change`.
+    """Predict whether the quorum holds before and after `change`.
 
-    1 → 2 and 2 → 1 are risky and cannot be avoided: in the first, a failure of the new member loses the
-    quorum, in the second, a failure of either member. They are allowed only while every member concerned is
-    healthy.
+    Going from 1 to 2 voters or from 2 to 1 is risky but unavoidable: one failure loses the quorum. Both are
+    allowed only while the members involved are healthy.
     """
     votes = voters(members)
-    subject = next((each for each in members if each.id == change.member_id), None)
+    subject = next((member for member in members if member.id == change.member_id), None)
     if change.kind is not ChangeKind.ADD_LEARNER and subject is None:
         return Projection(False, f"{change.member_id or 'the member'} is not a member")
     if change.kind is ChangeKind.INTERRUPT:
-        return _interrupted(members, subject)
+        return _project_interruption(members, subject)
     if not has_quorum(members):
-        return Projection(False, f"etcd cannot take a change: {describe_quorum(members)}")
+        return Projection(False, f"etcd has no quorum: {describe_quorum(members)}")
     match change.kind:
         case ChangeKind.ADD_LEARNER:
-            return _learner_added(members)
+            return _project_new_learner(members)
         case ChangeKind.PROMOTE:
-            return _promoted(votes, subject)
+            return _project_promotion(votes, subject)
         case _:
-            return _removed(votes, subject)
+            return _project_removal(votes, subject)
 
 
-def _interrupted(members: Sequence[EtcdMember], subject: EtcdMember | None) -> Projection:
+def _project_interruption(members: Sequence[EtcdMember], subject: EtcdMember | None) -> Projection:
     votes = voters(members)
-    return _verdict(len(votes), sum(each is not subject for each in healthy(votes)))
+    return _project_counts(len(votes), sum(member is not subject for member in healthy(votes)))
 
 
-def _learner_added(members: Sequence[EtcdMember]) -> Projection:
-    waiting = learners(members)
+def _project_new_learner(members: Sequence[EtcdMember]) -> Projection:
+    waiting = [member for member in members if member.learner]
     if waiting:
         # etcd takes one learner at a time (--max-learners is 1 unless set).
-        return Projection(False, f"learner {_name(waiting[0])} comes first: etcd accepts one at a time")
+        return Projection(False, f"etcd allows one learner at a time, and has {_describe_member(waiting[0])}")
     return Projection(True, f"a learner has no vote: {describe_quorum(members)}")
 
 
-def _promoted(votes: Sequence[EtcdMember], subject: EtcdMember | None) -> Projection:
+def _project_promotion(votes: Sequence[EtcdMember], subject: EtcdMember | None) -> Projection:
     if subject is None or not subject.learner:
-        return Projection(False, f"{_name(subject)} already votes")
+        return Projection(False, f"{_describe_member(subject)} already votes")
     if not healthy([subject]):
-        return Projection(False, f"learner {_name(subject)} is not healthy")
+        return Projection(False, f"learner {_describe_member(subject)} is not healthy")
     if len(votes) == 1:
-        return Projection(True, "1 → 2: both members are healthy; until the next change neither may fail")
-    return _verdict(len(votes) + 1, len(healthy(votes)))
+        return Projection(True, "both members are healthy; with 2 voters, etcd tolerates no failure")
+    return _project_counts(len(votes) + 1, len(healthy(votes)))
 
 
-def _removed(votes: Sequence[EtcdMember], subject: EtcdMember | None) -> Projection:
+def _project_removal(votes: Sequence[EtcdMember], subject: EtcdMember | None) -> Projection:
     if subject is not None and subject.learner:
         return Projection(True, "a learner has no vote")
-    rest = [each for each in votes if each is not subject]
+    rest = [member for member in votes if member is not subject]
     if not rest:
-        return Projection(False, f"{_name(subject)} is the last voter")
-    return _verdict(len(rest), len(healthy(rest)))
+        return Projection(False, f"{_describe_member(subject)} is the last voter")
+    return _project_counts(len(rest), len(healthy(rest)))
 
 
-def _verdict(votes: int, well: int) -> Projection:
-    words = f"{well} of {votes} voters would be healthy, {quorum(votes)} needed"
-    return Projection(well >= quorum(votes), words)
+def _project_counts(votes: int, healthy_count: int) -> Projection:
+    message = f"{healthy_count} of {votes} voters would be healthy, {quorum(votes)} needed"
+    return Projection(healthy_count >= quorum(votes), message)
 
 
-def _name(member: EtcdMember | None) -> str:
+def _describe_member(member: EtcdMember | None) -> str:
     if member is None:
-        return "nobody"
+        return "an unknown member"
     return member.name or f"{member.id} ({member.peer_url}, never started)"

@@ -1,7 +1,6 @@
 """How large etcd's database is, and how much of it is free.
 
-Deletions free pages inside the file, and only defragmentation returns them. At its limit etcd takes no more
-writes.
+Deletions free pages inside the file, and only defragmentation shrinks it. At its quota, etcd rejects writes.
 """
 
 from collections.abc import Sequence
@@ -13,28 +12,27 @@ LIMIT = 8 * 1024**3
 recommends."""
 
 NEARLY_FULL = 0.7
-"""The share of the limit from which a person should know."""
+"""The share of the quota at which wdrip warns."""
 
 
 def is_nearly_full(member: EtcdMember) -> bool:
-    """Whether a person should know how large its database is."""
     return (member.db_size or 0) >= NEARLY_FULL * (member.db_limit or LIMIT)
 
 
 def free_bytes(member: EtcdMember) -> int:
-    """What defragmentation would return; 0 when it is not known."""
+    """Return how many bytes defragmentation would free; 0 if unknown."""
     return 0 if member.db_size is None or member.db_in_use is None else member.db_size - member.db_in_use
 
 
 def describe_database_size(members: Sequence[EtcdMember]) -> str:
-    """`5.8 of 8.0 GiB, 2.1 GiB in use`, of the member with the largest file; empty when no size is known."""
-    largest = max(members, key=lambda each: each.db_size or 0, default=None)
+    """Return e.g. `5.8 of 8.0 GiB, 2.1 GiB in use` for the largest member; empty if no size is known."""
+    largest = max(members, key=lambda member: member.db_size or 0, default=None)
     if largest is None or largest.db_size is None:
         return ""
-    words = f"{_gib(largest.db_size)} of {_gib(largest.db_limit or LIMIT)} GiB"
-    return words if largest.db_in_use is None else f"{words}, {_gib(largest.db_in_use)} GiB in use"
+    size_text = f"{_gib(largest.db_size)} of {_gib(largest.db_limit or LIMIT)} GiB"
+    return size_text if largest.db_in_use is None else f"{size_text}, {_gib(largest.db_in_use)} GiB in use"
 
 
 def _gib(size: int) -> str:
-    # In steps, so that the status does not change with every write.
+    # Rounded, so that the status does not change with every write.
     return f"{size / 1024**3:.1f}" if size >= 0.1 * 1024**3 else "less than 0.1"

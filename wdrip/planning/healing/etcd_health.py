@@ -1,8 +1,8 @@
-"""etcd's health by its API servers' own checks, while all masters are healthy.
+"""Inferring etcd's health from the API servers, while all masters are healthy.
 
-Only commands on machines show everything about etcd's members, and the cloud limits those per day. While
-nothing is wrong with a master, one an hour is enough: each API server uses only the member on its own
-machine, and its readiness probe reads through that member and the quorum every few seconds.
+Only a command on a master shows everything about etcd's members, and Cloud Assistant has a daily quota of
+commands. While nothing is wrong, one an hour is enough: each API server uses only its local member, and its
+readiness probe reads through that member and the quorum every few seconds.
 """
 
 from collections.abc import Collection, Sequence
@@ -18,27 +18,28 @@ from wdrip.planning.healing.symptoms import API_UNLISTED, NODE_WITHOUT_MACHINE
 from wdrip.planning.topology import LEASE_FRESH, belongs
 
 READ_EVERY = timedelta(hours=1)
-"""How often masters list the members in any case: only they know alarms, sizes and the leader."""
+"""How often the masters are queried in any case: only they know alarms, sizes and the leader."""
 
 
-_CHANGE_REPORT = frozenset({StepKind.MOVE_LEADER, StepKind.DEFRAGMENT, StepKind.RENEW_CERTIFICATES})
-"""Steps after which the API server shows the same, but the leader, a size or a certificate has changed."""
+_INVALIDATING_STEPS = frozenset({StepKind.MOVE_LEADER, StepKind.DEFRAGMENT, StepKind.RENEW_CERTIFICATES})
+"""Steps that change the leader, a size or a certificate, none of which the API server shows."""
 
 
 def must_query_masters(memory: Memory, at: datetime) -> bool:
-    """Whether the members have to be read from the masters, whatever the API server says."""
-    unwell = [each for each in memory.last_members if each.learner or each.full or not _is_healthy(each)]
+    """True if the members must be read from the masters, whatever the API server says."""
+    unhealthy = [
+        member for member in memory.last_members if member.learner or member.full or not _is_healthy(member)
+    ]
     read = memory.members_read
-    symptoms = [each for each in memory.first_seen if not _is_unrelated(memory, each)]
-    if symptoms or unwell or read is None or not timedelta() <= at - read < READ_EVERY:
+    symptoms = [symptom for symptom in memory.first_seen if not _is_unrelated(memory, symptom)]
+    if symptoms or unhealthy or read is None or not timedelta() <= at - read < READ_EVERY:
         return True
-    changed = [each for each in memory.attempts if each.step in _CHANGE_REPORT and each.finished > read]
-    return bool(changed)
+    return any(attempt.step in _INVALIDATING_STEPS and attempt.finished > read for attempt in memory.attempts)
 
 
 def _is_unrelated(memory: Memory, symptom: str) -> bool:
-    """True if it is no reason to doubt a member that its API server confirms. Such a symptom, e.g. of a
-    worker, may last for days, with a pass each minute."""
+    """True if the symptom is no reason to doubt a member that its API server confirms. Such a symptom, e.g.
+    of a worker node, may last for days, with a pass every minute."""
     kind, _, subject = symptom.partition("/")
     known = memory.machines.get(subject)
     of_worker = known is not None and known.role == names.ROLE_WORKER
@@ -53,31 +54,31 @@ def confirmed_members(
     master_set: MasterSetState | None,
     ready_api_servers: Collection[str],
 ) -> tuple[EtcdMember, ...] | None:
-    """The remembered members, if each is confirmed to be healthy; None when the masters have to be asked.
+    """Return the last known members if each is confirmed healthy; None if the masters must be queried.
 
-    ready_api_servers: names of the Nodes whose API server is Ready, by their kubelets. They count only while
-    those report.
+    ready_api_servers: names of the Nodes whose API server pod is Ready. One counts only while its kubelet
+    renews its lease.
     """
     members = memory.last_members
-    masters = [each for each in machines if each.role == names.ROLE_MASTER]
-    reporting = {each.name for each in nodes if _reports(each, at)} & set(ready_api_servers)
+    masters = [machine for machine in machines if machine.role == names.ROLE_MASTER]
+    reporting = {node.name for node in nodes if _has_fresh_lease(node, at)} & set(ready_api_servers)
     confirmed = all(
-        each.is_confirmed
-        and each.status == "Running"
-        and each.node_name in reporting
-        and any(belongs(member, each) for member in members)
-        for each in masters
+        machine.is_confirmed
+        and machine.status == "Running"
+        and machine.node_name in reporting
+        and any(belongs(member, machine) for member in members)
+        for machine in masters
     )
     # Launching a master changes nothing in etcd, and may be tried for days while no zone has stock.
-    all_stay = master_set is not None and master_set.replicas >= len(masters) == len(members)
-    return members if confirmed and all_stay and not must_query_masters(memory, at) else None
+    none_leaves = master_set is not None and master_set.replicas >= len(masters) == len(members)
+    return members if confirmed and none_leaves and not must_query_masters(memory, at) else None
 
 
 def _is_healthy(member: EtcdMember) -> bool:
     return member.started and member.health is Health.HEALTHY
 
 
-def _reports(node: NodeState, at: datetime) -> bool:
-    """Whether its kubelet has renewed its lease just now: an API server may answer with old data."""
+def _has_fresh_lease(node: NodeState, at: datetime) -> bool:
+    """True if the Node is Ready and its lease is fresh. The API server's data may be stale otherwise."""
     renewed = node.lease_renewed
     return node.is_ready and renewed is not None and abs(at - renewed) < LEASE_FRESH

@@ -1,8 +1,8 @@
-"""Leases that are no longer renewed: those of kubelets, of the controller manager and of the scheduler.
+"""Leases that are no longer renewed: those of kubelets, kube-controller-manager and kube-scheduler.
 
-A lease carries its holder's clock, which may be minutes off. So one that looks old is only suspected. It has
+A lease has its holder's time, which may be minutes off. So a lease that looks old is only suspect. It has
 stopped when a later observation shows the same renewal time. The symptom's key contains that time, so
-`Memory.first_seen` says since when the lease is unchanged.
+`Memory.first_seen` tells since when the lease is unchanged.
 """
 
 from collections.abc import Iterator, Mapping
@@ -16,10 +16,10 @@ from wdrip.planning.healing.remediation import CONFIRM_AFTER
 from wdrip.planning.topology import LEASE_FRESH
 
 API_AS_OF = "api-as-of"
-"""Digest of all kubelets' leases, while anything is wrong or a machine has no Node: an API server that shows
-it again answers with old data."""
+"""A digest of all kubelets' leases, recorded while anything is wrong or a machine has no Node. If it stays
+the same, the API server's data is stale."""
 LEASE_AS_OF = "lease-as-of"
-"""A Ready Node's lease looks old beside the others."""
+"""A Ready Node's lease looks old compared with the others."""
 LEADER_OLD = "leader-old"
 """A leader lease looks old, or has no holder."""
 LEADER_AS_OF = "leader-as-of"
@@ -32,13 +32,13 @@ STALLED_AFTER = timedelta(seconds=30)
 takes over after 15 s."""
 
 NOT_ELECTED = "does not use its leader lease"
-"""Follows a program's name in the detail of a RestartControllers attempt."""
+"""Follows a component's name in the detail of a RestartControllers attempt. It is stored and matched."""
 
 _FirstSeen = Mapping[str, datetime]
 
 
 def lease_symptoms(observation: ClusterObservation) -> Iterator[str]:
-    """The symptoms of all leases that look old."""
+    """Yield a symptom for each lease that looks old."""
     renewals = [node.lease_renewed for node in observation.nodes or () if node.lease_renewed]
     # One clock that is ahead must not make all other leases look old.
     newest = min(max(renewals, default=observation.at), observation.at)
@@ -52,8 +52,7 @@ def lease_symptoms(observation: ClusterObservation) -> Iterator[str]:
 
 
 def unchanged_since(first_seen: _FirstSeen) -> datetime | None:
-    """Since when the API server has shown the same Node leases; None when nothing is wrong, or it shows
-    none."""
+    """Return since when the Nodes' leases are unchanged; None if nothing is wrong or there are no leases."""
     return next((at for key, at in first_seen.items() if key.startswith(f"{API_AS_OF}/")), None)
 
 
@@ -67,7 +66,7 @@ def has_stopped(node: NodeState, first_seen: _FirstSeen) -> bool:
 
 
 def mark_stopped(observation: ClusterObservation, first_seen: _FirstSeen) -> ClusterObservation:
-    """The observation, with Ready Nodes whose lease has stopped marked as a controller manager would."""
+    """Mark Ready Nodes whose lease has stopped as Unknown, as kube-controller-manager would."""
     if not observation.nodes or not any(key.startswith(LEASE_AS_OF) for key in first_seen):
         return observation
     unknown = {"ready": Health.UNKNOWN, "not_ready": "its kubelet no longer renews the Node's lease"}
@@ -79,27 +78,26 @@ def mark_stopped(observation: ClusterObservation, first_seen: _FirstSeen) -> Clu
 
 
 def stalls_at(name: str, observation: ClusterObservation, memory: Memory) -> datetime | None:
-    """From when on the program counts as stalled; None if its leader lease gives no reason to think so."""
+    """Return from when the component counts as stalled; None if its leader lease is not suspect."""
     renewed = (observation.leaders or {}).get(name)
     unchanged = memory.first_seen.get(_key(LEADER_AS_OF, name, renewed))
     if unchanged is None or name in memory.unelected:
         return None
     due = unchanged + STALLED_AFTER
-    # Renewed while it looked old: the leader's clock is behind, and a second observation would never come to
-    # an end.
-    behind = unchanged > memory.first_seen.get(f"{LEADER_OLD}/{name}", unchanged)
-    return None if behind and observation.at < due else due
+    # If it was renewed while it looked old, the leader's clock is behind. Waiting to confirm would never end.
+    clock_is_behind = unchanged > memory.first_seen.get(f"{LEADER_OLD}/{name}", unchanged)
+    return None if clock_is_behind and observation.at < due else due
 
 
-def stalled(observation: ClusterObservation, memory: Memory) -> tuple[str, ...]:
-    """The programs that have no active instance on any master."""
+def find_stalled(observation: ClusterObservation, memory: Memory) -> tuple[str, ...]:
+    """Return the components that have no active instance on any master."""
     times = {name: stalls_at(name, observation, memory) for name in LEADER_LEASES}
     return tuple(name for name, due in times.items() if due is not None and due <= observation.at)
 
 
 def describe_stalled(observation: ClusterObservation, memory: Memory) -> str:
-    """Which programs have no active instance; empty if all have one."""
-    names = stalled(observation, memory)
+    """Say which components have no active instance; empty if all have one."""
+    names = find_stalled(observation, memory)
     if not names:
         return ""
     renewals = [renewed for name in names if (renewed := (observation.leaders or {}).get(name))]
@@ -107,8 +105,10 @@ def describe_stalled(observation: ClusterObservation, memory: Memory) -> str:
     return f"no {' and no '.join(names)} has held its leader lease{since}"
 
 
-def unelected(memory: Memory, first_seen: _FirstSeen, observation: ClusterObservation) -> tuple[str, ...]:
-    """The programs that were found to run without their leader lease, until that is renewed again."""
+def find_unelected(
+    memory: Memory, first_seen: _FirstSeen, observation: ClusterObservation
+) -> tuple[str, ...]:
+    """Return the components that were found to run without leader election, until their lease is renewed."""
     if observation.leaders is None:
         return memory.unelected
 

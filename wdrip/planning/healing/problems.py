@@ -1,6 +1,6 @@
-"""What is wrong with a control plane although its API server and etcd are healthy.
+"""Problems of a control plane whose API server and etcd are healthy.
 
-The MasterSet reports these as conditions, and `wdrip status` as obstacles.
+The MasterSet reports them as conditions, and `wdrip status` as reasons why the cluster is unhealthy.
 """
 
 import textwrap
@@ -11,23 +11,10 @@ from wdrip.models.observation.refusal import find_refusal
 from wdrip.models.reconcile.memory import Memory, Obstacle, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.healing import leases, retries
-from wdrip.planning.topology import masters_of
-
-CONTROLLERS_RUNNING = "ControllersRunning"
-"""Condition type: a controller manager and a scheduler renew their leader leases."""
-JOINABLE = "Joinable"
-"""Condition type: the objects that `kubeadm join` needs are intact, and no master's join is refused."""
-
-CONTROLLERS_STALLED = "ControllersStalled"
-"""Reason: the leader lease of controller manager or scheduler is not renewed."""
-JOINS_BROKEN = "JoinsBroken"
-"""Reason: no machine could join now."""
-JOIN_REFUSED = "JoinRefused"
-"""Reason: a webhook, a policy or RBAC refuses a master's join."""
+from wdrip.planning.topology import list_masters
 
 
 def find_problems(observation: ClusterObservation, memory: Memory) -> tuple[Obstacle, ...]:
-    """Each one makes the cluster unhealthy."""
     found = {
         Reason.CONTROLLERS_STALLED: describe_controllers(observation, memory),
         Reason.JOINS_BROKEN: describe_damage(observation, memory),
@@ -39,30 +26,30 @@ def find_problems(observation: ClusterObservation, memory: Memory) -> tuple[Obst
 
 
 def describe_controllers(observation: ClusterObservation, memory: Memory) -> str:
-    """Which of controller manager and scheduler is stalled, and why the last restart failed."""
+    """Say which of controller manager and scheduler is stalled, and why the last restart failed."""
     stalled = leases.describe_stalled(observation, memory)
     return stalled and _with_failure(stalled, StepKind.RESTART_CONTROLLERS, observation, memory)
 
 
 def describe_damage(observation: ClusterObservation, memory: Memory) -> str:
-    """What is damaged of the objects that joins need, and why the last repair failed."""
+    """Say which objects that joins need are damaged, and why the last repair failed."""
     damage = observation.join_problem
     return damage and _with_failure(damage, StepKind.REPAIR_JOINS, observation, memory)
 
 
 def why_joins_fail(observation: ClusterObservation, memory: Memory) -> str:
-    """Why no machine could join now; empty if nothing is known to prevent it."""
+    """Return why no machine could join now; empty if nothing is known to prevent it."""
     if observation.join_problem:
         return observation.join_problem
-    if "kube-controller-manager" in leases.stalled(observation, memory):
-        return "no kube-controller-manager runs that would issue a new kubelet's certificate"
+    if "kube-controller-manager" in leases.find_stalled(observation, memory):
+        return "no kube-controller-manager is running to issue a new kubelet's certificate"
     return ""
 
 
 def _describe_refused_join(observation: ClusterObservation, memory: Memory) -> str:
-    for master in masters_of(observation):
-        refusal = retries.refusal(memory, master.id, StepKind.JOIN_CONTROL_PLANE)
-        if refusal is not None and not master.behind:
+    for master in list_masters(observation):
+        refusal = retries.last_refusal(memory, master.id, StepKind.JOIN_CONTROL_PLANE)
+        if refusal is not None and not master.is_backend:
             return refusal.describe(f"master {master.id} cannot join: ")
     return ""
 
@@ -74,5 +61,5 @@ def _with_failure(problem: str, step: StepKind, observation: ClusterObservation,
     refusal = find_refusal(last.detail)
     if refusal is None:
         return f"{problem}; {step.value} failed: {last.detail}"
-    # The refuser and the remedy must fit into a Text.
+    # Shortened, so that the refusal and its advice fit into a Text.
     return refusal.describe(f"{textwrap.shorten(problem, 80, placeholder=' …')}; ")

@@ -1,4 +1,4 @@
-"""The remedies for an unhealthy machine, how long each may take, and which were tried."""
+"""The remediations of an unhealthy machine: their order, and how long each may take to help."""
 
 from collections.abc import Collection
 from dataclasses import dataclass
@@ -9,14 +9,14 @@ from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.healing.retries import FIRST_PAUSE, RECENT
 
 HEARTBEAT = timedelta(seconds=40)
-"""A Node is marked NotReady when its kubelet has been silent for this long
-(`--node-monitor-grace-period`)."""
+"""A Node is marked NotReady when its kubelet has not reported for this long (`--node-monitor-grace-period`).
+"""
 
 UNHEALTHY_AFTER = 2 * HEARTBEAT
-"""Two heartbeat periods of NotReady; with the one before the mark, 120 s after the kubelet fell silent."""
+"""How long a Node must be NotReady before remediation: 120 s after its kubelet last reported."""
 
 CONFIRM_AFTER = timedelta(seconds=20)
-"""For a symptom that is certain unless a list lags: longer than one look takes."""
+"""How long a symptom must last to rule out a lagging list. Longer than one observation takes."""
 
 REMEDIATIONS = (
     StepKind.RESTART_SERVICES,
@@ -32,19 +32,19 @@ GRACE_PERIODS = {
     StepKind.REPLACE_SYSTEM_DISK: timedelta(minutes=10),
     StepKind.DELETE_MACHINE: timedelta(minutes=5),
 }
-"""How long a remedy may take to help: a Node is Ready again within seconds, after a reboot within a minute or
-two, on a new disk after an installation. Ten minutes is Cluster API's `nodeStartupTimeout`."""
+"""How long a remediation may take to help. A Node is Ready within seconds of a restart, within a minute or
+two of a reboot, and on a new disk after an installation. Ten minutes is Cluster API's `nodeStartupTimeout`.
+"""
 
 
 @dataclass(frozen=True)
-class Remedy:
-    """The next remedy for a machine, not before `ready_at`."""
+class Remediation:
+    """The next remediation of a machine, which must not start before `ready_at`."""
 
     step: StepKind
     ready_at: datetime
 
-    def due(self, at: datetime) -> bool:
-        """Whether its time has come."""
+    def is_due(self, at: datetime) -> bool:
         return at >= self.ready_at
 
 
@@ -54,28 +54,28 @@ def next_remediation(
     at: datetime,
     skipped: Collection[StepKind] = (),
     first: StepKind = REMEDIATIONS[0],
-) -> Remedy:
-    """The remedy after the strongest one tried recently; `first` again when none was.
+) -> Remediation:
+    """Return the remediation after the strongest recent one; `first` if there was none.
 
-    skipped: remedies that must not be used now, e.g. because a projection forbids them; never the last one.
-    first: the mildest that makes sense, e.g. a lost data directory needs no restart.
+    skipped: those that must not run now, e.g. because of the quorum; never the last one. first: the mildest
+    that can help, e.g. a restart does not bring back a lost data directory.
     """
     tried = memory.tried(instance_id, REMEDIATIONS, at - RECENT)
-    strongest = max((REMEDIATIONS.index(each.step) for each in tried), default=-1)
-    left = [
-        each for each in REMEDIATIONS[max(strongest + 1, REMEDIATIONS.index(first)) :] if each not in skipped
+    strongest = max((REMEDIATIONS.index(attempt.step) for attempt in tried), default=-1)
+    remaining = [
+        kind for kind in REMEDIATIONS[max(strongest + 1, REMEDIATIONS.index(first)) :] if kind not in skipped
     ]
-    step = left[0] if left else REMEDIATIONS[-1]
+    step = remaining[0] if remaining else REMEDIATIONS[-1]
     if not tried:
-        return Remedy(step, at)
+        return Remediation(step, at)
     last = tried[-1]
-    # A remedy that could not be carried out has no effect to wait for.
+    # A remediation that failed has no effect to wait for.
     pause = GRACE_PERIODS[last.step] if last.outcome is Outcome.DONE else FIRST_PAUSE
-    return Remedy(step, last.finished + pause)
+    return Remediation(step, last.finished + pause)
 
 
-def under_way(memory: Memory, instance_id: str, at: datetime) -> datetime | None:
-    """Until when wdrip waits for the last remedy on this machine to take effect; None when it does not."""
+def grace_until(memory: Memory, instance_id: str, at: datetime) -> datetime | None:
+    """Return until when the machine's last remediation may take to help; None if that time is over."""
     tried = memory.tried(instance_id, REMEDIATIONS, at - RECENT)
     if not tried or tried[-1].outcome is not Outcome.DONE:
         return None
@@ -86,12 +86,12 @@ def under_way(memory: Memory, instance_id: str, at: datetime) -> datetime | None
 def describe_remediations(
     memory: Memory, instance_id: str, at: datetime, since: datetime | None = None
 ) -> str:
-    """The remedies tried since then, e.g. `after RestartServices, Reboot (failed)`; empty when nothing was.
+    """List the remediations after `since`, e.g. `after RestartServices, Reboot (failed)`; empty if none.
 
-    since: None: recently.
+    since: None means within the last hour.
     """
-    words = [
-        each.step.value + (" (failed)" if each.outcome is Outcome.FAILED else "")
-        for each in memory.tried(instance_id, REMEDIATIONS, since or at - RECENT)
+    steps = [
+        attempt.step.value + (" (failed)" if attempt.outcome is Outcome.FAILED else "")
+        for attempt in memory.tried(instance_id, REMEDIATIONS, since or at - RECENT)
     ]
-    return f"after {', '.join(words)}" if words else ""
+    return f"after {', '.join(steps)}" if steps else ""

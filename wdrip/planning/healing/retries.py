@@ -14,14 +14,14 @@ RECENT = timedelta(hours=1)
 (`minHealthyPeriod`)."""
 
 MAX_TRIES = 3
-"""Tries of a join or a start of one machine; after that a fresh machine is cheaper."""
+"""Attempts to join or start one machine; after that, a new machine is cheaper."""
 
 JOIN_GRACE = timedelta(minutes=5)
 """A Node that has just joined is NotReady until its pod network is there."""
 
 
-def failures(memory: Memory, subject: str, step: StepKind, at: datetime) -> int:
-    """How often the step has recently failed on the subject since its last success."""
+def count_failures(memory: Memory, subject: str, step: StepKind, at: datetime) -> int:
+    """Count the step's recent failures on the subject since its last success."""
     count = 0
     for attempt in reversed(memory.tried(subject, (step,), at - RECENT)):
         if attempt.outcome is Outcome.DONE:
@@ -30,15 +30,15 @@ def failures(memory: Memory, subject: str, step: StepKind, at: datetime) -> int:
     return count
 
 
-def refusal(memory: Memory, subject: str, step: StepKind) -> Refusal | None:
-    """Who refused the last attempt of the step; None if it succeeded, or failed for another reason."""
+def last_refusal(memory: Memory, subject: str, step: StepKind) -> Refusal | None:
+    """Return who refused the step's last attempt; None if it succeeded, or failed for another reason."""
     last = memory.last(subject, step)
     return find_refusal(last.detail) if last is not None and last.outcome is Outcome.FAILED else None
 
 
 def pause_until(memory: Memory, subject: str, step: StepKind, at: datetime) -> datetime | None:
-    """When the step may be retried on the subject: the pause doubles with each failure; None means now."""
-    count = failures(memory, subject, step, at)
+    """Return when the step may be retried on the subject; None means now. Each failure doubles the pause."""
+    count = count_failures(memory, subject, step, at)
     last = memory.last(subject, step)
     if not count or last is None:
         return None

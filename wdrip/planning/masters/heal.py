@@ -1,7 +1,7 @@
-"""Healing masters: one at a time, and never with a remedy that would lose the quorum.
+"""Healing masters: one at a time, and never with a remediation that would lose the quorum.
 
-The last remedy, a new machine, is not planned here: `ControlPlane.to_replace` names the master, and
-`plan_masters` replaces it in the same way as it scales up and down.
+The last remediation, a new machine, is not planned here: `ControlPlane.to_replace` names the master, and
+`plan_masters` replaces it with the steps that scale up and down.
 """
 
 from datetime import timedelta
@@ -12,8 +12,7 @@ from wdrip.models.reconcile.memory import MASTERS
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.healing import symptoms
-from wdrip.planning.healing.remediation import CONFIRM_AFTER, Remedy
-from wdrip.planning.healing.retries import RECENT
+from wdrip.planning.healing.remediation import CONFIRM_AFTER, Remediation
 from wdrip.planning.machine_guards import guard_step
 from wdrip.planning.masters.backends import take_out_of_service
 from wdrip.planning.masters.backup_first import backup_first, is_dead
@@ -23,33 +22,31 @@ from wdrip.planning.topology import Master
 
 
 def heal_masters(plane: ControlPlane, gate: Gate = lambda decision: decision) -> Act | Wait | Settled:
-    """The next step for the master that needs it most. The API server answers, and etcd has its quorum.
-
-    gate: may replace one step by a wait, so that the next one has its turn.
-    """
-    machines = _finish_new_disk(plane) or _start(plane) or _register_nodes(plane) or _heal(plane)
-    steps = (take_out_of_service(plane), restart_controllers(plane), repair_joins(plane), machines)
+    """Return the next step for the master that needs it most. Requires a healthy API server and a quorum."""
+    machine_step = (
+        _finish_new_disk(plane) or _start_stopped(plane) or _register_nodes(plane) or _remediate(plane)
+    )
+    steps = (take_out_of_service(plane), restart_controllers(plane), repair_joins(plane), machine_step)
     decision = first_of(gate(guard_step(plane, step)) for step in steps if step is not None)
     return decision if isinstance(decision, Act | Wait) else Settled()
 
 
 def _finish_new_disk(plane: ControlPlane) -> Act | None:
-    """Finish the remedy that removed a master from etcd: without a member, the master may show no symptom.
+    """Replace the disk of a master that was removed from etcd for that: it may no longer show a symptom.
 
-    Not while the bucket is silent: the other masters do not wait for that.
+    Skipped while the bucket is unreachable, so that other masters can be healed meanwhile.
     """
     if not plane.observation.bucket_reachable:
         return None
     for master in plane.masters:
         if plane.awaits_new_disk(master):
             return master.act(
-                StepKind.REPLACE_SYSTEM_DISK,
-                f"{master.id} has left etcd and gets a fresh system disk",
+                StepKind.REPLACE_SYSTEM_DISK, f"{master.id} has left etcd and gets a fresh system disk"
             )
     return None
 
 
-def _start(plane: ControlPlane) -> Act | Wait | None:
+def _start_stopped(plane: ControlPlane) -> Act | Wait | None:
     for master in plane.masters:
         since = plane.since(symptoms.STOPPED, master.id)
         if since is None or master.member is None:
@@ -66,58 +63,53 @@ def _start(plane: ControlPlane) -> Act | Wait | None:
 
 
 def _register_nodes(plane: ControlPlane) -> Act | Wait | None:
-    """Make kubelets register their Nodes again when many are missing at once.
+    """Make kubelets register their Nodes again if many are missing at once.
 
-    No person wanted that: etcd went back in time. After a recovery, the Nodes that joined since the backup
-    are missing.
+    That is not a user's deletion: etcd was restored from a snapshot older than these Nodes.
     """
     if not plane.has_lost_master_nodes:
         return None
-    missing = [each for each in plane.masters if plane.since(symptoms.NODE_MISSING, each.id)]
+    missing = [master for master in plane.masters if plane.since(symptoms.NODE_MISSING, master.id)]
     for master in missing:
-        if not plane.memory.tried(master.id, (StepKind.RESTART_SERVICES,), plane.at - RECENT):
+        if not plane.recent_attempts(master.id, StepKind.RESTART_SERVICES):
             reason = f"{len(plane.masters_without_node)} masters lost their Nodes at once"
             return master.act(StepKind.RESTART_SERVICES, reason)
     return Wait(
-        message=f"{len(missing)} of {len(plane.masters)} masters have no Node, even after kubelet was "
-        "restarted; check kubelet's log",
+        message=f"{len(missing)} of {len(plane.masters)} masters still have no Node after a restart of the "
+        "kubelet; check the kubelet's log",
         until=plane.at + timedelta(minutes=1),
         reason_code=Reason.CIRCUIT_BREAKER,
     )
 
 
-def _heal(plane: ControlPlane) -> Act | Wait | None:
-    ill = [each for each in plane.ill if each in plane.staying]
-    if not ill or plane.leaving is not None:
+def _remediate(plane: ControlPlane) -> Act | Wait | None:
+    unhealthy = [master for master in plane.unhealthy_masters if master in plane.remaining_masters]
+    if not unhealthy or plane.next_to_remove is not None:
         # While one leaves, the others wait: one master at a time.
         return None
     for master in plane.masters:
-        # This includes one that rejoins: the next master waits until this one is healthy or its time is over.
-        until = plane.given_time(master)
-        if until is not None and master not in plane.complete:
-            return Wait(
-                message=f"{master.id} has time to recover {plane.describe_remediations(master.id)}",
-                until=until,
-            )
-    # Masters without a healthy member first: with them, the next failure could lose the quorum.
-    master = min(
-        ill, key=lambda each: (each.etcd_healthy, _is_held(plane, each), each.machine.created, each.id)
-    )
-    return _apply(plane, master, plane.remedy_for(master))
+        # Even one that is rejoining: the next master waits until it is healthy or its grace period is over.
+        until = plane.grace_until(master)
+        if until is not None and master not in plane.healthy_masters:
+            message = f"{master.id} needs time to recover {plane.describe_remediations(master.id)}"
+            return Wait(message=message, until=until)
+    # An unhealthy member comes first, since the next failure could lose the quorum. Then the oldest master.
+    master = min(unhealthy, key=lambda master: (master.etcd_healthy, _is_blocked(plane, master)))
+    return _plan_remediation(plane, master, plane.next_remediation(master))
 
 
-def _is_held(plane: ControlPlane, master: Master) -> bool:
-    """Whether the brake forbids the next remedy.
+def _is_blocked(plane: ControlPlane, master: Master) -> bool:
+    """True if the circuit breaker forbids the master's next remediation.
 
-    Services are restarted all the same, and one master is rebooted: if that helps, the next one follows.
+    It allows restarting services, and rebooting one master. If that helps, the next master is rebooted.
     """
     if not plane.is_tripped(master):
         return False
-    match plane.remedy_for(master).step:
+    match plane.next_remediation(master).step:
         case StepKind.RESTART_SERVICES:
             return False
         case StepKind.REBOOT:
-            return any(_was_rebooted_without_effect(plane, each) for each in plane.masters)
+            return any(_was_rebooted_without_effect(plane, other) for other in plane.masters)
         case _:
             return True
 
@@ -127,33 +119,33 @@ def _was_rebooted_without_effect(plane: ControlPlane, master: Master) -> bool:
     return since is not None and bool(plane.memory.tried(master.id, (StepKind.REBOOT,), since))
 
 
-def _apply(plane: ControlPlane, master: Master, remedy: Remedy) -> Act | Wait:
+def _plan_remediation(plane: ControlPlane, master: Master, remediation: Remediation) -> Act | Wait:
     why = f"{master.id} is unhealthy {plane.describe_remediations(master.id)}".rstrip()
-    if _is_held(plane, master):
+    if _is_blocked(plane, master):
         return Wait(
-            message=f"{len(plane.unready_masters)} of {len(plane.masters)} masters were not Ready at once, "
-            "while etcd is healthy, and rebooting one did not help, so their machines are kept; check what "
-            "they share, e.g. the network. `kubectl delete node` replaces a single one",
+            message=f"{len(plane.unready_masters)} of {len(plane.masters)} masters became NotReady at once "
+            "although etcd is healthy, and rebooting one did not help, so none is replaced. Check "
+            "what they share, e.g. the network. To replace one, run `kubectl delete node NAME`",
             until=plane.at + timedelta(minutes=1),
             reason_code=Reason.CIRCUIT_BREAKER,
         )
-    if not remedy.due(plane.at):
-        return Wait(message=f"{why}; next {remedy.step.value}", until=remedy.ready_at)
+    if not remediation.is_due(plane.at):
+        return Wait(message=f"{why}; the next step is {remediation.step.value}", until=remediation.ready_at)
     step: Act | Wait | None = None
-    match remedy.step:
+    match remediation.step:
         case StepKind.DELETE_MACHINE:
             # If it could be replaced now, `to_replace` would have named it.
-            return _throttled(plane, master, why)
+            return _throttled_wait(plane, master, why)
         case StepKind.REBOOT:
-            step = _before_reboot(plane, master, why)
+            step = _prepare_reboot(plane, master, why)
         case StepKind.REPLACE_SYSTEM_DISK:
             if plane.master_throttled_until(master) is not None:
-                return _throttled(plane, master, why)
+                return _throttled_wait(plane, master, why)
             step = leave_etcd(plane, master, why, MASTERS)
-    return step or master.act(remedy.step, why)
+    return step or master.act(remediation.step, why)
 
 
-def _before_reboot(plane: ControlPlane, master: Master, why: str) -> Act | Wait | None:
+def _prepare_reboot(plane: ControlPlane, master: Master, why: str) -> Act | Wait | None:
     if master.node is not None and not plane.was_drained(master.id):
         return master.act(StepKind.DRAIN, why)
     dead = is_dead(plane, master)
@@ -162,7 +154,7 @@ def _before_reboot(plane: ControlPlane, master: Master, why: str) -> Act | Wait 
     )
 
 
-def _throttled(plane: ControlPlane, master: Master, why: str) -> Wait:
+def _throttled_wait(plane: ControlPlane, master: Master, why: str) -> Wait:
     return Wait(
         message=f"{why}; too many masters were replaced within an hour",
         until=plane.master_throttled_until(master),

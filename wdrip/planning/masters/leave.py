@@ -1,7 +1,7 @@
-"""How a master leaves, in the order that keeps the API server and the quorum up.
+"""How a master is removed, in the order that preserves the API server and the quorum.
 
-Remove it from the load balancer, drain it, take a backup, move leadership away, check the projection once
-more, remove the member from etcd; then delete the machine.
+Remove it from the load balancer, drain it, take a backup, move etcd's leadership away, check the quorum
+again, remove the etcd member, and delete the machine.
 """
 
 from wdrip.models.api.conditions import Reason
@@ -12,15 +12,15 @@ from wdrip.planning.etcd.quorum import ChangeKind
 from wdrip.planning.masters.backup_first import backup_first, is_dead
 from wdrip.planning.topology import Master
 
-LEADER_MOVES = 2
-"""Tries to move leadership before the leader is removed anyway: etcd then elects another one by itself. A
-leader whose machine does not answer must not block its own replacement (kubernetes-sigs/cluster-api#8465)."""
+MAX_LEADER_MOVES = 2
+"""Attempts to move the leadership before the leader is removed anyway; etcd then elects another one. An
+unresponsive leader must not block its own replacement (kubernetes-sigs/cluster-api#8465)."""
 
 
 def plan_leave(plane: ControlPlane, leaving: Master, why: str, group: str = "") -> Act | Wait:
-    """The next step that removes `leaving` from the cluster, up to deleting its machine.
+    """Return the next step that removes `leaving` from the cluster, ending with the deletion of its machine.
 
-    Its Node is deleted once the machine is gone (`wdrip/planning/masters/orphans.py`).
+    `orphans.py` deletes its Node once the machine is gone.
     """
     step = leave_etcd(plane, leaving, why, group)
     if step is not None:
@@ -32,8 +32,8 @@ def plan_leave(plane: ControlPlane, leaving: Master, why: str, group: str = "") 
 
 
 def leave_etcd(plane: ControlPlane, leaving: Master, why: str, group: str = "") -> Act | Wait | None:
-    """The next step until `leaving` is not a member and gets no requests; None when both hold."""
-    step = _unsafe(plane, leaving) or _away_from_requests(plane, leaving, why)
+    """Return the next step that takes `leaving` out of the load balancer and etcd; None when done."""
+    step = _wait_for_quorum(plane, leaving) or _remove_backend(plane, leaving, why)
     if step is not None or leaving.member is None:
         return step
     if leaving.node is not None and not plane.was_drained(leaving.id):
@@ -41,31 +41,31 @@ def leave_etcd(plane: ControlPlane, leaving: Master, why: str, group: str = "") 
     return (
         backup_first(plane, "", f"removing {leaving.id} from etcd", dead=is_dead(plane, leaving))
         or move_leader(plane, leaving, why)
-        or _remove(plane, leaving, why, group)
+        or _remove_member(plane, leaving, why, group)
     )
 
 
 def move_leader(plane: ControlPlane, leaving: Master, why: str) -> Act | None:
-    """The step that moves leadership away from `leaving`; None when it does not lead or cannot be moved."""
-    if not leaving.leads or not leaving.etcd_healthy or leaving.member is None:
+    """Return the step that moves the leadership away from `leaving`; None if not needed or not possible."""
+    if not leaving.is_leader or not leaving.etcd_healthy or leaving.member is None:
         return None
-    if plane.failures(leaving.id, StepKind.MOVE_LEADER) >= LEADER_MOVES:
+    if plane.count_failures(leaving.id, StepKind.MOVE_LEADER) >= MAX_LEADER_MOVES:
         return None
     others = [
-        (not plane.has_other_data(each), each.running, each.member.revision or 0, each.id, each.member.id)
-        for each in plane.masters
-        if each.id != leaving.id and each.votes and each.etcd_healthy and each.member is not None
+        (not plane.has_different_data(master), master.running, member.revision or 0, master.id, member.id)
+        for master in plane.masters
+        if master.id != leaving.id and master.is_voter and master.etcd_healthy and (member := master.member)
     ]
     if not others:
         return None
     target = leaving.target.model_copy(update={"to_member_id": max(others)[-1]})
-    return Act(step=StepKind.MOVE_LEADER, target=target, reason=f"{leaving.id} leads etcd; {why}")
+    return Act(step=StepKind.MOVE_LEADER, target=target, reason=f"{leaving.id} is the etcd leader; {why}")
 
 
-def _unsafe(plane: ControlPlane, leaving: Master) -> Wait | None:
+def _wait_for_quorum(plane: ControlPlane, leaving: Master) -> Wait | None:
     if leaving.member is None:
         return None
-    projected = plane.projected(ChangeKind.REMOVE, leaving.member.id)
+    projected = plane.project_change(ChangeKind.REMOVE, leaving.member.id)
     if projected.safe:
         return None
     return Wait(
@@ -73,23 +73,23 @@ def _unsafe(plane: ControlPlane, leaving: Master) -> Wait | None:
     )
 
 
-def _away_from_requests(plane: ControlPlane, leaving: Master, why: str) -> Act | Wait | None:
+def _remove_backend(plane: ControlPlane, leaving: Master, why: str) -> Act | Wait | None:
     backends = plane.observation.backends
     if backends is None:
-        return Wait(message=f"{leaving.id} stays: the load balancer's backends could not be read")
-    if not leaving.behind:
+        return Wait(message=f"{leaving.id} cannot be removed: the load balancer's backends could not be read")
+    if not leaving.is_backend:
         return None
-    existing = {each.id for each in plane.masters}
-    left = tuple(each for each in backends if each != leaving.id and each in existing)
-    if not left:
+    existing = {master.id for master in plane.masters}
+    remaining = tuple(backend for backend in backends if backend != leaving.id and backend in existing)
+    if not remaining:
         return Wait(
-            message=f"{leaving.id} stays: no other master is behind the load balancer",
+            message=f"{leaving.id} cannot be removed: no other master is behind the load balancer",
             reason_code=Reason.LAST_BACKEND,
         )
-    return Act(step=StepKind.SET_BACKENDS, target=Target(instance_ids=left), reason=why)
+    return Act(step=StepKind.SET_BACKENDS, target=Target(instance_ids=remaining), reason=why)
 
 
-def _remove(plane: ControlPlane, leaving: Master, why: str, group: str) -> Act | Wait:
+def _remove_member(plane: ControlPlane, leaving: Master, why: str, group: str) -> Act | Wait:
     until = plane.pause_until(leaving.id, StepKind.REMOVE_MEMBER)
     if until is not None:
         return Wait(

@@ -16,37 +16,37 @@ from wdrip.planning.topology import instance_of
 
 
 def plan_orphaned_member(plane: ControlPlane) -> Act | Wait | None:
-    """Remove the member of a machine that is gone. This comes before every step that adds a member: an
-    unstarted learner blocks every later join (kubernetes-sigs/cluster-api#13221)."""
-    # Learners first: removing one costs no vote, and they block others.
-    member = min(
-        plane.orphaned_members, key=lambda each: (not each.learner, each.started, each.id), default=None
-    )
-    if member is None:
+    """Remove the etcd member of a machine that is gone. This precedes every step that adds a member: an
+    unstarted learner blocks all later joins (kubernetes-sigs/cluster-api#13221)."""
+    if not plane.orphaned_members:
         return None
+    # Learners first: removing one costs no vote, and they block others.
+    member = min(plane.orphaned_members, key=lambda member: (not member.learner, member.started, member.id))
     name = member.name or f"{member.id}, which never started at {member.peer_url}"
     since = plane.since(symptoms.MEMBER_WITHOUT_MACHINE, member.id) or plane.at
     if plane.at - since < CONFIRM_AFTER:
-        return Wait(message=f"the machine of etcd member {name} is not listed", until=since + CONFIRM_AFTER)
-    return _remove(plane, member, name)
+        return Wait(
+            message=f"ECS does not list the machine of etcd member {name}", until=since + CONFIRM_AFTER
+        )
+    return _remove_member(plane, member, name)
 
 
-def _remove(plane: ControlPlane, member: EtcdMember, name: str) -> Act | Wait | None:
+def _remove_member(plane: ControlPlane, member: EtcdMember, name: str) -> Act | Wait | None:
     subject = instance_of(member.name) or member.id
-    projected = plane.projected(ChangeKind.REMOVE, member.id)
+    projected = plane.project_change(ChangeKind.REMOVE, member.id)
     if not projected.safe:
-        reason = f"etcd member {name} has no machine but cannot be removed: {projected.reason}"
-        return Wait(message=reason, reason_code=Reason.QUORUM_AT_RISK)
+        message = f"etcd member {name} has no machine but cannot be removed: {projected.reason}"
+        return Wait(message=message, reason_code=Reason.QUORUM_AT_RISK)
     until = plane.pause_until(subject, StepKind.REMOVE_MEMBER)
     if until is not None:
         return Wait(
             message=f"etcd member {name} could not be removed; the removal will be retried", until=until
         )
-    by_us = symptoms.removed_by_us(plane.memory, subject)
-    brake = None if member.learner or by_us else plane.circuit_breaker_for_gone("")
-    if brake is not None:
-        return brake
-    # One that answers has a machine, whatever ECS lists.
+    by_wdrip = symptoms.was_removed_by_wdrip(plane.memory, subject)
+    tripped = None if member.learner or by_wdrip else plane.circuit_breaker_for_gone("")
+    if tripped is not None:
+        return tripped
+    # A member that responds has a machine, whatever ECS lists.
     dead = member.health is not Health.HEALTHY
     return backup_first(plane, "", f"removing etcd member {name}", dead=dead) or Act(
         step=StepKind.REMOVE_MEMBER,
@@ -56,42 +56,42 @@ def _remove(plane: ControlPlane, member: EtcdMember, name: str) -> Act | Wait | 
 
 
 def plan_orphaned_node(plane: ControlPlane, gate: Gate = lambda decision: decision) -> Act | Wait | None:
-    """Delete the Node of a machine that is gone: its pods are then deleted and recreated elsewhere.
+    """Delete the Node of a machine that is gone, so that its pods are recreated elsewhere.
 
-    Not while the machine's member is still in etcd: the Node shows that work is left to do. A Node that is
-    already terminating is not an orphan; `obstacles.py` names its finalizers.
+    The Node stays while the machine's member is still in etcd, to show that work is left. A terminating Node
+    is not an orphan; `obstacles.py` reports its finalizers.
     """
-    members = {each.name for each in plane.members}
+    members = {member.name for member in plane.members}
     nodes = [node for node in plane.orphaned_nodes if node.name not in members]
-    decision = first_of([gate(_wait(plane, node) or _delete(node)) for node in nodes])
+    decision = first_of([gate(_wait_before_deleting(plane, node) or _delete_node(node)) for node in nodes])
     return decision if isinstance(decision, Act | Wait) else None
 
 
-def _delete(node: NodeState) -> Act:
+def _delete_node(node: NodeState) -> Act:
     target = Target(instance_id=instance_of(node.name), node_name=node.name)
     return Act(step=StepKind.DELETE_NODE, target=target, reason=f"the machine of {node.name} is gone")
 
 
-def _wait(plane: ControlPlane, node: NodeState) -> Wait | None:
-    """Why the Node is not deleted yet; None when it may be."""
+def _wait_before_deleting(plane: ControlPlane, node: NodeState) -> Wait | None:
+    """Return why the Node cannot be deleted yet; None if it can."""
     instance = instance_of(node.name)
     since = plane.since(symptoms.NODE_WITHOUT_MACHINE, node.name) or plane.at
     deleted = plane.memory.last(instance, StepKind.DELETE_MACHINE)
-    by_us = deleted is not None and deleted.outcome is Outcome.DONE
-    if not by_us and plane.at - since < CONFIRM_AFTER:
-        return Wait(message=f"the machine of Node {node.name} is not listed", until=since + CONFIRM_AFTER)
-    brake = None if by_us else plane.circuit_breaker_for_gone(_pool_of(plane, node))
-    if brake is not None:
-        return brake
+    by_wdrip = deleted is not None and deleted.outcome is Outcome.DONE
+    if not by_wdrip and plane.at - since < CONFIRM_AFTER:
+        return Wait(message=f"ECS does not list the machine of Node {node.name}", until=since + CONFIRM_AFTER)
+    tripped = None if by_wdrip else plane.circuit_breaker_for_gone(_pool_of(plane, node))
+    if tripped is not None:
+        return tripped
     until = plane.pause_until(instance, StepKind.DELETE_NODE)
-    last = plane.memory.last(instance, StepKind.DELETE_NODE)
-    if until is None or last is None:
+    if until is None:
         return None
-    reason = describe_failure(f"Node {node.name} could not be deleted: ", last.detail or "no reason given")
-    return Wait(message=reason, until=until, reason_code=Reason.STEP_FAILED)
+    error = plane.last_error(instance, StepKind.DELETE_NODE)
+    message = describe_failure(f"Node {node.name} could not be deleted: ", error)
+    return Wait(message=message, until=until, reason_code=Reason.STEP_FAILED)
 
 
 def _pool_of(plane: ControlPlane, node: NodeState) -> str:
-    """The pool of the Node's machine; empty for a master."""
+    """Return the pool of the Node's machine; empty for a master."""
     known = plane.memory.machines.get(instance_of(node.name))
     return known.node_pool if known is not None else node.node_pool

@@ -1,7 +1,7 @@
 """Repairs of a control plane whose machines are healthy: its controllers, and the objects that joins need.
 
-The cause may lie in the cluster's own rules, e.g. a webhook that refuses leases. So these repairs are only
-repeated, ever more rarely, and never followed by a reboot or a replacement.
+The cause may be the cluster's own rules, e.g. a webhook that refuses leases. So these repairs are only
+repeated, with growing pauses, and never escalate to a reboot or a replacement.
 """
 
 from collections.abc import Sequence
@@ -20,16 +20,16 @@ RESTART_PAUSES = (timedelta(minutes=2), timedelta(minutes=10), timedelta(hours=1
 """After the first, the second and every further restart that did not help."""
 
 REPAIR_PAUSES = (*(timedelta(seconds=seconds) for seconds in (30, 60, 120, 300)), LONGEST_PAUSE)
-"""Likewise. They also apply after a success: another writer may undo every repair."""
+"""The same for RepairJoins. They also apply after a success: another client may revert every repair."""
 
 
 def restart_controllers(plane: ControlPlane) -> Act | Wait | None:
-    """The step for a controller manager or scheduler that has no active instance.
+    """Plan the restart of a controller manager or scheduler that has no active instance.
 
-    It covers all masters at once: the first one to be cured would hide that the others have no standby.
+    It covers all masters at once: repairing only one would hide that there is no standby on the others.
     """
     observation, memory = plane.observation, plane.memory
-    stalled = leases.stalled(observation, memory)
+    stalled = leases.find_stalled(observation, memory)
     if not stalled:
         for name in LEADER_LEASES:
             if until := leases.stalls_at(name, observation, memory):
@@ -37,10 +37,10 @@ def restart_controllers(plane: ControlPlane) -> Act | Wait | None:
         return None
     since = min(plane.since(leases.LEADER_OLD, name) or plane.at for name in stalled)
     _, until = _next_round(plane, StepKind.RESTART_CONTROLLERS, since, RESTART_PAUSES)
-    masters = [master.id for master in plane.masters if master.running and master.votes and master.node]
+    masters = [master.id for master in plane.masters if master.running and master.is_voter and master.node]
     if until is not None or not masters:
-        reason = problems.describe_controllers(observation, memory)
-        return Wait(message=reason, until=until, reason_code=Reason.CONTROLLERS_STALLED)
+        message = problems.describe_controllers(observation, memory)
+        return Wait(message=message, until=until, reason_code=Reason.CONTROLLERS_STALLED)
     return Act(
         step=StepKind.RESTART_CONTROLLERS,
         target=Target(instance_ids=tuple(masters)),
@@ -50,20 +50,20 @@ def restart_controllers(plane: ControlPlane) -> Act | Wait | None:
 
 
 def repair_joins(plane: ControlPlane) -> Act | Wait | None:
-    """The step for damaged objects that joins need, before a join needs them."""
+    """Plan the repair of damaged objects that joins need, before a join needs them."""
     if not plane.observation.join_problem:
         return None
     rounds, until = _next_round(plane, StepKind.REPAIR_JOINS, plane.at - RECENT, REPAIR_PAUSES)
     # A master whose Node was deleted still serves, and may be the only one.
-    masters = plane.complete or [
-        master for master in plane.masters if master.running and master.etcd_healthy and master.behind
+    masters = plane.healthy_masters or [
+        master for master in plane.masters if master.running and master.etcd_healthy and master.is_backend
     ]
     if until is not None or not masters:
-        reason = problems.describe_damage(plane.observation, plane.memory)
-        return Wait(message=reason, until=until, reason_code=Reason.JOINS_BROKEN)
+        message = problems.describe_damage(plane.observation, plane.memory)
+        return Wait(message=message, until=until, reason_code=Reason.JOINS_BROKEN)
     return Act(
         step=StepKind.REPAIR_JOINS,
-        # Each round on another master: one may take no commands.
+        # Each round uses another master, in case one accepts no commands.
         target=Target(instance_ids=(masters[rounds % len(masters)].id,)),
         reason=plane.observation.join_problem,
         group=MASTERS,
@@ -73,7 +73,7 @@ def repair_joins(plane: ControlPlane) -> Act | Wait | None:
 def _next_round(
     plane: ControlPlane, step: StepKind, since: datetime, pauses: Sequence[timedelta]
 ) -> tuple[int, datetime | None]:
-    """How often the step has run since then, and until when the next round waits; None means now."""
+    """Return how often the step has run after `since`, and when it may run again; None means now."""
     tried = [
         attempt for attempt in plane.memory.attempts if attempt.step is step and attempt.finished > since
     ]

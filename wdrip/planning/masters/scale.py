@@ -1,4 +1,4 @@
-"""The next step towards as many masters as the MasterSet asks for."""
+"""Scaling the masters to the MasterSet's `spec.replicas`."""
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
@@ -6,15 +6,7 @@ from datetime import timedelta
 
 from wdrip.models.api.conditions import Reason
 from wdrip.models.observation.refusal import describe_failure
-from wdrip.models.reconcile.decision import (
-    Act,
-    Gate,
-    Launch,
-    Settled,
-    Target,
-    Wait,
-    first_of,
-)
+from wdrip.models.reconcile.decision import Act, Gate, Launch, Settled, Target, Wait, first_of
 from wdrip.models.reconcile.master_replicas import check_replicas
 from wdrip.models.reconcile.memory import MASTERS, Attempt, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
@@ -24,64 +16,66 @@ from wdrip.planning.machine_guards import guard_step, wait_for_uncertain
 from wdrip.planning.masters.join import plan_join
 from wdrip.planning.masters.leave import plan_leave
 from wdrip.planning.masters.orphans import plan_orphaned_member
-from wdrip.planning.topology import Master, in_words
+from wdrip.planning.topology import Master, describe_masters
 
-MOST_AT_ONCE = 2
-"""Masters that join at a time: from one odd number of voters to the next, since an even number tolerates no
-more failures than the odd number below it and should not last."""
+MAX_PARALLEL_JOINS = 2
+"""Masters that join together: from one odd number of voters to the next. An even number tolerates no more
+failures than the odd number below it, so it should not last."""
 
 
 _JOINS = frozenset({StepKind.JOIN_ETCD, StepKind.PROMOTE_MEMBER, StepKind.JOIN_CONTROL_PLANE})
 
-FAILED_JOINS = 3
-"""New masters in a row that did not join, before wdrip tries fewer."""
+MAX_FAILED_JOINS = 3
+"""After this many new masters in a row failed to join, wdrip backs off."""
 
-LONGEST_WAIT_FOR_JOINS = timedelta(hours=6)
+MAX_JOIN_BACKOFF = timedelta(hours=6)
 
 
 def plan_masters(plane: ControlPlane, gate: Gate = lambda decision: decision) -> Act | Wait | Settled:
-    """At most one step, and why.
+    """Return at most one step.
 
-    Unfinished work is completed before anything new begins, so the target may change at any time: it applies
-    from the next step. gate: may replace one step by a wait, so that the next one has its turn.
+    Unfinished work is completed before anything new begins, so `spec.replicas` may change at any time: it
+    applies from the next step.
     """
-    if (wait := _cannot_judge(plane)) is not None:
+    if (wait := _check_preconditions(plane)) is not None:
         return wait
     decision = first_of(gate(guard_step(plane, step)) for step in _plan(plane) if step is not None)
     return decision if isinstance(decision, Act | Wait) else Settled()
 
 
 def _plan(plane: ControlPlane) -> Iterator[Act | Wait | None]:
-    """Possible steps, the most urgent first. Changes to the membership wait for each other; a Node that
-    cannot be uncordoned delays none of them, and a join that waits does not delay the return of a
-    healthy master to the load balancer."""
+    """Yield the possible steps, the most urgent first.
+
+    Membership changes wait for each other, but not for a Node that cannot be uncordoned. A waiting join does
+    not delay a healthy master's return to the load balancer.
+    """
     cleanup = _repair_load_balancer(plane) or plan_orphaned_member(plane) or _delete_former_master(plane)
     yield cleanup
     if cleanup is not None:
         return
-    change = _take_out(plane) or _bring_in(plane)
+    change = _remove_master(plane) or _continue_joins(plane)
     yield change
-    # While there are too many, the one that is leaving still counts as staying.
-    if change is None or _missing(plane) >= 0:
+    # During a scale-down, the master being removed still counts as remaining, and must not be put back.
+    if change is None or _count_missing(plane) >= 0:
         yield _uncordon(plane)
-        backends = _put_in_service(plane)
+        backends = _update_backends(plane)
         yield backends
         if change is None and backends is None:
-            yield _unsure(plane) or _grow(plane) or _unwell(plane)
+            yield _wait_for_uncertain(plane) or _launch_masters(plane) or _wait_for_health(plane)
 
 
-def _cannot_judge(plane: ControlPlane) -> Wait | None:
+def _check_preconditions(plane: ControlPlane) -> Wait | None:
     if not plane.nodes_readable:
-        return Wait(message="the API server does not answer", reason_code=Reason.API_UNREACHABLE)
-    if plane.wanted is None:
+        return Wait(message="the API server is not responding", reason_code=Reason.API_UNREACHABLE)
+    if plane.desired_masters is None:
         return Wait(
             message="the MasterSet could not be read; if it was deleted, apply it again with the replicas "
             "you want",
             reason_code=Reason.NO_MASTER_SET,
         )
-    verdict = check_replicas(plane.wanted)
-    if not verdict.accepted:
-        return Wait(message=verdict.message, reason_code=verdict.reason)
+    check = check_replicas(plane.desired_masters)
+    if not check.accepted:
+        return Wait(message=check.message, reason_code=check.reason)
     if plane.observation.members is None:
         return Wait(message="etcd's members could not be read", reason_code=Reason.ETCD_UNKNOWN)
     if not has_quorum(plane.members):
@@ -92,15 +86,15 @@ def _cannot_judge(plane: ControlPlane) -> Wait | None:
 
 
 def _repair_load_balancer(plane: ControlPlane) -> Act | None:
-    """Update the stack again when its last update ended halfway: until then nobody knows who gets requests,
-    and no master may leave."""
-    able = tuple(each.id for each in plane.staying if each in plane.complete)
+    """Update the stack again if its last update failed halfway. Until then the backends are unknown, and no
+    master may be removed."""
+    healthy = tuple(master.id for master in plane.remaining_masters if master in plane.healthy_masters)
     failed = plane.observation.stack_failed
-    if not failed or not able or plane.pause_until("", StepKind.SET_BACKENDS) is not None:
+    if not failed or not healthy or plane.pause_until("", StepKind.SET_BACKENDS) is not None:
         return None
     return Act(
         step=StepKind.SET_BACKENDS,
-        target=Target(instance_ids=able),
+        target=Target(instance_ids=healthy),
         reason=f"the load balancer's stack is {failed}, so its backends are set again",
     )
 
@@ -116,116 +110,121 @@ def _delete_former_master(plane: ControlPlane) -> Act | Wait | None:
     return None
 
 
-def _take_out(plane: ControlPlane) -> Act | Wait | None:
-    """Remove a master: one that must be replaced, or one too many."""
-    if plane.leaving is not None:
-        return plan_leave(plane, plane.leaving, plane.to_replace[plane.leaving.id], MASTERS)
-    if _missing(plane) < 0:
-        return _unsure(plane) or plan_leave(plane, _one_too_many(plane), _balance(plane))
+def _remove_master(plane: ControlPlane) -> Act | Wait | None:
+    """Remove a master that must be replaced, or a surplus one."""
+    if plane.next_to_remove is not None:
+        return plan_leave(plane, plane.next_to_remove, plane.to_replace[plane.next_to_remove.id], MASTERS)
+    if _count_missing(plane) < 0:
+        return _wait_for_uncertain(plane) or plan_leave(
+            plane, _choose_surplus_master(plane), _describe_scaling(plane)
+        )
     return None
 
 
-def _one_too_many(plane: ControlPlane) -> Master:
-    """Not yet voting, with other data or unhealthy first, then the one already leaving, then non-leaders,
-    then from the fullest zone, then the newest."""
-    zones = Counter(each.machine.zone_id for each in plane.staying)
+def _choose_surplus_master(plane: ControlPlane) -> Master:
+    """Choose the master to remove. Prefer, in this order: a non-voter, one with different data, an unhealthy
+    one, one whose removal has begun, a non-leader, one in the zone with most masters, the newest."""
+    zones = Counter(master.machine.zone_id for master in plane.remaining_masters)
 
     def rank(master: Master) -> tuple[bool, bool, bool, bool, bool, int, float, str]:
         return (
-            master.votes,
-            not plane.has_other_data(master),
-            master in plane.complete,
-            not _is_on_its_way_out(plane, master),
-            master.leads,
+            master.is_voter,
+            not plane.has_different_data(master),
+            master in plane.healthy_masters,
+            not _is_being_removed(plane, master),
+            master.is_leader,
             -zones[master.machine.zone_id],
             -master.machine.created.timestamp(),
             master.id,
         )
 
-    return min(plane.staying, key=rank)
+    return min(plane.remaining_masters, key=rank)
 
 
-def _is_on_its_way_out(plane: ControlPlane, master: Master) -> bool:
-    return not master.behind or plane.is_left_cordoned(master.id)
+def _is_being_removed(plane: ControlPlane, master: Master) -> bool:
+    return not master.is_backend or plane.is_left_cordoned(master.id)
 
 
-def _bring_in(plane: ControlPlane) -> Act | Wait | None:
-    """Complete the masters that are still joining: a learner first, since it blocks the others, then those
-    that are not members, so that etcd does not stay at an even number of voters; then all voters join in
-    parallel."""
-    coming = [each for each in plane.staying if each not in plane.complete and each.machine.is_confirmed]
-    coming.sort(key=lambda each: (each.votes, each.member is None))
-    steps = [plan_join(plane, each) for each in coming]
-    acts = [each for each in steps if isinstance(each, Act)]
+def _continue_joins(plane: ControlPlane) -> Act | Wait | None:
+    """Continue the joins in progress. A learner comes first, since it blocks the others. Next are those that
+    are no members yet, so that the number of voters does not stay even. Then all voters join the control
+    plane in parallel."""
+    joining = [
+        master
+        for master in plane.remaining_masters
+        if master not in plane.healthy_masters and master.machine.is_confirmed
+    ]
+    joining.sort(key=lambda master: (master.is_voter, master.member is None))
+    steps = [plan_join(plane, master) for master in joining]
+    acts = [step for step in steps if isinstance(step, Act)]
     if not acts:
-        return next((each for each in steps if each is not None), None)
-    return _side_by_side(acts) if acts[0].step is StepKind.JOIN_CONTROL_PLANE else acts[0]
+        return next((step for step in steps if step is not None), None)
+    return _combine_joins(acts) if acts[0].step is StepKind.JOIN_CONTROL_PLANE else acts[0]
 
 
-def _side_by_side(acts: Sequence[Act]) -> Act:
-    """Combine the steps that each let one master join the control plane into one step for all of them."""
+def _combine_joins(acts: Sequence[Act]) -> Act:
+    """Combine the JoinControlPlane steps of several masters into one."""
     return Act(
         step=StepKind.JOIN_CONTROL_PLANE,
-        target=Target(instance_ids=tuple(each.target.instance_id for each in acts)),
-        reason="; ".join(each.reason for each in acts),
+        target=Target(instance_ids=tuple(act.target.instance_id for act in acts)),
+        reason="; ".join(act.reason for act in acts),
     )
 
 
 def _uncordon(plane: ControlPlane) -> Act | Wait | None:
-    """Uncordon the masters that were drained and stay."""
-    held: Wait | None = None
-    for master in plane.staying:
+    """Uncordon the masters that were drained but are not being removed."""
+    wait: Wait | None = None
+    for master in plane.remaining_masters:
         cordoned = master.node is not None and master.node.unschedulable
-        if master not in plane.complete or not cordoned or not plane.is_left_cordoned(master.id):
+        if master not in plane.healthy_masters or not cordoned or not plane.is_left_cordoned(master.id):
             continue
         until = plane.pause_until(master.id, StepKind.UNCORDON)
         last = plane.memory.last(master.id, StepKind.UNCORDON)
         if until is None or last is None:
-            return Act(step=StepKind.UNCORDON, target=master.target, reason=f"{master.id} is kept")
-        reason = describe_failure(f"{master.id} is still cordoned: ", last.detail)
-        held = held or Wait(message=reason, until=until, reason_code=Reason.STEP_FAILED)
-    return held
+            return Act(
+                step=StepKind.UNCORDON, target=master.target, reason=f"{master.id} is healthy and stays"
+            )
+        message = describe_failure(f"{master.id} is still cordoned: ", last.detail)
+        wait = wait or Wait(message=message, until=until, reason_code=Reason.STEP_FAILED)
+    return wait
 
 
-def _put_in_service(plane: ControlPlane) -> Act | Wait | None:
-    """Put the right masters behind the load balancer."""
+def _update_backends(plane: ControlPlane) -> Act | Wait | None:
+    """Add healthy masters to the load balancer, and remove backends that no longer exist."""
     backends = plane.observation.backends
     if backends is None:
         return Wait(
             message="the load balancer's backends could not be read", reason_code=Reason.BACKENDS_UNKNOWN
         )
-    able = [each for each in plane.staying if each in plane.complete]
-    right = tuple(each.id for each in plane.masters if each.behind or each in able)
-    if not right or set(right) == set(backends):
+    healthy = [master for master in plane.remaining_masters if master in plane.healthy_masters]
+    desired = tuple(master.id for master in plane.masters if master.is_backend or master in healthy)
+    if not desired or set(desired) == set(backends):
         return None
-    added, gone = sorted(set(right) - set(backends)), sorted(set(backends) - set(right))
-    words = [f"{', '.join(ids)} {verb}" for ids, verb in ((added, "ready"), (gone, "gone")) if ids]
+    added, gone = sorted(set(desired) - set(backends)), sorted(set(backends) - set(desired))
+    changes = [f"{', '.join(ids)} {state}" for ids, state in ((added, "ready"), (gone, "gone")) if ids]
     return Act(
         step=StepKind.SET_BACKENDS,
-        target=Target(instance_ids=right),
-        reason=f"load balancer: {'; '.join(words)}",
+        target=Target(instance_ids=desired),
+        reason=f"load balancer: {'; '.join(changes)}",
     )
 
 
-def _unsure(plane: ControlPlane) -> Wait | None:
-    """The wait for masters not known for certain to be the cluster's: no scaling until they are."""
-    return wait_for_uncertain(plane, [each.machine for each in plane.masters])
+def _wait_for_uncertain(plane: ControlPlane) -> Wait | None:
+    """Return a wait while it is uncertain whether a master belongs to the cluster: no scaling until then."""
+    return wait_for_uncertain(plane, [master.machine for master in plane.masters])
 
 
-def _grow(plane: ControlPlane) -> Act | Wait | None:
+def _launch_masters(plane: ControlPlane) -> Act | Wait | None:
     """Launch more machines once every existing master is healthy."""
-    missing = _missing(plane)
+    missing = _count_missing(plane)
     if missing <= 0:
         return None
-    unwell = _unwell(plane)
-    if unwell is not None:
-        return unwell
-    if failing := _joins_fail(plane):
-        return failing
+    if wait := _wait_for_health(plane) or _back_off_failed_joins(plane):
+        return wait
     throttle = plane.throttled_until(MASTERS, len(plane.masters))
     if throttle is not None:
         return Wait(
-            message="too many masters were replaced within an hour; the next one comes later",
+            message="too many masters were replaced within an hour; the next replacement is delayed",
             until=throttle,
             reason_code=Reason.THROTTLED,
         )
@@ -233,71 +232,74 @@ def _grow(plane: ControlPlane) -> Act | Wait | None:
     pauses = {zone: plane.pause_until(zone, StepKind.LAUNCH_MASTER) for zone in zones}
     usable = [zone for zone in zones if pauses[zone] is None]
     if not usable:
-        last = [each for zone in zones if (each := plane.memory.last(zone, StepKind.LAUNCH_MASTER))]
-        why = "; ".join(f"{each.subject}: {each.detail or 'no reason given'}" for each in last)
+        last = [attempt for zone in zones if (attempt := plane.memory.last(zone, StepKind.LAUNCH_MASTER))]
+        why = "; ".join(f"{attempt.subject}: {attempt.detail or 'no reason given'}" for attempt in last)
+        over_quota = any(attempt.over_quota for attempt in last)
         return Wait(
             message=f"no zone could provide a machine: {why}",
             until=min(until for until in pauses.values() if until is not None),
-            reason_code=Reason.QUOTA_EXCEEDED
-            if any(each.over_quota for each in last)
-            else Reason.LAUNCH_FAILED,
+            reason_code=Reason.QUOTA_EXCEEDED if over_quota else Reason.LAUNCH_FAILED,
         )
-    chosen = _emptiest(plane, usable, min(missing, MOST_AT_ONCE))
+    chosen = _choose_zones(plane, usable, min(missing, MAX_PARALLEL_JOINS))
     return Act(
         step=StepKind.LAUNCH_MASTER,
         target=Target(launches=tuple(Launch(zone_id=zone) for zone in chosen)),
-        reason=_balance(plane),
+        reason=_describe_scaling(plane),
     )
 
 
-def _joins_fail(plane: ControlPlane) -> Wait | None:
-    """The wait after several new masters in a row did not join: the next one would not, either.
+def _back_off_failed_joins(plane: ControlPlane) -> Wait | None:
+    """Return a wait if several new masters in a row failed to join: the next one would fail too.
 
-    It grows with their number, from an hour on.
+    The wait starts at an hour and grows with their number.
     """
     failed: dict[str, Attempt] = {}
-    for each in reversed(plane.memory.attempts):
-        if each.step not in _JOINS:
+    for attempt in reversed(plane.memory.attempts):
+        if attempt.step not in _JOINS:
             continue
-        if each.outcome is Outcome.DONE and each.step is StepKind.JOIN_CONTROL_PLANE:
+        if attempt.outcome is Outcome.DONE and attempt.step is StepKind.JOIN_CONTROL_PLANE:
             break
-        if each.outcome is Outcome.FAILED:
-            failed.setdefault(each.subject, each)
-    if len(failed) < FAILED_JOINS:
+        if attempt.outcome is Outcome.FAILED:
+            failed.setdefault(attempt.subject, attempt)
+    if len(failed) < MAX_FAILED_JOINS:
         return None
-    last = max(failed.values(), key=lambda each: each.finished)
-    until = last.finished + min(timedelta(hours=len(failed) + 1 - FAILED_JOINS), LONGEST_WAIT_FOR_JOINS)
+    last = max(failed.values(), key=lambda attempt: attempt.finished)
+    until = last.finished + min(timedelta(hours=len(failed) + 1 - MAX_FAILED_JOINS), MAX_JOIN_BACKOFF)
     if until <= plane.at:
         return None
     return Wait(
-        message=f"{len(failed)} new masters in a row did not join, the last one because: "
-        f"{last.detail or 'no reason was given'}; next try at {until:%H:%M:%S} UTC",
+        message=f"{len(failed)} new masters in a row failed to join; last error: "
+        f"{last.detail or 'no reason given'}; next attempt at {until:%H:%M:%S} UTC",
         until=until,
         reason_code=Reason.JOIN_FAILED,
     )
 
 
-def _missing(plane: ControlPlane) -> int:
-    """How many masters are missing; negative when there are too many."""
-    return (plane.wanted or 0) - len(plane.staying)
+def _count_missing(plane: ControlPlane) -> int:
+    """Return how many masters are missing; negative if there are too many."""
+    return (plane.desired_masters or 0) - len(plane.remaining_masters)
 
 
-def _balance(plane: ControlPlane) -> str:
-    return f"masters: {len(plane.staying)} exist, {plane.wanted} wanted"
+def _describe_scaling(plane: ControlPlane) -> str:
+    count, direction = len(plane.remaining_masters), "up" if _count_missing(plane) > 0 else "down"
+    return f"scaling {direction}: {count} master{'' if count == 1 else 's'}, {plane.desired_masters} desired"
 
 
-def _emptiest(plane: ControlPlane, zones: Sequence[str], count: int) -> list[str]:
-    """A zone for each of `count` machines: each time one with the fewest masters, a disrupted one last."""
-    full = Counter(each.machine.zone_id for each in plane.staying)
+def _choose_zones(plane: ControlPlane, zones: Sequence[str], count: int) -> list[str]:
+    """Choose a zone for each of `count` machines: the one with the fewest masters, a disrupted one last."""
+    masters_by_zone = Counter(master.machine.zone_id for master in plane.remaining_masters)
     chosen: list[str] = []
     for _ in range(count):
-        chosen.append(min(zones, key=lambda zone: (zone in plane.disrupted_zones, full[zone])))
-        full[chosen[-1]] += 1
+        chosen.append(min(zones, key=lambda zone: (zone in plane.disrupted_zones, masters_by_zone[zone])))
+        masters_by_zone[chosen[-1]] += 1
     return chosen
 
 
-def _unwell(plane: ControlPlane) -> Wait | None:
-    unwell = [each for each in plane.staying if each not in plane.complete]
-    if not unwell:
+def _wait_for_health(plane: ControlPlane) -> Wait | None:
+    unhealthy = [master for master in plane.remaining_masters if master not in plane.healthy_masters]
+    if not unhealthy:
         return None
-    return Wait(message=f"{in_words(unwell)} must be healthy first", reason_code=Reason.MASTER_UNHEALTHY)
+    return Wait(
+        message=f"{describe_masters(unhealthy)} must become healthy first",
+        reason_code=Reason.MASTER_UNHEALTHY,
+    )

@@ -1,4 +1,4 @@
-"""Making space in etcd's database: at once when it is full, else one member after the other."""
+"""Freeing space in etcd's database: immediately if it is full, otherwise one member at a time."""
 
 from datetime import timedelta
 
@@ -13,44 +13,43 @@ from wdrip.planning.masters.backup_first import backup_first
 from wdrip.planning.masters.leave import move_leader
 from wdrip.planning.topology import Master
 
-WORTHWHILE = 512 * 1024**2
-"""Free bytes for which a member may pause: about ten seconds for each GiB that it keeps."""
+MIN_FREE_BYTES = 512 * 1024**2
+"""Free bytes that justify pausing a member. The pause is about ten seconds per GiB in use."""
 
-FULL_AGAIN = timedelta(minutes=10)
-"""How often the members of a full etcd are defragmented, until a person has deleted what fills it."""
+FULL_RETRY_INTERVAL = timedelta(minutes=10)
+"""How often the members of a full etcd are defragmented, until a user has deleted what fills it."""
 
 
 def plan_full(plane: ControlPlane) -> Act | Wait | None:
-    """What to do while etcd takes no writes; None when it does.
+    """Return what to do while etcd is full; None if it is not.
 
-    Nothing else can be judged or changed then: no kubelet can report, and no machine can join.
+    Nothing else can be evaluated or changed then: no kubelet can report, and no machine can join.
     """
-    if not plane.is_full:
+    if not plane.is_etcd_full:
         return None
-    last = {each.id: plane.memory.last(each.id, StepKind.DEFRAGMENT) for each in plane.masters}
+    last = {master.id: plane.memory.last(master.id, StepKind.DEFRAGMENT) for master in plane.masters}
     recent = {
         machine: tried.finished
         for machine, tried in last.items()
-        if tried is not None and plane.at - tried.finished < FULL_AGAIN
+        if tried is not None and plane.at - tried.finished < FULL_RETRY_INTERVAL
     }
-    why = f"etcd is full and takes no writes: {describe_database_size(plane.members) or 'alarm NOSPACE'}"
+    why = f"etcd is full and rejects writes: {describe_database_size(plane.members) or 'alarm NOSPACE'}"
     if (removal := _remove_learner(plane, why)) is not None:
         return removal
-    for master in _least_needed_first(plane):
+    for master in _healthy_voters_leader_last(plane):
         if master.id not in recent:
-            # Even if the quorum needs it: without space, it has only reads to lose, and a dead member would
-            # never be healed.
+            # Even if the quorum needs this member: a full etcd serves only reads, and cannot be healed.
             return master.act(StepKind.DEFRAGMENT, why)
     return Wait(
         message=f"{why}; delete Events, ConfigMaps or whatever fills it: deletions still work, and wdrip "
         "frees their space",
-        until=min(recent.values(), default=plane.at) + FULL_AGAIN,
+        until=min(recent.values(), default=plane.at) + FULL_RETRY_INTERVAL,
         reason_code=Reason.ETCD_FULL,
     )
 
 
 def _remove_learner(plane: ControlPlane, why: str) -> Act | Wait | None:
-    """etcd defragments no learner, which would raise the alarm again. Another one joins later."""
+    """Remove a learner: etcd cannot defragment it, so it would raise the alarm again. Another joins later."""
     for master in plane.masters:
         is_learner = master.member is not None and master.member.learner and master.machine.is_confirmed
         if is_learner and plane.pause_until(master.id, StepKind.REMOVE_MEMBER) is None:
@@ -65,9 +64,9 @@ def plan_defragmentation(plane: ControlPlane) -> Act | Settled:
 
     The leader comes last, and another member takes over first.
     """
-    if len(plane.complete) < len(plane.masters):
+    if len(plane.healthy_masters) < len(plane.masters):
         return Settled()
-    for master in _least_needed_first(plane):
+    for master in _healthy_voters_leader_last(plane):
         if (
             master.member is not None
             and _is_worthwhile(master.member, alone=len(plane.masters) == 1)
@@ -79,19 +78,19 @@ def plan_defragmentation(plane: ControlPlane) -> Act | Settled:
     return Settled()
 
 
-def _least_needed_first(plane: ControlPlane) -> list[Master]:
-    able = [each for each in plane.masters if each.running and each.votes and each.etcd_healthy]
-    return sorted(able, key=lambda each: (each.leads, each.id))
+def _healthy_voters_leader_last(plane: ControlPlane) -> list[Master]:
+    healthy = [master for master in plane.masters if master.is_healthy_voter]
+    return sorted(healthy, key=lambda master: (master.is_leader, master.id))
 
 
 def _may_pause(plane: ControlPlane, master: Master) -> bool:
-    """Whether the quorum holds without its member; an only member has nobody to wait for."""
+    """True if the quorum holds without its member, or it is the only member."""
     member = master.member.id if master.member is not None else ""
-    return len(voters(plane.members)) == 1 or plane.projected(ChangeKind.INTERRUPT, member).safe
+    return len(voters(plane.members)) == 1 or plane.project_change(ChangeKind.INTERRUPT, member).safe
 
 
 def _is_worthwhile(member: EtcdMember, *, alone: bool) -> bool:
-    """alone: the API server stops meanwhile, so the file has to be nearly full."""
+    """alone: the API server stops while its only member pauses, so the file must be nearly full."""
     free = free_bytes(member)
     mostly_free = not alone and free >= (member.db_size or 0) / 2
-    return free >= WORTHWHILE and (mostly_free or is_nearly_full(member))
+    return free >= MIN_FREE_BYTES and (mostly_free or is_nearly_full(member))

@@ -1,36 +1,44 @@
 """The MasterSet's status: for `kubectl get masterset`, and to explain why it waits."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 
 from pydantic import Field
 
-from wdrip.models.api.conditions import Condition, ConditionType, Reason
+from wdrip.models.api.conditions import Condition, Reason
+from wdrip.models.api.conditions import ConditionType as Type
 from wdrip.models.backup.health import BackupHealth
 from wdrip.models.base.parsing import Document
 from wdrip.models.base.text import Text
 from wdrip.models.observation.addon import AddonHealth
-from wdrip.models.reconcile.decision import Act, Decision, QuorumLost, Settled, Wait
+from wdrip.models.reconcile.decision import Decision, Wait
 from wdrip.models.reconcile.master_replicas import check_replicas
-from wdrip.planning.certificates import describe_expiry, is_ending
+from wdrip.planning.certificates import describe_expiry, expires_soon
 from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.etcd.consistency import describe_data_difference
 from wdrip.planning.etcd.space import describe_database_size, is_nearly_full
 from wdrip.planning.healing import problems
 from wdrip.planning.pools.status import with_transition_times
 
+_PHASES = {
+    "settled": Reason.READY,
+    "act": Reason.WORKING,
+    "wait": Reason.WAITING,
+    "quorum-lost": Reason.QUORUM_LOST,
+}
+
 
 class MasterSetStatus(Document):
-    """Observed state, and why it is not yet the desired one."""
+    """The observed state, and why it differs from the desired one."""
 
     observed_generation: int = Field(alias="observedGeneration")
     replicas: int
     """Master machines."""
     ready_replicas: int = Field(alias="readyReplicas")
-    """Masters that are complete, healthy and behind the load balancer."""
+    """Masters that have joined, are healthy, and are behind the load balancer."""
     phase: str
     """`Ready`, `Working`, `Waiting`, `Refused` or `QuorumLost`."""
     message: Text = ""
-    """What wdrip does or waits for, in words."""
+    """What wdrip is doing or waiting for."""
     conditions: list[Condition] = Field(default_factory=list)
 
 
@@ -41,163 +49,85 @@ def masters_status(
     backups: BackupHealth | None = None,
     addons: AddonHealth | None = None,
 ) -> MasterSetStatus:
-    """The status after an observation. decision: on the masters. previous: the MasterSet's present
-    conditions. backups: how well the cluster is backed up; None when unknown, and then not reported. addons:
-    their health after the latest recovery; None when there was none.
+    """Return the status after an observation, which must include the MasterSet.
 
-    The observation must have a MasterSet.
+    decision: about the masters. previous: the MasterSet's current conditions. backups: None if unknown, and
+    then not reported. addons: their health after the last recovery; None if there was none.
     """
-    wanted = plane.observation.master_set
-    if wanted is None:
+    master_set = plane.observation.master_set
+    if master_set is None:
         raise ValueError("the observation has no MasterSet")
-    verdict = check_replicas(wanted.replicas)
-    ready = len(plane.serving)
-    phase = Reason.REFUSED if not verdict.accepted else _phase(decision)
-    reason = verdict.message if not verdict.accepted else getattr(decision, "reason", "")
+    check = check_replicas(master_set.replicas)
+    ready = len(plane.serving_masters)
+    phase = _PHASES[decision.kind] if check.accepted else Reason.REFUSED
+    message = getattr(decision, "reason", "") if check.accepted else check.message
+    reason = decision.reason_code if isinstance(decision, Wait) else phase
     conditions = [
-        Condition(
-            type=ConditionType.READY,
-            status="True" if phase == Reason.READY and ready == wanted.replicas else "False",
-            reason=decision.reason_code if isinstance(decision, Wait) else phase,
-            message=reason,
-        ),
-        Condition(
-            type=ConditionType.ACCEPTED,
-            status="True" if verdict.accepted else "False",
-            reason=verdict.reason,
-            message=verdict.message,
-        ),
+        _condition(Type.READY, phase == Reason.READY and ready == master_set.replicas, reason, message),
+        _condition(Type.ACCEPTED, check.accepted, check.reason, check.message),
     ]
-    conditions += [
-        Condition(
-            type=kind, status="True" if health.ok else "False", reason=health.reason, message=health.message
-        )
-        for kind, health in ((ConditionType.BACKED_UP, backups), (ConditionType.ADDONS_RECOVERED, addons))
-        if health is not None
-    ]
-    if certificates := plane.memory.certificates:
-        ending = is_ending(certificates, plane.at)
-        conditions.append(
-            Condition(
-                type=ConditionType.CERTIFICATES_VALID,
-                status="False" if ending else "True",
-                reason=Reason.EXPIRING if ending else Reason.VALID,
-                message=describe_expiry(certificates, plane.at),
-            )
-        )
-    if deleted := plane.memory.deleted_addons:
-        message = f"deleted, and not recreated: {', '.join(deleted)}"
-        conditions.append(
-            Condition(
-                type=ConditionType.ADDONS_PRESENT, status="False", reason=Reason.DELETED, message=message
-            )
-        )
-    if starved := _starved(plane):
-        conditions.append(
-            Condition(
-                type=ConditionType.MEMORY_SUFFICES,
-                status="False",
-                reason=Reason.OUT_OF_MEMORY,
-                message=starved,
-            )
-        )
-    if disagreement := plane.observation.disagreement:
-        conditions.append(
-            Condition(
-                type=ConditionType.ETCD_REPORTS_AGREE,
-                status="False",
-                reason=Reason.REPORTS_DIFFER,
-                message=disagreement,
-            )
-        )
-    conditions += [*_of_controllers(plane), *_of_joins(plane), *_of_etcd(plane)]
+    for type_, health in ((Type.BACKED_UP, backups), (Type.ADDONS_RECOVERED, addons)):
+        if health is not None:
+            conditions.append(_condition(type_, health.ok, health.reason, health.message))
+    conditions += [*_master_conditions(plane), *_component_conditions(plane), *_etcd_conditions(plane)]
     return MasterSetStatus(
-        observed_generation=wanted.generation,
+        observed_generation=master_set.generation,
         replicas=len(plane.masters),
         ready_replicas=ready,
         phase=phase,
-        message=reason or verdict.message,
-        conditions=with_transition_times(conditions, previous, wanted.generation, plane.at),
+        message=message or check.message,
+        conditions=with_transition_times(conditions, previous, master_set.generation, plane.at),
     )
 
 
-def _starved(plane: ControlPlane) -> str:
-    """Which masters have killed processes, such as etcd, because their memory was full; empty: none.
-
-    These start again within seconds, so that they may be healthy at each observation.
-    """
-    nodes = [(each.id, each.node) for each in plane.masters]
-    ended = [f"{', '.join(node.oom_killed)} on {id_}" for id_, node in nodes if node and node.oom_killed]
-    if not ended:
-        return ""
-    return f"a machine recently ran out of memory and killed processes: {'; '.join(ended)}"
+def _condition(type_: Type, holds: bool | None, reason: str, message: str = "") -> Condition:
+    """holds: None for the status Unknown."""
+    status = "Unknown" if holds is None else str(holds)
+    return Condition(type=type_, status=status, reason=reason, message=message)
 
 
-def _of_controllers(plane: ControlPlane) -> list[Condition]:
-    kind = ConditionType.CONTROLLERS_RUNNING
+def _master_conditions(plane: ControlPlane) -> Iterator[Condition]:
+    if certificates := plane.memory.certificates:
+        valid = not expires_soon(certificates, plane.at)
+        reason = Reason.VALID if valid else Reason.EXPIRING
+        yield _condition(Type.CERTIFICATES_VALID, valid, reason, describe_expiry(certificates, plane.at))
+    if deleted := plane.memory.deleted_addons:
+        message = f"deleted, and not recreated: {', '.join(deleted)}"
+        yield _condition(Type.ADDONS_PRESENT, False, Reason.DELETED, message)
+    # Killed processes, such as etcd, restart within seconds, so they may look healthy at every observation.
+    nodes = [(master.id, master.node) for master in plane.masters]
+    if killed := [
+        f"{', '.join(node.oom_killed)} on {id_}" for id_, node in nodes if node and node.oom_killed
+    ]:
+        message = f"a machine recently ran out of memory and killed processes: {'; '.join(killed)}"
+        yield _condition(Type.MEMORY_SUFFICES, False, Reason.OUT_OF_MEMORY, message)
+    if disagreement := plane.observation.disagreement:
+        yield _condition(Type.ETCD_REPORTS_AGREE, False, Reason.REPORTS_DIFFER, disagreement)
+
+
+def _component_conditions(plane: ControlPlane) -> Iterator[Condition]:
     if message := problems.describe_controllers(plane.observation, plane.memory):
-        return [Condition(type=kind, status="False", reason=Reason.CONTROLLERS_STALLED, message=message)]
-    if names := plane.memory.unelected:
-        message = f"wdrip cannot observe what runs without its leader lease: {', '.join(names)}"
-        return [Condition(type=kind, status="Unknown", reason=Reason.NOT_ELECTED, message=message)]
-    if plane.observation.leaders is None:
-        return []
-    return [Condition(type=kind, status="True", reason=Reason.LEASES_RENEWED, message="")]
+        yield _condition(Type.CONTROLLERS_RUNNING, False, Reason.CONTROLLERS_STALLED, message)
+    elif names := plane.memory.unelected:
+        message = f"wdrip cannot monitor components that run without leader election: {', '.join(names)}"
+        yield _condition(Type.CONTROLLERS_RUNNING, None, Reason.NOT_ELECTED, message)
+    elif plane.observation.leaders is not None:
+        yield _condition(Type.CONTROLLERS_RUNNING, True, Reason.LEASES_RENEWED)
+    for problem in problems.find_problems(plane.observation, plane.memory):
+        if problem.reason != Reason.CONTROLLERS_STALLED:
+            yield _condition(Type.JOINABLE, False, problem.reason, problem.message)
+            break
 
 
-def _of_joins(plane: ControlPlane) -> list[Condition]:
-    return [
-        Condition(type=ConditionType.JOINABLE, status="False", reason=problem.reason, message=problem.message)
-        for problem in problems.find_problems(plane.observation, plane.memory)
-        if problem.reason != Reason.CONTROLLERS_STALLED
-    ][:1]
-
-
-def _of_etcd(plane: ControlPlane) -> list[Condition]:
-    """Of its database: whether it has space, and whether all members have the same data."""
+def _etcd_conditions(plane: ControlPlane) -> Iterator[Condition]:
     members = plane.members
-    found = []
     if size := describe_database_size(members):
         enough = not any(map(is_nearly_full, members))
-        reason = Reason.FULL if plane.is_full else Reason.ENOUGH if enough else Reason.NEARLY_FULL
-        found.append(
-            Condition(
-                type=ConditionType.ETCD_HAS_SPACE,
-                status="True" if reason == Reason.ENOUGH else "False",
-                reason=reason,
-                message=f"the database has {size}",
-            )
-        )
+        reason = Reason.FULL if plane.is_etcd_full else Reason.ENOUGH if enough else Reason.NEARLY_FULL
+        yield _condition(Type.ETCD_HAS_SPACE, reason == Reason.ENOUGH, reason, f"the database has {size}")
     if difference := describe_data_difference(members, plane.memory.different_members):
-        found.append(
-            Condition(
-                type=ConditionType.ETCD_CONSISTENT,
-                status="False",
-                reason=Reason.DATA_DIFFERS,
-                message=difference,
-            )
-        )
+        yield _condition(Type.ETCD_CONSISTENT, False, Reason.DATA_DIFFERS, difference)
     elif plane.memory.comparison_failed and len(members) > 1:
-        words = "the members' data could not be compared, and wdrip tries again each hour; "
-        words += "see /var/lib/wdrip/operations/compare-etcd-data/log on the masters"
-        found.append(
-            Condition(
-                type=ConditionType.ETCD_CONSISTENT,
-                status="Unknown",
-                reason=Reason.NOT_COMPARED,
-                message=words,
-            )
-        )
-    return found
-
-
-def _phase(decision: Decision) -> str:
-    match decision:
-        case Settled():
-            return Reason.READY
-        case Act():
-            return Reason.WORKING
-        case QuorumLost():
-            return Reason.QUORUM_LOST
-        case Wait():
-            return Reason.WAITING
+        message = "the members' data could not be compared, and wdrip retries every hour; "
+        message += "see /var/lib/wdrip/operations/compare-etcd-data/log on the masters"
+        yield _condition(Type.ETCD_CONSISTENT, None, Reason.NOT_COMPARED, message)

@@ -15,7 +15,7 @@ from wdrip.models.reconcile.master_replicas import check_replicas
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Attempt, Memory, Outcome
 from wdrip.planning.healing.symptoms import refresh_memory
-from wdrip.planning.masters.backup_first import BRIEFLY
+from wdrip.planning.masters.backup_first import SHORT_BACKUP_SECONDS
 from wdrip.planning.masters.scale import plan_masters
 
 SIZES = range(1, 8)
@@ -213,7 +213,7 @@ def test_a_member_whose_machine_is_gone_does_not_wait_for_the_bucket() -> None:
     cluster.lose(cluster.masters()[1].id)
     cluster.run(20)
     assert cluster.steps()[:2] == [StepKind.BACK_UP, StepKind.REMOVE_MEMBER]
-    assert cluster.log[0].seconds == BRIEFLY
+    assert cluster.log[0].seconds == SHORT_BACKUP_SECONDS
     assert len(cluster.members) == 2
     # What is healthy still waits: the new master joins after a backup.
     assert StepKind.JOIN_ETCD not in cluster.steps()

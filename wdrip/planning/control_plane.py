@@ -337,7 +337,7 @@ class ControlPlane:
         return master.is_voter and master.etcd_healthy and joined
 
     def grace_until(self, master: Master) -> datetime | None:
-        """Return when the grace period of the master's last remediation or join ends; None if it has ended."""
+        """Return when the grace period of the master's last remediation or join ends; None if it is over."""
         times = (remediation.grace_until(self.memory, master.id, self.at), self._join_grace(master))
         until = max((time for time in times if time is not None), default=self.at)
         return until if until > self.at else None

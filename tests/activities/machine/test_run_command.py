@@ -1,4 +1,4 @@
-"""A node operation, carried out to its end whatever the machine answers."""
+"""Running a node operation through Cloud Assistant."""
 
 from datetime import timedelta
 from typing import Any
@@ -16,40 +16,38 @@ from wdrip.nodes.launcher import NodeOperation
 OPERATION = NodeOperation(name="etcd", script="echo etcd\n")
 
 
-def carried_out(cloud: MemoryCloud) -> str:
+def run_to_end(cloud: MemoryCloud) -> str:
     return run_operation(cloud.ecs("alibaba.test"), "i-1", OPERATION)
 
 
-def test_the_output_of_a_success_is_returned(cloud: MemoryCloud, run: Run) -> None:
+def test_success_returns_output(cloud: MemoryCloud, run: Run) -> None:
     cloud.machines.answers = [answer(None, status="Running"), answer(0, "healthy")]
 
-    assert run(carried_out, cloud) == "healthy"
+    assert run(run_to_end, cloud) == "healthy"
     assert [name for _, name, _ in cloud.machines.commands] == ["etcd"]
 
 
 @pytest.mark.parametrize("code", [ExitCode.STILL_RUNNING, ExitCode.INTERRUPTED])
-def test_what_is_not_over_is_attached_to_again_with_the_same_command(
-    cloud: MemoryCloud, run: Run, code: int
-) -> None:
+def test_unfinished_operation_is_attached_to_again(cloud: MemoryCloud, run: Run, code: int) -> None:
     cloud.machines.answers = [answer(code, "half way"), answer(0, "healthy")]
 
-    assert run(carried_out, cloud) == "healthy"
+    assert run(run_to_end, cloud) == "healthy"
     first, second = (content for _, _, content in cloud.machines.commands)
     assert first == second
 
 
-def test_a_failure_is_permanent_and_shows_the_end_of_the_log(cloud: MemoryCloud, run: Run) -> None:
+def test_failure_is_permanent_and_quotes_the_log(cloud: MemoryCloud, run: Run) -> None:
     cloud.machines.answers = [answer(1, "starting\nbind: address already in use")]
 
     with pytest.raises(PermanentError, match=r"(?s)etcd on i-1: failed with exit code 1.*already in use"):
-        run(carried_out, cloud)
+        run(run_to_end, cloud)
 
 
-def test_a_corrupted_package_is_permanent_and_names_the_remedy(cloud: MemoryCloud, run: Run) -> None:
+def test_corrupted_package_is_permanent_and_says_what_to_do(cloud: MemoryCloud, run: Run) -> None:
     cloud.machines.answers = [answer(ExitCode.PACKAGE_CORRUPTED, "sha256 differs")]
 
     with pytest.raises(PermanentError, match="wdrip build --upload"):
-        run(carried_out, cloud)
+        run(run_to_end, cloud)
 
 
 @pytest.mark.parametrize(
@@ -61,23 +59,21 @@ def test_a_corrupted_package_is_permanent_and_names_the_remedy(cloud: MemoryClou
         answer(None, status="Timeout"),
     ],
 )
-def test_a_machine_that_does_not_answer_is_asked_again_later(
-    cloud: MemoryCloud, run: Run, result: object
-) -> None:
+def test_unresponsive_machine_is_a_temporary_error(cloud: MemoryCloud, run: Run, result: object) -> None:
     cloud.machines.answers = [result]  # type: ignore[list-item]
 
     with pytest.raises(TemporaryError, match="etcd on i-1"):
-        run(carried_out, cloud)
+        run(run_to_end, cloud)
 
 
-def test_an_operation_without_end_is_given_up_at_the_deadline(cloud: MemoryCloud, run_late: Run) -> None:
+def test_endless_operation_fails_at_the_deadline(cloud: MemoryCloud, run_late: Run) -> None:
     cloud.machines.answers = [answer(ExitCode.STILL_RUNNING, "still waiting for quorum")] * 10**6
 
     with pytest.raises(PermanentError, match=r"waited 0:00:0\d for etcd on i-1; last seen: still waiting"):
-        run_late(carried_out, cloud)
+        run_late(run_to_end, cloud)
 
 
-def test_a_machine_that_a_throttled_cloud_did_not_ask_has_all_its_time_afterwards(
+def test_throttled_time_does_not_count_against_the_machine(
     cloud: MemoryCloud, run: Run, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Otherwise a restart counts as tried, and the machine is rebooted."""

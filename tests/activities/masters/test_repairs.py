@@ -1,4 +1,4 @@
-"""The repair steps on a cloud in memory: which scripts they run where, and what they report."""
+"""The repair steps on an in-memory cloud: which scripts they run where, and what they report."""
 
 from datetime import UTC, timedelta
 from types import SimpleNamespace
@@ -38,7 +38,7 @@ def test_controllers_are_restarted_on_every_master(
 
 
 @pytest.mark.parametrize("fails", [False, True])
-def test_a_program_without_leader_election_is_left_alone_and_named(
+def test_component_without_leader_election_is_reported_and_not_restarted(
     cloud: ScriptedCloud, run: Run, record: ClusterRecord, *, fails: bool
 ) -> None:
     steps = masters(cloud, record)
@@ -51,7 +51,7 @@ def test_a_program_without_leader_election_is_left_alone_and_named(
 
 
 @pytest.mark.parametrize(("missing", "damaged"), [("kubeadm-config", "kubeadm-config"), ("permission", "''")])
-def test_only_a_config_map_that_is_damaged_now_is_written_again(
+def test_only_a_config_map_that_is_still_damaged_is_rewritten(
     cloud: ScriptedCloud, run: Run, record: ClusterRecord, missing: str, damaged: str
 ) -> None:
     steps, step = masters(cloud, record), task(record, StepKind.REPAIR_JOINS, instance_ids=("i-m2",))
@@ -63,7 +63,7 @@ def test_only_a_config_map_that_is_damaged_now_is_written_again(
     assert f"WDRIP_DAMAGED={damaged}\n" in scripts(cloud, "repair-joins")["i-m2"]
 
 
-def test_a_drain_whose_cordon_is_refused_fails_at_once_and_names_the_webhook(
+def test_refused_cordon_fails_the_drain_and_names_the_webhook(
     cloud: ScriptedCloud, run: Run, record: ClusterRecord, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def refuse(*_arguments: object) -> bool:
@@ -78,7 +78,7 @@ def test_a_drain_whose_cordon_is_refused_fails_at_once_and_names_the_webhook(
     assert (attempt.outcome, find_refusal(attempt.detail).name) == (Outcome.FAILED, "guard.example.com")
 
 
-def test_refused_evictions_of_a_master_name_the_webhook_and_the_remedy(
+def test_refused_eviction_names_the_webhook_and_what_to_do(
     cloud: ScriptedCloud, run: Run, record: ClusterRecord, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def refuse(*_arguments: object) -> str:

@@ -1,4 +1,4 @@
-"""A pool's spec takes what the definition's schema takes, and its status fits the schema."""
+"""A pool's spec accepts what the CRD's schema accepts, and its status fits the schema."""
 
 import json
 from datetime import UTC, datetime
@@ -37,7 +37,7 @@ drain: {timeoutSeconds: 60, onTimeout: Delete}
 """
 
 
-def test_the_guides_pool_is_read_verbatim() -> None:
+def test_example_pool_is_parsed() -> None:
     spec = NodePoolSpec.read(yaml.safe_load(NODE_POOL)["spec"])
     assert (spec.id, spec.infra.desired_capacity) == ("very-long-id-xxxxx", 1)
     assert (spec.infra.cpu, spec.infra.memory) == (4, 8)
@@ -45,7 +45,7 @@ def test_the_guides_pool_is_read_verbatim() -> None:
     assert (spec.drain.timeout_seconds, spec.drain.on_timeout) == (900, "Stop")
 
 
-def test_every_field_is_read_and_written_in_its_own_words() -> None:
+def test_every_field_round_trips_under_its_yaml_name() -> None:
     document = yaml.safe_load(FULL)
     assert accepts(SPEC, document)
     spec = NodePoolSpec.read(document)
@@ -55,7 +55,7 @@ def test_every_field_is_read_and_written_in_its_own_words() -> None:
     assert spec.infra.disk.gigabytes == 100
 
 
-def test_the_number_may_be_missing_only_beside_autoscaling():
+def test_desired_capacity_is_optional_only_with_autoscaling():
     autoscaled = {"infra": {}, "autoscaling": {"min": 2, "max": 5}}
     assert accepts(SPEC, autoscaled)
     spec = NodePoolSpec.read(autoscaled)
@@ -69,7 +69,7 @@ def test_the_number_may_be_missing_only_beside_autoscaling():
     )
 
 
-def test_a_spec_without_newer_fields_is_written_without_them():
+def test_unset_newer_fields_are_not_serialized():
     """Its digest identifies the pool's shape across versions, and older versions reject unknown fields."""
     assert "deletionProtection" not in NodePoolSpec.read({"infra": {"desiredCapacity": 1}}).model_dump()
 
@@ -128,8 +128,8 @@ def is_read(document: dict[str, Any]) -> bool:
 )
 @settings(max_examples=60, deadline=None)
 @given(drawn=SPECS)
-def test_the_types_take_what_the_schema_takes(path: tuple[str, ...], drawn: dict[str, Any]) -> None:
-    """One part at a time is drawn, so that the rest does not hide it. Nulls are looked at below."""
+def test_model_accepts_exactly_what_the_schema_accepts(path: tuple[str, ...], drawn: dict[str, Any]) -> None:
+    """One part at a time is drawn, so that the rest does not hide it. Nulls are tested below."""
     document = yaml.safe_load(FULL)
     place, source = document, drawn
     for part in path[:-1]:
@@ -143,7 +143,7 @@ def test_the_types_take_what_the_schema_takes(path: tuple[str, ...], drawn: dict
     assert is_read(document) == accepts(SPEC, document)
 
 
-def test_null_is_read_as_the_empty_text_that_it_stands_for() -> None:
+def test_null_is_read_as_an_empty_string() -> None:
     document = yaml.safe_load(FULL)
     document |= {"id": None, "labels": {"a": None}, "kubeletArguments": {"v": None}}
     document["infra"] |= {"imageId": None, "tags": {"a": None}}
@@ -156,11 +156,11 @@ def test_null_is_read_as_the_empty_text_that_it_stands_for() -> None:
 
 def without_nulls(value: Any) -> Any:
     if isinstance(value, dict):
-        return {key: without_nulls(each) for key, each in value.items() if each is not None}
+        return {key: without_nulls(item) for key, item in value.items() if item is not None}
     return value
 
 
-def test_a_status_fits_the_schema() -> None:
+def test_status_fits_the_schema() -> None:
     status = NodePoolStatus(
         observed_generation=3,
         replicas=2,

@@ -1,4 +1,4 @@
-"""The definitions of MasterSet and NodePool keep the API server's rules and take the guide's manifests."""
+"""The CRDs of MasterSet and NodePool follow the API server's rules and accept the example manifests."""
 
 import re
 from typing import Any
@@ -15,9 +15,9 @@ from wdrip.models.api.resources import (
     node_pool_crd,
 )
 
-DEFINITIONS = [master_set_crd(), node_pool_crd()]
+CRDS = [master_set_crd(), node_pool_crd()]
 
-GUIDE_MASTER_SET = """
+EXAMPLE_MASTER_SET = """
 apiVersion: alibabacloud.com/v1
 kind: MasterSet
 metadata:
@@ -28,17 +28,17 @@ spec:
 """
 
 
-def version_of(definition: dict[str, Any]) -> dict[str, Any]:
-    (version,) = definition["spec"]["versions"]
+def version_of(crd: dict[str, Any]) -> dict[str, Any]:
+    (version,) = crd["spec"]["versions"]
     return dict(version)
 
 
-def schema_of(definition: dict[str, Any]) -> dict[str, Any]:
-    return dict(version_of(definition)["schema"]["openAPIV3Schema"])
+def schema_of(crd: dict[str, Any]) -> dict[str, Any]:
+    return dict(version_of(crd)["schema"]["openAPIV3Schema"])
 
 
 def accepts(schema: dict[str, Any], value: Any) -> bool:
-    """The part of OpenAPI v3 that the definitions use; keys that they do not know are refused here."""
+    """The part of OpenAPI v3 that the CRDs use; keys that they do not know are refused here."""
     if value is None:
         return bool(schema.get("nullable", False))
     kinds = {"object": dict, "array": list, "string": str, "integer": int, "boolean": bool}
@@ -48,14 +48,14 @@ def accepts(schema: dict[str, Any], value: Any) -> bool:
         return False
     if isinstance(value, dict):
         alternatives = schema.get("anyOf", [{}])
-        return accepts_keys(schema, value) and any(has_required(each, value) for each in alternatives)
+        return accepts_keys(schema, value) and any(has_required(item, value) for item in alternatives)
     if isinstance(value, list):
         keys = schema.get("x-kubernetes-list-map-keys")
-        named = [tuple(each.get(key) for key in keys) for each in value] if keys else []
+        named = [tuple(item.get(key) for key in keys) for item in value] if keys else []
         return (
             len(value) <= schema.get("maxItems", len(value))
             and len(named) == len(set(named))
-            and all(accepts(schema["items"], each) for each in value)
+            and all(accepts(schema["items"], item) for item in value)
         )
     if isinstance(value, str):
         return (
@@ -67,56 +67,56 @@ def accepts(schema: dict[str, Any], value: Any) -> bool:
 
 
 def has_required(schema: dict[str, Any], value: dict[str, Any]) -> bool:
-    below = [(each, value[key]) for key, each in schema.get("properties", {}).items() if key in value]
-    return set(schema.get("required", ())) <= set(value) and all(has_required(*each) for each in below)
+    below = [(item, value[key]) for key, item in schema.get("properties", {}).items() if key in value]
+    return set(schema.get("required", ())) <= set(value) and all(has_required(*item) for item in below)
 
 
 def accepts_keys(schema: dict[str, Any], value: dict[str, Any]) -> bool:
     if "additionalProperties" in schema:
         return len(value) <= schema["maxProperties"] and all(
-            accepts(schema["additionalProperties"], each) for each in value.values()
+            accepts(schema["additionalProperties"], item) for item in value.values()
         )
     properties = schema.get("properties", {})
     if set(properties) <= {"name"}:
         # Metadata, of which a schema may know the name only.
         return all(accepts(properties[key], value[key]) for key in properties)
     return set(schema.get("required", ())) <= set(value) <= set(properties) and all(
-        accepts(properties[key], each) for key, each in value.items()
+        accepts(properties[key], item) for key, item in value.items()
     )
 
 
-@pytest.mark.parametrize("definition", DEFINITIONS, ids=lambda each: str(each["metadata"]["name"]))
-def test_a_definition_is_named_and_scoped_as_the_api_server_demands(definition: dict[str, Any]) -> None:
-    spec = definition["spec"]
-    assert definition["apiVersion"] == "apiextensions.k8s.io/v1"
-    assert definition["kind"] == "CustomResourceDefinition"
-    assert definition["metadata"]["name"] == f"{spec['names']['plural']}.{spec['group']}"
+@pytest.mark.parametrize("definition", CRDS, ids=lambda item: str(item["metadata"]["name"]))
+def test_crd_has_valid_names_and_scope(crd: dict[str, Any]) -> None:
+    spec = crd["spec"]
+    assert crd["apiVersion"] == "apiextensions.k8s.io/v1"
+    assert crd["kind"] == "CustomResourceDefinition"
+    assert crd["metadata"]["name"] == f"{spec['names']['plural']}.{spec['group']}"
     assert spec["scope"] == "Cluster"
     assert spec["names"]["singular"] == spec["names"]["kind"].lower()
 
 
-@pytest.mark.parametrize("definition", DEFINITIONS, ids=lambda each: str(each["metadata"]["name"]))
-def test_a_schema_is_structural(definition: dict[str, Any]) -> None:
-    """Every level has a type, and nothing is kept that no schema describes."""
+@pytest.mark.parametrize("definition", CRDS, ids=lambda item: str(item["metadata"]["name"]))
+def test_schema_is_structural(crd: dict[str, Any]) -> None:
+    """Every level has a type, and no field outside the schema is preserved."""
 
     def walk(schema: dict[str, Any], path: str) -> None:
         assert "type" in schema, path
         assert "x-kubernetes-preserve-unknown-fields" not in schema, path
         assert "$ref" not in schema, path
-        for key, each in schema.get("properties", {}).items():
-            walk(each, f"{path}.{key}")
+        for key, item in schema.get("properties", {}).items():
+            walk(item, f"{path}.{key}")
         if "additionalProperties" in schema:
             assert "properties" not in schema, path
             walk(schema["additionalProperties"], f"{path}.*")
         if schema["type"] == "array":
             walk(schema["items"], f"{path}[]")
 
-    walk(schema_of(definition), "")
+    walk(schema_of(crd), "")
 
 
-@pytest.mark.parametrize("definition", DEFINITIONS, ids=lambda each: str(each["metadata"]["name"]))
-def test_scale_and_columns_point_at_fields_of_the_schema(definition: dict[str, Any]) -> None:
-    version, schema = version_of(definition), schema_of(definition)
+@pytest.mark.parametrize("definition", CRDS, ids=lambda item: str(item["metadata"]["name"]))
+def test_scale_and_columns_point_at_fields_of_the_schema(crd: dict[str, Any]) -> None:
+    version, schema = version_of(crd), schema_of(crd)
     scale = version["subresources"]["scale"]
     assert version["subresources"]["status"] == {}
     paths = [scale["specReplicasPath"], scale["statusReplicasPath"]]
@@ -129,84 +129,83 @@ def test_scale_and_columns_point_at_fields_of_the_schema(definition: dict[str, A
             place = place["properties"][part]
 
 
-def test_the_short_names_are_ms_and_np() -> None:
-    assert [each["spec"]["names"]["shortNames"] for each in DEFINITIONS] == [["ms"], ["np"]]
+def test_short_names_are_ms_and_np() -> None:
+    assert [crd["spec"]["names"]["shortNames"] for crd in CRDS] == [["ms"], ["np"]]
 
 
 @pytest.mark.parametrize(
     ("manifest", "definition"),
     [
         (yaml.safe_load(NODE_POOL), node_pool_crd()),
-        (yaml.safe_load(GUIDE_MASTER_SET), master_set_crd()),
+        (yaml.safe_load(EXAMPLE_MASTER_SET), master_set_crd()),
         (default_node_pool(), node_pool_crd()),
         (master_set(), master_set_crd()),
     ],
 )
-def test_the_guides_and_the_default_objects_fit(manifest: dict[str, Any], definition: dict[str, Any]) -> None:
-    assert manifest["kind"] == definition["spec"]["names"]["kind"]
+def test_example_and_default_objects_fit_the_schema(manifest: dict[str, Any], crd: dict[str, Any]) -> None:
+    assert manifest["kind"] == crd["spec"]["names"]["kind"]
     group, _, version = manifest["apiVersion"].partition("/")
-    assert (group, version) == (definition["spec"]["group"], version_of(definition)["name"])
-    assert accepts(schema_of(definition), manifest)
+    assert (group, version) == (crd["spec"]["group"], version_of(crd)["name"])
+    assert accepts(schema_of(crd), manifest)
 
 
 @pytest.mark.parametrize("replicas", [0, -1, "3"])
-def test_a_control_plane_of_none_is_refused(replicas: object) -> None:
+def test_zero_replicas_are_rejected(replicas: object) -> None:
     manifest = {**master_set(), "spec": {"replicas": replicas}}
     assert not accepts(schema_of(master_set_crd()), manifest)
 
 
-@pytest.mark.parametrize("definition", DEFINITIONS, ids=lambda each: str(each["metadata"]["name"]))
-def test_wherever_a_text_may_be_empty_null_is_taken_too(definition: dict[str, Any]) -> None:
+@pytest.mark.parametrize("definition", CRDS, ids=lambda item: str(item["metadata"]["name"]))
+def test_every_string_that_may_be_empty_is_nullable(crd: dict[str, Any]) -> None:
     """An API server built with a newer Go takes the one for the other and would refuse both."""
 
     def walk(schema: dict[str, Any]) -> None:
         if schema["type"] == "string" and "format" not in schema and accepts(schema, ""):
             # The names of a condition and of an object are never empty.
             assert accepts(schema, None) or schema == {"type": "string"}
-        for each in (
+        for item in (
             *schema.get("properties", {}).values(),
             schema.get("items"),
             schema.get("additionalProperties"),
         ):
-            if each:
-                walk(each)
+            if item:
+                walk(item)
 
-    properties = schema_of(definition)["properties"]
+    properties = schema_of(crd)["properties"]
     walk(properties["spec"])
     walk(properties["status"])
 
 
 @pytest.mark.parametrize("name", ["masters", "masterset-2", "my-masterset"])
-def test_a_second_master_set_is_refused(name: str) -> None:
+def test_second_master_set_is_refused(name: str) -> None:
     manifest = {**master_set(), "metadata": {"name": name}}
     assert not accepts(schema_of(master_set_crd()), manifest)
 
 
 @pytest.mark.parametrize("machines", [-1, 1001, "1", 1.5])
-def test_a_pool_of_an_impossible_size_is_refused(machines: object) -> None:
+def test_invalid_pool_size_is_rejected(machines: object) -> None:
     manifest = {**default_node_pool(), "spec": {"infra": {"desiredCapacity": machines}}}
     assert not accepts(schema_of(node_pool_crd()), manifest)
 
 
-def test_a_pools_columns_tell_wanted_current_ready_and_why_first() -> None:
+def test_pool_columns_start_with_desired_current_and_ready() -> None:
     columns = version_of(node_pool_crd())["additionalPrinterColumns"]
-    shown = [each["name"] for each in columns if not each.get("priority")]
+    shown = [column["name"] for column in columns if not column.get("priority")]
     assert shown == ["Desired", "Current", "Ready", "Phase", "Type", "Message", "Age"]
 
 
-def test_a_new_cluster_has_one_master_and_an_empty_pool() -> None:
+def test_new_cluster_has_one_master_and_an_empty_pool() -> None:
     assert master_set()["metadata"]["name"] == "masterset"
     assert master_set()["spec"] == {"replicas": 1}
     assert default_node_pool()["metadata"]["name"] == "default-nodepool"
     assert default_node_pool()["spec"]["infra"]["desiredCapacity"] == 0
 
 
-def test_a_missing_size_is_refused_by_a_cel_rule_only_where_the_server_has_them():
-    definition = node_pool_crd()
+def test_missing_size_is_rejected_by_a_cel_rule_if_the_server_supports_it():
+    crd = node_pool_crd()
     old, new = (
-        schema_of(adapt_to_server(definition, minor))["properties"]["spec"]
-        for minor in (lambda: 20, lambda: 37)
+        schema_of(adapt_to_server(crd, minor))["properties"]["spec"] for minor in (lambda: 20, lambda: 37)
     )
     assert ("anyOf" in old, "x-kubernetes-validations" in old) == (True, False)
     assert ("anyOf" in new, "x-kubernetes-validations" in new) == (False, True)
-    assert definition == node_pool_crd()
+    assert crd == node_pool_crd()

@@ -17,33 +17,33 @@ from wdrip.planning.decide import decide
 HOUR, DAY = timedelta(hours=1), timedelta(days=1)
 
 
-def known(cluster: PlannedCluster, *days: float) -> dict[str, CertificateEnd]:
+def certificates_expiring_in(cluster: PlannedCluster, *days: float) -> dict[str, CertificateEnd]:
     """Certificates that expire in so many days, read an hour ago, by the masters' instance ids."""
     ends = zip(cluster.masters(), days, strict=True)
     return {
         master.id: CertificateEnd(
             file="/etc/kubernetes/pki/apiserver.crt",
-            ends=cluster.now() + each * DAY,
-            written=cluster.now() + (each - 365) * DAY,
+            ends=cluster.now() + left * DAY,
+            written=cluster.now() + (left - 365) * DAY,
             read=cluster.now() - HOUR,
         )
-        for master, each in ends
+        for master, left in ends
     }
 
 
-def decided(cluster: PlannedCluster, *days: float, api: Health | None = None) -> object:
+def decide_with_expiry(cluster: PlannedCluster, *days: float, api: Health | None = None) -> object:
     observation = cluster.look()
     if api is not None:
         observation = observation.model_copy(update={"api": api, "nodes": None, "master_set": None})
-    memory = cluster.memory.model_copy(update={"certificates": known(cluster, *days)})
+    memory = cluster.memory.model_copy(update={"certificates": certificates_expiring_in(cluster, *days)})
     return decide(Observed(observation=observation), memory, config()).chosen
 
 
 @pytest.mark.parametrize("masters", [1, 3])
-def test_a_month_before_their_end_they_are_renewed_the_first_to_end_first(masters: int) -> None:
+def test_renewal_starts_a_month_before_expiry_earliest_first(masters: int) -> None:
     cluster = PlannedCluster.of(masters)
-    assert decided(cluster, *[31] * masters) == Settled()
-    found = decided(cluster, *[300] * (masters - 1), 29)
+    assert decide_with_expiry(cluster, *[31] * masters) == Settled()
+    found = decide_with_expiry(cluster, *[300] * (masters - 1), 29)
     assert isinstance(found, Act)
     assert (found.step, found.target.instance_id) == (
         StepKind.RENEW_CERTIFICATES,
@@ -51,9 +51,11 @@ def test_a_month_before_their_end_they_are_renewed_the_first_to_end_first(master
     )
 
 
-def test_what_was_issued_before_the_time_asked_for_is_renewed() -> None:
+def test_certificates_older_than_a_renewal_request_are_renewed() -> None:
     cluster = PlannedCluster.of(3)
-    memory = cluster.memory.model_copy(update={"certificates": known(cluster, 300, 364, 364)})
+    memory = cluster.memory.model_copy(
+        update={"certificates": certificates_expiring_in(cluster, 300, 364, 364)}
+    )
     observed = Observed(observation=cluster.look())
 
     def chosen(days_ago: float, *attempts: Attempt) -> object:
@@ -85,14 +87,14 @@ def test_what_was_issued_before_the_time_asked_for_is_renewed() -> None:
 def test_no_api_server_restarts_while_no_other_serves() -> None:
     cluster = PlannedCluster.of(3)
     cluster.backends = (cluster.masters()[0].id,)
-    found = decided(cluster, 29, 300, 300)
+    found = decide_with_expiry(cluster, 29, 300, 300)
     assert not isinstance(found, Act) or found.step is not StepKind.RENEW_CERTIFICATES
 
 
-def test_ended_ones_are_renewed_before_any_other_remedy() -> None:
-    """wdrip does not trust such an API server: it looks as if it were away."""
+def test_expired_certificates_are_renewed_before_any_remediation() -> None:
+    """wdrip does not trust such an API server: it appears to be down."""
     cluster = PlannedCluster.of(3)
-    found = decided(cluster, 1, -1, -2, api=Health.UNHEALTHY)
+    found = decide_with_expiry(cluster, 1, -1, -2, api=Health.UNHEALTHY)
     assert isinstance(found, Act)
     assert (found.step, found.target.instance_id) == (
         StepKind.RENEW_CERTIFICATES,
@@ -101,24 +103,24 @@ def test_ended_ones_are_renewed_before_any_other_remedy() -> None:
 
 
 @pytest.mark.parametrize("masters", [1, 3])
-def test_with_two_minutes_left_the_renewal_comes_before_the_next_master(masters: int) -> None:
+def test_urgent_renewal_comes_before_adding_a_master(masters: int) -> None:
     """A launch and a join would take longer than that."""
     cluster = PlannedCluster.of(masters, masters + 2)
-    found = decided(cluster, *[300] * (masters - 1), 2 / 60 / 24)
+    found = decide_with_expiry(cluster, *[300] * (masters - 1), 2 / 60 / 24)
     assert isinstance(found, Act)
     assert (found.step, found.target.instance_id) == (
         StepKind.RENEW_CERTIFICATES,
         cluster.masters()[-1].id,
     )
-    launch = decided(cluster, *[300] * (masters - 1), 2)
+    launch = decide_with_expiry(cluster, *[300] * (masters - 1), 2)
     assert isinstance(launch, Act) and launch.step is StepKind.LAUNCH_MASTER
 
 
-def test_what_was_renewed_is_read_again_and_not_renewed_again() -> None:
+def test_renewed_certificates_are_read_again_and_not_renewed_twice() -> None:
     cluster = PlannedCluster.of(1)
     (master,) = cluster.masters()
     machines = cluster.look().machines
-    memory = cluster.memory.model_copy(update={"certificates": known(cluster, 20)})
+    memory = cluster.memory.model_copy(update={"certificates": certificates_expiring_in(cluster, 20)})
     assert certificates_to_read(memory, machines, cluster.now()) == frozenset()
     assert certificates_to_read(memory, machines, cluster.now() + DAY) == {master.id}
     renewed = Attempt(
@@ -129,11 +131,11 @@ def test_what_was_renewed_is_read_again_and_not_renewed_again() -> None:
         outcome=Outcome.DONE,
     )
     cluster.memory = memory.record(renewed)
-    assert decided(cluster, 20) == Settled()
+    assert decide_with_expiry(cluster, 20) == Settled()
     assert certificates_to_read(cluster.memory, machines, cluster.now()) == {master.id}
 
 
-def test_a_renewal_that_failed_holds_nothing_else_up() -> None:
+def test_failed_renewal_blocks_nothing_else() -> None:
     cluster = PlannedCluster.of(1)
     (master,) = cluster.masters()
     failed = Attempt(
@@ -144,17 +146,17 @@ def test_a_renewal_that_failed_holds_nothing_else_up() -> None:
         outcome=Outcome.FAILED,
     )
     cluster.memory = cluster.memory.record(failed)
-    assert decided(cluster, 20) == Settled()
-    assert decided(cluster, -1) == Settled()
+    assert decide_with_expiry(cluster, 20) == Settled()
+    assert decide_with_expiry(cluster, -1) == Settled()
 
 
-def test_people_are_told_until_when_they_are_valid() -> None:
+def test_status_says_when_certificates_expire() -> None:
     cluster = PlannedCluster.of(3)
     assert describe_expiry({}, cluster.now()) == ""
-    far = describe_expiry(known(cluster, 300, 200, 365), cluster.now())
+    far = describe_expiry(certificates_expiring_in(cluster, 300, 200, 365), cluster.now())
     assert far == f"valid until {cluster.now() + 200 * DAY:%Y-%m-%d}"
-    near = describe_expiry(known(cluster, 300, 50, 365), cluster.now())
-    assert f"on {cluster.masters()[1].id} expires; wdrip renews them from" in near
+    near = describe_expiry(certificates_expiring_in(cluster, 300, 50, 365), cluster.now())
+    assert f"on {cluster.masters()[1].id} expires; wdrip starts renewing them on" in near
 
 
 @pytest.mark.parametrize(
@@ -168,9 +170,9 @@ def test_people_are_told_until_when_they_are_valid() -> None:
         ("kubernetes/pki/apiserver.crt", False),
     ],
 )
-def test_half_a_year_before_an_authority_ends_people_learn_what_to_do(file: str, told: bool) -> None:
+def test_status_warns_half_a_year_before_a_ca_expires(file: str, told: bool) -> None:
     cluster = PlannedCluster.of(1)
-    ((machine, found),), now = known(cluster, 364).items(), cluster.now()
+    ((machine, found),), now = certificates_expiring_in(cluster, 364).items(), cluster.now()
 
     def ending(days: int) -> dict[str, CertificateEnd]:
         return {machine: found.model_copy(update={"every": {f"/etc/{file}": now + days * DAY}})}

@@ -1,4 +1,4 @@
-"""An add-on that a person has deleted is named, and nothing else changes."""
+"""An add-on that a user has deleted is reported, and nothing else changes."""
 
 from tests.world.planes import config
 from tests.world.planned import PlannedCluster
@@ -16,7 +16,7 @@ def seen(*addons: str) -> ClusterObservation:
     return PlannedCluster.of(1, target=1).look().model_copy(update={"addons": addons})
 
 
-def test_what_was_there_and_is_not_any_more_was_deleted_until_it_is_back() -> None:
+def test_missing_addon_counts_as_deleted_until_it_returns() -> None:
     memory = refresh_memory(Memory(), seen(PROXY, DNS))
     assert memory.deleted_addons == ()
     memory = refresh_memory(memory, seen(PROXY))
@@ -26,15 +26,15 @@ def test_what_was_there_and_is_not_any_more_was_deleted_until_it_is_back() -> No
     assert refresh_memory(memory, seen(PROXY, DNS)).deleted_addons == ()
 
 
-def test_kube_proxy_that_went_before_the_first_look_was_deleted_and_coredns_may_never_have_been() -> None:
+def test_only_kube_proxy_is_expected_at_the_first_observation() -> None:
     assert refresh_memory(Memory(), seen()).deleted_addons == (PROXY,)
 
 
-def test_the_master_set_names_it_and_is_as_ready_as_before() -> None:
+def test_master_set_reports_the_addon_and_stays_ready() -> None:
     observation = seen(DNS)
     plane = ControlPlane(observation, refresh_memory(Memory(), observation), config())
     status = masters_status(plane, Settled())
-    (condition,) = [each for each in status.conditions if each.type == "AddOnsPresent"]
+    (condition,) = [condition for condition in status.conditions if condition.type == "AddOnsPresent"]
     assert (condition.status, condition.reason) == ("False", "Deleted")
     assert PROXY in condition.message
     assert status.phase == "Ready"

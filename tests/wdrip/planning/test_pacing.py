@@ -1,4 +1,4 @@
-"""A step that fails or has no effect waits by itself, and so does one that needs a failed read."""
+"""A step that fails, has no effect or needs a failed read waits without blocking other steps."""
 
 from dataclasses import dataclass, field
 from datetime import timedelta
@@ -36,8 +36,8 @@ class Loop:
             memory = count_repeat(
                 refresh_memory(cluster.memory, observed.observation), last, 1, cluster.now()
             )
-            verdict = decide(observed, memory, config())
-            cluster.memory, chosen, last = drop_finished_repeats(memory, verdict.pending), verdict.chosen, ""
+            result = decide(observed, memory, config())
+            cluster.memory, chosen, last = drop_finished_repeats(memory, result.pending), result.chosen, ""
             if isinstance(chosen, Act):
                 self._carry_out(chosen)
                 last = chosen.key
@@ -85,7 +85,7 @@ def running(masters, workers, **more):
 @pytest.mark.parametrize(
     ("outcome", "shown"), [(Outcome.DONE, "times without effect"), (Outcome.FAILED, '"guard"')]
 )
-def test_nodes_that_stay_delay_neither_a_master_nor_a_worker_nor_growth(outcome, shown):
+def test_undeletable_nodes_delay_no_other_step(outcome, shown):
     loop, workers = running(3, 6, outcome=outcome)
     cluster = loop.cluster
     for host in (*workers[:2], cluster.masters()[0]):
@@ -124,7 +124,7 @@ def test_step_without_effect_does_not_preempt_other_steps_while_it_waits():
     assert decision.reason_code == Reason.NOT_SEEN_YET
 
 
-def test_unseen_change_to_etcd_holds_the_next_one_but_no_workers_step():
+def test_unobserved_etcd_change_blocks_the_next_one_but_no_worker_step():
     cluster = PlannedCluster.of(3)
     removal = Act(step=StepKind.REMOVE_MEMBER, target=Target(instance_id="i-1"), reason="gone")
     master = Act(step=StepKind.REBOOT, target=Target(instance_id="i-2"), reason="ill")
@@ -136,7 +136,7 @@ def test_unseen_change_to_etcd_holds_the_next_one_but_no_workers_step():
     assert (wait.reason_code, others) == (Reason.NOT_SEEN_YET, [wait, worker])
 
 
-def test_repeats_are_counted_once_bounded_and_forgotten_when_done():
+def test_repeats_are_counted_once_bounded_and_dropped_when_done():
     now = PlannedCluster.of(1).now()
     memory = count_repeat(Memory(), "key", 1, now)
     assert count_repeat(memory, "key", 1, now + HOUR) == memory
@@ -157,7 +157,7 @@ def test_repeats_are_counted_once_bounded_and_forgotten_when_done():
         (ApiRead.NODES, [], False),
     ],
 )
-def test_only_what_needs_a_failed_read_waits(read, remedies, grows):
+def test_only_what_needs_a_failed_read_waits(read, remediations, grows):
     loop, workers = running(1, 4)
     cluster, loop.unreadable = loop.cluster, (read,)
     workers[0].fault = StepKind.REBOOT
@@ -166,7 +166,7 @@ def test_only_what_needs_a_failed_read_waits(read, remedies, grows):
     loop.run(HOUR / 4)
 
     steps = [step for step in cluster.steps() if step not in (StepKind.GROW_POOLS, StepKind.UNCORDON)]
-    assert (steps, len(cluster.workers("a"))) == (remedies, 5 if grows else 4)
+    assert (steps, len(cluster.workers("a"))) == (remediations, 5 if grows else 4)
     assert read is ApiRead.EVENTS or f"cannot list {read.value}: junk" in loop.wait.reason
 
 

@@ -1,4 +1,4 @@
-"""What a running step is given up for, and what waits for its end."""
+"""What preempts a running step, and what waits for its end."""
 
 from collections.abc import Callable
 
@@ -26,12 +26,14 @@ OF_POOLS = [StepKind.JOIN_WORKER, StepKind.GROW_POOLS, StepKind.SHRINK_POOL]
 
 def running(step: StepKind, *machines: Host) -> Act:
     return Act(
-        step=step, target=Target(instance_ids=tuple(each.id for each in machines)), reason="it was wanted"
+        step=step,
+        target=Target(instance_ids=tuple(machine.id for machine in machines)),
+        reason="it was wanted",
     )
 
 
-def found(cluster: PlannedCluster, step: Act) -> str:
-    """What the looks during a step come to, each as long after the other as trouble is given."""
+def preemption_reason(cluster: PlannedCluster, step: Act) -> str:
+    """Observe during a step until a symptom counts, and return why the step is preempted."""
     for _ in range(3):
         seen = cluster.look()
         cluster.memory = refresh_memory(cluster.memory, seen)
@@ -40,13 +42,13 @@ def found(cluster: PlannedCluster, step: Act) -> str:
 
 
 def lose_two(cluster: PlannedCluster) -> None:
-    for each in cluster.masters()[:2]:
-        cluster.lose(each.id)
+    for master in cluster.masters()[:2]:
+        cluster.lose(master.id)
 
 
 def stop_two(cluster: PlannedCluster) -> None:
-    for each in cluster.masters()[:2]:
-        each.status = "Stopped"
+    for machine in cluster.masters()[:2]:
+        machine.status = "Stopped"
 
 
 def break_one_master(cluster: PlannedCluster) -> None:
@@ -54,11 +56,11 @@ def break_one_master(cluster: PlannedCluster) -> None:
 
 
 def break_a_worker(cluster: PlannedCluster) -> None:
-    next(each for each in cluster.hosts.values() if each.node_pool).fault = StepKind.RESTART_SERVICES
+    next(machine for machine in cluster.hosts.values() if machine.node_pool).fault = StepKind.RESTART_SERVICES
 
 
 def nothing(cluster: PlannedCluster) -> None:
-    """All is well."""
+    """No fault."""
 
 
 @pytest.mark.parametrize(
@@ -71,7 +73,7 @@ def nothing(cluster: PlannedCluster) -> None:
         (lose_two, [*OF_MASTERS, *OF_POOLS, OF_OBJECTS]),
     ],
 )
-def test_a_step_gives_way_to_what_matters_more(
+def test_step_is_preempted_by_more_urgent_work(
     trouble: Callable[[PlannedCluster], None], given_up: list[StepKind]
 ) -> None:
     gave_way = set()
@@ -80,12 +82,12 @@ def test_a_step_gives_way_to_what_matters_more(
         cluster.start_workers("a", 5)
         cluster.decide()
         trouble(cluster)
-        if found(cluster, running(step)):
+        if preemption_reason(cluster, running(step)):
             gave_way.add(step)
     assert gave_way == set(given_up)
 
 
-def test_what_may_come_back_by_itself_is_waited_for() -> None:
+def test_transient_problem_preempts_nothing() -> None:
     cluster = PlannedCluster.of(3)
     cluster.decide()
     stop_two(cluster)
@@ -94,19 +96,19 @@ def test_what_may_come_back_by_itself_is_waited_for() -> None:
     assert not preempts(plane(seen, refresh_memory(cluster.memory, seen)), running(StepKind.JOIN_ETCD))
 
 
-def test_the_steps_own_machines_are_its_own_business() -> None:
+def test_steps_own_machines_do_not_preempt_it() -> None:
     cluster = PlannedCluster.of(3)
     cluster.decide()
     first, second, third = cluster.masters()
     first.status = "Stopped"
     second.fault = StepKind.DELETE_MACHINE
-    assert not found(cluster, running(StepKind.JOIN_CONTROL_PLANE, first))
-    assert first.id in found(cluster, running(StepKind.JOIN_CONTROL_PLANE, third))
+    assert not preemption_reason(cluster, running(StepKind.JOIN_CONTROL_PLANE, first))
+    assert first.id in preemption_reason(cluster, running(StepKind.JOIN_CONTROL_PLANE, third))
 
 
-def test_a_lost_quorum_ends_the_join_of_its_survivor() -> None:
+def test_lost_quorum_preempts_the_join_of_a_surviving_master() -> None:
     cluster = PlannedCluster.of(3)
     cluster.decide()
     lose_two(cluster)
     (survivor,) = cluster.masters()
-    assert "lost its quorum" in found(cluster, running(StepKind.JOIN_CONTROL_PLANE, survivor))
+    assert "lost its quorum" in preemption_reason(cluster, running(StepKind.JOIN_CONTROL_PLANE, survivor))

@@ -1,4 +1,4 @@
-"""What belongs to which machine, and what to none."""
+"""Which Nodes are orphans."""
 
 import pytest
 
@@ -22,5 +22,5 @@ MACHINES = {"i-lives": "192.168.0.78", "i-starts": ""}
         ("", False),
     ],
 )
-def test_whose_machine_is_gone(node: str, orphaned: bool) -> None:
+def test_node_is_orphaned_if_its_machine_is_gone(node: str, orphaned: bool) -> None:
     assert is_orphaned(node, MACHINES) is orphaned

@@ -7,7 +7,7 @@ from wdrip.models.reconcile.memory import Memory, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 
 FIRST_PAUSE = timedelta(seconds=30)
-LONGEST_PAUSE = timedelta(minutes=10)
+MAX_PAUSE = timedelta(minutes=10)
 
 RECENT = timedelta(hours=1)
 """Older attempts no longer count. Cluster API forgets a remediation after the same time
@@ -42,5 +42,5 @@ def pause_until(memory: Memory, subject: str, step: StepKind, at: datetime) -> d
     last = memory.last(subject, step)
     if not count or last is None:
         return None
-    until = last.finished + min(FIRST_PAUSE * 2 ** (count - 1), LONGEST_PAUSE)
+    until = last.finished + min(FIRST_PAUSE * 2 ** (count - 1), MAX_PAUSE)
     return until if until > at else None

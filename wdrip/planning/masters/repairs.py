@@ -14,12 +14,12 @@ from wdrip.models.reconcile.memory import MASTERS
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.healing import leases, problems
-from wdrip.planning.healing.retries import LONGEST_PAUSE, RECENT
+from wdrip.planning.healing.retries import MAX_PAUSE, RECENT
 
 RESTART_PAUSES = (timedelta(minutes=2), timedelta(minutes=10), timedelta(hours=1))
 """After the first, the second and every further restart that did not help."""
 
-REPAIR_PAUSES = (*(timedelta(seconds=seconds) for seconds in (30, 60, 120, 300)), LONGEST_PAUSE)
+REPAIR_PAUSES = (*(timedelta(seconds=seconds) for seconds in (30, 60, 120, 300)), MAX_PAUSE)
 """The same for RepairJoins. They also apply after a success: another client may revert every repair."""
 
 

@@ -25,7 +25,7 @@ class LeasedCluster(PlannedCluster):
     """When each kubelet last renewed its lease, by the cluster's clock."""
     clocks: dict[str, timedelta] = field(default_factory=dict)
     leases_frozen: datetime | None = None
-    """Since when the leader leases are not renewed, although the programs run."""
+    """Since when the leader leases are not renewed, although the components run."""
     endpoints_frozen: tuple[str, ...] | None = None
 
     def seen_nodes(self) -> tuple[NodeState, ...]:

@@ -1,4 +1,4 @@
-"""A master that serves nobody leaves the load balancer soon, and one that wdrip deleted is gone at once."""
+"""A master that cannot serve leaves the load balancer quickly, and one that wdrip deleted is gone at once."""
 
 from datetime import timedelta
 
@@ -13,7 +13,7 @@ from wdrip.planning.masters.outage import plan_control_plane
 
 
 @pytest.mark.parametrize("number", [0, 2])
-def test_a_cut_off_master_is_taken_out_by_the_first_pass_and_comes_back(number: int) -> None:
+def test_isolated_master_is_removed_by_the_first_pass_and_added_back(number: int) -> None:
     cluster = leased()
     master, all_masters = cluster.masters()[number], set(cluster.backends)
     master.cut_off = True
@@ -27,7 +27,7 @@ def test_a_cut_off_master_is_taken_out_by_the_first_pass_and_comes_back(number: 
     assert cluster.steps() == [StepKind.SET_BACKENDS] * 2
 
 
-def test_an_api_server_that_hangs_beside_a_healthy_member_is_taken_out_by_the_first_pass() -> None:
+def test_hanging_api_server_with_a_healthy_member_is_removed_by_the_first_pass() -> None:
     cluster = leased()
     master = cluster.masters()[0]
     master.fault, master.etcd_hit = StepKind.RESTART_SERVICES, False
@@ -36,7 +36,7 @@ def test_an_api_server_that_hangs_beside_a_healthy_member_is_taken_out_by_the_fi
     assert master.id not in cluster.backends
 
 
-def test_the_last_backend_stays() -> None:
+def test_last_backend_stays() -> None:
     cluster = leased()
     first, second, third = cluster.masters()
     cluster.backends = (first.id,)
@@ -50,7 +50,7 @@ def test_the_last_backend_stays() -> None:
 
 
 @pytest.mark.parametrize("behind", [0, 5])
-def test_endpoints_that_a_webhook_has_frozen_take_no_healthy_master_out(behind: int) -> None:
+def test_endpoints_frozen_by_a_webhook_remove_no_healthy_master(behind: int) -> None:
     cluster = leased()
     first, second, _ = cluster.masters()
     cluster.endpoints_frozen, second.ahead = (first.ip,), timedelta(minutes=-behind)
@@ -59,7 +59,7 @@ def test_endpoints_that_a_webhook_has_frozen_take_no_healthy_master_out(behind: 
     assert cluster.decide() == Settled()
 
 
-def test_a_cut_off_master_is_taken_out_when_every_request_of_the_pass_went_to_it() -> None:
+def test_isolated_master_is_removed_if_it_got_every_request_of_the_pass() -> None:
     cluster = leased()
     first, *others = cluster.masters()
     first.cut_off = True
@@ -70,7 +70,7 @@ def test_a_cut_off_master_is_taken_out_when_every_request_of_the_pass_went_to_it
     assert (act.step, act.target.instance_ids) == (StepKind.SET_BACKENDS, tuple(m.id for m in others))
 
 
-def test_a_stack_that_takes_no_updates_does_not_delay_the_remedies() -> None:
+def test_stack_that_rejects_updates_does_not_delay_remediation() -> None:
     cluster = leased()
     master = cluster.masters()[0]
     master.fault, cluster.failing[StepKind.SET_BACKENDS] = StepKind.RESTART_SERVICES, 100
@@ -78,7 +78,7 @@ def test_a_stack_that_takes_no_updates_does_not_delay_the_remedies() -> None:
     assert master.fault is None
 
 
-def test_a_shrink_does_not_wait_for_the_nodes_of_machines_that_wdrip_deleted() -> None:
+def test_scale_down_does_not_wait_for_nodes_of_deleted_machines() -> None:
     cluster = leased()
     cluster.scale(1)
     decisions = []
@@ -88,7 +88,7 @@ def test_a_shrink_does_not_wait_for_the_nodes_of_machines_that_wdrip_deleted() -
     assert [decision for decision in decisions if not isinstance(decision, Act)] == []
 
 
-def test_a_deleted_machine_whose_kubelet_still_renews_its_lease_is_not_believed_gone() -> None:
+def test_deleted_machine_is_not_gone_while_its_lease_is_renewed() -> None:
     cluster = leased()
     cluster.scale(2)
     while StepKind.DELETE_MACHINE not in cluster.steps():

@@ -1,6 +1,7 @@
-"""Every membership of up to seven, in every health, under growing, keeping and shrinking targets.
+"""Every membership of up to seven, in every health, while scaling up, down or not at all.
 
-Each step that is chosen keeps quorum, also when all unknown members are dead and a joining one fails at once.
+Each step that is chosen preserves the quorum, also when all unknown members are dead and a joining one fails
+at once.
 """
 
 from collections.abc import Iterator
@@ -16,7 +17,7 @@ from wdrip.models.reconcile.memory import Attempt, Memory, Outcome
 
 STATES = ("healthy", "unhealthy", "unknown", "learner", "unstarted")
 TURNS = 6
-"""As many looks as lead from any state through backup, drain and leader to the change itself."""
+"""As many passes as lead from any state through backup, drain and leader to the change itself."""
 
 
 def plane_of(states: tuple[str, ...], target: int, prepared: bool) -> PlannedCluster:
@@ -35,7 +36,9 @@ def plane_of(states: tuple[str, ...], target: int, prepared: bool) -> PlannedClu
                 member.learner = True
                 member.name = "" if state == "unstarted" else member.name
                 cluster.delete_node(machine.node_name)
-                cluster.backends = tuple(each for each in cluster.backends if each != machine.id)
+                cluster.backends = tuple(
+                    instance_id for instance_id in cluster.backends if instance_id != machine.id
+                )
     if prepared:
         cluster.decide()
         cluster.advance(timedelta(hours=2))
@@ -44,15 +47,15 @@ def plane_of(states: tuple[str, ...], target: int, prepared: bool) -> PlannedClu
 
 
 def tried(cluster: PlannedCluster) -> Memory:
-    """A fresh backup, and every remedy but the last on every master that is not well."""
+    """A fresh backup, and every remediation but the last on every unhealthy master."""
     memory = cluster.memory
     ended = cluster.now() - timedelta(minutes=15)
-    remedies = (StepKind.RESTART_SERVICES, StepKind.DRAIN, StepKind.REBOOT, StepKind.REPLACE_SYSTEM_DISK)
+    remediations = (StepKind.RESTART_SERVICES, StepKind.DRAIN, StepKind.REBOOT, StepKind.REPLACE_SYSTEM_DISK)
     attempts = [
-        (each.id, step)
-        for each in cluster.masters()
-        if each.fault is not None or not cluster.is_ready(each)
-        for step in remedies
+        (master.id, step)
+        for master in cluster.masters()
+        if master.fault is not None or not cluster.is_ready(master)
+        for step in remediations
     ]
     for subject, step in [*attempts, ("", StepKind.BACK_UP)]:
         finished = ended if subject else cluster.now()
@@ -63,30 +66,32 @@ def tried(cluster: PlannedCluster) -> Memory:
 
 
 def surely_healthy(members: tuple[EtcdMember, ...]) -> int:
-    return sum(each.health is Health.HEALTHY and bool(each.name) and not each.learner for each in members)
+    return sum(
+        member.health is Health.HEALTHY and bool(member.name) and not member.learner for member in members
+    )
 
 
 def check(act: Act, members: tuple[EtcdMember, ...]) -> None:
-    """The rule, spelt out: votes and sure health after the step, the joining member dead."""
-    votes = sum(not each.learner for each in members)
-    well = surely_healthy(members)
-    subject = next((each for each in members if each.id == act.target.member_id), None)
-    quorate = 2 * well > votes
+    """Count the voters that are certainly healthy after the step; a joining member counts as dead."""
+    votes = sum(not member.learner for member in members)
+    healthy = surely_healthy(members)
+    subject = next((member for member in members if member.id == act.target.member_id), None)
+    quorum_holds = 2 * healthy > votes
     voted = subject is not None and not subject.learner
     sure = subject is not None and subject.health is Health.HEALTHY and bool(subject.name)
     match act.step:
         case StepKind.JOIN_ETCD:
-            assert quorate
-            assert subject is not None or not any(each.learner for each in members), "a second learner"
+            assert quorum_holds
+            assert subject is not None or not any(member.learner for member in members), "a second learner"
         case StepKind.REMOVE_MEMBER:
-            assert quorate and subject is not None
-            assert not voted or 2 * (well - sure) > votes - 1
+            assert quorum_holds and subject is not None
+            assert not voted or 2 * (healthy - sure) > votes - 1
         case StepKind.PROMOTE_MEMBER:
-            assert quorate and sure and not voted
-            assert votes == 1 or 2 * well > votes + 1
+            assert quorum_holds and sure and not voted
+            assert votes == 1 or 2 * healthy > votes + 1
         case StepKind.REBOOT | StepKind.REPLACE_SYSTEM_DISK:
             # Without quorum a reboot has nothing left to cost.
-            assert not quorate or 2 * (well - (voted and sure)) > votes
+            assert not quorum_holds or 2 * (healthy - (voted and sure)) > votes
         case StepKind.DELETE_MACHINE:
             assert subject is None
 
@@ -99,10 +104,10 @@ def cases(size: int) -> Iterator[tuple[PlannedCluster, int]]:
 
 
 @pytest.mark.parametrize("size", range(1, 8))
-def test_no_step_costs_the_quorum(size: int) -> None:
+def test_no_step_breaks_the_quorum(size: int) -> None:
     seen: set[StepKind] = set()
     for cluster, target in cases(size):
-        # Whatever does not change a membership's fate may come first; look until a step does.
+        # Steps that do not change the membership may come first.
         for _ in range(TURNS):
             decision = cluster.turn()
             members = cluster.looked.members or ()
@@ -110,7 +115,7 @@ def test_no_step_costs_the_quorum(size: int) -> None:
                 check(decision, members)
                 seen.add(decision.step)
             elif isinstance(decision, QuorumLost):
-                assert 2 * surely_healthy(members) <= sum(not each.learner for each in members)
+                assert 2 * surely_healthy(members) <= sum(not member.learner for member in members)
                 assert decision.evidence
                 break
             elif isinstance(decision, Wait):

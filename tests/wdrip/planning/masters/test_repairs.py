@@ -39,7 +39,7 @@ def assert_names_the_webhook(condition: tuple[str, str, str] | None, reason: str
 
 
 @pytest.mark.parametrize("masters", [1, 3])
-def test_controllers_that_are_gone_are_reported_and_restored_on_every_master(masters: int) -> None:
+def test_missing_controllers_are_reported_and_restored_on_every_master(masters: int) -> None:
     cluster = leased(masters)
     for master in cluster.masters():
         master.controllers = False
@@ -54,7 +54,9 @@ def test_controllers_that_are_gone_are_reported_and_restored_on_every_master(mas
     assert cluster.condition(CONTROLLERS_RUNNING)[0] == "True"
 
 
-def test_refused_leases_are_named_and_cost_no_reboot_and_no_machine(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_refused_leases_are_reported_and_cause_no_reboot_or_replacement(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     cluster = leased(3, workers=2)
     cluster.leases_frozen = cluster.now()
     refuse(cluster, StepKind.RESTART_CONTROLLERS, monkeypatch)
@@ -67,7 +69,7 @@ def test_refused_leases_are_named_and_cost_no_reboot_and_no_machine(monkeypatch:
     assert_names_the_webhook(cluster.condition(CONTROLLERS_RUNNING), "ControllersStalled")
 
 
-def test_programs_that_run_without_leader_election_are_asked_once() -> None:
+def test_components_without_leader_election_are_checked_once() -> None:
     cluster = leased()
     cluster.leases_frozen = cluster.now()
     while not cluster.log:
@@ -86,14 +88,14 @@ def test_programs_that_run_without_leader_election_are_asked_once() -> None:
 
 
 @pytest.mark.parametrize("minutes", [-5, 5])
-def test_leases_of_a_clock_that_is_off_are_no_symptom(minutes: int) -> None:
+def test_clock_skew_in_leases_is_no_symptom(minutes: int) -> None:
     cluster = leased(3, workers=2)
     cluster.masters()[0].ahead = cluster.workers("a")[0].ahead = timedelta(minutes=minutes)
     cluster.live(timedelta(minutes=20))
     assert (cluster.log, cluster.decide()) == ([], Settled())
 
 
-def test_a_kubelet_that_nobody_marks_is_healed_by_its_lease() -> None:
+def test_stopped_lease_triggers_healing_without_a_controller_manager() -> None:
     cluster = leased(3, workers=3)
     for master in cluster.masters():
         master.controllers = False
@@ -107,7 +109,7 @@ def test_a_kubelet_that_nobody_marks_is_healed_by_its_lease() -> None:
     ]
 
 
-def test_a_ready_node_that_nobody_marks_does_not_outlive_its_machine() -> None:
+def test_ready_node_of_a_gone_machine_is_deleted_without_a_controller_manager() -> None:
     cluster = leased(3, workers=3)
     for master in cluster.masters():
         master.controllers = False
@@ -118,7 +120,7 @@ def test_a_ready_node_that_nobody_marks_does_not_outlive_its_machine() -> None:
 
 
 @pytest.mark.parametrize("role", ["master", "worker"])
-def test_what_joins_need_is_repaired_before_a_machine_is_given_up(role: str) -> None:
+def test_join_objects_are_repaired_before_a_machine_is_replaced(role: str) -> None:
     cluster = leased(3, workers=3)
     machine = (cluster.masters() if role == "master" else cluster.workers("a"))[0]
     cluster.join_problem = DAMAGE
@@ -131,7 +133,7 @@ def test_what_joins_need_is_repaired_before_a_machine_is_given_up(role: str) -> 
     assert cluster.condition(JOINABLE) is None
 
 
-def test_while_the_repair_is_refused_no_machine_is_bought_wiped_or_given_up(
+def test_no_machine_is_launched_or_replaced_while_the_repair_is_refused(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     cluster = leased(3, workers=6)
@@ -158,7 +160,7 @@ def test_masters_are_scaled_down_although_no_machine_could_join(monkeypatch: pyt
     assert len(cluster.masters()) == 1
 
 
-def test_a_refused_join_is_named_and_retried_on_the_same_machines(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_refused_join_is_named_and_retried_on_the_same_machines(monkeypatch: pytest.MonkeyPatch) -> None:
     cluster = leased(1)
     refuse(cluster, StepKind.JOIN_CONTROL_PLANE, monkeypatch)
     cluster.scale(3)
@@ -172,7 +174,7 @@ def test_a_refused_join_is_named_and_retried_on_the_same_machines(monkeypatch: p
     assert StepKind.DELETE_MACHINE not in cluster.steps()
 
 
-def test_a_refused_join_does_not_keep_a_healthy_master_out_of_the_load_balancer(
+def test_refused_join_does_not_keep_a_healthy_master_out_of_the_load_balancer(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     cluster = leased()
@@ -185,7 +187,7 @@ def test_a_refused_join_does_not_keep_a_healthy_master_out_of_the_load_balancer(
     assert set(cluster.backends) == serving
 
 
-def test_a_refused_uncordon_is_named_and_delays_no_growth(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_refused_uncordon_is_named_and_delays_no_growth(monkeypatch: pytest.MonkeyPatch) -> None:
     cluster = leased()
     cluster.scale(2)
     while StepKind.DRAIN not in cluster.steps():

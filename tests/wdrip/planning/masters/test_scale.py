@@ -1,4 +1,4 @@
-"""Masters come and go one step at a time, whatever happens in the middle."""
+"""Masters are added and removed one step at a time, whatever fails in between."""
 
 from datetime import datetime, timedelta
 
@@ -6,6 +6,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from tests.wdrip.planning.healing_helpers import assert_converges
 from tests.world.machines import ZONES
 from tests.world.planes import plane
 from tests.world.planned import PlannedCluster
@@ -33,44 +34,32 @@ SHRINK = [
 ]
 
 
-def settled(cluster: PlannedCluster) -> None:
-    """The target is reached, and nothing is left over."""
-    assert cluster.run() == Settled()
-    machines = cluster.masters()
-    assert cluster.master_set is not None and len(machines) == cluster.master_set.replicas
-    assert {each.name for each in cluster.members.values()} == {each.node_name for each in machines}
-    assert not any(each.learner for each in cluster.members.values())
-    assert set(cluster.backends) == {each.id for each in machines}
-    assert all(each.works and cluster.is_ready(each) and not cluster.is_cordoned(each) for each in machines)
-    assert not cluster.stale_nodes()
-
-
 @pytest.mark.parametrize("begin", SIZES)
 @pytest.mark.parametrize("end", SIZES)
 def test_every_size_reaches_every_size(begin: int, end: int) -> None:
     cluster = PlannedCluster.of(begin, end)
-    settled(cluster)
+    assert_converges(cluster)
     per_master = len(GROWTH) if end > begin else len(SHRINK)
     assert len(cluster.log) <= abs(end - begin) * per_master
 
 
-def test_growth_goes_by_two_whose_votes_come_one_after_the_other() -> None:
+def test_two_masters_launch_together_and_are_promoted_in_turn() -> None:
     cluster = PlannedCluster.of(1, 6)
-    settled(cluster)
+    assert_converges(cluster)
     by_two = [StepKind.LAUNCH_MASTER, *VOTE, *VOTE, *SERVE]
     assert cluster.steps() == [*by_two, *by_two, *GROWTH]
 
 
-def test_a_newcomer_does_not_wait_for_one_whose_join_is_tried_again_later() -> None:
+def test_new_master_does_not_wait_for_another_ones_join_retry() -> None:
     cluster = PlannedCluster.of(3, 5)
     cluster.failing = {StepKind.JOIN_ETCD: 1}
-    settled(cluster)
-    one, other = (each.id for each in cluster.masters()[3:])
-    joins = [each.target.instance_id for each in cluster.log if each.step is StepKind.JOIN_ETCD]
+    assert_converges(cluster)
+    one, other = (master.id for master in cluster.masters()[3:])
+    joins = [act.target.instance_id for act in cluster.log if act.step is StepKind.JOIN_ETCD]
     assert joins == [one, other, one]
 
 
-def test_two_newcomers_of_which_one_does_not_join_the_control_plane() -> None:
+def test_one_of_two_new_masters_fails_to_join_the_control_plane() -> None:
     cluster = PlannedCluster.of(1, 3)
     while StepKind.JOIN_CONTROL_PLANE not in cluster.steps():
         cluster.turn()
@@ -84,88 +73,88 @@ def test_two_newcomers_of_which_one_does_not_join_the_control_plane() -> None:
             "attempts": (*cluster.memory.attempts[:-2], failed, cluster.memory.attempts[-1]),
         }
     )
-    settled(cluster)
-    alone = [each.target.instance_ids for each in cluster.log if each.step is StepKind.JOIN_CONTROL_PLANE]
+    assert_converges(cluster)
+    alone = [act.target.instance_ids for act in cluster.log if act.step is StepKind.JOIN_CONTROL_PLANE]
     assert alone == [both, (one.id,)]
 
 
-def test_shrinking_goes_by_one_in_this_order() -> None:
+def test_scale_down_removes_one_master_at_a_time_in_order() -> None:
     cluster = PlannedCluster.of(3, 1)
-    settled(cluster)
+    assert_converges(cluster)
     assert cluster.steps() == SHRINK * 2
 
 
-def test_new_masters_go_where_fewest_are() -> None:
+def test_new_masters_go_to_the_emptiest_zone() -> None:
     cluster = PlannedCluster.of(1, 5)
-    settled(cluster)
-    zones = [each.zone for each in cluster.masters()]
+    assert_converges(cluster)
+    zones = [master.zone for master in cluster.masters()]
     assert sorted(zones.count(zone) for zone in ZONES) == [1, 2, 2]
 
 
-def test_the_leader_stays_while_another_will_do() -> None:
+def test_follower_is_removed_before_the_leader() -> None:
     cluster = PlannedCluster.of(5, 1)
     leader = cluster.members[cluster.leader].name
-    settled(cluster)
+    assert_converges(cluster)
     assert StepKind.MOVE_LEADER not in cluster.steps()
-    assert [each.node_name for each in cluster.masters()] == [leader]
+    assert [machine.node_name for machine in cluster.masters()] == [leader]
 
 
-def test_a_broken_leader_hands_over_before_it_goes() -> None:
-    """Its kubelet is gone, its etcd is well: it is the first to go, and it leads."""
+def test_unhealthy_leader_moves_the_leadership_before_its_removal() -> None:
+    """Its kubelet is gone, its etcd is healthy: it is the leader, and the first to be removed."""
     cluster = PlannedCluster.of(3, 2)
     leader = next(
-        each for each in cluster.masters() if each.node_name == cluster.members[cluster.leader].name
+        machine for machine in cluster.masters() if machine.node_name == cluster.members[cluster.leader].name
     )
     leader.fault, leader.etcd_hit = StepKind.DELETE_MACHINE, False
-    settled(cluster)
+    assert_converges(cluster)
     steps = cluster.steps()
     assert leader.id not in cluster.hosts
     assert steps.index(StepKind.MOVE_LEADER) < steps.index(StepKind.REMOVE_MEMBER)
 
 
-def test_the_fullest_zone_gives_first_then_the_newest_goes() -> None:
+def test_newest_master_of_the_fullest_zone_is_removed_first() -> None:
     cluster = PlannedCluster.of(4, 3)
     oldest = cluster.masters()[0]
-    settled(cluster)
-    assert sorted(each.zone for each in cluster.masters()) == sorted(ZONES)
+    assert_converges(cluster)
+    assert sorted(master.zone for master in cluster.masters()) == sorted(ZONES)
     assert oldest.id in cluster.hosts
 
 
 @given(first=st.integers(1, 7), second=st.integers(1, 7), third=st.integers(1, 7), after=st.integers(0, 40))
 @settings(max_examples=60, deadline=None)
-def test_a_target_changed_in_the_middle(first: int, second: int, third: int, after: int) -> None:
+def test_replicas_can_change_during_scaling(first: int, second: int, third: int, after: int) -> None:
     cluster = PlannedCluster.of(first, second)
     cluster.run(after)
     cluster.scale(third)
-    settled(cluster)
+    assert_converges(cluster)
 
 
 @pytest.mark.parametrize("after", range(1, 12))
-def test_a_shrink_taken_back_leaves_no_cordon(after: int) -> None:
+def test_reverted_scale_down_leaves_no_cordon(after: int) -> None:
     cluster = PlannedCluster.of(3, 1)
     cluster.run(after)
     cluster.scale(3)
-    settled(cluster)
+    assert_converges(cluster)
 
 
 @pytest.mark.parametrize("bad", [1, 2, 3])
-def test_a_machine_that_never_joins_is_replaced(bad: int) -> None:
+def test_machine_that_never_joins_is_replaced(bad: int) -> None:
     cluster = PlannedCluster.of(3, 5)
     cluster.bad_joins = bad
-    settled(cluster)
+    assert_converges(cluster)
 
 
 @pytest.mark.parametrize("step", [*GROWTH, StepKind.PROMOTE_MEMBER])
 @pytest.mark.parametrize("times", [1, 2, 4])
-def test_a_growing_step_that_fails_is_tried_again_or_gone_round(step: StepKind, times: int) -> None:
+def test_failed_scale_up_step_is_retried_or_bypassed(step: StepKind, times: int) -> None:
     cluster = PlannedCluster.of(1, 3)
     cluster.failing = {step: times}
-    settled(cluster)
+    assert_converges(cluster)
 
 
 @pytest.mark.parametrize("step", SHRINK)
 @pytest.mark.parametrize("times", [1, 2, 4])
-def test_a_shrinking_step_that_fails_is_tried_again(step: StepKind, times: int) -> None:
+def test_failed_scale_down_step_is_retried(step: StepKind, times: int) -> None:
     cluster = PlannedCluster.of(3, 1)
     cluster.failing = {step: times}
     cluster.run()
@@ -173,41 +162,41 @@ def test_a_shrinking_step_that_fails_is_tried_again(step: StepKind, times: int) 
     assert len(cluster.members) == 1
 
 
-def test_a_zone_without_stock_is_gone_round() -> None:
+def test_zone_without_stock_is_skipped() -> None:
     cluster = PlannedCluster.of(1, 2)
     cluster.failing = {StepKind.LAUNCH_MASTER: 1}
-    settled(cluster)
-    tried = [each.target.launches[0].zone_id for each in cluster.log if each.step is StepKind.LAUNCH_MASTER]
+    assert_converges(cluster)
+    tried = [act.target.launches[0].zone_id for act in cluster.log if act.step is StepKind.LAUNCH_MASTER]
     assert len(set(tried)) == 2
 
 
 def test_when_no_zone_has_stock_the_reason_is_reported() -> None:
     cluster = PlannedCluster.of(1, 3)
     cluster.failing = {StepKind.LAUNCH_MASTER: 9}
-    hold = next(each for each in (cluster.turn() for _ in range(9)) if not isinstance(each, Act))
-    assert isinstance(hold, Wait)
-    assert hold.reason_code == "LaunchFailed"
-    assert hold.until is not None and "broken on purpose" in hold.reason
-    over = tuple(each.model_copy(update={"over_quota": True}) for each in cluster.memory.attempts)
+    wait = next(decision for decision in (cluster.turn() for _ in range(9)) if not isinstance(decision, Act))
+    assert isinstance(wait, Wait)
+    assert wait.reason_code == "LaunchFailed"
+    assert wait.until is not None and "broken on purpose" in wait.reason
+    over = tuple(attempt.model_copy(update={"over_quota": True}) for attempt in cluster.memory.attempts)
     cluster.memory = cluster.memory.model_copy(update={"attempts": over})
     cluster.advance(-timedelta(seconds=1))
     assert getattr(cluster.decide(), "condition", "") == "QuotaExceeded"
 
 
-def test_a_bucket_that_fails_holds_membership_changes_up() -> None:
+def test_failing_backups_block_membership_changes() -> None:
     cluster = PlannedCluster.of(3, 1)
     cluster.failing = {StepKind.BACK_UP: 1000}
     cluster.run(60)
     assert StepKind.REMOVE_MEMBER not in cluster.steps()
-    hold = cluster.turn()
-    while isinstance(hold, Act):
-        hold = cluster.turn()
-    assert isinstance(hold, Wait) and hold.reason_code == "BackupFailed"
-    assert "waits for a backup" in hold.reason
-    assert "check that the masters reach the bucket" in hold.reason
+    wait = cluster.turn()
+    while isinstance(wait, Act):
+        wait = cluster.turn()
+    assert isinstance(wait, Wait) and wait.reason_code == "BackupFailed"
+    assert "waits for a backup" in wait.reason
+    assert "check that the masters can reach the bucket" in wait.reason
 
 
-def test_a_member_whose_machine_is_gone_does_not_wait_for_the_bucket() -> None:
+def test_member_whose_machine_is_gone_does_not_wait_for_the_bucket() -> None:
     cluster = PlannedCluster.of(3, 3)
     cluster.failing = {StepKind.BACK_UP: 1000}
     cluster.lose(cluster.masters()[1].id)
@@ -218,19 +207,19 @@ def test_a_member_whose_machine_is_gone_does_not_wait_for_the_bucket() -> None:
     # What is healthy still waits: the new master joins after a backup.
     assert StepKind.JOIN_ETCD not in cluster.steps()
     cluster.failing = {}
-    settled(cluster)
+    assert_converges(cluster)
 
 
-def test_a_master_whose_etcd_is_dead_is_rebooted_while_the_bucket_is_away() -> None:
+def test_master_with_a_dead_member_is_rebooted_while_the_bucket_is_unreachable() -> None:
     cluster = PlannedCluster.of(3, 3)
     cluster.failing = {StepKind.BACK_UP: 1000}
     cluster.masters()[1].fault = StepKind.REBOOT
-    settled(cluster)
+    assert_converges(cluster)
     assert cluster.steps().count(StepKind.BACK_UP) == 1
     assert StepKind.REBOOT in cluster.steps()
 
 
-def test_a_dead_master_leaves_etcd_while_the_bucket_is_away() -> None:
+def test_dead_master_leaves_etcd_while_the_bucket_is_unreachable() -> None:
     cluster = PlannedCluster.of(3, 3)
     cluster.failing = {StepKind.BACK_UP: 1000}
     dead = cluster.masters()[1]
@@ -248,16 +237,17 @@ def test_growth_waits_for_an_unhealthy_master() -> None:
     decision = cluster.decide()
     assert isinstance(decision, Wait)
     assert cluster.masters()[2].id in decision.reason
-    settled(cluster)
+    assert_converges(cluster)
 
 
-def test_a_learner_that_is_behind_is_waited_for() -> None:
+def test_learner_that_is_behind_is_waited_for() -> None:
     cluster = PlannedCluster.of(1, 2)
     while StepKind.JOIN_ETCD not in cluster.steps():
         cluster.turn()
     seen = cluster.look()
     behind = tuple(
-        each.model_copy(update={"revision": 899}) if each.learner else each for each in seen.members or ()
+        member.model_copy(update={"revision": 899}) if member.learner else member
+        for member in seen.members or ()
     )
     decision = plan_masters(
         plane(seen.model_copy(update={"members": behind}), refresh_memory(cluster.memory, seen))
@@ -267,12 +257,12 @@ def test_a_learner_that_is_behind_is_waited_for() -> None:
     assert decision.until is not None
 
 
-def test_a_learner_that_never_catches_up_is_removed() -> None:
+def test_learner_that_never_catches_up_is_removed() -> None:
     cluster = PlannedCluster.of(1, 2)
     cluster.failing = {StepKind.PROMOTE_MEMBER: 12}
     cluster.run(60)
     assert cluster.log[-1].step is not StepKind.PROMOTE_MEMBER
-    settled(cluster)
+    assert_converges(cluster)
 
 
 @pytest.mark.parametrize(
@@ -289,13 +279,13 @@ def test_a_learner_that_never_catches_up_is_removed() -> None:
         (9, True, "ManyMasters"),
     ],
 )
-def test_targets_are_judged(replicas: int, accepted: bool, reason: str) -> None:
-    verdict = check_replicas(replicas)
-    assert (verdict.accepted, verdict.reason) == (accepted, reason)
-    assert bool(verdict.message) is (reason != "ReplicasAccepted")
+def test_replica_counts_are_validated(replicas: int, accepted: bool, reason: str) -> None:
+    result = check_replicas(replicas)
+    assert (result.accepted, result.reason) == (accepted, reason)
+    assert bool(result.message) is (reason != "ReplicasAccepted")
 
 
-def test_a_refused_target_changes_nothing() -> None:
+def test_invalid_replica_count_changes_nothing() -> None:
     cluster = PlannedCluster.of(3, 0)
     decision = cluster.decide()
     assert isinstance(decision, Wait)
@@ -320,7 +310,7 @@ def test_nothing_is_decided_from_what_could_not_be_read(changed: dict[str, objec
     assert decision.reason_code == condition
 
 
-def test_an_unknown_load_balancer_stops_a_shrink() -> None:
+def test_unknown_backends_block_a_scale_down() -> None:
     cluster = PlannedCluster.of(3, 1)
     seen = cluster.look().model_copy(update={"backends": None})
     decision = plan_masters(plane(seen, refresh_memory(Memory(), seen)))
@@ -328,32 +318,32 @@ def test_an_unknown_load_balancer_stops_a_shrink() -> None:
     assert "load balancer" in decision.reason
 
 
-def test_the_load_balancer_is_kept_true() -> None:
+def test_backends_follow_the_masters() -> None:
     cluster = PlannedCluster.of(3)
     cluster.backends = (cluster.backends[0], "i-long-gone")
-    settled(cluster)
+    assert_converges(cluster)
     assert cluster.steps() == [StepKind.SET_BACKENDS]
 
 
-def test_a_persons_own_cordon_stays() -> None:
+def test_users_own_cordon_is_preserved() -> None:
     cluster = PlannedCluster.of(3)
     cluster.nodes[cluster.masters()[0].node_name].unschedulable = True
     assert cluster.run() == Settled()
     assert cluster.log == []
 
 
-def test_a_newcomer_no_longer_wanted_goes_before_a_voter() -> None:
+def test_surplus_new_master_is_removed_before_a_voter() -> None:
     cluster = PlannedCluster.of(3, 5)
     while StepKind.JOIN_ETCD not in cluster.steps():
         cluster.turn()
     cluster.scale(3)
-    old = {each.id for each in cluster.masters()[:3]}
-    settled(cluster)
+    old = {master.id for master in cluster.masters()[:3]}
+    assert_converges(cluster)
     assert set(cluster.hosts) == old
     assert StepKind.PROMOTE_MEMBER not in cluster.steps()
 
 
-def test_a_lost_memory_costs_nothing_but_backups() -> None:
+def test_lost_memory_only_causes_extra_backups() -> None:
     """A cluster adopted from its index entry, at every point of a growth and a shrink."""
     for begin, end in ((1, 3), (3, 1)):
         for after in range(1, 13):
@@ -365,15 +355,15 @@ def test_a_lost_memory_costs_nothing_but_backups() -> None:
             assert len(cluster.members) == end
 
 
-def test_time_does_not_pass_unnoticed_while_waiting() -> None:
+def test_machine_that_stays_pending_is_replaced() -> None:
     """A machine that stays Pending is given up."""
     cluster = PlannedCluster.of(1, 2)
     cluster.turn()
     cluster.masters()[1].status = "Pending"
-    hold = cluster.turn()
-    assert isinstance(hold, Wait) and hold.until is not None
-    assert hold.until - cluster.masters()[1].created == timedelta(minutes=10)
-    settled(cluster)
+    wait = cluster.turn()
+    assert isinstance(wait, Wait) and wait.until is not None
+    assert wait.until - cluster.masters()[1].created == timedelta(minutes=10)
+    assert_converges(cluster)
 
 
 def test_generations_do_not_matter_to_the_decision() -> None:
@@ -385,7 +375,7 @@ def test_generations_do_not_matter_to_the_decision() -> None:
 
 
 @pytest.mark.parametrize("step", [StepKind.JOIN_ETCD, StepKind.JOIN_CONTROL_PLANE])
-def test_masters_that_never_join_are_removed_and_not_bought_without_end(step: StepKind) -> None:
+def test_repeated_join_failures_back_off(step: StepKind) -> None:
     cluster = PlannedCluster.of(1, 3)
     cluster.failing = {step: 10_000}
     begin = cluster.now()
@@ -394,9 +384,9 @@ def test_masters_that_never_join_are_removed_and_not_bought_without_end(step: St
         assert len(cluster.masters()) <= 3
     launched = sum(len(act.target.launches) for act in cluster.log)
     assert 4 <= launched <= 16
-    # What hindered them is mended.
+    # The cause is fixed.
     cluster.failing = {}
-    settled(cluster)
+    assert_converges(cluster)
     assert len(cluster.masters()) == 3
 
 
@@ -410,11 +400,11 @@ class LateFailures(PlannedCluster):
         if act.step is not StepKind.JOIN_CONTROL_PLANE or not self.left:
             return attempts
         self.left -= 1
-        return tuple(each.model_copy(update={"outcome": Outcome.FAILED}) for each in attempts)
+        return tuple(attempt.model_copy(update={"outcome": Outcome.FAILED}) for attempt in attempts)
 
 
 @pytest.mark.parametrize("failures", [1, 12])
-def test_a_master_whose_join_failed_gets_no_requests_although_its_node_is_ready(failures: int) -> None:
+def test_master_whose_join_failed_gets_no_requests_although_its_node_is_ready(failures: int) -> None:
     cluster = LateFailures()
     cluster.start_masters(1)
     cluster.scale(3)
@@ -422,5 +412,5 @@ def test_a_master_whose_join_failed_gets_no_requests_although_its_node_is_ready(
     while cluster.left:
         cluster.turn()
         assert len(cluster.backends) == 1 and len(cluster.masters()) <= 3
-    settled(cluster)
+    assert_converges(cluster)
     assert cluster.steps().count(StepKind.JOIN_CONTROL_PLANE) > failures

@@ -1,4 +1,4 @@
-"""A full etcd gets space at once; one with much free space gets it back, one member after the other."""
+"""A full etcd is defragmented at once; one with much free space, one member at a time."""
 
 from datetime import timedelta
 
@@ -17,24 +17,24 @@ from wdrip.planning.etcd.space import describe_database_size
 GIB = 1024**3
 
 
-def decided(
+def decide_with_sizes(
     cluster: PlannedCluster, *sizes: tuple[float, float], full: bool = False, minutes: float = 0
 ) -> Plan:
     """sizes: GiB of each master's database file, and how much of it is in use. minutes: since the last
-    look."""
+    observation."""
     cluster.advance(timedelta(minutes=minutes))
     seen = cluster.look()
     changes = {
         master.node_name: {"db_size": int(size * GIB), "db_in_use": int(used * GIB), "full": full}
         for master, (size, used) in zip(cluster.masters(), sizes, strict=True)
     }
-    members = tuple(each.model_copy(update=changes[each.name]) for each in seen.members or ())
+    members = tuple(member.model_copy(update=changes[member.name]) for member in seen.members or ())
     observed = Observed(observation=seen.model_copy(update={"members": members}))
     return decide(observed, cluster.memory, config())
 
 
-def defragmented(cluster: PlannedCluster, act: object) -> str:
-    """The instance id that the act defragments; the attempt is remembered."""
+def record_defragmentation(cluster: PlannedCluster, act: object) -> str:
+    """The instance id that the act defragments; the attempt is recorded."""
     assert isinstance(act, Act)
     assert act.step is StepKind.DEFRAGMENT
     cluster.memory = cluster.memory.record(
@@ -56,60 +56,74 @@ def test_every_member_of_a_full_etcd_is_defragmented_and_nothing_else_happens(ma
     cluster.apply_pool("default", 5)
     sizes = [(8.0, 7.9)] * masters
     leader = next(
-        each.id for each in cluster.masters() if cluster.members[cluster.leader].name == each.node_name
+        machine.id
+        for machine in cluster.masters()
+        if cluster.members[cluster.leader].name == machine.node_name
     )
-    order = [defragmented(cluster, decided(cluster, *sizes, full=True).chosen) for _ in range(masters)]
-    assert sorted(order) == sorted(each.id for each in cluster.masters())
+    order = [
+        record_defragmentation(cluster, decide_with_sizes(cluster, *sizes, full=True).chosen)
+        for _ in range(masters)
+    ]
+    assert sorted(order) == sorted(master.id for master in cluster.masters())
     assert order[-1] == leader
-    # All of it is in use: only a person can say what is not needed.
-    verdict = decided(cluster, *sizes, full=True)
-    assert isinstance(verdict.chosen, Wait)
-    assert verdict.chosen == verdict.masters
-    assert verdict.chosen.reason_code == "EtcdFull"
-    assert "8.0 of 8.0 GiB, 7.9 GiB in use" in verdict.chosen.reason
+    # All of it is in use: only a user can say what is not needed.
+    result = decide_with_sizes(cluster, *sizes, full=True)
+    assert isinstance(result.chosen, Wait)
+    assert result.chosen == result.masters
+    assert result.chosen.reason_code == "EtcdFull"
+    assert "8.0 of 8.0 GiB, 7.9 GiB in use" in result.chosen.reason
     # What was deleted since is freed without a request.
-    defragmented(cluster, decided(cluster, *sizes, full=True, minutes=11).chosen)
+    record_defragmentation(cluster, decide_with_sizes(cluster, *sizes, full=True, minutes=11).chosen)
 
 
-def test_a_full_etcd_with_a_dead_member_gets_space_from_the_others() -> None:
+def test_full_etcd_with_a_dead_member_is_defragmented() -> None:
     """Without space nothing else would ever happen: no write, no healing of the dead member."""
     cluster = PlannedCluster.of(3)
-    dead, *well = cluster.masters()
+    dead, *healthy = cluster.masters()
     dead.fault = StepKind.REBOOT
-    order = [defragmented(cluster, decided(cluster, *[(8, 1)] * 3, full=True).chosen) for _ in well]
-    assert sorted(order) == sorted(each.id for each in well)
+    order = [
+        record_defragmentation(cluster, decide_with_sizes(cluster, *[(8, 1)] * 3, full=True).chosen)
+        for _ in healthy
+    ]
+    assert sorted(order) == sorted(master.id for master in healthy)
 
 
-def test_a_learner_leaves_a_full_etcd_which_could_not_get_space_with_it() -> None:
+def test_learner_is_removed_from_a_full_etcd() -> None:
     cluster = PlannedCluster.of(2)
     first, learner = cluster.masters()
     for member in cluster.members.values():
         member.learner = member.name == learner.node_name
-    cluster.leader = next(id_ for id_, each in cluster.members.items() if not each.learner)
-    backup = decided(cluster, (8, 1), (8, 1), full=True).chosen
+    cluster.leader = next(id_ for id_, member in cluster.members.items() if not member.learner)
+    backup = decide_with_sizes(cluster, (8, 1), (8, 1), full=True).chosen
     assert isinstance(backup, Act)
     assert backup.step is StepKind.BACK_UP
     cluster.carry_out(backup)
-    removal = decided(cluster, (8, 1), (8, 1), full=True).chosen
+    removal = decide_with_sizes(cluster, (8, 1), (8, 1), full=True).chosen
     assert isinstance(removal, Act)
     assert (removal.step, removal.target.instance_id) == (StepKind.REMOVE_MEMBER, learner.id)
     cluster.carry_out(removal)
-    assert defragmented(cluster, decided(cluster, (8, 1), (8, 1), full=True).chosen) == first.id
+    assert (
+        record_defragmentation(cluster, decide_with_sizes(cluster, (8, 1), (8, 1), full=True).chosen)
+        == first.id
+    )
 
 
-def test_a_file_that_is_mostly_free_shrinks_the_leaders_last() -> None:
+def test_mostly_free_databases_are_defragmented_leader_last() -> None:
     cluster = PlannedCluster.of(3)
-    sizes = {each.id: (2.0, 0.5) for each in cluster.masters()}
+    sizes = {master.id: (2.0, 0.5) for master in cluster.masters()}
     for _ in range(2):
-        sizes[defragmented(cluster, decided(cluster, *sizes.values()).chosen)] = (0.5, 0.5)
+        sizes[record_defragmentation(cluster, decide_with_sizes(cluster, *sizes.values()).chosen)] = (
+            0.5,
+            0.5,
+        )
     # Another member leads first.
-    act = decided(cluster, *sizes.values()).chosen
+    act = decide_with_sizes(cluster, *sizes.values()).chosen
     assert isinstance(act, Act)
     assert act.step is StepKind.MOVE_LEADER
     assert sizes[act.target.instance_id] == (2.0, 0.5)
     cluster.leader = act.target.to_member_id
-    sizes[defragmented(cluster, decided(cluster, *sizes.values()).chosen)] = (0.5, 0.5)
-    assert decided(cluster, *sizes.values()).chosen == Settled()
+    sizes[record_defragmentation(cluster, decide_with_sizes(cluster, *sizes.values()).chosen)] = (0.5, 0.5)
+    assert decide_with_sizes(cluster, *sizes.values()).chosen == Settled()
 
 
 @pytest.mark.parametrize(
@@ -124,15 +138,17 @@ def test_a_file_that_is_mostly_free_shrinks_the_leaders_last() -> None:
     ],
     ids=["little to win", "mostly used", "nearly full", "all used", "an only master", "it must"],
 )
-def test_a_member_pauses_only_when_that_pays(masters: int, size: float, in_use: float, *, pays: bool) -> None:
-    found = decided(PlannedCluster.of(masters), *[(size, in_use)] * masters).chosen
+def test_member_is_defragmented_only_if_enough_is_freed(
+    masters: int, size: float, in_use: float, *, pays: bool
+) -> None:
+    found = decide_with_sizes(PlannedCluster.of(masters), *[(size, in_use)] * masters).chosen
     assert isinstance(found, Act) == pays
 
 
-def test_no_member_pauses_while_a_master_is_not_well() -> None:
+def test_no_member_is_defragmented_while_a_master_is_unhealthy() -> None:
     cluster = PlannedCluster.of(5)
     cluster.masters()[0].fault = StepKind.REBOOT
-    found = decided(cluster, *[(6, 1)] * 5).chosen
+    found = decide_with_sizes(cluster, *[(6, 1)] * 5).chosen
     assert not isinstance(found, Act) or found.step is not StepKind.DEFRAGMENT
 
 
@@ -143,6 +159,6 @@ def test_no_member_pauses_while_a_master_is_not_well() -> None:
         (0.02, 0.01, "less than 0.1 of 8.0 GiB, less than 0.1 GiB in use"),
     ],
 )
-def test_the_size_in_words(size: float, in_use: float, words: str) -> None:
+def test_database_size_is_described(size: float, in_use: float, text: str) -> None:
     member = EtcdMember(id="1", peer_url="", db_size=int(size * GIB), db_in_use=int(in_use * GIB))
-    assert describe_database_size([EtcdMember(id="2", peer_url=""), member]) == words
+    assert describe_database_size([EtcdMember(id="2", peer_url=""), member]) == text

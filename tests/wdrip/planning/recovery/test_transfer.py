@@ -1,4 +1,4 @@
-"""What of another cluster moves in with a recovery, and what of it cannot."""
+"""Which settings a recovery transfers from another cluster, and which it cannot."""
 
 from datetime import UTC, datetime
 from typing import Any
@@ -15,7 +15,7 @@ ZONES = ["cn-hangzhou-h", "cn-hangzhou-k"]
 
 
 def cluster(name: str, region: str = "cn-hangzhou", **changes: dict[str, Any]) -> ClusterRecord:
-    """A cluster of the guide's configuration; `changes` by part of it, in the file's own words."""
+    """A cluster with the example configuration; `changes` by section, with the YAML keys."""
     document = guide_config(name, region).model_dump(mode="json", by_alias=True)
     for part, values in changes.items():
         document[part] |= values
@@ -36,7 +36,7 @@ def cluster(name: str, region: str = "cn-hangzhou", **changes: dict[str, Any]) -
 TARGET = cluster("new", iaas={"zones": ZONES})
 
 
-def test_pods_and_services_keep_the_addresses_that_the_objects_know() -> None:
+def test_pod_and_service_ranges_come_from_the_source() -> None:
     source = cluster("old", network={"podcidr": "10.1.0.0/16", "svccidr": "10.2.0.0/20", "netMask": 24})
     found = with_network_of(TARGET, source)
     assert found.config.network == source.config.network
@@ -45,7 +45,7 @@ def test_pods_and_services_keep_the_addresses_that_the_objects_know() -> None:
 
 
 @pytest.mark.parametrize("taken", ["podcidr", "svccidr"])
-def test_a_network_that_touches_the_targets_own_is_refused(taken: str) -> None:
+def test_network_that_overlaps_the_targets_is_rejected(taken: str) -> None:
     network = {"podcidr": "10.1.0.0/16", "svccidr": "10.2.0.0/20", taken: "10.3.0.0/20", "netMask": 25}
     source = cluster("old", network=network)
     target = cluster("new", iaas={"vpccidr": "10.3.0.0/16"})
@@ -76,7 +76,7 @@ def test_a_network_that_touches_the_targets_own_is_refused(taken: str) -> None:
         (None, "cn-beijing", {}),
     ],
 )
-def test_a_pool_loses_only_what_the_target_does_not_have(
+def test_pool_loses_only_settings_that_the_target_lacks(
     infra: dict[str, Any] | None, region: str, changes: dict[str, Any]
 ) -> None:
     assert plan_pool_rebinding({"infra": infra}, cluster("old", region), TARGET) == changes

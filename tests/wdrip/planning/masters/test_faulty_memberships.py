@@ -1,7 +1,4 @@
-"""Defects that other projects had or have, rebuilt as states; each must end well here.
-
-The states are our own; only the fact that they went wrong, and where that is told, is taken from there.
-"""
+"""Faulty etcd memberships converge. Each case names the upstream report of a similar fault."""
 
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -9,15 +6,15 @@ from datetime import timedelta
 
 import pytest
 
-from tests.wdrip.planning.masters.test_scale import settled
+from tests.wdrip.planning.healing_helpers import assert_converges
 from tests.world.machines import ZONES, Host
 from tests.world.planned import PlannedCluster
 from wdrip.models.reconcile.decision import StepKind
 
 
 @dataclass(frozen=True)
-class Defect:
-    """A state that went wrong elsewhere."""
+class Scenario:
+    """A faulty state, and the steps that must resolve it."""
 
     source: str
     what: str
@@ -26,12 +23,14 @@ class Defect:
     """Steps that must not be taken."""
     order: tuple[StepKind, ...] = ()
     """Steps that must come, in this order, perhaps with others between them."""
-    most: dict[StepKind, int] | None = None
+    limits: dict[StepKind, int] | None = None
     """How often steps may come at most."""
 
 
 def leader(cluster: PlannedCluster) -> Host:
-    return next(each for each in cluster.masters() if each.node_name == cluster.members[cluster.leader].name)
+    return next(
+        machine for machine in cluster.masters() if machine.node_name == cluster.members[cluster.leader].name
+    )
 
 
 def dead_leader() -> PlannedCluster:
@@ -49,8 +48,8 @@ def leader_without_kubelet(failing_moves: int = 0) -> PlannedCluster:
 
 def two_of_five_dead() -> PlannedCluster:
     cluster = PlannedCluster.of(5)
-    for each in cluster.masters()[3:]:
-        each.fault = StepKind.DELETE_MACHINE
+    for master in cluster.masters()[3:]:
+        master.fault = StepKind.DELETE_MACHINE
     return cluster
 
 
@@ -110,95 +109,95 @@ def join_that_fails() -> PlannedCluster:
     return cluster
 
 
-DEFECTS = [
-    Defect(
+SCENARIOS = [
+    Scenario(
         "kubernetes-sigs/cluster-api#8465",
         "etcd's leader is on the machine that died; the remediation went through it",
         dead_leader,
         order=(StepKind.REMOVE_MEMBER, StepKind.DELETE_MACHINE, StepKind.LAUNCH_MASTER),
         never=(StepKind.MOVE_LEADER,),
     ),
-    Defect(
+    Scenario(
         "kubernetes-sigs/cluster-api#8465, kubelet only",
         "etcd still leads under a dead kubelet",
         leader_without_kubelet,
         order=(StepKind.MOVE_LEADER, StepKind.REBOOT),
     ),
-    Defect(
+    Scenario(
         "kubernetes-sigs/cluster-api#8465, leadership does not move",
         "after two tries the leader is removed all the same",
         lambda: leader_without_kubelet(100),
-        most={StepKind.MOVE_LEADER: 6},
+        limits={StepKind.MOVE_LEADER: 6},
     ),
-    Defect(
+    Scenario(
         "kubernetes-sigs/cluster-api#10125",
         "five masters, two lost: stuck",
         two_of_five_dead,
         order=(StepKind.REMOVE_MEMBER, StepKind.REMOVE_MEMBER),
     ),
-    Defect(
+    Scenario(
         "kubernetes-sigs/cluster-api#13221",
         "an unstarted learner of a machine that is gone blocks every later join",
         lambda: unstarted_learner(of_a_lost_machine=True),
         order=(StepKind.REMOVE_MEMBER, StepKind.LAUNCH_MASTER, StepKind.JOIN_ETCD),
     ),
-    Defect(
+    Scenario(
         "kubernetes/kubeadm#2997",
         "a learner never starts on a machine that is there",
         lambda: unstarted_learner(of_a_lost_machine=False),
         order=(StepKind.REMOVE_MEMBER, StepKind.DELETE_MACHINE, StepKind.LAUNCH_MASTER),
     ),
-    Defect(
+    Scenario(
         "kubernetes/kubeadm#3269",
         "an unstarted voter counts against the quorum",
         unstarted_voter,
         order=(StepKind.REMOVE_MEMBER,),
         never=(StepKind.LAUNCH_MASTER,),
     ),
-    Defect(
+    Scenario(
         "siderolabs/talos#13710, k3s-io/k3s#2329",
         "a learner stalls",
         stalled_learner,
         order=(StepKind.REMOVE_MEMBER, StepKind.LAUNCH_MASTER, StepKind.PROMOTE_MEMBER),
     ),
-    Defect(
+    Scenario(
         "cluster-api's book, scaling.md; rancher/rancher#37499",
         "a drain that never ends",
         endless_drain,
         order=(StepKind.DRAIN, StepKind.REMOVE_MEMBER),
-        most={StepKind.DRAIN: 2},
+        limits={StepKind.DRAIN: 2},
     ),
-    Defect(
+    Scenario(
         "rancher/rancher#43173",
         "one master less takes two machines",
         lambda: shrinking(4, 3),
-        most={StepKind.DELETE_MACHINE: 1, StepKind.REMOVE_MEMBER: 1},
+        limits={StepKind.DELETE_MACHINE: 1, StepKind.REMOVE_MEMBER: 1},
     ),
-    Defect(
+    Scenario(
         "aoxn/wdrip masterset.go",
         "5 → 3 → 1: machines were killed first, and their members removed later",
         lambda: shrinking(5, 1),
         order=(StepKind.REMOVE_MEMBER, StepKind.DELETE_MACHINE) * 4,
     ),
-    Defect(
+    Scenario(
         "rancher/rancher#42034, CAPRKE2#263",
         "scaling to one lost the quorum",
         lambda: shrinking(3, 1),
         order=(StepKind.BACK_UP, StepKind.REMOVE_MEMBER) * 2,
     ),
-    Defect(
+    Scenario(
         "sealerio/sealer#2337, labring/sealos#380",
         "a deleted master stays a member of etcd",
         removed_in_the_cloud_only,
         order=(StepKind.REMOVE_MEMBER, StepKind.DELETE_NODE, StepKind.LAUNCH_MASTER),
     ),
-    Defect(
+    Scenario(
         "k0sproject/k0smotron#1481",
         "the voter was removed before the learner that replaces it was promoted",
         voter_before_its_replacement,
         order=(StepKind.PROMOTE_MEMBER, StepKind.REMOVE_MEMBER),
     ),
-    Defect(
+    Scenario(
         "aoxn/wdrip etcd.go",
         "new members joined as voters, before they were known to start",
         join_that_fails,
@@ -207,21 +206,21 @@ DEFECTS = [
 ]
 
 
-@pytest.mark.parametrize("defect", DEFECTS, ids=lambda defect: defect.source)
-def test_it_ends_well_here(defect: Defect) -> None:
-    cluster = defect.state()
-    settled(cluster)
+@pytest.mark.parametrize("defect", SCENARIOS, ids=lambda scenario: scenario.what)
+def test_faulty_membership_converges(scenario: Scenario) -> None:
+    cluster = scenario.state()
+    assert_converges(cluster)
     steps = cluster.steps()
-    assert not set(defect.never) & set(steps)
+    assert not set(scenario.never) & set(steps)
     rest = iter(steps)
-    assert all(step in rest for step in defect.order), (defect.what, steps)
-    for step, times in (defect.most or {}).items():
-        assert steps.count(step) <= times, (defect.what, step)
+    assert all(step in rest for step in scenario.order), (scenario.source, steps)
+    for step, times in (scenario.limits or {}).items():
+        assert steps.count(step) <= times, (scenario.source, step)
 
 
-def test_a_drain_without_end_delays_by_its_deadline_only() -> None:
-    """The drain's own deadline is the step's; the plan goes on after it, with the failure remembered."""
+def test_endless_drain_delays_only_until_its_deadline() -> None:
+    """The drain's own deadline is the step's; the plan goes on after it, with the failure recorded."""
     cluster = endless_drain()
     begin = cluster.now()
-    settled(cluster)
+    assert_converges(cluster)
     assert cluster.now() - begin < timedelta(minutes=10)

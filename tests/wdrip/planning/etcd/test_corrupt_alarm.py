@@ -1,4 +1,4 @@
-"""etcd's alarm CORRUPT is named, and left to a person."""
+"""etcd's CORRUPT alarm is reported, and left to the user."""
 
 import pytest
 
@@ -22,10 +22,10 @@ class Alarmed(PlannedCluster):
     def look(self) -> ClusterObservation:
         seen = super().look()
         members = tuple(
-            each.model_copy(update={"corrupt": True, "health": Health.UNHEALTHY})
+            member.model_copy(update={"corrupt": True, "health": Health.UNHEALTHY})
             if number < self.reporting
-            else each
-            for number, each in enumerate(seen.members or ())
+            else member
+            for number, member in enumerate(seen.members or ())
         )
         return seen.model_copy(update={"members": members or None})
 
@@ -38,14 +38,14 @@ def is_named(decision: object) -> bool:
 
 @pytest.mark.parametrize("masters", [1, 3])
 @pytest.mark.parametrize("api_up", [False, True])
-def test_no_master_is_touched_and_no_quorum_is_called_lost(masters: int, api_up: bool) -> None:
+def test_no_master_is_changed_and_the_quorum_is_not_declared_lost(masters: int, api_up: bool) -> None:
     cluster = Alarmed.of(masters)
     cluster.api_up = api_up
     assert is_named(cluster.run(60))
     assert cluster.steps() == []
 
 
-def test_silence_does_not_end_the_alarm() -> None:
+def test_alarm_persists_while_etcd_does_not_respond() -> None:
     cluster = Alarmed.of(1)
     cluster.turn()
     cluster.fall_silent()
@@ -53,7 +53,7 @@ def test_silence_does_not_end_the_alarm() -> None:
     assert cluster.steps() == []
 
 
-def test_no_pool_shrinks_by_what_a_corrupt_etcd_answers() -> None:
+def test_no_pool_shrinks_while_etcd_is_corrupt() -> None:
     cluster = Alarmed.of(3)
     cluster.start_workers("a", 3)
     cluster.apply_pool("a", 1)
@@ -61,13 +61,13 @@ def test_no_pool_shrinks_by_what_a_corrupt_etcd_answers() -> None:
     assert is_named(decide(Observed(observation=seen), refresh_memory(cluster.memory, seen), config()).chosen)
 
 
-def test_a_member_that_missed_the_end_of_the_alarm_is_healed() -> None:
+def test_member_that_still_reports_a_cleared_alarm_is_healed() -> None:
     cluster = Alarmed()
     cluster.start_masters(3)
     cluster.reporting = 1
     assert any(isinstance(cluster.turn(), Act) for _ in range(10))
 
 
-def test_a_recovery_does_not_restore_the_alarm() -> None:
+def test_recovery_does_not_restore_the_alarm() -> None:
     with pytest.raises(PermanentError, match="CORRUPT"):
         choose_surviving_member(plane(Alarmed.of(3).look()).members, 0)

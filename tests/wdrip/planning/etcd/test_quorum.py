@@ -1,4 +1,4 @@
-"""The projection against its definition, for every membership of up to seven."""
+"""The quorum projection agrees with its definition, for every membership of up to seven."""
 
 from itertools import combinations_with_replacement
 
@@ -10,7 +10,6 @@ from wdrip.planning.etcd.quorum import (
     ChangeKind,
     describe_quorum,
     has_quorum,
-    learners,
     projection,
     quorum,
     voters,
@@ -48,34 +47,34 @@ def majority(well: int, votes: int) -> bool:
     return 2 * well > votes
 
 
-def test_every_membership_and_every_change() -> None:
+def test_projection_is_right_for_every_membership_and_change() -> None:
     """Unknown and unstarted count as unhealthy voters, the joining one as well, learners not at all."""
     assert len(MEMBERSHIPS) == 3431
     for kinds in MEMBERSHIPS:
         members = membership(kinds)
         votes = sum(kind in VOTING for kind in kinds)
         well = kinds.count("healthy")
-        quorate = majority(well, votes)
-        assert has_quorum(members) is quorate
+        quorum_holds = majority(well, votes)
+        assert has_quorum(members) is quorum_holds
         assert projection(members, Change(ChangeKind.ADD_LEARNER)).safe is (
-            quorate and len(learners(members)) == 0
+            quorum_holds and not any(member.learner for member in members)
         )
         for member, kind in zip(members, kinds, strict=True):
             healthy = kind == "healthy"
             removed = (
-                quorate
+                quorum_holds
                 if kind not in VOTING
-                else quorate and votes > 1 and majority(well - healthy, votes - 1)
+                else quorum_holds and votes > 1 and majority(well - healthy, votes - 1)
             )
-            promoted = quorate and kind == "learner" and (votes == 1 or majority(well, votes + 1))
+            promoted = quorum_holds and kind == "learner" and (votes == 1 or majority(well, votes + 1))
             for change, safe in (
                 (ChangeKind.REMOVE, removed),
                 (ChangeKind.PROMOTE, promoted),
                 (ChangeKind.INTERRUPT, majority(well - healthy, votes)),
             ):
-                verdict = projection(members, Change(change, member.id))
-                assert verdict.safe is safe, (kinds, change, kind, verdict)
-                assert verdict.reason
+                result = projection(members, Change(change, member.id))
+                assert result.safe is safe, (kinds, change, kind, result)
+                assert result.reason
 
 
 @pytest.mark.parametrize(
@@ -94,24 +93,26 @@ def test_every_membership_and_every_change() -> None:
         (("healthy", "healthy", "healthy"), ChangeKind.INTERRUPT, True),
     ],
 )
-def test_the_narrow_passages(kinds: tuple[str, ...], change: ChangeKind, safe: bool) -> None:
+def test_going_between_one_and_two_voters_needs_healthy_members(
+    kinds: tuple[str, ...], change: ChangeKind, safe: bool
+) -> None:
     """1 → 2 and 2 → 1 pass only while everybody is healthy. The subject is the last member."""
     members = membership(kinds)
     assert projection(members, Change(change, members[-1].id)).safe is safe
 
 
-def test_a_stranger_cannot_be_changed() -> None:
+def test_change_to_a_non_member_is_unsafe() -> None:
     members = membership(("healthy", "healthy", "healthy"))
     assert not projection(members, Change(ChangeKind.REMOVE, "ffff")).safe
 
 
-def test_the_reason_counts() -> None:
+def test_reason_has_the_voter_counts() -> None:
     members = membership(("healthy", "unknown", "unhealthy"))
     assert describe_quorum(members) == "1 of 3 voters healthy, 2 needed"
     assert "1 of 3 voters healthy" in projection(members, Change(ChangeKind.REMOVE, members[2].id)).reason
 
 
-def test_an_unstarted_voter_votes_from_the_moment_it_is_added() -> None:
+def test_unstarted_voter_votes_from_the_moment_it_is_added() -> None:
     members = membership(("healthy", "healthy", "unstarted", "unstarted learner"))
     assert len(voters(members)) == 3
     assert [quorum(votes) for votes in range(1, 8)] == [1, 2, 2, 3, 3, 4, 4]

@@ -1,4 +1,4 @@
-"""Members with other data are found, never become the source of a backup, and leave first."""
+"""Members with different data are found, are never the source of a backup, and are removed first."""
 
 from datetime import timedelta
 
@@ -32,39 +32,39 @@ from wdrip.planning.masters.scale import plan_masters
         ({"a": (1, 7), "b": (2, 8), "c": (1, 7)}, ""),
     ],
 )
-def test_the_majority_has_the_right_data(hashes: dict[str, tuple[int, int]], different: str) -> None:
-    assert find_differing_members({key: DataHash(*each) for key, each in hashes.items()}) == frozenset(
+def test_majority_has_the_right_data(hashes: dict[str, tuple[int, int]], different: str) -> None:
+    assert find_differing_members({key: DataHash(*values) for key, values in hashes.items()}) == frozenset(
         different
     )
 
 
-def test_members_are_compared_now_and_then_while_all_is_well() -> None:
+def test_members_are_compared_periodically_while_healthy() -> None:
     cluster = PlannedCluster.of(3)
     seen = cluster.look()
     members = seen.members or ()
     worker = cluster.memory.model_copy(update={"first_seen": {symptom(UNREADY, "i-worker"): cluster.now()}})
     for memory in (cluster.memory, worker):
         assert needs_comparison(memory, members, cluster.now())
-    ill = (members[0].model_copy(update={"health": Health.UNHEALTHY}), *members[1:])
-    assert not needs_comparison(cluster.memory, ill, cluster.now())
+    unhealthy = (members[0].model_copy(update={"health": Health.UNHEALTHY}), *members[1:])
+    assert not needs_comparison(cluster.memory, unhealthy, cluster.now())
     assert not needs_comparison(cluster.memory, members[:1], cluster.now())
     memory = refresh_memory(cluster.memory, seen.model_copy(update={"different_members": (members[0].id,)}))
     assert not needs_comparison(memory, members, cluster.now())
     assert needs_comparison(memory, members, cluster.now() + COMPARE_EVERY)
-    # A look without a comparison changes nothing.
+    # An observation without a comparison changes nothing.
     later = refresh_memory(memory, seen.model_copy(update={"at": seen.at + timedelta(minutes=1)}))
     assert (later.different_members, later.data_compared) == ((members[0].id,), memory.data_compared)
 
 
-def test_a_member_with_other_data_is_named_gives_no_backup_and_leaves_first() -> None:
+def test_differing_member_is_reported_not_backed_up_and_removed_first() -> None:
     cluster = PlannedCluster.of(3, target=1)
     seen = cluster.look()
     members = seen.members or ()
     # The newest of those that do not lead would be the source.
     wrong = choose_backup_member(members)
     assert choose_backup_member(members, [wrong.id]) not in (wrong, None)
-    words = describe_data_difference(members, [wrong.id])
-    assert f"kubectl delete node {wrong.name}" in words
+    text = describe_data_difference(members, [wrong.id])
+    assert f"kubectl delete node {wrong.name}" in text
     assert describe_data_difference(members, []) == ""
     memory = refresh_memory(cluster.memory, seen.model_copy(update={"different_members": (wrong.id,)}))
     act = plan_masters(plane(seen, memory))
@@ -72,7 +72,7 @@ def test_a_member_with_other_data_is_named_gives_no_backup_and_leaves_first() ->
     assert wrong.name.endswith(min(set(seen.backends or ()) - set(act.target.instance_ids)))
 
 
-def test_the_member_that_a_person_kept_of_two_is_not_called_the_wrong_one() -> None:
+def test_remaining_one_of_two_differing_members_is_not_reported() -> None:
     cluster = PlannedCluster.of(2)
     seen = cluster.look()
     right, wrong = seen.members or ()
@@ -87,8 +87,8 @@ def test_the_member_that_a_person_kept_of_two_is_not_called_the_wrong_one() -> N
     assert needs_comparison(memory, members, seen.at)
 
 
-def test_a_member_that_was_down_is_compared_when_it_is_back() -> None:
-    """Six hours later, every backup that is kept might be of its data."""
+def test_member_that_was_down_is_compared_when_it_is_back() -> None:
+    """Six hours later, every retained backup might have its data."""
     cluster = PlannedCluster.of(3)
     seen = cluster.look()
     members = seen.members or ()
@@ -100,10 +100,10 @@ def test_a_member_that_was_down_is_compared_when_it_is_back() -> None:
 
 def test_without_a_majority_the_backup_is_the_leaders() -> None:
     members = PlannedCluster.of(2).look().members or ()
-    assert choose_backup_member(members, [each.id for each in members]).leader
+    assert choose_backup_member(members, [member.id for member in members]).leader
 
 
-def test_only_the_latest_results_are_remembered() -> None:
+def test_only_the_latest_results_are_retained() -> None:
     cluster = PlannedCluster.of(3)
     seen, memory = cluster.look(), cluster.memory
     for _ in range(20):

@@ -1,0 +1,113 @@
+"""Steps on any machine: how they fail, and machines that have lost their tags."""
+
+from dataclasses import replace
+
+import pytest
+
+from activities.healing.steps import MachineSteps
+from activities.pools.steps import PoolSteps
+from tests.activities.conftest import Run
+from tests.activities.scripted import ScriptedCloud, node_item, pool_item
+from tests.activities.step_helpers import (
+    cloud,
+    indexed,
+    outcomes,
+    record,
+    tags,
+    task,
+)
+from wdrip import names
+from wdrip.errors import PermanentError, TemporaryError
+from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.reconcile.memory import Outcome
+from wdrip.models.reconcile.step_kind import StepKind
+
+__all__ = ["cloud", "record"]
+
+
+def test_network_error_is_raised_instead_of_recorded(
+    cloud: ScriptedCloud, run: Run, pools: PoolSteps, record: ClusterRecord, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def fails(pool: str, desired: int) -> None:
+        raise TemporaryError(f"{pool} {desired}: no answer")
+
+    monkeypatch.setattr(cloud.api, "set_desired_capacity", fails)
+    with pytest.raises(TemporaryError):
+        run(pools.set_desired, task(record, StepKind.SET_DESIRED, node_pool="p", desired=2))
+
+
+def test_refusal_is_recorded_with_its_reason(
+    cloud: ScriptedCloud, run: Run, pools: PoolSteps, record: ClusterRecord, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def fails(pool: str, desired: int) -> None:
+        raise PermanentError(f"{pool} {desired}: refused")
+
+    monkeypatch.setattr(cloud.api, "set_desired_capacity", fails)
+    (attempt,) = run(pools.set_desired, task(record, StepKind.SET_DESIRED, node_pool="p", desired=2)).attempts
+    assert (attempt.outcome, attempt.detail) == (Outcome.FAILED, "p 2: refused")
+
+
+def untagged_worker(cloud: ScriptedCloud, record: ClusterRecord) -> str:
+    """Name of the Node of a worker whose tags are missing."""
+    machine = cloud.machines.add("i-w", tags(record), names.ROLE_WORKER, "p")
+    cloud.machines.machines["i-w"] = replace(machine, tags={})
+    cloud.api.pools["p"] = pool_item(desired=0)
+    node = names.node_name(machine.private_ip, "i-w")
+    cloud.api.node_items[node] = node_item(node)
+    return node
+
+
+def test_untagged_machine_and_its_node_are_not_deleted(
+    cloud: ScriptedCloud, run: Run, record: ClusterRecord
+) -> None:
+    node = untagged_worker(cloud, record)
+    machines, pools = MachineSteps(cloud.clients()), PoolSteps(cloud.clients())
+    for step, activity in (
+        (task(record, StepKind.DELETE_MACHINE, instance_id="i-w"), machines.delete_machine),
+        (task(record, StepKind.DELETE_NODE, instance_id="i-w", node_name=node), machines.delete_node),
+        (task(record, StepKind.SHRINK_POOL, node_pool="p", instance_ids=("i-w",)), pools.shrink_pool),
+    ):
+        (attempt,) = run(activity, step).attempts
+        assert attempt.outcome is Outcome.FAILED
+    assert "i-w" in cloud.machines.machines
+    assert cloud.api.changes == []
+
+
+def test_node_is_deleted_once_its_machine_is_gone(
+    cloud: ScriptedCloud, run: Run, record: ClusterRecord
+) -> None:
+    node = untagged_worker(cloud, record)
+    del cloud.machines.machines["i-w"]
+    step = task(record, StepKind.DELETE_NODE, instance_id="i-w", node_name=node)
+    assert outcomes(run(MachineSteps(cloud.clients()).delete_node, step)) == [("i-w", Outcome.DONE)]
+    assert cloud.api.changes == [("delete node", node)]
+
+
+def test_missing_tags_are_restored(cloud: ScriptedCloud, run: Run, record: ClusterRecord) -> None:
+    untagged_worker(cloud, record)
+    own = indexed(cloud, record.model_copy(update={"vpc_id": "vpc-1"}))
+    steps = MachineSteps(cloud.clients())
+    step = task(own, StepKind.TAG_MACHINES, node_pool="p", instance_ids=("i-w",))
+    assert outcomes(run(steps.tag_machines, step)) == [("i-w", Outcome.DONE)]
+    worker = {names.TAG_ROLE: names.ROLE_WORKER, names.TAG_NODE_POOL: "p"}
+    assert cloud.machines.machines["i-w"].tags == {**tags(record), **worker}
+
+
+@pytest.mark.parametrize(
+    ("vpc", "left", "words"),
+    [
+        ("vpc-2", {}, "not in the cluster's VPC"),
+        ("vpc-1", {names.TAG_CLUSTER_UID: "another"}, "another cluster's tags"),
+    ],
+)
+def test_only_the_clusters_own_machines_are_tagged(
+    cloud: ScriptedCloud, run: Run, record: ClusterRecord, vpc: str, left: dict[str, str], text: str
+) -> None:
+    untagged_worker(cloud, record)
+    cloud.machines.machines["i-w"] = replace(cloud.machines.machines["i-w"], tags=left, vpc_id=vpc)
+    own = indexed(cloud, record.model_copy(update={"vpc_id": "vpc-1"}))
+    step = task(own, StepKind.TAG_MACHINES, node_pool="p", instance_ids=("i-w", "i-gone"))
+    first, gone = run(MachineSteps(cloud.clients()).tag_machines, step).attempts
+    assert (first.outcome, gone.outcome) == (Outcome.FAILED, Outcome.FAILED)
+    assert text in first.detail
+    assert cloud.machines.machines["i-w"].tags == left

@@ -33,7 +33,7 @@ class CrdSteps:
         with cluster_api(self._clients, task.record) as api:
             await_crds(api, stored)
             if stored is not None:
-                _make_objects(api, stored)
+                _recreate_objects(api, stored)
 
 
 def await_crds(api: ClusterApi, stored: StoredObjects | None) -> None:
@@ -107,7 +107,7 @@ def release_pool(api: ClusterApi, name: str) -> None:
     wait_for(f"node pool {name} to be gone", is_gone, "remove the finalizers with kubectl")
 
 
-def _make_objects(api: ClusterApi, stored: StoredObjects) -> None:
+def _recreate_objects(api: ClusterApi, stored: StoredObjects) -> None:
     """Recreate the stored objects. If one is refused, raises PermanentError after creating the others."""
     refusals: list[str] = []
     with _collect_refusal(refusals):

@@ -19,7 +19,7 @@ from wdrip.nodes.etcd_report import has_several_leaders, read_hashes, read_repor
 from wdrip.nodes.launcher import NodeOperation
 from wdrip.planning.etcd.consistency import find_differing_members
 from wdrip.planning.etcd.quorum import choose_report, describe_disagreement, describe_split, has_quorum
-from wdrip.planning.topology import belongs
+from wdrip.planning.topology import runs_on
 
 QUERY_SECONDS = 20
 """How long one master may take to list the members; a healthy one takes a second."""
@@ -59,7 +59,7 @@ class Membership:
                 member
                 for machine in self.machines
                 for member in self.members
-                if machine.instance_id == instance_id and belongs(member, machine)
+                if machine.instance_id == instance_id and runs_on(member, machine)
             ),
             None,
         )
@@ -71,7 +71,7 @@ class Membership:
             (machine, member)
             for machine in self.machines
             for member in self.members
-            if belongs(member, machine)
+            if runs_on(member, machine)
             and machine.status == "Running"
             and not member.learner
             and member.health is Health.HEALTHY
@@ -126,7 +126,7 @@ def query_masters(
     quorum_holds = any(report and has_quorum(report) for report in lists)
     listed = [member for report in lists for member in report or ()]
     once_joined = [machine for machine in masters if machine.instance_id in joined]
-    unlisted = [machine for machine in once_joined if not any(belongs(member, machine) for member in listed)]
+    unlisted = [machine for machine in once_joined if not any(runs_on(member, machine) for member in listed)]
     ask_all = not quorum_holds or len(unlisted) > 1 or any(several_leaders)
     others = [machine for machine in masters[len(first) :] if ask_all or machine.instance_id in also]
     lists += run_parallel([partial(query, machine) for machine in others], MAX_PARALLEL_QUERIES)
@@ -151,7 +151,7 @@ def read_members(ecs: EcsClient, machines: Sequence[MachineState]) -> tuple[Etcd
     return reports.members
 
 
-def different_members(ecs: EcsClient, etcd: Membership) -> tuple[str, ...] | None:
+def compare_members(ecs: EcsClient, etcd: Membership) -> tuple[str, ...] | None:
     """Return the ids of members whose data differs from the majority's, confirmed by a second comparison;
     None if the comparison failed."""
     found: frozenset[str] = frozenset()
@@ -174,7 +174,7 @@ def _mark_lost_data(
     """Set `data_missing` on the unhealthy members whose machine has no data directory."""
 
     def check_data(member: EtcdMember) -> EtcdMember:
-        machine = next((master for master in masters if belongs(member, master)), None)
+        machine = next((master for master in masters if runs_on(member, master)), None)
         if not member.started or member.health is Health.HEALTHY or machine is None:
             return member
         output = query_machine(ecs, machine.instance_id, check_etcd_data(), QUERY_SECONDS).output

@@ -42,7 +42,7 @@ def look_up(ecs: EcsClient, record: ClusterRecord, instance_ids: Sequence[str]) 
     )
 
 
-def instances_of(ecs: EcsClient, record: ClusterRecord) -> list[Instance]:
+def list_instances(ecs: EcsClient, record: ClusterRecord) -> list[Instance]:
     """Return every instance with the cluster's tags, plus those in the record that have lost their tags.
     Missing tags are filled in from the record."""
     found = ecs.instances(tags=cluster_tags(record))

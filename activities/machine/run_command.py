@@ -208,7 +208,7 @@ def _check_deadline(operation: NodeOperation, instance_id: str, log: str) -> Non
         raise PermanentError(with_stored_log(str(error), operation.name, log)) from None
 
 
-def describe_failure(message: str, subject: str, log: str) -> str:
+def describe_with_log(message: str, subject: str, log: str) -> str:
     """Return the message, the log's end, and the command that prints the log. subject: part of its ID."""
     return with_stored_log(f"{message}: {log_tail(log)}", subject, log)
 

@@ -15,7 +15,7 @@ from wdrip.models.reconcile.members import EtcdMember, Health
 from wdrip.models.reconcile.memory import MASTERS, Attempt, Memory, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning import topology
-from wdrip.planning.etcd.quorum import Change, ChangeKind, Projection, healthy, projection
+from wdrip.planning.etcd.quorum import Change, ChangeKind, Projection, healthy, project_change
 from wdrip.planning.healing import circuit_breakers, leases, remediation, retries, symptoms
 from wdrip.planning.healing.remediation import CONFIRM_AFTER, UNHEALTHY_AFTER, Remediation
 from wdrip.planning.healing.retries import JOIN_GRACE, MAX_TRIES, RECENT
@@ -218,7 +218,7 @@ class ControlPlane:
         """
         removed = next((member for member in self.members if member.id == member_id), None)
         if kind in (ChangeKind.PROMOTE, ChangeKind.ADD_LEARNER) or not healthy([removed] if removed else []):
-            return projection(self.members, Change(kind, member_id))
+            return project_change(self.members, Change(kind, member_id))
         restarting = {node.name for node in self.nodes.values() if node.crashing}
         members = [
             member.model_copy(update={"health": Health.UNKNOWN})
@@ -226,7 +226,7 @@ class ControlPlane:
             else member
             for member in self.members
         ]
-        return projection(members, Change(kind, member_id))
+        return project_change(members, Change(kind, member_id))
 
     def needs_backup(self, subject: str = "") -> bool:
         """True if a backup is needed before etcd's membership or a master is changed.
@@ -255,7 +255,7 @@ class ControlPlane:
             for master in self.masters
             if master.is_healthy_voter
             and master.node is not None
-            and topology.is_well(master.node, self.at)
+            and topology.is_node_healthy(master.node, self.at)
             and not self._has_failed_join(master)
             and not self.is_cut_off(master)
         )

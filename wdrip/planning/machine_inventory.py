@@ -45,7 +45,7 @@ class LookupResult:
     failed: Mapping[str, str] = field(default_factory=dict)
     """The error for each instance id that could not be looked up."""
 
-    def and_also(self, other: "LookupResult") -> "LookupResult":
+    def merge(self, other: "LookupResult") -> "LookupResult":
         return LookupResult(
             (*self.found, *other.found), self.foreign | other.foreign, {**self.failed, **other.failed}
         )
@@ -63,13 +63,13 @@ class MachineInventory:
     nodes: Sequence[NodeState] | None
     members: Sequence[EtcdMember] | None
 
-    def to_look_up(self) -> tuple[str, ...]:
+    def unlisted_ids(self) -> tuple[str, ...]:
         """Return the ids of machines that are known but not listed."""
         listed = {machine.instance_id for machine in self.listed}
         return tuple(sorted(instance for instance in self._known if instance not in listed))
 
     def machines(self, looked_up: LookupResult) -> tuple[MachineState, ...]:
-        """Return every machine that exists or may exist. looked_up: the result for `to_look_up`."""
+        """Return every machine that exists or may exist. looked_up: the result for `unlisted_ids`."""
         existing = [_fill_in(machine, self._known) for machine in (*self.listed, *looked_up.found)]
         resolved = {machine.instance_id for machine in existing} | looked_up.foreign
         uncertain = ((set(looked_up.failed) & self._known.keys()) | self._alive) - resolved

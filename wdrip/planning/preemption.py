@@ -16,7 +16,7 @@ _PLANNERS: Mapping[Preemption, Callable[[ControlPlane], Act | Wait | Settled | Q
 }
 
 
-def preempts(plane: ControlPlane, step: Act) -> str:
+def why_preempted(plane: ControlPlane, step: Act) -> str:
     """Return why the running step must be preempted; empty if it continues.
 
     plane: observed while the step runs. The step handles problems of its own machines, unless the quorum is

@@ -84,7 +84,7 @@ def list_masters(observation: ClusterObservation) -> tuple[Master, ...]:
     return tuple(
         Master(
             machine,
-            next((member for member in members if belongs(member, machine)), None),
+            next((member for member in members if runs_on(member, machine)), None),
             nodes.get(machine.node_name),
             machine.instance_id in backends,
         )
@@ -92,7 +92,7 @@ def list_masters(observation: ClusterObservation) -> tuple[Master, ...]:
     )
 
 
-def belongs(member: EtcdMember, machine: MachineState) -> bool:
+def runs_on(member: EtcdMember, machine: MachineState) -> bool:
     """True if the member runs on this machine.
 
     A started member is matched by name, since its address may have been reused. An unstarted one has only an
@@ -108,7 +108,7 @@ def members_without_machine(observation: ClusterObservation) -> tuple[EtcdMember
     return tuple(
         member
         for member in observation.members or ()
-        if not any(belongs(member, machine) for machine in machines)
+        if not any(runs_on(member, machine) for machine in machines)
     )
 
 
@@ -144,7 +144,7 @@ def nodes_by_name(observation: ClusterObservation) -> dict[str, NodeState]:
     return {node.name: node for node in observation.nodes or ()}
 
 
-def is_well(node: NodeState, at: datetime) -> bool:
+def is_node_healthy(node: NodeState, at: datetime) -> bool:
     """True if the Node is Ready, or is marked Unknown although its kubelet renews its lease."""
     if node.crashing:
         return False

@@ -94,7 +94,7 @@ def test_missing_tags_are_restored(cloud: ScriptedCloud, run: Run, record: Clust
 
 
 @pytest.mark.parametrize(
-    ("vpc", "left", "words"),
+    ("vpc", "left", "text"),
     [
         ("vpc-2", {}, "not in the cluster's VPC"),
         ("vpc-1", {names.TAG_CLUSTER_UID: "another"}, "another cluster's tags"),

@@ -8,8 +8,8 @@ import pytest
 from activities.healing.steps import MachineSteps
 from activities.machine import drain
 from tests.activities.conftest import Run
-from tests.activities.masters.test_steps import cloud, masters, outcomes, record, task
 from tests.activities.scripted import ScriptedCloud, node_item, pod_item
+from tests.activities.step_helpers import cloud, masters, outcomes, record, task
 from wdrip.errors import TemporaryError
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.refusal import find_refusal

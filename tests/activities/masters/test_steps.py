@@ -135,7 +135,7 @@ def test_membership_commands_run_on_another_healthy_member(
 
 
 @pytest.mark.parametrize(
-    ("ill", "zone_id", "why"),
+    ("unhealthy", "zone_id", "why"),
     [
         (2, "cn-hangzhou-k", "1 of 2 voters would be healthy, 2 needed"),
         (None, "", "machine i-m1 still exists"),

@@ -85,7 +85,7 @@ def accepts_keys(schema: dict[str, Any], value: dict[str, Any]) -> bool:
     )
 
 
-@pytest.mark.parametrize("definition", CRDS, ids=lambda item: str(item["metadata"]["name"]))
+@pytest.mark.parametrize("crd", CRDS, ids=lambda item: str(item["metadata"]["name"]))
 def test_crd_has_valid_names_and_scope(crd: dict[str, Any]) -> None:
     spec = crd["spec"]
     assert crd["apiVersion"] == "apiextensions.k8s.io/v1"
@@ -95,7 +95,7 @@ def test_crd_has_valid_names_and_scope(crd: dict[str, Any]) -> None:
     assert spec["names"]["singular"] == spec["names"]["kind"].lower()
 
 
-@pytest.mark.parametrize("definition", CRDS, ids=lambda item: str(item["metadata"]["name"]))
+@pytest.mark.parametrize("crd", CRDS, ids=lambda item: str(item["metadata"]["name"]))
 def test_schema_is_structural(crd: dict[str, Any]) -> None:
     """Every level has a type, and no field outside the schema is preserved."""
 
@@ -114,7 +114,7 @@ def test_schema_is_structural(crd: dict[str, Any]) -> None:
     walk(schema_of(crd), "")
 
 
-@pytest.mark.parametrize("definition", CRDS, ids=lambda item: str(item["metadata"]["name"]))
+@pytest.mark.parametrize("crd", CRDS, ids=lambda item: str(item["metadata"]["name"]))
 def test_scale_and_columns_point_at_fields_of_the_schema(crd: dict[str, Any]) -> None:
     version, schema = version_of(crd), schema_of(crd)
     scale = version["subresources"]["scale"]
@@ -134,7 +134,7 @@ def test_short_names_are_ms_and_np() -> None:
 
 
 @pytest.mark.parametrize(
-    ("manifest", "definition"),
+    ("manifest", "crd"),
     [
         (yaml.safe_load(NODE_POOL), node_pool_crd()),
         (yaml.safe_load(EXAMPLE_MASTER_SET), master_set_crd()),
@@ -155,7 +155,7 @@ def test_zero_replicas_are_rejected(replicas: object) -> None:
     assert not accepts(schema_of(master_set_crd()), manifest)
 
 
-@pytest.mark.parametrize("definition", CRDS, ids=lambda item: str(item["metadata"]["name"]))
+@pytest.mark.parametrize("crd", CRDS, ids=lambda item: str(item["metadata"]["name"]))
 def test_every_string_that_may_be_empty_is_nullable(crd: dict[str, Any]) -> None:
     """An API server built with a newer Go takes the one for the other and would refuse both."""
 

@@ -67,17 +67,17 @@ def stored(*pools: dict[str, Any], uid: str = "1") -> StoredObjects:
 
 def test_pool_deleted_under_the_same_crd_is_dropped() -> None:
     new = stored(pool("blue"), pool("red", deletionTimestamp="now"))
-    assert stored(pool("blue"), pool("green"), pool("red")).followed_by(new) == new
+    assert stored(pool("blue"), pool("green"), pool("red")).updated_with(new) == new
     assert new.deleted == ("red",)
 
 
 def test_pool_deleted_with_its_crd_stays_until_it_is_recreated() -> None:
     before = stored(pool("blue"), pool("green"))
-    assert before.followed_by(stored(pool("blue"), uid="2")) == before
+    assert before.updated_with(stored(pool("blue"), uid="2")) == before
     again = stored(pool("blue", 3), pool("green", deletionTimestamp="now"), pool("new"), uid="2")
-    assert before.followed_by(again) == again
+    assert before.updated_with(again) == again
     legacy = before.model_copy(update={"definitions": {}})
-    assert legacy.followed_by(stored(uid="2")) == stored(uid="2")
+    assert legacy.updated_with(stored(uid="2")) == stored(uid="2")
 
 
 def test_pool_terminating_with_its_crd_is_stored_with_its_latest_spec() -> None:
@@ -87,7 +87,7 @@ def test_pool_terminating_with_its_crd_is_stored_with_its_latest_spec() -> None:
         StoredObject.of(manifest)
         for manifest in (pool("blue", 7, deletionTimestamp="now"), pool("new"), large)
     ]
-    found = stored(pool("blue"), pool("gone-already")).completed(ending)
+    found = stored(pool("blue"), pool("gone-already")).with_terminating(ending)
     assert [pool.name for pool in found.node_pools] == ["blue", "gone-already", "new"]
     assert found.pool("blue") == ending[0]
 
@@ -100,11 +100,11 @@ def test_pool_terminating_with_an_earlier_crd_does_not_count_as_deleted() -> Non
     going = [pool(name, 5, deletionTimestamp="then") for name in ("blue", "green")]
     before = found(pool("blue"), pool("green"), uid="1").model_copy(update={"deleted": ("green",)})
     # Green was being deleted by a user before.
-    stored = before.followed_by(found(*going, ended=("blue", "green")), ("blue", "green"))
+    stored = before.updated_with(found(*going, ended=("blue", "green")), ("blue", "green"))
     assert (stored.desired, stored.deleted) == ({"blue": 5, "green": 5}, ("green",))
     # Both stay stored until they are recreated, even if there was no earlier copy.
     for first in (stored, found(*going, ended=("blue", "green"))):
-        assert first.followed_by(found(pool("blue", 5))).desired == {"blue": 5, "green": 5}
+        assert first.updated_with(found(pool("blue", 5))).desired == {"blue": 5, "green": 5}
     made = found(pool("blue", 5), pool("green", 5))
-    assert stored.followed_by(made) == made
-    assert made.followed_by(found(pool("blue", 5))).desired == {"blue": 5}
+    assert stored.updated_with(made) == made
+    assert made.updated_with(found(pool("blue", 5))).desired == {"blue": 5}

@@ -52,7 +52,7 @@ def test_nothing_is_done_while_both_crds_are_established() -> None:
 
 
 @pytest.mark.parametrize(
-    "definitions",
+    "crds",
     [
         (MASTERS_CRD, POOLS_TERMINATING),
         (MASTERS_TERMINATING, POOLS_CRD),

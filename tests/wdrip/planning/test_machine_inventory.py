@@ -151,7 +151,7 @@ def test_machine_listed_without_its_address_keeps_its_node_and_member(which: str
 
 
 @pytest.mark.parametrize(
-    ("lie", "condition", "words"),
+    ("fault", "condition", "text"),
     [
         (untag("workers"), "TagsMissing", "the tags of i-worker"),
         (
@@ -432,7 +432,7 @@ def test_another_clusters_machine_is_gone_from_this_one() -> None:
         nodes=observed.observation.nodes,
         members=observed.observation.members,
     )
-    assert first.instance_id in inventory.to_look_up()
+    assert first.instance_id in inventory.unlisted_ids()
     # Its Node is Ready: it is another cluster's all the same.
     there = inventory.machines(LookupResult(foreign=frozenset({first.instance_id})))
     assert first.instance_id not in {machine.instance_id for machine in there}

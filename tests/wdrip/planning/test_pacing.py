@@ -148,7 +148,7 @@ def test_repeats_are_counted_once_bounded_and_dropped_when_done():
 
 
 @pytest.mark.parametrize(
-    ("read", "remedies", "grows"),
+    ("read", "remediations", "grows"),
     [
         (ApiRead.EVENTS, [StepKind.RESTART_SERVICES, StepKind.DRAIN, StepKind.REBOOT], True),
         (ApiRead.MASTER_SET, [StepKind.RESTART_SERVICES, StepKind.DRAIN, StepKind.REBOOT], True),

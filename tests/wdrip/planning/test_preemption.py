@@ -10,7 +10,7 @@ from tests.world.planned import PlannedCluster
 from wdrip.models.reconcile.decision import Act, StepKind, Target
 from wdrip.planning.healing.remediation import CONFIRM_AFTER, UNHEALTHY_AFTER
 from wdrip.planning.healing.symptoms import refresh_memory
-from wdrip.planning.preemption import preempts
+from wdrip.planning.preemption import why_preempted
 
 OF_MASTERS = [
     StepKind.LAUNCH_MASTER,
@@ -38,7 +38,7 @@ def preemption_reason(cluster: PlannedCluster, step: Act) -> str:
         seen = cluster.look()
         cluster.memory = refresh_memory(cluster.memory, seen)
         cluster.advance(2 * UNHEALTHY_AFTER)
-    return preempts(plane(seen, cluster.memory), step)
+    return why_preempted(plane(seen, cluster.memory), step)
 
 
 def lose_two(cluster: PlannedCluster) -> None:
@@ -93,7 +93,7 @@ def test_transient_problem_preempts_nothing() -> None:
     stop_two(cluster)
     cluster.advance(CONFIRM_AFTER / 2)
     seen = cluster.look()
-    assert not preempts(plane(seen, refresh_memory(cluster.memory, seen)), running(StepKind.JOIN_ETCD))
+    assert not why_preempted(plane(seen, refresh_memory(cluster.memory, seen)), running(StepKind.JOIN_ETCD))
 
 
 def test_steps_own_machines_do_not_preempt_it() -> None:

@@ -135,7 +135,7 @@ class StoredObjects(_Frozen):
             deleted=tuple(sorted(deleted)),
         )
 
-    def followed_by(self, new: "StoredObjects", ended: Collection[str] = ()) -> "StoredObjects":
+    def updated_with(self, new: "StoredObjects", ended: Collection[str] = ()) -> "StoredObjects":
         """Return the copy to store after `new` was observed while all CRDs were established.
 
         A missing pool was deleted by a user, unless the CRD has changed too: then the pool was deleted with
@@ -151,7 +151,7 @@ class StoredObjects(_Frozen):
         before = set(self.deleted).intersection(ended)
         return new.model_copy(update={"deleted": tuple(sorted({*new.deleted, *before}))})
 
-    def completed(self, terminating: Iterable[StoredObject]) -> "StoredObjects":
+    def with_terminating(self, terminating: Iterable[StoredObject]) -> "StoredObjects":
         """Return the copy with the latest specs of NodePools that are terminating because their CRD is.
 
         A pool that does not fit into MAX_BYTES is not stored.

@@ -124,7 +124,7 @@ def describe_quorum(members: Sequence[EtcdMember]) -> str:
     return f"{len(healthy(votes))} of {len(votes)} voters healthy, {quorum(len(votes))} needed"
 
 
-def projection(members: Sequence[EtcdMember], change: Change) -> Projection:
+def project_change(members: Sequence[EtcdMember], change: Change) -> Projection:
     """Predict whether the quorum holds before and after `change`.
 
     Going from 1 to 2 voters or from 2 to 1 is risky but unavoidable: one failure loses the quorum. Both are

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 from wdrip.models.reconcile.members import EtcdMember
 
-LIMIT = 8 * 1024**3
+QUOTA_BYTES = 8 * 1024**3
 """Bytes of `ETCD_QUOTA_BACKEND_BYTES` on wdrip's masters, the largest that etcd's documentation
 recommends."""
 
@@ -16,7 +16,7 @@ NEARLY_FULL = 0.7
 
 
 def is_nearly_full(member: EtcdMember) -> bool:
-    return (member.db_size or 0) >= NEARLY_FULL * (member.db_limit or LIMIT)
+    return (member.db_size or 0) >= NEARLY_FULL * (member.db_limit or QUOTA_BYTES)
 
 
 def free_bytes(member: EtcdMember) -> int:
@@ -29,7 +29,7 @@ def describe_database_size(members: Sequence[EtcdMember]) -> str:
     largest = max(members, key=lambda member: member.db_size or 0, default=None)
     if largest is None or largest.db_size is None:
         return ""
-    size_text = f"{_gib(largest.db_size)} of {_gib(largest.db_limit or LIMIT)} GiB"
+    size_text = f"{_gib(largest.db_size)} of {_gib(largest.db_limit or QUOTA_BYTES)} GiB"
     return size_text if largest.db_in_use is None else f"{size_text}, {_gib(largest.db_in_use)} GiB in use"
 
 

@@ -15,7 +15,7 @@ from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.healing import leases
 from wdrip.planning.healing.symptoms import API_UNLISTED, NODE_WITHOUT_MACHINE
-from wdrip.planning.topology import LEASE_FRESH, belongs
+from wdrip.planning.topology import LEASE_FRESH, runs_on
 
 READ_EVERY = timedelta(hours=1)
 """How often the masters are queried in any case: only they know alarms, sizes and the leader."""
@@ -66,7 +66,7 @@ def confirmed_members(
         machine.is_confirmed
         and machine.status == "Running"
         and machine.node_name in reporting
-        and any(belongs(member, machine) for member in members)
+        and any(runs_on(member, machine) for member in members)
         for machine in masters
     )
     # Launching a master changes nothing in etcd, and may be tried for days while no zone has stock.

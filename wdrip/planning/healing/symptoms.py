@@ -17,11 +17,11 @@ from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.etcd.consistency import last_comparison, update_comparisons
 from wdrip.planning.healing import leases
 from wdrip.planning.topology import (
-    belongs,
-    is_well,
+    is_node_healthy,
     members_without_machine,
     nodes_by_name,
     nodes_without_machine,
+    runs_on,
 )
 
 API_DOWN = "api-away"
@@ -141,7 +141,7 @@ def _is_one_cluster(observation: ClusterObservation) -> bool:
     healthy = [member for member in observation.members or () if member.health is Health.HEALTHY]
     return bool(healthy) and all(
         machine.instance_id in observation.responding_masters
-        and any(belongs(member, machine) for member in healthy)
+        and any(runs_on(member, machine) for member in healthy)
         for machine in observation.machines
         if machine.role == names.ROLE_MASTER
     )
@@ -312,7 +312,7 @@ def _machine_symptoms(observation: ClusterObservation, joined: frozenset[str]) -
         if machine.status == "Stopped":
             yield symptom(STOPPED, machine.instance_id)
         elif machine.status == "Running" and observation.nodes is not None:
-            if node is not None and not is_well(node, observation.at):
+            if node is not None and not is_node_healthy(node, observation.at):
                 yield symptom(UNREADY, machine.instance_id)
             if node is None and machine.instance_id in joined:
                 yield symptom(NODE_MISSING, machine.instance_id)
@@ -334,7 +334,7 @@ def _member_symptoms(observation: ClusterObservation) -> Iterator[str]:
         if machine.role != names.ROLE_MASTER:
             continue
         for member in observation.members or ():
-            if not belongs(member, machine):
+            if not runs_on(member, machine):
                 continue
             if member.learner:
                 yield symptom(LEARNER, member.id)

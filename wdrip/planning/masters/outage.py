@@ -24,7 +24,7 @@ from wdrip.planning.healing.remediation import (
 )
 from wdrip.planning.healing.retries import RECENT
 from wdrip.planning.masters.backends import remove_unhealthy_backends
-from wdrip.planning.topology import Master, belongs, describe_masters, instance_of
+from wdrip.planning.topology import Master, describe_masters, instance_of, runs_on
 
 LOST_AFTER = timedelta(minutes=2)
 """How long too few voters must be left before the quorum counts as lost."""
@@ -408,7 +408,7 @@ class _Outage:
             return "its data is gone"
         if not member.started:
             return "it never started"
-        master = next((master for master in self._masters if belongs(member, master.machine)), None)
+        master = next((master for master in self._masters if runs_on(member, master.machine)), None)
         if master is None:
             return "its machine is gone"
         return "its machine cannot be started" if self._cannot_start(master) else ""
@@ -449,7 +449,7 @@ class _Outage:
         name = member.name or member.id
         if gone := self._why_lost(member):
             return f"{name}: {gone}"
-        master = next(master for master in self._masters if belongs(member, master.machine))
+        master = next(master for master in self._masters if runs_on(member, master.machine))
         return f"{name}: {self._describe_health(master)}"
 
     def _describe_health(self, master: Master) -> str:

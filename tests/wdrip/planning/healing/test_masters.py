@@ -18,7 +18,7 @@ from wdrip.planning.healing.symptoms import refresh_memory
 
 @pytest.mark.parametrize("masters", [3, 5, 7])
 @pytest.mark.parametrize("etcd_hit", [True, False])
-@pytest.mark.parametrize("cure", ORDER)
+@pytest.mark.parametrize("fix", ORDER)
 def test_master_remediation_escalates_until_it_helps(masters: int, etcd_hit: bool, fix: StepKind) -> None:
     cluster = PlannedCluster.of(masters)
     machine = cluster.masters()[1]

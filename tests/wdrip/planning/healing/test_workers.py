@@ -15,7 +15,7 @@ from wdrip.planning.healing.remediation import GRACE_PERIODS, REMEDIATIONS, UNHE
 from wdrip.planning.healing.symptoms import refresh_memory
 
 
-@pytest.mark.parametrize("cure", ORDER)
+@pytest.mark.parametrize("fix", ORDER)
 def test_worker_remediation_escalates_until_it_helps(fix: StepKind) -> None:
     cluster, (machine, *_) = pool_of(5)
     machine.fault = fix

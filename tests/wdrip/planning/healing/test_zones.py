@@ -79,7 +79,7 @@ def test_other_zones_are_healed_meanwhile() -> None:
 
 
 @pytest.mark.parametrize(
-    "ill",
+    "unhealthy",
     [
         lambda inside, others: inside[:2],
         lambda inside, others: [inside[0], *others[:2]],

@@ -206,7 +206,7 @@ SCENARIOS = [
 ]
 
 
-@pytest.mark.parametrize("defect", SCENARIOS, ids=lambda scenario: scenario.what)
+@pytest.mark.parametrize("scenario", SCENARIOS, ids=lambda scenario: scenario.what)
 def test_faulty_membership_converges(scenario: Scenario) -> None:
     cluster = scenario.state()
     assert_converges(cluster)

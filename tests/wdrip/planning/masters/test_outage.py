@@ -22,7 +22,7 @@ def test_stopped_machines_are_started_and_nothing_is_restored(masters: int) -> N
     assert set(cluster.steps()) == {StepKind.START_MACHINE}
 
 
-@pytest.mark.parametrize("cure", [StepKind.RESTART_SERVICES, StepKind.REBOOT])
+@pytest.mark.parametrize("fix", [StepKind.RESTART_SERVICES, StepKind.REBOOT])
 @pytest.mark.parametrize("masters", [1, 2, 3, 5])
 def test_dead_processes_are_restarted(masters: int, fix: StepKind) -> None:
     cluster = PlannedCluster.of(masters)

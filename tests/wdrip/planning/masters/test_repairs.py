@@ -5,10 +5,11 @@ from datetime import datetime, timedelta
 import pytest
 
 from tests.wdrip.planning.masters.leased import LeasedCluster, leased
+from wdrip.models.api.conditions import ConditionType
 from wdrip.models.reconcile.decision import Act, Settled, StepKind
 from wdrip.models.reconcile.memory import Attempt, Outcome
 from wdrip.planning.healing.leases import NOT_ELECTED
-from wdrip.planning.healing.problems import CONTROLLERS_RUNNING, JOINABLE, find_problems
+from wdrip.planning.healing.problems import find_problems
 from workflows.cluster.steps import make_failed_attempts
 
 DENIED = 'admission webhook "guard.example.com" denied the request: not today'
@@ -45,13 +46,13 @@ def test_missing_controllers_are_reported_and_restored_on_every_master(masters: 
         master.controllers = False
     cluster.advance(timedelta(minutes=1))
     cluster.turn()
-    status, reason, message = cluster.condition(CONTROLLERS_RUNNING)
+    status, reason, message = cluster.condition(ConditionType.CONTROLLERS_RUNNING)
     assert (status, reason, serious(cluster)) == ("False", "ControllersStalled", ["ControllersStalled"])
     assert "no kube-controller-manager and no kube-scheduler" in message
     assert cluster.run() == Settled()
     assert cluster.steps() == [StepKind.RESTART_CONTROLLERS]
     assert all(master.controllers for master in cluster.masters())
-    assert cluster.condition(CONTROLLERS_RUNNING)[0] == "True"
+    assert cluster.condition(ConditionType.CONTROLLERS_RUNNING)[0] == "True"
 
 
 def test_refused_leases_are_reported_and_cause_no_reboot_or_replacement(
@@ -66,7 +67,7 @@ def test_refused_leases_are_reported_and_cause_no_reboot_or_replacement(
     cluster.live(HOURS)
     assert set(cluster.steps()) == {StepKind.RESTART_CONTROLLERS}
     assert len(cluster.log) <= 6
-    assert_names_the_webhook(cluster.condition(CONTROLLERS_RUNNING), "ControllersStalled")
+    assert_names_the_webhook(cluster.condition(ConditionType.CONTROLLERS_RUNNING), "ControllersStalled")
 
 
 def test_components_without_leader_election_are_checked_once() -> None:
@@ -82,9 +83,9 @@ def test_components_without_leader_election_are_checked_once() -> None:
     cluster.advance(timedelta(days=2))
     cluster.live(timedelta(minutes=5))
     assert (len(cluster.log), cluster.decide(), serious(cluster)) == (1, Settled(), [])
-    assert cluster.condition(CONTROLLERS_RUNNING)[:2] == ("Unknown", "NotElected")
+    assert cluster.condition(ConditionType.CONTROLLERS_RUNNING)[:2] == ("Unknown", "NotElected")
     cluster.leases_frozen = None
-    assert cluster.condition(CONTROLLERS_RUNNING)[0] == "True"
+    assert cluster.condition(ConditionType.CONTROLLERS_RUNNING)[0] == "True"
 
 
 @pytest.mark.parametrize("minutes", [-5, 5])
@@ -125,12 +126,12 @@ def test_join_objects_are_repaired_before_a_machine_is_replaced(role: str) -> No
     machine = (cluster.masters() if role == "master" else cluster.workers("a"))[0]
     cluster.join_problem = DAMAGE
     cluster.delete_node(machine.node_name)
-    assert cluster.condition(JOINABLE) == ("False", "JoinsBroken", DAMAGE)
+    assert cluster.condition(ConditionType.JOINABLE) == ("False", "JoinsBroken", DAMAGE)
     assert cluster.run() == Settled()
     assert cluster.steps()[0] is StepKind.REPAIR_JOINS
     assert machine.id not in cluster.hosts
     assert all(attempt.outcome is Outcome.DONE for attempt in cluster.memory.attempts)
-    assert cluster.condition(JOINABLE) is None
+    assert cluster.condition(ConditionType.JOINABLE) is None
 
 
 def test_no_machine_is_launched_or_replaced_while_the_repair_is_refused(
@@ -148,7 +149,7 @@ def test_no_machine_is_launched_or_replaced_while_the_repair_is_refused(
     assert not {StepKind.REPLACE_SYSTEM_DISK, StepKind.REMOVE_MEMBER} & set(cluster.steps())
     assert cluster.steps().count(StepKind.REBOOT) == 2
     assert cluster.steps().count(StepKind.REPAIR_JOINS) <= 12
-    assert_names_the_webhook(cluster.condition(JOINABLE), "JoinsBroken")
+    assert_names_the_webhook(cluster.condition(ConditionType.JOINABLE), "JoinsBroken")
 
 
 def test_masters_are_scaled_down_although_no_machine_could_join(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -165,7 +166,7 @@ def test_refused_join_is_named_and_retried_on_the_same_machines(monkeypatch: pyt
     refuse(cluster, StepKind.JOIN_CONTROL_PLANE, monkeypatch)
     cluster.scale(3)
     cluster.live(HOURS)
-    assert_names_the_webhook(cluster.condition(JOINABLE), "JoinRefused")
+    assert_names_the_webhook(cluster.condition(ConditionType.JOINABLE), "JoinRefused")
     assert serious(cluster) == ["JoinRefused"]
     monkeypatch.undo()
     assert cluster.run() == Settled()

@@ -153,7 +153,7 @@ def test_no_member_is_defragmented_while_a_master_is_unhealthy() -> None:
 
 
 @pytest.mark.parametrize(
-    ("size", "in_use", "words"),
+    ("size", "in_use", "text"),
     [
         (5.84, 2.1, "5.8 of 8.0 GiB, 2.1 GiB in use"),
         (0.02, 0.01, "less than 0.1 of 8.0 GiB, less than 0.1 GiB in use"),

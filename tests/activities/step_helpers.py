@@ -1,14 +1,16 @@
 """Fixtures and helpers for tests of step activities on an in-memory cloud."""
 
 import json
+from functools import cache
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from activities.masters.steps import MasterSteps
+from activities.pools.steps import PoolSteps
 from activities.tasks import StepResult, StepTask
-from tests.activities.scripted import ScriptedCloud, node_item
+from tests.activities.scripted import ScriptedCloud, node_item, pool_item
 from tests.world.cloud import MemoryCloud
 from tests.world.stocked import stock
 from wdrip import names
@@ -45,6 +47,12 @@ def report(masters: int, *, full: bool = False) -> str:
 REPORT = report(2)
 
 
+@cache
+def _secrets() -> bytes:
+    """Generated once: its RSA keys take half a second."""
+    return SecretsBundle.new("abcdef.0123456789abcdef").to_bytes()
+
+
 @pytest.fixture
 def cloud(tmp_path: Path) -> ScriptedCloud:
     made = ScriptedCloud(tmp_path)
@@ -56,12 +64,17 @@ def cloud(tmp_path: Path) -> ScriptedCloud:
 def record(cloud: ScriptedCloud, record: ClusterRecord) -> ClusterRecord:
     """A running cluster with its stack and its secrets."""
     key = names.secrets_key(record.name)
-    bundle = SecretsBundle.new("abcdef.0123456789abcdef")
-    cloud.oss.objects[key] = encrypt_object(bundle.to_bytes(), load_key(cloud.provider("")), key)
+    cloud.oss.objects[key] = encrypt_object(_secrets(), load_key(cloud.provider("")), key)
     stack = Stack("stack-1", record.name, "CREATE_COMPLETE", "", cloud.outputs, {})
     cloud.stacks.stacks["stack-1"] = stack
     cloud.stacks.parameters["stack-1"] = {}
     return indexed(cloud, record.model_copy(update={"stack_id": "stack-1"}))
+
+
+@pytest.fixture
+def pools(cloud: ScriptedCloud, record: ClusterRecord) -> PoolSteps:
+    cloud.api.pools["p"] = pool_item(desired=2, labels={"tier": "web"})
+    return PoolSteps(cloud.clients())
 
 
 def indexed(cloud: MemoryCloud, record: ClusterRecord) -> ClusterRecord:

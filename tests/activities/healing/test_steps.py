@@ -22,7 +22,7 @@ from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.reconcile.memory import Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 
-__all__ = ["cloud", "record"]
+__all__ = ["cloud", "pools", "record"]
 
 
 def test_network_error_is_raised_instead_of_recorded(

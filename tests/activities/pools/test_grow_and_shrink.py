@@ -1,7 +1,5 @@
 """The steps that grow, shrink and release a pool."""
 
-from collections.abc import Iterator
-
 import pytest
 
 from activities.masters.steps import MasterSteps
@@ -24,13 +22,7 @@ from wdrip.models.reconcile.decision import Launch
 from wdrip.models.reconcile.memory import Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 
-__all__ = ["cloud", "record"]
-
-
-@pytest.fixture
-def pools(cloud: ScriptedCloud, record: ClusterRecord) -> Iterator[PoolSteps]:
-    cloud.api.pools["p"] = pool_item(desired=2, labels={"tier": "web"})
-    yield PoolSteps(cloud.clients())
+__all__ = ["cloud", "pools", "record"]
 
 
 def growth(record: ClusterRecord, number: int = 1, pool: str = "p") -> StepTask:

@@ -12,6 +12,7 @@ from tests.activities.step_helpers import (
     cloud,
     indexed,
     outcomes,
+    pools,
     record,
     tags,
     task,

@@ -10,6 +10,7 @@ from tests.activities.scripted import ScriptedCloud, budget_item, node_item, pod
 from tests.activities.step_helpers import (
     cloud,
     outcomes,
+    pools,
     record,
     task,
     worker,

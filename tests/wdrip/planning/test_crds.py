@@ -32,7 +32,7 @@ STORED = StoredObjects(
     seen=NOW,
     master_set=StoredObject(name="masterset", spec={"replicas": 3}),
     node_pools=(StoredObject(name="a", spec={"infra": {"desiredCapacity": 2}}),),
-    crds={crd.name: crd.uid for crd in DEFINED},
+    definitions={crd.name: crd.uid for crd in DEFINED},
 )
 
 

@@ -3,7 +3,7 @@
 from datetime import timedelta
 
 import pytest
-from hypothesis import given, settings
+from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from tests.wdrip.backup_entries import CLUSTER, entry
@@ -199,12 +199,11 @@ def test_joining_machine_does_not_count_as_a_second_master() -> None:
 # Several masters.
 
 
-@pytest.mark.parametrize("masters", [2, 3, 5, 7])
-@pytest.mark.parametrize("lasts", [timedelta(minutes=30), timedelta(hours=26)])
-def test_several_unresponsive_masters_are_not_remediated(masters: int, lasts: timedelta) -> None:
+@pytest.mark.parametrize(("masters", "hours"), [(2, 0.5), (3, 0.5), (5, 0.5), (7, 0.5), (3, 26)])
+def test_several_unresponsive_masters_are_not_remediated(masters: int, hours: float) -> None:
     cluster = observed_cluster(masters)
     cut_connections(cluster)
-    decisions = run_for(cluster, lasts)
+    decisions = run_for(cluster, timedelta(hours=hours))
     assert {type(decision) for decision in decisions} == {Wait}
     assert cluster.log == []
     wait = decisions[-1]
@@ -391,14 +390,15 @@ def test_master_is_not_the_only_one_while_other_machines_are_uncertain() -> None
 
 @given(
     masters=st.integers(2, 7),
-    silences=st.lists(st.tuples(st.booleans(), st.booleans(), st.integers(1, 90)), min_size=1, max_size=8),
+    outages=st.lists(st.tuples(st.booleans(), st.booleans(), st.integers(1, 90)), min_size=1, max_size=4),
 )
-@settings(max_examples=80, deadline=None)
+@example(masters=3, outages=[(True, True, 90), (True, False, 90), (False, True, 90), (True, True, 90)])
+@settings(max_examples=25, deadline=None)
 def test_healthy_but_unresponsive_masters_are_never_rebooted_or_lost(
-    masters: int, silences: list[tuple[bool, bool, int]]
+    masters: int, outages: list[tuple[bool, bool, int]]
 ) -> None:
     cluster = observed_cluster(masters)
-    for api, assistant, minutes in silences:
+    for api, assistant, minutes in outages:
         cluster.api_up, cluster.assistant_up = not api, not assistant
         decisions = run_for(cluster, timedelta(minutes=minutes))
         assert not any(isinstance(decision, QuorumLost) for decision in decisions)

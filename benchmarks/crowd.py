@@ -30,8 +30,8 @@ from activities.reconcile.tasks import Pass, PassTask
 from activities.tasks import StepResult, StepTask
 from activities.watch.streams import ClusterStreams
 from benchmarks.kubelets import LEASE_SECONDS, Crowd
-from tests.activities.masters.test_steps import report
 from tests.activities.scripted import ScriptedCloud
+from tests.activities.step_helpers import report
 from tests.temporal_server import temporal_server
 from tests.world.guide import guide_config
 from tests.world.stage import Stage

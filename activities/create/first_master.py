@@ -3,7 +3,7 @@
 from temporalio import activity
 
 from activities.machine import bootstrap
-from activities.machine.run_command import describe_failure
+from activities.machine.run_command import describe_with_log
 from activities.support.clients import Clients
 from activities.tasks import HandoverTask, InitTask, NodeTask
 from wdrip import names
@@ -66,7 +66,7 @@ class Bootstrap:
         """
         try:
             logs = self._run(task, operations.collect_diagnostics())
-            return describe_failure(f"the logs of {task.machine.instance_id} end", "diagnostics", logs)
+            return describe_with_log(f"the logs of {task.machine.instance_id} end", "diagnostics", logs)
         except TemporaryError:
             raise
         except WdripError as error:

@@ -5,7 +5,7 @@ from contextlib import suppress
 from temporalio import activity
 
 from activities.create.infrastructure import describe_stack_failure, find_own_stack
-from activities.machine.lookup import instances_of
+from activities.machine.lookup import list_instances
 from activities.store.index import reject_former_owner
 from activities.store.records import read_record
 from activities.support.clients import Clients
@@ -33,7 +33,7 @@ class CloudResources:
             full_record = self._with_workers(record)
 
         def delete_remaining() -> bool | Pending:
-            remaining = instances_of(ecs, full_record)
+            remaining = list_instances(ecs, full_record)
             for instance in remaining:
                 ecs.delete_instance(instance.instance_id)
             return not remaining or Pending(seen=_describe(remaining))
@@ -67,7 +67,7 @@ class CloudResources:
     @activity.defn(no_thread_cancel_exception=True)
     def confirm_gone(self, record: ClusterRecord) -> None:
         """Raise PermanentError if billed resources remain: machines by their tags, the stack by its name."""
-        found = instances_of(self._clients.ecs(record.provider), self._with_workers(record))
+        found = list_instances(self._clients.ecs(record.provider), self._with_workers(record))
         remaining = [_describe(found)] if found else []
         ros = self._clients.ros(record.provider)
         stack_id = ros.find_stack(names.stack_name(record.name))

@@ -8,7 +8,7 @@ from logging import getLogger
 from typing import NamedTuple
 
 from activities.api.session import cluster_api
-from activities.machine.etcd_members import MasterReports, Membership, different_members, query_masters
+from activities.machine.etcd_members import MasterReports, Membership, compare_members, query_masters
 from activities.machine.lookup import listed_machines, look_up
 from activities.observation.pools import outlooks
 from activities.observation.workload import ApiView, read_api
@@ -29,7 +29,7 @@ from wdrip.models.reconcile.memory import Memory
 from wdrip.planning.certificates import certificates_to_read
 from wdrip.planning.etcd.consistency import needs_comparison
 from wdrip.planning.healing.etcd_health import confirmed_members, must_query_masters
-from wdrip.planning.machine_guards import MachineInventory
+from wdrip.planning.machine_inventory import MachineInventory
 from wdrip.planning.pools.scale import failed_removals
 
 API_TRIES = 3
@@ -62,7 +62,7 @@ def observe(clients: Clients, record: ClusterRecord, memory: Memory) -> Observed
     sightings = MachineInventory(
         at=clock.now(), record=record, memory=memory, listed=listed, nodes=None, members=None
     )
-    looked_up = look_up(ecs, record, sightings.to_look_up())
+    looked_up = look_up(ecs, record, sightings.unlisted_ids())
     machines = sightings.machines(looked_up)
     unread = certificates_to_read(memory, machines, clock.now())
     also = [each.instance_id for each in machines] if memory.split else unread
@@ -78,14 +78,14 @@ def observe(clients: Clients, record: ClusterRecord, memory: Memory) -> Observed
             MasterReports(confirmed) if confirmed else hear(at_once=_misses_backend(view, stack, machines))
         )
     # Nodes and members may name machines that no other source knows.
-    asked = frozenset(sightings.to_look_up())
+    asked = frozenset(sightings.unlisted_ids())
     nodes = view.nodes if view else None
     sightings = replace(sightings, at=at, nodes=nodes, members=heard.members)
-    more = [each for each in sightings.to_look_up() if each not in asked]
-    looked_up = looked_up.and_also(look_up(ecs, record, more))
+    more = [each for each in sightings.unlisted_ids() if each not in asked]
+    looked_up = looked_up.merge(look_up(ecs, record, more))
     etcd = Membership(heard.members or (), tuple(machines))
     compare = needs_comparison(memory, etcd.members, at)
-    different = different_members(ecs, etcd) if compare else None
+    different = compare_members(ecs, etcd) if compare else None
     observation = ClusterObservation(
         # Not the time when the masters answered: the Nodes' leases are judged by it.
         at=at,
@@ -102,7 +102,7 @@ def observe(clients: Clients, record: ClusterRecord, memory: Memory) -> Observed
         disagreement=heard.disagreement,
         split=heard.split,
         commands_refused=heard.refused,
-        lookup_failure="; ".join(sorted(set(looked_up.silent.values())))[:300],
+        lookup_failure="; ".join(sorted(set(looked_up.failed.values())))[:300],
         master_set=view.master_set if view else None,
         node_pools=view.node_pools if view else None,
         crds=view.crds if view else None,

@@ -5,7 +5,7 @@ from temporalio import activity
 from wdrip import names
 from wdrip.models.observation.cluster import ClusterObservation
 from wdrip.models.reconcile.memory import Memory
-from wdrip.planning.etcd.space import LIMIT
+from wdrip.planning.etcd.space import QUOTA_BYTES
 
 
 def measure_etcd(cluster: str, observation: ClusterObservation, memory: Memory) -> None:
@@ -20,7 +20,7 @@ def measure_etcd(cluster: str, observation: ClusterObservation, memory: Memory) 
     gauges = (
         (names.METRIC_ETCD_SIZE, "The largest database file of a member", largest.db_size),
         (names.METRIC_ETCD_IN_USE, "The part of the largest file that holds data", largest.db_in_use),
-        (names.METRIC_ETCD_LIMIT, "The size at which etcd takes no writes", largest.db_limit or LIMIT),
+        (names.METRIC_ETCD_LIMIT, "The size at which etcd takes no writes", largest.db_limit or QUOTA_BYTES),
         (names.METRIC_ETCD_FULL, "1 during the alarm NOSPACE", int(any(each.full for each in members))),
         (names.METRIC_ETCD_CORRUPT, "1 during the alarm CORRUPT", int(any(each.corrupt for each in members))),
         (names.METRIC_ETCD_DIFFERENT, "Members whose data differs", len(memory.different_members)),

@@ -52,7 +52,7 @@ from wdrip.planning.obstacles import (
 )
 from wdrip.planning.pacing import count_repeat, drop_finished_repeats, released_by_waits
 from wdrip.planning.pools.turns import why_drain_is_preempted
-from wdrip.planning.preemption import preempts
+from wdrip.planning.preemption import why_preempted
 from wdrip.planning.recovery.approval import describe_quorum_return
 
 WATCH_SECONDS = (20, 20)
@@ -127,7 +127,7 @@ def _preempted(access: Access, task: StepWatchTask) -> str:
     look = _look(access, access.record(task.cluster), task)
     observation = look.observed.observation
     plane = ControlPlane(observation, look.memory, look.record.config)
-    reason = preempts(plane, task.step)
+    reason = why_preempted(plane, task.step)
     if not reason and task.step.step is StepKind.SHRINK_POOL and not task.unwritten:
         reason = why_drain_is_preempted(plane, task.step, _decided(look).chosen)
     if task.report and not reason:
@@ -217,9 +217,9 @@ def _objects(
     recovered = task.forget is not Forget.NOTHING
     if asked_for and observed.objects is not None:
         ended = [each.name for each in observed.terminating_pools]
-        objects = kept.followed_by(observed.objects, ended) if kept and not recovered else observed.objects
+        objects = kept.updated_with(observed.objects, ended) if kept and not recovered else observed.objects
     if asked_for and objects is not None and observed.terminating_pools:
-        objects = objects.completed(observed.terminating_pools)
+        objects = objects.with_terminating(observed.terminating_pools)
     if objects is None or (kept is not None and objects.digest == kept.digest):
         return kept, stored
     try:

@@ -185,7 +185,7 @@ class RecoveryMasters:
         ids = [instance for node in nodes if (instance := instance_of(node))]
         found = look_up(self._ecs(task), task.record, ids)
         return {machine.instance_id: machine.private_ip for machine in found.found} | dict.fromkeys(
-            found.silent, ""
+            found.failed, ""
         )
 
     def _find_new_masters(self, task: StageCall) -> list[Instance]:

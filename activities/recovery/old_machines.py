@@ -3,7 +3,7 @@ them."""
 
 from temporalio import activity
 
-from activities.machine.lookup import cluster_tags, instances_of
+from activities.machine.lookup import cluster_tags, list_instances
 from activities.recovery.preflight import require_quorum_lost
 from activities.runtime.stage_activity import StageCall, stage_activity
 from activities.store.records import read_record
@@ -145,7 +145,7 @@ def _is_retired_by(instance: Instance, attempt_id: str) -> bool:
 
 def _list_other_machines(ecs: EcsClient, task: StageCall) -> list[Instance]:
     """List the cluster's machines except the new first master."""
-    found = instances_of(ecs, task.record)
+    found = list_instances(ecs, task.record)
     return [machine for machine in found if machine.instance_id != task.node.machine.instance_id]
 
 

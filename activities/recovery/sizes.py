@@ -36,7 +36,7 @@ class RecoverySizes:
         machines = self._count_workers(record)
         with fail_on_refusal(), cluster_api(self._clients, record) as api:
             # Wait out a CRD that was being deleted at the backup: its objects would be deleted with it.
-            await_crds(api, stored and stored.completed(_list_backup_only_pools(api, stored)))
+            await_crds(api, stored and stored.with_terminating(_list_backup_only_pools(api, stored)))
             _update_crds(api)
             changes = plan_sizes(
                 api.master_set(), api.node_pools(), stored, machines, task.masters, in_place=task.in_place

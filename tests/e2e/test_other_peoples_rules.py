@@ -165,4 +165,4 @@ def test_a_shrink_does_not_doubt_that_the_machines_which_it_deleted_are_gone(clu
     cluster.scale_masters(1)
     cluster.stack.until(answered(shrunk), JOINED_SECONDS, "one Node")
     cluster.await_masters(1, JOINED_SECONDS)
-    assert [wait for wait in waits if "ECS does not have" in wait] == []
+    assert [wait for wait in waits if "ECS cannot find" in wait] == []

@@ -187,7 +187,7 @@ async def test_definitions_that_are_missing_are_looked_at_twice_and_made_again(s
     await with_workers(stage, blue=2)
     machines, before = dict(stage.world.machines), dict(cluster.definitions)
     cluster.lose_definitions()
-    progress = await waiting(stage, "the definition mastersets.alibabacloud.com is gone")
+    progress = await waiting(stage, "CRD mastersets.alibabacloud.com was deleted")
     assert "restore_definitions" not in stage.world.calls
     assert progress.waiting_until is not None
     cluster.fast_forward(90)
@@ -443,7 +443,7 @@ async def test_a_lost_quorum_without_a_backup_is_reported_and_destroys_nothing(s
         cluster.lose(host.id)
     progress = await waiting(stage, "no recovery can be offered")
 
-    assert "voters can come back" in progress.waiting_for
+    assert "come back" in progress.waiting_for
     assert "has no backups" in progress.waiting_for
     assert len(cluster.hosts) == 1
     assert set(stage.world.machines) == set(machines)

@@ -135,7 +135,7 @@ async def test_silence_of_three_masters_is_waited_out_and_nothing_is_offered(sta
     masters = [each.id for each in cluster.masters()]
     cluster.fast_forward(600)
     cluster.fall_silent()
-    progress = await waits_for(stage, "silence does not prove a loss")
+    progress = await waits_for(stage, "the masters may still be working")
     looks = stage.world.looks.count("observe")
     await stage.until_seen("looked on", lambda: stage.world.looks.count("observe") >= looks + 3)
 

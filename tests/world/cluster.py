@@ -32,7 +32,7 @@ from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.etcd.quorum import describe_quorum, has_quorum
 from wdrip.planning.healing.etcd_health import confirmed_members
-from wdrip.planning.machine_guards import LookupResult, MachineInventory
+from wdrip.planning.machine_inventory import LookupResult, MachineInventory
 
 
 @dataclass(frozen=True)
@@ -313,7 +313,7 @@ class SimulatedCluster(Machines):
                 nodes=api.nodes if api else None,
                 members=members,
             )
-            looked_up = self._looked_up(sightings.to_look_up())
+            looked_up = self._looked_up(sightings.unlisted_ids())
             observation = ClusterObservation(
                 at=sightings.at,
                 api=health,
@@ -324,7 +324,7 @@ class SimulatedCluster(Machines):
                 responding_masters=heard,
                 commands_refused=self.commands_refused,
                 bucket_reachable=self.bucket_up,
-                lookup_failure="; ".join(sorted(set(looked_up.silent.values()))),
+                lookup_failure="; ".join(sorted(set(looked_up.failed.values()))),
                 master_set=api.master_set if api else None,
                 node_pools=api.pools if api else None,
                 crds=api.crds if api else None,
@@ -400,7 +400,7 @@ class SimulatedCluster(Machines):
 
     def _looked_up(self, instance_ids: Iterable[str]) -> LookupResult:
         if self.lookup_failure:
-            return LookupResult(silent=dict.fromkeys(instance_ids, self.lookup_failure))
+            return LookupResult(failed=dict.fromkeys(instance_ids, self.lookup_failure))
         found = [self.hosts[each] for each in instance_ids if each in self.hosts and each not in self.unseen]
         return LookupResult(
             found=tuple(

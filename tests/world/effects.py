@@ -124,8 +124,8 @@ class Effects:
     def _find(self, instance_id: str) -> Host | None:
         """The machine as a look-up by id gives it."""
         found = self._cluster._looked_up([instance_id])
-        if found.silent:
-            raise PermanentError(found.silent[instance_id])
+        if found.failed:
+            raise PermanentError(found.failed[instance_id])
         return self._cluster.hosts.get(instance_id) if found.found else None
 
     def _found(self, instance_id: str) -> Host:

@@ -12,8 +12,8 @@ from activities.backup.drills import Drills
 from activities.tasks import BackupTask, VerifyTask
 from tests.activities.conftest import Run
 from tests.activities.kept import kept
-from tests.activities.masters.test_steps import REPORT
 from tests.activities.scripted import ScriptedCloud, ScriptedMachines
+from tests.activities.step_helpers import REPORT
 from tests.world.cloud import MemoryBucket
 from tests.world.stocked import stock
 from wdrip import names

@@ -13,7 +13,7 @@ from temporalio.worker import Worker
 
 from activities.backup.health import BackupHealthChecks
 from tests.activities.backup.test_schedules import schedule
-from tests.activities.masters.test_steps import indexed
+from tests.activities.step_helpers import indexed
 from tests.temporal_server import temporal_server
 from tests.wdrip.backup_entries import entry
 from tests.world.cloud import MemoryCloud

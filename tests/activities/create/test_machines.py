@@ -58,7 +58,7 @@ def test_a_machine_whose_assistant_never_answers_is_given_up_with_the_reason(
     cloud: MemoryCloud, run_late: Run, machines: Machines, started: StartedMachine
 ) -> None:
     cloud.machines.assistant_ready = lambda instance_id: False  # type: ignore[method-assign]
-    words = r"waited 0:00:0\d for the Cloud Assistant of i-1; last seen: no answer yet; check the machine"
+    words = r"waited 0:00:0\d for the Cloud Assistant of i-1; last seen: no response yet; check the machine"
     with pytest.raises(PermanentError, match=words):
         run_late(machines.await_machine, started)
 

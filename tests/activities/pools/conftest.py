@@ -6,9 +6,9 @@ from pathlib import Path
 import pytest
 
 from activities.pools.steps import PoolSteps
-from tests.activities.masters.test_steps import REPORT, indexed, tags
 from tests.activities.pools.reconciling import Reconciling
 from tests.activities.scripted import ScriptedCloud, node_item, pool_item
+from tests.activities.step_helpers import REPORT, indexed, tags
 from tests.world.stocked import stock
 from wdrip import names
 from wdrip.clients.ros import Stack

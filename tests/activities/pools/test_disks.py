@@ -4,9 +4,9 @@ import pytest
 
 from activities.healing.steps import MachineSteps
 from tests.activities.conftest import Run
-from tests.activities.masters.test_steps import task
 from tests.activities.pools.conftest import AddWorker
 from tests.activities.scripted import ScriptedCloud, pool_item
+from tests.activities.step_helpers import task
 from tests.world.guide import guide_config
 from wdrip.clients.ecs import Image
 from wdrip.models.cluster.record import ClusterRecord

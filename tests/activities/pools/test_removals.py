@@ -9,9 +9,9 @@ import pytest
 from activities.machine.lookup import to_machine_record
 from activities.pools.steps import PoolSteps
 from tests.activities.conftest import Run
-from tests.activities.masters.test_steps import indexed, task
 from tests.activities.pools.conftest import AddWorker
 from tests.activities.scripted import ScriptedCloud, budget_item, pod_item, pool_item
+from tests.activities.step_helpers import indexed, task
 from wdrip import names
 from wdrip.clients.errors import ForbiddenError
 from wdrip.errors import TakenOverError, TemporaryError
@@ -244,6 +244,6 @@ def test_a_machine_whose_pods_cannot_be_listed_stays_and_the_step_ends(
     monkeypatch.setattr("activities.machine.drain.ROUND_SECONDS", 0)
     attempt = shrink(desired)
     assert attempt.outcome is Outcome.FAILED
-    assert "its pods are unknown: cannot list the pods: InternalError" in attempt.detail
+    assert "its pods could not be listed: cannot list the pods: InternalError" in attempt.detail
     assert "i-w" in cloud.machines.machines
     assert cloud.api.node_items[node]["spec"]["unschedulable"] is False

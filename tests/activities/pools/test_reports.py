@@ -10,9 +10,9 @@ import pytest
 from activities.observation.cluster import observe
 from activities.reconcile.status import StatusTask, write_status
 from tests.activities.conftest import Run
-from tests.activities.masters.test_steps import REPORT, tags
 from tests.activities.pools.conftest import AddWorker
 from tests.activities.scripted import ScriptedCloud, pod_item, pool_item
+from tests.activities.step_helpers import REPORT, tags
 from wdrip import names
 from wdrip.clients.ecs import InstanceType
 from wdrip.models.api.resources import POOL_FINALIZER
@@ -229,4 +229,4 @@ def test_a_pool_says_that_it_waits_for_the_bucket(
     run(partial(write_status, cloud.clients(), task))
     status = cloud.api.pools["p"]["status"]
     assert status["phase"] == "Waiting"
-    assert "the bucket does not answer" in status["message"]
+    assert "the bucket is unreachable" in status["message"]

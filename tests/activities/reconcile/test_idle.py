@@ -14,9 +14,9 @@ import pytest
 from activities.observation.cluster import observe
 from activities.support import clock
 from tests.activities.conftest import Run
-from tests.activities.masters.test_steps import REPORT as MEMBERS
-from tests.activities.masters.test_steps import indexed, report
 from tests.activities.scripted import ScriptedCloud, node_item, pod_item, pool_item
+from tests.activities.step_helpers import REPORT as MEMBERS
+from tests.activities.step_helpers import indexed, report
 from tests.world.addons import addon_item
 from tests.world.planes import config
 from tests.world.stocked import stock
@@ -35,7 +35,7 @@ from wdrip.planning.healing.symptoms import refresh_memory
 from wdrip.planning.masters.outage import plan_control_plane
 from wdrip.planning.masters.status import masters_status
 from wdrip.planning.pools.scale import plan_pools
-from wdrip.planning.topology import is_well
+from wdrip.planning.topology import is_node_healthy
 from wdrip.security.bundle import SecretsBundle
 from wdrip.security.encryption import encrypt_object, load_key
 from workflows.cluster.wakeup import IDLE
@@ -270,7 +270,7 @@ def test_a_node_whose_kubelet_crashes_is_not_well_though_it_is_ready(
     ]
     seen = look(Memory())
     (found,) = [each for each in seen.nodes or () if each.crashing]
-    assert (found.name, found.is_ready, is_well(found, now)) == (node, True, False)
+    assert (found.name, found.is_ready, is_node_healthy(found, now)) == (node, True, False)
     assert any("unready" in each for each in refresh_memory(Memory(), seen).first_seen)
 
 
@@ -378,7 +378,7 @@ def test_an_oldest_master_that_became_a_cluster_of_its_own_is_not_believed(
     memory = refresh_memory(memory, observation)
     chosen = decide(Observed(observation=observation), memory, config()).chosen
     assert isinstance(chosen, Wait)
-    assert chosen.reason.startswith("i-m1 and i-m2 belong to two clusters of etcd")
+    assert chosen.reason.startswith("i-m1 and i-m2 belong to two etcd clusters")
     assert (len(memory.last_members), memory.members_read) == (3, None)
 
 

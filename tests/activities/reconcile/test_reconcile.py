@@ -13,8 +13,8 @@ from activities.machine.lookup import cluster_tags
 from activities.observation.cluster import observe
 from activities.reconcile.status import StatusTask, write_status
 from tests.activities.conftest import Run
-from tests.activities.masters.test_steps import REPORT, indexed
 from tests.activities.scripted import ScriptedCloud, budget_item, node_item, pod_item, pool_item
+from tests.activities.step_helpers import REPORT, indexed
 from tests.world.planes import plane
 from tests.world.stocked import stock
 from wdrip import names
@@ -212,7 +212,7 @@ def test_what_still_ends_with_an_earlier_definition_was_deleted_by_nobody(
     assert found.objects.definitions[NODE_POOL_CRD] == ""
     assert [each.name for each in found.terminating_pools] == ["p"]
     assert found.observation.node_pools is not None
-    assert "is still being deleted with the earlier definition" in describe_crd_problem(
+    assert "the deletion of the earlier CRD is still removing" in describe_crd_problem(
         plane(found.observation), found.observation.node_pools[0]
     )
 

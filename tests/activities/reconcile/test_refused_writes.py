@@ -5,7 +5,7 @@ from functools import partial
 
 import pytest
 
-from activities.healing.crds import _make_objects
+from activities.healing.crds import _recreate_objects
 from activities.reconcile.access import CloudAccess
 from activities.reconcile.reconcile import reconcile
 from activities.reconcile.tasks import PassTask
@@ -127,7 +127,7 @@ def test_refused_master_set_does_not_stop_the_pools_from_being_recreated():
     fail(api, "create_if_missing", DOWN, times=1)
 
     with pytest.raises(PermanentError, match='"guard"'):
-        _make_objects(api, stored)
+        _recreate_objects(api, stored)
 
     assert list(api.pools) == ["p"]
 

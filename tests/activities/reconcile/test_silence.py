@@ -15,8 +15,8 @@ from activities.machine import etcd_members as membership
 from activities.machine.etcd_members import MasterReports, query_masters
 from activities.machine.run_command import DELIVERY_TIMEOUT, run_operation
 from tests.activities.conftest import Run
-from tests.activities.masters.test_steps import REPORT, indexed, tags, task
 from tests.activities.scripted import ScriptedCloud
+from tests.activities.step_helpers import REPORT, indexed, tags, task
 from tests.world.cloud import MemoryCloud, answer
 from tests.world.stocked import stock
 from wdrip import names
@@ -124,7 +124,7 @@ def test_a_machine_that_runs_again_was_rebooted_whether_it_answers_or_not(
     (attempt,) = run(MachineSteps(scripted.clients()).reboot, step).attempts
     assert scripted.machines.rebooted == ["i-m1"]
     assert attempt.outcome is Outcome.DONE
-    assert ("does not answer" in attempt.detail) is dead
+    assert ("is not responding" in attempt.detail) is dead
 
 
 # Looking.

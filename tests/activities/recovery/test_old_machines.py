@@ -8,9 +8,9 @@ from activities.recovery.old_machines import OldMachines
 from activities.store.records import read_record
 from activities.tasks import RecoverTask, RetireTask
 from tests.activities.kept import kept
-from tests.activities.masters.test_steps import REPORT
 from tests.activities.recovery.recoveries import ATTEMPT, Recovery
 from tests.activities.recovery.test_preflight import SICK
+from tests.activities.step_helpers import REPORT
 from wdrip import names
 from wdrip.clients.oss import ObjectContent
 from wdrip.errors import PermanentError, QuorumBackError, TemporaryError

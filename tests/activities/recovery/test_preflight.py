@@ -5,8 +5,8 @@ from typing import Any
 import pytest
 
 from activities.recovery.preflight import RecoveryPreflight
-from tests.activities.masters.test_steps import REPORT
 from tests.activities.recovery.recoveries import ATTEMPT, Recovery
+from tests.activities.step_helpers import REPORT
 from wdrip import names
 from wdrip.clients.errors import ThrottledError
 from wdrip.errors import QuorumBackError, TemporaryError

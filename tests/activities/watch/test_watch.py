@@ -24,9 +24,9 @@ from activities.watch import liveness as pulse
 from activities.watch import streams as following
 from activities.watch import watch
 from activities.watch.watch import API_DOWN, Watch
-from tests.activities.masters.test_steps import indexed
 from tests.activities.recovery.recoveries import secrets_of
 from tests.activities.scripted import pod_item
+from tests.activities.step_helpers import indexed
 from tests.world.api_server import StubApiServer, filled, master_set, node, node_pool
 from tests.world.cloud import MemoryCloud
 from wdrip import names

@@ -16,7 +16,7 @@ ROWS = [
         "LaunchMaster",
         "cn-hangzhou-k, cn-hangzhou-k",
         "done",
-        "masters: 1 exist, 3 wanted; " * 6,
+        "scaling up: 1 master, 3 desired; " * 6,
     ),
 ]
 

@@ -13,7 +13,7 @@ from wdrip.errors import PermanentError, TemporaryError
 from wdrip.models.observation.cluster import MachineState, NodeState
 from wdrip.models.reconcile.members import EtcdMember, Health
 from wdrip.planning.etcd.quorum import choose_report
-from wdrip.planning.machine_guards import LookupResult
+from wdrip.planning.machine_inventory import LookupResult
 
 
 class Word(StrEnum):
@@ -129,7 +129,7 @@ class HostileCluster(SimulatedCluster):
         wanted = set(instance_ids)
         if self.is_silent(Source.IDS) and wanted:
             return LookupResult(
-                silent=dict.fromkeys(wanted, "Throttling: DescribeInstances by id was refused")
+                failed=dict.fromkeys(wanted, "Throttling: DescribeInstances by id was refused")
             )
         if Source.IDS in self.frozen:
             then = cast(LookupResult, self.frozen[Source.IDS])

@@ -21,10 +21,10 @@ from wdrip.planning.healing.remediation import (
     UNHEALTHY_AFTER,
     next_remediation,
 )
-from wdrip.planning.healing.retries import JOIN_GRACE, LONGEST_PAUSE, MAX_TRIES, RECENT
+from wdrip.planning.healing.retries import JOIN_GRACE, MAX_PAUSE, MAX_TRIES, RECENT
 from wdrip.planning.machine_guards import guard_step
 from wdrip.planning.pools.machines import refused_join
-from wdrip.planning.topology import is_well
+from wdrip.planning.topology import is_node_healthy
 
 
 def heal_workers(plane: ControlPlane, gate: Gate = lambda decision: decision) -> Act | Wait | Settled:
@@ -129,7 +129,7 @@ class _Pool:
             return None
         if node is None:
             return self._bring_back_node(machine)
-        if is_well(node, self.plane.at):
+        if is_node_healthy(node, self.plane.at):
             return self._uncordon(machine, node)
         return self._heal(machine, node)
 
@@ -193,7 +193,7 @@ class _Pool:
         subject, at = machine.instance_id, self.plane.at
         remedy = next_remediation(self.plane.memory, subject, at)
         why = f"{node.name} is not Ready {self.plane.describe_remediations(subject)}".rstrip()
-        if not remedy.due(at):
+        if not remedy.is_due(at):
             return Wait(reason=f"{why}; next {remedy.step.value}", until=remedy.ready_at)
         braked = self._disruption(machine) or self.brake.unready(self.name)
         if braked and (remedy.step.traits.destructive or self._restarts_fail):
@@ -212,7 +212,7 @@ class _Pool:
         tried = [each for each in self.plane.memory.attempts if (each.group, each.step) == (group, restart)]
         latest = tried[-MAX_TRIES:]
         failed = len(latest) == MAX_TRIES and all(each.outcome is Outcome.FAILED for each in latest)
-        return failed and self.plane.at < latest[-1].finished + LONGEST_PAUSE
+        return failed and self.plane.at < latest[-1].finished + MAX_PAUSE
 
     def _disruption(self, machine: MachineState) -> str:
         """Why its zone is probably at fault; empty when it is not."""

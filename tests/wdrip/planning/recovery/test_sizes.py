@@ -68,7 +68,9 @@ def test_in_place_the_sizes_of_now_are_written(
 
 def test_a_pool_made_since_is_made_again_as_it_was() -> None:
     now = kept(1, pool("p", 1), pool("since", 2, labels={"team": "a"}))
-    assert planned(1, [pool("p", 1)], now).created == (StoredObject.of(pool("since", 2, labels={"team": "a"})),)
+    assert planned(1, [pool("p", 1)], now).created == (
+        StoredObject.of(pool("since", 2, labels={"team": "a"})),
+    )
 
 
 def test_the_bounds_of_autoscaling_are_a_size_too() -> None:
@@ -212,7 +214,7 @@ def test_a_pool_made_again_after_it_was_deleted_stays() -> None:
 def test_a_pool_that_was_being_deleted_when_its_kind_ended_does_not_come_back(
     machines: dict[str, int],
 ) -> None:
-    now = kept(1, pool("p", 2, going=True)).completed([StoredObject.of(pool("p", 2))])
+    now = kept(1, pool("p", 2, going=True)).with_terminating([StoredObject.of(pool("p", 2))])
     found = planned(1, [pool("p", 2)], now, machines)
     assert (found.deleted, found.changed) == (("p",), ())
     assert planned(1, [], now, machines) == SizeChanges()

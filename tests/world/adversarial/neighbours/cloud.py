@@ -166,7 +166,7 @@ class Ecs:
         if tags is not None:
             return list(map(self._instance, self._cluster._listed()))
         found = self._cluster._looked_up(ids)
-        for why in found.silent.values():
+        for why in found.failed.values():
             raise TemporaryError(why)
         return list(map(self._instance, found.found))
 

@@ -1,7 +1,7 @@
-"""The worker: carries out wdrip's workflows and activities.
+"""The Temporal worker, which runs wdrip's workflows and activities.
 
-`python worker.py` reads `~/.wdrip/config` and the environment, connects to Temporal and works until SIGTERM
-or SIGINT. Running activities may finish within the grace period; the next worker continues everything else.
+`python worker.py` reads `~/.wdrip/config` and the environment, connects to Temporal and runs until SIGTERM or
+SIGINT. Running activities get a grace period to finish; the next worker continues everything else.
 """
 
 import asyncio
@@ -98,7 +98,7 @@ WORKFLOWS: Sequence[type] = (
 )
 
 METRICS_ADDRESS = "WDRIP_METRICS_ADDRESS"
-"""Environment: `host:port` on which Prometheus may scrape; none: no metrics are served."""
+"""The environment variable with the `host:port` for Prometheus metrics. If unset, none are served."""
 
 SLOTS: Mapping[Queue, int] = {
     Queue.STEPS: 200,
@@ -108,66 +108,66 @@ SLOTS: Mapping[Queue, int] = {
 }
 """How many activities of each kind a worker runs at the same time.
 
-Each has a thread, made when it is first needed, and mostly waits for the cloud; a watch has none. A step
-takes two slots, since `watch_step` observes meanwhile."""
+Each has a thread, created on demand, and mostly waits for the cloud; watches need no threads. A step takes
+two slots, because `watch_step` runs beside it.
+"""
 
 CACHED_WORKFLOWS = 5000
-"""How many workflows a worker keeps in memory: of any other it reads the whole history for each task."""
+"""How many workflows a worker caches. For any other, it replays the whole history on each task."""
 
-_DELAYS = (1.0, 5.0, 10.0, 30.0, 60.0, 120.0, 300.0)
+_PASS_DELAY_BUCKETS = (1.0, 5.0, 10.0, 30.0, 60.0, 120.0, 300.0)
 """Buckets of the histogram of pass delays, in seconds."""
 
 GRACE = timedelta(seconds=20)
-"""How long running activities may go on after SIGTERM."""
-
+"""How long running activities may continue after SIGTERM."""
 
 _VERSION_SECONDS = (1, 60)
-"""Pauses between checks of the versions: without a current one, and with one."""
+"""The pause between version checks: until the deployment has a current version, and afterwards."""
 
 _log = logging.getLogger("wdrip.worker")
 
 
 def activities(clients: Clients) -> list[Callable[..., Any]]:
-    """Every activity of the worker, using these clients."""
-    owners = (
-        Validation(clients),
-        Index(clients),
-        Owners(clients),
-        Secrets(clients),
-        Infrastructure(clients),
-        Machines(clients),
-        CloudResources(clients),
-        BucketObjects(clients),
-        Bootstrap(clients),
-        Kubernetes(clients),
-        Addons(clients),
-        Manifests(clients),
-        Reconcile(clients),
-        Watch(clients),
-        MasterSets(clients),
-        Backups(clients),
-        Drills(clients),
-        Copies(clients),
-        BackupSchedules(clients),
-        BackupHealthChecks(clients),
-        MasterSteps(clients),
-        MachineSteps(clients),
-        PoolSteps(clients),
-        CrdSteps(clients),
-        RecoveryOffers(clients),
-        RecoveryIdentity(clients),
-        RecoveryMasters(clients),
-        RecoveryEndpoint(clients),
-        RecoveryAddons(clients),
-        RecoveryWorkers(clients),
-        RecoverySizes(clients),
-        RecoveryPreflight(clients),
-        OldMachines(clients),
+    """Return all of the worker's activities, bound to these clients."""
+    classes = (
+        Validation,
+        Index,
+        Owners,
+        Secrets,
+        Infrastructure,
+        Machines,
+        CloudResources,
+        BucketObjects,
+        Bootstrap,
+        Kubernetes,
+        Addons,
+        Manifests,
+        Reconcile,
+        Watch,
+        MasterSets,
+        Backups,
+        Drills,
+        Copies,
+        BackupSchedules,
+        BackupHealthChecks,
+        MasterSteps,
+        MachineSteps,
+        PoolSteps,
+        CrdSteps,
+        RecoveryOffers,
+        RecoveryIdentity,
+        RecoveryMasters,
+        RecoveryEndpoint,
+        RecoveryAddons,
+        RecoveryWorkers,
+        RecoverySizes,
+        RecoveryPreflight,
+        OldMachines,
     )
     return [
         method
-        for owner in owners
-        for method in (getattr(owner, name) for name in dir(owner) if not name.startswith("_"))
+        for instance in (activity_class(clients) for activity_class in classes)
+        for method in (getattr(instance, name) for name in dir(instance) if not name.startswith("_"))
         if hasattr(method, "__temporal_activity_definition")
     ]
 
@@ -183,17 +183,16 @@ async def running_workers(
     identity: str | None = None,
     workflow_runner: WorkflowRunner | None = None,
 ) -> AsyncIterator[None]:
-    """Workers for all of wdrip's workflows and for these activities, one for each kind of work.
+    """Run one SDK worker for each task queue, with all of wdrip's workflows and these activities.
 
-    Every queue takes every activity that can run there: a version may move one to another queue, and what is
-    under way goes on.
+    Every queue accepts every activity that can run on it, so that a version can move an activity to another
+    queue without stranding scheduled ones.
 
-    build: the version of wdrip's deployment that they belong to; empty: none. They get no tasks before that
-    version is the current or the ramping one.
+    build: their build id; empty for no versioning. They get tasks only while it is current or ramping.
     clients: see `ActivityInterceptor`.
-    identity: how Temporal lists them; None: as the client.
-    workflow_runner: None: without Temporal's sandbox. It finds code that is not deterministic, which tests do
-    with it; on each cluster it would cost 60 ms and 0.7 MB.
+    identity: their name in Temporal; None for the client's.
+    workflow_runner: None for no sandbox. Tests use the sandbox to find non-deterministic code; in production
+    it would cost 60 ms and 0.7 MB for each cluster.
     """
     shared: dict[str, Any] = {
         "interceptors": [ActivityInterceptor(clients)],
@@ -210,7 +209,7 @@ async def running_workers(
                 "max_concurrent_activities": slots,
             }
             if queue is Queue.WATCHES:
-                settings["activities"] = [each for each in activities if iscoroutinefunction(each)]
+                settings["activities"] = [method for method in activities if iscoroutinefunction(method)]
             else:
                 threads = ThreadPoolExecutor(slots, thread_name_prefix=queue or "steps")
                 settings |= {"activities": activities, "activity_executor": running.enter_context(threads)}
@@ -224,15 +223,14 @@ async def running_workers(
         try:
             yield
         finally:
-            # Together: each may take the whole grace period.
-            await asyncio.gather(*(each.shutdown() for each in workers))
+            # In parallel, because each may take the whole grace period.
+            await asyncio.gather(*(worker.shutdown() for worker in workers))
 
 
 def deployment_config(build: str) -> WorkerDeploymentConfig:
-    """The version of a worker: every worker of one build has the same, whatever queue it polls.
+    """Return the versioning settings that all workers of a build share.
 
-    A workflow stays on the version on which its run began. `workflows.cluster.new_run` describes how a
-    cluster's workflow moves to another one.
+    A run stays on the version on which it started. For how a cluster moves, see `workflows.cluster.new_run`.
     """
     return WorkerDeploymentConfig(
         WorkerDeploymentVersion(names.DEPLOYMENT, build),
@@ -242,7 +240,7 @@ def deployment_config(build: str) -> WorkerDeploymentConfig:
 
 
 async def _is_registered(client: Client, attribute: str) -> bool:
-    """Whether workflows may set it. A query shows that, also in Temporal Cloud, which has no operator
+    """True if the search attribute exists. A query also shows that in Temporal Cloud, which has no operator
     service."""
     try:
         await client.count_workflows(f"{attribute} = 'x'")
@@ -250,15 +248,15 @@ async def _is_registered(client: Client, attribute: str) -> bool:
         if error.status == RPCStatusCode.INVALID_ARGUMENT:
             return False
         raise PermanentError(
-            f"whether the namespace `{client.namespace}` has the search attribute {attribute} is not known: "
+            f"cannot check whether the namespace `{client.namespace}` has the search attribute {attribute}: "
             f"{error.message}"
         ) from error
     return True
 
 
 async def require_search_attributes(client: Client) -> None:
-    """Raise PermanentError with the command to run when the namespace lacks one of ours."""
-    missing = [each for each in names.SEARCH_ATTRIBUTES if not await _is_registered(client, each)]
+    """Raise PermanentError, with the command to run, if the namespace lacks a search attribute of wdrip."""
+    missing = [name for name in names.SEARCH_ATTRIBUTES if not await _is_registered(client, name)]
     if missing:
         flags = " ".join(f"--name {name} --type Keyword" for name in missing)
         raise PermanentError(
@@ -269,8 +267,8 @@ async def require_search_attributes(client: Client) -> None:
 
 
 async def connect(config: WdripConfig, environment: Mapping[str, str]) -> Client:
-    """The worker's Temporal client. Raises InvalidInput as `wdrip.clients.temporal.connection.connect`."""
-    more: dict[str, Any] = {
+    """Return the worker's Temporal client. Raises InvalidInput if the connection settings are wrong."""
+    options: dict[str, Any] = {
         "identity": names.worker_identity(os.getpid(), socket.gethostname(), __version__),
         "data_converter": pydantic_data_converter,
     }
@@ -279,46 +277,45 @@ async def connect(config: WdripConfig, environment: Mapping[str, str]) -> Client
         metrics = PrometheusConfig(
             bind_address=address,
             durations_as_seconds=True,
-            histogram_bucket_overrides={names.METRIC_PASSES_DELAY: _DELAYS},
+            histogram_bucket_overrides={names.METRIC_PASSES_DELAY: _PASS_DELAY_BUCKETS},
         )
-        more["runtime"] = Runtime(telemetry=TelemetryConfig(metrics=metrics))
-    return await temporal.connect(config, **more)
+        options["runtime"] = Runtime(telemetry=TelemetryConfig(metrics=metrics))
+    return await temporal.connect(config, **options)
 
 
 async def watch_versions(client: Client, build: str) -> None:
-    """Make this version the current one if there is none, and log what it may take and which versions lack
-    workers.
+    """Run `check_versions` forever, and log each new message.
 
-    Never returns. Clusters that depend on a version without a worker wait forever: every worker logs that.
+    Every worker logs the versions that have no worker, because their clusters would wait forever.
     """
-    said = set[str]()
+    logged = set[str]()
     while True:
         try:
-            found, problems = await check_versions(client, build)
+            decision, problems = await check_versions(client, build)
         except RPCError as error:
-            found = StartupDecision("", settled=False)
+            decision = StartupDecision("", settled=False)
             problems = [f"the versions of wdrip's workers cannot be read: {error.message}"]
-        if found.message and found.message not in said:
-            _log.info("%s", found.message)
-        for each in problems:
-            if each not in said:
-                _log.warning("%s", each)
-        said = {found.message, *problems}
-        await asyncio.sleep(_VERSION_SECONDS[found.settled])
+        if decision.message and decision.message not in logged:
+            _log.info("%s", decision.message)
+        for problem in problems:
+            if problem not in logged:
+                _log.warning("%s", problem)
+        logged = {decision.message, *problems}
+        await asyncio.sleep(_VERSION_SECONDS[decision.settled])
 
 
 async def check_versions(client: Client, build: str) -> tuple[StartupDecision, list[str]]:
-    """What a worker of this build may take, and which versions lack a worker; makes this version the current
-    one if there is none. Raises RPCError."""
+    """Make this build the current version if there is none. Return the build's role, and a warning for each
+    version that is in use but has no worker. Raises RPCError."""
     deployment, workers = await describe_deployment(client), await live_workers(client)
-    found = decide_startup(deployment, workers, build)
-    if found.make_current:
+    decision = decide_startup(deployment, workers, build)
+    if decision.make_current:
         await set_current_version(client, deployment, build)
     if deployment.version(build) is not None:
         await advertise_features(client, build, features.SUPPORTED)
     if not deployment.current:
-        return found, []
-    return found, describe_stranded(list_version_uses(deployment, workers, await open_workflows(client)))
+        return decision, []
+    return decision, describe_stranded(list_version_uses(deployment, workers, await open_workflows(client)))
 
 
 async def serve(config: WdripConfig, environment: Mapping[str, str]) -> None:
@@ -354,21 +351,20 @@ async def serve(config: WdripConfig, environment: Mapping[str, str]) -> None:
 
 
 def allow_many_clusters() -> None:
-    """Prepare this process for thousands of watches, each with four connections, and their workflows.
+    """Tune this process for thousands of workflows and watches, each watch with four connections.
 
-    The usual limit of 1,024 open files would end at 250 clusters. Of the 256 KiB that asyncio reserves for
-    each TLS connection, 32 hold what arrives at once. With Python's own thresholds, what one activity needs
-    would count as long-lived, and with 1,000 clusters everything would stand still for 1.3 s twice a minute
-    while all objects are examined.
+    The usual limit of 1,024 open files allows only 250 clusters. asyncio reserves 256 KiB for each TLS
+    connection, where 32 KiB is enough. With the default GC thresholds, an activity's objects reach the oldest
+    generation, and with 1,000 clusters a full collection stops everything for 1.3 s twice a minute.
     """
-    _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
+    _, hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (hard_limit, hard_limit))
     SSLProtocol.max_size = 2**15
     gc.set_threshold(50_000, 10, 10)
 
 
 def main() -> int:
-    """Exit code 0 after a requested stop, 1 when the worker cannot start or lacks its encryption key."""
+    """Return 0 after a requested stop, and 1 if the worker cannot start or lacks its encryption key."""
     logging.basicConfig(level=logging.INFO, format="%(asctime)s %(levelname)s %(name)s %(message)s")
     # The SDK logs every request and every expected 404, with keys of objects that are gone a second later.
     logging.getLogger("oss2").setLevel(logging.WARNING)

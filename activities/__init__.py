@@ -1,1 +1,1 @@
-"""Side effects of the workflows: one module per system touched, every activity idempotent."""
+"""Temporal activities: all side effects of the workflows. Every activity is idempotent."""

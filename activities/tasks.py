@@ -1,8 +1,8 @@
 """Inputs and results of activities: references and facts, never secrets.
 
-They are part of a workflow's history, so none grows with the cluster. A task about a kept cluster has its
-key, and the activity reads the record. Only the tasks of a create have the record itself: it is still small,
-and newer than the index.
+They are stored in the workflow's history, so none may grow with the cluster. A task for a managed cluster has
+its key, and the activity reads the record. Only the tasks of a create have the record itself, because it is
+still small, and newer than the index.
 """
 
 from pydantic import AwareDatetime, BaseModel, ConfigDict
@@ -29,26 +29,25 @@ class _Task(BaseModel):
 
 
 class ValidationResult(_Task):
-    """What the cloud-side checks found for an acceptable configuration."""
+    """The result of checking a valid configuration against the cloud."""
 
     asked: Versions
     actual: Versions
     package: str
     """Name of the software package that provides the requested versions."""
     software: PackageEntry | None = None
-    """That package."""
     notes: list[Text]
-    """What the person should know, e.g. that the provided version differs from the requested one."""
+    """Messages for the user, e.g. that the provided version differs from the requested one."""
 
 
 class OwnershipTask(_Task):
-    """Keep a cluster whose workflow is gone, or that another installation keeps."""
+    """Make a workflow the owner of a cluster."""
 
     cluster: ClusterKey
     run: str
-    """First run of the workflow that is to keep it."""
+    """The id of that workflow's first run."""
     take_over: bool = False
-    """Take it away from another installation."""
+    """Proceed even if another installation manages the cluster."""
 
 
 class SecretsTask(_Task):
@@ -56,7 +55,7 @@ class SecretsTask(_Task):
 
     record: ClusterRecord
     token_reference: str | None
-    """Bucket key of the sealed kubeadm token; none: one is made."""
+    """Bucket key of the encrypted kubeadm token. If None, a token is generated."""
 
 
 class TransitObject(_Task):
@@ -81,7 +80,7 @@ class StartedMachine(_Task):
 
 
 class BackendsTask(_Task):
-    """The machines behind the API server's load balancer: exactly these."""
+    """Make exactly these machines the backends of the API server's load balancer."""
 
     record: ClusterRecord
     stack_id: str
@@ -96,12 +95,12 @@ class NodeTask(_Task):
 
 
 class HandoverTask(NodeTask):
-    """Give a machine its secrets, encrypted to its own certificate."""
+    """Send a machine its secrets, encrypted with its own certificate."""
 
     certificate: str
     """PEM, from the machine."""
     secrets_key: str = ""
-    """Bucket key of the sealed bundle; empty: the cluster's own."""
+    """Bucket key of the encrypted secrets; empty for the cluster's own."""
 
 
 class InitTask(NodeTask):
@@ -109,15 +108,15 @@ class InitTask(NodeTask):
 
     outputs: InfrastructureOutputs
     restored: bool = False
-    """Not read; recorded histories have it."""
+    """Unused, but recorded histories contain it."""
 
 
 class ManifestsTask(_Task):
-    """Apply a person's manifests to a new cluster."""
+    """Apply the user's manifests to a new cluster."""
 
     record: ClusterRecord
     reference: str
-    """Bucket key of the sealed manifests."""
+    """Bucket key of the encrypted manifests."""
 
 
 class AddonsTask(_Task):
@@ -125,18 +124,18 @@ class AddonsTask(_Task):
 
     cluster: ClusterKey
     patience: float
-    """Seconds within which they may become healthy."""
+    """How many seconds to wait for them to become healthy."""
     network: Network | None = None
     """See `RecoverTask`."""
 
 
 class StepTask(_Task):
-    """Carry out the step of a decision."""
+    """Run the step that a pass decided on."""
 
     cluster: ClusterKey
     act: Act
     attempt_id: str
-    """Unique for each attempt, the same when Temporal repeats it; client tokens are derived from it."""
+    """Unique for each attempt, but the same when Temporal retries. Client tokens derive from it."""
 
 
 class StepResult(_Task):
@@ -150,12 +149,11 @@ class BackupTask(_Task):
 
     cluster: ClusterKey
     reason: Text
-    """Why now, in words."""
     attempt_id: str
-    """Unique for each attempt, the same when Temporal repeats it."""
+    """Unique for each attempt, but the same when Temporal retries."""
     from_survivor: bool = False
-    """Before a recovery: also without a quorum, then from the answering member with the highest revision, if
-    that is above the newest good backup's. Retention spares it for a while."""
+    """Used before a recovery. Without a quorum, back up the reachable member with the highest revision, if
+    that is above the latest good backup's. Retention spares such a backup for a while."""
 
 
 class CopyTask(_Task):
@@ -169,30 +167,29 @@ class OfferTask(_Task):
     """Plan a recovery."""
 
     cluster: ClusterKey
-    """Of the cluster whose infrastructure is used."""
+    """The cluster whose infrastructure is used."""
     request: RecoverRequest
     wanted_masters: int
     last_revision: int | None = None
-    """The highest that was ever seen of the cluster."""
+    """The highest etcd revision that was ever observed."""
     only_while_lost: bool = False
-    """A lost quorum is the only reason."""
+    """True if a lost quorum is the only reason for the recovery."""
 
 
 class SizesTask(_Task):
-    """Write the sizes that were last requested into a recovered cluster, before anything acts on the restored
-    ones.
+    """Write the last requested sizes to a recovered cluster, before anything acts on the restored ones.
 
-    They are those of the bucket's copy of MasterSet and NodePools.
+    They come from the bucket's copy of MasterSet and NodePools.
     """
 
     cluster: ClusterKey
     in_place: bool
     masters: int
-    """How many there were, in case the objects are unknown."""
+    """The number of masters to use if the bucket has no copy."""
 
 
 class RecoverTask(_Task):
-    """Carry out a recovery, or one stage of it."""
+    """Run a recovery, or one stage of it."""
 
     cluster: ClusterKey
     """The cluster whose infrastructure is used."""
@@ -202,40 +199,39 @@ class RecoverTask(_Task):
     machine: MachineRecord | None = None
     """The new first master, once there is one."""
     network: Network | None = None
-    """The restored cluster's, once its identity is staged: the record gets it when the recovery has ended."""
+    """The restored cluster's network, once its identity is staged. The record gets it after the recovery."""
 
     @property
     def backup(self) -> BackupEntry:
-        """What is restored."""
         return self.plan.backup
 
     @property
     def sizes(self) -> SizesTask:
-        """To write the target's sizes, as the bucket's copy of MasterSet and NodePools has them."""
+        """The task that writes the target cluster's sizes."""
         return SizesTask(cluster=self.cluster, in_place=self.plan.in_place, masters=self.plan.wanted_masters)
 
 
 class UnfinishedStages(_Task):
-    """Stages after a recovery's switch that the cluster refused; they are retried."""
+    """The stages after a recovery's switch that the cluster refused, and that are retried."""
 
     task: RecoverTask
     stages: tuple[Stage, ...]
 
 
 class RecoveryResult(_Task):
-    """The result of a recovery that has switched."""
+    """The result of a recovery that has switched the load balancer to the new master."""
 
     machine: MachineRecord
     network: Network | None
-    """The restored cluster's; None: as the record has it."""
+    """The restored cluster's network; None if it is the same as in the record."""
     old: tuple[str, ...]
-    """Instance ids of the machines that were set aside: stopped, with all their data."""
+    """Instance ids of the old machines, which are stopped and still have their data."""
     notes: tuple[Text, ...] = ()
-    """What a person should know, e.g. a worker that did not come back in time."""
+    """Messages for the user, e.g. that a worker node did not become Ready in time."""
     addons: AddonHealth | None = None
-    """The add-ons' health; None: it could not be checked."""
+    """None if the add-ons could not be checked."""
     unwritten: SizesTask | None = None
-    """Sizes that could not be written yet: nothing may act on the restored objects before they are."""
+    """Sizes that could not be written yet. Until they are, nothing may act on the restored objects."""
     unfinished: UnfinishedStages | None = None
 
 
@@ -243,65 +239,64 @@ Recovered = RecoveryResult  # released name
 
 
 class RetireTask(_Task):
-    """Delete the machines that a recovery has set aside."""
+    """Delete the old machines that a recovery has stopped."""
 
     cluster: ClusterKey
     instance_ids: tuple[str, ...]
     attempt_id: str
-    """Of that recovery."""
+    """That recovery's `RecoverTask.attempt_id`."""
 
 
 class VerifyTask(_Task):
-    """Restore a backup as a drill."""
+    """Run a drill: test that a backup can be restored."""
 
     cluster: ClusterKey
     date: str = ""
-    """Which backup; empty: the newest."""
+    """Identifies the backup; empty for the latest."""
 
 
 class ScaleTask(_Task):
-    """Write how many masters a cluster should have."""
+    """Set the MasterSet's replicas."""
 
     cluster: ClusterKey
     replicas: int
 
 
 class WatchTask(_Task):
-    """Wait until something changes that matters."""
+    """Wait for a change in the cluster that needs a pass."""
 
     cluster: ClusterKey
     seen: str = ""
-    """From the last `Change`; empty: that of the first read, so that only later changes count."""
+    """The last `Change.seen`. If empty, only changes after the first read count."""
     until: AwareDatetime | None = None
-    """Return by then at the latest; None: when the activity's time is up."""
+    """When to return at the latest; None for the activity's deadline."""
 
 
 class Change(_Task):
     """The result of a watch."""
 
     seen: str
-    """Digest of what matters, to be given to the next watch."""
+    """A digest of the watched state, for the next watch."""
     changed: bool = False
-    """Whether it differs from before; False when the time was up."""
+    """False if the time was up without a change."""
 
 
 class PolicyApprovalTask(_Task):
-    """Decide whether a lost quorum may be recovered now without a person's consent."""
+    """Decide whether the policy approves a recovery from a lost quorum now, without a user."""
 
     cluster: ClusterKey
     lost: QuorumLost
     since: AwareDatetime
     """When this loss was first observed."""
     plan: RecoveryPlan
-    """What is offered."""
     last_automatic: AwareDatetime | None = None
-    """When wdrip last recovered the cluster by itself."""
+    """When the policy last approved a recovery."""
 
 
 class PolicyApproval(_Task):
     """The policy's answer."""
 
     by: Text = ""
-    """The policy that consents, in words; empty: a person must consent."""
+    """Describes the policy that approves; empty if it does not."""
     wait: Wait | None = None
-    """The wait, when there is no consent."""
+    """What to wait for if the policy does not approve."""

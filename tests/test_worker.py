@@ -1,4 +1,4 @@
-"""The worker: a create and a delete by real workflows and real activities upon a cloud in memory."""
+"""The worker: a create and a delete by real workflows and real activities against an in-memory cloud."""
 
 import asyncio
 import base64
@@ -64,22 +64,22 @@ def cloud(tmp_path: Path) -> MemoryCloud:
 
 @pytest.fixture
 async def stage(cloud: MemoryCloud) -> AsyncIterator[Stage]:
-    """The worker as `python worker.py` builds it, upon that cloud."""
+    """The worker as `python worker.py` builds it, against that cloud."""
     async with temporal_server() as environment:
         stage, clients = Stage(environment.client), cloud.clients()
         async with running_workers(environment.client, activities(clients), BUILD, clients, stage.name):
-            await becomes_current(environment.client)
+            await wait_until_current(environment.client)
             yield stage
 
 
-async def becomes_current(client: Client) -> None:
+async def wait_until_current(client: Client) -> None:
     """Wait until the worker has made its version the current one, as it does in a fresh namespace."""
     async with asyncio.timeout(10):
         while not (await check_versions(client, BUILD))[0].settled:
             await asyncio.sleep(0.05)
 
 
-async def created(stage: Stage) -> ClusterRecord:
+async def create_cluster(stage: Stage) -> ClusterRecord:
     request = stage.request().model_copy(update={"token_reference": REFERENCE})
     await stage.create(request)
     await stage.until(Phase.RUNNING)
@@ -94,8 +94,8 @@ async def histories(stage: Stage, record: ClusterRecord) -> list[dict[str, Any]]
     return [event for each in found for event in json.loads(each.to_json())["events"]]
 
 
-async def test_a_create_and_a_delete_by_the_real_activities(stage: Stage, cloud: MemoryCloud) -> None:
-    record = await created(stage)
+async def test_create_and_delete_with_the_real_activities(stage: Stage, cloud: MemoryCloud) -> None:
+    record = await create_cluster(stage)
 
     entry = ClusterRecord.model_validate_json(cloud.oss.objects[f"wdrip/clusters/{stage.name}.json"])
     assert entry.phase is Phase.RUNNING
@@ -115,9 +115,7 @@ async def test_a_create_and_a_delete_by_the_real_activities(stage: Stage, cloud:
     assert not [key for key in cloud.oss.objects if stage.name in key]
 
 
-async def test_the_metrics_are_served_that_the_page_about_metrics_names(
-    cloud: MemoryCloud, tmp_path: Path
-) -> None:
+async def test_documented_metrics_are_served(cloud: MemoryCloud, tmp_path: Path) -> None:
     page = Path(__file__).parents[1] / "docs" / "metrics.md"
     named = set(re.findall(r"`((?:temporal|wdrip)_\w+)`", page.read_text(encoding="utf-8")))
     # A refused call and a backup are counted in tests/activities.
@@ -132,7 +130,7 @@ async def test_the_metrics_are_served_that_the_page_about_metrics_names(
         client = await connect(config(tmp_path, TEMPORAL_ADDRESS=target), {METRICS_ADDRESS: address})
         stage, clients = Stage(client), cloud.clients()
         async with running_workers(client, activities(clients), clients=clients, task_queue=stage.name):
-            await created(stage)
+            await create_cluster(stage)
             async with ClientSession() as session, asyncio.timeout(60):
                 while True:
                     async with session.get(f"http://{address}/metrics") as answer:
@@ -142,19 +140,19 @@ async def test_the_metrics_are_served_that_the_page_about_metrics_names(
                     await asyncio.sleep(0.2)
 
 
-async def test_no_history_tells_a_secret(stage: Stage, cloud: MemoryCloud) -> None:
-    record = await created(stage)
-    told = "\n".join(texts(await histories(stage, record)))
+async def test_no_history_contains_a_secret(stage: Stage, cloud: MemoryCloud) -> None:
+    record = await create_cluster(stage)
+    recorded = "\n".join(texts(await histories(stage, record)))
 
-    assert "ecs.c6.xlarge" in told, "payloads are not being read"
+    assert "ecs.c6.xlarge" in recorded, "payloads are not being read"
     for secret in (TOKEN, TOKEN.partition(".")[2], "PRIVATE KEY", "the-access-key-secret", "Expires="):
-        assert secret not in told
+        assert secret not in recorded
     commands = "\n".join(content for _, _, content in cloud.machines.commands)
     assert TOKEN not in commands
     assert "PRIVATE KEY" not in commands
 
 
-async def test_the_log_of_a_failed_create_lies_where_its_reason_says(
+async def test_failed_create_points_to_its_stored_log(
     stage: Stage, cloud: MemoryCloud, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     result = cloud.machines.command_result
@@ -231,7 +229,7 @@ async def worker_process(tmp_path: Path, address: str, build: str = "") -> async
     )
 
 
-async def test_the_process_says_when_it_is_ready_stays_small_and_stops_when_told(tmp_path: Path) -> None:
+async def test_process_logs_readiness_stays_small_and_stops_on_sigterm(tmp_path: Path) -> None:
     async with temporal_server() as environment:
         address = environment.client.service_client.config.target_host
         process = await worker_process(tmp_path, address)
@@ -248,48 +246,48 @@ async def test_the_process_says_when_it_is_ready_stays_small_and_stops_when_told
     assert await process.wait() == 0
 
 
-async def test_a_first_worker_takes_tasks_and_one_of_another_build_waits_each_with_one_line(
+async def test_first_worker_becomes_current_and_one_of_another_build_waits(
     tmp_path: Path,
 ) -> None:
     async with temporal_server() as environment:
         address = environment.client.service_client.config.target_host
-        said = list[list[str]]()
+        logged = list[list[str]]()
         for build in ("", "0.9.9-next"):
             process = await worker_process(tmp_path, address, build)
             assert process.stderr
             lines = [(await process.stderr.readline()).decode() for _ in range(2)]
             process.terminate()
-            said.append([*lines, *(await process.stderr.read()).decode().splitlines()])
+            logged.append([*lines, *(await process.stderr.read()).decode().splitlines()])
         deployment = await describe_deployment(environment.client)
 
-    first, second = said
+    first, second = logged
     assert deployment.current == build_id({})
     assert f"version {deployment.current} is now the current version: there was none" in first[1]
     assert f"version 0.9.9-next takes no new tasks: {deployment.current} is current" in second[1]
-    for lines in said:
+    for lines in logged:
         assert len([each for each in lines if " version " in each]) == 1
 
 
-async def test_a_build_id_that_cannot_be_is_refused_in_a_line(tmp_path: Path) -> None:
+async def test_invalid_build_id_is_rejected_without_a_traceback(tmp_path: Path) -> None:
     async with temporal_server() as environment:
         process = await worker_process(
             tmp_path, environment.client.service_client.config.target_host, "of mine"
         )
         assert process.stderr
-        said = (await process.stderr.read()).decode()
+        logged = (await process.stderr.read()).decode()
     assert await process.wait() == 1
-    assert "WDRIP_BUILD_ID: `of mine` is not a valid build id" in said
-    assert "Traceback" not in said
+    assert "WDRIP_BUILD_ID: `of mine` is not a valid build id" in logged
+    assert "Traceback" not in logged
 
 
-async def test_the_process_says_in_a_line_that_no_server_answers(tmp_path: Path) -> None:
+async def test_unreachable_server_is_reported_without_a_traceback(tmp_path: Path) -> None:
     process = await worker_process(tmp_path, "127.0.0.1:1")
     assert process.stderr
-    said = (await process.stderr.read()).decode()
+    logged = (await process.stderr.read()).decode()
 
     assert await process.wait() == 1
-    assert "no Temporal server answers at 127.0.0.1:1" in said
-    assert "Traceback" not in said
+    assert "no Temporal server answers at 127.0.0.1:1" in logged
+    assert "Traceback" not in logged
 
 
 async def test_a_namespace_without_search_attributes_is_refused_with_the_command_to_run() -> None:
@@ -315,7 +313,7 @@ async def test_a_namespace_with_search_attributes_is_accepted_without_an_operato
         await require_search_attributes(Cloud(client.service_client, namespace=client.namespace))
 
 
-def test_the_simulated_activities_are_those_of_the_worker(cloud: MemoryCloud) -> None:
+def test_simulated_activities_match_the_workers(cloud: MemoryCloud) -> None:
     def signatures(methods: list[Any]) -> dict[str, tuple[Any, Any]]:
         definitions = [activity._Definition.must_from_callable(method) for method in methods]
         return {str(each.name): (each.arg_types, each.ret_type) for each in definitions}
@@ -324,7 +322,7 @@ def test_the_simulated_activities_are_those_of_the_worker(cloud: MemoryCloud) ->
     assert signatures(SimulatedActivities(World()).all_of()) == real
 
 
-def test_every_activity_reads_each_of_its_arguments_by_type(cloud: MemoryCloud) -> None:
+def test_every_activity_argument_has_a_type(cloud: MemoryCloud) -> None:
     methods = activities(cloud.clients())
     definitions = [activity._Definition.must_from_callable(method) for method in methods]
     untyped = [

@@ -1,4 +1,4 @@
-"""What a cluster's admission rules refuse, found out by dry runs."""
+"""Uses dry runs to find out what a cluster's admission rules refuse."""
 
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
@@ -21,12 +21,12 @@ from wdrip.planning.recovery.admission import (
 _PROBE = "wdrip-dry-run"
 _WEBHOOK_KINDS = ("mutatingwebhookconfiguration", "validatingwebhookconfiguration")
 _MAX_SERVICES = 20
-"""Webhook Services whose pods are tried, all at once."""
+"""How many webhook Services and namespaces are probed. All probes run in parallel."""
 
 
 @contextmanager
 def fail_on_refusal() -> Iterator[None]:
-    """Fail the activity when a webhook cannot be called. Temporal would retry it until the deadline, and
+    """Fail the activity if a webhook is unreachable. Otherwise Temporal would retry until the deadline, and
     delay the steps that bring the webhook back."""
     try:
         yield
@@ -37,17 +37,19 @@ def fail_on_refusal() -> Iterator[None]:
 
 
 def find_blocking_rule(api: ClusterApi) -> AddonHealth | None:
-    """A rule that refuses every new Node, a webhook's own pods or those of kube-system, if there is one.
+    """Find a rule that refuses every new Node, a webhook's own pods or the pods of kube-system.
 
-    Raises what the client raises when the rules cannot be listed.
+    Raises the client's error if the rules cannot be listed.
     """
     webhooks = [
         hook for kind in _WEBHOOK_KINDS for hook in list_webhooks(kind, api.list_admission_rules(f"{kind}s"))
     ]
     if not webhooks and not api.list_admission_rules("validatingadmissionpolicybindings"):
         return None
-    served = {(hook.namespace, hook.service): hook for hook in webhooks if hook.fails_closed and hook.service}
-    # With a real Node's labels, and a provider id, which a rule may require.
+    by_service = {
+        (hook.namespace, hook.service): hook for hook in webhooks if hook.fails_closed and hook.service
+    }
+    # Use a real Node's labels, and a provider id, which a rule may require.
     real = next(iter(api.list_node_summaries()), {}).get("metadata", {})
     node = {
         "apiVersion": "v1",
@@ -56,24 +58,24 @@ def find_blocking_rule(api: ClusterApi) -> AddonHealth | None:
         "spec": {"providerID": _PROBE},
     }
     csi_node = {**node, "apiVersion": "storage.k8s.io/v1", "kind": "CSINode", "spec": {"drivers": []}}
-    # Until another pod network's pods run, the API server reaches no webhook.
-    essential = {SYSTEM} if api.manages_pod_network else {SYSTEM, *_host_network_namespaces(api)}
+    # The API server reaches no webhook until the pods of the user's own pod network are running.
+    essential = {SYSTEM} if api.manages_pod_network else {SYSTEM, *_list_host_network_namespaces(api)}
     probes = [
         partial(_probe, api, BlockedKind.NODE, NODES, node),
         partial(_probe, api, BlockedKind.CSI_NODE, "/apis/storage.k8s.io/v1/csinodes", csi_node),
         *(partial(_probe_pod, api, namespace, {}) for namespace in sorted(essential)[:_MAX_SERVICES]),
-        *(partial(_probe_own_pod, api, hook) for hook in list(served.values())[:_MAX_SERVICES]),
+        *(partial(_probe_own_pod, api, hook) for hook in list(by_service.values())[:_MAX_SERVICES]),
     ]
     return find_worst_blockage(webhooks, filter(None, run_parallel(probes, len(probes))), essential)
 
 
 def would_refuse_pods(api: ClusterApi, daemon_set: str) -> bool:
-    """Whether a pod of that DaemonSet of kube-system that is deleted now might not come back."""
-    path, pod = _pod(SYSTEM, {})
+    """True if a pod of that DaemonSet in kube-system might not be recreated if it were deleted now."""
+    path, pod = _make_pod(SYSTEM, {})
     try:
-        if found := api.system_object("daemonsets", daemon_set):
+        if manifest := api.system_object("daemonsets", daemon_set):
             # A rule may admit a harmless pod, and refuse a privileged one.
-            template = found["spec"]["template"]
+            template = manifest["spec"]["template"]
             pod |= {"metadata": {**template.get("metadata", {}), "name": _PROBE}, "spec": template["spec"]}
         api.dry_run_create(path, pod)
     except WdripError:
@@ -81,12 +83,11 @@ def would_refuse_pods(api: ClusterApi, daemon_set: str) -> bool:
     return False
 
 
-def _host_network_namespaces(api: ClusterApi) -> set[str]:
-    sets = api.list_daemon_sets()
+def _list_host_network_namespaces(api: ClusterApi) -> set[str]:
     return {
-        found["metadata"]["namespace"]
-        for found in sets
-        if found["spec"]["template"]["spec"].get("hostNetwork")
+        daemon_set["metadata"]["namespace"]
+        for daemon_set in api.list_daemon_sets()
+        if daemon_set["spec"]["template"]["spec"].get("hostNetwork")
     }
 
 
@@ -97,7 +98,7 @@ def _probe_own_pod(api: ClusterApi, webhook: Webhook) -> RefusedDryRun | None:
 
 
 def _probe_pod(api: ClusterApi, namespace: str, labels: Mapping[str, str]) -> RefusedDryRun | None:
-    return _probe(api, BlockedKind.POD, *_pod(namespace, labels), namespace)
+    return _probe(api, BlockedKind.POD, *_make_pod(namespace, labels), namespace)
 
 
 def _probe(
@@ -111,8 +112,8 @@ def _probe(
     return None
 
 
-def _pod(namespace: str, labels: Mapping[str, str]) -> tuple[str, Json]:
-    """Path and manifest of a pod that Pod Security admits at every level: that comes before the webhooks."""
+def _make_pod(namespace: str, labels: Mapping[str, str]) -> tuple[str, Json]:
+    """Return path and manifest of a pod that passes Pod Security, which is checked before the webhooks."""
     restricted = {
         "allowPrivilegeEscalation": False,
         "runAsNonRoot": True,

@@ -14,7 +14,7 @@ from wdrip.models.cluster.record import ClusterRecord
 
 @contextmanager
 def cluster_api(clients: Clients, record: ClusterRecord) -> Iterator[ClusterApi]:
-    """The API of the cluster, as its administrator."""
+    """Open a session with the cluster's API server, as its administrator."""
     with clients.cluster(
         names.api_server(record.endpoints.public), read_session_bundle(clients, record)
     ) as api:

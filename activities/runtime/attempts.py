@@ -1,4 +1,4 @@
-"""What is remembered of a step that was carried out."""
+"""Builds the `Attempt`s that a step returns for the next pass to consider."""
 
 from collections.abc import Callable
 
@@ -13,16 +13,16 @@ from wdrip.models.reconcile.memory import Attempt, Outcome
 
 
 def run_attempt(task: StepCall, work: Callable[[], str | None]) -> StepResult:
-    """Do `work` and return the attempt; the result of `work` is the attempt's detail.
+    """Call `work` and return the attempt. What `work` returns becomes the attempt's detail.
 
-    A PermanentError is an outcome that the next decision considers. So is a refusal by a webhook that cannot
-    be called: all other work would wait while Temporal retries it. Anything else is raised.
+    A PermanentError becomes a failed attempt. So does the error of an unreachable webhook, because all other
+    work would wait while Temporal retried it. Any other error is raised.
     """
     return StepResult(attempts=(run_attempt_on(task, task.act.target.subject, work),))
 
 
 def run_attempt_on(task: StepCall, subject: str, work: Callable[[], str | None]) -> Attempt:
-    """The same for one of a step's subjects."""
+    """Like `run_attempt`, for one of the step's subjects."""
     try:
         detail = work() or ""
     except WdripError as error:
@@ -45,12 +45,12 @@ def make_attempt(
     over_quota: bool = False,
     only_in: str = "",
 ) -> Attempt:
-    """An attempt at this step that ends now; subject and group are the act's own unless given."""
+    """Return an attempt that ends now. Its subject and group default to the step's."""
     return Attempt(
         subject=task.act.target.subject if subject is None else subject,
         group=task.act.group if group is None else group,
         step=task.act.step,
-        # When it was first scheduled: the same for all subjects and all repetitions by Temporal.
+        # The first scheduling time is the same for all subjects and all retries.
         started=activity.info().scheduled_time,
         finished=clock.now(),
         outcome=outcome,

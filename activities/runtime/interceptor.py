@@ -1,5 +1,4 @@
-"""What every activity shares: heartbeats while it runs, and failures translated to wdrip's two error
-types."""
+"""The interceptor of every activity: it sends heartbeats, and translates errors for Temporal."""
 
 import asyncio
 import logging
@@ -50,13 +49,12 @@ from wdrip.models.cluster.record import ClusterKey, ClusterRecord
 
 _log = logging.getLogger(__name__)
 
-_ANSWER = ApplicationErrorCategory.BENIGN
+_BENIGN = ApplicationErrorCategory.BENIGN
 
-BEATS = 5
-"""How many heartbeats a running activity sends in its heartbeat timeout."""
+HEARTBEATS_PER_TIMEOUT = 5
+"""How many heartbeats an activity sends within its heartbeat timeout."""
 
-
-_KINDS = {
+_FAILURE_TYPES = {
     QuorumBackError: QUORUM_BACK,
     RecordGoneError: RECORD_GONE,
     TakenOverError: TAKEN_OVER,
@@ -66,11 +64,11 @@ _KINDS = {
 
 
 class ActivityInterceptor(Interceptor):
-    """Gives every activity of a worker heartbeats, a place for the logs of what fails on machines, and the
-    translation of its errors."""
+    """Adds heartbeats, clock correction, a destination for machine logs and error translation to
+    activities."""
 
     def __init__(self, clients: Clients | None = None) -> None:
-        """clients: with them logs are kept in the bucket of the activity's cluster."""
+        """With `clients`, the logs of failures on machines are stored in the cluster's bucket."""
         self._clients = clients
 
     def intercept_activity(self, next: ActivityInboundInterceptor) -> ActivityInboundInterceptor:  # noqa: A002
@@ -83,47 +81,46 @@ class _Inbound(ActivityInboundInterceptor):
         self._clients = clients
 
     def init(self, outbound: ActivityOutboundInterceptor) -> None:
-        self._outbound = _RememberingOutbound(outbound)
+        self._outbound = _HeartbeatRepeater(outbound)
         super().init(self._outbound)
 
     async def execute_activity(self, input: ExecuteActivityInput) -> Any:  # noqa: A002
-        clock.synchronize(activity.info().started_time)
-        beating = asyncio.create_task(self._beat())
+        info = activity.info()
+        clock.synchronize(info.started_time)
+        heartbeats = asyncio.create_task(self._send_heartbeats())
         try:
-            with log_destination(self._clients, _cluster_of(input.args)):
+            with log_destination(self._clients, _find_cluster(input.args)):
                 result = await super().execute_activity(input)
         except WdripError as error:
             failure = translate(error)
-            about = activity.info()
-            _log.warning("%s of %s failed: %s", about.activity_type, about.workflow_id, failure.message)
-            # Temporal would write a cause into the history, with all of its text.
+            _log.warning("%s of %s failed: %s", info.activity_type, info.workflow_id, failure.message)
+            # Drop the cause: Temporal would write all of its text to the history.
             raise failure from None
         except TemporalError:
             raise
         except Exception as error:  # noqa: BLE001 - whatever it is, its text must not grow the history
-            about = activity.info()
-            _log.exception("%s of %s failed unexpectedly", about.activity_type, about.workflow_id)
-            raise unexpected(error) from None
+            _log.exception("%s of %s failed unexpectedly", info.activity_type, info.workflow_id)
+            raise _translate_unexpected(error) from None
         finally:
-            beating.cancel()
-        # What finishes after the cancellation request counts as cancelled: the workflow is already undoing.
+            heartbeats.cancel()
+        # A result after a cancellation counts as cancelled, because the workflow is already rolling back.
         if activity.is_cancelled():
             raise CancelledError("cancelled while it ran")
         return result
 
-    async def _beat(self) -> None:
+    async def _send_heartbeats(self) -> None:
         """Repeat the last heartbeat, so that a worker's death is noticed within the heartbeat timeout."""
         timeout = activity.info().heartbeat_timeout
         if timeout is None:
             return
         while True:
-            await asyncio.sleep(timeout.total_seconds() / BEATS)
+            await asyncio.sleep(timeout.total_seconds() / HEARTBEATS_PER_TIMEOUT)
             self._outbound.repeat()
 
 
-class _RememberingOutbound(ActivityOutboundInterceptor):
-    """Keeps the last heartbeat details, also of the try before: a heartbeat without details would erase what
-    the Web UI shows, and what tells the next try that the step has begun."""
+class _HeartbeatRepeater(ActivityOutboundInterceptor):
+    """Repeats the last heartbeat details, even those of the previous attempt. An empty heartbeat would erase
+    what the Web UI shows, and what tells a retry that the step has begun."""
 
     def __init__(self, next: ActivityOutboundInterceptor) -> None:  # noqa: A002
         super().__init__(next)
@@ -137,41 +134,40 @@ class _RememberingOutbound(ActivityOutboundInterceptor):
         super().heartbeat(*(self._details or activity.info().heartbeat_details))
 
 
-def _cluster_of(arguments: Sequence[Any]) -> ClusterKey | None:
-    """The cluster that an activity works on, by its arguments; None when they name none."""
-    for each in arguments:
-        for named in (each, getattr(each, "record", None), getattr(each, "cluster", None)):
-            if isinstance(named, ClusterRecord):
-                return named.key
-            if isinstance(named, ClusterKey):
-                return named
+def _find_cluster(arguments: Sequence[Any]) -> ClusterKey | None:
+    """Return the cluster that an activity's arguments refer to, if any."""
+    for argument in arguments:
+        for candidate in (argument, getattr(argument, "record", None), getattr(argument, "cluster", None)):
+            if isinstance(candidate, ClusterRecord):
+                return candidate.key
+            if isinstance(candidate, ClusterKey):
+                return candidate
     return None
 
 
 def translate(error: WdripError) -> ApplicationError:
-    """The failure that Temporal should see for `error`; histories last, so its text is bounded as well.
+    """Convert an error to the failure that Temporal records, with a message of limited length.
 
-    Each is an answer, not a fault of the worker (BENIGN): the SDK writes no traceback into the worker's log.
+    The category BENIGN stops the SDK from logging a traceback: these errors are not faults of the worker.
     """
-    words = truncate(str(error))
+    message = truncate(str(error))
     if isinstance(error, InvalidInput):
         return ApplicationError(
-            words,
+            message,
             *map(truncate, (error.field, error.problem, error.remedy)),
             type=INVALID_INPUT,
             non_retryable=True,
-            category=_ANSWER,
+            category=_BENIGN,
         )
     if isinstance(error, PermanentError):
-        kind = _KINDS.get(type(error), PERMANENT)
-        return ApplicationError(words, type=kind, non_retryable=True, category=_ANSWER)
+        kind = _FAILURE_TYPES.get(type(error), PERMANENT)
+        return ApplicationError(message, type=kind, non_retryable=True, category=_BENIGN)
     after = error.retry_after if isinstance(error, TemporaryError) else None
     delay = None if after is None else timedelta(seconds=after)
-    return ApplicationError(words, type=TEMPORARY, next_retry_delay=delay, category=_ANSWER)
+    return ApplicationError(message, type=TEMPORARY, next_retry_delay=delay, category=_BENIGN)
 
 
-def unexpected(error: Exception) -> ApplicationError:
-    """The failure that Temporal should see for an error that wdrip does not know: it is retried, and its
-    traceback is in the worker's log only."""
+def _translate_unexpected(error: Exception) -> ApplicationError:
+    """Convert any other exception to a retryable failure. Only the worker's log has its traceback."""
     kind = type(error).__name__
-    return ApplicationError(truncate(f"{kind}: {error}"), type=kind, category=_ANSWER)
+    return ApplicationError(truncate(f"{kind}: {error}"), type=kind, category=_BENIGN)

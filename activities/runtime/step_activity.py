@@ -1,4 +1,4 @@
-"""How the steps of a decision become activities: they get a cluster's key and read its record themselves."""
+"""The decorator that turns a step's method into an activity, which reads the cluster's record first."""
 
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -17,50 +17,49 @@ from wdrip.models.reconcile.decision import Act
 
 @dataclass(frozen=True)
 class StepCall:
-    """One step to be carried out."""
+    """The argument of a step's method: its `StepTask`, with the cluster's record."""
 
     cluster: ClusterKey
     record: ClusterRecord
     act: Act
     attempt_id: str
-    """See `StepTask`."""
 
 
 MAX_DECISION_AGE = timedelta(minutes=2)
-"""How old the observation may be on which something is destroyed."""
+"""A destructive step does not start on an observation older than this."""
 
 
-class _Owner(Protocol):
+class _HasClients(Protocol):
     @property
     def _clients(self) -> Clients: ...
 
 
-Owner = TypeVar("Owner", bound=_Owner)
+Owner = TypeVar("Owner", bound=_HasClients)
 
 
 def step_activity(
     name: str,
 ) -> Callable[[Callable[[Owner, StepCall], StepResult]], Callable[[Owner, StepTask], StepResult]]:
-    """Make a method an activity of that name, which takes a `StepTask`."""
+    """Register a method as the activity `name`, whose input is a `StepTask`."""
 
-    def decorated(method: Callable[[Owner, StepCall], StepResult]) -> Callable[[Owner, StepTask], StepResult]:
-        def carried_out(self: Owner, task: StepTask) -> StepResult:
+    def decorate(method: Callable[[Owner, StepCall], StepResult]) -> Callable[[Owner, StepTask], StepResult]:
+        def run(self: Owner, task: StepTask) -> StepResult:
             if task.act.step.traits.destructive:
                 _require_recent_decision()
             record = read_record(self._clients, task.cluster, fresh=task.act.step.traits.needs_bucket)
             return method(self, StepCall(task.cluster, record, task.act, task.attempt_id))
 
-        carried_out.__doc__ = method.__doc__
-        # Temporal takes an annotated `self` for an argument, and then reads no argument by its type.
-        del carried_out.__annotations__["self"]
-        return activity.defn(name=name, no_thread_cancel_exception=True)(carried_out)
+        run.__doc__ = method.__doc__
+        # Temporal would count an annotated `self` as an argument, and then ignore the argument types.
+        del run.__annotations__["self"]
+        return activity.defn(name=name, no_thread_cancel_exception=True)(run)
 
-    return decorated
+    return decorate
 
 
 def _require_recent_decision() -> None:
-    """Raise OutdatedError when the running step has not begun and the pass that decided on it was long ago:
-    workers or the cloud were down, and what justified it may be over. StalledError: when it was tried."""
+    """Raise an error if the step has not begun and its decision is stale. Workers or the cloud were down
+    meanwhile, so its reason may no longer hold: StalledError after failed attempts, else OutdatedError."""
     info = activity.info()
     age = info.started_time - info.scheduled_time
     if age <= MAX_DECISION_AGE or info.heartbeat_details:

@@ -1,4 +1,4 @@
-"""Where a backup is read from."""
+"""Chooses the bucket that a backup is read from."""
 
 from functools import partial
 
@@ -9,5 +9,5 @@ from wdrip.models.backup.index import BackupEntry
 
 
 def find_backup_bucket(clients: Clients, provider: str, entry: BackupEntry) -> Bucket:
-    """The provider's bucket, or that of the second copy when the first has lost the backup."""
+    """Return the provider's bucket or, if the backup is missing there, the bucket of its second copy."""
     return select_source_bucket(entry, clients.bucket(provider), partial(clients.second_bucket, provider))

@@ -1,5 +1,4 @@
-"""Small documents of the bucket that every pass reads; the worker keeps copies for when the bucket does
-not answer."""
+"""A cache of the small documents that every pass reads, so that passes continue while the bucket is down."""
 
 from collections import OrderedDict
 from dataclasses import dataclass, replace
@@ -10,7 +9,7 @@ from wdrip.clients.oss import Bucket
 from wdrip.errors import WdripError
 
 MAX_DOCUMENTS = 8000
-"""Copies that a worker keeps; the least recently read is dropped first. A cluster has four."""
+"""The size of the cache, which evicts the least recently used. Each cluster has four documents."""
 
 _log = getLogger(__name__)
 
@@ -20,87 +19,84 @@ class Document:
     """A document as this worker knows it."""
 
     etag: str
-    """Of the bucket's object that was last read or written; empty: there was none."""
+    """The ETag of the object that was last read or written; empty if there was none."""
     content: bytes | None
-    """None: there is none."""
+    """None if the document does not exist."""
     stored: bool = True
-    """Whether the bucket has this content; otherwise writing it has failed, and each read tries again."""
+    """False if writing this content to the bucket failed. Each read then tries the write again."""
     fresh: bool = True
-    """Whether the bucket gave it now; otherwise it is what this worker last knew."""
+    """False if the bucket could not be read, so that this is the cached copy."""
 
 
 class Documents:
-    """Reads and writes documents, each by its bucket's name and its key.
+    """Reads and writes documents through the cache.
 
-    An unchanged document is not transferred again. While the bucket does not answer or rejects the request,
-    the last content that this worker read or wrote is used.
+    An unchanged document is not downloaded again. While the bucket is unreachable or rejects requests, reads
+    return the last content that this worker read or wrote.
     """
 
     def __init__(self) -> None:
-        self._copies: OrderedDict[tuple[str, str], Document] = OrderedDict()
+        self._cache: OrderedDict[tuple[str, str], Document] = OrderedDict()
         self._lock = Lock()
 
     def read(self, bucket: Bucket, key: str) -> Document:
-        """The document.
-
-        Raises TemporaryError when the bucket does not answer, PermanentError when it rejects the request, and
-        this worker has no copy.
-        """
-        place = (bucket.name, key)
-        copy = self._copy(place)
+        """Return the document. Without a cached copy, raises TemporaryError if the bucket is unreachable, and
+        PermanentError if it rejects the request."""
+        cache_key = (bucket.name, key)
+        cached = self._get(cache_key)
         try:
-            found = bucket.read(key, copy.etag if copy else "")
+            current = bucket.read(key, cached.etag if cached else "")
         except WdripError as error:
-            if copy is None:
+            if cached is None:
                 raise
             _log.warning(
                 "oss://%s/%s could not be read; using the last known content: %s", bucket.name, key, error
             )
-            return replace(copy, fresh=False)
-        if copy is not None and found.etag == copy.etag:
-            return self._stored(bucket, key, copy)
-        return self._keep(place, Document(found.etag, found.content))
+            return replace(cached, fresh=False)
+        if cached is not None and current.etag == cached.etag:
+            return self._retry_write(bucket, key, cached)
+        return self._put(cache_key, Document(current.etag, current.content))
 
     def is_stored(self, bucket: Bucket, key: str) -> bool:
-        """Whether the bucket has what this worker read or wrote last."""
-        copy = self._copy((bucket.name, key))
-        return copy is None or copy.stored
+        """True unless this worker's last write of the document is still pending."""
+        cached = self._get((bucket.name, key))
+        return cached is None or cached.stored
 
     def write(self, bucket: Bucket, key: str, content: bytes, *, cache_on_failure: bool = True) -> None:
-        """Write the document. Even when that fails, this worker reads this content from now on, unless
-        somebody else writes the document.
+        """Write the document. Raises TemporaryError if the bucket is unreachable.
 
-        Raises TemporaryError when the bucket does not answer.
+        With `cache_on_failure`, this worker reads the new content even then, until another writes the
+        document.
         """
-        place = (bucket.name, key)
-        copy = self._copy(place)
+        cache_key = (bucket.name, key)
+        cached = self._get(cache_key)
         if cache_on_failure:
-            self._keep(place, Document(copy.etag if copy else "", content, stored=False))
+            self._put(cache_key, Document(cached.etag if cached else "", content, stored=False))
         etag = bucket.put(key, content)
-        self._keep(place, Document(etag, content))
+        self._put(cache_key, Document(etag, content))
 
-    def _stored(self, bucket: Bucket, key: str, copy: Document) -> Document:
-        """The copy, written again if that failed before; nobody else has written the document since."""
-        if copy.stored or copy.content is None:
-            return copy
+    def _retry_write(self, bucket: Bucket, key: str, cached: Document) -> Document:
+        """Retry a failed write of the cached copy. Call it only if the bucket's object has not changed."""
+        if cached.stored or cached.content is None:
+            return cached
         try:
-            etag = bucket.put(key, copy.content)
+            etag = bucket.put(key, cached.content)
         except WdripError as error:
             _log.warning("oss://%s/%s is still not written: %s", bucket.name, key, error)
-            return copy
-        return self._keep((bucket.name, key), Document(etag, copy.content))
+            return cached
+        return self._put((bucket.name, key), Document(etag, cached.content))
 
-    def _copy(self, place: tuple[str, str]) -> Document | None:
+    def _get(self, cache_key: tuple[str, str]) -> Document | None:
         with self._lock:
-            copy = self._copies.get(place)
-            if copy is not None:
-                self._copies.move_to_end(place)
-            return copy
+            cached = self._cache.get(cache_key)
+            if cached is not None:
+                self._cache.move_to_end(cache_key)
+            return cached
 
-    def _keep(self, place: tuple[str, str], copy: Document) -> Document:
+    def _put(self, cache_key: tuple[str, str], cached: Document) -> Document:
         with self._lock:
-            self._copies[place] = copy
-            self._copies.move_to_end(place)
-            while len(self._copies) > MAX_DOCUMENTS:
-                self._copies.popitem(last=False)
-        return copy
+            self._cache[cache_key] = cached
+            self._cache.move_to_end(cache_key)
+            while len(self._cache) > MAX_DOCUMENTS:
+                self._cache.popitem(last=False)
+        return cached

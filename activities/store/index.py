@@ -1,4 +1,4 @@
-"""The index in the bucket: one entry per cluster, by which it is found when everything else is lost."""
+"""The bucket's index: one entry for each cluster, by which it can be found if everything else is lost."""
 
 from contextlib import suppress
 from datetime import UTC, datetime
@@ -20,25 +20,25 @@ from wdrip.models.cluster.record import ClusterRecord
 
 
 class Index:
-    """Writes index entries. An entry of another cluster of the same name is never touched."""
+    """Writes index entries. It never changes the entry of another cluster of the same name."""
 
     def __init__(self, clients: Clients) -> None:
         self._clients = clients
 
     @activity.defn(no_thread_cancel_exception=True)
     def claim_name(self, record: ClusterRecord) -> None:
-        """Write the entry of a new cluster; raise InvalidInput when the name is taken.
+        """Write the entry of a new cluster. Raises InvalidInput if the name is taken.
 
-        The bucket rejects overwriting, so of two simultaneous creates one wins. Logs of earlier clusters of
-        this name are removed: those of a failed create stay until then.
+        The write is conditional, so only one of two simultaneous creates succeeds. It also deletes the logs
+        of earlier clusters of this name, which a failed create leaves behind for the user.
         """
         bucket = self._clients.bucket(record.provider)
         key = names.cluster_key(record.name)
-        if bucket.create(key, _text(record)):
+        if bucket.create(key, _serialize(record)):
             with suppress(WdripError):
                 remove_logs(bucket, record.name)
         elif not is_own_entry(bucket, record):
-            # An earlier attempt of this very activity may have taken the name.
+            # An earlier attempt of this activity may have taken the name.
             raise InvalidInput(
                 "clusterid",
                 f"cluster {record.name} already exists in bucket {bucket.name}",
@@ -54,54 +54,54 @@ class Index:
 
     @activity.defn(no_thread_cancel_exception=True)
     def save_record(self, record: ClusterRecord) -> None:
-        """Update the entry, or write it again when it is gone or damaged. Workers stay as the entry has them.
+        """Update the entry, or rewrite it if it is gone or damaged. Its worker nodes are left unchanged.
 
-        Raises PermanentError when it belongs to another cluster of the same name: then the worker's provider
-        is not the intended one. Raises NotUnderstoodError when a newer version wrote it: nothing of it is
-        lost. Raises TakenOverError when another workflow keeps the cluster by now.
+        Raises PermanentError if it belongs to another cluster of the same name, NotUnderstoodError if it is
+        from a newer version whose data would be lost, and TakenOverError if another workflow owns the
+        cluster.
         """
         store_record(self._clients.bucket(record.provider), record)
 
 
 def is_own_entry(bucket: Bucket, record: ClusterRecord) -> bool:
-    """Whether the index has an entry of this very cluster, and no later owner has written it."""
-    found = bucket.get(names.cluster_key(record.name))
-    owned = None if found is None else _owned(found)
-    return owned is not None and owned.uid == record.uid and owned.epoch <= record.epoch
+    """True if the index entry is this cluster's, and no later owner has written it."""
+    content = bucket.get(names.cluster_key(record.name))
+    identity = None if content is None else _parse_identity(content)
+    return identity is not None and identity.uid == record.uid and identity.epoch <= record.epoch
 
 
 def store_record(bucket: Bucket, record: ClusterRecord) -> None:
     """See `Index.save_record`."""
     key = names.cluster_key(record.name)
-    if (found := require_own_entry(bucket, record)) is not None:
-        record = record.with_workers_of(read_stored(ClusterRecord, found, key))
-    bucket.put(key, _text(record))
+    if (content := require_own_entry(bucket, record)) is not None:
+        record = record.with_workers_of(read_stored(ClusterRecord, content, key))
+    bucket.put(key, _serialize(record))
 
 
 def require_own_entry(bucket: Bucket, record: ClusterRecord) -> bytes | None:
-    """The cluster's entry; None when it is gone or damaged.
+    """Return the cluster's entry; None if it is gone or damaged.
 
-    Raises PermanentError when another cluster has the name, TakenOverError when another workflow keeps it.
+    Raises PermanentError if another cluster has the name, and TakenOverError if another workflow owns it.
     """
     key = names.cluster_key(record.name)
-    found = bucket.get(key)
-    if found is None or (owned := _owned(found)) is None:
-        # A takeover outlasts the entry: the new owner may have deleted the cluster.
+    content = bucket.get(key)
+    if content is None or (identity := _parse_identity(content)) is None:
+        # Check the owner documents: a new owner may have deleted the cluster, and its entry with it.
         owner = find_owner(bucket, record.uid)
         require_owner(owner.epoch if owner else 0, record)
         return None
-    if owned.uid != record.uid:
+    if identity.uid != record.uid:
         raise PermanentError(
-            f"oss://{bucket.name}/{key} belongs to another cluster (uid {owned.uid}, not {record.uid}); "
+            f"oss://{bucket.name}/{key} belongs to another cluster (uid {identity.uid}, not {record.uid}); "
             f"check whether the worker's provider {record.provider} names the right bucket"
         )
-    require_owner(owned.epoch, record)
-    return found
+    require_owner(identity.epoch, record)
+    return content
 
 
 def reject_former_owner(bucket: Bucket, record: ClusterRecord) -> None:
-    """Raise TakenOverError when the bucket shows a takeover. Before deleting what has the cluster's uid and
-    costs money: no other problem of the bucket keeps that running."""
+    """Raise TakenOverError if the bucket shows a takeover. Call it before deleting billed resources: it
+    ignores other problems of the bucket, which must not leave them running."""
     try:
         require_own_entry(bucket, record)
     except TakenOverError:
@@ -111,39 +111,38 @@ def reject_former_owner(bucket: Bucket, record: ClusterRecord) -> None:
 
 
 def parse_uid(entry: bytes) -> str:
-    """The uid in an index entry, whatever else it contains; empty when it has none or is damaged."""
-    owned = _owned(entry)
-    return owned.uid if owned else ""
+    """Return the uid in an index entry of any version; empty if it has none or is damaged."""
+    identity = _parse_identity(entry)
+    return identity.uid if identity else ""
 
 
-def _owned(entry: bytes) -> "_Owned | None":
+def _parse_identity(entry: bytes) -> "_EntryIdentity | None":
     try:
-        return _Owned.model_validate_json(entry)
+        return _EntryIdentity.model_validate_json(entry)
     except ValidationError:
         return None
 
 
-class _Owned(Stored):
-    """What identifies the cluster and its owner in an entry of any version."""
+class _EntryIdentity(Stored):
+    """The fields that identify the cluster and its owner in an entry of any version."""
 
     uid: str
     epoch: int = 1
 
 
 def read_stored_objects(clients: Clients, record: ClusterRecord) -> StoredObjects | None:
-    """The copy in the bucket of the cluster's MasterSet and NodePools; None when there is none of this very
-    cluster, or it is damaged.
+    """Return the bucket's copy of the cluster's MasterSet and NodePools; None if it is missing or damaged.
 
-    Raises TemporaryError when the bucket does not answer and this worker has not read it before.
+    Raises TemporaryError if the bucket is unreachable and this worker has no cached copy.
     """
     key = names.stored_objects_key(record.name)
-    found = DOCUMENTS.read(clients.bucket(record.provider), key).content
+    content = DOCUMENTS.read(clients.bucket(record.provider), key).content
     try:
-        kept = None if found is None else StoredObjects.model_validate_json(found)
+        objects = None if content is None else StoredObjects.model_validate_json(content)
     except ValidationError:
         return None
-    return kept if kept is not None and kept.cluster_uid == record.uid else None
+    return objects if objects is not None and objects.cluster_uid == record.uid else None
 
 
-def _text(record: ClusterRecord) -> bytes:
+def _serialize(record: ClusterRecord) -> bytes:
     return record.model_dump_json(by_alias=True, indent=2).encode()

@@ -1,6 +1,6 @@
-"""The logs of what failed on machines, in the bucket: elsewhere only excerpts are quoted.
+"""Stores the logs of failures on machines in the bucket. Error messages quote only excerpts.
 
-Cloud Assistant returns the last 16 KB of each.
+Cloud Assistant returns the last 16 KB of each log.
 """
 
 from collections.abc import Iterator
@@ -18,13 +18,12 @@ from wdrip.models.cluster.record import ClusterKey
 from wdrip.security.redaction import redact
 
 MAX_LOGS = 200
-"""Logs kept per cluster, some 16 KB each; the oldest are removed first."""
+"""For each cluster. The oldest are deleted first."""
 
 MAX_WRITE_SECONDS = 5.0
-"""How long a failure waits for its log to be written."""
+"""How long the report of a failure waits for its log to be written."""
 
 _log = getLogger(__name__)
-
 
 _destination: ContextVar[tuple[Clients, ClusterKey] | None] = ContextVar(
     "wdrip-log-destination", default=None
@@ -33,7 +32,7 @@ _destination: ContextVar[tuple[Clients, ClusterKey] | None] = ContextVar(
 
 @contextmanager
 def log_destination(clients: Clients | None, cluster: ClusterKey | None) -> Iterator[None]:
-    """Within, also in threads that copy the context, `store_log` writes to this cluster's folder."""
+    """Make `store_log` write to this cluster's folder, also in threads that copy the context."""
     token = _destination.set(None if clients is None or cluster is None else (clients, cluster))
     try:
         yield
@@ -42,9 +41,9 @@ def log_destination(clients: Clients | None, cluster: ClusterKey | None) -> Iter
 
 
 def store_log(subject: str, log: str) -> str:
-    """Write a log, without secrets, and return its key; empty when it could not be written.
+    """Redact and write a log. Return its key, or an empty string if it could not be written.
 
-    Never fails: the failure on the machine must be reported, not that its log could not be kept.
+    It never raises, because that would hide the failure on the machine.
     """
     destination = _destination.get()
     if destination is None or not log.strip():
@@ -59,13 +58,13 @@ def store_log(subject: str, log: str) -> str:
             bucket = clients.bucket(cluster.provider)
             bucket.put(key, redact(log).encode())
             written.set()
-            for each in sorted(each.key for each in bucket.list(folder))[:-MAX_LOGS]:
-                bucket.delete(each)
+            for old_key in sorted(log_object.key for log_object in bucket.list(folder))[:-MAX_LOGS]:
+                bucket.delete(old_key)
         except Exception as error:  # noqa: BLE001
-            _log.warning("the log of %s could not be kept: %s", subject, error)
+            _log.warning("the log of %s could not be stored: %s", subject, error)
 
-    # A bucket that hangs must not take the time in which the failure itself is reported.
-    writing = Thread(target=write, name="keep-log", daemon=True)
+    # A bucket that hangs must not delay the report of the failure.
+    writing = Thread(target=write, name="store-log", daemon=True)
     writing.start()
     writing.join(MAX_WRITE_SECONDS)
     return key if written.is_set() else ""
@@ -73,5 +72,5 @@ def store_log(subject: str, log: str) -> str:
 
 def remove_logs(bucket: Bucket, cluster: str) -> None:
     """Delete every log of any cluster that has had this name."""
-    for each in list(bucket.list(names.logs_prefix(cluster))):
-        bucket.delete(each.key)
+    for log_object in list(bucket.list(names.logs_prefix(cluster))):
+        bucket.delete(log_object.key)

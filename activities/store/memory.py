@@ -1,4 +1,4 @@
-"""The memory of a cluster, as stored in the bucket."""
+"""Reads and writes a cluster's memory: what one reconcile pass stores in the bucket for the next."""
 
 from dataclasses import dataclass
 
@@ -13,36 +13,33 @@ from wdrip.models.reconcile.stored_memory import StoredMemory
 
 @dataclass(frozen=True)
 class LoadedMemory:
-    """The memory as it was read."""
+    """The result of reading the memory. For `stored` and `fresh`, see `Document`."""
 
     document: StoredMemory | None
-    """None: nothing is remembered."""
+    """None if the cluster has no memory yet."""
     stored: bool = True
-    """Whether the bucket has it; otherwise writing it has failed."""
     fresh: bool = True
-    """Whether the bucket gave it now; otherwise it is what this worker last knew."""
 
     @property
     def memory(self) -> Memory:
-        """An empty one when nothing is remembered."""
         return self.document.memory if self.document else Memory()
 
 
 def read_memory(clients: Clients, cluster: ClusterKey) -> LoadedMemory:
-    """What is remembered of this very cluster; nothing when the document is damaged.
+    """Read the cluster's memory. A damaged document, or another cluster's, counts as none.
 
-    Raises TemporaryError when the bucket does not answer, PermanentError when it is not understood.
+    Raises TemporaryError if the bucket is unreachable, and PermanentError if the document is not understood.
     """
     key = names.memory_key(cluster.name)
     found = DOCUMENTS.read(clients.bucket(cluster.provider), key)
     if found.content is None or not is_json(found.content):
-        # Half a document is none; what a newer version wrote is not touched.
+        # A truncated document is discarded. A newer version's is valid JSON, and raises below.
         return LoadedMemory(None, found.stored, found.fresh)
-    kept = read_stored(StoredMemory, found.content, key)
-    return LoadedMemory(kept if kept.cluster_uid == cluster.uid else None, found.stored, found.fresh)
+    document = read_stored(StoredMemory, found.content, key)
+    return LoadedMemory(document if document.cluster_uid == cluster.uid else None, found.stored, found.fresh)
 
 
 def write_memory(clients: Clients, cluster: ClusterKey, memory: StoredMemory) -> None:
-    """Write the memory. Raises TemporaryError when the bucket does not answer."""
+    """Raises TemporaryError if the bucket is unreachable."""
     key, text = names.memory_key(cluster.name), memory.model_dump_json()
     DOCUMENTS.write(clients.bucket(cluster.provider), key, text.encode())

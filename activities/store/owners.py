@@ -1,4 +1,4 @@
-"""Who keeps a cluster: a workflow takes it before it changes anything of it."""
+"""Records which workflow owns a cluster. A workflow must become the owner before it changes anything."""
 
 from datetime import UTC, datetime
 
@@ -16,21 +16,21 @@ from wdrip.planning.ownership import choose_epoch
 
 
 class Owners:
-    """Lets workflows take clusters. Of two that take one at the same time, the bucket accepts one."""
+    """If two workflows claim a cluster at the same time, the bucket's conditional write lets one succeed."""
 
     def __init__(self, clients: Clients) -> None:
         self._clients = clients
 
     @activity.defn(no_thread_cancel_exception=True)
     def take_cluster(self, task: OwnershipTask) -> ClusterRecord:
-        """The cluster's record, without the workers and with the epoch that its new owner has from now on. A
-        former owner is refused at its next step.
+        """Make the workflow the owner. Return the record with the new epoch, without the worker nodes.
 
-        Raises InvalidInput when another installation keeps the cluster and `take_over` is not set.
+        The previous owner is rejected at its next step. Raises InvalidInput if another installation manages
+        the cluster and `take_over` is not set.
         """
-        any_owners = task.cluster.model_copy(update={"epoch": 0, "as_of": None})
-        # An old copy would be written, and what was set since would be lost.
-        record = read_record(self._clients, any_owners, fresh=True)
+        any_epoch = task.cluster.model_copy(update={"epoch": 0, "as_of": None})
+        # Writing a stale copy back would lose the changes made since.
+        record = read_record(self._clients, any_epoch, fresh=True)
         bucket, now = self._clients.bucket(record.provider), datetime.now(UTC)
         owner, installation = find_owner(bucket, record.uid), self._clients.installation()
         epoch = choose_epoch(
@@ -42,8 +42,8 @@ class Owners:
             take_over=task.take_over,
         )
         if owner is None or owner.epoch != epoch:
-            taken = Owner.of(installation, epoch=epoch, run=task.run, since=now)
-            if not write_owner(bucket, record.uid, taken):
+            new_owner = Owner.of(installation, epoch=epoch, run=task.run, since=now)
+            if not write_owner(bucket, record.uid, new_owner):
                 raise TemporaryError(f"another workflow is taking over {record.name} right now")
         if record.epoch != epoch:
             record = record.model_copy(update={"epoch": epoch, "updated": now})
@@ -52,8 +52,8 @@ class Owners:
 
     @activity.defn(name="name_owner", no_thread_cancel_exception=True)
     def record_owner(self, task: OwnershipTask) -> None:
-        """Name the workflow as the owner of a cluster that has none, because an earlier version made it:
-        otherwise any installation could take it unasked."""
+        """Record the owner of a cluster from a version that recorded none. Otherwise any installation could
+        adopt it without `--take-over`."""
         record = read_record(self._clients, task.cluster)
         bucket = self._clients.bucket(record.provider)
         if find_owner(bucket, record.uid) is None:

@@ -9,7 +9,7 @@ from wdrip.models.package import PackageEntry, PackageIndex, PackageManifest
 
 
 def read_package_index(bucket: Bucket) -> PackageIndex:
-    """Every package in the bucket; none when there is no index. Raises PermanentError when it is damaged."""
+    """Return the index; an empty one if there is none. Raises PermanentError if it is damaged."""
     content = bucket.get(names.PACKAGE_INDEX_KEY)
     if content is None:
         return PackageIndex()
@@ -21,19 +21,18 @@ def read_package_index(bucket: Bucket) -> PackageIndex:
 
 
 def find_package(record: ClusterRecord, bucket: Bucket) -> PackageEntry:
-    """The software for a cluster's machines: the package of its create, whatever was uploaded under that name
-    since, since its add-ons name the images in it. Another one only when that is no longer in the bucket.
+    """Return the package that the cluster was created with, because its add-ons name the images in it.
 
-    Raises PermanentError when there is none.
+    If that is no longer in the bucket, return the latest upload of that name, or raise PermanentError.
     """
-    own = record.software
-    if own is not None and bucket.head(own.key) is not None:
-        return own
+    original = record.software
+    if original is not None and bucket.head(original.key) is not None:
+        return original
     return read_package_index(bucket).named(record.package)
 
 
 def read_manifest(bucket: Bucket, package: PackageEntry) -> PackageManifest:
-    """What a package holds. Raises PermanentError when its manifest is missing or damaged."""
+    """Return a package's list of contents. Raises PermanentError if it is missing or damaged."""
     content = bucket.get(package.manifest_key)
     remedy = f"upload the package again: wdrip build --upload --kubernetes {package.versions.kubernetes}"
     if content is None:

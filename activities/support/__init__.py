@@ -1,1 +1,1 @@
-"""What all activities share: clients, waiting, parallel calls, access to a cluster's API."""
+"""Helpers shared by all activities: clients, the clock, waiting and parallel calls."""

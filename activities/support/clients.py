@@ -20,36 +20,36 @@ from wdrip.security.bundle import SecretsBundle
 
 
 class Clients(Protocol):
-    """Where activities get their clients from; tests provide others."""
+    """Provides activities with their clients. Tests substitute in-memory ones."""
 
     def installation(self) -> str:
-        """The Temporal namespace whose workflows this worker carries out, for people of other ones."""
+        """Return the Temporal namespace of this worker, as it is shown to users of other installations."""
 
     def provider(self, key: str) -> Provider:
-        """The provider of that key in the worker's configuration; InvalidInput when there is none."""
+        """Return that provider from the worker's configuration. Raises InvalidInput if there is none."""
 
     def ecs(self, key: str) -> EcsClient:
-        """Machines and Cloud Assistant."""
+        """Return the client for machines and Cloud Assistant."""
 
     def ros(self, key: str) -> RosClient:
-        """Stacks."""
+        """Return the client for ROS stacks."""
 
     def bucket(self, key: str) -> Bucket:
-        """The provider's bucket."""
+        """Return the provider's bucket."""
 
-    def second_bucket(self, key: str, place: SecondCopy | CopyTarget) -> Bucket:
-        """A bucket with second copies of backups. Raises InvalidInput when it is the provider's own."""
+    def second_bucket(self, key: str, target: SecondCopy | CopyTarget) -> Bucket:
+        """Return a bucket for second copies of backups. Raises InvalidInput if it is the provider's own."""
 
     def cluster(self, server: str, bundle: SecretsBundle) -> AbstractContextManager[ClusterApi]:
-        """A session with a cluster's API server at the URL `server`."""
+        """Open a session with the API server at the URL `server`."""
 
     def stream(self, server: str, bundle: SecretsBundle) -> AbstractAsyncContextManager[ClusterStream]:
-        """An asynchronous session with it, to follow its objects."""
+        """Open an asynchronous session with that API server, to watch its objects."""
 
 
 class ConfiguredClients:
-    """Clients of the worker's own configuration, which is read again for every activity: a new provider or a
-    changed key needs no restart."""
+    """Clients from the worker's configuration. It is read again for every activity, so a new provider or
+    access key needs no restart."""
 
     def __init__(self, environment: Mapping[str, str], namespace_id: Callable[[], str] = str) -> None:
         """namespace_id: asks Temporal for the id of the worker's namespace; by default it is unknown."""
@@ -57,39 +57,31 @@ class ConfiguredClients:
         self._namespace_id = namespace_id
 
     def installation(self) -> str:
-        """See `Clients`."""
         return Installation(installation(WdripConfig.load(self._environment)), self._namespace_id())
 
     def provider(self, key: str) -> Provider:
-        """See `Clients`."""
         return WdripConfig.load(self._environment).provider(key)
 
     def ecs(self, key: str) -> EcsClient:
-        """See `Clients`."""
         return _ecs(self.provider(key))
 
     def ros(self, key: str) -> RosClient:
-        """See `Clients`."""
         return _ros(self.provider(key))
 
     def bucket(self, key: str) -> Bucket:
-        """See `Clients`."""
         return _bucket(self.provider(key))
 
-    def second_bucket(self, key: str, place: SecondCopy | CopyTarget) -> Bucket:
-        """See `Clients`."""
-        return second_bucket(self.provider(key), place.bucket, place.region)
+    def second_bucket(self, key: str, target: SecondCopy | CopyTarget) -> Bucket:
+        return second_bucket(self.provider(key), target.bucket, target.region)
 
     def cluster(self, server: str, bundle: SecretsBundle) -> AbstractContextManager[ClusterApi]:
-        """See `Clients`."""
         return ClusterApi.open(server, bundle)
 
     def stream(self, server: str, bundle: SecretsBundle) -> AbstractAsyncContextManager[ClusterStream]:
-        """See `Clients`."""
         return ClusterStream.open(server, bundle)
 
 
-# A client keeps its connections; one per distinct provider is enough for a worker's life.
+# A client reuses its connections, so each provider gets one for the lifetime of the worker.
 _ecs = cache(EcsClient)
 _ros = cache(RosClient)
 _bucket = cache(Bucket)

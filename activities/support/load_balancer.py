@@ -1,4 +1,4 @@
-"""Which machines are behind the API server's load balancer: a parameter of the cluster's stack."""
+"""The backends of the API server's load balancer, which are a parameter of the cluster's ROS stack."""
 
 from collections.abc import Sequence
 
@@ -12,31 +12,31 @@ from wdrip.models.cluster.record import ClusterRecord
 
 BACKENDS_PARAMETER = "MasterInstanceIds"
 
-_LOOK_AT_STACK = "check the stack's events in the ROS console"
+_REMEDY = "check the stack's events in the ROS console"
 
 
 def get_backends(stack: Stack) -> tuple[str, ...] | None:
-    """The instance ids behind the load balancer; None while an update runs, or after an incomplete one."""
+    """Return the instance ids of the backends; None during an update, and after an incomplete one."""
     if stack.in_progress or find_incomplete_update(stack) or BACKENDS_PARAMETER not in stack.parameters:
         return None
-    return tuple(each for each in stack.parameters[BACKENDS_PARAMETER].split(",") if each)
+    return tuple(filter(None, stack.parameters[BACKENDS_PARAMETER].split(",")))
 
 
 def find_incomplete_update(stack: Stack) -> str:
-    """The status of a stack whose last update ended halfway; else empty. A check that found a difference
-    (`CHECK_FAILED`) has changed nothing."""
+    """Return the stack's status if its last update failed halfway, else an empty string. `CHECK_FAILED` only
+    means that a drift check found a difference."""
     return stack.status if stack.status.endswith("_FAILED") and stack.status != "CHECK_FAILED" else ""
 
 
 def update_backends(
     ros: RosClient, record: ClusterRecord, instance_ids: Sequence[str], attempt_id: str
 ) -> None:
-    """Put exactly these machines behind the load balancer, and wait until they are.
+    """Make exactly these machines the backends, and wait until they are.
 
-    The client token is derived from the attempt, not only from the wanted machines: ROS remembers a token,
-    and the same set may be wanted again later. Raises PermanentError when the stack cannot be updated.
+    The client token derives from the attempt, not from the machines: ROS ignores a repeated token, and the
+    same machines may be requested again later. Raises PermanentError if the stack cannot be updated.
     """
-    _settled(ros, record)
+    _wait_until_idle(ros, record)
     try:
         ros.update_parameters(
             record.stack_id,
@@ -46,19 +46,19 @@ def update_backends(
         )
     except NothingToChangeError:
         return
-    stack = _settled(ros, record)
+    stack = _wait_until_idle(ros, record)
     if not stack.created:
         reasons = "; ".join(ros.failures(record.stack_id)) or stack.reason
-        raise PermanentError(f"stack {stack.name}: {stack.status}: {reasons}; {_LOOK_AT_STACK}")
+        raise PermanentError(f"stack {stack.name}: {stack.status}: {reasons}; {_REMEDY}")
 
 
-def _settled(ros: RosClient, record: ClusterRecord) -> Stack:
-    """The stack, once no operation runs in it."""
+def _wait_until_idle(ros: RosClient, record: ClusterRecord) -> Stack:
+    """Return the stack once no operation is running in it."""
 
-    def settled() -> Stack | Pending:
+    def probe() -> Stack | Pending:
         stack = ros.stack(record.stack_id)
         if stack is None or stack.deleted:
             raise PermanentError(f"stack {record.stack_id} is gone; without it there is no load balancer")
         return Pending(seen=stack.status) if stack.in_progress else stack
 
-    return wait_for(f"stack {record.stack_id} to be updated", settled, _LOOK_AT_STACK)
+    return wait_for(f"stack {record.stack_id} to be updated", probe, _REMEDY)

@@ -1,4 +1,4 @@
-"""Waiting for the outside world: with a deadline, a readable reason, and support for cancellation."""
+"""Polls the outside world, with a deadline, a readable status and support for cancellation."""
 
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
@@ -13,16 +13,16 @@ from wdrip.errors import PermanentError
 FIRST_INTERVAL = 0.3
 MAX_INTERVAL = 5.0
 SHARE_OF_ELAPSED = 0.05
-"""Probe again after a twentieth of the time already waited: a quick change is noticed at once, a slow one at
-most a twentieth late, and a long wait costs few calls."""
+"""The pause between probes is a twentieth of the time already waited. A quick change is noticed at once, and
+a long wait costs few calls."""
 MARGIN = timedelta(seconds=10)
-"""Reserved from the activity's own limit: a wait ends with its reason rather than with a time-out."""
+"""A wait gives up this long before the activity's timeout, so that it can still report why."""
 
-Found = TypeVar("Found")
+Result = TypeVar("Result")
 
 
 class WaitHeartbeat(BaseModel):
-    """Heartbeat details of a waiting activity: what the Web UI shows for it."""
+    """The heartbeat details of a waiting activity, which the Web UI shows."""
 
     waiting_for: str
     since: datetime
@@ -32,48 +32,45 @@ class WaitHeartbeat(BaseModel):
 
 
 class Pending(BaseModel):
-    """What a probe observed that has not succeeded yet."""
+    """What a probe returns while the wait must continue. `seen` says what it observed."""
 
     seen: str
 
 
 def deadline() -> datetime:
-    """When the running activity must give up: its limit over all attempts, less a margin."""
+    """Return when the activity must give up: its timeout over all attempts, minus `MARGIN`."""
     info = activity.info()
     limit = info.schedule_to_close_timeout or info.start_to_close_timeout or timedelta(minutes=1)
     return info.scheduled_time + limit - min(MARGIN, limit / 10)
 
 
 def check_deadline(what: str, seen: str, remedy: str) -> None:
-    """Raise PermanentError, worded as by `wait_for`, when the activity's deadline has passed."""
+    """Raise PermanentError if the activity's deadline has passed. See `wait_for` for the arguments."""
     now = datetime.now(UTC)
     if now >= deadline():
         waited = timedelta(seconds=int((now - activity.info().scheduled_time).total_seconds()))
         raise PermanentError(f"waited {waited} for {what}; last seen: {seen}; {remedy}")
 
 
-def wait_for(what: str, probe: Callable[[], Found | Pending], remedy: str) -> Found:
-    """Call `probe` until it returns something other than a `Pending`, and return that.
+def wait_for(what: str, probe: Callable[[], Result | Pending], remedy: str) -> Result:
+    """Call `probe` until it returns something other than `Pending`, and return that.
 
-    `what` completes "waits for …"; `remedy` completes the error when the deadline passes and says what the
-    person can do.
-
-    Raises PermanentError at the deadline, CancelledError when the activity is cancelled, and whatever
-    the probe raises.
+    `what` completes "waits for …". `remedy` tells the user what to do if the deadline passes. Raises
+    PermanentError at the deadline, CancelledError on cancellation, and whatever the probe raises.
     """
     since = datetime.now(UTC)
     while True:
-        found = probe()
-        if not isinstance(found, Pending):
-            return found
-        check_deadline(what, found.seen, remedy)
-        activity.heartbeat(WaitHeartbeat(waiting_for=what, since=since, until=deadline(), seen=found.seen))
+        result = probe()
+        if not isinstance(result, Pending):
+            return result
+        check_deadline(what, result.seen, remedy)
+        activity.heartbeat(WaitHeartbeat(waiting_for=what, since=since, until=deadline(), seen=result.seen))
         elapsed = (datetime.now(UTC) - since).total_seconds()
         pause(min(MAX_INTERVAL, max(FIRST_INTERVAL, elapsed * SHARE_OF_ELAPSED)))
 
 
 def pause(seconds: float) -> None:
-    """Sleep inside an activity; a cancellation wakes it and raises CancelledError."""
+    """Sleep inside an activity. A cancellation ends the sleep and raises CancelledError."""
     activity.wait_for_cancelled_sync(seconds)
     if activity.is_cancelled():
         raise CancelledError("cancelled while it waited")

@@ -1,10 +1,11 @@
-"""Activities on a cloud in memory, in the environment that Temporal's SDK gives for their tests."""
+"""Fixtures that run activities in the SDK's `ActivityEnvironment`, against an in-memory cloud."""
 
 import dataclasses
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 from temporalio.testing import ActivityEnvironment
@@ -23,7 +24,7 @@ Run = Callable[..., Any]
 
 @pytest.fixture
 def cloud(tmp_path: Path) -> MemoryCloud:
-    """A cloud that sells what the guide asks for and has one package."""
+    """A cloud with the example configuration's instance type and image, and one package."""
     return stock(MemoryCloud(tmp_path))
 
 
@@ -35,17 +36,28 @@ def run() -> Run:
 
 @pytest.fixture
 def run_late() -> Run:
-    """Run an activity method with its argument, three seconds before its deadline."""
-    return _environment(timedelta(seconds=3)).run
+    """Run an activity method three seconds before its deadline. Its pauses pass in no real time."""
+    environment = _environment(timedelta(seconds=3))
+
+    def skip(seconds: float) -> None:
+        earlier = environment.info.scheduled_time - timedelta(seconds=seconds)
+        environment.info = dataclasses.replace(environment.info, scheduled_time=earlier)
+
+    def run(*arguments: Any) -> Any:
+        environment.info = dataclasses.replace(environment.info, scheduled_time=datetime.now(UTC))
+        with patch("temporalio.activity.wait_for_cancelled_sync", skip):
+            return environment.run(*arguments)
+
+    return run
 
 
-def _environment(left: timedelta) -> ActivityEnvironment:
+def _environment(timeout: timedelta) -> ActivityEnvironment:
     environment = ActivityEnvironment()
     environment.info = dataclasses.replace(
         environment.info,
         scheduled_time=datetime.now(UTC),
-        schedule_to_close_timeout=left,
-        start_to_close_timeout=left,
+        schedule_to_close_timeout=timeout,
+        start_to_close_timeout=timeout,
     )
     return environment
 
@@ -77,7 +89,7 @@ def machine() -> MachineRecord:
 
 @pytest.fixture
 def outputs() -> InfrastructureOutputs:
-    """What the stack gives."""
+    """The stack's outputs."""
     return InfrastructureOutputs(
         stack_id="stack-1",
         vpc_id="vpc-1",

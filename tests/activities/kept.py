@@ -1,4 +1,4 @@
-"""A cluster that is kept: its record is in the index, and activities get its key."""
+"""Puts a cluster's record into the index, so that activities can read it by its key."""
 
 from tests.world.cloud import MemoryCloud
 from wdrip import names
@@ -6,6 +6,6 @@ from wdrip.models.cluster.record import ClusterKey, ClusterRecord
 
 
 def kept(cloud: MemoryCloud, record: ClusterRecord) -> ClusterKey:
-    """The cluster's key, once the index has this record."""
+    """Write the record to the index, and return its key."""
     cloud.oss.objects[names.cluster_key(record.name)] = record.model_dump_json(by_alias=True).encode()
     return record.key

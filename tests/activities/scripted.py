@@ -1,4 +1,4 @@
-"""A cluster's API and machines for the steps: what they hold is plain, and every change is remembered."""
+"""A fake API server and fake machines for step tests. Their state is plain data, and changes are recorded."""
 
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
@@ -40,7 +40,7 @@ class ScriptedApi(MemoryApi):
     pools: dict[str, Json] = field(default_factory=dict)
     masters: Json | None = None
     crds: dict[str, Json] = field(default_factory=lambda: {name: crd_item(name, "1") for name in DEFINITIONS})
-    """wdrip's definitions that are there, by name."""
+    """wdrip's CRDs that exist, by name."""
     pods: list[Json] = field(default_factory=list)
     pods_read: list[str] = field(default_factory=list)
     """The Nodes whose pods were read; an empty name for all."""
@@ -183,7 +183,7 @@ class ScriptedApi(MemoryApi):
         return self.node_pools() if NODE_POOL_CRD in self.crds else None
 
     def crd(self, name: str) -> Json | None:
-        """Each look takes the end of a definition a step further, as the API server's controller does."""
+        """Each read advances the deletion of a CRD, as the API server's controller does."""
         found = self.crds.get(name)
         if found and "deletionTimestamp" in found["metadata"]:
             self._end(name)
@@ -322,7 +322,7 @@ class ScriptedMachines(MemoryMachines):
     silent: bool = False
     """No machine's Cloud Assistant answers a command."""
     hung: set[str] = field(default_factory=set)
-    """Ids of machines whose Cloud Assistant takes no command up, until they are rebooted."""
+    """Ids of machines whose Cloud Assistant picks up no command, until they are rebooted."""
     dead: bool = False
     """A reboot does not help those that hang."""
     rebooted: list[str] = field(default_factory=list)
@@ -338,7 +338,7 @@ class ScriptedMachines(MemoryMachines):
     outputs: dict[str, str] = field(default_factory=dict)
     """What an operation prints, by its name."""
     sold: set[str] = field(default_factory=set)
-    """Ids of stopped machines whose processors and memory others have by now."""
+    """Ids of stopped machines whose capacity has been given to others."""
     disks: dict[str, int] = field(default_factory=dict)
     """GiB of system disks, by instance id; 40 where missing."""
 
@@ -401,7 +401,7 @@ class ScriptedMachines(MemoryMachines):
         self.disks[instance_id] = gigabytes
 
     def instance(self, instance_id: str) -> Instance | None:
-        """What is switched is so at the second look."""
+        """A start or a stop takes effect at the second read."""
         found = self.machines.get(instance_id)
         if found is not None:
             after = {"Pending": "Running", "Starting": "Running", "Stopping": "Stopped"}
@@ -411,7 +411,7 @@ class ScriptedMachines(MemoryMachines):
     def instances(
         self, *, ids: Sequence[str] | None = None, tags: Mapping[str, str] | None = None
     ) -> list[Instance]:
-        """Likewise."""
+        """See `instance`."""
         found = super().instances(ids=ids, tags=tags)
         for each in found:
             after = {"Starting": "Running", "Stopping": "Stopped"}.get(each.status, each.status)

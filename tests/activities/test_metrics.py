@@ -1,4 +1,4 @@
-"""What a worker reports as metrics, beside Temporal's own."""
+"""wdrip's own metrics."""
 
 import dataclasses
 from collections.abc import Callable
@@ -20,14 +20,14 @@ from wdrip.models.cluster.record import ClusterRecord
 LABELS = ("provider", "region", "outcome")
 
 
-def reported(work: Callable[[], Any]) -> list[tuple[str, float, list[Any]]]:
-    """Name, value and wdrip's own labels of what an activity reports that does this work."""
+def collect_metrics(work: Callable[[], Any]) -> list[tuple[str, float, list[Any]]]:
+    """Run `work` in an activity, and return name, value and labels of each metric that it reports."""
     buffer = MetricBuffer(100, duration_format=MetricBufferDurationFormat.SECONDS)
     environment = ActivityEnvironment()
     environment.metric_meter = Runtime(telemetry=TelemetryConfig(metrics=buffer)).metric_meter
     environment.run(work)
     return [
-        (update.metric.name, update.value, [update.attributes.get(each) for each in LABELS])
+        (update.metric.name, update.value, [update.attributes.get(label) for label in LABELS])
         for update in buffer.retrieve_updates()
     ]
 
@@ -45,7 +45,7 @@ def test_calls_that_the_cloud_refuses_are_counted_by_provider_and_region(cloud: 
                 calls(refuse, object(), "describe it")
 
     labels = [provider.key, provider.region]
-    assert reported(call_twice) == [
+    assert collect_metrics(call_twice) == [
         ("wdrip_throttled_calls", 1, [*labels, "refused"]),
         ("wdrip_throttled_calls", 1, [*labels, "postponed"]),
     ]
@@ -61,5 +61,5 @@ def test_a_pass_reports_how_late_it_begins(cloud: MemoryCloud, record: ClusterRe
         with pytest.raises(RecordGoneError):
             Reconcile(cloud.clients()).reconcile_pass(task)
 
-    ((name, seconds, _),) = reported(begin)
+    ((name, seconds, _),) = collect_metrics(begin)
     assert (name, round(seconds)) == ("wdrip_pass_delay", 90)

@@ -1,4 +1,4 @@
-"""Activities that write sealed secrets take turns with a key rotation, and seal with the active key."""
+"""Activities that write secrets wait for a key rotation, and encrypt with the active key."""
 
 import pytest
 
@@ -28,7 +28,7 @@ def calls(recovery):
     ]
 
 
-def test_each_writes_only_after_the_rotation_has_left_the_cluster(recovery: Recovery):
+def test_secrets_are_not_written_while_a_rotation_holds_the_lock(recovery: Recovery):
     for activity, argument in calls(recovery):
         before = dict(recovery.objects)
         with (
@@ -41,14 +41,14 @@ def test_each_writes_only_after_the_rotation_has_left_the_cluster(recovery: Reco
         assert recovery.objects != before
 
 
-def test_they_seal_with_the_active_key_wherever_it_is_in_the_file(recovery: Recovery):
-    sealing, provider, new = calls(recovery)[:3], recovery.cloud.provider(""), MasterKey.generate()
+def test_secrets_are_encrypted_with_the_active_key_wherever_it_is_in_the_file(recovery: Recovery):
+    writers, provider, new = calls(recovery)[:3], recovery.cloud.provider(""), MasterKey.generate()
     old = load_key(provider)
     provider.encryption_key_file.write_text(old.with_key(new).text(), encoding="ascii")
     update_index(
         recovery.cloud.bucket(""), lambda _: KeyIndex.of([old.id]).with_pending(new.id).with_active(new.id)
     )
-    for activity, argument in sealing:
+    for activity, argument in writers:
         recovery.run(activity, argument)
         own = (content for key, content in recovery.objects.items() if key.startswith(names.SECRETS_PREFIX))
         assert {read_key_id(content) for content in own} == {new.id}

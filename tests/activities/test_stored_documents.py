@@ -104,7 +104,7 @@ def stored(cloud_over_http: RunningCloud, tmp_path: Path, run: Run, record: Clus
     return made
 
 
-def test_a_field_that_a_newer_version_wrote_costs_no_backup(stored: Stored) -> None:
+def test_unknown_field_is_preserved_and_loses_no_backup(stored: Stored) -> None:
     for date in DATES:
         stored.write(stored.entry_key(date), {**stored.read(stored.entry_key(date)), "future": 1})
     index = stored.read(stored.index_key)
@@ -127,9 +127,7 @@ def test_a_field_that_a_newer_version_wrote_costs_no_backup(stored: Stored) -> N
 
 
 @pytest.mark.parametrize("index", [b"{", b'{"shape": "newer"}', None], ids=["damaged", "newer", "missing"])
-def test_entries_that_are_not_understood_are_never_removed_and_named(
-    stored: Stored, index: bytes | None
-) -> None:
+def test_unreadable_entries_are_reported_and_never_removed(stored: Stored, index: bytes | None) -> None:
     for date in DATES:
         stored.write(stored.entry_key(date), {"date": date, "shape": "newer"})
     stored.bucket.delete(stored.index_key)
@@ -147,7 +145,7 @@ def test_entries_that_are_not_understood_are_never_removed_and_named(
     assert stored.read(stored.index_key)["not_understood"] == list(DATES[::-1])
 
 
-def test_a_snapshot_that_a_newer_version_keeps_elsewhere_is_not_lost(stored: Stored) -> None:
+def test_snapshot_that_a_newer_version_stores_elsewhere_is_preserved(stored: Stored) -> None:
     for date in DATES:
         entry_of = stored.read(stored.entry_key(date))
         stored.write(stored.entry_key(date), {**entry_of, "parts": 1})
@@ -160,7 +158,7 @@ def test_a_snapshot_that_a_newer_version_keeps_elsewhere_is_not_lost(stored: Sto
     assert {date: stored.objects(date) for date in DATES} == before
 
 
-def test_a_record_keeps_what_a_newer_version_wrote_when_this_one_writes_it_back(stored: Stored) -> None:
+def test_rewritten_record_preserves_unknown_fields(stored: Stored) -> None:
     key = names.cluster_key(stored.record.name)
     written = stored.read(key)
     written["future"] = written["config"]["network"]["future"] = written["asked"]["future"] = {"a": [1]}
@@ -173,7 +171,7 @@ def test_a_record_keeps_what_a_newer_version_wrote_when_this_one_writes_it_back(
     assert stored.read(key) == {**written, "phase": "Recovering"}
 
 
-def test_claims_without_a_backup_remain_garbage(stored: Stored, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_abandoned_claim_is_removed_once_it_is_old(stored: Stored, monkeypatch: pytest.MonkeyPatch) -> None:
     date, _ = stored.store.claim("given up", datetime.now(UTC))
     stored.bucket.put(names.backup_key(stored.record.name, date), b"half of it")
     assert stored.retain() == RetentionResult()
@@ -183,7 +181,7 @@ def test_claims_without_a_backup_remain_garbage(stored: Stored, monkeypatch: pyt
     assert stored.objects(date) == {}
 
 
-def test_the_policy_of_a_newer_version_is_followed_as_far_as_it_is_known(stored: Stored) -> None:
+def test_known_part_of_a_newer_policy_is_applied(stored: Stored) -> None:
     policy = BackupPolicy.model_validate({"keep": 2, "future": 1})
     config = stored.record.config.model_copy(update={"backup": policy})
     stored.run(Index(stored.clients).save_record, stored.record.model_copy(update={"config": config}))

@@ -1,4 +1,4 @@
-"""Admission rules from which a recovered cluster cannot free itself are named, with a remedy."""
+"""Admission rules that would block a recovered cluster forever are reported, with a remedy."""
 
 import pytest
 
@@ -55,7 +55,7 @@ def guarded(error: Exception, *refused: str) -> ScriptedApi:
         ),
     ],
 )
-def test_a_blockage_is_named_with_its_command(error, refused, what, command):
+def test_blocking_rule_is_reported_with_the_command_that_removes_it(error, refused, what, command):
     found = find_blocking_rule(guarded(error, *refused))
     assert (found.ok, found.reason) == (False, "AdmissionBlocks")
     assert what in found.message
@@ -66,7 +66,7 @@ def test_a_blockage_is_named_with_its_command(error, refused, what, command):
 @pytest.mark.parametrize(
     "api", [guarded(DOWN), guarded(DENIED, "/pods"), guarded(TemporaryError("slow"), "/")]
 )
-def test_a_webhook_that_answers_or_only_dislikes_the_made_up_pod_is_no_blockage(api):
+def test_webhook_that_admits_or_only_denies_the_probe_pod_is_not_reported(api):
     assert find_blocking_rule(api) is None
 
 
@@ -81,7 +81,7 @@ def test_a_webhook_that_exempts_its_pods_by_their_labels_does_not_block_them():
     assert find_blocking_rule(api) is None
 
 
-def test_a_webhook_that_blocks_the_pods_of_another_network_is_named():
+def test_webhook_that_blocks_the_pod_network_is_reported():
     api = guarded(DOWN, "/calico-system/")
     pods = {"template": {"spec": {"hostNetwork": True}}}
     api.manages_pod_network = False
@@ -89,7 +89,7 @@ def test_a_webhook_that_blocks_the_pods_of_another_network_is_named():
     assert "blocks the pods of calico-system" in find_blocking_rule(api).message
 
 
-def test_a_rule_that_requires_the_labels_of_real_nodes_is_no_blockage():
+def test_rule_that_requires_real_node_labels_is_not_reported():
     def admit(path, manifest):
         if manifest["kind"] == "Node" and "kubernetes.io/hostname" not in manifest["metadata"]["labels"]:
             raise DENIED
@@ -126,11 +126,11 @@ def neighbours(blocked_by: dict[str, str]) -> ScriptedApi:
     return ScriptedApi(admission_rules={"validatingwebhookconfigurations": configurations}, admit=admit)
 
 
-def test_webhooks_that_block_each_others_pods_are_named():
+def test_webhooks_that_block_each_others_pods_are_reported():
     found = find_blocking_rule(neighbours({"guard": "mesh", "mesh": "guard"}))
     assert 'webhook "guard" is down and blocks the pods of mesh, which it waits for' in found.message
     assert "kubectl patch validatingwebhookconfiguration guard" in found.message
 
 
-def test_a_webhook_that_waits_for_one_that_can_start_is_no_blockage():
+def test_webhook_that_depends_on_one_that_can_start_is_not_reported():
     assert find_blocking_rule(neighbours({"guard": "mesh"})) is None

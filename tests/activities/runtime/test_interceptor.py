@@ -1,4 +1,4 @@
-"""What an activity's failure leaves in a workflow's history, which lasts."""
+"""The activity interceptor: what it records of a failure, and its heartbeats."""
 
 import asyncio
 from dataclasses import replace
@@ -23,9 +23,7 @@ from wdrip.failures import INVALID_INPUT, PERMANENT, TEMPORARY
 LONG = "x" * 16_000
 
 
-class Failing(ActivityInboundInterceptor):
-    """The activity itself."""
-
+class FailingActivity(ActivityInboundInterceptor):
     def __init__(self, error: Exception) -> None:
         self._error = error
 
@@ -33,9 +31,9 @@ class Failing(ActivityInboundInterceptor):
         raise self._error from ValueError(LONG)
 
 
-async def failure_of(error: Exception) -> ApplicationError:
+async def translate_in_activity(error: Exception) -> ApplicationError:
     """The failure that Temporal gets."""
-    activity = ActivityInterceptor().intercept_activity(Failing(error))
+    activity = ActivityInterceptor().intercept_activity(FailingActivity(error))
     with pytest.raises(ApplicationError) as caught:
         await ActivityEnvironment().run(
             activity.execute_activity, ExecuteActivityInput(fn=len, args=[], executor=None, headers={})
@@ -53,10 +51,10 @@ async def failure_of(error: Exception) -> ApplicationError:
     ],
     ids=["permanent", "temporary", "bad input", "a fault of wdrip"],
 )
-async def test_a_failure_of_any_length_leaves_a_short_text(
+async def test_long_failure_is_truncated_for_the_history(
     error: Exception, kind: str, permanent: bool
 ) -> None:
-    failure = await failure_of(error)
+    failure = await translate_in_activity(error)
     assert (failure.type, failure.non_retryable) == (kind, permanent)
 
     stored = Failure()
@@ -64,9 +62,7 @@ async def test_a_failure_of_any_length_leaves_a_short_text(
     assert stored.ByteSize() < 2_000, "a cause or a detail has the whole text"
 
 
-class Beats(ActivityOutboundInterceptor):
-    """What Temporal gets."""
-
+class HeartbeatRecorder(ActivityOutboundInterceptor):
     def __init__(self) -> None:
         self.details: list[tuple[Any, ...]] = []
 
@@ -74,26 +70,25 @@ class Beats(ActivityOutboundInterceptor):
         self.details.append(details)
 
 
-class Silent(ActivityInboundInterceptor):
-    """An activity that lasts a moment and says nothing."""
+class QuietActivity(ActivityInboundInterceptor):
+    """Sends no heartbeat itself, and runs until the interceptor has sent one."""
 
-    def __init__(self) -> None:
-        pass
+    def __init__(self, recorder: HeartbeatRecorder) -> None:
+        self._recorder = recorder
 
     def init(self, outbound: ActivityOutboundInterceptor) -> None:
         pass
 
     async def execute_activity(self, input: ExecuteActivityInput) -> Any:  # noqa: A002
-        await asyncio.sleep(0.1)
+        async with asyncio.timeout(30):
+            while not self._recorder.details:
+                await asyncio.sleep(0.01)
 
 
-async def test_a_further_try_does_not_erase_that_the_step_has_begun() -> None:
-    """Otherwise the try after it would reboot a machine once more."""
-    inbound, beats, environment = (
-        ActivityInterceptor().intercept_activity(Silent()),
-        Beats(),
-        ActivityEnvironment(),
-    )
+async def test_retry_repeats_the_heartbeat_details_of_the_previous_attempt() -> None:
+    """Otherwise the next attempt would reboot a machine again."""
+    beats, environment = HeartbeatRecorder(), ActivityEnvironment()
+    inbound = ActivityInterceptor().intercept_activity(QuietActivity(beats))
     inbound.init(beats)
     environment.info = replace(
         environment.info, heartbeat_timeout=timedelta(seconds=0.1), heartbeat_details=["it is booting"]

@@ -1,4 +1,4 @@
-"""Documents of the bucket that a worker goes on knowing while the bucket is silent."""
+"""The cache of the bucket's documents."""
 
 from datetime import timedelta
 
@@ -17,7 +17,7 @@ from wdrip.models.cluster.record import ClusterRecord
 KEY = "wdrip/memory/c1.json"
 
 
-class SickBucket(MemoryBucket):
+class FlakyBucket(MemoryBucket):
     """A bucket that counts what it transfers, and that can fail."""
 
     def __init__(self) -> None:
@@ -39,15 +39,15 @@ class SickBucket(MemoryBucket):
 
 
 @pytest.fixture
-def bucket() -> SickBucket:
-    return SickBucket()
+def bucket() -> FlakyBucket:
+    return FlakyBucket()
 
 
-def content(documents: Documents, bucket: SickBucket) -> bytes | None:
-    return documents.read(bucket, KEY).content  # type: ignore[arg-type]
+def content(documents: Documents, bucket: FlakyBucket) -> bytes | None:
+    return documents.read(bucket, KEY).content
 
 
-def test_a_document_is_transferred_when_it_changed(bucket: SickBucket) -> None:
+def test_document_is_downloaded_only_when_it_has_changed(bucket: FlakyBucket) -> None:
     documents = Documents()
     assert content(documents, bucket) is None
     bucket.objects[KEY] = b"one"
@@ -59,15 +59,15 @@ def test_a_document_is_transferred_when_it_changed(bucket: SickBucket) -> None:
     assert content(documents, bucket) is None
 
 
-def test_what_this_worker_wrote_is_not_transferred(bucket: SickBucket) -> None:
+def test_own_write_is_not_downloaded(bucket: FlakyBucket) -> None:
     documents = Documents()
-    documents.write(bucket, KEY, b"one")  # type: ignore[arg-type]
+    documents.write(bucket, KEY, b"one")
     assert content(documents, bucket) == b"one"
     assert bucket.transferred == 0
 
 
-@pytest.mark.parametrize("failure", [TemporaryError("silent"), PermanentError("forbidden")])
-def test_a_silent_bucket_is_taken_as_it_was_last_known(bucket: SickBucket, failure: WdripError) -> None:
+@pytest.mark.parametrize("failure", [TemporaryError("unreachable"), PermanentError("forbidden")])
+def test_cached_copy_is_used_while_the_bucket_fails(bucket: FlakyBucket, failure: WdripError) -> None:
     documents = Documents()
     bucket.objects[KEY] = b"one"
     content(documents, bucket)
@@ -77,70 +77,68 @@ def test_a_silent_bucket_is_taken_as_it_was_last_known(bucket: SickBucket, failu
         content(Documents(), bucket)
 
 
-def test_what_could_not_be_written_is_known_and_said_not_to_be_stored(bucket: SickBucket) -> None:
+def test_failed_write_is_cached_and_retried_on_the_next_read(bucket: FlakyBucket) -> None:
     documents = Documents()
     bucket.objects[KEY] = b"one"
     content(documents, bucket)
-    bucket.failure = TemporaryError("silent")
+    bucket.failure = TemporaryError("unreachable")
     with pytest.raises(TemporaryError):
-        documents.write(bucket, KEY, b"two")  # type: ignore[arg-type]
+        documents.write(bucket, KEY, b"two")
     assert content(documents, bucket) == b"two"
-    assert not documents.is_stored(bucket, KEY)  # type: ignore[arg-type]
-    found = documents.read(bucket, KEY)  # type: ignore[arg-type]
+    assert not documents.is_stored(bucket, KEY)
+    found = documents.read(bucket, KEY)
     assert (found.content, found.stored, found.fresh) == (b"two", False, False)
     # The next read of a bucket that answers writes it again.
     bucket.failure = None
-    found = documents.read(bucket, KEY)  # type: ignore[arg-type]
+    found = documents.read(bucket, KEY)
     assert (found.content, found.stored, found.fresh) == (b"two", True, True)
     assert bucket.objects[KEY] == b"two"
 
 
-def test_what_must_not_be_taken_for_written_is_not_kept(bucket: SickBucket) -> None:
+def test_failed_write_is_not_cached_on_request(bucket: FlakyBucket) -> None:
     documents = Documents()
     bucket.objects[KEY] = b"one"
     content(documents, bucket)
-    bucket.failure = TemporaryError("silent")
+    bucket.failure = TemporaryError("unreachable")
     with pytest.raises(TemporaryError):
-        documents.write(bucket, KEY, b"two", cache_on_failure=False)  # type: ignore[arg-type]
+        documents.write(bucket, KEY, b"two", cache_on_failure=False)
     assert content(documents, bucket) == b"one"
 
 
-def test_what_another_worker_wrote_since_counts(bucket: SickBucket) -> None:
+def test_another_workers_write_replaces_a_failed_write(bucket: FlakyBucket) -> None:
     documents = Documents()
-    bucket.failure = TemporaryError("silent")
+    bucket.failure = TemporaryError("unreachable")
     with pytest.raises(TemporaryError):
-        documents.write(bucket, KEY, b"mine")  # type: ignore[arg-type]
+        documents.write(bucket, KEY, b"mine")
     bucket.failure = None
     bucket.objects[KEY] = b"another's"
-    assert documents.read(bucket, KEY) == Document(bucket.read(KEY).etag, b"another's")  # type: ignore[arg-type]
+    assert documents.read(bucket, KEY) == Document(bucket.read(KEY).etag, b"another's")
 
 
-def test_the_copies_are_bounded(bucket: SickBucket, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_cache_evicts_the_oldest_document(bucket: FlakyBucket, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("activities.store.documents.MAX_DOCUMENTS", 2)
     documents = Documents()
     for number in range(5):
-        documents.write(bucket, f"{number}", b"x")  # type: ignore[arg-type]
-    bucket.failure = TemporaryError("silent")
-    assert documents.read(bucket, "4").content == b"x"  # type: ignore[arg-type]
+        documents.write(bucket, f"{number}", b"x")
+    bucket.failure = TemporaryError("unreachable")
+    assert documents.read(bucket, "4").content == b"x"
     with pytest.raises(TemporaryError):
-        documents.read(bucket, "0")  # type: ignore[arg-type]
+        documents.read(bucket, "0")
 
 
 @pytest.mark.parametrize("damaged", [b"", b'{"cluster_uid": "uid-1", "ver'])
-def test_a_damaged_memory_is_none_and_one_of_a_newer_version_is_named(
+def test_damaged_memory_is_discarded_and_a_newer_versions_raises(
     cloud: MemoryCloud, record: ClusterRecord, damaged: bytes
 ) -> None:
     key = names.memory_key(record.name)
     cloud.oss.objects[key] = damaged
-    assert read_memory(cloud.clients(), record.key).kept is None
+    assert read_memory(cloud.clients(), record.key).document is None
     cloud.oss.objects[key] = b'{"in": "a form of its own"}'
     with pytest.raises(NotUnderstoodError, match=key):
         read_memory(cloud.clients(), record.key)
 
 
-def test_a_record_that_is_older_than_known_is_written_again_by_who_knows_it(
-    cloud: MemoryCloud, record: ClusterRecord
-) -> None:
+def test_record_older_than_the_key_counts_as_gone(cloud: MemoryCloud, record: ClusterRecord) -> None:
     cloud.oss.objects[names.cluster_key(record.name)] = record.model_dump_json(by_alias=True).encode()
     assert read_record(cloud.clients(), record.key) == record
     newer = record.key.model_copy(update={"as_of": record.updated + timedelta(seconds=1)})

@@ -1,4 +1,4 @@
-"""The logs of what failed: whole in the bucket, without secrets, and never in the way."""
+"""The logs of failures are stored whole and redacted, and storing them never hides the failure."""
 
 from contextlib import suppress
 from contextvars import copy_context
@@ -31,7 +31,7 @@ LOG = "\n".join(
 
 
 def fail(cloud: MemoryCloud, record: ClusterRecord, run: Run, output: str = LOG, code: int = 1) -> str:
-    """Carry out an operation that fails; what the failure says."""
+    """Run an operation that fails, and return the error message."""
     cloud.machines.answers = [answer(code, output)]
 
     def work() -> None:
@@ -49,70 +49,69 @@ def logs(cloud: MemoryCloud) -> dict[str, str]:
     }
 
 
-def test_the_whole_log_lies_in_the_bucket_at_the_key_that_is_reported(
-    cloud: MemoryCloud, record: ClusterRecord, run: Run
-) -> None:
-    said = fail(cloud, record, run)
+def test_whole_log_is_stored_at_the_reported_key(cloud: MemoryCloud, record: ClusterRecord, run: Run) -> None:
+    error_text = fail(cloud, record, run)
     key, log = next(iter(logs(cloud).items()))
 
     assert key.startswith("wdrip/logs/c1/uid-1/")
     assert "join-worker" in key
-    assert said.endswith(f"; log: `wdrip logs c1 {key.rpartition('/')[2].removesuffix('.log')}`")
+    assert error_text.endswith(f"; log: `wdrip logs c1 {key.rpartition('/')[2].removesuffix('.log')}`")
     assert log == LOG.replace("abcdef.0123456789abcdef", "[hidden]")
-    assert "ERROR: no" in said
-    assert "0123456789abcdef" not in said
-    assert len(said) <= MAX_FAILURE_BYTES
-    assert truncate(f"{said * 3}").endswith(log_command(key))
+    assert "ERROR: no" in error_text
+    assert "0123456789abcdef" not in error_text
+    assert len(error_text) <= MAX_FAILURE_BYTES
+    assert truncate(f"{error_text * 3}").endswith(log_command(key))
 
 
 @pytest.mark.parametrize(
-    ("code", "words"),
+    ("code", "advice"),
     [
         (ExitCode.PACKAGE_CORRUPTED, "upload it again with `wdrip build --upload`"),
         # Also of a worker that joins a cluster in use.
         (ExitCode.SECRETS_CORRUPTED, "the next attempt sends them again"),
     ],
 )
-def test_a_failure_that_is_explained_leaves_its_log_too(
-    cloud: MemoryCloud, record: ClusterRecord, run: Run, code: ExitCode, words: str
+def test_failure_with_a_known_exit_code_stores_its_log(
+    cloud: MemoryCloud, record: ClusterRecord, run: Run, code: ExitCode, advice: str
 ) -> None:
-    said = fail(cloud, record, run, code=code)
-    assert words in said
-    assert "ERROR: no" in said
-    assert said.endswith(f"; log: {log_command(next(iter(logs(cloud))))}")
+    error_text = fail(cloud, record, run, code=code)
+    assert advice in error_text
+    assert "ERROR: no" in error_text
+    assert error_text.endswith(f"; log: {log_command(next(iter(logs(cloud))))}")
 
 
-def test_an_operation_that_does_not_end_leaves_its_log_too(
-    cloud: MemoryCloud, record: ClusterRecord, run_late: Run
+def test_operation_that_times_out_stores_its_log(
+    cloud: MemoryCloud, record: ClusterRecord, run: Run, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    cloud.machines.answers = [answer(ExitCode.STILL_RUNNING, LOG)] * 10**4
+    monkeypatch.setattr("activities.support.waiting.deadline", lambda: datetime.now(UTC) - timedelta(1))
+    cloud.machines.answers = [answer(ExitCode.STILL_RUNNING, LOG)]
 
     def work() -> None:
         with log_destination(cloud.clients(), record.key):
             run_operation(cloud.ecs("alibaba.test"), "i-1", OPERATION)
 
     with pytest.raises(PermanentError) as failed:
-        run_late(work)
+        run(work)
     assert str(failed.value).endswith(f"; log: {log_command(next(iter(logs(cloud))))}")
 
 
 @pytest.mark.parametrize(
     "error", [TemporaryError("the bucket is unavailable"), PermanentError("no"), ValueError("?")]
 )
-def test_a_log_that_cannot_be_kept_fails_nothing_more(
+def test_failure_to_store_a_log_does_not_hide_the_error(
     cloud: MemoryCloud, record: ClusterRecord, run: Run, monkeypatch: pytest.MonkeyPatch, error: Exception
 ) -> None:
     def put(*_: object) -> None:
         raise error
 
     monkeypatch.setattr(MemoryBucket, "put", put)
-    said = fail(cloud, record, run)
-    assert "failed with exit code 1" in said
-    assert "ERROR: no" in said
-    assert said.endswith("; log: not stored")
+    error_text = fail(cloud, record, run)
+    assert "failed with exit code 1" in error_text
+    assert "ERROR: no" in error_text
+    assert error_text.endswith("; log: not stored")
 
 
-def test_steps_side_by_side_keep_their_logs(cloud: MemoryCloud, record: ClusterRecord, run: Run) -> None:
+def test_parallel_operations_store_their_logs(cloud: MemoryCloud, record: ClusterRecord, run: Run) -> None:
     cloud.machines.answers = [answer(1, LOG)] * 10
 
     def work() -> str:
@@ -121,17 +120,17 @@ def test_steps_side_by_side_keep_their_logs(cloud: MemoryCloud, record: ClusterR
         except PermanentError as error:
             return str(error)
 
-    def together() -> list[str]:
+    def run_ten() -> list[str]:
         with log_destination(cloud.clients(), record.key):
             return run_parallel([work] * 10, 10)
 
-    said = run(together)
-    assert {each.rpartition("log: ")[2] for each in said} == set(map(log_command, logs(cloud)))
+    error_text = run(run_ten)
+    assert {text.rpartition("log: ")[2] for text in error_text} == set(map(log_command, logs(cloud)))
     assert len(logs(cloud)) == 10
 
 
 @pytest.mark.parametrize("minutes", [-6, 6])
-def test_a_log_has_the_time_of_its_operation_whatever_the_workers_clock_says(
+def test_log_timestamp_uses_temporals_clock(
     cloud: MemoryCloud, record: ClusterRecord, run: Run, minutes: int
 ) -> None:
     """`wdrip get -r operations` finds it by that time, and the workflow's times are Temporal's."""
@@ -149,7 +148,7 @@ def test_a_log_has_the_time_of_its_operation_whatever_the_workers_clock_says(
     assert abs(written - began) < timedelta(minutes=1)
 
 
-def test_the_oldest_logs_go(cloud: MemoryCloud, record: ClusterRecord, run: Run) -> None:
+def test_oldest_logs_are_deleted(cloud: MemoryCloud, record: ClusterRecord, run: Run) -> None:
     folder = names.logs_folder(record.name, record.uid)
     old = [f"{folder}20200101-{number:06}-join-worker-ab12.log" for number in range(MAX_LOGS + 5)]
     cloud.oss.objects |= dict.fromkeys(old, b"old")
@@ -159,7 +158,7 @@ def test_the_oldest_logs_go(cloud: MemoryCloud, record: ClusterRecord, run: Run)
     assert set(old[:6]).isdisjoint(logs(cloud))
 
 
-def test_logs_go_with_their_cluster(cloud: MemoryCloud, record: ClusterRecord, run: Run) -> None:
+def test_logs_are_deleted_with_their_cluster(cloud: MemoryCloud, record: ClusterRecord, run: Run) -> None:
     index = Index(cloud.clients())
     run(index.claim_name, record)
     fail(cloud, record, run)
@@ -170,7 +169,7 @@ def test_logs_go_with_their_cluster(cloud: MemoryCloud, record: ClusterRecord, r
     assert list(logs(cloud)) == [other]
 
 
-def test_the_log_that_tells_why_a_create_failed_stays_until_the_next(
+def test_log_of_a_failed_create_is_retained_until_the_next_create(
     cloud: MemoryCloud, record: ClusterRecord, run: Run
 ) -> None:
     index = Index(cloud.clients())
@@ -183,7 +182,7 @@ def test_the_log_that_tells_why_a_create_failed_stays_until_the_next(
     assert logs(cloud) == {}
 
 
-def test_the_last_words_of_a_log_are_its_last_whole_lines() -> None:
+def test_log_tail_is_its_last_whole_lines() -> None:
     lines = [f"line {number} {'x' * 40}" for number in range(100)]
     assert log_tail("\n".join(lines)) == " / ".join(lines[-3:])
     assert len(log_tail("y" * 1000)) == LOG_TAIL_LENGTH
@@ -202,8 +201,8 @@ def test_a_long_reason_and_the_log_command_survive_every_wrapping(
 ) -> None:
     if not stored:
         monkeypatch.delattr(MemoryBucket, "put")
-    said = fail(cloud, record, run, f"{LOG}\n{REFUSAL}\nremoving temporary files")
-    message = translate(PermanentError(said)).message
+    error_text = fail(cloud, record, run, f"{LOG}\n{REFUSAL}\nremoving temporary files")
+    message = translate(PermanentError(error_text)).message
     for _ in range(3):
         message = Progress(failure=f"{'before ' * 80}{message}; {'not undone ' * 80}").failure
     reference = log_command(next(iter(logs(cloud)))) if stored else "not stored"
@@ -225,11 +224,11 @@ TRAP = "ERROR: line 7: exit code 1 from: "
         ("ERROR: token: abcdef.0123456789abcdef", "ERROR: token: [hidden]"),
     ],
 )
-def test_the_reason_of_a_failure_is_the_scripts_own(log: str, reason: str) -> None:
+def test_failure_reason_is_the_scripts_error_line(log: str, reason: str) -> None:
     assert failure_reason(log) == reason
 
 
-def test_a_reason_that_is_too_long_keeps_its_beginning_and_its_end() -> None:
+def test_long_reason_is_truncated_in_the_middle() -> None:
     reason = failure_reason(f"ERROR: first {'机' * 1000} last")
     assert (reason[:12], reason[-4:]) == ("ERROR: first", "last")
     assert len(reason.encode()) <= QUOTE_BYTES

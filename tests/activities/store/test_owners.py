@@ -1,4 +1,4 @@
-"""Ownership in the bucket: of all workflows that would keep a cluster, one may."""
+"""Ownership in the bucket: only one workflow may manage a cluster."""
 
 import pytest
 
@@ -20,8 +20,8 @@ from wdrip.models.cluster.record import ClusterRecord, MachineRecord, Phase
 
 
 @pytest.fixture
-def kept(cloud: MemoryCloud, run: Run, record: ClusterRecord) -> ClusterRecord:
-    """The entry of a cluster that its create's workflow keeps."""
+def managed(cloud: MemoryCloud, run: Run, record: ClusterRecord) -> ClusterRecord:
+    """The record of a cluster that is managed by the workflow that created it."""
     record = record.model_copy(update={"phase": Phase.RUNNING})
     run(Index(cloud.clients()).claim_name, record)
     return record
@@ -35,144 +35,148 @@ def take(
     return found
 
 
-def test_the_workflow_that_takes_a_cluster_gets_no_workers(
-    cloud: MemoryCloud, run: Run, kept: ClusterRecord, machine: MachineRecord
+def test_new_owner_gets_the_record_without_worker_nodes(
+    cloud: MemoryCloud, run: Run, managed: ClusterRecord, machine: MachineRecord
 ) -> None:
     worker = machine.model_copy(update={"instance_id": "i-w", "role": names.ROLE_WORKER})
-    full = kept.model_copy(update={"machines": [machine, worker]})
-    cloud.oss.objects[names.cluster_key(kept.name)] = full.model_dump_json(by_alias=True).encode()
+    full = managed.model_copy(update={"machines": [machine, worker]})
+    cloud.oss.objects[names.cluster_key(managed.name)] = full.model_dump_json(by_alias=True).encode()
     taken = take(cloud, run, full, "run-2")
     assert taken.machines == [machine]
     assert read_record(cloud.clients(), taken.key).machines == full.machines
 
 
-def test_whoever_takes_a_cluster_keeps_it_and_the_former_owner_changes_nothing(
-    cloud: MemoryCloud, run: Run, kept: ClusterRecord
+def test_previous_owner_can_change_nothing_after_a_takeover(
+    cloud: MemoryCloud, run: Run, managed: ClusterRecord
 ) -> None:
-    taken = take(cloud, run, kept, "run-2")
-    assert (kept.epoch, taken.epoch) == (1, 2)
-    assert take(cloud, run, kept, "run-2") == taken, "a repeated attempt takes nothing"
+    taken = take(cloud, run, managed, "run-2")
+    assert (managed.epoch, taken.epoch) == (1, 2)
+    assert take(cloud, run, managed, "run-2") == taken, "a repeated attempt takes nothing"
 
     clients = cloud.clients()
     assert read_record(clients, taken.key) == taken
-    with pytest.raises(TakenOverError, match=r"another workflow keeps c1 now \(epoch 2, not 1\)"):
-        read_record(clients, kept.key)
+    with pytest.raises(TakenOverError, match=r"another workflow manages c1 now \(epoch 2, not 1\)"):
+        read_record(clients, managed.key)
     with pytest.raises(TakenOverError):
-        run(Index(clients).save_record, kept)
-    run(BucketObjects(clients).remove_record, kept)
+        run(Index(clients).save_record, managed)
+    run(BucketObjects(clients).remove_record, managed)
     assert read_record(clients, taken.key) == taken
 
 
-def test_a_deleted_cluster_is_not_listed_again_by_a_former_owner(
-    cloud: MemoryCloud, run: Run, kept: ClusterRecord
+def test_previous_owner_cannot_rewrite_the_entry_of_a_deleted_cluster(
+    cloud: MemoryCloud, run: Run, managed: ClusterRecord
 ) -> None:
-    taken = take(cloud, run, kept, "run-2")
+    taken = take(cloud, run, managed, "run-2")
     run(BucketObjects(cloud.clients()).remove_record, taken)
     with pytest.raises(TakenOverError):
-        run(Index(cloud.clients()).save_record, kept)
+        run(Index(cloud.clients()).save_record, managed)
 
 
-def test_without_a_takeover_nothing_of_a_deleted_cluster_s_owner_stays(
-    cloud: MemoryCloud, run: Run, kept: ClusterRecord
+def test_delete_removes_the_owner_document_if_there_was_no_takeover(
+    cloud: MemoryCloud, run: Run, managed: ClusterRecord
 ) -> None:
-    assert list(cloud.oss.list(names.owners_prefix(kept.uid)))
-    run(BucketObjects(cloud.clients()).remove_record, kept)
-    assert not list(cloud.oss.list(names.owners_prefix(kept.uid)))
+    assert list(cloud.oss.list(names.owners_prefix(managed.uid)))
+    run(BucketObjects(cloud.clients()).remove_record, managed)
+    assert not list(cloud.oss.list(names.owners_prefix(managed.uid)))
 
 
-def test_another_installation_has_to_say_that_it_takes_over(
-    cloud: MemoryCloud, run: Run, kept: ClusterRecord, monkeypatch: pytest.MonkeyPatch
+def test_another_installation_needs_take_over(
+    cloud: MemoryCloud, run: Run, managed: ClusterRecord, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(cloud, "installation", lambda: "default at other.test:7233")
     with pytest.raises(InvalidInput, match=r"since .* UTC: default at temporal\.test:7233"):
-        take(cloud, run, kept, "run-2")
-    assert read_record(cloud.clients(), kept.key) == kept
-    assert take(cloud, run, kept, "run-2", take_over=True).epoch == 2
+        take(cloud, run, managed, "run-2")
+    assert read_record(cloud.clients(), managed.key) == managed
+    assert take(cloud, run, managed, "run-2", take_over=True).epoch == 2
 
 
-@pytest.mark.parametrize("again", ["run-2", "run-3"], ids=["retried", "asked-again"])
-def test_a_takeover_that_fails_halfway_leaves_the_former_owner_and_is_completed_by_a_repetition(
-    cloud: MemoryCloud, run: Run, kept: ClusterRecord, monkeypatch: pytest.MonkeyPatch, again: str
+@pytest.mark.parametrize("again", ["run-2", "run-3"], ids=["retried", "requested-again"])
+def test_interrupted_takeover_changes_nothing_and_can_be_repeated(
+    cloud: MemoryCloud, run: Run, managed: ClusterRecord, monkeypatch: pytest.MonkeyPatch, again: str
 ) -> None:
     """The owner's document is written, the index is not."""
 
-    def silent(key: str, _content: bytes) -> str:
+    def unreachable(key: str, _content: bytes) -> str:
         raise TemporaryError(f"no answer for {key}")
 
     monkeypatch.setattr(cloud, "installation", lambda: "default at other.test:7233")
     with monkeypatch.context() as broken:
-        broken.setattr(cloud.oss, "put", silent)
+        broken.setattr(cloud.oss, "put", unreachable)
         with pytest.raises(TemporaryError):
-            take(cloud, run, kept, "run-2", take_over=True)
-    assert read_record(cloud.clients(), kept.key) == kept, "whoever kept it still does"
+            take(cloud, run, managed, "run-2", take_over=True)
+    assert read_record(cloud.clients(), managed.key) == managed, "the owner is unchanged"
 
-    taken = take(cloud, run, kept, again)
+    taken = take(cloud, run, managed, again)
     assert read_record(cloud.clients(), taken.key) == taken
     with pytest.raises(TakenOverError):
-        read_record(cloud.clients(), kept.key)
+        read_record(cloud.clients(), managed.key)
 
 
-def test_a_cluster_is_not_taken_by_an_old_copy_of_its_entry(
-    cloud: MemoryCloud, run: Run, kept: ClusterRecord, monkeypatch: pytest.MonkeyPatch
+def test_takeover_does_not_use_a_cached_entry(
+    cloud: MemoryCloud, run: Run, managed: ClusterRecord, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """What was set since would be lost, e.g. its protection from deletion."""
-    read_record(cloud.clients(), kept.key)
-    config = kept.config.model_copy(update={"deletion_protection": True})
-    run(Index(cloud.clients()).save_record, kept.model_copy(update={"config": config}))
+    """Later changes would be lost, e.g. deletion protection."""
+    read_record(cloud.clients(), managed.key)
+    config = managed.config.model_copy(update={"deletion_protection": True})
+    run(Index(cloud.clients()).save_record, managed.model_copy(update={"config": config}))
 
-    def silent(key: str, _known: str = "") -> ObjectContent:
+    def unreachable(key: str, _known: str = "") -> ObjectContent:
         raise TemporaryError(f"no answer for {key}")
 
     with monkeypatch.context() as broken:
-        broken.setattr(cloud.oss, "read", silent)
+        broken.setattr(cloud.oss, "read", unreachable)
         with pytest.raises(TemporaryError):
-            take(cloud, run, kept, "run-2")
-    assert take(cloud, run, kept, "run-2").config.deletion_protection
+            take(cloud, run, managed, "run-2")
+    assert take(cloud, run, managed, "run-2").config.deletion_protection
 
 
-def test_a_cluster_of_an_earlier_version_gets_an_owner_and_is_not_taken_unasked(
-    cloud: MemoryCloud, run: Run, kept: ClusterRecord, monkeypatch: pytest.MonkeyPatch
+def test_cluster_of_an_older_version_gets_an_owner_that_protects_it(
+    cloud: MemoryCloud, run: Run, managed: ClusterRecord, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    for each in list(cloud.oss.list(names.owners_prefix(kept.uid))):
-        cloud.oss.delete(each.key)
+    for document in list(cloud.oss.list(names.owners_prefix(managed.uid))):
+        cloud.oss.delete(document.key)
     for by in ("run-1", "run-2"):
-        run(Owners(cloud.clients()).record_owner, OwnershipTask(cluster=kept.key, run=by))
-    owner = find_owner(cloud.clients().bucket(kept.provider), kept.uid)
-    assert owner is not None and (owner.epoch, owner.run) == (kept.epoch, "run-1")
+        run(Owners(cloud.clients()).record_owner, OwnershipTask(cluster=managed.key, run=by))
+    owner = find_owner(cloud.clients().bucket(managed.provider), managed.uid)
+    assert owner is not None and (owner.epoch, owner.run) == (managed.epoch, "run-1")
     monkeypatch.setattr(cloud, "installation", lambda: "default at other.test:7233")
     with pytest.raises(InvalidInput, match="another installation"):
-        take(cloud, run, kept, "run-3")
+        take(cloud, run, managed, "run-3")
 
 
-def test_backups_are_taken_and_removed_only_from_where_the_cluster_is_kept(
-    cloud: MemoryCloud, run: Run, kept: ClusterRecord, monkeypatch: pytest.MonkeyPatch
+def test_only_the_managing_installation_takes_and_removes_backups(
+    cloud: MemoryCloud, run: Run, managed: ClusterRecord, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Two schedules would remove each other's backups earlier than the policy says."""
     backups, former = Backups(cloud.clients()), cloud.installation()
 
-    def asked(record: ClusterRecord | None) -> BackupRequest:
-        """As a schedule asks that was written for this record; None: by 0.3.0."""
+    def make_request(record: ClusterRecord | None) -> BackupRequest:
+        """The request of a schedule written for this record or, for None, by 0.3.0."""
         epoch = record.epoch if record else 0
-        return BackupRequest(cluster="c1", reason="on schedule", epoch=epoch, **dict(kept.ref()))
+        return BackupRequest(cluster="c1", reason="on schedule", epoch=epoch, **dict(managed.ref()))
 
-    began = asked(kept).model_copy(update={"epoch": run(backups.find_cluster, asked(None)).epoch})
-    again = take(cloud, run, kept, "run-2")
-    for schedule in (None, kept, again):
-        assert run(backups.find_cluster, asked(schedule)).epoch == again.epoch, "kept from the same place"
+    began = make_request(managed).model_copy(
+        update={"epoch": run(backups.find_cluster, make_request(None)).epoch}
+    )
+    again = take(cloud, run, managed, "run-2")
+    for schedule in (None, managed, again):
+        assert run(backups.find_cluster, make_request(schedule)).epoch == again.epoch, (
+            "managed by the same installation"
+        )
     with pytest.raises(TakenOverError):
         run(backups.retain_backups, began.key)
 
     monkeypatch.setattr(cloud, "installation", lambda: "default at other.test:7233")
-    taken = take(cloud, run, kept, "run-3", take_over=True)
-    assert run(backups.find_cluster, asked(taken)).epoch == taken.epoch
+    taken = take(cloud, run, managed, "run-3", take_over=True)
+    assert run(backups.find_cluster, make_request(taken)).epoch == taken.epoch
     monkeypatch.setattr(cloud, "installation", lambda: former)
-    for schedule in (None, kept, again):
+    for schedule in (None, managed, again):
         with pytest.raises(InvalidInput, match=r"another installation .* default at other\.test:7233"):
-            run(backups.find_cluster, asked(schedule))
+            run(backups.find_cluster, make_request(schedule))
 
 
-def test_of_two_that_take_it_at_the_same_time_one_does(
-    cloud: MemoryCloud, run: Run, kept: ClusterRecord, monkeypatch: pytest.MonkeyPatch
+def test_only_one_of_two_simultaneous_takeovers_succeeds(
+    cloud: MemoryCloud, run: Run, managed: ClusterRecord, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     create = cloud.oss.create
 
@@ -182,12 +186,12 @@ def test_of_two_that_take_it_at_the_same_time_one_does(
 
     monkeypatch.setattr(cloud.oss, "create", too_late)
     with pytest.raises(TemporaryError, match="right now"):
-        take(cloud, run, kept, "run-2")
+        take(cloud, run, managed, "run-2")
 
 
 @pytest.mark.parametrize("what", ["machines", "stack", "secrets", "backups"])
-def test_a_former_owner_does_not_continue_its_delete(
-    cloud: MemoryCloud, run: Run, kept: ClusterRecord, what: str
+def test_previous_owner_cannot_continue_its_delete(
+    cloud: MemoryCloud, run: Run, managed: ClusterRecord, what: str
 ) -> None:
     clients = cloud.clients()
     removal = {
@@ -196,22 +200,22 @@ def test_a_former_owner_does_not_continue_its_delete(
         "secrets": BucketObjects(clients).remove_secrets,
         "backups": Backups(clients).remove_backups,
     }[what]
-    taken = take(cloud, run, kept, "run-2")
+    taken = take(cloud, run, managed, "run-2")
     with pytest.raises(TakenOverError):
-        run(removal, kept)
+        run(removal, managed)
     run(removal, taken)
 
 
-def test_a_delete_that_continues_late_takes_nothing_from_a_new_cluster_of_the_name(
-    cloud: MemoryCloud, run: Run, kept: ClusterRecord
+def test_late_delete_spares_a_new_cluster_of_the_same_name(
+    cloud: MemoryCloud, run: Run, managed: ClusterRecord
 ) -> None:
     clients = cloud.clients()
-    run(BucketObjects(clients).remove_record, take(cloud, run, kept, "run-2"))
-    run(Index(clients).claim_name, kept.model_copy(update={"uid": "uid-2"}))
-    for key in (names.secrets_key(kept.name), names.backup_index_key(kept.name)):
+    run(BucketObjects(clients).remove_record, take(cloud, run, managed, "run-2"))
+    run(Index(clients).claim_name, managed.model_copy(update={"uid": "uid-2"}))
+    for key in (names.secrets_key(managed.name), names.backup_index_key(managed.name)):
         cloud.oss.put(key, b"of the new cluster")
     before = dict(cloud.oss.objects)
     for removal in (BucketObjects(clients).remove_secrets, Backups(clients).remove_backups):
         with pytest.raises(PermanentError, match="belongs to another cluster"):
-            run(removal, kept)
+            run(removal, managed)
     assert cloud.oss.objects == before

@@ -11,11 +11,11 @@ from wdrip.models.package import PackageIndex
 REMEDY = r"wdrip build --upload --kubernetes 1\.20\.2"
 
 
-def test_a_missing_package_is_to_be_built_in_its_own_version() -> None:
+def test_remedy_for_a_missing_package_names_its_version() -> None:
     with pytest.raises(PermanentError, match=REMEDY):
         PackageIndex().named(PACKAGE.name)
 
 
-def test_a_package_without_manifest_is_to_be_uploaded_in_its_own_version(cloud: MemoryCloud) -> None:
+def test_remedy_for_a_missing_manifest_names_its_version(cloud: MemoryCloud) -> None:
     with pytest.raises(PermanentError, match=REMEDY):
         read_manifest(cloud.clients().bucket("alibaba.test"), PACKAGE)

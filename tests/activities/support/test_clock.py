@@ -1,4 +1,4 @@
-"""Workers whose clocks run apart write the same times."""
+"""Workers with different clocks write the same times."""
 
 from contextvars import copy_context
 from datetime import UTC, datetime, timedelta
@@ -11,7 +11,7 @@ LATENCY = timedelta(seconds=1)
 
 
 @pytest.mark.parametrize("minutes", [-6, 0, 6])
-def test_a_workers_wrong_clock_does_not_show(minutes: int) -> None:
+def test_wrong_worker_clock_is_corrected(minutes: int) -> None:
     def begins() -> datetime:
         # Temporal says when the activity began: minutes before or after the worker's own time.
         clock.synchronize(datetime.now(UTC) - timedelta(minutes=minutes))
@@ -21,7 +21,7 @@ def test_a_workers_wrong_clock_does_not_show(minutes: int) -> None:
     assert abs(datetime.now(UTC) - timedelta(minutes=minutes) - found) < LATENCY
 
 
-def test_the_time_that_a_delivery_takes_is_no_difference_of_clocks() -> None:
+def test_delivery_latency_is_not_taken_for_clock_skew() -> None:
     def begins() -> datetime:
         clock.synchronize(datetime.now(UTC) - timedelta(seconds=3))
         return clock.now()

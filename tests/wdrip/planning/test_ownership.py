@@ -1,4 +1,4 @@
-"""Who may keep a cluster, and with which epoch."""
+"""Who may manage a cluster, and with which epoch."""
 
 from datetime import UTC, datetime
 
@@ -29,7 +29,7 @@ def owner(epoch: int = 3, installation: str = HERE) -> Owner:
         (owner(epoch=2), "run-2", False, 4),
     ],
     ids=[
-        "older than owners",
+        "no owner is recorded",
         "its own",
         "its workflow is gone",
         "its own, whatever the address is now",
@@ -38,11 +38,11 @@ def owner(epoch: int = 3, installation: str = HERE) -> Owner:
         "the latest owner's document is gone",
     ],
 )
-def test_the_epoch_of_a_workflow(owned: Owner | None, run: str, take_over: bool, epoch: int) -> None:
+def test_choose_epoch(owned: Owner | None, run: str, take_over: bool, epoch: int) -> None:
     assert choose_epoch("c1", 3, owned, run=run, installation=HERE, take_over=take_over) == epoch
 
 
-def test_another_installation_s_cluster_is_refused_with_who_since_when_and_the_way() -> None:
+def test_rejection_names_the_other_installation_and_the_command_to_take_over() -> None:
     with pytest.raises(InvalidInput) as refused:
         choose_epoch("c1", 3, owner(installation=THERE), run="run-2", installation=HERE, take_over=False)
     assert str(refused.value) == (

@@ -41,7 +41,7 @@ from activities.watch.rate_limit import RateLimiter
 from activities.watch.stream_cache import StreamCache
 from activities.watch.streams import ClusterStreams
 from activities.watch.watch import wait_for_change
-from tests.activities.kept import kept
+from tests.activities.indexed import add_to_index
 from tests.temporal_server import temporal_server
 from tests.world.activities import VERSIONS, SimulatedActivities
 from tests.world.api_server import StubApiServer, master_set, node, node_pool, server_pair
@@ -268,7 +268,7 @@ class _Activities:
     async def schedule_backups(self, cluster: ClusterKey) -> None:
         world = self._stages[cluster.name].world
         record = world.index[cluster.name]
-        await BackupSchedules(self._cloud).schedule_backups(kept(self._cloud, record))
+        await BackupSchedules(self._cloud).schedule_backups(add_to_index(self._cloud, record))
         world.schedules[cluster.name] = record.config.backup
 
     def _route_to_cluster(self, method: Callable[..., Any]) -> Callable[..., Any]:

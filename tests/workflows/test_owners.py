@@ -89,6 +89,6 @@ async def test_whoever_no_longer_owns_a_cluster_leaves_it_alone(stage: Stage) ->
     stage.world.index[stage.name] = record.model_copy(update={"epoch": 2})
     stage.world.cluster.scale(3)
 
-    assert "another workflow keeps" in await stage.result()
+    assert "another workflow manages" in await stage.result()
     assert stage.world.calls[len(before) :] == ["unschedule_backups"]
     assert len(stage.world.machines) == 1

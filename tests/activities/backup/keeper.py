@@ -11,7 +11,7 @@ from activities.backup.backups import Backups
 from activities.backup.drills import Drills
 from activities.tasks import BackupTask, VerifyTask
 from tests.activities.conftest import Run
-from tests.activities.kept import kept
+from tests.activities.indexed import add_to_index
 from tests.activities.scripted import ScriptedCloud, ScriptedMachines
 from tests.activities.step_helpers import REPORT
 from tests.world.cloud import MemoryBucket
@@ -143,7 +143,7 @@ class Keeper:
 
     @property
     def key(self) -> ClusterKey:
-        return kept(self.cloud, self.record)
+        return add_to_index(self.cloud, self.record)
 
     @property
     def store(self) -> BackupStore:

@@ -16,7 +16,7 @@ from temporalio.testing import ActivityEnvironment
 
 from activities.backup.schedules import BackupSchedules, find_schedule, is_current, is_paused_by_recovery
 from activities.tasks import RecoverTask
-from tests.activities.kept import kept
+from tests.activities.indexed import add_to_index
 from tests.temporal_server import temporal_server
 from tests.wdrip.backup_entries import entry
 from tests.world.cloud import MemoryCloud
@@ -55,12 +55,12 @@ def recovery_of(record: ClusterRecord) -> RecoverTask:
 async def schedule(client: Client, cloud: MemoryCloud, record: ClusterRecord) -> None:
     """Schedule the backups of this cluster."""
     schedules = BackupSchedules(cloud.clients())
-    await ActivityEnvironment(client=client).run(schedules.schedule_backups, kept(cloud, record))
+    await ActivityEnvironment(client=client).run(schedules.schedule_backups, add_to_index(cloud, record))
 
 
 async def _made(client: Client, cloud: MemoryCloud, record: ClusterRecord) -> None:
     await ActivityEnvironment(client=client).run(
-        BackupSchedules(cloud.clients()).schedule_backups, kept(cloud, record)
+        BackupSchedules(cloud.clients()).schedule_backups, add_to_index(cloud, record)
     )
     found = (await client.get_schedule_handle("c1/backup").describe()).schedule
     assert isinstance(found.action, ScheduleActionStartWorkflow)
@@ -76,7 +76,7 @@ async def _follows_the_policy(client: Client, cloud: MemoryCloud, record: Cluste
     config = record.config.model_copy(update={"backup": policy})
     other = record.model_copy(update={"config": config})
     await ActivityEnvironment(client=client).run(
-        BackupSchedules(cloud.clients()).schedule_backups, kept(cloud, other)
+        BackupSchedules(cloud.clients()).schedule_backups, add_to_index(cloud, other)
     )
     found = (await client.get_schedule_handle("c1/backup").describe()).schedule
     assert found.spec.intervals[0].every == timedelta(hours=1)
@@ -87,7 +87,7 @@ async def _paused_stays_paused(client: Client, cloud: MemoryCloud, record: Clust
     handle = client.get_schedule_handle("c1/backup")
     await handle.pause(note="a person is looking")
     await ActivityEnvironment(client=client).run(
-        BackupSchedules(cloud.clients()).schedule_backups, kept(cloud, record)
+        BackupSchedules(cloud.clients()).schedule_backups, add_to_index(cloud, record)
     )
     state = (await handle.describe()).schedule.state
     assert (state.paused, state.note) == (True, "a person is looking")
@@ -132,7 +132,7 @@ async def _says_which_cluster(client: Client, cloud: MemoryCloud, record: Cluste
     assert found is not None
     assert not await is_current(client, found, record)
     await ActivityEnvironment(client=client).run(
-        BackupSchedules(cloud.clients()).schedule_backups, kept(cloud, record)
+        BackupSchedules(cloud.clients()).schedule_backups, add_to_index(cloud, record)
     )
     found = await find_schedule(client, record.key)
     assert found is not None
@@ -154,7 +154,7 @@ async def _of_another_provider_is_left_alone(
     run = ActivityEnvironment(client=client).run
     assert await find_schedule(client, staging.key) is None
     for refused in (
-        run(BackupSchedules(cloud.clients()).schedule_backups, kept(cloud, staging)),
+        run(BackupSchedules(cloud.clients()).schedule_backups, add_to_index(cloud, staging)),
         run(BackupSchedules(cloud.clients()).resume_backups, task),
     ):
         with pytest.raises(PermanentError, match="c1/backup backs up another provider's cluster"):

@@ -9,7 +9,7 @@ from activities.create.addons import Addons
 from activities.support import waiting
 from activities.tasks import AddonsTask
 from tests.activities.conftest import Run
-from tests.activities.kept import kept
+from tests.activities.indexed import add_to_index
 from tests.activities.recovery.recoveries import Recovery
 from tests.activities.scripted import ScriptedApi, node_item
 from tests.world.addons import addon_item, addon_pod_item, crashing
@@ -66,7 +66,7 @@ def api(recovery: Recovery, clock: Clock) -> ScriptedApi:
 
 
 def look(recovery: Recovery, patience: float = 18.0) -> AddonHealth:
-    task = AddonsTask(cluster=kept(recovery.cloud, recovery.record), patience=patience)
+    task = AddonsTask(cluster=add_to_index(recovery.cloud, recovery.record), patience=patience)
     health: AddonHealth = recovery.run(Addons(recovery.cloud.clients()).check_addons, task)
     return health
 

@@ -8,7 +8,7 @@ from activities.create.machines import Machines
 from activities.delete.resources import CloudResources
 from activities.tasks import MachineTask, StartedMachine
 from tests.activities.conftest import Run
-from tests.activities.kept import kept
+from tests.activities.indexed import add_to_index
 from tests.world.cloud import MemoryCloud
 from wdrip import names
 from wdrip.errors import PermanentError
@@ -123,7 +123,7 @@ def test_a_machine_of_the_index_that_has_lost_its_tags_is_found_by_a_delete(
     cloud.machines.machines["i-9"] = dataclasses.replace(own, instance_id="i-9", tags=theirs)
     cloud.machines.machines[own.instance_id] = dataclasses.replace(own, tags={})
     other = machine.model_copy(update={"instance_id": "i-9"})
-    kept(cloud, record.model_copy(update={"machines": [machine, other]}))
+    add_to_index(cloud, record.model_copy(update={"machines": [machine, other]}))
     with pytest.raises(PermanentError, match=f"machine {own.instance_id}"):
         run(CloudResources(cloud.clients()).confirm_gone, record)
     run(CloudResources(cloud.clients()).delete_machines, record)

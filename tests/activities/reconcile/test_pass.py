@@ -410,7 +410,7 @@ def test_a_watch_ends_the_step_of_a_cluster_that_another_workflow_keeps_by_now(
     settled(access, record)
 
     def taken_over(_: object) -> ClusterRecord:
-        raise TakenOverError("another workflow keeps it now")
+        raise TakenOverError("another workflow manages it now")
 
     monkeypatch.setattr(access, "record", taken_over)
     with pytest.raises(TakenOverError):

@@ -6,7 +6,7 @@ from functools import cache
 from typing import Any
 
 from activities.tasks import RecoverTask
-from tests.activities.kept import kept
+from tests.activities.indexed import add_to_index
 from tests.activities.scripted import ScriptedCloud
 from tests.wdrip.backup_entries import entry
 from tests.world.guide import guide_config
@@ -118,7 +118,9 @@ class Recovery:
             wanted_masters=1,
             steps=list_stages(in_place=backup.name == self.record.name),
         )
-        return RecoverTask(cluster=kept(self.cloud, self.record), plan=plan, attempt_id=ATTEMPT, machine=new)
+        return RecoverTask(
+            cluster=add_to_index(self.cloud, self.record), plan=plan, attempt_id=ATTEMPT, machine=new
+        )
 
     def sealed(self, bundle: SecretsBundle, key: str) -> bytes:
         """As they lie under that key of the bucket."""

@@ -6,7 +6,7 @@ import pytest
 
 from activities.recovery.identity import RecoveryIdentity
 from activities.tasks import RecoverTask, RetireTask
-from tests.activities.kept import kept
+from tests.activities.indexed import add_to_index
 from tests.activities.recovery.recoveries import ATTEMPT, NEWEST, OLD, Recovery
 from wdrip import names
 from wdrip.errors import InvalidInput, PermanentError
@@ -117,7 +117,7 @@ def test_in_the_end_only_the_clusters_own_are_left(
     recovery.run(identity.adopt_identity, over)
     adopted = recovery.objects[OWN]
     task = RetireTask(
-        cluster=kept(recovery.cloud, recovery.record), instance_ids=("i-old",), attempt_id=ATTEMPT
+        cluster=add_to_index(recovery.cloud, recovery.record), instance_ids=("i-old",), attempt_id=ATTEMPT
     )
     for _ in range(2):
         recovery.run(identity.delete_previous_secrets, task)

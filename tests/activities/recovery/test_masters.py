@@ -7,7 +7,7 @@ import pytest
 
 from activities.recovery.masters import RecoveryMasters
 from activities.tasks import RecoverTask
-from tests.activities.kept import kept
+from tests.activities.indexed import add_to_index
 from tests.activities.recovery.recoveries import ATTEMPT, NEWEST, SNAPSHOT, Recovery
 from tests.activities.scripted import ZONES
 from wdrip import names
@@ -78,7 +78,7 @@ def test_a_zone_that_may_have_taken_the_masters_with_it_comes_last(
     recovery: Recovery, masters: RecoveryMasters, staged: RecoverTask
 ) -> None:
     lost = MachineRecord(instance_id="i-m1", private_ip="192.168.0.9", zone_id=FIRST, role=names.ROLE_MASTER)
-    kept(recovery.cloud, recovery.record.model_copy(update={"machines": [lost]}))
+    add_to_index(recovery.cloud, recovery.record.model_copy(update={"machines": [lost]}))
     machine: MachineRecord = recovery.run(masters.build_recovery_master, staged)
     assert machine.zone_id == SECOND
 

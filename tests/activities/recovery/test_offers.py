@@ -8,7 +8,7 @@ import pytest
 from activities.backup.backups import Backups
 from activities.recovery.offers import RecoveryOffers
 from activities.tasks import OfferTask
-from tests.activities.kept import kept
+from tests.activities.indexed import add_to_index
 from tests.activities.recovery.recoveries import NEWEST, OLD, OLDER, Recovery
 from tests.activities.scripted import pool_item
 from wdrip import names
@@ -27,7 +27,9 @@ GIB = 1024**3
 
 def offered(recovery: Recovery, source: str = "", **more: Any) -> RecoveryPlan:
     request = RecoverRequest(source=source, date=more.pop("date", None))
-    task = OfferTask(cluster=kept(recovery.cloud, recovery.record), request=request, wanted_masters=3, **more)
+    task = OfferTask(
+        cluster=add_to_index(recovery.cloud, recovery.record), request=request, wanted_masters=3, **more
+    )
     plan: RecoveryPlan = recovery.run(RecoveryOffers(recovery.cloud.clients()).offer_recovery, task)
     return plan
 
@@ -35,7 +37,7 @@ def offered(recovery: Recovery, source: str = "", **more: Any) -> RecoveryPlan:
 def test_the_newest_good_one_is_offered_and_what_it_loses(recovery: Recovery) -> None:
     recovery.back_up(NEWEST, Quality.BAD)
     recovery.back_up(OLDER, revision=100)
-    kept(recovery.cloud, recovery.record)
+    add_to_index(recovery.cloud, recovery.record)
     before = dict(recovery.objects)
     plan = offered(recovery, last_revision=130)
     assert (plan.backup.date, plan.in_place, plan.wanted_masters) == (OLDER, True, 3)
@@ -46,7 +48,7 @@ def test_the_newest_good_one_is_offered_and_what_it_loses(recovery: Recovery) ->
 
 def test_an_offered_backup_outlives_those_that_are_taken_before_the_consent(recovery: Recovery) -> None:
     recovery.back_up(OLDER)
-    kept(recovery.cloud, recovery.record)
+    add_to_index(recovery.cloud, recovery.record)
     offered(recovery, date=OLDER)
     for minute in range(10, 60, 10):
         recovery.back_up(f"20211002-11{minute}")

@@ -7,7 +7,7 @@ import pytest
 from activities.recovery.old_machines import OldMachines
 from activities.store.records import read_record
 from activities.tasks import RecoverTask, RetireTask
-from tests.activities.kept import kept
+from tests.activities.indexed import add_to_index
 from tests.activities.recovery.recoveries import ATTEMPT, Recovery
 from tests.activities.recovery.test_preflight import SICK
 from tests.activities.step_helpers import REPORT
@@ -125,7 +125,7 @@ def test_only_what_is_still_retired_is_deleted(
     recovery.cloud.machines.tag_instances(["i-m2"], {names.TAG_ROLE: names.ROLE_MASTER})
     recovery.cloud.machines.tag_instances(["i-theirs"], {names.TAG_ROLE: names.ROLE_RETIRED})
     task = RetireTask(
-        cluster=kept(recovery.cloud, recovery.record),
+        cluster=add_to_index(recovery.cloud, recovery.record),
         instance_ids=(*ids, "i-theirs", "i-w"),
         attempt_id=ATTEMPT,
     )
@@ -137,7 +137,7 @@ def test_only_what_is_still_retired_is_deleted(
 def test_what_is_retired_but_was_not_named_stays(recovery: Recovery, old: OldMachines) -> None:
     recovery.add("i-other", names.ROLE_RETIRED, "Stopped", recovery="another attempt")
     task = RetireTask(
-        cluster=kept(recovery.cloud, recovery.record), instance_ids=("i-m1",), attempt_id=ATTEMPT
+        cluster=add_to_index(recovery.cloud, recovery.record), instance_ids=("i-m1",), attempt_id=ATTEMPT
     )
     recovery.run(old.retire_old_machines, task)
     assert {"i-other", "i-m1"} <= set(state(recovery))
@@ -152,7 +152,7 @@ def test_a_master_that_has_lost_its_tags_rests_and_goes_with_the_others(
     machine = MachineRecord(
         instance_id="i-m1", private_ip=lost.private_ip, zone_id=lost.zone_id, role=names.ROLE_MASTER
     )
-    kept(recovery.cloud, recovery.record.model_copy(update={"machines": [machine]}))
+    add_to_index(recovery.cloud, recovery.record.model_copy(update={"machines": [machine]}))
     ids = recovery.run(old.stop_old_machines, here)
     assert set(ids) == {"i-m1", "i-m2"}
     assert state(recovery)["i-m1"] == RETIRED
@@ -174,7 +174,7 @@ def test_in_place_a_worker_that_has_lost_its_role_works_on(
 ) -> None:
     without_role(recovery, "i-w", **left)
     worker = MachineRecord(instance_id="i-w", private_ip="192.168.0.9", zone_id="z", role=names.ROLE_WORKER)
-    kept(recovery.cloud, recovery.record.model_copy(update={"machines": [worker] if indexed else []}))
+    add_to_index(recovery.cloud, recovery.record.model_copy(update={"machines": [worker] if indexed else []}))
     assert recovery.run(old.stop_old_machines, here) == ("i-m1", "i-m2")
     own = recovery.cloud.machines.machines["i-w"]
     assert (own.status, own.tags.get(names.TAG_ROLE, "")) == ("Running", left.get(names.TAG_ROLE, ""))
@@ -185,7 +185,7 @@ def test_a_master_of_the_index_that_has_lost_its_role_rests_and_comes_back(
 ) -> None:
     without_role(recovery, "i-m1")
     master = MachineRecord(instance_id="i-m1", private_ip="192.168.0.9", zone_id="z", role=names.ROLE_MASTER)
-    kept(recovery.cloud, recovery.record.model_copy(update={"machines": [master]}))
+    add_to_index(recovery.cloud, recovery.record.model_copy(update={"machines": [master]}))
     assert recovery.run(old.stop_old_machines, here) == ("i-m1", "i-m2")
     recovery.run(old.restart_old_machines, here)
     assert state(recovery)["i-m1"] == MASTER

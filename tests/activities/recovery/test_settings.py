@@ -14,7 +14,7 @@ from activities.recovery.identity import RecoveryIdentity
 from activities.runtime.stage_activity import read_stage
 from activities.tasks import RecoverTask
 from starters.view.offers import describe_plan
-from tests.activities.kept import kept
+from tests.activities.indexed import add_to_index
 from tests.activities.recovery.recoveries import ATTEMPT, NEWEST, OLD, Recovery, secrets_of
 from tests.activities.recovery.test_offers import offered
 from wdrip import names
@@ -44,7 +44,7 @@ def back_up(recovery: Recovery, source: ClusterRecord, *, encrypted: bool = Fals
 
 
 def task_of(recovery: Recovery, plan: RecoveryPlan) -> RecoverTask:
-    task = RecoverTask(cluster=kept(recovery.cloud, recovery.record), plan=plan, attempt_id=ATTEMPT)
+    task = RecoverTask(cluster=add_to_index(recovery.cloud, recovery.record), plan=plan, attempt_id=ATTEMPT)
     return RecoverTask.model_validate_json(task.model_dump_json())
 
 

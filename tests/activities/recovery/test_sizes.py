@@ -6,7 +6,7 @@ import pytest
 
 from activities.recovery.sizes import RecoverySizes
 from activities.tasks import SizesTask
-from tests.activities.kept import kept as indexed
+from tests.activities.indexed import add_to_index as indexed
 from tests.activities.recovery.recoveries import Recovery
 from tests.activities.scripted import pool_item
 from wdrip import names

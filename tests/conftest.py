@@ -3,8 +3,10 @@
 import gc
 
 import pytest
+from cryptography.hazmat.primitives.asymmetric import rsa
 from hypothesis import settings
 
+from tests import fast_keys
 from tests.abandoned import remove_abandoned
 from tests.streams import pytest_xdist_make_scheduler
 from wdrip.process_exit import exit_process
@@ -16,7 +18,9 @@ settings.register_profile("wdrip", deadline=None)
 settings.load_profile("wdrip")
 
 
-# With Python's own thresholds, a fifth of the time goes into examining modules and collected tests.
+rsa.generate_private_key = fast_keys.generate_private_key
+
+# With Python's own thresholds, the garbage collector examines all modules and collected tests again and again.
 gc.set_threshold(50_000, 10, 10)
 
 

@@ -1,5 +1,7 @@
 """The guide's own texts: access to the cloud, cluster configuration and node pool."""
 
+from functools import cache
+
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.package.versions import companions
 
@@ -99,4 +101,9 @@ def with_version(config: str, version: str, kubernetes: str = "") -> str:
 
 def guide_config(name: str, region: str = "cn-hangzhou") -> ClusterConfig:
     """The guide's configuration for a cluster of this name, as a starter gives it on: without the token."""
+    return _parse_config(name, region).model_copy(deep=True)
+
+
+@cache
+def _parse_config(name: str, region: str) -> ClusterConfig:
     return ClusterConfig.from_yaml(CONFIG.format(name=name, region=region))

@@ -203,11 +203,7 @@ async def running_workers(
     async with AsyncExitStack() as running:
         workers = list[Worker]()
         for queue, slots in SLOTS.items():
-            settings = {
-                **shared,
-                "task_queue": queue.task_queue(task_queue),
-                "max_concurrent_activities": slots,
-            }
+            settings = {**shared, "task_queue": queue.task_queue(task_queue)}
             if queue is Queue.WATCHES:
                 settings["activities"] = [method for method in activities if iscoroutinefunction(method)]
             else:
@@ -219,7 +215,8 @@ async def running_workers(
                     "workflow_runner": workflow_runner or UnsandboxedWorkflowRunner(),
                     "max_cached_workflows": CACHED_WORKFLOWS,
                 }
-            workers.append(await running.enter_async_context(Worker(client, **settings)))
+            worker = Worker(client, max_concurrent_activities=slots, **settings)
+            workers.append(await running.enter_async_context(worker))
         try:
             yield
         finally:
@@ -272,8 +269,7 @@ async def connect(config: WdripConfig, environment: Mapping[str, str]) -> Client
         "identity": names.worker_identity(os.getpid(), socket.gethostname(), __version__),
         "data_converter": pydantic_data_converter,
     }
-    address = environment.get(METRICS_ADDRESS)
-    if address:
+    if address := environment.get(METRICS_ADDRESS):
         metrics = PrometheusConfig(
             bind_address=address,
             durations_as_seconds=True,

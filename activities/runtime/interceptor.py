@@ -7,12 +7,7 @@ from datetime import timedelta
 from typing import Any
 
 from temporalio import activity
-from temporalio.exceptions import (
-    ApplicationError,
-    ApplicationErrorCategory,
-    CancelledError,
-    TemporalError,
-)
+from temporalio.exceptions import ApplicationError, ApplicationErrorCategory, CancelledError, TemporalError
 from temporalio.worker import (
     ActivityInboundInterceptor,
     ActivityOutboundInterceptor,
@@ -23,6 +18,7 @@ from temporalio.worker import (
 from activities.store.logs import log_destination
 from activities.support import clock
 from activities.support.clients import Clients
+from wdrip import failures
 from wdrip.errors import (
     InvalidInput,
     OutdatedError,
@@ -33,16 +29,6 @@ from wdrip.errors import (
     TakenOverError,
     TemporaryError,
     WdripError,
-)
-from wdrip.failures import (
-    INVALID_INPUT,
-    OUTDATED,
-    PERMANENT,
-    QUORUM_BACK,
-    RECORD_GONE,
-    STALLED,
-    TAKEN_OVER,
-    TEMPORARY,
 )
 from wdrip.models.base.text import truncate
 from wdrip.models.cluster.record import ClusterKey, ClusterRecord
@@ -55,11 +41,11 @@ HEARTBEATS_PER_TIMEOUT = 5
 """How many heartbeats an activity sends within its heartbeat timeout."""
 
 _FAILURE_TYPES = {
-    QuorumBackError: QUORUM_BACK,
-    RecordGoneError: RECORD_GONE,
-    TakenOverError: TAKEN_OVER,
-    OutdatedError: OUTDATED,
-    StalledError: STALLED,
+    QuorumBackError: failures.QUORUM_BACK,
+    RecordGoneError: failures.RECORD_GONE,
+    TakenOverError: failures.TAKEN_OVER,
+    OutdatedError: failures.OUTDATED,
+    StalledError: failures.STALLED,
 }
 
 
@@ -155,16 +141,16 @@ def translate(error: WdripError) -> ApplicationError:
         return ApplicationError(
             message,
             *map(truncate, (error.field, error.problem, error.remedy)),
-            type=INVALID_INPUT,
+            type=failures.INVALID_INPUT,
             non_retryable=True,
             category=_BENIGN,
         )
     if isinstance(error, PermanentError):
-        kind = _FAILURE_TYPES.get(type(error), PERMANENT)
+        kind = _FAILURE_TYPES.get(type(error), failures.PERMANENT)
         return ApplicationError(message, type=kind, non_retryable=True, category=_BENIGN)
     after = error.retry_after if isinstance(error, TemporaryError) else None
     delay = None if after is None else timedelta(seconds=after)
-    return ApplicationError(message, type=TEMPORARY, next_retry_delay=delay, category=_BENIGN)
+    return ApplicationError(message, type=failures.TEMPORARY, next_retry_delay=delay, category=_BENIGN)
 
 
 def _translate_unexpected(error: Exception) -> ApplicationError:

@@ -1,15 +1,19 @@
 """What the backup workflows share."""
 
+from collections.abc import Iterator
+from contextlib import contextmanager
 from datetime import timedelta
 
 from temporalio import workflow
 from temporalio.common import SearchAttributeKey
+from temporalio.exceptions import FailureError
 
 with workflow.unsafe.imports_passed_through():
     from activities.backup.backups import Backups
     from wdrip import names
     from wdrip.models.backup.requests import BackupRequest, OwnedRef
     from wdrip.names import Queue
+from workflows.common.failures import describe_failure, unwrap
 from workflows.common.run_activity import run_activity
 
 READ_DEADLINE = timedelta(minutes=2)
@@ -18,6 +22,12 @@ RETENTION_DEADLINE = timedelta(minutes=10)
 _CLUSTER = SearchAttributeKey.for_keyword(names.SEARCH_CLUSTER)
 _OPERATION = SearchAttributeKey.for_keyword(names.SEARCH_OPERATION)
 _REGION = SearchAttributeKey.for_keyword(names.SEARCH_REGION)
+_OPERATIONS = {
+    "Backup": "backup",
+    "ScheduledBackup": "backup",
+    "CopyBackup": "copy",
+    "VerifyBackup": "verify",
+}
 
 
 async def find_cluster(request: BackupRequest) -> OwnedRef:
@@ -26,15 +36,30 @@ async def find_cluster(request: BackupRequest) -> OwnedRef:
     return await run_activity(Backups.find_cluster, request, summary, READ_DEADLINE, Queue.PASSES)
 
 
-def show_details(request: BackupRequest, operation: str, details: str) -> None:
-    """Set the current details in the Web UI, and the search attributes for the cluster and the operation."""
+async def find_epoch(request: BackupRequest) -> int:
+    """Return the cluster's epoch, with which a later takeover ends this workflow. Also show its region."""
+    cluster = await find_cluster(request)
+    workflow.upsert_search_attributes([_REGION.value_set(cluster.region)])
+    return cluster.epoch
+
+
+@contextmanager
+def show_work(request: BackupRequest, subject: str) -> Iterator[None]:
+    """Show the body as started in the Web UI. If it fails, show why, and raise the root cause."""
+    show_start(request, f"{subject}: started")
+    try:
+        yield
+    except FailureError as error:
+        workflow.set_current_details(f"{subject}: failed: {describe_failure(error)}")
+        raise unwrap(error) from error
+
+
+def show_start(request: BackupRequest, details: str) -> None:
+    """Set the current details, and the search attributes for the cluster and the operation."""
     workflow.set_current_details(details)
-    # Every upsert is a write to Temporal's visibility store.
+    operation = _OPERATIONS[workflow.info().workflow_type]
+    # A client may have set them already, and every upsert is a write to Temporal's visibility store.
     if workflow.info().typed_search_attributes.get(_OPERATION) != operation:
         workflow.upsert_search_attributes(
             [_CLUSTER.value_set(request.cluster), _OPERATION.value_set(operation)]
         )
-
-
-def show_region(region: str) -> None:
-    workflow.upsert_search_attributes([_REGION.value_set(region)])

@@ -3,19 +3,17 @@
 from datetime import timedelta
 
 from temporalio import workflow
-from temporalio.exceptions import FailureError
 
 with workflow.unsafe.imports_passed_through():
     from activities.backup.copies import Copies
     from activities.tasks import CopyTask
     from wdrip.models.backup.requests import CopyRequest
     from wdrip.names import Queue
-from workflows.backup.common import RETENTION_DEADLINE, show_details
-from workflows.common.failures import describe_failure, unwrap
+from workflows.backup.common import (
+    RETENTION_DEADLINE,
+    show_work,
+)
 from workflows.common.run_activity import run_activity
-
-OPERATION = "copy"
-"""The value of the search attribute `WdripOperation`."""
 
 _COPY_DEADLINE = timedelta(minutes=60)
 """Enough for 8 GiB, etcd's largest database, at 5 MB/s to another region."""
@@ -32,19 +30,11 @@ class CopyBackup:
     async def run(self, request: CopyRequest) -> None:
         """Fails with PermanentError if the backup could not be copied. The next backup is still copied."""
         subject = f"Copy of backup {request.date} of {request.cluster}"
-        show_details(request, OPERATION, f"{subject}: started")
-        try:
-            await run_activity(
-                Copies.copy_backup,
-                CopyTask(cluster=request.key, date=request.date),
-                f"Copy backup {request.date} of {request.cluster} into the second bucket",
-                _COPY_DEADLINE,
-                Queue.BACKUPS,
-            )
+        with show_work(request, subject):
+            task = CopyTask(cluster=request.key, date=request.date)
+            summary = f"Copy backup {request.date} of {request.cluster} into the second bucket"
+            await run_activity(Copies.copy_backup, task, summary, _COPY_DEADLINE, Queue.BACKUPS)
             retained = await run_activity(
                 Copies.retain_copies, request.key, "Remove expired copies", RETENTION_DEADLINE, Queue.BACKUPS
             )
-        except FailureError as error:
-            show_details(request, OPERATION, f"{subject}: failed: {describe_failure(error)}")
-            raise unwrap(error) from error
-        show_details(request, OPERATION, f"{subject}: done; removed: {', '.join(retained.removed) or 'none'}")
+        workflow.set_current_details(f"{subject}: done; removed: {', '.join(retained.removed) or 'none'}")

@@ -3,7 +3,6 @@
 from datetime import timedelta
 
 from temporalio import workflow
-from temporalio.exceptions import FailureError
 
 with workflow.unsafe.imports_passed_through():
     from activities.backup.drills import Drills
@@ -11,13 +10,12 @@ with workflow.unsafe.imports_passed_through():
     from wdrip.models.backup.requests import BackupRequest, VerifyRequest, VerifyResult
     from wdrip.models.cluster.matching import find_missing_field
     from wdrip.names import Queue
-from workflows.backup.common import find_cluster, show_details, show_region
-from workflows.common.failures import describe_failure, unwrap
+from workflows.backup.common import (
+    find_epoch,
+    show_work,
+)
 from workflows.common.rejections import invalid_request, reject_if
 from workflows.common.run_activity import run_activity
-
-OPERATION = "verify"
-"""The value of the search attribute `WdripOperation`."""
 
 _RESTORE_DEADLINE = timedelta(minutes=90)
 """Enough for 8 GiB, etcd's largest database, to be downloaded, restored and loaded at 10 MB/s. For a
@@ -36,44 +34,25 @@ class VerifyBackup:
         the request does not say which cluster of that name it means) or PermanentError: the backup is then
         neither good nor bad.
         """
-        subject = f"Drill with {_describe_backup(request.date)} of {request.cluster}, {request.reason}"
-        show_details(request, OPERATION, f"{subject}: started")
-        try:
-            verified = await self._verify(request)
-        except FailureError as error:
-            show_details(request, OPERATION, f"{subject}: failed: {describe_failure(error)}")
-            raise unwrap(error) from error
-        entry = verified.entry
-        outcome = "it restores" if entry.good else f"it is bad: {entry.rejection}"
-        details = (
-            f"Drill with {_describe_backup(entry.date)} of {request.cluster}, {request.reason}: {outcome}"
-        )
-        show_details(
-            request,
-            OPERATION,
-            f"{details}; {verified.mended}, and was repaired" if verified.mended else details,
-        )
-        return verified
+        with show_work(request, _describe_drill(request, request.date)):
+            result = await self._verify(request)
+        outcome = "it restores" if result.entry.good else f"it is bad: {result.entry.rejection}"
+        if result.mended:
+            outcome += f"; {result.mended}, and was repaired"
+        workflow.set_current_details(f"{_describe_drill(request, result.entry.date)}: {outcome}")
+        return result
 
     async def _verify(self, request: VerifyRequest) -> VerifyResult:
         reject_if(find_missing_field(request.cluster, request))
         if request.model_extra:
-            known = ", ".join(VerifyRequest.model_fields)
-            raise invalid_request(
-                ", ".join(request.model_extra), "is unknown", f"the known fields are: {known}"
-            )
-        lookup = BackupRequest(**request.model_dump(exclude={"date"}))
-        cluster = await find_cluster(lookup)
-        show_region(cluster.region)
-        request = request.model_copy(update={"epoch": cluster.epoch})
-        return await run_activity(
-            Drills.verify_backup,
-            VerifyTask(cluster=request.key, date=request.date),
-            f"Restore {_describe_backup(request.date)} of {request.cluster} as a drill",
-            _RESTORE_DEADLINE,
-            Queue.BACKUPS,
-        )
+            remedy = f"the known fields are: {', '.join(VerifyRequest.model_fields)}"
+            raise invalid_request(", ".join(request.model_extra), "is unknown", remedy)
+        epoch = await find_epoch(BackupRequest(**request.model_dump(exclude={"date"})))
+        task = VerifyTask(cluster=request.model_copy(update={"epoch": epoch}).key, date=request.date)
+        summary = f"Restore a backup of {request.cluster} as a drill"
+        return await run_activity(Drills.verify_backup, task, summary, _RESTORE_DEADLINE, Queue.BACKUPS)
 
 
-def _describe_backup(date: str) -> str:
-    return f"backup {date}" if date else "the newest backup"
+def _describe_drill(request: VerifyRequest, date: str) -> str:
+    backup = f"backup {date}" if date else "the newest backup"
+    return f"Drill with {backup} of {request.cluster}, {request.reason}"

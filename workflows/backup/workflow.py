@@ -16,15 +16,19 @@ with workflow.unsafe.imports_passed_through():
     from wdrip.models.backup.requests import BackupRequest, CopyRequest, VerifyRequest
     from wdrip.models.cluster.matching import find_missing_field
     from wdrip.names import Queue
-from workflows.backup.common import READ_DEADLINE, RETENTION_DEADLINE, find_cluster, show_details, show_region
+from workflows.backup.common import (
+    READ_DEADLINE,
+    RETENTION_DEADLINE,
+    find_cluster,
+    find_epoch,
+    show_start,
+    show_work,
+)
 from workflows.backup.copy import CopyBackup
 from workflows.backup.verify import VerifyBackup
-from workflows.common.failures import describe_failure, unwrap
+from workflows.common.failures import describe_failure
 from workflows.common.rejections import reject_if
 from workflows.common.run_activity import MAX_SUMMARY_LENGTH, run_activity, wait_for_completion
-
-OPERATION = "backup"
-"""The value of the search attribute `WdripOperation`."""
 
 BACKED_UP = "backed_up"
 """A signal of the `Cluster` workflow."""
@@ -44,58 +48,32 @@ class Backup:
         Fails with ApplicationError (InvalidInput: no such cluster, it is not running, or the request does not
         say which cluster of that name it means) or PermanentError.
         """
-        show_details(request, OPERATION, f"Backup of {request.cluster} {request.reason}: started")
-        try:
-            return await self._take(request)
-        except FailureError as error:
-            show_details(
-                request,
-                OPERATION,
-                f"Backup of {request.cluster} {request.reason} failed: {describe_failure(error)}",
-            )
-            raise unwrap(error) from error
-
-    async def _take(self, request: BackupRequest) -> BackupEntry:
-        reject_if(find_missing_field(request.cluster, request))
-        cluster = await find_cluster(request)
-        show_region(cluster.region)
-        # With the epoch, a takeover from now on ends this backup.
-        request = request.model_copy(update={"epoch": cluster.epoch})
-        entry = await run_activity(
-            Backups.take_backup,
-            BackupTask(cluster=request.key, reason=request.reason, attempt_id=workflow.info().run_id),
-            f"Take a backup of {request.cluster} {request.reason}"[:MAX_SUMMARY_LENGTH],
-            _TAKE_DEADLINE,
-            Queue.BACKUPS,
-        )
-        await self._signal_cluster(request)
-        await self._start_copy(request, entry)
-        details = f"Backup {entry.date} of {entry.name} taken: {entry.size} bytes, revision {entry.revision}"
-        try:
-            retained = await run_activity(
-                Backups.retain_backups,
-                request.key,
-                "Remove expired backups",
-                RETENTION_DEADLINE,
-                Queue.BACKUPS,
-            )
-        except FailureError as error:
-            # The backup exists; the next one removes expired ones.
-            show_details(
-                request, OPERATION, f"{details}; older ones could not be removed: {describe_failure(error)}"
-            )
-            return entry
-        details += f"; removed: {', '.join(retained.removed) or 'none'}"
-        if retained.lost:
-            details += (
-                f"; missing from the bucket, although wdrip did not remove them: {', '.join(retained.lost)}"
-            )
-        if retained.not_understood:
-            details += (
-                f"; not understood by this version, and left unchanged: {', '.join(retained.not_understood)}"
-            )
-        show_details(request, OPERATION, details)
+        with show_work(request, f"Backup of {request.cluster} {request.reason}"):
+            reject_if(find_missing_field(request.cluster, request))
+            request = request.model_copy(update={"epoch": await find_epoch(request)})
+            task = BackupTask(cluster=request.key, reason=request.reason, attempt_id=workflow.info().run_id)
+            summary = f"Take a backup of {request.cluster} {request.reason}"[:MAX_SUMMARY_LENGTH]
+            entry = await run_activity(Backups.take_backup, task, summary, _TAKE_DEADLINE, Queue.BACKUPS)
+            await self._signal_cluster(request)
+            await self._start_copy(request, entry)
+        taken = f"Backup {entry.date} of {entry.name} taken: {entry.size} bytes, revision {entry.revision}"
+        workflow.set_current_details(f"{taken}; {await self._apply_retention(request)}")
         return entry
+
+    async def _apply_retention(self, request: BackupRequest) -> str:
+        """Remove expired backups, and describe the result. After a failure, the next backup tries again."""
+        try:
+            result = await run_activity(
+                Backups.retain_backups, request.key, "Remove old backups", RETENTION_DEADLINE, Queue.BACKUPS
+            )
+        except FailureError as error:
+            return f"older ones could not be removed: {describe_failure(error)}"
+        parts = {
+            "removed": result.removed or ("none",),
+            "missing from the bucket, although wdrip did not remove them": result.lost,
+            "not understood by this version, and left unchanged": result.not_understood,
+        }
+        return "; ".join(f"{label}: {', '.join(dates)}" for label, dates in parts.items() if dates)
 
     async def _start_copy(self, request: BackupRequest, entry: BackupEntry) -> None:
         """Start the copy into a second bucket, if the policy wants one. If an earlier copy is still running,
@@ -135,10 +113,9 @@ class ScheduledBackup:
 
         A schedule from an older version lacks the cluster's uid until the cluster's workflow rewrites it.
         """
-        show_details(request, OPERATION, f"Backup of {request.cluster} {request.reason}")
+        show_start(request, f"Backup of {request.cluster} {request.reason}")
         if not request.uid:
-            cluster = await find_cluster(request)
-            request = request.model_copy(update={"uid": cluster.uid})
+            request = request.model_copy(update={"uid": (await find_cluster(request)).uid})
         try:
             handle = await workflow.start_child_workflow(
                 Backup.run,
@@ -161,9 +138,7 @@ class ScheduledBackup:
             )
         except FailureError as error:
             # The next backup checks again.
-            show_details(
-                request, OPERATION, f"could not check whether a drill is due: {describe_failure(error)}"
-            )
+            workflow.set_current_details(f"could not check whether a drill is due: {describe_failure(error)}")
             return
         if not date:
             return

@@ -79,16 +79,10 @@ STEP_SPECS: Mapping[StepKind, StepSpec] = {
     StepKind.REMOVE_MEMBER: StepSpec(MasterSteps.remove_member, "Remove {subject} from etcd"),
     StepKind.BACK_UP: StepSpec(None, "Take a backup", 30),
     StepKind.RESTART_CONTROLLERS: StepSpec(
-        MasterSteps.restart_controllers,
-        "Restart controller manager and scheduler on {subject}",
-        5,
-        _by_machine,
+        MasterSteps.restart_controllers, "Restart the controllers and scheduler on {subject}", 5, _by_machine
     ),
     StepKind.REPAIR_JOINS: StepSpec(
-        MasterSteps.repair_joins,
-        "Repair the objects that kubeadm join needs, using {subject}",
-        5,
-        _by_machine,
+        MasterSteps.repair_joins, "Repair what kubeadm join needs, using {subject}", 5, _by_machine
     ),
     StepKind.DRAIN: StepSpec(MachineSteps.drain, "Drain {subject}", 20),
     StepKind.UNCORDON: StepSpec(MachineSteps.uncordon, "Uncordon {subject}"),

@@ -59,12 +59,7 @@ class Recover:
                 await self._run_until_switch()
             except (FailureError, asyncio.CancelledError) as error:
                 problems = await run_shielded(self._roll_back(), lambda: None)
-                why = (
-                    "it was cancelled"
-                    if isinstance(error, asyncio.CancelledError)
-                    else describe_failure(error)
-                )
-                raise _make_error(why, failure_type(error), problems) from error
+                raise _make_error(error, problems) from error
             await self._run_after_switch()
         if self._task.machine is None:
             raise ApplicationError("no master was built", type=PERMANENT, non_retryable=True)
@@ -104,11 +99,8 @@ class Recover:
             except FailureError as error:
                 later = spec.retried and may_succeed_later(error)
                 self._unfinished += [stage] if later else []
-                self._notes.append(
-                    refusal.describe_failure(
-                        f"{spec.title}{' (will be retried)' if later else ''}: ", describe_failure(error)
-                    )
-                )
+                prefix = f"{spec.title} (will be retried): " if later else f"{spec.title}: "
+                self._notes.append(refusal.describe_failure(prefix, describe_failure(error)))
             except asyncio.CancelledError:
                 cancelled = True
                 self._notes.append(f"{spec.title}: cancelled")
@@ -168,7 +160,9 @@ class Recover:
                     self._notes.append(f"{result.reason}: {result.message}")
 
 
-def _make_error(why: str, kind: str, rollback_problems: list[str]) -> ApplicationError:
+def _make_error(cause: BaseException, rollback_problems: list[str]) -> ApplicationError:
+    why = "it was cancelled" if isinstance(cause, asyncio.CancelledError) else describe_failure(cause)
+    kind = failure_type(cause)
     if kind not in (BACKUP_REFUSED, QUORUM_BACK):
         kind = RECOVER_NOT_UNDONE if rollback_problems else RECOVER_FAILED
     outcome = "everything is unchanged"

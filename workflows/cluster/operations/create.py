@@ -18,13 +18,7 @@ with workflow.unsafe.imports_passed_through():
     from activities.tasks import MachineTask, ManifestsTask, NodeTask, SecretsTask, TransitObject
     from wdrip.failures import CREATE_CANCELLED, CREATE_FAILED
     from wdrip.models.cluster.matching import NAMESPACE_HINT, is_other_context
-    from wdrip.models.cluster.record import (
-        ClusterRecord,
-        Endpoints,
-        InfrastructureOutputs,
-        MachineRecord,
-        Phase,
-    )
+    from wdrip.models.cluster.record import ClusterRecord, Endpoints, InfrastructureOutputs, Phase
     from wdrip.models.cluster.requests import Accepted, CreateRequest
     from wdrip.models.config.optional_addon import enabled_addons
 from workflows.cluster.managed import HOUSEKEEPING_DEADLINE, ManagedCluster
@@ -61,13 +55,10 @@ class CreateOperation(LongOperation[CreateRequest, Accepted]):
         if request.config.clusterid != name:
             raise invalid_request("clusterid", f"this is cluster {name}", "address that cluster's workflow")
         if self.cluster.run.validating_create or self.state.create or self.state.record:
-            problem = f"cluster {name} already exists"
+            problem, remedy = f"cluster {name} already exists", f", or `wdrip delete -n {name}` first"
             if is_other_context(request, existing):
-                problem += f" with {existing.describe()}"
-                raise invalid_request("clusterid", problem, f"choose another name; {NAMESPACE_HINT}")
-            raise invalid_request(
-                "clusterid", problem, f"choose another name, or `wdrip delete -n {name}` first"
-            )
+                problem, remedy = f"{problem} with {existing.describe()}", f"; {NAMESPACE_HINT}"
+            raise invalid_request("clusterid", problem, f"choose another name{remedy}")
 
     async def accept(self, request: CreateRequest) -> Accepted:
         """Check the configuration against the cloud, and make the cluster's record."""
@@ -156,7 +147,7 @@ class CreateOperation(LongOperation[CreateRequest, Accepted]):
         self._rollback += [teardown.CONFIRM, teardown.SECRETS, teardown.STACK]
         await run_parallel(self._issue_secrets(), self._create_infrastructure())
         self._rollback.append(teardown.MACHINES)
-        machine: MachineRecord = await wait_for_completion(
+        machine = await wait_for_completion(
             await workflow.start_child_workflow(
                 BootstrapFirstMaster.run,
                 MachineTask(record=cluster.record, outputs=self._outputs),
@@ -167,7 +158,7 @@ class CreateOperation(LongOperation[CreateRequest, Accepted]):
         cluster.update_record(machines=[machine])
         # With the user's own pod network, nothing starts on the Node until that network is installed.
         if cluster.record.config.network.is_ours:
-            await self._wait_for_node(machine)
+            await self._wait_for_node(NodeTask(record=cluster.record, machine=machine))
         await run_parallel(self._check_default_addons(), self._create_objects(), self._install_addons())
         async with self.tracker.step(steps.RECORD):
             cluster.update_record(phase=Phase.RUNNING)
@@ -193,14 +184,13 @@ class CreateOperation(LongOperation[CreateRequest, Accepted]):
         endpoints = Endpoints(public=outputs.public_endpoint, private=outputs.private_endpoint)
         self.cluster.update_record(stack_id=outputs.stack_id, vpc_id=outputs.vpc_id, endpoints=endpoints)
 
-    async def _wait_for_node(self, machine: MachineRecord) -> None:
+    async def _wait_for_node(self, node: NodeTask) -> None:
         """Wait until the Node is Ready. If it is not, add the machine's logs to the failure."""
-        node = NodeTask(record=self.cluster.record, machine=machine)
-        summary = f"Wait until the node of {machine.instance_id} is Ready"
+        summary = f"Wait until the node of {node.machine.instance_id} is Ready"
         try:
             await self.tracker.run(steps.READY, Kubernetes.await_node_ready, node, summary)
         except FailureError as error:
-            summary = f"Read the logs of {machine.instance_id}"
+            summary = f"Read the logs of {node.machine.instance_id}"
             logs = await run_activity(Bootstrap.collect_diagnostics, node, summary, HOUSEKEEPING_DEADLINE)
             message = f"{describe_failure(error)}\n{logs}"
             raise ApplicationError(message, type=failure_type(error), non_retryable=True) from error

@@ -1,4 +1,4 @@
-"""Checking the objects that `kubeadm join` needs, before a machine is bought or given up."""
+"""Checking the objects that `kubeadm join` needs, before a machine is launched or replaced."""
 
 from typing import Any
 
@@ -12,7 +12,7 @@ from wdrip.nodes.secret_files import BOOTSTRAP_GROUP
 KUBEADM_CONFIG, KUBELET_CONFIG = "kubeadm-config", "kubelet-config"
 
 _UNVERSIONED_SINCE = 24
-"""Minor version from which the name of the kubelets' ConfigMap has no version in it."""
+"""Since this minor version, the name of the kubelets' ConfigMap no longer contains the version."""
 
 _ADMINS, _ADMINS_SINCE = "kubeadm:cluster-admins", 29
 """The group with which a joining master marks its own Node, and the minor version that introduced it."""
@@ -21,9 +21,9 @@ _CSR = {"group": "certificates.k8s.io", "resource": "certificatesigningrequests"
 
 
 def find_join_problems(api: ClusterApi) -> dict[str, str]:
-    """What is wrong, by object, such as `ConfigMap kube-system/kubeadm-config`: `is missing`.
+    """Return the problem of each damaged object, e.g. `ConfigMap kube-system/kubeadm-config`: `is missing`.
 
-    Raises what the client raises: a failed read is not a problem with the object.
+    Raises the client's errors: a failed read is not a problem with the object.
     """
     minor = api.minor_version
     kubelet = KUBELET_CONFIG if minor >= _UNVERSIONED_SINCE else f"{KUBELET_CONFIG}-1.{minor}"
@@ -34,10 +34,10 @@ def find_join_problems(api: ClusterApi) -> dict[str, str]:
     problems = {
         f"ConfigMap {SYSTEM}/{name}": problem
         for name, (key, kind) in expected.items()
-        if (problem := _config_problem(api.system_object("configmaps", name), key, kind))
+        if (problem := _check_config_map(api.system_object("configmaps", name), key, kind))
     }
     try:
-        return problems | _permission_problems(api, kubelet)
+        return problems | _check_permissions(api, kubelet)
     except WdripError as error:
         # An access review is a write, so a webhook can refuse it. That says nothing about RBAC.
         if problems or extract_refusal(error):
@@ -46,11 +46,11 @@ def find_join_problems(api: ClusterApi) -> dict[str, str]:
 
 
 def describe_problems(problems: dict[str, str]) -> str:
-    """See `ClusterObservation.join_problem`."""
+    """Return the text for `ClusterObservation.join_problem`."""
     return "; ".join(f"{name} {problem}" for name, problem in problems.items())
 
 
-def _config_problem(config_map: dict[str, Any] | None, key: str, kind: str) -> str:
+def _check_config_map(config_map: dict[str, Any] | None, key: str, kind: str) -> str:
     if config_map is None:
         return "is missing"
     text = (config_map.get("data") or {}).get(key)
@@ -66,8 +66,8 @@ def _config_problem(config_map: dict[str, Any] | None, key: str, kind: str) -> s
     return "" if valid else f"has no {kind} in {key}"
 
 
-def _permission_problems(api: ClusterApi, kubelet: str) -> dict[str, str]:
-    """Asks the authorizer, since users may grant the same permissions under other names than kubeadm's."""
+def _check_permissions(api: ClusterApi, kubelet: str) -> dict[str, str]:
+    """Ask the authorizer, because users may grant the same permissions under other names than kubeadm's."""
     read = {"verb": "get", "resource": "configmaps", "namespace": SYSTEM}
     needed = {
         "ClusterRoleBinding kubeadm:kubelet-bootstrap": _CSR,

@@ -1,4 +1,4 @@
-"""The loads by which a shrinking pool chooses its machines, without reading all pods of a large cluster."""
+"""Reading the loads by which a shrinking pool chooses machines, without listing all of a cluster's pods."""
 
 from collections.abc import Collection, Mapping, Sequence
 
@@ -6,11 +6,11 @@ from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.clients.kubernetes.objects import pod_state
 from wdrip.models.observation.cluster import MachineState, NodePoolState, NodeState
 from wdrip.models.observation.workload import NodeLoad
-from wdrip.planning.pools.drain import loads, node_load
-from wdrip.planning.pools.scale import MAX_REMOVALS
+from wdrip.planning.pools.drain import loads_by_node, node_load
+from wdrip.planning.pools.shrink import MAX_REMOVALS
 
-EXAMINED = 2 * MAX_REMOVALS
-"""Ordinary Nodes of a pool whose pods are read: more than a step removes, since some may have bare pods."""
+MAX_EXAMINED = 2 * MAX_REMOVALS
+"""Ordinary Nodes per pool whose pods are read: more than a step removes, because some may have bare pods."""
 
 
 def read_loads(
@@ -18,42 +18,40 @@ def read_loads(
     pools: Sequence[NodePoolState],
     machines: Sequence[MachineState],
     nodes: Sequence[NodeState],
-    stuck: Collection[str],
+    failed_removals: Collection[str],
 ) -> Mapping[str, NodeLoad]:
-    """The load of each Node whose pool may have to shrink, by its name. Raises what the client raises.
+    """Return the load of each Node whose pool may have to shrink, by name. Raises the client's errors.
 
-    Nodes that are removed first (broken, cordoned) or perhaps not at all are always examined. Of the ordinary
-    ones, those with the fewest pods are, and the worst is assumed of the others. If that leaves too few to
-    remove without losing a pod, or there are too many to examine, all pods are read.
-
-    stuck: instance ids of the machines whose removal has failed.
+    Special Nodes (unhealthy, cordoned, or with an instance id in `failed_removals`) are always examined. Of
+    the ordinary ones, those with the fewest pods are, and the worst is assumed of the others. All pods are
+    listed only if too few Nodes can then be removed without losing a pod, or too many are special.
     """
-    running = {machine.node_name for machine in machines}
-    # A finalizer may hold a deleted machine's Node for ever.
-    named = {node.name for node in nodes if node.deleted is None or node.name in running}
-    # Their machines are looked up later, and may belong to any pool.
-    unknown = sorted(named - running)
-    ordinary = {each.name for each in nodes if each.is_ready and not each.unschedulable}
-    ordinary &= {each.node_name for each in machines if each.is_confirmed and each.instance_id not in stuck}
-    newest_first = sorted(machines, key=lambda each: each.created, reverse=True)
+    with_machine = {machine.node_name for machine in machines}
+    # A finalizer may block the deletion of a deleted machine's Node forever.
+    relevant = {node.name for node in nodes if node.deleted is None or node.name in with_machine}
+    # The machines of these Nodes are looked up later, and may belong to any pool.
+    unknown = sorted(relevant - with_machine)
+    ordinary = {node.name for node in nodes if node.is_ready and not node.unschedulable}
+    ordinary &= {m.node_name for m in machines if m.is_confirmed and m.instance_id not in failed_removals}
+    newest_first = sorted(machines, key=lambda machine: machine.created, reverse=True)
     shrinking, special = list[list[str]](), set[str]()
     for pool in pools:
-        own = [each.node_name for each in newest_first if each.node_pool == pool.name] + unknown
+        own = [machine.node_name for machine in newest_first if machine.node_pool == pool.name] + unknown
         if pool.deleting or len(own) > pool.desired:
-            shrinking.append([each for each in own if each in ordinary])
-            special |= named.intersection(own) - ordinary
-    if len(special) > EXAMINED:
-        return loads(map(pod_state, api.list_pods()))
-    counts = api.count_pods() if any(len(each) > EXAMINED for each in shrinking) else {}
-    found = {each: _read_load(api, each) for each in special}
+            shrinking.append([name for name in own if name in ordinary])
+            special |= relevant.intersection(own) - ordinary
+    if len(special) > MAX_EXAMINED:
+        return loads_by_node(map(pod_state, api.list_pods()))
+    counts = api.count_pods() if any(len(own) > MAX_EXAMINED for own in shrinking) else {}
+    loads = {name: _read_load(api, name) for name in special}
     for own in shrinking:
-        own.sort(key=lambda node: counts.get(node, 0))
-        lightest, others = own[:EXAMINED], own[EXAMINED:]
-        found |= {each: _read_load(api, each) for each in lightest}
-        if others and sum(not found[each].bare for each in lightest) < MAX_REMOVALS:
-            return loads(map(pod_state, api.list_pods()))
-        found |= {each: NodeLoad(pods=counts.get(each, 1), bare=counts.get(each, 1)) for each in others}
-    return found
+        own.sort(key=lambda name: counts.get(name, 0))
+        lightest, others = own[:MAX_EXAMINED], own[MAX_EXAMINED:]
+        loads |= {name: _read_load(api, name) for name in lightest}
+        if others and sum(not loads[name].bare for name in lightest) < MAX_REMOVALS:
+            return loads_by_node(map(pod_state, api.list_pods()))
+        loads |= {name: NodeLoad(pods=counts.get(name, 1), bare=counts.get(name, 1)) for name in others}
+    return loads
 
 
 def _read_load(api: ClusterApi, node: str) -> NodeLoad:

@@ -1,4 +1,4 @@
-"""The reads of one observation, each of which succeeds or fails by itself."""
+"""The reads of one observation, each of which succeeds or fails independently."""
 
 import time
 from collections.abc import Callable
@@ -35,7 +35,7 @@ class ApiReads:
         self._api.request_seconds = REQUEST_SECONDS
 
     def get(self, name: ApiRead, read: Callable[[], _Result]) -> _Result | None:
-        """The result of `read`, or None if it fails. Raises what `ClusterApi.reach` raises."""
+        """Return the result of `read`, or None if it fails. Raises if the API server itself is unhealthy."""
         if time.monotonic() > self._deadline:
             self.failures[name.value] = f"cannot read {name.value}: earlier reads took over {MAX_SECONDS} s"
             return None
@@ -48,8 +48,8 @@ class ApiReads:
             except WdripError as error:
                 failure, retry = str(error), retry and not isinstance(error, ThrottledError)
             except (ValueError, TypeError, LookupError, AttributeError):
-                _log.exception("the API server's answer for %s is not understood", name.value)
-                failure = f"cannot read {name.value}: the answer is not understood; see the worker's log"
+                _log.exception("cannot parse the API server's response for %s", name.value)
+                failure = f"cannot read {name.value}: cannot parse the response; see the worker's log"
                 retry = False
             if time.monotonic() - started > REACH_SECONDS:
                 # More lists may hang, and all of them must fit into one pass.

@@ -1,4 +1,4 @@
-"""What a cluster's API returns: Nodes, wdrip's own objects, and the workload."""
+"""Reading Nodes, wdrip's own objects and the workload from a cluster's API server."""
 
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
@@ -27,50 +27,45 @@ from wdrip.models.observation.cluster import (
     NodeState,
 )
 from wdrip.models.observation.workload import BudgetState, NodeCapacity, NodeLoad, PodState
-from wdrip.planning.pools.drain import loads
+from wdrip.planning.pools.drain import loads_by_node
 
 
 @dataclass(frozen=True)
 class ApiView:
-    """One observation of the API. The long lists stay inside the activity.
+    """What was read from the API server. For most fields, see `ClusterObservation` and `Observed`.
 
-    What `unreadable` names is None or empty here, and unknown.
+    A field whose read is named in `unreadable` is None or empty here, and means unknown.
     """
 
     nodes: tuple[NodeState, ...] | None
     master_set: MasterSetState | None
     node_pools: tuple[NodePoolState, ...] | None
-    """Those whose spec this wdrip understands; None when the kind is not served."""
+    """Only those whose spec this version can parse."""
     crds: tuple[CrdState, ...] | None
-    objects: StoredObjects | None
-    """MasterSet and NodePools, to be kept; None while one of the definitions is not established, since
-    objects deleted with their definition were not deleted by a person."""
-    terminating_pools: tuple[StoredObject, ...]
-    """The NodePools that are being deleted with their definition, or with an earlier one."""
-    loads: Mapping[str, NodeLoad]
-    """See `PoolObservation.loads`."""
-    raw_nodes: tuple[dict[str, Any], ...]
-    pods: tuple[PodState, ...]
-    """Empty, as are `raw_nodes` and the budgets, unless a pool is scaled automatically."""
     ready_api_servers: frozenset[str]
-    """Names of the Nodes whose API server is Ready."""
-    budgets: tuple[BudgetState, ...]
+    """The names of the Nodes whose API server is Ready."""
     addons: tuple[str, ...] | None
-    """See `ClusterObservation.addons`."""
-    attachable: Mapping[str, Mapping[str, int]]
-    """Name of a Node to how many volumes it takes; empty while nothing asks for it."""
+    objects: StoredObjects | None = None
+    """None while a CRD is missing or terminating: no user asked to delete the objects that go with it."""
+    terminating_pools: tuple[StoredObject, ...] = ()
+    loads: Mapping[str, NodeLoad] = field(default_factory=dict)
+    raw_nodes: tuple[Json, ...] = ()
+    pods: tuple[PodState, ...] = ()
+    budgets: tuple[BudgetState, ...] = ()
+    """Like `raw_nodes` and `pods`, empty unless a pool is autoscaled."""
+    attachable: Mapping[str, Mapping[str, int]] = field(default_factory=dict)
+    """The volume attach limits by Node name; empty unless a pod has claims."""
     leaders: Mapping[str, datetime | None] | None = None
     api_servers: tuple[str, ...] | None = None
     join_problem: str = ""
     unreadable: Mapping[str, str] = field(default_factory=dict)
-    """For these four, see `ClusterObservation`."""
 
-    def rooms(self, pools: Mapping[str, str]) -> tuple[NodeCapacity, ...]:
-        """The Nodes as the scheduler sees them; `pools`: name of a Node to its pool."""
-        named = [(each["metadata"]["name"], each) for each in self.raw_nodes]
+    def capacities(self, pools: Mapping[str, str]) -> tuple[NodeCapacity, ...]:
+        """Return the Nodes as the scheduler sees them. pools: the pool of each Node, by Node name."""
+        named = [(node["metadata"]["name"], node) for node in self.raw_nodes]
         return tuple(
-            objects.node_capacity(each, pools.get(name, ""), self.attachable.get(name, {}))
-            for name, each in named
+            objects.node_capacity(node, pools.get(name, ""), self.attachable.get(name, {}))
+            for name, node in named
         )
 
 
@@ -78,116 +73,110 @@ def read_api(
     api: ClusterApi,
     cluster_uid: str,
     machines: Sequence[MachineState] | None = None,
-    stuck: Collection[str] = (),
+    failed_removals: Collection[str] = (),
     *,
     check_joins: bool = False,
 ) -> ApiView:
-    """Read what decisions depend on. A read that fails is recorded in the result; only when the API server
-    itself fails is its error raised.
+    """Read what decisions depend on. Failed reads are recorded; only a failing API server raises an error.
 
-    machines: the cluster's, which show what else matters; None: the caller needs only Nodes and wdrip's own
-    objects. stuck: see `read_loads`. check_joins: also if no machine is about to join or to be replaced.
+    machines: None to read only Nodes and wdrip's own objects. failed_removals: see `read_loads`. check_joins:
+    check what joins need even if no machine is about to join or to be replaced.
     """
     with ApiReads(api) as reads:
-        masters = reads.get(ApiRead.MASTER_SET, lambda: _master_set(api))
-        pools = reads.get(ApiRead.NODE_POOLS, lambda: _node_pools(api))
-        # After the objects: those deleted with their definition were deleted after it was.
+        masters = reads.get(ApiRead.MASTER_SET, lambda: _read_master_set(api))
+        pools = reads.get(ApiRead.NODE_POOLS, lambda: _read_node_pools(api))
+        # After the objects, so that objects that were deleted with their CRD are recognized as such.
         crds = reads.get(ApiRead.CRDS, lambda: read_crds(api))
-        master_set, understood = masters[1] if masters else None, pools[1] if pools else None
-        autoscaled = machines is not None and any(pool.spec.autoscaling for pool in understood or ())
-        starts, victims = reads.get(ApiRead.EVENTS, lambda: _kubelet_reports(api)) or ({}, {})
-        whole = autoscaled or any(objects.is_crashing(times, max(times)) for times in starts.values())
-        raw_nodes, nodes = reads.get(ApiRead.NODES, lambda: _nodes(api, whole=whole)) or ((), None)
+        node_pools = pools[1] if pools else None
+        autoscaled = machines is not None and any(pool.spec.autoscaling for pool in node_pools or ())
+        starts, oom_killed = reads.get(ApiRead.EVENTS, lambda: _read_kubelet_events(api)) or ({}, {})
+        full = autoscaled or any(objects.is_crashing(times, max(times)) for times in starts.values())
+        raw_nodes, nodes = reads.get(ApiRead.NODES, lambda: _read_nodes(api, full=full)) or ((), None)
         view = ApiView(
             nodes=nodes,
-            master_set=master_set,
-            node_pools=understood,
+            master_set=masters[1] if masters else None,
+            node_pools=node_pools,
             crds=crds,
-            objects=None,
-            terminating_pools=(),
-            loads={},
             raw_nodes=raw_nodes if autoscaled else (),
-            pods=(),
-            ready_api_servers=reads.get(ApiRead.API_SERVERS, lambda: _ready_api_servers(api)) or frozenset(),
-            budgets=(),
-            addons=reads.get(ApiRead.ADDONS, lambda: _addons(api)),
-            attachable={},
+            ready_api_servers=reads.get(ApiRead.API_SERVERS, lambda: _read_api_servers(api)) or frozenset(),
+            addons=reads.get(ApiRead.ADDONS, lambda: _read_addons(api)),
         )
         if crds is not None and pools is not None:
-            stored = _objects(cluster_uid, crds, masters[0] if masters else None, pools[0])
-            view = replace(view, objects=stored, terminating_pools=_ending(crds, pools[0]))
+            stored = _objects_to_store(cluster_uid, crds, masters[0] if masters else None, pools[0])
+            view = replace(view, objects=stored, terminating_pools=_find_terminating_pools(crds, pools[0]))
+        if autoscaled:
+            view = _with_pods(api, reads, view)
+        elif machines is not None:
+            arguments = node_pools or (), machines, nodes or (), failed_removals
+            view = replace(view, loads=reads.get(ApiRead.PODS, lambda: read_loads(api, *arguments)) or {})
         if machines is not None:
-            view = (
-                _with_pods(api, reads, view) if autoscaled else _with_loads(api, reads, view, machines, stuck)
-            )
             view = _with_control_plane(api, reads, view, machines, check_joins=check_joins)
-        # Last, since leases are judged by their age, and any earlier read may hang.
-        leases = reads.get(ApiRead.LEASES, lambda: _node_leases(api)) or {}
+        # Last, because the age of a lease matters, and any earlier read may hang.
+        leases = reads.get(ApiRead.LEASES, lambda: _read_node_leases(api)) or {}
     if nodes is not None:
-        nodes = tuple(_completed(node, leases, starts, victims) for node in nodes)
+        nodes = tuple(_with_kubelet_state(node, leases, starts, oom_killed) for node in nodes)
     return replace(view, nodes=nodes, unreadable=reads.failures)
 
 
-def _master_set(api: ClusterApi) -> tuple[Json, MasterSetState] | None:
-    found = api.master_set()
-    return None if found is None else (found, objects.master_set_state(found))
+def _read_master_set(api: ClusterApi) -> tuple[Json, MasterSetState] | None:
+    raw = api.master_set()
+    return None if raw is None else (raw, objects.master_set_state(raw))
 
 
-def _node_pools(api: ClusterApi) -> tuple[list[Json], tuple[NodePoolState, ...]] | None:
-    found = api.served_node_pools()
-    return None if found is None else (found, _understood(found))
+def _read_node_pools(api: ClusterApi) -> tuple[list[Json], tuple[NodePoolState, ...]] | None:
+    raw = api.served_node_pools()
+    if raw is None:
+        return None
+    pools = []
+    for item in raw:
+        try:
+            pools.append(objects.node_pool_state(item))
+        except InvalidInput:
+            # Written under another version of the CRD. Its machines count as having no pool.
+            continue
+    return raw, tuple(pools)
 
 
-def _kubelet_reports(api: ClusterApi) -> tuple[dict[str, list[datetime]], dict[str, tuple[str, ...]]]:
+def _read_kubelet_events(api: ClusterApi) -> tuple[dict[str, list[datetime]], dict[str, tuple[str, ...]]]:
     starts = objects.starts_by_node(api.list_kubelet_events(objects.KUBELET_STARTED))
     return starts, objects.oom_victims_by_node(api.list_kubelet_events(objects.OUT_OF_MEMORY))
 
 
-def _nodes(api: ClusterApi, *, whole: bool) -> tuple[tuple[Json, ...], tuple[NodeState, ...]]:
-    found = tuple(api.list_nodes() if whole else api.list_node_summaries())
-    return found, tuple(
-        objects.node_state(node, manages_pod_network=api.manages_pod_network) for node in found
-    )
+def _read_nodes(api: ClusterApi, *, full: bool) -> tuple[tuple[Json, ...], tuple[NodeState, ...]]:
+    raw = tuple(api.list_nodes() if full else api.list_node_summaries())
+    return raw, tuple(objects.node_state(node, manages_pod_network=api.manages_pod_network) for node in raw)
 
 
-def _node_leases(api: ClusterApi) -> dict[str, datetime | None]:
+def _read_node_leases(api: ClusterApi) -> dict[str, datetime | None]:
     return {lease["metadata"]["name"]: objects.lease_renewal(lease) for lease in api.list_node_leases()}
 
 
-def _completed(
+def _with_kubelet_state(
     node: NodeState,
     leases: Mapping[str, datetime | None],
     starts: Mapping[str, Sequence[datetime]],
-    victims: Mapping[str, tuple[str, ...]],
+    oom_killed: Mapping[str, tuple[str, ...]],
 ) -> NodeState:
-    """The Node with what its kubelet's lease and Events show."""
+    """Add what the kubelet's lease and Events show."""
     renewed = leases.get(node.name)
-    changes: Json = {"lease_renewed": renewed, "oom_killed": victims.get(node.name, ())}
+    changes: Json = {"lease_renewed": renewed, "oom_killed": oom_killed.get(node.name, ())}
     if objects.is_crashing(starts.get(node.name, ()), renewed):
         changes |= {"crashing": True, "not_ready": "its kubelet keeps restarting"}
     return node.model_copy(update=changes)
 
 
-def _ready_api_servers(api: ClusterApi) -> frozenset[str]:
+def _read_api_servers(api: ClusterApi) -> frozenset[str]:
     return frozenset(filter(None, map(objects.ready_api_server_node, api.list_api_server_pods())))
 
 
-def _with_loads(
-    api: ClusterApi, reads: ApiReads, view: ApiView, machines: Sequence[MachineState], stuck: Collection[str]
-) -> ApiView:
-    pools, nodes = view.node_pools or (), view.nodes or ()
-    found = reads.get(ApiRead.PODS, lambda: read_loads(api, pools, machines, nodes, stuck))
-    return replace(view, loads=found or {})
-
-
 def _with_pods(api: ClusterApi, reads: ApiReads, view: ApiView) -> ApiView:
-    """With all that the autoscaler needs."""
+    """Add everything that the autoscaler needs."""
     pods = reads.get(ApiRead.PODS, lambda: tuple(map(objects.pod_state, api.list_pods()))) or ()
-    placed = reads.get(ApiRead.VOLUMES, lambda: _with_volumes(api, pods))
+    volumes = reads.get(ApiRead.VOLUMES, lambda: _read_volumes(api, pods))
     budgets = reads.get(ApiRead.BUDGETS, lambda: tuple(map(objects.budget_state, api.list_budgets())))
-    # Without its volumes nobody knows in which zone a pending pod can run.
-    known, attachable = placed or (tuple(pod for pod in pods if pod.node or not pod.claims), {})
-    return replace(view, pods=known, attachable=attachable, loads=loads(pods), budgets=budgets or ())
+    # Without the volumes, it is unknown in which zone a pending pod with claims can run.
+    known, attachable = volumes or (tuple(pod for pod in pods if pod.node or not pod.claims), {})
+    return replace(view, pods=known, attachable=attachable, loads=loads_by_node(pods), budgets=budgets or ())
 
 
 def _with_control_plane(
@@ -198,87 +187,68 @@ def _with_control_plane(
         problems = reads.get(ApiRead.JOIN, lambda: find_join_problems(api))
     if sum(machine.role == names.ROLE_MASTER for machine in machines) > 1:
         addresses = reads.get(ApiRead.ENDPOINTS, lambda: tuple(api.api_server_addresses()))
-    leaders = reads.get(ApiRead.LEADERS, lambda: {name: _leader(api, name) for name in LEADER_LEASES})
+    leaders = reads.get(ApiRead.LEADERS, lambda: {name: _read_renewal(api, name) for name in LEADER_LEASES})
     return replace(
         view, join_problem=describe_problems(problems or {}), api_servers=addresses, leaders=leaders
     )
 
 
 def _may_need_joins(view: ApiView, machines: Sequence[MachineState]) -> bool:
-    """Whether a machine may be added or replaced soon. Checking always would cost an idle cluster 3 MB a
-    day."""
+    """True if a machine may be added or replaced soon. Always checking would cost 3 MB a day."""
     ready = {node.name for node in view.nodes or () if node.is_ready}
     counts = Counter(machine.node_pool for machine in machines)
-    wanted = {pool.name: pool.desired for pool in view.node_pools or ()}
-    wanted[""] = view.master_set.replicas if view.master_set else 0
+    desired = {pool.name: pool.desired for pool in view.node_pools or ()}
+    desired[""] = view.master_set.replicas if view.master_set else 0
     unready = any(machine.node_name not in ready or machine.status != "Running" for machine in machines)
-    return unready or any(counts[group] < size for group, size in wanted.items())
+    return unready or any(counts[group] < size for group, size in desired.items())
 
 
-def _leader(api: ClusterApi, name: str) -> datetime | None:
+def _read_renewal(api: ClusterApi, name: str) -> datetime | None:
     lease = api.system_lease(name)
     return objects.lease_renewal(lease) if lease and lease["spec"].get("holderIdentity") else None
 
 
-def _addons(api: ClusterApi) -> tuple[str, ...]:
+def _read_addons(api: ClusterApi) -> tuple[str, ...]:
     kinds = {"daemonsets": "DaemonSet", "deployments": "Deployment"}
-    found = {f"{kind} {name}" for plural, kind in kinds.items() for name in api.list_system_names(plural)}
-    return tuple(sorted(found & ADDONS))
+    titles = {f"{kind} {name}" for plural, kind in kinds.items() for name in api.list_system_names(plural)}
+    return tuple(sorted(titles & ADDONS))
 
 
-def _with_volumes(
+def _read_volumes(
     api: ClusterApi, pods: tuple[PodState, ...]
 ) -> tuple[tuple[PodState, ...], dict[str, dict[str, int]]]:
-    """The pods with their volumes, and how many of these each Node takes."""
-    if not any(each.claims for each in pods):
+    """Return the pods with their volumes, and the attach limits of each Node."""
+    if not any(pod.claims for pod in pods):
         return pods, {}
-    attachable = {each["metadata"]["name"]: objects.attachable_volumes(each) for each in api.list_csi_nodes()}
+    attachable = {node["metadata"]["name"]: objects.attachable_volumes(node) for node in api.list_csi_nodes()}
     volumes = api.list_claims(), api.list_volumes(), api.list_storage_classes()
     return objects.with_volumes(pods, *volumes), attachable
 
 
 def read_crds(api: ClusterApi) -> tuple[CrdState, ...]:
-    """The state of the definitions of MasterSet and NodePool."""
-    return tuple(_definition(api, name) for name in (MASTER_SET_CRD, NODE_POOL_CRD))
-
-
-def _definition(api: ClusterApi, name: str) -> CrdState:
-    return objects.crd_state(name, api.crd(name))
+    """Read the CRDs of MasterSet and NodePool."""
+    crds = (MASTER_SET_CRD, NODE_POOL_CRD)
+    return tuple(objects.crd_state(name, api.crd(name)) for name in crds)
 
 
 def was_deleted_with_earlier_crd(crds: Sequence[CrdState], pool: Mapping[str, Any]) -> bool:
-    """Whether a NodePool (JSON) is still being deleted because an earlier definition ended."""
+    """True if the NodePool is still terminating because an earlier CRD was deleted."""
     deleted = objects.deleted_at(dict(pool))
-    return any(each.name == NODE_POOL_CRD and each.was_created_after(deleted) for each in crds)
+    return any(crd.name == NODE_POOL_CRD and crd.was_created_after(deleted) for crd in crds)
 
 
-def _objects(
-    cluster_uid: str,
-    crds: Sequence[CrdState],
-    master_set: dict[str, Any] | None,
-    pools: Sequence[dict[str, Any]] | None,
+def _objects_to_store(
+    cluster_uid: str, crds: Sequence[CrdState], master_set: Json | None, pools: Sequence[Json]
 ) -> StoredObjects | None:
-    if master_set is None or pools is None or not all(each.is_usable for each in crds):
+    if master_set is None or not all(crd.is_usable for crd in crds):
         return None
-    ended = [each["metadata"]["name"] for each in pools if was_deleted_with_earlier_crd(crds, each)]
-    unfinished = {NODE_POOL_CRD} if ended else ()
-    uids = {each.name: "" if each.name in unfinished else each.uid for each in crds}
-    return StoredObjects.of(cluster_uid, datetime.now(UTC), master_set, pools, uids, ended)
+    leftovers = [pool["metadata"]["name"] for pool in pools if was_deleted_with_earlier_crd(crds, pool)]
+    uids = {crd.name: "" if leftovers and crd.name == NODE_POOL_CRD else crd.uid for crd in crds}
+    return StoredObjects.of(cluster_uid, datetime.now(UTC), master_set, pools, uids, leftovers)
 
 
-def _ending(crds: Sequence[CrdState], pools: Sequence[dict[str, Any]]) -> tuple[StoredObject, ...]:
-    terminating = any(each.name == NODE_POOL_CRD and each.terminating for each in crds)
+def _find_terminating_pools(crds: Sequence[CrdState], pools: Sequence[Json]) -> tuple[StoredObject, ...]:
+    terminating = any(crd.name == NODE_POOL_CRD and crd.terminating for crd in crds)
     return tuple(
-        StoredObject.of(each) for each in pools if terminating or was_deleted_with_earlier_crd(crds, each)
+        StoredObject.of(pool) for pool in pools if terminating or was_deleted_with_earlier_crd(crds, pool)
     )
-
-
-def _understood(found: Sequence[dict[str, Any]]) -> tuple[NodePoolState, ...]:
-    pools = []
-    for each in found:
-        try:
-            pools.append(objects.node_pool_state(each))
-        except InvalidInput:
-            # Written under another version of the definition. Its machines count as having no pool.
-            continue
-    return tuple(pools)

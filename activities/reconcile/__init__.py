@@ -1,1 +1,1 @@
-"""Observe a cluster, and write its status."""
+"""The reconcile pass: observe a cluster, decide, and write its status."""

@@ -1,4 +1,4 @@
-"""What a pass reads and writes, behind one interface: the cloud in production, a simulated world in tests."""
+"""Everything that a pass reads and writes: the cloud in production, a simulated world in tests."""
 
 from typing import Protocol
 
@@ -23,87 +23,67 @@ from wdrip.models.reconcile.stored_memory import StoredMemory
 class Access(Protocol):
     """Every method may raise WdripError."""
 
-    def record(self, cluster: ClusterKey) -> ClusterRecord:
-        """The cluster's record."""
+    def record(self, cluster: ClusterKey) -> ClusterRecord: ...
 
     def save_record(self, record: ClusterRecord, before: ClusterRecord) -> None:
-        """Write the record, if it is still as it was `before`."""
+        """Write the record, unless the stored one has changed since `before`."""
 
-    def memory(self, cluster: ClusterKey) -> LoadedMemory:
-        """What is remembered of the cluster."""
+    def memory(self, cluster: ClusterKey) -> LoadedMemory: ...
 
-    def save_memory(self, cluster: ClusterKey, memory: StoredMemory) -> None:
-        """Remember this."""
+    def save_memory(self, cluster: ClusterKey, memory: StoredMemory) -> None: ...
 
     def objects(self, record: ClusterRecord) -> tuple[StoredObjects | None, bool]:
-        """The kept copy of MasterSet and NodePools, None: there is none; and whether the bucket has it."""
+        """Return the copy of MasterSet and NodePools, if there is one, and whether it is in the bucket."""
 
-    def save_objects(self, record: ClusterRecord, objects: StoredObjects) -> None:
-        """Keep this copy."""
+    def save_objects(self, record: ClusterRecord, objects: StoredObjects) -> None: ...
 
-    def observe(self, record: ClusterRecord, memory: Memory) -> Observed:
-        """Observe everything."""
+    def observe(self, record: ClusterRecord, memory: Memory) -> Observed: ...
 
-    def write_status(self, task: StatusTask) -> None:
-        """Write status and Events into the cluster's own objects."""
+    def write_status(self, task: StatusTask) -> None: ...
 
 
 class CloudAccess:
-    """The real one. Methods: see `Access`."""
+    """The real `Access`. While the bucket is unreachable, documents come from this process's cache."""
 
     def __init__(self, clients: Clients) -> None:
         self._clients = clients
 
     def record(self, cluster: ClusterKey) -> ClusterRecord:
-        """From this worker's copy while the bucket does not answer."""
         return read_record(self._clients, cluster)
 
     def save_record(self, record: ClusterRecord, before: ClusterRecord) -> None:
-        """As the index has it."""
-        _require_wanted()
+        _raise_if_cancelled()
         if read_record(self._clients, before.key).updated != before.updated:
             raise TemporaryError(f"the record of {record.name} was changed meanwhile")
-        text = record.model_dump_json(by_alias=True, indent=2)
-        # What could not be written is observed again: nobody must take it for written.
-        self._write(record.provider, names.cluster_key(record.name), text, keep=False)
+        bucket, text = self._clients.bucket(record.provider), record.model_dump_json(by_alias=True, indent=2)
+        # Do not cache a failed write: the next pass must observe the change again, and retry.
+        DOCUMENTS.write(bucket, names.cluster_key(record.name), text.encode(), cache_on_failure=False)
 
     def memory(self, cluster: ClusterKey) -> LoadedMemory:
-        """From this worker's copy while the bucket does not answer."""
         return read_memory(self._clients, cluster)
 
     def save_memory(self, cluster: ClusterKey, memory: StoredMemory) -> None:
-        """In the bucket."""
-        _require_wanted()
+        _raise_if_cancelled()
         write_memory(self._clients, cluster, memory)
 
     def objects(self, record: ClusterRecord) -> tuple[StoredObjects | None, bool]:
-        """By this worker's copy while the bucket is silent."""
-        kept = read_stored_objects(self._clients, record)
-        key = names.stored_objects_key(record.name)
-        return kept, DOCUMENTS.is_stored(self._clients.bucket(record.provider), key)
+        objects, key = read_stored_objects(self._clients, record), names.stored_objects_key(record.name)
+        return objects, DOCUMENTS.is_stored(self._clients.bucket(record.provider), key)
 
     def save_objects(self, record: ClusterRecord, objects: StoredObjects) -> None:
-        """In the bucket."""
-        _require_wanted()
-        self._write(record.provider, names.stored_objects_key(record.name), objects.model_dump_json(indent=2))
+        _raise_if_cancelled()
+        bucket, text = self._clients.bucket(record.provider), objects.model_dump_json(indent=2)
+        DOCUMENTS.write(bucket, names.stored_objects_key(record.name), text.encode(), cache_on_failure=True)
 
     def observe(self, record: ClusterRecord, memory: Memory) -> Observed:
-        """From every source that answers."""
         return observe(self._clients, record, memory)
 
     def write_status(self, task: StatusTask) -> None:
-        """Only objects whose status changes."""
-        _require_wanted()
+        _raise_if_cancelled()
         write_status(self._clients, task)
 
-    def _write(self, provider: str, key: str, text: str, *, keep: bool = True) -> None:
-        DOCUMENTS.write(self._clients.bucket(provider), key, text.encode(), cache_on_failure=keep)
 
-
-def _require_wanted() -> None:
-    """Raise CancelledError when the workflow no longer waits for this pass.
-
-    It may be deleting the cluster, or another pass may have written what it saw since.
-    """
+def _raise_if_cancelled() -> None:
+    """A cancelled pass must not write: the cluster may be being deleted, or a newer pass may have written."""
     if activity.in_activity() and activity.is_cancelled():
-        raise CancelledError("nobody waits for this pass any more")
+        raise CancelledError("the workflow has cancelled this pass")

@@ -1,4 +1,6 @@
-"""What a pass knows of etcd's database, as metrics of the worker."""
+"""The Temporal worker's metrics that a pass records."""
+
+from datetime import datetime, timedelta
 
 from temporalio import activity
 
@@ -8,21 +10,30 @@ from wdrip.models.reconcile.memory import Memory
 from wdrip.planning.etcd.space import QUOTA_BYTES
 
 
-def measure_etcd(cluster: str, observation: ClusterObservation, memory: Memory) -> None:
-    """Report size, alarm and consistency; nothing when no master lists the members.
+def record_pass_delay(due: datetime | None) -> None:
+    """Record how late the pass starts, whether Temporal or a lack of free slots delayed it."""
+    info = activity.info()
+    delay = info.started_time - (due or info.scheduled_time)
+    activity.metric_meter().create_histogram_timedelta(
+        names.METRIC_PASSES_DELAY, "Time from when a pass was due until it began", "duration"
+    ).record(max(timedelta(), delay))
 
-    Each worker keeps the values of its own last pass: the time shows which worker has the newest.
+
+def record_etcd_metrics(cluster: str, observation: ClusterObservation, memory: Memory) -> None:
+    """Record size, alarms and consistency, unless the members are unknown.
+
+    Each Temporal worker exports the values of its own last pass; the timestamp shows which are the newest.
     """
     members = observation.members
     if not members or not activity.in_activity():
         return
-    largest = max(members, key=lambda each: each.db_size or 0)
+    largest = max(members, key=lambda member: member.db_size or 0)
     gauges = (
         (names.METRIC_ETCD_SIZE, "The largest database file of a member", largest.db_size),
         (names.METRIC_ETCD_IN_USE, "The part of the largest file that holds data", largest.db_in_use),
-        (names.METRIC_ETCD_LIMIT, "The size at which etcd takes no writes", largest.db_limit or QUOTA_BYTES),
-        (names.METRIC_ETCD_FULL, "1 during the alarm NOSPACE", int(any(each.full for each in members))),
-        (names.METRIC_ETCD_CORRUPT, "1 during the alarm CORRUPT", int(any(each.corrupt for each in members))),
+        (names.METRIC_ETCD_LIMIT, "The size at which etcd rejects writes", largest.db_limit or QUOTA_BYTES),
+        (names.METRIC_ETCD_FULL, "1 during the alarm NOSPACE", int(any(m.full for m in members))),
+        (names.METRIC_ETCD_CORRUPT, "1 during the alarm CORRUPT", int(any(m.corrupt for m in members))),
         (names.METRIC_ETCD_DIFFERENT, "Members whose data differs", len(memory.different_members)),
         (names.METRIC_ETCD_OBSERVED, "When this worker last observed etcd", int(observation.at.timestamp())),
     )

@@ -8,12 +8,9 @@ from wdrip.models.backup.health import BackupHealth
 from wdrip.models.base.text import Text
 from wdrip.models.cluster.record import ClusterKey, ClusterRecord, MachineRecord
 from wdrip.models.observation.addon import AddonHealth
-from wdrip.models.reconcile import decision as decisions
 from wdrip.models.reconcile.decision import Act, Decision
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Attempt, Memory
-
-NOT_SEEN_YET = decisions.NOT_SEEN_YET
 
 
 class _Task(BaseModel):
@@ -22,57 +19,56 @@ class _Task(BaseModel):
 
 
 class Forget(StrEnum):
-    """Which part of the memory belongs to another cluster since a recovery."""
+    """Which part of the memory to discard, because it describes the cluster before a recovery."""
 
     NOTHING = ""
     MASTERS = "masters"
-    """A recovery in place: the workers are still this cluster's."""
+    """After a recovery in place: the worker nodes still belong to this cluster."""
     ALL = "all"
 
 
 class LastStep(_Task):
-    """The step that the workflow carried out last: its effect may not be observed yet."""
+    """The step that the workflow ran last. Its effect may not be observed yet."""
 
     key: str = ""
     """See `Act.key`; empty when another decision followed it."""
     repeated: int = 0
     """How often it ran in a row."""
     quiet: int = 0
-    """Waits since something last happened."""
+    """How many waits have ended since anything last happened."""
 
 
-class _Remembering(_Task):
-    """The memory from which an activity starts."""
+class _ObservationTask(_Task):
+    """The input that passes and step watches share."""
 
     cluster: ClusterKey
     attempts: tuple[Attempt, ...] = ()
-    """Attempts of the last minutes: the memory in the bucket may not have them yet."""
+    """The attempts of the last few minutes: the memory in the bucket may not have them yet."""
     memory_version: int = 0
-    """Version of the newest memory in the bucket that the workflow knows of; 0: none."""
+    """The newest version of the stored memory that the workflow knows of; 0 if none."""
     seed: Memory | None = None
-    """The memory while the bucket has none yet: for a cluster that an earlier version kept."""
+    """The initial memory of a cluster that an earlier version managed, until the bucket has one."""
     forget: Forget = Forget.NOTHING
     backups: BackupHealth | None = None
-    """The health of the backups; None: not checked yet."""
+    """None if they have not been checked yet."""
     addons: AddonHealth | None = None
-    """Health of the add-ons after the latest recovery; None: there was none."""
+    """Their health after the latest recovery; None if there was no recovery."""
     unwritten: Text = ""
-    """Why MasterSet and NodePools are still those of a backup: only what does not depend on them is decided.
-    Empty: they are what people ask for."""
+    """Why MasterSet and NodePools are still a backup's, if they are. No step may then depend on them."""
 
 
-class PassTask(_Remembering):
+class PassTask(_ObservationTask):
     """Reconcile a cluster once."""
 
     due: AwareDatetime | None = None
-    """When it was planned for; None: for now."""
+    """When the pass was due; None means when it was scheduled."""
     last_step: LastStep = LastStep()
     unreported: tuple[Attempt, ...] = ()
-    """Carried out since the last status: each becomes an Event."""
+    """The attempts since the last status. Each becomes an Event."""
 
 
 class RecordChange(_Task):
-    """What a pass wrote into the cluster's record, without the workers: only the index names those."""
+    """What a pass changed in the cluster's record, except worker nodes: only the index lists those."""
 
     updated: AwareDatetime
     added: tuple[MachineRecord, ...] = ()
@@ -80,15 +76,15 @@ class RecordChange(_Task):
     removed: tuple[str, ...] = ()
     """Instance ids."""
     complete: bool = False
-    """Whether `added` are all masters, whatever was known before."""
+    """True if `added` lists all masters, and replaces the known ones."""
 
     def of(self, record: ClusterRecord) -> ClusterRecord:
-        """The record after the change."""
+        """Return the record with this change applied."""
         if self.complete:
             return record.model_copy(update={"machines": list(self.added), "updated": self.updated})
-        changed = {*self.removed, *(each.instance_id for each in self.added)}
-        kept = [each for each in record.machines if each.instance_id not in changed]
-        return record.model_copy(update={"machines": [*kept, *self.added], "updated": self.updated})
+        changed = {*self.removed, *(machine.instance_id for machine in self.added)}
+        unchanged = [machine for machine in record.machines if machine.instance_id not in changed]
+        return record.model_copy(update={"machines": [*unchanged, *self.added], "updated": self.updated})
 
 
 class ObservationSummary(_Task):
@@ -98,12 +94,11 @@ class ObservationSummary(_Task):
     """Nothing reads it any more, but wdrip 0.3.0 needs it after a roll-back."""
     api: Health
     quorum: bool
-    """Whether it shows that etcd has its quorum. An observation that does not show it is not evidence of a
-    loss."""
+    """True if the observation proves that etcd has a quorum. False does not prove that it is lost."""
     replicas: int | None = None
-    """What the MasterSet asks for, or asked for when it was last read; None: it was never read."""
+    """The MasterSet's last known `spec.replicas`; None if it was never read."""
     last_revision: int | None = None
-    """The highest revision of etcd that is remembered."""
+    """The highest known revision of etcd."""
 
 
 Looked = ObservationSummary
@@ -114,33 +109,32 @@ class Pass(_Task):
     """The result of one pass."""
 
     decision: Decision
-    """What to do next."""
     masters_settled: bool
-    """Whether the masters need no step."""
+    """True if the masters need no step."""
     looked: ObservationSummary
     step_seconds: int | None = None
-    """How long the decided step may take where its pool sets that; None: as usual for its kind."""
+    """The pool's drain timeout if the step drains machines; otherwise the step has its usual deadline."""
     record: RecordChange | None = None
-    """None: the record is unchanged."""
+    """None if the record is unchanged."""
     memory_version: int | None = None
-    """Of the memory in the bucket, which has the attempts that were given; None: it could not be written."""
+    """The version of the stored memory, which includes the task's attempts; None if saving it failed."""
     reported: bool = False
-    """Whether the cluster's own objects are up to date, including Events."""
+    """True if the statuses and Events in the cluster are up to date."""
     write_failed: bool = Field(False, exclude_if=lambda failed: not failed)
-    """Whether a write of the status failed: the next pass comes soon, also if all else is settled."""
+    """True if a status write failed. The next pass then comes soon, even if all else is settled."""
     notes: tuple[Text, ...] = ()
     """What failed and will be retried by the next pass."""
 
 
-class StepWatchTask(_Remembering):
+class StepWatchTask(_ObservationTask):
     """Watch the cluster while a step runs."""
 
     step: Act
     report: bool = False
-    """Write the step's progress into the cluster's own objects."""
+    """True to write the step's progress into the status of MasterSet and NodePools."""
 
 
 class StepPreemption(_Task):
-    """What cannot wait for the end of the running step."""
+    """Why the running step must be preempted."""
 
     reason: Text

@@ -1,4 +1,4 @@
-"""The writes of one status report, each of which succeeds or fails by itself."""
+"""The writes of one status report, each of which succeeds or fails independently."""
 
 import time
 from collections.abc import Callable
@@ -24,18 +24,18 @@ class ApiWrites:
     def __init__(self) -> None:
         self.errors: list[str] = []
         self._complete = True
-        self._given_up: set[str] = set()
+        self._skipped_kinds: set[str] = set()
         self._deadline = time.monotonic() + MAX_SECONDS
 
     def attempt(
-        self, kind: str, write: Callable[[], object], *, alike: bool = False, essential: bool = False
+        self, kind: str, write: Callable[[], object], *, fail_fast: bool = False, essential: bool = False
     ) -> None:
-        """Call `write`. Raises UnreachableError when there is no API server.
+        """Call `write`. Raises UnreachableError if the API server cannot be reached.
 
-        kind: after a failure that is not about the one object, further writes of this kind are skipped.
-        alike: any failure counts as such. essential: it is tried however long the others took.
+        kind: after a failure that is not specific to one object, further writes of this kind are skipped.
+        fail_fast: skip them after any failure. essential: try this write however long the others took.
         """
-        if kind in self._given_up or (time.monotonic() > self._deadline and not essential):
+        if kind in self._skipped_kinds or (time.monotonic() > self._deadline and not essential):
             self._complete = False
             return
         try:
@@ -43,13 +43,13 @@ class ApiWrites:
         except UnreachableError:
             raise
         except ConflictError:
-            # Somebody changed the object since it was read, which is routine.
+            # Another writer changed the object since it was read, which is routine.
             self._complete = False
         except WdripError as error:
             self.errors.append(str(error))
             refusal = extract_refusal(error)
-            if alike or (refusal.unreachable if refusal else isinstance(error, TemporaryError)):
-                self._given_up.add(kind)
+            if fail_fast or (refusal.unreachable if refusal else isinstance(error, TemporaryError)):
+                self._skipped_kinds.add(kind)
 
     def finish(self) -> None:
         """Raise IncompleteStatusError unless every write was made."""

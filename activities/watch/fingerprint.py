@@ -1,4 +1,4 @@
-"""What matters of a cluster's objects: the parts whose change is worth a pass."""
+"""A fingerprint of the parts of a cluster's objects whose change must trigger a pass."""
 
 from collections.abc import Collection, Iterable
 from datetime import datetime
@@ -17,107 +17,98 @@ from wdrip.clients.kubernetes.stream import (
     WatchedObject,
     reject_malformed,
 )
-from wdrip.planning.pools.autoscale import PATIENCE_WITH_PENDING, waiting_pods
+from wdrip.planning.pools.autoscaler.pool import PENDING_GRACE, find_pending_pods
 
-MOST_OBJECTS = 50_000
-"""Of one kind: ten times the Nodes that Kubernetes supports."""
+MAX_OBJECTS = 50_000
+"""Per kind: ten times the Nodes that Kubernetes supports."""
 
-LONGEST_NAME = 600
-"""With namespace; Kubernetes allows 253 characters for each."""
+MAX_NAME_LENGTH = 600
+"""Including the namespace; Kubernetes allows 253 characters for each."""
 
 PODS_SECONDS = 10
-"""Granularity of the newest waiting pod's time: pods that arrive one after the other must not make passes
-follow each other at once."""
+"""Pods that become pending within the same interval of this length trigger only one pass."""
 
 
 class Fingerprint:
-    """Remembers a few characters of each object, whatever its size."""
+    """Stores a few characters per object, whatever its size."""
 
     def __init__(self) -> None:
         self._known: dict[Kind, dict[str, str]] = {}
         """By kind and name. A kind that was not read yet is absent."""
-        self._scaled = set[str]()
-        """NodePools that are scaled automatically."""
+        self._autoscaled_pools = set[str]()
 
     @property
-    def with_pods(self) -> bool:
-        """Whether pods without a Node matter: only where a pool may grow for them."""
-        return bool(self._scaled)
+    def needs_pods(self) -> bool:
+        """True if unscheduled pods matter, because a pool may grow for them."""
+        return bool(self._autoscaled_pools)
 
-    def forget(self) -> None:
-        """Nothing is known any more."""
+    def clear(self) -> None:
         self._known.clear()
 
-    def replace(self, kind: Kind, found: Iterable[WatchedObject]) -> None:
-        """These are all objects of the kind. Raises StreamError when they cannot be understood."""
+    def replace(self, kind: Kind, items: Iterable[WatchedObject]) -> None:
+        """Replace all objects of the kind. Raises StreamError if they are malformed."""
         self._known[kind] = {}
         if kind is NODE_POOLS:
-            self._scaled.clear()
-        for each in found:
-            self.take(kind, each)
+            self._autoscaled_pools.clear()
+        for item in items:
+            self.update(kind, item)
 
-    def take(self, kind: Kind, seen: WatchedObject) -> bool:
-        """Note one object; whether something changed that matters.
-
-        Raises StreamError when it cannot be understood.
-        """
+    def update(self, kind: Kind, watched: WatchedObject) -> bool:
+        """Record one object, and return True if it changed. Raises StreamError if it is malformed."""
         known = self._known[kind]
         with reject_malformed():
-            now = "" if seen.item is None else _what_matters(kind, seen.item)
+            value = "" if watched.item is None else _relevant_part(kind, watched.item)
             if kind is NODE_POOLS:
-                self._scaled.discard(seen.name)
-                if seen.item is not None and "autoscaling" in seen.item["spec"]:
-                    self._scaled.add(seen.name)
-        if now == known.get(seen.name, ""):
+                self._autoscaled_pools.discard(watched.name)
+                if watched.item is not None and "autoscaling" in watched.item["spec"]:
+                    self._autoscaled_pools.add(watched.name)
+        if value == known.get(watched.name, ""):
             return False
-        if not now:
-            del known[seen.name]
+        if not value:
+            del known[watched.name]
             return True
-        if len(known) >= MOST_OBJECTS or len(seen.name) > LONGEST_NAME:
+        if len(known) >= MAX_OBJECTS or len(watched.name) > MAX_NAME_LENGTH:
             raise StreamError(
                 StreamProblem.UNREADABLE, "more objects, or longer names, than a cluster can have"
             )
-        known[seen.name] = now
+        known[watched.name] = value
         return True
 
     def digest(self, now: datetime, failing: Collection[Kind | None] = ()) -> str:
-        """Equal as long as nothing changes that matters; empty while not everything is known.
+        """Return a value that changes with every relevant change; empty until all kinds have been read.
 
-        failing: kinds that are not waited for, so that one list that fails hides no change of the others.
+        failing: kinds that are not waited for, so that one failing list hides no change of the others.
         """
-        needed = {MASTER_SETS, NODE_POOLS, NODES, *([UNASSIGNED_PODS] if self._scaled else [])}
+        needed = {MASTER_SETS, NODE_POOLS, NODES, *([UNASSIGNED_PODS] if self._autoscaled_pools else [])}
         needed -= set(failing) - self._known.keys()
         if not needed or not needed <= self._known.keys():
             return ""
-        seen = [
-            (kind.path, name, what)
-            for kind in needed - {UNASSIGNED_PODS}
-            for name, what in self._known[kind].items()
+        parts = [
+            (kind.path, *item) for kind in needed - {UNASSIGNED_PODS} for item in self._known[kind].items()
         ]
-        if newest := max((each for each in self._moments() if each <= now), default=None):
-            seen.append(("pods", "", f"{newest.timestamp() // PODS_SECONDS:.0f}"))
-        return sha256(repr(sorted(seen)).encode()).hexdigest()
+        if newest := max((at for at in self._pod_due_times() if at <= now), default=None):
+            parts.append(("pods", "", f"{newest.timestamp() // PODS_SECONDS:.0f}"))
+        return sha256(repr(sorted(parts)).encode()).hexdigest()
 
-    def next_pod(self, now: datetime) -> datetime | None:
-        """When another pod will have waited long enough to matter; None: there is none."""
-        return min((each for each in self._moments() if each > now), default=None)
+    def next_pod_due(self, now: datetime) -> datetime | None:
+        """Return when the next pod will have been pending long enough to matter, if there is one."""
+        return min((at for at in self._pod_due_times() if at > now), default=None)
 
-    def _moments(self) -> list[datetime]:
-        """From when on each waiting pod matters."""
-        pods = self._known.get(UNASSIGNED_PODS, {}) if self._scaled else {}
-        return [datetime.fromisoformat(each) for each in pods.values()]
+    def _pod_due_times(self) -> list[datetime]:
+        pods = self._known.get(UNASSIGNED_PODS, {}) if self._autoscaled_pools else {}
+        return [datetime.fromisoformat(at) for at in pods.values()]
 
 
-def _what_matters(kind: Kind, item: dict[str, Any]) -> str:
-    """Empty when nothing does."""
+def _relevant_part(kind: Kind, item: dict[str, Any]) -> str:
+    """Return the part of the object whose change must trigger a pass; empty if the object is irrelevant."""
     if kind is NODES:
         return str(item["status"])
     if kind is UNASSIGNED_PODS:
         pod = pod_state(item)
         if pod.unschedulable_since is None:
             return ""
-        since = pod.unschedulable_since + PATIENCE_WITH_PENDING
-        return since.isoformat() if waiting_pods([pod], since) else ""
-    # A spec's generation; a request to delete the object raises it as well.
+        since = pod.unschedulable_since + PENDING_GRACE
+        return since.isoformat() if find_pending_pods([pod], since) else ""
+    # The generation rises with each change of the spec, and when the object is deleted.
     metadata = item["metadata"]
     return f"{metadata.get('generation', 0)}{' deleting' if 'deletionTimestamp' in metadata else ''}"

@@ -1,4 +1,4 @@
-"""Streams that outlive a watch: after a change, the next watch goes on with them."""
+"""Streams that outlive a watch: after a change, the next watch reuses them."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -7,37 +7,37 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from activities.watch.streams import ClusterStreams, Connect
 from wdrip.security.bundle import SecretsBundle
 
-KEPT_SECONDS = 30.0
-"""How long streams wait for the next watch, which may also begin on another worker."""
+IDLE_SECONDS = 30.0
+"""How long streams wait for the next watch, which may also start on another Temporal worker."""
 
-RENEWED_SECONDS = 3600.0
-"""Older streams are not kept: the certificate of a session expires after a day."""
+MAX_AGE_SECONDS = 3600.0
+"""Older streams are not cached, because a session's certificate expires after a day."""
 
 
 class StreamCache:
-    """By cluster. To open streams takes 20 ms of the worker and a list of every Node, at each change."""
+    """Saves 20 ms of the worker's time and a list of all Nodes after each change."""
 
     def __init__(self) -> None:
-        self._kept = dict[tuple[str, str], tuple[ClusterStreams, float, asyncio.TimerHandle]]()
-        """With the time at which they were opened, and what ends them."""
+        self._cache = dict[tuple[str, str], tuple[ClusterStreams, float, asyncio.TimerHandle]]()
+        """By cluster: the streams, when they were opened, and the timer that closes them."""
 
     @asynccontextmanager
     async def follow(
         self, server: str, bundle: SecretsBundle, connect: Connect
     ) -> AsyncIterator[ClusterStreams]:
-        """The streams of the cluster of that authority; kept unless an error ends the context."""
+        """Yield the streams for that server and CA. They are cached afterwards, unless an error is raised."""
         key, loop = (server, bundle.cluster_ca.certificate), asyncio.get_running_loop()
-        async with AsyncExitStack() as ends:
-            if kept := self._kept.pop(key, None):
-                cluster, opened, end = kept
-                end.cancel()
-                ends.push_async_exit(cluster)
+        async with AsyncExitStack() as stack:
+            if cached := self._cache.pop(key, None):
+                cluster, opened, timer = cached
+                timer.cancel()
+                stack.push_async_exit(cluster)
             else:
-                cluster, opened = await ends.enter_async_context(ClusterStreams(connect)), loop.time()
+                cluster, opened = await stack.enter_async_context(ClusterStreams(connect)), loop.time()
             yield cluster
-            if key not in self._kept and loop.time() - opened < RENEWED_SECONDS:
-                ends.pop_all()
-                self._kept[key] = cluster, opened, loop.call_later(KEPT_SECONDS, self._end, key)
+            if key not in self._cache and loop.time() - opened < MAX_AGE_SECONDS:
+                stack.pop_all()
+                self._cache[key] = cluster, opened, loop.call_later(IDLE_SECONDS, self._close, key)
 
-    def _end(self, key: tuple[str, str]) -> None:
-        self._kept.pop(key)[0].stop()
+    def _close(self, key: tuple[str, str]) -> None:
+        self._cache.pop(key)[0].stop()

@@ -1,4 +1,4 @@
-"""Following a cluster through streams that are opened again whenever they end."""
+"""Watching a cluster's objects through streams that are reopened whenever they end."""
 
 import asyncio
 import random
@@ -24,35 +24,35 @@ Connect = Callable[[], AbstractAsyncContextManager[ClusterStream]]
 """Opens a session with the cluster's API server."""
 
 PROBE_SECONDS = 10.0
-"""Pause between two checks of the server and its etcd: an idle stream does not show their health."""
+"""The interval between checks of the server and its etcd: an idle stream does not show their health."""
 
 FIRST_PAUSE_SECONDS, MAX_PAUSE_SECONDS = 0.5, 10.0
-"""Before a stream is opened again; doubled with each failure, and spread: streams that broke together do not
-come back together. A server that asks for a longer one must not look as if it were away."""
+"""The backoff before a stream is reopened, with jitter so that streams do not all reconnect at once. The
+maximum also caps Retry-After, so that a server that throttles does not seem to be down."""
 
 MAX_EVENTS = 1000
-"""Of one kind in a second: above, its objects are listed from time to time instead."""
+"""Per kind and second. Above this rate the objects are listed periodically instead."""
 
-_ANSWERS = (StreamProblem.THROTTLED, StreamProblem.FLOODED, StreamProblem.NOT_SERVED, StreamProblem.EXPIRED)
-"""Troubles that show that the API server is there."""
+_RESPONSES = (StreamProblem.THROTTLED, StreamProblem.FLOODED, StreamProblem.NOT_SERVED, StreamProblem.EXPIRED)
+"""Problems that prove that the API server responds."""
 
 
 class ClusterStreams:
-    """What matters of one cluster, kept current while the context lasts."""
+    """Updates one cluster's fingerprint for as long as the context is open."""
 
     def __init__(self, connect: Connect) -> None:
         self.fingerprint = Fingerprint()
-        self._pulse = LivenessMonitor(self.wake)
-        self.answered = datetime.now(UTC)
-        """When the API server last answered; at first when the context was made."""
+        self._liveness = LivenessMonitor(self.wake)
+        self.last_response = datetime.now(UTC)
+        """When the API server last responded; initially the time of creation."""
         self.reported: list[datetime] = []
         """When the latest changes ended a watch."""
         self._connect = connect
-        self._troubles: dict[Kind | None, StreamError] = {}
-        """By kind; None: of the API server as a whole."""
+        self._problems: dict[Kind | None, StreamError] = {}
+        """By kind; the key None stands for the API server as a whole."""
         self._changed = asyncio.Event()
-        self._pods = asyncio.Event()
-        """Set once pods without a Node matter."""
+        self._needs_pods = asyncio.Event()
+        """Set once unscheduled pods matter."""
 
     async def __aenter__(self) -> Self:
         self._task = asyncio.create_task(self._follow())
@@ -68,17 +68,17 @@ class ClusterStreams:
         self._task.cancel()
 
     @property
-    def trouble(self) -> str:
-        """Why not everything is followed now, e.g. `Throttled: …`; empty when it is."""
-        return "; ".join(dict.fromkeys(str(each) for each in self._troubles.values()))
+    def problem(self) -> str:
+        """What is wrong with the streams, e.g. `Throttled: …`; empty if all work."""
+        return "; ".join(dict.fromkeys(map(str, self._problems.values())))
 
     def digest(self, now: datetime) -> str:
-        """Equal as long as nothing changes that matters; empty while not everything is known."""
-        objects = self.fingerprint.digest(now, self._troubles)
-        return objects and objects + self._pulse.mark
+        """See `Fingerprint.digest`."""
+        objects = self.fingerprint.digest(now, self._problems)
+        return objects and objects + self._liveness.digest
 
     async def wait(self, seconds: float) -> None:
-        """Return when anything has changed since the last call, trouble included, or when the time is up."""
+        """Return when anything has changed since the last call, problems included, or when the time is up."""
         try:
             async with asyncio.timeout(seconds):
                 await self._changed.wait()
@@ -86,11 +86,11 @@ class ClusterStreams:
             return
         self._changed.clear()
         if self._task.done():
-            # Only a fault ends it.
+            # Only a bug ends the task.
             self._task.result()
 
     def wake(self) -> None:
-        """End the present `change`, or the next one."""
+        """End the current `wait`, or the next one."""
         self._changed.set()
 
     async def _follow(self) -> None:
@@ -100,96 +100,96 @@ class ClusterStreams:
                 async with self._connect() as stream:
                     await stream.check_health()
                     failures = 0
-                    self.fingerprint.forget()
-                    self._note(None, None)
+                    self.fingerprint.clear()
+                    self._record_outcome(None, None)
                     await self._follow_all(stream)
             except StreamError as error:
-                self._note(None, error)
+                self._record_outcome(None, error)
                 failures += 1
-                await _pause(failures, error.retry_after)
+                await _back_off(failures, error.retry_after)
 
     async def _follow_all(self, stream: ClusterStream) -> None:
-        """Raises StreamError when the API server is not well any more."""
+        """Run until the API server becomes unhealthy, then raise StreamError."""
         kinds = (MASTER_SETS, NODE_POOLS, NODES, UNASSIGNED_PODS)
-        tasks = [asyncio.create_task(self._follow_kind(stream, each)) for each in kinds]
+        tasks = [asyncio.create_task(self._follow_kind(stream, kind)) for kind in kinds]
         tasks.append(asyncio.create_task(self._probe(stream)))
-        tasks.append(asyncio.create_task(self._pulse.follow(stream)))
+        tasks.append(asyncio.create_task(self._liveness.follow(stream)))
         try:
             ended, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
-            for each in ended:
-                each.result()
+            for task in ended:
+                task.result()
         finally:
-            for each in tasks:
-                each.cancel()
+            for task in tasks:
+                task.cancel()
             await asyncio.gather(*tasks, return_exceptions=True)
-            self._troubles.clear()
+            self._problems.clear()
 
     async def _probe(self, stream: ClusterStream) -> None:
-        """Raises StreamError when the API server is not well twice in a row."""
+        """Run until two health checks in a row fail, then raise StreamError."""
         while True:
             await asyncio.sleep(PROBE_SECONDS)
             try:
-                await _reach(stream)
+                await _check_health(stream)
             except StreamError:
                 # Over a new connection, which may lead to another master.
-                await _reach(stream)
-            self.answered = datetime.now(UTC)
+                await _check_health(stream)
+            self.last_response = datetime.now(UTC)
 
     async def _follow_kind(self, stream: ClusterStream, kind: Kind) -> None:
         failures = 0
         while True:
             if kind is UNASSIGNED_PODS:
-                await self._pods.wait()
+                await self._needs_pods.wait()
             try:
-                found, version = await stream.read(kind)
-                self.fingerprint.replace(kind, found)
-                self._note(kind, None)
+                items, version = await stream.read(kind)
+                self.fingerprint.replace(kind, items)
+                self._record_outcome(kind, None)
                 while True:
                     version = await self._watch(stream, kind, version)
                     failures = 0
-                    await _pause(1)
+                    await _back_off(1)
             except StreamError as error:
                 if error.problem is StreamProblem.NOT_SERVED:
                     self.fingerprint.replace(kind, ())
                 failures += 1
-                # A server forgets versions all the time, but not the one that it has just sent.
-                usual = error.problem is StreamProblem.EXPIRED and failures == 1
-                self._note(kind, None if usual else error)
-                await _pause(failures, error.retry_after)
+                # Old resource versions expire all the time, but not one that the server has just sent.
+                routine = error.problem is StreamProblem.EXPIRED and failures == 1
+                self._record_outcome(kind, None if routine else error)
+                await _back_off(failures, error.retry_after)
 
     async def _watch(self, stream: ClusterStream, kind: Kind, version: str) -> str:
-        """One watch, until the server ends it; the version from which to go on."""
+        """Watch until the server ends the request, and return the resource version from which to resume."""
         second, events = 0, 0
         async with aclosing(stream.watch(kind, version)) as changes:
-            async for each in changes:
-                version = each if isinstance(each, str) else each.version
-                if not isinstance(each, str) and self.fingerprint.take(kind, each):
-                    self._see_change()
+            async for event in changes:
+                version = event if isinstance(event, str) else event.version
+                if not isinstance(event, str) and self.fingerprint.update(kind, event):
+                    self._notify()
                 now = int(asyncio.get_running_loop().time())
                 second, events = now, events + 1 if now == second else 1
                 if events > MAX_EVENTS:
-                    words = f"over {MAX_EVENTS} events in a second"
-                    raise StreamError(StreamProblem.FLOODED, words, MAX_PAUSE_SECONDS)
+                    message = f"over {MAX_EVENTS} events in a second"
+                    raise StreamError(StreamProblem.FLOODED, message, MAX_PAUSE_SECONDS)
         return version
 
-    def _note(self, kind: Kind | None, trouble: StreamError | None) -> None:
-        """What came of a try."""
-        if trouble is None or trouble.problem in _ANSWERS:
-            self.answered = datetime.now(UTC)
-        if trouble is None or trouble.problem is StreamProblem.NOT_SERVED:
-            self._troubles.pop(kind, None)
+    def _record_outcome(self, kind: Kind | None, problem: StreamError | None) -> None:
+        """Record the outcome of a request; `problem` is None on success."""
+        if problem is None or problem.problem in _RESPONSES:
+            self.last_response = datetime.now(UTC)
+        if problem is None or problem.problem is StreamProblem.NOT_SERVED:
+            self._problems.pop(kind, None)
         else:
-            self._troubles[kind] = trouble
-        self._see_change()
+            self._problems[kind] = problem
+        self._notify()
 
-    def _see_change(self) -> None:
-        if self.fingerprint.with_pods:
-            self._pods.set()
+    def _notify(self) -> None:
+        if self.fingerprint.needs_pods:
+            self._needs_pods.set()
         self._changed.set()
 
 
-async def _reach(stream: ClusterStream) -> None:
-    """A server that asks for a pause is there: to open all streams again would add to its load."""
+async def _check_health(stream: ClusterStream) -> None:
+    """A server that throttles counts as healthy: reopening all streams would add to its load."""
     try:
         await stream.check_health()
     except StreamError as error:
@@ -197,8 +197,7 @@ async def _reach(stream: ClusterStream) -> None:
             raise
 
 
-async def _pause(failures: int, wanted: float | None = None) -> None:
-    """wanted: the seconds that the server asks for."""
-    seconds = min(MAX_PAUSE_SECONDS, max(FIRST_PAUSE_SECONDS * 2 ** min(failures - 1, 10), wanted or 0))
-    # No secret depends on it.
+async def _back_off(failures: int, retry_after: float | None = None) -> None:
+    """retry_after: the seconds that the server asks for."""
+    seconds = min(MAX_PAUSE_SECONDS, max(FIRST_PAUSE_SECONDS * 2 ** min(failures - 1, 10), retry_after or 0))
     await asyncio.sleep(seconds * random.uniform(1.0, 1.5))  # noqa: S311

@@ -19,21 +19,19 @@ from wdrip import names
 from wdrip.errors import TemporaryError
 
 DOWN_AFTER_SECONDS = 20.0
-"""Without an answer for this long, the API server counts as down, which is a change worth a pass. A restart
+"""Without a response for this long the API server counts as down, which triggers a pass. A restart
 or a change of the load balancer takes less."""
 
 SETTLE_SECONDS = 0.1
-"""Changes that follow each other this quickly are one."""
+"""Changes that follow each other this quickly count as one."""
 
 MAX_CHANGES = 6
-"""Reported in a minute without a pause. Each costs a pass with calls to the cloud, so after more of them, as
-of a Node that is Ready every other second, the next one waits."""
-
 PAUSE_SECONDS = 10.0
-"""How long."""
+"""After so many changes within a minute, e.g. of a flapping Node, each further one waits this long: every
+change costs a pass with calls to the cloud."""
 
 API_DOWN = "away"
-"""The digest while it is down."""
+"""The digest while the API server is down."""
 
 
 class Watch:
@@ -46,10 +44,10 @@ class Watch:
 
     @activity.defn
     async def await_change(self, task: WatchTask) -> Change:
-        """Return when MasterSet, NodePools or Nodes changed in a way that matters, when the API server went
+        """Return when MasterSet, NodePools or Nodes had a relevant change, when the API server went
         down or came back, or when the time is up.
 
-        Asynchronous: a worker has thousands of these, and a thread for none.
+        Asynchronous, because a Temporal worker runs thousands of these.
         """
         record = await asyncio.to_thread(read_record, self._clients, task.cluster)
         bundle = await asyncio.to_thread(read_session_bundle, self._clients, record)
@@ -61,48 +59,48 @@ class Watch:
 
 async def wait_for_change(cluster: ClusterStreams, task: WatchTask, pace: RateLimiter) -> Change:
     """See `Watch.await_change`."""
-    stops = asyncio.create_task(activity.wait_for_worker_shutdown())
-    stops.add_done_callback(lambda _: cluster.wake())
+    shutdown = asyncio.create_task(activity.wait_for_worker_shutdown())
+    shutdown.add_done_callback(lambda _: cluster.wake())
     try:
-        change = await _change(cluster, task)
+        change = await _detect_change(cluster, task)
     finally:
-        stops.cancel()
+        shutdown.cancel()
     if change.changed:
         await asyncio.sleep(pace.reserve(asyncio.get_running_loop().time()))
     return change
 
 
-async def _change(cluster: ClusterStreams, task: WatchTask) -> Change:
+async def _detect_change(cluster: ClusterStreams, task: WatchTask) -> Change:
     since, until = datetime.now(UTC), deadline()
     if task.until is not None:
         until = min(until, task.until)
-    seen, said = task.seen, ""
+    seen, last_message = task.seen, ""
     while True:
         if activity.is_worker_shutdown():
             # Otherwise every stop of a worker would take its whole grace period.
-            words = "the worker is stopping; another worker continues the watch"
-            raise TemporaryError(words, retry_after=0.1)
+            message = "the worker is stopping; another worker continues the watch"
+            raise TemporaryError(message, retry_after=0.1)
         now = datetime.now(UTC)
-        away = cluster.answered + timedelta(seconds=DOWN_AFTER_SECONDS)
-        found = API_DOWN if now >= away else cluster.digest(now)
-        seen = seen or found
-        rested = _rested(cluster.reported, now)
-        if found not in ("", seen) and now >= rested:
+        down_at = cluster.last_response + timedelta(seconds=DOWN_AFTER_SECONDS)
+        digest = API_DOWN if now >= down_at else cluster.digest(now)
+        seen = seen or digest
+        allowed_at = _next_report_time(cluster.reported, now)
+        if digest not in ("", seen) and now >= allowed_at:
             cluster.reported = [*cluster.reported[1 - MAX_CHANGES :], now]
-            return Change(seen=found, changed=True)
-        if now >= until and (found or cluster.trouble):
+            return Change(seen=digest, changed=True)
+        if now >= until and (digest or cluster.problem):
             return Change(seen=seen)
-        words = cluster.trouble or ("no change" if found else "the first lists are being read")
-        if words != said:
-            said = words
-            activity.heartbeat(WaitHeartbeat(waiting_for="a change", since=since, until=until, seen=words))
-        moments = (until, away, rested, cluster.fingerprint.next_pod(now))
-        left = [(each - now).total_seconds() for each in moments if each is not None and each > now]
+        message = cluster.problem or ("no change" if digest else "the first lists are being read")
+        if message != last_message:
+            last_message = message
+            activity.heartbeat(WaitHeartbeat(waiting_for="a change", since=since, until=until, seen=message))
+        moments = (until, down_at, allowed_at, cluster.fingerprint.next_pod_due(now))
+        left = [(at - now).total_seconds() for at in moments if at is not None and at > now]
         await cluster.wait(min(left, default=DOWN_AFTER_SECONDS))
         await asyncio.sleep(SETTLE_SECONDS)
 
 
-def _rested(reported: Sequence[datetime], now: datetime) -> datetime:
-    """From when on another change may be reported."""
-    often = len(reported) >= MAX_CHANGES and now - reported[0] < timedelta(minutes=1)
-    return reported[-1] + timedelta(seconds=PAUSE_SECONDS) if often else now
+def _next_report_time(reported: Sequence[datetime], now: datetime) -> datetime:
+    """Return the earliest time at which another change may be reported."""
+    frequent = len(reported) >= MAX_CHANGES and now - reported[0] < timedelta(minutes=1)
+    return reported[-1] + timedelta(seconds=PAUSE_SECONDS) if frequent else now

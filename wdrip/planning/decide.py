@@ -1,17 +1,19 @@
 """The order of all decisions: from one observation to at most one step.
 
-A decision reads here from top to bottom. What may preempt a running step is decided in `preemption`.
+Read `decide` from top to bottom. What may preempt a running step is decided in `preemption`.
 
-Each subject's step passes a gate before it is compared with the others. A step that has to wait therefore
-holds up nothing but itself.
+Each subject's step passes a gate, which may turn it into a wait, before it is compared with the others. A
+step that has to wait therefore delays nothing else.
 """
 
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
 
+from wdrip.models.api.conditions import Reason
 from wdrip.models.api.stored_objects import StoredObjects
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.observation.cluster import ApiRead, Observed
+from wdrip.models.observation.workload import ScalingDecision
 from wdrip.models.reconcile.decision import Act, Decision, Gate, QuorumLost, Settled, Wait, first_of
 from wdrip.models.reconcile.memory import Memory
 from wdrip.planning.certificates import plan_certificates, plan_urgent_renewal
@@ -24,43 +26,56 @@ from wdrip.planning.masters.orphans import plan_orphaned_member, plan_orphaned_n
 from wdrip.planning.masters.outage import plan_control_plane, plan_corrupt, plan_split
 from wdrip.planning.masters.scale import plan_masters
 from wdrip.planning.masters.space import plan_defragmentation, plan_full
-from wdrip.planning.pacing import STEP_FAILED, Pacer
+from wdrip.planning.pacing import Pacer
+from wdrip.planning.pools.autoscaler.plan import plan_autoscaling
 from wdrip.planning.pools.heal import heal_workers
 from wdrip.planning.pools.scale import plan_pools
 
 
 @dataclass(frozen=True)
 class Plan:
-    """The next step, and the decision that the MasterSet's status reports on the masters."""
+    """The result of `decide`."""
 
     chosen: Decision
+    """The next step, or why there is none."""
     masters: Decision
+    """The decision about the masters, for the MasterSet's status."""
     pending: frozenset[str] | None = None
-    """See `Pacer.pending`; None: the planners were not asked."""
+    """See `Pacer.pending`; None if the planners did not run."""
+    scaling: Mapping[str, ScalingDecision] = field(default_factory=dict)
+    """The autoscaler's decisions by pool name, for the NodePools' status and the memory."""
 
 
 def decide(
     observed: Observed,
     memory: Memory,
     config: ClusterConfig,
-    kept: StoredObjects | None = None,
+    stored: StoredObjects | None = None,
     released: str = "",
+    *,
+    previous: Memory | None = None,
+    ignore_specs: bool = False,
 ) -> Plan:
-    """At most one step for the whole cluster.
+    """Choose at most one step for the whole cluster.
 
-    memory: as `refreshed` by this observation. kept: the copy of MasterSet and NodePools, updated from this
-    observation. released: see `Pacer.released`.
+    memory: already updated with this observation. stored: the bucket's copy of MasterSet and NodePools, also
+    updated. released: see `Pacer.released`. previous: the memory before the update, from which the autoscaler
+    continues. ignore_specs: MasterSet and NodePools are still a backup's, so no step may depend on them.
     """
-    plane = ControlPlane(observed.observation, memory, config)
+    scaling = plan_autoscaling(observed, previous or Memory(), config)
+    observation = observed.observation
+    if ignore_specs:
+        observation = observation.model_copy(update={"master_set": None, "node_pools": None, "crds": None})
+    plane = ControlPlane(observation, memory, config)
     pacer = Pacer(plane, released)
-    gate = _gate(pacer)
+    gate = _make_gate(pacer)
     if (split := plan_split(plane)) is not None:
-        return Plan(split, split)
-    # Tags are restored first: a lost quorum would prevent it, and it delays other steps only briefly.
+        return Plan(split, split, None, scaling)
+    # Restore tags first: a lost quorum would prevent it, and it delays other steps only briefly.
     urgent = [gate(plan_tags(plane)), gate(plan_urgent_renewal(plane))]
     if (alarm := plan_corrupt(plane) or plan_full(plane)) is not None:
         chosen = first_of((*urgent, gate(plan_control_plane(plane)), gate(alarm)))
-        return Plan(chosen, chosen, frozenset(pacer.pending))
+        return Plan(chosen, chosen, frozenset(pacer.pending), scaling)
     control_plane, workers = _heal(plane, gate)
     growth = plan_masters(plane, gate)
     decisions = (
@@ -68,55 +83,55 @@ def decide(
         control_plane,
         *workers,
         wait_for_reads(plane, ApiRead.NODES, ApiRead.MASTER_SET, ApiRead.NODE_POOLS),
-        gate(plan_crds(plane, kept)),
+        gate(plan_crds(plane, stored)),
         growth,
         gate(plan_certificates(plane)),
         gate(plan_defragmentation(plane)),
-        # Again for the whole, since the growth of several pools is one step.
-        gate(plan_pools(plane, observed.pools, _zones(observed, config), gate)),
+        # Gated once more as a whole, because growing several pools is one step.
+        gate(plan_pools(plane, observed.pools, _usable_zones(observed, config), gate, scaling)),
     )
-    # A Node that cannot be deleted may stay for days, and must not hide what else is waited for.
+    # A Node that cannot be deleted may stay for days, and must not hide the other waits.
     chosen = first_of(sorted(decisions, key=lambda decision: decision in workers and _has_failed(decision)))
-    # Worker problems do not belong in the MasterSet status.
+    # Problems of worker nodes do not belong in the MasterSet's status.
     masters = first_of((control_plane, wait_for_reads(plane, ApiRead.NODES, ApiRead.MASTER_SET), growth))
-    return Plan(chosen, masters, frozenset(pacer.pending))
+    return Plan(chosen, masters, frozenset(pacer.pending), scaling)
 
 
 def plan_healing(plane: ControlPlane) -> Act | Wait | Settled | QuorumLost:
-    """The next healing step: control plane, masters, orphans, workers.
+    """Return the next healing step: control plane, then masters, orphans and worker nodes.
 
-    While the control plane does not answer, nothing else is judged.
+    While the control plane is down, nothing else is considered.
     """
-    control_plane, workers = _heal(plane, _gate(Pacer(plane)))
+    control_plane, workers = _heal(plane, _make_gate(Pacer(plane)))
     return first_of((control_plane, *workers))
 
 
 def heal_control_plane(plane: ControlPlane) -> Act | Wait | Settled | QuorumLost:
-    """The part of `plan_healing` that concerns the masters."""
-    return _heal(plane, _gate(Pacer(plane)))[0]
+    """Like `plan_healing`, but only for the masters."""
+    return _heal(plane, _make_gate(Pacer(plane)))[0]
 
 
 def _heal(plane: ControlPlane, gate: Gate) -> tuple[Decision, tuple[Decision, ...]]:
-    """The decision on the control plane, and those on orphaned Nodes and on workers."""
+    """Return the decision for the control plane, and those for orphaned Nodes and worker nodes."""
 
-    def guarded(decision: Decision) -> Decision:
+    def guard(decision: Decision) -> Decision:
         return gate(guard_step(plane, decision))
 
     outage = plan_control_plane(plane)
     if not isinstance(outage, Settled):
-        return guarded(outage), ()
-    masters = first_of([guarded(plan_orphaned_member(plane) or Settled()), heal_masters(plane, gate)])
-    return masters, (plan_orphaned_node(plane, guarded) or Settled(), heal_workers(plane, gate))
+        return guard(outage), ()
+    masters = first_of([guard(plan_orphaned_member(plane) or Settled()), heal_masters(plane, gate)])
+    return masters, (plan_orphaned_node(plane, guard) or Settled(), heal_workers(plane, gate))
 
 
-def _gate(pacer: Pacer) -> Gate:
+def _make_gate(pacer: Pacer) -> Gate:
     return lambda decision: pacer.pace(require_reads(pacer.plane, decision))
 
 
 def _has_failed(decision: Decision) -> bool:
-    return isinstance(decision, Wait) and decision.condition == STEP_FAILED
+    return isinstance(decision, Wait) and decision.reason_code == Reason.STEP_FAILED
 
 
-def _zones(observed: Observed, config: ClusterConfig) -> Sequence[str]:
+def _usable_zones(observed: Observed, config: ClusterConfig) -> Sequence[str]:
     zones = tuple(config.iaas.all_zones)
     return tuple(zone for zone in zones if zone in observed.vswitch_ids) if observed.vswitch_ids else zones

@@ -22,6 +22,7 @@ from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.healing.symptoms import refresh_memory
+from wdrip.planning.pools.autoscaler.plan import plan_autoscaling, record_scaling
 from wdrip.planning.pools.scale import plan_pool, plan_pools
 from wdrip.planning.pools.status import pool_status
 
@@ -88,8 +89,8 @@ class Reconciling:
         while True:
             self.neighbour()
             self._schedule()
-            plane, outlooks = self._observe()
-            decision = plan_pools(plane, outlooks, self.record.config.iaas.all_zones)
+            plane, pools, scaling = self._observe()
+            decision = plan_pools(plane, pools, self.record.config.iaas.all_zones, scaling=scaling)
             if isinstance(decision, Act):
                 self._carry_out(decision)
             self.now += timedelta(seconds=10) if isinstance(decision, Act) else _TURN
@@ -97,10 +98,10 @@ class Reconciling:
                 return decision
 
     def status(self, name="p") -> NodePoolStatus:
-        plane, outlooks = self._observe()
+        plane, pools, scaling = self._observe()
         pool = next(pool for pool in plane.observation.node_pools if pool.name == name)
-        decision = plan_pool(plane, pool, outlooks[name], self.record.config.iaas.all_zones)
-        return pool_status(plane, pool, decision, outlooks[name])
+        decision = plan_pool(plane, pool, pools[name], self.record.config.iaas.all_zones, scaling.get(name))
+        return pool_status(plane, pool, decision, pools[name], scaling=scaling.get(name))
 
     def conditions(self, name="p"):
         """The messages of those that are true."""
@@ -139,8 +140,11 @@ class Reconciling:
 
     def _observe(self):
         observed = self._environment().run(partial(observe, self.cloud.clients(), self.record, self.memory))
-        self.memory = refresh_memory(self.memory, observed.observation, observed.pools)
-        return ControlPlane(observed.observation, self.memory, self.record.config), observed.pools
+        scaling = plan_autoscaling(observed, self.memory, self.record.config)
+        self.memory = record_scaling(
+            refresh_memory(self.memory, observed.observation, observed.pools), scaling
+        )
+        return ControlPlane(observed.observation, self.memory, self.record.config), observed.pools, scaling
 
     def _carry_out(self, act):
         self.steps.append(act)

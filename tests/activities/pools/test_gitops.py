@@ -91,7 +91,7 @@ def test_a_protected_pool_is_maintained_after_its_deletion_until_a_user_consents
     loop.cloud.api.pools["p"]["metadata"]["finalizers"] = [POOL_FINALIZER]
     loop.cloud.api.delete_node_pool("p")
 
-    assert loop.run(2).condition == "DeletionProtected"
+    assert loop.run(2).reason_code == "DeletionProtected"
     assert loop.machines() == machines
     consent = """kubectl patch nodepool p --type merge -p '{"spec":{"deletionProtection":false}}'"""
     assert consent in loop.status().message

@@ -34,7 +34,7 @@ def refuse(request, loop):
 
 
 def assert_named(wait):
-    assert wait.condition == "RequestRefused"
+    assert wait.reason_code == "RequestRefused"
     assert 'webhook "guard.example.com"' in wait.reason
     assert "`kubectl get validatingwebhookconfigurations" in wait.reason
 

@@ -137,7 +137,7 @@ def test_a_pod_that_came_since_the_autoscaler_decided_is_not_ended(
     attempt = shrink(desired=0)
     assert (attempt.outcome, attempt.detail) == (
         Outcome.FAILED,
-        "it is kept: default/job has no controller",
+        "it was not removed: default/job has no controller",
     )
     assert cloud.api.changes == [
         ("desired", "p", 0),
@@ -154,7 +154,7 @@ def test_a_cordon_of_a_person_stays(cloud: ScriptedCloud, node: str, shrink: Shr
     cloud.api.pools["p"] = pool_item(desired=2)
     cloud.api.node_items[node]["spec"]["unschedulable"] = True
     attempt = shrink()
-    assert attempt.detail == "it is kept: it no longer has to be removed"
+    assert attempt.detail == "it no longer has to be removed"
     assert cloud.api.node_items[node]["spec"]["unschedulable"] is True
 
 

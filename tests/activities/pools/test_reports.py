@@ -22,6 +22,7 @@ from wdrip.models.observation.workload import ScalingDecision
 from wdrip.models.reconcile.decision import Settled
 from wdrip.models.reconcile.memory import Memory
 from wdrip.planning.healing.symptoms import refresh_memory
+from wdrip.planning.pools.autoscaler.plan import plan_autoscaling
 
 
 @pytest.fixture(autouse=True)
@@ -51,9 +52,7 @@ def seen(cloud: ScriptedCloud, run: Run, record: ClusterRecord, memory: Memory |
 
 
 def verdict(cloud: ScriptedCloud, run: Run, record: ClusterRecord) -> ScalingDecision:
-    scale = seen(cloud, run, record).pools["p"].scale
-    assert scale is not None
-    return scale
+    return plan_autoscaling(seen(cloud, run, record), Memory(), record.config)["p"]
 
 
 def test_a_label_that_a_person_gave_one_node_brings_no_machine(
@@ -63,7 +62,7 @@ def test_a_label_that_a_person_gave_one_node_brings_no_machine(
     cloud.api.node_items[autoscaled]["spec"]["unschedulable"] = True
     pending(cloud, "db", nodeSelector={"dedicated": "db"})
     found = verdict(cloud, run, record)
-    assert (found.desired, found.unplaced[0].why) == (1, "requires the label dedicated=db")
+    assert (found.desired, found.unplaced[0].message) == (1, "requires the label dedicated=db")
 
 
 def test_a_cluster_of_which_every_node_was_deleted_can_still_be_observed(
@@ -75,7 +74,7 @@ def test_a_cluster_of_which_every_node_was_deleted_can_still_be_observed(
     cloud.api.node_items.clear()
     again = seen(cloud, run, record, memory)
     assert again.observation.nodes == ()
-    assert again.pools["p"].scale is None
+    assert plan_autoscaling(again, memory, record.config) == {}
 
 
 def test_a_label_that_names_the_zone_counts_only_where_a_volume_driver_gives_it(
@@ -99,7 +98,7 @@ def test_a_pod_that_chooses_a_zone_gets_its_machine_there(
     assert verdict(cloud, run, record).desired == 2
     pool["spec"]["infra"]["desiredCapacity"] = 2
     found = verdict(cloud, run, record)
-    assert (found.desired, found.bound) == (2, ("cn-hangzhou-h",))
+    assert (found.desired, found.required_zones) == (2, ("cn-hangzhou-h",))
 
 
 def test_a_pool_grows_in_place_of_the_machines_of_a_disrupted_zone(
@@ -117,9 +116,7 @@ def test_a_pool_grows_in_place_of_the_machines_of_a_disrupted_zone(
     cloud.api.pods.append(there)
     first = seen(cloud, run, record)
     memory = refresh_memory(Memory(), first.observation, first.pools)
-    scale = seen(cloud, run, record, memory).pools["p"].scale
-    assert scale is not None
-    assert scale.desired == 4
+    assert plan_autoscaling(seen(cloud, run, record, memory), memory, record.config)["p"].desired == 4
 
 
 def test_a_deleted_pool_has_changed_so_that_a_drain_given_up_before_is_tried_again(
@@ -127,12 +124,12 @@ def test_a_deleted_pool_has_changed_so_that_a_drain_given_up_before_is_tried_aga
 ) -> None:
     first = seen(cloud, run, record)
     memory = refresh_memory(Memory(), first.observation, first.pools)
-    assert seen(cloud, run, record, memory).pools["p"].changed is None
+    assert seen(cloud, run, record, memory).pools["p"].spec_changed is None
     cloud.api.pools["p"]["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z"
     cloud.api.pools["p"]["metadata"]["finalizers"] = [POOL_FINALIZER]
     # By the worker's clock, as the times of the attempts are.
     again = seen(cloud, run, record, memory)
-    assert again.pools["p"].changed == again.observation.at
+    assert again.pools["p"].spec_changed == again.observation.at
 
 
 @pytest.mark.parametrize(
@@ -166,8 +163,7 @@ def test_a_pool_of_gpu_machines_grows_from_none(
     container = {"name": "c", "resources": {"requests": {"nvidia.com/gpu": "1"}}}
     for name in ("p1", "p2"):
         pending(cloud, name, containers=[container])
-    found = seen(cloud, run, record).pools["p"]
-    assert (found.gpus, found.scale and found.scale.desired) == (1, 1)
+    assert (seen(cloud, run, record).pools["p"].gpus, verdict(cloud, run, record).desired) == (1, 1)
 
 
 def test_a_pod_whose_volume_no_node_takes_any_more_gets_a_machine(
@@ -192,7 +188,8 @@ def test_what_no_machine_helps_is_named_on_the_pool_and_on_the_pod(
 ) -> None:
     pending(cloud, "db", 'persistentvolumeclaim "dta" not found')
     observed = seen(cloud, run, record)
-    task = StatusTask(record=record, observed=observed, memory=Memory(), masters=Settled())
+    scaling = plan_autoscaling(observed, Memory(), record.config)
+    task = StatusTask(record=record, observed=observed, memory=Memory(), masters=Settled(), scaling=scaling)
     run(partial(write_status, cloud.clients(), task))
     (condition,) = [
         each for each in cloud.api.pools["p"]["status"]["conditions"] if each["type"] == "PodsUnplaced"
@@ -228,5 +225,4 @@ def test_a_pool_says_that_it_waits_for_the_bucket(
     task = StatusTask(record=record, observed=observed, memory=Memory(), masters=Settled())
     run(partial(write_status, cloud.clients(), task))
     status = cloud.api.pools["p"]["status"]
-    assert status["phase"] == "Waiting"
-    assert "the bucket is unreachable" in status["message"]
+    assert (status["phase"], status["conditions"][0]["reason"]) == ("Waiting", "BucketSilent")

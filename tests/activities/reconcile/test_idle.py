@@ -294,7 +294,7 @@ def test_one_api_server_that_refuses_does_not_hide_the_others(
     cloud: ScriptedCloud, look: Look, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Its clock is behind, so wdrip's new certificate is not valid yet."""
-    reach, refusals = cloud.api.reach, [PermanentError("401 Unauthorized")]
+    reach, refusals = cloud.api.check_health, [PermanentError("401 Unauthorized")]
 
     def refused_once() -> None:
         if refusals:

@@ -6,7 +6,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from activities.reconcile.reconcile import reconcile, watch
-from activities.reconcile.tasks import NOT_SEEN_YET, Forget, LastStep, Pass, PassTask, StepWatchTask
+from activities.reconcile.tasks import Forget, LastStep, Pass, PassTask, StepWatchTask
 from activities.store.memory import LoadedMemory
 from tests.activities.test_metrics import reported
 from tests.world.access import SimulatedAccess
@@ -220,7 +220,7 @@ def test_patience_begins_again_with_an_old_copy_of_the_memory(
     found = one(access, record, memory_version=version)
     assert min(world.memories[record.name].memory.first_seen.values()) >= before
     assert world.memories[record.name].version > version
-    assert any("old copy" in each for each in found.notes)
+    assert any("stale copy" in each for each in found.notes)
 
 
 def test_an_old_copy_of_a_silent_bucket_s_memory_is_not_acted_on(
@@ -229,7 +229,7 @@ def test_an_old_copy_of_a_silent_bucket_s_memory_is_not_acted_on(
     settled(access, record)
     old = LoadedMemory(world.memories[record.name], fresh=False)
     monkeypatch.setattr(access, "memory", lambda _: old)
-    with pytest.raises(TemporaryError, match="an old copy"):
+    with pytest.raises(TemporaryError, match="cached copy is stale"):
         one(access, record, memory_version=world.memories[record.name].version + 1)
 
 
@@ -279,7 +279,7 @@ def test_a_step_is_not_repeated_before_its_effect_can_be_seen(
         found = one(access, record, last_step=LastStep(key=first.key, repeated=2, quiet=quiet)).decision
         assert isinstance(found, Wait if waits else Act)
         if isinstance(found, Wait):
-            assert found.condition == NOT_SEEN_YET
+            assert found.reason_code == "NotSeenYet"
 
 
 def test_sizes_that_are_not_written_yet_let_only_healing_act(
@@ -289,7 +289,7 @@ def test_sizes_that_are_not_written_yet_let_only_healing_act(
     world.cluster.scale(3)
     found = one(access, record, unwritten="the sizes are not written").decision
     assert isinstance(found, Wait)
-    assert (found.reason, found.condition) == ("the sizes are not written", "SizesNotWritten")
+    assert (found.reason, found.reason_code) == ("the sizes are not written", "SizesNotWritten")
     assert isinstance(one(access, record).decision, Act)
 
 
@@ -321,7 +321,7 @@ def test_pools_of_before_a_recovery_with_the_backup_s_sizes_do_not_come_back(
 def test_a_decision_that_breaks_is_reported_and_stops_nothing_else(
     access: Access, world: World, record: ClusterRecord, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    def broken(*_: object) -> None:
+    def broken(*_: object, **__: object) -> None:
         raise ZeroDivisionError("a fault")
 
     monkeypatch.setattr("activities.reconcile.reconcile.decide", broken)
@@ -449,4 +449,4 @@ def test_a_watch_reports_how_a_drain_goes(access: Access, world: World, record: 
     step = Act(step=StepKind.SHRINK_POOL, target=Target(node_pool="p", instance_ids=("i-w",)), reason="less")
     with pytest.raises(EnoughError):
         watch(access, StepWatchTask(cluster=record.key, step=step, report=True), looks(2))
-    assert [each.going for each in world.statuses] == [("i-w",), ("i-w",)]
+    assert [each.draining for each in world.statuses] == [("i-w",), ("i-w",)]

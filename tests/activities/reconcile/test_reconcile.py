@@ -134,13 +134,15 @@ def test_a_changed_spec_is_dated_by_the_look_that_saw_it(
 ) -> None:
     first = look(cloud, run, record)
     second = look(cloud, run, record, remembered(first))
-    assert first.pools["p"].changed is second.pools["p"].changed is None
+    assert first.pools["p"].spec_changed is second.pools["p"].spec_changed is None
     cloud.api.pools["p"]["spec"]["infra"]["desiredCapacity"] += 1
-    assert look(cloud, run, record, remembered(second)).pools["p"].changed is None, "only the number changed"
+    assert look(cloud, run, record, remembered(second)).pools["p"].spec_changed is None, (
+        "only the number changed"
+    )
     cloud.api.pools["p"]["spec"]["labels"] = {"tier": "web"}
     third = look(cloud, run, record, remembered(second))
     fourth = look(cloud, run, record, remembered(third))
-    assert third.pools["p"].changed == fourth.pools["p"].changed == third.observation.at
+    assert third.pools["p"].spec_changed == fourth.pools["p"].spec_changed == third.observation.at
 
 
 def test_a_spec_that_changed_while_a_clock_was_ahead_has_changed_by_now(
@@ -153,7 +155,7 @@ def test_a_spec_that_changed_while_a_clock_was_ahead_has_changed_by_now(
         for name, pool in (memory.pools or {}).items()
     }
     seen = look(cloud, run, record, memory.model_copy(update={"pools": pools}))
-    assert seen.pools["p"].changed == seen.observation.at
+    assert seen.pools["p"].spec_changed == seen.observation.at
 
 
 def test_a_size_that_no_zone_sells_is_reported(cloud: ScriptedCloud, run: Run, record: ClusterRecord) -> None:
@@ -221,7 +223,7 @@ def test_a_definition_that_is_deleted_during_a_look_is_never_seen_well_with_its_
     cloud: ScriptedCloud, run: Run, record: ClusterRecord, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """It is deleted as soon as the look has read either of the two."""
-    api, pools, definition = cloud.api, cloud.api.served_node_pools, cloud.api.definition
+    api, pools, definition = cloud.api, cloud.api.served_node_pools, cloud.api.crd
     api.pools["p"]["metadata"]["finalizers"] = [POOL_FINALIZER]
 
     def deleted_after(answer: Any) -> Any:
@@ -263,7 +265,7 @@ def test_a_status_is_written_once_and_marks_the_pool(
     cloud: ScriptedCloud, run: Run, record: ClusterRecord
 ) -> None:
     seen = look(cloud, run, record)
-    hold = Wait(reason="waits for a test", condition="Testing")
+    hold = Wait(message="waits for a test", reason_code="Testing")
     done = Attempt(
         subject="i-m2",
         group="masters",
@@ -374,12 +376,12 @@ def test_the_budget_that_holds_a_drain_up_is_reported_while_it_does(
     node = names.node_name(machine.private_ip, "i-w")
     cloud.api.node_items[node] = node_item(node)
     cloud.api.pods = [pod_item("web", node, app="web")]
-    cloud.api.budgets = [budget_item("scale_down_disabled", 0, app="web")]
+    cloud.api.budgets = [budget_item("stays", 0, app="web")]
     seen = look(cloud, run, record)
     task = StatusTask(record=record, observed=seen, memory=Memory(), masters=Settled())
     run(partial(write_status, cloud.clients(), task))
     assert cloud.api.pools["p"]["status"]["blockingBudget"] == ""
-    run(partial(write_status, cloud.clients(), replace(task, going=("i-w",))))
+    run(partial(write_status, cloud.clients(), replace(task, draining=("i-w",))))
     status = cloud.api.pools["p"]["status"]
     assert status["blockingBudget"] == "default/stays"
     assert "PodDisruptionBudget default/stays blocks default/web" in status["message"]

@@ -49,7 +49,7 @@ Misbehaviour = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
 
 @dataclass
-class Fingerprint:
+class WatchedCluster:
     """A cluster with its API server, and who watches it."""
 
     clients: MemoryCloud
@@ -68,7 +68,7 @@ class Fingerprint:
         )
         self.environment.on_heartbeat = lambda details: self.said.append(details.seen)
 
-    async def change(
+    async def wait(
         self, seen: str = "", seconds: float = ENOUGH_SECONDS, worker: Watch | None = None
     ) -> Change:
         """The result of a watch of so many seconds. worker: whose it is; None: a new one's."""
@@ -79,7 +79,7 @@ class Fingerprint:
 
     async def seen(self) -> str:
         """What there is now."""
-        found = (await self.change(seconds=0)).seen
+        found = (await self.wait(seconds=0)).seen
         assert found
         return found
 
@@ -90,7 +90,7 @@ class Fingerprint:
 
 
 @pytest.fixture
-def watched(tmp_path: Path, record: ClusterRecord, monkeypatch: pytest.MonkeyPatch) -> Fingerprint:
+def watched(tmp_path: Path, record: ClusterRecord, monkeypatch: pytest.MonkeyPatch) -> WatchedCluster:
     """Its server does not listen yet. Pauses are short, and no answer comes too late."""
     monkeypatch.setattr(cluster_stream, "REACH_SECONDS", ENOUGH_SECONDS)
     monkeypatch.setattr(cluster_stream, "LIST_SECONDS", ENOUGH_SECONDS)
@@ -106,11 +106,11 @@ def watched(tmp_path: Path, record: ClusterRecord, monkeypatch: pytest.MonkeyPat
         secrets_of(record.name).to_bytes(), load_key(cloud.provider("")), key
     )
     endpoints = Endpoints(public=HOST, private=HOST)
-    return Fingerprint(cloud, indexed(cloud, record.model_copy(update={"endpoints": endpoints})))
+    return WatchedCluster(cloud, indexed(cloud, record.model_copy(update={"endpoints": endpoints})))
 
 
 @pytest.fixture
-async def cluster(watched: Fingerprint) -> AsyncIterator[Fingerprint]:
+async def cluster(watched: WatchedCluster) -> AsyncIterator[WatchedCluster]:
     """Its server answers."""
     async with watched.server.serving(secrets_of(watched.record.name).cluster_ca, HOST):
         yield watched
@@ -128,7 +128,7 @@ async def cluster(watched: Fingerprint) -> AsyncIterator[Fingerprint]:
     ],
 )
 async def test_a_change_ends_a_watch_before_its_time(
-    cluster: Fingerprint, path: str, item: dict[str, Any]
+    cluster: WatchedCluster, path: str, item: dict[str, Any]
 ) -> None:
     before = await cluster.seen()
     waits = asyncio.create_task(cluster.wait(before))
@@ -140,13 +140,13 @@ async def test_a_change_ends_a_watch_before_its_time(
     assert await cluster.seen() == found.seen
 
 
-async def test_a_change_between_two_watches_ends_the_next_one(cluster: Fingerprint) -> None:
+async def test_a_change_between_two_watches_ends_the_next_one(cluster: WatchedCluster) -> None:
     before = await cluster.seen()
     cluster.server.remove(NODES, MASTER)
     assert (await cluster.wait(before)).changed
 
 
-async def test_the_watch_after_a_change_goes_on_with_the_same_streams(cluster: Fingerprint) -> None:
+async def test_the_watch_after_a_change_goes_on_with_the_same_streams(cluster: WatchedCluster) -> None:
     """A cluster of a thousand Nodes is not listed again for every Node that joins."""
     worker = Watch(cluster.clients)
     before = (await cluster.wait(seconds=0, worker=worker)).seen
@@ -160,7 +160,7 @@ async def test_the_watch_after_a_change_goes_on_with_the_same_streams(cluster: F
 
 
 async def test_a_node_that_changes_all_the_time_does_not_make_passes_follow_each_other(
-    cluster: Fingerprint, monkeypatch: pytest.MonkeyPatch
+    cluster: WatchedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(watch, "MAX_CHANGES", 3)
     monkeypatch.setattr(watch, "PAUSE_SECONDS", 1.0)
@@ -180,7 +180,7 @@ async def test_a_node_that_changes_all_the_time_does_not_make_passes_follow_each
     assert times[4] - times[2] >= 1.9
 
 
-async def test_a_status_is_no_change_and_costs_a_row(cluster: Fingerprint) -> None:
+async def test_a_status_is_no_change_and_costs_a_row(cluster: WatchedCluster) -> None:
     before = await cluster.seen()
     cluster.said.clear()
     waits = asyncio.create_task(cluster.wait(before))
@@ -197,7 +197,7 @@ async def test_a_status_is_no_change_and_costs_a_row(cluster: Fingerprint) -> No
     assert await cluster.seen() == before
 
 
-async def test_a_pod_without_room_is_a_change_where_a_pool_may_grow(cluster: Fingerprint) -> None:
+async def test_a_pod_without_room_is_a_change_where_a_pool_may_grow(cluster: WatchedCluster) -> None:
     def unschedulable(name: str, seconds: float) -> None:
         since = (datetime.now(UTC) - timedelta(seconds=seconds)).isoformat()
         condition = {"type": "PodScheduled", "status": "False", "reason": "Unschedulable"}
@@ -219,7 +219,7 @@ async def test_a_pod_without_room_is_a_change_where_a_pool_may_grow(cluster: Fin
 
 
 async def test_an_api_server_that_stays_away_is_a_change_and_its_return_is_another(
-    cluster: Fingerprint, monkeypatch: pytest.MonkeyPatch
+    cluster: WatchedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(watch, "DOWN_AFTER_SECONDS", 1.0)
     before = await cluster.seen()
@@ -232,12 +232,12 @@ async def test_an_api_server_that_stays_away_is_a_change_and_its_return_is_anoth
     assert await back == Change(seen=before, changed=True)
 
 
-async def test_nobody_listens_is_no_change_at_first(watched: Fingerprint) -> None:
-    found = await watched.change("as before", seconds=0)
+async def test_nobody_listens_is_no_change_at_first(watched: WatchedCluster) -> None:
+    found = await watched.wait("as before", seconds=0)
     assert (found.changed, found.seen) == (False, "as before")
 
 
-async def test_a_worker_that_stops_gives_its_watches_away(cluster: Fingerprint) -> None:
+async def test_a_worker_that_stops_gives_its_watches_away(cluster: WatchedCluster) -> None:
     waits = asyncio.create_task(cluster.wait(await cluster.seen()))
     await cluster.until_said("no change")
     cluster.environment.worker_shutdown()
@@ -249,7 +249,7 @@ async def test_a_worker_that_stops_gives_its_watches_away(cluster: Fingerprint) 
 
 
 async def test_a_watch_that_the_server_ends_goes_on_without_another_list(
-    cluster: Fingerprint, monkeypatch: pytest.MonkeyPatch
+    cluster: WatchedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     before = await cluster.seen()
     monkeypatch.setattr(cluster_stream, "WATCH_SECONDS", 0.05)
@@ -265,7 +265,7 @@ async def test_a_watch_that_the_server_ends_goes_on_without_another_list(
 
 
 async def test_a_version_that_the_server_has_forgotten_is_listed_again(
-    cluster: Fingerprint, monkeypatch: pytest.MonkeyPatch
+    cluster: WatchedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     before = await cluster.seen()
     monkeypatch.setattr(cluster_stream, "WATCH_SECONDS", 0.05)
@@ -278,7 +278,7 @@ async def test_a_version_that_the_server_has_forgotten_is_listed_again(
 
 
 async def test_an_api_server_answers_while_every_thread_waits_for_something_else(
-    cluster: Fingerprint,
+    cluster: WatchedCluster,
 ) -> None:
     """E.g. for a bucket that hangs: else all API servers would seem to be down at once."""
     free = Event()
@@ -376,7 +376,7 @@ BOMB = gzip.compress(b" " * 2**23)
     ],
 )
 async def test_bad_servers_have_a_name_stay_small_and_heal(
-    cluster: Fingerprint, name: str, trouble: StreamProblem, monkeypatch: pytest.MonkeyPatch
+    cluster: WatchedCluster, name: str, trouble: StreamProblem, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     before = await cluster.seen()
     if name in ("silent", "stalling"):
@@ -412,7 +412,7 @@ async def test_bad_servers_have_a_name_stay_small_and_heal(
 
 @pytest.mark.parametrize("server", ["served", "rejected", "failing", "ignored", "endless", "stalled"])
 async def test_whole_objects_are_streamed_or_else_listed_for_the_rest_of_the_session(
-    cluster: Fingerprint, server: Any, monkeypatch: pytest.MonkeyPatch
+    cluster: WatchedCluster, server: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     seconds = 1 if server in ("ignored", "stalled") else 2 * ENOUGH_SECONDS
     monkeypatch.setattr(cluster_stream, "STREAMING_LIST_SECONDS", seconds)
@@ -443,7 +443,7 @@ async def test_whole_objects_are_streamed_or_else_listed_for_the_rest_of_the_ses
     ("status", "trouble"), [(404, StreamProblem.NOT_SERVED), (429, StreamProblem.THROTTLED)]
 )
 async def test_a_busy_server_or_a_missing_kind_does_not_end_streaming_lists(
-    cluster: Fingerprint, status: int, trouble: StreamProblem
+    cluster: WatchedCluster, status: int, trouble: StreamProblem
 ) -> None:
     async with ClusterStream.open(names.api_server(HOST), secrets_of(cluster.record.name)) as stream:
         cluster.server.misbehave = answering(status)
@@ -456,7 +456,7 @@ async def test_a_busy_server_or_a_missing_kind_does_not_end_streaming_lists(
 
 @pytest.mark.parametrize("status", [200, 404, 410])
 async def test_an_api_server_in_whose_place_something_else_answers_is_away(
-    cluster: Fingerprint, status: int, monkeypatch: pytest.MonkeyPatch
+    cluster: WatchedCluster, status: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(watch, "DOWN_AFTER_SECONDS", 1.0)
     before = await cluster.seen()
@@ -466,7 +466,7 @@ async def test_an_api_server_in_whose_place_something_else_answers_is_away(
 
 @pytest.mark.parametrize("pause", ["0", "-5", "\u00b2", "9" * 400, "Wed, 21 Oct 2099 07:28:00 GMT"])
 async def test_whatever_pause_a_server_asks_for_it_is_neither_flooded_nor_forgotten(
-    cluster: Fingerprint, pause: str, monkeypatch: pytest.MonkeyPatch
+    cluster: WatchedCluster, pause: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(following, "PROBE_SECONDS", ENOUGH_SECONDS)
     before, asked = await cluster.seen(), Counter[str]()
@@ -484,10 +484,10 @@ async def test_whatever_pause_a_server_asks_for_it_is_neither_flooded_nor_forgot
     assert await cluster.seen() == before
 
 
-async def test_another_clusters_authority_has_a_name_and_heals(watched: Fingerprint) -> None:
+async def test_another_clusters_authority_has_a_name_and_heals(watched: WatchedCluster) -> None:
     async with AsyncExitStack() as other:
         await other.enter_async_context(watched.server.serving(pki.new_ca("another"), HOST))
-        waits = asyncio.create_task(watched.change("as before"))
+        waits = asyncio.create_task(watched.wait("as before"))
         await watched.until_said(StreamProblem.UNTRUSTED)
     async with watched.server.serving(secrets_of(watched.record.name).cluster_ca, HOST):
         assert (await waits).changed
@@ -515,7 +515,7 @@ class ControlPlaneObjects:
     ("field_name", "broken"), [("addresses", ("192.168.0.2", "192.168.0.3")), ("renewing", False)]
 )
 async def test_a_lost_api_server_or_a_stalled_leader_starts_a_pass_and_so_does_its_return(
-    cluster: Fingerprint, monkeypatch: pytest.MonkeyPatch, field_name: str, broken: object
+    cluster: WatchedCluster, monkeypatch: pytest.MonkeyPatch, field_name: str, broken: object
 ) -> None:
     monkeypatch.setattr(pulse, "ROUND_SECONDS", 0.01)
     objects = ControlPlaneObjects(cluster.server)
@@ -537,7 +537,9 @@ async def test_a_lost_api_server_or_a_stalled_leader_starts_a_pass_and_so_does_i
 
 
 @pytest.mark.parametrize("status", [403, 429, 500])
-async def test_one_list_that_fails_hides_no_change_of_the_others(cluster: Fingerprint, status: int) -> None:
+async def test_one_list_that_fails_hides_no_change_of_the_others(
+    cluster: WatchedCluster, status: int
+) -> None:
     async def fail_pools(request: web.Request) -> web.StreamResponse:
         return await (answering(status) if request.path == NODE_POOLS else cluster.server.serve)(request)
 

@@ -4,11 +4,9 @@ from typing import Literal
 
 from pydantic import BaseModel, ConfigDict, Field
 
+from wdrip.models.api.conditions import Reason
 from wdrip.models.base.text import MAX_TEXT_LENGTH
 from wdrip.models.observation.workload import Selector
-
-ADMISSION_BLOCKS = "AdmissionBlocks"
-"""`AddonHealth.reason` of an admission rule from which the cluster cannot free itself."""
 
 
 class _Model(BaseModel):
@@ -22,13 +20,13 @@ class Addon(_Model):
     name: str
     selector: Selector
     wanted: int
-    """How many pods it should have: replicas, or matching Nodes for a DaemonSet."""
+    """The desired number of pods: replicas, or matching Nodes for a DaemonSet."""
     observed: bool = True
-    """Whether its controller has observed the current generation; until then `wanted` may be outdated."""
+    """True if its controller has observed the current generation; until then `wanted` may be stale."""
 
     @property
     def title(self) -> str:
-        """E.g. `DaemonSet kube-proxy`."""
+        """For example `DaemonSet kube-proxy`."""
         return f"{self.kind} {self.name}"
 
 
@@ -39,15 +37,15 @@ class AddonContainer(_Model):
     ready: bool = False
     restarts: int = 0
     run: str = ""
-    """Identifies the current run; empty while it does not run."""
+    """Identifies the current run; empty while the container is not running."""
     waiting: str = ""
-    """Why it does not run, e.g. `CrashLoopBackOff: back-off 10s restarting…`; empty when unknown."""
+    """Why it is not running, e.g. `CrashLoopBackOff: back-off 10s restarting…`; empty if unknown."""
     ended: str = ""
-    """How the previous run ended, e.g. `Error, exit code 1`; empty when there was none."""
+    """How the previous run ended, e.g. `Error, exit code 1`; empty if there was none."""
 
 
 class AddonPod(_Model):
-    """A pod of kube-system."""
+    """A pod in kube-system."""
 
     name: str
     labels: dict[str, str] = Field(default_factory=dict)
@@ -55,29 +53,26 @@ class AddonPod(_Model):
     deleting: bool = False
     ready: bool = False
     unscheduled: str = ""
-    """Why the scheduler found no Node for it; empty when it did, or has not tried yet."""
+    """Why the scheduler found no Node for it; empty if it found one, or has not tried yet."""
     containers: tuple[AddonContainer, ...] = ()
 
 
 class AddonHealth(_Model):
-    """The result of one check of the add-ons. The text stays the same as long as nothing changes."""
+    """The result of one check of the add-ons. The message stays the same as long as nothing changes."""
 
     ok: bool
     reason: str
-    """One CamelCase word, as in a Kubernetes condition."""
+    """A `Reason` of the condition `AddOnsRecovered`."""
     message: str
-    """Names the unhealthy ones, with the reason."""
+    """Names the unhealthy add-ons and their problems."""
 
 
-def addons_unknown(why: str) -> AddonHealth:
-    """They could not be observed."""
-    return AddonHealth(
-        ok=False,
-        reason="AddOnsUnknown",
-        message=f"the add-ons could not be checked: {why}"[:MAX_TEXT_LENGTH],
-    )
+def addons_unknown(error: str) -> AddonHealth:
+    """Return the result of a check that could not observe the add-ons."""
+    message = f"the add-ons could not be checked: {error}"
+    return AddonHealth(ok=False, reason=Reason.ADDONS_UNKNOWN, message=message[:MAX_TEXT_LENGTH])
 
 
-def recovery_unfinished(why: str) -> AddonHealth:
-    """They are healthy, but a stage of the recovery is still being retried."""
-    return AddonHealth(ok=False, reason="RecoveryUnfinished", message=why[:MAX_TEXT_LENGTH])
+def recovery_unfinished(message: str) -> AddonHealth:
+    """Return the result for healthy add-ons while a stage of the recovery is still being retried."""
+    return AddonHealth(ok=False, reason=Reason.RECOVERY_UNFINISHED, message=message[:MAX_TEXT_LENGTH])

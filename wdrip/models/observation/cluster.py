@@ -1,7 +1,7 @@
 """An observation of a cluster.
 
-The decisions of `wdrip/planning` are based on it and on the memory only. Everything that could not be read is
-None or `unknown`: never empty, since an empty list would mean that nothing exists.
+The planners in `wdrip/planning` decide from the observation and the memory alone. Whatever could not be read
+is None or unknown, never empty: an empty list would mean that nothing exists.
 """
 
 import hashlib
@@ -16,7 +16,7 @@ from wdrip.models.api.stored_objects import StoredObject, StoredObjects
 from wdrip.models.base.text import Text
 from wdrip.models.base.workflow_state import WorkflowState
 from wdrip.models.cluster.record import MachineRecord
-from wdrip.models.observation.workload import PoolObservation
+from wdrip.models.observation.workload import PoolObservation, Workload
 from wdrip.models.reconcile.members import EtcdMember, Health
 from wdrip.models.reconcile.memory import CertificateEnd
 
@@ -28,15 +28,15 @@ LEADER_LEASES = ("kube-controller-manager", "kube-scheduler")
 
 
 class ApiRead(StrEnum):
-    """The reads of an observation. Each one succeeds or fails by itself."""
+    """The API reads of an observation. Each one succeeds or fails independently."""
 
     NODES = "nodes"
     LEASES = "leases"
-    """Of the Nodes."""
+    """The Node leases."""
     EVENTS = "events"
     PODS = "pods"
     VOLUMES = "volumes"
-    """Claims, volumes, StorageClasses and CSINodes."""
+    """PersistentVolumeClaims, PersistentVolumes, StorageClasses and CSINodes."""
     BUDGETS = "poddisruptionbudgets"
     MASTER_SET = "mastersets"
     NODE_POOLS = "nodepools"
@@ -49,19 +49,19 @@ class ApiRead(StrEnum):
 
 
 class Discovery(StrEnum):
-    """How it is known that a machine exists."""
+    """How a machine was found."""
 
     LISTED = "listed"
-    """Its tags say what it is."""
+    """ECS lists it by the cluster's tags."""
     BY_ID = "by-id"
-    """It was found by its id, but tags are missing: its role and pool come from memory."""
+    """It was found by its id, but tags are missing: its role and pool come from the memory."""
     UNCLEAR = "unclear"
-    """ECS does not list it, and that could not be confirmed, or its Node or its etcd member contradicts it.
-    Everything known about it comes from memory."""
+    """ECS does not list it, but its deletion could not be confirmed, or its Node or etcd member is still
+    alive. Everything known about it comes from the memory."""
 
 
 class MachineState(WorkflowState):
-    """A machine of the cluster as it was observed; the record in the bucket has its `record`."""
+    """An observed machine of the cluster."""
 
     instance_id: str
     private_ip: str = ""
@@ -70,10 +70,10 @@ class MachineState(WorkflowState):
     role: str
     """`names.ROLE_MASTER` or `names.ROLE_WORKER`."""
     node_pool: str = ""
-    """Name of its pool; empty for masters."""
+    """Empty for masters."""
     status: str
-    """Alibaba's word: `Pending`, `Starting`, `Running`, `Stopping` or `Stopped`; else `UNKNOWN_STATUS`. A
-    released one is not listed."""
+    """The ECS status (`Pending`, `Starting`, `Running`, `Stopping`, `Stopped`), or `UNKNOWN_STATUS`. Released
+    machines are not listed."""
     created: AwareDatetime
     instance_type: str = ""
     image_id: str = ""
@@ -81,28 +81,24 @@ class MachineState(WorkflowState):
 
     @property
     def is_confirmed(self) -> bool:
-        """Whether its tags say that it belongs to the cluster; otherwise nothing destructive is done to
-        it."""
+        """True if its tags confirm that it belongs to the cluster. Destructive steps require this."""
         return self.discovery is Discovery.LISTED
 
     @property
     def node_name(self) -> str:
-        """The name that its Node and its etcd member have."""
+        """The name of its Node and of its etcd member."""
         return names.node_name(self.private_ip, self.instance_id)
 
     @property
     def record(self) -> MachineRecord:
-        """What the cluster's record in the bucket keeps of it."""
+        """The fields that are stored in the cluster's record in the bucket."""
         return MachineRecord(
-            instance_id=self.instance_id,
-            private_ip=self.private_ip,
-            zone_id=self.zone_id,
-            role=self.role,
+            instance_id=self.instance_id, private_ip=self.private_ip, zone_id=self.zone_id, role=self.role
         )
 
 
 class NodeState(WorkflowState):
-    """A Node of the cluster's API."""
+    """An observed Node."""
 
     name: str
     ready: Health = Health.UNKNOWN
@@ -110,161 +106,162 @@ class NodeState(WorkflowState):
     not_ready: Text = ""
     """The message of its Ready condition while it is not Ready."""
     ready_changed: AwareDatetime | None = None
-    """When its Ready condition last changed; not always read while the Node is well."""
+    """When its Ready condition last changed; not always read while the Node is healthy."""
     unschedulable: bool = False
     cordoned_by_wdrip: bool = False
-    """It is unschedulable because wdrip cordoned it, not a person."""
+    """True if wdrip cordoned it, rather than a user."""
     cordoned: AwareDatetime | None = None
     """When wdrip cordoned it; None if it did not, or the time is not recorded."""
     created: AwareDatetime | None = None
     lease_renewed: AwareDatetime | None = None
-    """When its kubelet last renewed the Node's lease, every 10 s."""
+    """When its kubelet last renewed the Node's lease, which it does every 10 s."""
     crashing: bool = False
-    """Its kubelet starts again and again: it reports Ready each time, and serves nobody in between."""
+    """True if its kubelet is in a crash loop: it reports Ready after each start, but does no work."""
     oom_killed: tuple[str, ...] = ()
-    """Programs that the machine has ended because its memory was full, e.g. `etcd`, by its kubelet's reports
-    of the last hour. A kubelet that has just started reports all since the machine's boot."""
+    """The processes that the kernel killed for lack of memory, e.g. `etcd`, from the kubelet's Events of the
+    last hour. A kubelet that has just started reports all of them since the machine booted."""
     node_pool: str = ""
-    """The pool in its labels; empty when it has none."""
+    """The pool that its labels name, if any."""
     topology_labels: tuple[str, ...] | None = None
-    """Which of the labels of its region, zone and instance type it has; None: not recorded."""
+    """Which of the region, zone and instance type labels it has; None if not recorded."""
     deleted: AwareDatetime | None = None
-    """Its deletionTimestamp: it was deleted, and only its `finalizers` hold it."""
+    """Its deletionTimestamp: only its `finalizers` delay the deletion."""
     finalizers: tuple[str, ...] = ()
     volumes_attached: tuple[str, ...] = ()
-    """Names in its `status.volumesAttached`. Not always read while the Node is Ready and schedulable;
+    """The names in `status.volumesAttached`. Not always read while the Node is Ready and schedulable;
     `ClusterApi.node` always reads them."""
 
     @property
     def is_ready(self) -> bool:
-        """Whether its Ready condition is True."""
         return self.ready is Health.HEALTHY
 
 
 class MasterSetState(WorkflowState):
-    """The MasterSet as a person wrote it."""
+    """The MasterSet as the user wrote it."""
 
     replicas: int
     generation: int = 0
 
 
 class NodePoolState(WorkflowState):
-    """A NodePool as a person wrote it."""
+    """A NodePool as the user wrote it."""
 
     name: str
     generation: int = 0
     desired: int
     deleting: bool = False
-    """It is being deleted and still has wdrip's finalizer; without that it is no longer listed. Whether a
-    person deleted it, or its whole kind ended, follows from `ClusterObservation.crds`. False while
-    `spec.deletionProtection` holds the deletion back."""
+    """True if it is being deleted and still has wdrip's finalizer, unless `spec.deletionProtection` blocks
+    the deletion. `ClusterObservation.crds` shows whether a user deleted the pool itself or its CRD."""
     deleted: AwareDatetime | None = None
-    """Since when it is being deleted; None: it is not, or this was not recorded."""
+    """Its deletionTimestamp; None if it has none, or this was not recorded."""
     spec: NodePoolSpec
 
     @property
     def spec_digest(self) -> str:
-        """Identifies the spec apart from its number of machines; the pool's deletion changes it as well."""
-        said = self.spec.model_dump_json(exclude={"infra": {"desired_capacity"}})
-        said += " deleted" if self.deleting else ""
-        return hashlib.sha256(said.encode()).hexdigest()[:16]
+        """A digest of the spec without `desiredCapacity`. Deleting the pool changes it too."""
+        content = self.spec.model_dump_json(exclude={"infra": {"desired_capacity"}})
+        content += " deleted" if self.deleting else ""
+        return hashlib.sha256(content.encode()).hexdigest()[:16]
 
 
 class CrdState(WorkflowState):
-    """A CustomResourceDefinition of wdrip's own, as the API server has it."""
+    """One of wdrip's CRDs, as observed."""
 
     name: str
-    """Such as `nodepools.alibabacloud.com`."""
+    """For example `nodepools.alibabacloud.com`."""
     uid: str = ""
-    """Empty: it does not exist."""
+    """Empty if the CRD does not exist."""
     terminating: bool = False
-    """It is being deleted, with all its objects."""
+    """True if it is being deleted, with all its objects."""
     created: AwareDatetime | None = None
-    """None: it does not exist, or this was not recorded."""
+    """None if it does not exist, or this was not recorded."""
 
     def was_created_after(self, deleted: datetime | None) -> bool:
-        """Whether an object deleted at that time ended with an earlier definition, and was not deleted by a
-        person: a definition whose finalizer is removed leaves its objects behind, still being deleted."""
-        # In whole seconds, as the API server writes them: in doubt not deleted by a person.
+        """True if an object with this deletionTimestamp was deleted with an earlier CRD, not by a user.
+
+        Removing the finalizer of a deleted CRD leaves its objects behind, still terminating.
+        """
+        # The API server writes whole seconds. On a tie, assume that no user deleted the object.
         return bool(deleted and self.created and deleted <= self.created)
 
     @property
     def is_usable(self) -> bool:
-        """Whether it exists and is not being deleted."""
+        """True if it exists and is not being deleted."""
         return bool(self.uid) and not self.terminating
 
 
 class ClusterObservation(WorkflowState):
-    """One observation of everything that decisions depend on."""
+    """The state of the machines, etcd and the API server at one moment."""
 
     at: AwareDatetime
-    """By the worker's clock; times of different observations may be compared."""
+    """By the Temporal worker's clock; the times of different observations can be compared."""
     api: Health
-    """Whether an API server behind the load balancer reads from etcd, which then has its quorum. Single reads
-    may fail all the same: see `unreadable`."""
+    """Healthy if an API server behind the load balancer can read from etcd, which proves a quorum. Single
+    reads may still fail: see `unreadable`."""
     machines: tuple[MachineState, ...] = ()
     nodes: tuple[NodeState, ...] | None = None
-    """None: the API could not be asked."""
+    """None if they could not be read."""
     members: tuple[EtcdMember, ...] | None = None
-    """None: no master lists them."""
+    """None if no master could list them."""
     members_read: bool = True
-    """Whether masters have listed the members; otherwise they are the remembered ones, and each one's API
+    """False if the masters were not queried: `members` are then the last known ones, and each one's API
     server has confirmed that it is healthy."""
     different_members: tuple[str, ...] | None = None
-    """Ids of the members whose data differs from that of most; None: it was not compared."""
+    """The ids of members whose data differs from the majority's; None if it was not compared."""
     comparison_failed: bool = False
-    """Whether it was time to compare it, and the masters gave no result."""
+    """True if a comparison was due, and the masters returned no result."""
     certificates: dict[str, CertificateEnd] = Field(default_factory=dict)
-    """By instance id, of the masters that were asked and reported one."""
+    """The first certificate to expire on each master that reported one, by instance id."""
     responding_masters: tuple[str, ...] = ()
-    """Instance ids of masters whose Cloud Assistant answered. Without a quorum every running one was asked:
-    the others are silent, and their state is unknown."""
+    """The instance ids of masters whose Cloud Assistant responded. Without a quorum all running masters are
+    queried, and the state of those that do not respond is unknown."""
     api_failure: Text = ""
-    """Why the health of the API server is unknown; otherwise empty."""
+    """Why the health of the API server is unknown, if it is."""
     disagreement: Text = ""
-    """Which masters report something else than `members`, in words; otherwise empty."""
+    """Names the masters whose report differs from `members`, if any."""
     split: Text = ""
-    """Two masters that belong to different clusters of etcd, each with a quorum; otherwise empty."""
+    """Names two masters that belong to different etcd clusters, each with a quorum, if any."""
     commands_refused: Text = ""
-    """Why the cloud passed no command on to masters, e.g. since a quota is used up: then their silence shows
-    nothing. Otherwise empty."""
+    """Why Cloud Assistant rejected the commands for the masters, e.g. a quota. A missing response then
+    proves nothing."""
     master_set: MasterSetState | None = None
-    """None: could not be read, or does not exist."""
+    """None if it could not be read, or does not exist."""
     node_pools: tuple[NodePoolState, ...] | None = None
-    """None: the API could not be asked, or does not serve the kind."""
+    """None if they could not be read, or the API server does not serve the kind."""
     crds: tuple[CrdState, ...] | None = None
-    """Of MasterSet and NodePool, read after the objects; None: the API could not be asked."""
+    """The CRDs of MasterSet and NodePool, read after the objects; None if they could not be read."""
     addons: tuple[str, ...] | None = None
-    """The workloads of the cluster's add-ons that exist, e.g. `DaemonSet kube-proxy`; None: the API could not
-    be asked."""
+    """The add-ons that exist, e.g. `DaemonSet kube-proxy`; None if they could not be read."""
     backends: tuple[str, ...] | None = None
-    """Instance ids behind the load balancer; None: unknown."""
+    """The instance ids behind the load balancer; None if unknown."""
     stack_failed: str = ""
-    """The stack's status when its last update ended halfway: `backends` are unknown until another update."""
+    """The stack's status if its last update ended halfway: `backends` are unknown until another update."""
     lookup_failure: str = ""
-    """Why machines could not be looked up by their ids; otherwise empty."""
+    """Why machines could not be looked up by their ids, if that failed."""
     bucket_reachable: bool = True
-    """Whether the bucket does; otherwise nobody knows who keeps the cluster by now."""
+    """If False, another workflow may have taken over the cluster unnoticed."""
     leaders: dict[str, AwareDatetime | None] | None = None
-    """When each lease of LEADER_LEASES was last renewed, None for one that does not exist or has no holder.
-    None: they could not be read."""
+    """When each of LEADER_LEASES was last renewed (None if it does not exist or has no holder); None if they
+    could not be read."""
     api_servers: tuple[str, ...] | None = None
-    """Addresses in the Endpoints `default/kubernetes`; None: not read."""
+    """The addresses in the Endpoints `default/kubernetes`; None if not read."""
     join_problem: Text = ""
-    """What is missing or damaged of the objects that `kubeadm join` needs. Empty: nothing, or unknown."""
+    """Names the missing or damaged objects that `kubeadm join` needs; empty if none, or unknown."""
     unreadable: dict[str, Text] = Field(default_factory=dict)
-    """The error of each read that failed although the API server answers, by the value of its `ApiRead`."""
+    """The error of each read that failed although the API server is healthy, by `ApiRead` value."""
 
 
 class Observed(WorkflowState):
-    """What the planners get from an observation; nothing longer than needed."""
+    """All facts that one observation gathered: the input of `decide`."""
 
     observation: ClusterObservation
     pools: dict[str, PoolObservation] = Field(default_factory=dict)
-    """By name of the pool; empty when the API could not be asked."""
+    """By pool name; empty if the API server could not be read."""
+    workload: Workload | None = Field(default=None, repr=False)
+    """None unless a pool is autoscaled, and Nodes and pods could be read."""
     vswitch_ids: dict[str, str] = Field(default_factory=dict)
-    """Zone to vSwitch, of the stack; empty when ROS could not be asked."""
+    """The stack's vSwitches by zone; empty if ROS could not be read."""
     objects: StoredObjects | None = None
-    """MasterSet and NodePools, to be kept; None when they could not be read from the API server."""
+    """MasterSet and NodePools, to be stored in the bucket; None if they could not be read."""
     terminating_pools: tuple[StoredObject, ...] = ()
-    """The NodePools that end with their definition, or with the previous one; also to be kept."""
+    """The NodePools that are being deleted with their CRD or an earlier one; also to be stored."""

@@ -11,8 +11,8 @@ from enum import StrEnum
 from wdrip.models.base.log_reference import REFERENCE
 from wdrip.models.base.text import MAX_TEXT_LENGTH
 
-_MIN_MESSAGE = 40
-"""Characters of the refuser's message that are shown even if the text then exceeds its limit."""
+_MIN_MESSAGE_LENGTH = 40
+"""So much of the refuser's message is shown even if the text then exceeds its limit."""
 
 
 class RefuserKind(StrEnum):
@@ -56,7 +56,7 @@ _PATTERNS = tuple(
     )
 )
 _CALL = re.compile(r'^(?:failed to call webhook: )?(?:Post "?https://(?P<host>[^/"]+)\S* )?')
-"""How the API server begins the reason for which a webhook could not be called."""
+"""The start of the API server's error for a webhook that could not be called."""
 
 
 @dataclass(frozen=True)
@@ -65,15 +65,15 @@ class Refusal:
 
     kind: RefuserKind
     name: str
-    """Of the webhook, policy or quota. RBAC: the user; Pod Security: the level; conversion: the kind."""
+    """The webhook, policy or quota; or the user (RBAC), the level (Pod Security), the kind (conversion)."""
     message: str
-    """The refuser's own, on one line."""
+    """The refuser's own message, on one line."""
     unreachable: bool = False
     """True for a fail-closed webhook that could not be called."""
 
     @property
     def refuser(self) -> str:
-        """Such as `admission webhook "guard.example.com"`."""
+        """For example `admission webhook "guard.example.com"`."""
         if self.kind is RefuserKind.RBAC:
             return f'RBAC for "{self.name}"'
         return f'{self.kind.value} "{self.name}"'
@@ -84,7 +84,7 @@ class Refusal:
         return _REMEDIES[self.kind].format(name=self.name)
 
     def describe(self, prefix: str = "", limit: int = MAX_TEXT_LENGTH) -> str:
-        """`prefix`, the refuser, its message and the remedy. `find_refusal` recognizes the result.
+        """Return `prefix`, the refuser, its message and the remedy. `find_refusal` can parse this.
 
         Only the message is shortened to fit `limit`: a `Text` would otherwise lose the refuser's name.
         """
@@ -97,19 +97,19 @@ class Refusal:
         else:
             head = f"refused by {self.refuser}: "
         tail = f"; {self.remedy}"
-        room = max(limit - len(prefix) - len(head) - len(tail), _MIN_MESSAGE)
+        room = max(limit - len(prefix) - len(head) - len(tail), _MIN_MESSAGE_LENGTH)
         message = self.message if len(self.message) <= room else f"{self.message[: room - 1]}…"
         return f"{prefix}{head}{message or 'no reason given'}{tail}"
 
 
 def find_refusal(text: str) -> Refusal | None:
-    """The refusal that `text` reports, or None. Pass a log line by line: a message runs to the text's end."""
+    """Parse the refusal in `text`, if any. Pass a log line by line: the message runs to the text's end."""
     # Structured logs escape the quotes of the error that they contain.
     line = " ".join(re.sub(r'\\+"', '"', REFERENCE.sub("", text)).split())
     matches = [(found, kind) for kind, pattern in _PATTERNS if (found := pattern.search(line))]
     if not matches:
         return None
-    # The first in the text: a webhook's message may quote another refusal.
+    # Take the first in the text: a webhook's message may quote another refusal.
     found, kind = min(matches, key=lambda match: match[0].start())
     name, unreachable = found["name"], bool(found.groupdict().get("down"))
     message = found["message"].partition(f"; {_REMEDIES[kind].format(name=name)}")[0]
@@ -119,7 +119,7 @@ def find_refusal(text: str) -> Refusal | None:
 
 
 def describe_failure(prefix: str, text: str) -> str:
-    """`prefix` and `text`; if that reports a refusal, in a form that fits a `Text` with name and remedy."""
+    """Return `prefix` and `text`. A refusal is shortened so that its refuser and remedy fit into a `Text`."""
     refusal, log = find_refusal(text), REFERENCE.search(text)
     if refusal is None:
         return f"{prefix}{text}"

@@ -1,7 +1,6 @@
-"""Pods and disruption budgets, as far as drains and the autoscaler need them.
+"""Pods, Nodes and disruption budgets, as far as drains and the autoscaler need them.
 
-These lists can be long. They stay inside the activity that reads them; a workflow gets the short results of
-`wdrip/planning/pools/drain.py` and `wdrip/planning/pools/autoscale.py`.
+These lists can be long. They stay inside the activity that reads them, and never enter a workflow's history.
 """
 
 from collections.abc import Mapping
@@ -13,32 +12,29 @@ from pydantic import BaseModel, ConfigDict, Field
 from wdrip.models.base.text import Text
 
 SAFE_TO_EVICT = "cluster-autoscaler.kubernetes.io/safe-to-evict"
-"""Annotation by which a pod's owner says whether the autoscaler may move it, as for Kubernetes' own
-autoscaler."""
+"""Pod annotation: whether the autoscaler may evict the pod, as in Kubernetes' Cluster Autoscaler."""
 
 SAFE_LOCAL_VOLUMES = "cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes"
-"""Annotation with the names, by commas, of a pod's local volumes whose data may be lost."""
+"""Pod annotation: the comma-separated names of local volumes whose data may be lost."""
 
 SCALE_DOWN_DISABLED = "cluster-autoscaler.kubernetes.io/scale-down-disabled"
-"""Annotation `true` of a Node that the autoscaler may not remove."""
+"""Node annotation: `true` if the autoscaler must not remove the Node."""
 
 REGION = "topology.kubernetes.io/region"
 ZONE = "topology.kubernetes.io/zone"
 INSTANCE_TYPE = "node.kubernetes.io/instance-type"
-"""Labels that every Node of wdrip's has."""
+"""Labels that wdrip puts on every Node."""
 
 HOSTNAME = "kubernetes.io/hostname"
-"""Label that every Node has with a value of its own."""
 
 NODE_NAME = "metadata.name"
-"""The Node's name in a requirement: the only field that Kubernetes lets a node affinity match."""
+"""The only Node field that a node affinity can match."""
 
 Amounts = Mapping[str, int]
-"""Resource name to amount: `cpu` in thousandths, everything else in whole units (memory in bytes, `pods`)."""
+"""Amounts by resource name: `cpu` in millicores, everything else in whole units (memory in bytes, `pods`)."""
 
 ATTACHABLE_VOLUMES_PREFIX = "attachable-volumes-csi-"
-"""Before a volume driver's name: the resource of which each of its volumes uses one. A Node that does not
-list it takes any number."""
+"""Followed by a CSI driver's name: the resource that counts its attached volumes. Unlimited if not listed."""
 
 
 class _Model(BaseModel):
@@ -46,7 +42,7 @@ class _Model(BaseModel):
 
 
 class Requirement(_Model):
-    """One expression of a selector, of labels or of Nodes."""
+    """One expression of a label selector or node selector."""
 
     key: str
     operator: Literal["In", "NotIn", "Exists", "DoesNotExist", "Gt", "Lt"]
@@ -54,30 +50,29 @@ class Requirement(_Model):
 
 
 class Selector(_Model):
-    """A label selector: every requirement must hold. Without any, it holds for everything."""
+    """A label selector: all requirements must match. Without requirements it matches everything."""
 
     requirements: tuple[Requirement, ...] = ()
 
 
 class PodRule(_Model):
-    """A required rule between a pod and others, by domains: the Nodes with one value of a label."""
+    """A required scheduling constraint between a pod and other pods, per topology domain."""
 
     kind: Literal["apart", "together", "spread"]
-    """Pod anti-affinity, pod affinity, or a topology spread that must hold."""
+    """Pod anti-affinity, pod affinity, or a topology spread constraint."""
     topology: str
-    """The label, e.g. `kubernetes.io/hostname`."""
+    """The topology key, e.g. `kubernetes.io/hostname`."""
     pods: Selector | None = None
-    """The others; None matches none."""
+    """Selects the other pods; None matches none."""
     namespaces: tuple[str, ...] = ()
-    """Of the others; empty: all."""
+    """The namespaces of the other pods; empty means all."""
     max_skew: int = 1
-    """Of a spread: how many more of the pods a domain may have than the one with the fewest."""
     min_domains: int = 1
-    """Of a spread: with fewer domains the fewest counts as none."""
+    """`maxSkew` and `minDomains` of a topology spread constraint."""
 
 
 class Toleration(_Model):
-    """A taint that a pod tolerates. Empty key with `Exists`: every taint. Empty effect: every effect."""
+    """An empty key with `Exists` tolerates every taint; an empty effect matches every effect."""
 
     key: str = ""
     operator: Literal["Exists", "Equal"] = "Equal"
@@ -86,60 +81,56 @@ class Toleration(_Model):
 
 
 class NodeTaint(_Model):
-    """A taint of a Node."""
-
     key: str
     value: str = ""
     effect: str
 
 
 class PodState(_Model):
-    """A pod."""
+    """An observed pod."""
 
     namespace: str
     name: str
     uid: str = ""
     node: str = ""
-    """Name of its Node; empty while it has none."""
+    """Empty until the pod is scheduled."""
     phase: Literal["Pending", "Running", "Succeeded", "Failed", "Unknown"]
     created: datetime
     labels: dict[str, str] = Field(default_factory=dict)
     owner: str = ""
-    """Kind of its controller, e.g. `ReplicaSet`; empty when nothing would recreate it."""
+    """The kind of its controller, e.g. `ReplicaSet`; empty if nothing would recreate the pod."""
     mirror: bool = False
-    """Made by a kubelet from a file (annotation `kubernetes.io/config.mirror`)."""
+    """True for the mirror pod of a static pod (annotation `kubernetes.io/config.mirror`)."""
     deleting: bool = False
     safe_to_evict: bool | None = None
-    """The annotation SAFE_TO_EVICT; None when it is missing."""
+    """The annotation SAFE_TO_EVICT; None if it is missing."""
     priority: int = 0
     requests: dict[str, int] = Field(default_factory=dict)
-    """Sum over its containers, see Amounts; without `pods`."""
+    """The sum over its containers, as `Amounts`, without `pods`."""
     node_selector: dict[str, str] = Field(default_factory=dict)
     node_affinity: tuple[Selector, ...] = ()
-    """Required terms, of which one must hold; empty: no restriction."""
+    """The required terms, one of which must match; empty means no restriction."""
     tolerations: tuple[Toleration, ...] = ()
     rules: tuple[PodRule, ...] = ()
     host_ports: tuple[str, ...] = ()
-    """E.g. `80/TCP`."""
+    """For example `80/TCP`."""
     claims: tuple[str, ...] = ()
-    """Names of its PersistentVolumeClaims."""
+    """The names of its PersistentVolumeClaims."""
     volumes: tuple[tuple[Selector, ...], ...] = ()
-    """Of each of its volumes that is bound to some Nodes, e.g. those of a zone: the terms of which one must
-    hold."""
+    """The node affinity of each volume that has one, e.g. to a zone: one term per volume must match."""
     local_data: str = ""
-    """A volume of the pod whose data is on its machine and would be lost with it, e.g. an `emptyDir`."""
+    """Names a volume whose data would be lost with the machine, e.g. an `emptyDir`."""
     nominated: bool = False
-    """The scheduler is making room for it on a Node."""
+    """True if the scheduler is preempting other pods to make room for it."""
     unschedulable_since: datetime | None = None
-    """Since when the scheduler has found no Node for it (condition PodScheduled, reason Unschedulable)."""
+    """Since when its PodScheduled condition has had the reason Unschedulable."""
     unschedulable: Text = ""
-    """The scheduler's words on that."""
+    """The message of that condition."""
     unplaceable: Text = ""
-    """Why no Node could take it, whatever that offers, e.g. a claim that does not exist."""
+    """Why no Node at all could run it, e.g. a claim that does not exist."""
 
     @property
     def full_name(self) -> str:
-        """`namespace/name`."""
         return f"{self.namespace}/{self.name}"
 
 
@@ -149,91 +140,96 @@ class BudgetState(_Model):
     namespace: str
     name: str
     selector: Selector | None = None
-    """None matches no pod; one without requirements every pod of the namespace (policy/v1)."""
+    """None matches no pod; a selector without requirements matches the whole namespace (policy/v1)."""
     disruptions_allowed: int = 0
-    """How many of its pods may be evicted now, by the API server's last count."""
 
     @property
     def full_name(self) -> str:
-        """`namespace/name`."""
         return f"{self.namespace}/{self.name}"
 
 
 class NodeCapacity(_Model):
-    """A Node, or the kind of Node that a pool would add, as the scheduler sees it."""
+    """A Node as the scheduler sees it, or the template of the Node that a pool would add."""
 
     name: str
     pool: str = ""
-    """Its node pool; empty for masters and foreign Nodes."""
+    """Empty for masters, and for Nodes that wdrip does not manage."""
     ready: bool = True
     unschedulable: bool = False
     allocatable: dict[str, int]
-    """See Amounts; `pods` is the maximum number of pods."""
+    """As `Amounts`; `pods` is the maximum number of pods."""
     labels: dict[str, str] = Field(default_factory=dict)
     taints: tuple[NodeTaint, ...] = ()
     created: datetime | None = None
     ready_since: datetime | None = None
     scale_down_disabled: bool = False
-    """The autoscaler may not remove it (annotation SCALE_DOWN_DISABLED)."""
+
+
+class Workload(_Model):
+    """What the autoscaler needs to know about the whole cluster."""
+
+    nodes: tuple[NodeCapacity, ...]
+    pods: tuple[PodState, ...]
+    budgets: tuple[BudgetState, ...]
+    node_labels: dict[str, str]
+    """The labels that every new Node gets: region, operating system and architecture."""
 
 
 class NodeLoad(_Model):
-    """How many pods a drain of a Node would move: a summary for workflows."""
+    """How many pods a drain of a Node would evict."""
 
     pods: int
-    """Pods that would have to leave."""
     bare: int
-    """Of these, those that nothing recreates."""
+    """How many of them have no controller that would recreate them."""
+
+
+class PoolObservation(_Model):
+    """What was observed about one pool, besides its machines."""
+
+    loads: dict[str, NodeLoad] = Field(default_factory=dict)
+    """By Node name; an unlisted Node has no pods to evict. May be empty if the pool cannot shrink."""
+    refusal: Text = ""
+    """Why no instance type suits the spec (see `planning/pools/instance_types`); empty if one does."""
+    instance_type: str = ""
+    """The instance type of new machines."""
+    gpus: int | None = None
+    """The GPUs of that type; None if unknown."""
+    allocatable: dict[str, int] = Field(default_factory=dict)
+    """The allocatable resources of a Node of that type in this pool; empty if none was ever observed."""
+    estimated_allocatable: dict[str, int] | None = None
+    """An estimate from the instance type's size. Only made if the autoscaler needs it and ECS responds."""
+    spec_changed: datetime | None = None
+    """When the current `spec_digest` was first observed. Earlier failures say nothing about this spec."""
+    newest_schedulable: datetime | None = None
+    """The creation time of the newest Node that has been schedulable. Nodes up to that time are not suspected
+    of a stuck startup taint. None if the pool is not autoscaled."""
 
 
 class UnplacedPod(_Model):
-    """A pod that waits for a Node and that no further machine of a pool would help."""
+    """A pending pod that a new machine of a pool would not help."""
 
     namespace: str
     name: str
     uid: str = ""
-    why: Text
+    message: Text
 
 
 class ScalingDecision(_Model):
     """The autoscaler's decision for one pool."""
 
     desired: int
-    """The new number of machines; the present one when nothing changes."""
+    """The new number of machines; the current one if nothing changes."""
     remove: tuple[str, ...] = ()
-    """Names of the Nodes to remove; empty unless `desired` is below the present number."""
+    """The names of the Nodes to remove; empty unless `desired` is below the current number."""
     reason: Text
-    """For people, also when nothing changes."""
+    """For the status, also if nothing changes."""
     under_used_since: dict[str, datetime] = Field(default_factory=dict)
-    """Since when each Node has been under-used; to be remembered and passed to the next decision."""
-    in_vain: tuple[str, ...] = ()
-    """Uids of waiting pods that a new machine did not help; likewise."""
-    bound: tuple[str, ...] = ()
-    """Of the machines that are still to be launched: the zones of those that help only there."""
+    """Since when each Node has been under-used. Stored in the memory for the next decision."""
+    unhelped_pods: tuple[str, ...] = ()
+    """The uids of pending pods that a new machine did not help. Also stored in the memory."""
+    required_zones: tuple[str, ...] = ()
+    """A zone for each machine to launch that is useful only in that zone."""
     unplaced: tuple[UnplacedPod, ...] = ()
-    """The first of the pods that no pool helps, each with the reason why this one does not."""
+    """The first few pods that no pool can help, each with the reason why this pool cannot."""
     unplaced_count: int = 0
-    """How many there are in all."""
-
-
-class PoolObservation(_Model):
-    """The result of reading the workload of one pool."""
-
-    loads: dict[str, NodeLoad] = Field(default_factory=dict)
-    """By name of the Node; a missing Node has nothing to move. May be empty unless the pool may shrink."""
-    scale: ScalingDecision | None = None
-    """None when the pool has no autoscaling."""
-    refusal: Text = ""
-    """Why the cloud cannot launch such machines (see `planning/pools/instance_types`); empty when it can."""
-    instance_type: str = ""
-    """The instance type of new machines."""
-    gpus: int | None = None
-    """Of that type; None: not known."""
-    measured: dict[str, int] = Field(default_factory=dict)
-    """What a Node of that type in this pool offers pods, see Amounts; empty when none was ever seen."""
-    changed: datetime | None = None
-    """When this spec, apart from its number of machines, was first seen: failures before it say nothing about
-    it."""
-    opened: datetime | None = None
-    """Nodes created up to this time are not suspected of a start-up taint that stays: one of that age has
-    been open to pods. None: the pool is not autoscaled."""
+    """The total number of such pods."""

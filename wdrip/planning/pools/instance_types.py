@@ -1,11 +1,10 @@
-"""Which instance type gives a pool's machines the cpu and memory that they need, in zones that sell it.
+"""Choosing an instance type with the CPU and memory that a pool needs, in zones that sell it.
 
-Prices are not queried: they change by the hour and by contract. Types of equal size are taken in the order
-of their family instead. First come the families behind most clusters, which nearly every zone has (c, g and
-r of the sixth, then the seventh and fifth generation), then others with processors of their own, oldest
-first; then families that share their processors (cheap, but slow when a neighbour is busy). Never chosen
-unless named: processors of another architecture than the software package's, and machines with GPUs, FPGAs,
-local disks or bare metal, which cost many times more.
+Prices are not queried, because they vary by the hour and by contract. Types of equal size are ranked by
+family instead: the common families that nearly every zone has (c, g and r of generation 6, 7, then 5), other
+families with dedicated vCPUs (oldest first), then those with shared vCPUs (cheap, but slow when a neighbour
+is busy). Other architectures than the software package's are never chosen. Types with GPUs, FPGAs, local
+disks or bare metal cost many times more, and are used only when named.
 """
 
 import re
@@ -18,16 +17,18 @@ from wdrip.models.api.node_pool import PoolInfrastructure
 from wdrip.models.package import ARCHITECTURE
 from wdrip.planning.alternatives import suggest_alternatives
 
-_LISTED = 3
-"""How many neighbours in size a message names."""
+_MAX_SUGGESTIONS = 3
 
 _COMMON = ("c6", "g6", "r6", "c7", "g7", "r7", "c5", "g5", "r5")
 _DEDICATED = re.compile(r"(c|g|r|u|hf[cgr])\d+[aeiry]?(se)?")
-"""Processors of their own: compute (1:2), general (1:4), memory (1:8), universal and high clock."""
+"""Dedicated vCPUs: compute (1:2), general (1:4), memory (1:8), universal and high clock."""
 _SHARED = re.compile(r"(s|t|n|xn|mn|sn|e|ic)\d*(-.*)?")
 """Burstable, entry-level and earlier shared families, e.g. t6, s6, n4, e (written `e-c1m2`)."""
-_SUITABLE = ("X86", "")
-"""What ECS calls the processors for which there are packages (DescribeInstanceTypes, CpuArchitecture)."""
+_ARCHITECTURES = ("X86", "")
+"""The ECS names of the architectures that have software packages (DescribeInstanceTypes, CpuArchitecture)."""
+
+_Stock = dict[str, frozenset[str]]
+"""`ZoneOffer.instance_types` by zone."""
 
 
 class TypeOffer(Protocol):
@@ -35,7 +36,7 @@ class TypeOffer(Protocol):
 
     @property
     def type_id(self) -> str:
-        """E.g. `ecs.c6.xlarge`."""
+        """For example `ecs.c6.xlarge`."""
 
     @property
     def cpu(self) -> int:
@@ -51,7 +52,7 @@ class TypeOffer(Protocol):
 
     @property
     def gpus(self) -> int:
-        """Of NVIDIA."""
+        """NVIDIA GPUs."""
 
 
 class ZoneOffer(Protocol):
@@ -59,7 +60,7 @@ class ZoneOffer(Protocol):
 
     @property
     def zone_id(self) -> str:
-        """E.g. `cn-hangzhou-k`."""
+        """For example `cn-hangzhou-k`."""
 
     @property
     def instance_types(self) -> frozenset[str]:
@@ -68,7 +69,7 @@ class ZoneOffer(Protocol):
 
 @dataclass(frozen=True)
 class TypeChoice:
-    """One suitable type, and where it is sold."""
+    """A suitable type, and the zones that sell it."""
 
     type_id: str
     zones: tuple[str, ...]
@@ -83,16 +84,13 @@ def choose_types(
     type_offers: Collection[TypeOffer],
     default_type: str,
 ) -> tuple[TypeChoice, ...]:
-    """The types that the pool's machines may have, best first; a later one serves when stock runs out.
+    """Return the suitable types, best first. The later ones are fallbacks for when stock runs out.
 
-    zones: those to spread over, already chosen. default_type: of the cluster's own configuration, for a pool
-    that names neither type nor size.
+    Types that are sold in more of the pool's `zones` come first, so that it can be spread; then smaller ones,
+    if only CPU or memory is given; then the family decides. A named type has no fallback. `default_type` is
+    for a pool that names neither type nor size.
 
-    A type in more of the zones comes before one in fewer, so that the pool can be spread; then, when only one
-    of cpu and memory is given, the smaller; then the family decides. A type chosen by name is the only one.
-
-    Raises InvalidInput, which becomes the pool's condition, when no type is suitable: it names the nearest
-    sizes.
+    Raises InvalidInput with the nearest sizes if no type is suitable. It becomes the pool's condition.
     """
     known = {offer.type_id: offer for offer in type_offers}
     sold = {offer.zone_id: offer.instance_types for offer in zone_offers}
@@ -100,40 +98,39 @@ def choose_types(
     if infra.instance_type or not (infra.cpu or infra.memory):
         named = infra.instance_type or default_type
         if named not in known:
-            there = [
-                each.type_id
-                for each in type_offers
-                if each.architecture in _SUITABLE and _where(each.type_id, zones, sold)
-            ]
-            remedy = f"choose one of {suggest_alternatives(named, there)}" if there else "choose other zones"
+            supported = [offer.type_id for offer in type_offers if offer.architecture in _ARCHITECTURES]
+            available = [type_id for type_id in supported if _zones_selling(type_id, zones, sold)]
+            remedy = (
+                f"choose one of {suggest_alternatives(named, available)}"
+                if available
+                else "choose other zones"
+            )
             raise InvalidInput("spec.infra.instanceType", f"there is no instance type {named}", remedy)
-        return (_named(known[named], infra, zones, sold),)
-    sized = [offer for offer in type_offers if _fits(offer, infra)]
-    fitting = [offer for offer in sized if _is_eligible(offer)]
+        return (_check_named_type(known[named], infra, zones, sold),)
+    eligible = list(filter(_is_eligible, type_offers))
+    fitting = [offer for offer in eligible if _has_requested_size(offer, infra)]
+    fitting.sort(key=lambda offer: (offer.cpu, offer.memory, _rank(offer.type_id)))
     choices = [
-        (offer, TypeChoice(offer.type_id, _where(offer.type_id, zones, sold)))
-        for offer in fitting
-        if _where(offer.type_id, zones, sold)
+        TypeChoice(o.type_id, selling) for o in fitting if (selling := _zones_selling(o.type_id, zones, sold))
     ]
     if not choices:
-        raise _no_match(infra, zones, sold, list(filter(_is_eligible, type_offers)))
-    choices.sort(key=lambda each: (-len(each[1].zones), each[0].cpu, each[0].memory, _rank(each[0].type_id)))
-    return tuple(choice for _, choice in choices)
+        raise _no_match_error(infra, zones, sold, eligible)
+    return tuple(sorted(choices, key=lambda choice: -len(choice.zones)))
 
 
-def _fits(offer: TypeOffer, infra: PoolInfrastructure) -> bool:
-    """Whether a type has exactly the requested size."""
+def _has_requested_size(offer: TypeOffer, infra: PoolInfrastructure) -> bool:
     return infra.cpu in (None, offer.cpu) and (infra.memory is None or offer.memory == infra.memory)
 
 
 def _is_eligible(offer: TypeOffer) -> bool:
     family = _family(offer.type_id)
-    return offer.architecture in _SUITABLE and bool(_DEDICATED.fullmatch(family) or _SHARED.fullmatch(family))
+    return offer.architecture in _ARCHITECTURES and bool(
+        _DEDICATED.fullmatch(family) or _SHARED.fullmatch(family)
+    )
 
 
 def _rank(type_id: str) -> tuple[int, int, int, str]:
-    """Types that sort first are chosen first; ends with the name, so that no answer depends on the cloud's
-    order."""
+    """Sort key. It ends with the name, so that the result never depends on the order of the cloud's list."""
     family = _family(type_id)
     if family in _COMMON:
         return 0, _COMMON.index(family), 0, type_id
@@ -142,41 +139,40 @@ def _rank(type_id: str) -> tuple[int, int, int, str]:
 
 
 def _family(type_id: str) -> str:
-    """`c6` of `ecs.c6.xlarge`, `e-c1m2` of `ecs.e-c1m2.large`."""
+    """Return `c6` for `ecs.c6.xlarge`, or `e-c1m2` for `ecs.e-c1m2.large`."""
     return type_id.removeprefix("ecs.").split(".")[0]
 
 
-def _where(type_id: str, zones: Sequence[str], sold: dict[str, frozenset[str]]) -> tuple[str, ...]:
+def _zones_selling(type_id: str, zones: Sequence[str], sold: _Stock) -> tuple[str, ...]:
     return tuple(zone for zone in zones if not sold[zone] or type_id in sold[zone])
 
 
-def _require_zones(zones: Sequence[str], sold: dict[str, frozenset[str]]) -> None:
+def _require_zones(zones: Sequence[str], sold: _Stock) -> None:
     for zone in zones:
         if zone not in sold:
-            there = ", ".join(sorted(sold))
-            raise InvalidInput("spec.infra.zones", f"the region has no zone {zone}", f"choose from {there}")
+            available = ", ".join(sorted(sold))
+            raise InvalidInput(
+                "spec.infra.zones", f"the region has no zone {zone}", f"choose from {available}"
+            )
 
 
-def _named(
-    offer: TypeOffer,
-    infra: PoolInfrastructure,
-    zones: Sequence[str],
-    sold: dict[str, frozenset[str]],
+def _check_named_type(
+    offer: TypeOffer, infra: PoolInfrastructure, zones: Sequence[str], sold: _Stock
 ) -> TypeChoice:
     field, type_id = "spec.infra.instanceType", offer.type_id
-    if not _fits(offer, infra):
+    if not _has_requested_size(offer, infra):
         raise InvalidInput(
             field,
-            f"{type_id} has {_size(offer.cpu, offer.memory)}, not the cpu and memory given beside it",
+            f"{type_id} has {_describe_size(offer.cpu, offer.memory)}, not the cpu and memory in the spec",
             "leave cpu and memory out, or leave instanceType out",
         )
-    if offer.architecture not in _SUITABLE:
+    if offer.architecture not in _ARCHITECTURES:
         raise InvalidInput(
             field,
             f"{type_id} has an {offer.architecture} processor; the cluster's software is for {ARCHITECTURE}",
             "choose a type of that architecture",
         )
-    where = _where(type_id, zones, sold)
+    where = _zones_selling(type_id, zones, sold)
     if not where:
         raise InvalidInput(
             field,
@@ -186,36 +182,33 @@ def _named(
     return TypeChoice(type_id, where, offer.gpus)
 
 
-def _no_match(
-    infra: PoolInfrastructure,
-    zones: Sequence[str],
-    sold: dict[str, frozenset[str]],
-    eligible: Sequence[TypeOffer],
+def _no_match_error(
+    infra: PoolInfrastructure, zones: Sequence[str], sold: _Stock, eligible: Sequence[TypeOffer]
 ) -> InvalidInput:
-    there = {
+    available = {
         (offer.cpu, offer.memory): offer.type_id
-        for offer in sorted(eligible, key=lambda each: _rank(each.type_id), reverse=True)
-        if _where(offer.type_id, zones, sold)
+        for offer in sorted(eligible, key=lambda offer: _rank(offer.type_id), reverse=True)
+        if _zones_selling(offer.type_id, zones, sold)
     }
-    nearest = sorted(there, key=lambda size: (_distance(infra, *size), size))[:_LISTED]
-    named = "; ".join(f"{_size(*size)} ({there[size]})" for size in nearest)
+    nearest = sorted(available, key=lambda size: (_distance(infra, *size), size))[:_MAX_SUGGESTIONS]
+    named = "; ".join(f"{_describe_size(*size)} ({available[size]})" for size in nearest)
     return InvalidInput(
         "spec.infra",
-        f"no instance type with {_asked(infra)} is sold in {', '.join(zones)}",
+        f"no instance type with {_describe_request(infra)} is sold in {', '.join(zones)}",
         f"the nearest are {named}" if named else "choose other zones, or name an instanceType",
     )
 
 
 def _distance(infra: PoolInfrastructure, cpu: int, memory: float) -> float:
-    """How far from the requested size: the sum of the factors by which cpu and memory differ."""
+    """Return the sum of the factors by which CPU and memory differ from the requested size."""
     factors = [(cpu, infra.cpu), (memory, infra.memory)]
-    return sum(max(there / asked, asked / there) for there, asked in factors if asked and there)
+    return sum(max(offered / asked, asked / offered) for offered, asked in factors if asked and offered)
 
 
-def _asked(infra: PoolInfrastructure) -> str:
+def _describe_request(infra: PoolInfrastructure) -> str:
     parts = (f"{infra.cpu} vCPU" if infra.cpu else "", f"{infra.memory} GiB" if infra.memory else "")
     return " and ".join(part for part in parts if part)
 
 
-def _size(cpu: int, memory: float) -> str:
+def _describe_size(cpu: int, memory: float) -> str:
     return f"{cpu} vCPU and {memory:g} GiB"

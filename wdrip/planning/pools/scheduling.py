@@ -1,8 +1,7 @@
-"""Whether a pod fits on a Node, by the rules of the scheduler that depend on nothing but these two.
+"""Whether a pod fits on a Node, by the scheduler's rules that involve no other pod.
 
-Covered: requests against what is allocatable, node selector, required node affinity, the Nodes that may use
-the pod's volumes and how many a Node takes, taints and tolerations, cordons. What depends on other pods is in
-`layout.py`.
+Covered: resource requests, node selector, required node affinity, volume node affinity and attach limits,
+taints and tolerations, cordons. The other rules are in `autoscaler/layout.py`.
 """
 
 import sys
@@ -20,61 +19,60 @@ from wdrip.models.observation.workload import (
     Toleration,
 )
 
-PODS = "pods"
-"""The resource of which every pod uses one."""
+CPU, MEMORY, PODS = "cpu", "memory", "pods"
 
-UNBEARABLE = ("NoSchedule", "NoExecute")
-"""Taint effects that keep a new pod away."""
+BLOCKING_EFFECTS = ("NoSchedule", "NoExecute")
 
 CORDON = NodeTaint(key="node.kubernetes.io/unschedulable", effect="NoSchedule")
 """The taint of a cordoned Node."""
 
 
-def takes(pod: PodState) -> dict[str, int]:
-    """What a pod uses of a Node, including one of its pod slots."""
+def requested_resources(pod: PodState) -> dict[str, int]:
+    """Return the pod's requests, plus one of the Node's pod slots."""
     return {**pod.requests, PODS: 1}
 
 
-def free(node: NodeCapacity, pods: Iterable[PodState]) -> dict[str, int]:
-    """What is left of a Node beside `pods`; completed ones use nothing."""
-    left = dict(node.allocatable)
+def free_resources(node: NodeCapacity, pods: Iterable[PodState]) -> dict[str, int]:
+    """Return the Node's allocatable resources minus the pods' requests. Completed pods use nothing."""
+    free = dict(node.allocatable)
     for pod in pods:
         if pod.phase not in ("Succeeded", "Failed"):
-            subtract(left, takes(pod))
-    return left
+            subtract(free, requested_resources(pod))
+    return free
 
 
-def subtract(left: dict[str, int], amounts: Amounts) -> None:
-    """Subtract `amounts` from `left`, in place. What is not listed there stays so."""
+def subtract(free: dict[str, int], amounts: Amounts) -> None:
+    """Subtract `amounts` from `free`, in place. Resources that `free` does not list are ignored."""
     for name, amount in amounts.items():
-        if name in left:
-            left[name] -= amount
+        if name in free:
+            free[name] -= amount
 
 
-def mismatch(pod: PodState, node: NodeCapacity, left: Amounts) -> str:
-    """Why the pod does not fit on a Node that has `left` available; empty when it fits."""
+def why_not_fit(pod: PodState, node: NodeCapacity, free: Amounts) -> str:
+    """Return why the pod does not fit on a Node with these free resources; empty if it fits."""
     if node.unschedulable:
         return "the node is cordoned"
-    unborne = next((each for each in node.taints if not _borne(each, pod.tolerations)), None)
-    if unborne is not None:
-        return f"does not tolerate the taint {unborne.key}"
-    wrong = next((key for key, value in pod.node_selector.items() if node.labels.get(key) != value), None)
-    if wrong is not None:
-        return f"requires the label {wrong}={pod.node_selector[wrong]}"
-    if not is_chosen(pod, node):
+    untolerated = next((taint for taint in node.taints if _blocks(taint, pod.tolerations)), None)
+    if untolerated is not None:
+        return f"does not tolerate the taint {untolerated.key}"
+    label = next((key for key, value in pod.node_selector.items() if node.labels.get(key) != value), None)
+    if label is not None:
+        return f"requires the label {label}={pod.node_selector[label]}"
+    if not matches_node(pod, node):
         return "its node affinity does not match"
     if not all(any(selects(term, node.labels) for term in terms) for terms in pod.volumes):
         return "one of its volumes cannot be used there"
-    short = next((name for name, amount in takes(pod).items() if amount > _available(name, left)), None)
-    return f"requests more {short} than is available" if short is not None else ""
+    requests = requested_resources(pod)
+    lacking = next((name for name, amount in requests.items() if amount > _available(name, free)), None)
+    return f"requests more {lacking} than is available" if lacking is not None else ""
 
 
-def _available(resource: str, left: Amounts) -> int:
-    return left.get(resource, sys.maxsize if resource.startswith(ATTACHABLE_VOLUMES_PREFIX) else 0)
+def _available(resource: str, free: Amounts) -> int:
+    return free.get(resource, sys.maxsize if resource.startswith(ATTACHABLE_VOLUMES_PREFIX) else 0)
 
 
-def is_chosen(pod: PodState, node: NodeCapacity) -> bool:
-    """Whether the pod's node selector and required node affinity match the Node."""
+def matches_node(pod: PodState, node: NodeCapacity) -> bool:
+    """True if the pod's node selector and required node affinity match the Node."""
     if not pod.node_selector and not pod.node_affinity:
         return True
     labels = {**node.labels, NODE_NAME: node.name}
@@ -84,12 +82,10 @@ def is_chosen(pod: PodState, node: NodeCapacity) -> bool:
 
 
 def selects(selector: Selector, labels: Mapping[str, str]) -> bool:
-    """Whether every requirement matches these labels."""
-    return all(_holds(each, labels) for each in selector.requirements)
+    return all(_matches(requirement, labels) for requirement in selector.requirements)
 
 
 def tolerates(toleration: Toleration, taint: NodeTaint) -> bool:
-    """Whether this toleration matches the taint."""
     if toleration.effect and toleration.effect != taint.effect:
         return False
     if not toleration.key:
@@ -99,11 +95,11 @@ def tolerates(toleration: Toleration, taint: NodeTaint) -> bool:
     return toleration.operator == "Exists" or toleration.value == taint.value
 
 
-def _borne(taint: NodeTaint, tolerations: Iterable[Toleration]) -> bool:
-    return taint.effect not in UNBEARABLE or any(tolerates(each, taint) for each in tolerations)
+def _blocks(taint: NodeTaint, tolerations: Iterable[Toleration]) -> bool:
+    return taint.effect in BLOCKING_EFFECTS and not any(tolerates(item, taint) for item in tolerations)
 
 
-def _holds(requirement: Requirement, labels: Mapping[str, str]) -> bool:
+def _matches(requirement: Requirement, labels: Mapping[str, str]) -> bool:
     value = labels.get(requirement.key)
     match requirement.operator:
         case "Exists":
@@ -115,14 +111,13 @@ def _holds(requirement: Requirement, labels: Mapping[str, str]) -> bool:
         case "NotIn":
             return value not in requirement.values
         case "Gt":
-            return _compares(value, requirement.values) > 0
+            return _compare(value, requirement.values) > 0
         case "Lt":
-            return _compares(value, requirement.values) < 0
+            return _compare(value, requirement.values) < 0
 
 
-def _compares(value: str | None, bounds: tuple[str, ...]) -> int:
-    """-1, 0 or 1: how a label's number compares with the bound; 0 when either is not a number, so that
-    nothing matches."""
+def _compare(value: str | None, bounds: tuple[str, ...]) -> int:
+    """Return -1, 0 or 1. If either side is not a number, return 0 so that neither Gt nor Lt matches."""
     try:
         number, bound = int(value or ""), int(bounds[0])
     except (ValueError, IndexError):

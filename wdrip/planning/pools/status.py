@@ -1,159 +1,144 @@
-"""A pool's status: for `kubectl get nodepool`, and to explain why it waits."""
+"""The status of a NodePool."""
 
 from collections.abc import Iterable, Iterator, Sequence
 from datetime import datetime
 
-from wdrip.models.api.node_pool import Condition, NodePoolStatus, PoolPhase
+from wdrip.models.api.conditions import Condition, ConditionType, Reason
+from wdrip.models.api.node_pool import NodePoolStatus, PoolPhase
 from wdrip.models.observation.cluster import NodePoolState
 from wdrip.models.observation.refusal import describe_failure, find_refusal
 from wdrip.models.observation.workload import PoolObservation, ScalingDecision
-from wdrip.models.reconcile.decision import REFUSED, Act, Decision, StepKind, Wait
+from wdrip.models.reconcile.decision import Act, Decision, StepKind, Wait
 from wdrip.models.reconcile.memory import Attempt, Outcome
 from wdrip.planning.control_plane import ControlPlane
+from wdrip.planning.pools.backoff import REMOVAL_BACKOFF
 from wdrip.planning.pools.drain import BlockedPod
-from wdrip.planning.pools.machines import PoolMachines, pool_machines
-from wdrip.planning.pools.pauses import PAUSE_AFTER_STUCK_DRAIN, REQUEST_REFUSED
+from wdrip.planning.pools.machines import PoolMachines, classify_machines
 from wdrip.planning.pools.scale import wait_for_unprotect
 from wdrip.planning.pools.size import contested_until
-
-READY = "Ready"
-DRAIN_BLOCKED = "DrainBlocked"
-PODS_UNPLACED = "PodsUnplaced"
-DELETION_BLOCKED = "DeletionBlocked"
-SIZE_CONTESTED = "SizeContested"
-WRITES_REFUSED = "WritesRefused"
 
 
 def pool_status(
     plane: ControlPlane,
     pool: NodePoolState,
     decision: Decision,
-    outlook: PoolObservation,
+    facts: PoolObservation,
     previous: Iterable[Condition] = (),
     blocked: Sequence[BlockedPod] = (),
     refused: str = "",
+    scaling: ScalingDecision | None = None,
 ) -> NodePoolStatus:
-    """The status after an observation. decision: of `plan_pool` for this pool. previous: its present
-    conditions. blocked: the pods that delay a running drain. refused: why wdrip's finalizer or a Node's
-    labels could not be written.
+    """Build the pool's status. Requires an observation whose Nodes could be read.
 
-    The observation must have Nodes.
+    decision: from `plan_pool`. previous: the current conditions. blocked: the pods that delay a running
+    drain. refused: why wdrip's finalizer could not be written.
     """
-    machines = pool_machines(plane, pool.name)
-    phase = _phase(pool, decision, machines)
+    machines = classify_machines(plane, pool.name)
+    phase = _find_phase(pool, decision, machines)
     message = "" if phase is PoolPhase.READY else getattr(decision, "reason", "")
-    given_up = _given_up(plane, machines)
-    budget = given_up.blocked_by if given_up is not None else ""
+    failed_drain = _find_failed_drain(plane, machines)
+    budget = failed_drain.blocked_by if failed_drain is not None else ""
     if blocked:
         budget = blocked[0].budget
         message += f"; PodDisruptionBudget {budget} blocks {blocked[0].pod}"
-    conditions = [
-        Condition(
-            type=READY,
-            status="True" if phase is PoolPhase.READY else "False",
-            reason=decision.condition if isinstance(decision, Wait) else phase.value,
-            message=message,
-        ),
-        _drain_blocked(budget, given_up),
-    ]
-    if outlook.scale is not None:
-        conditions.append(_unplaced(outlook.scale))
-    conditions += _interference(plane, pool, refused)
+    ready = Condition(
+        type=ConditionType.READY,
+        status="True" if phase is PoolPhase.READY else "False",
+        reason=decision.reason_code if isinstance(decision, Wait) else phase.value,
+        message=message,
+    )
+    conditions = [ready, _drain_condition(budget, failed_drain)]
+    if scaling is not None:
+        conditions.append(_unplaced_condition(scaling))
+    conditions += _transient_conditions(plane, pool, refused)
     return NodePoolStatus(
         observed_generation=pool.generation,
         replicas=len(machines.all),
         ready_replicas=len(machines.ready),
         phase=phase,
         message=message,
-        instance_type=outlook.instance_type,
+        instance_type=facts.instance_type,
         blocking_budget=budget,
-        autoscaling_reason=outlook.scale.reason if outlook.scale is not None else "",
+        autoscaling_reason=scaling.reason if scaling is not None else "",
         conditions=with_transition_times(conditions, previous, pool.generation, plane.at),
     )
 
 
-def _drain_blocked(budget: str, given_up: Attempt | None) -> Condition:
-    """It names what blocked a drain also while the next machine is tried."""
+def _true_condition(kind: ConditionType, reason: str, message: str) -> Condition:
+    return Condition(type=kind, status="True", reason=reason, message=message)
+
+
+def _drain_condition(budget: str, failed_drain: Attempt | None) -> Condition:
+    """Name what blocked a drain, even while the next machine is being tried."""
     if budget:
         message = f"PodDisruptionBudget {budget} allows no eviction"
-        return Condition(type=DRAIN_BLOCKED, status="True", reason="PodDisruptionBudget", message=message)
-    if given_up is not None and (refusal := find_refusal(given_up.detail)) is not None:
-        message = refusal.describe(f"{given_up.subject} was not drained: ")
-        return Condition(type=DRAIN_BLOCKED, status="True", reason=REQUEST_REFUSED, message=message)
-    return Condition(type=DRAIN_BLOCKED, status="False", reason="NothingBlocks")
+        return _true_condition(ConditionType.DRAIN_BLOCKED, Reason.POD_DISRUPTION_BUDGET, message)
+    if failed_drain is not None and (refusal := find_refusal(failed_drain.detail)) is not None:
+        message = refusal.describe(f"{failed_drain.subject} was not drained: ")
+        return _true_condition(ConditionType.DRAIN_BLOCKED, Reason.REQUEST_REFUSED, message)
+    return Condition(type=ConditionType.DRAIN_BLOCKED, status="False", reason=Reason.NOTHING_BLOCKS)
 
 
-def _interference(plane: ControlPlane, pool: NodePoolState, refused: str) -> Iterator[Condition]:
-    """The conditions that exist only while they are true."""
-    if (hold := wait_for_unprotect(pool)) is not None:
-        yield Condition(type=DELETION_BLOCKED, status="True", reason=hold.condition, message=hold.reason)
+def _transient_conditions(plane: ControlPlane, pool: NodePoolState, refused: str) -> Iterator[Condition]:
+    """Yield the conditions that exist only while they are true."""
+    if (wait := wait_for_unprotect(pool)) is not None:
+        yield _true_condition(ConditionType.DELETION_BLOCKED, wait.reason_code, wait.message)
     if (until := contested_until(plane, pool)) is not None:
         message = (
             f"another writer reset desiredCapacity; until {until:%H:%M:%S} UTC wdrip does not write it, and "
             f"the pool does not shrink below {pool.spec.requested}; remove the field from the manifest"
         )
-        yield Condition(type=SIZE_CONTESTED, status="True", reason="ResetByAnotherWriter", message=message)
+        yield _true_condition(ConditionType.SIZE_CONTESTED, Reason.RESET_BY_ANOTHER_WRITER, message)
     if refused:
-        yield Condition(
-            type=WRITES_REFUSED, status="True", reason=REQUEST_REFUSED, message=describe_failure("", refused)
+        yield _true_condition(
+            ConditionType.WRITES_REFUSED, Reason.REQUEST_REFUSED, describe_failure("", refused)
         )
 
 
-def _unplaced(verdict: ScalingDecision) -> Condition:
-    """Whether pods wait that no further machine would help."""
-    if not verdict.unplaced:
-        return Condition(type=PODS_UNPLACED, status="False", reason="NoneWaits")
-    first = verdict.unplaced[0]
-    more = f"; and {verdict.unplaced_count - 1} more" if verdict.unplaced_count > 1 else ""
-    return Condition(
-        type=PODS_UNPLACED,
-        status="True",
-        reason="NoMachineHelps",
-        message=f"no machine for pod {first.namespace}/{first.name}: {first.why}{more}",
-    )
+def _unplaced_condition(scaling: ScalingDecision) -> Condition:
+    """Report pending pods that no new machine would help."""
+    if not scaling.unplaced:
+        return Condition(type=ConditionType.PODS_UNPLACED, status="False", reason=Reason.NO_PODS_WAITING)
+    first = scaling.unplaced[0]
+    more = f"; and {scaling.unplaced_count - 1} more" if scaling.unplaced_count > 1 else ""
+    message = f"no machine for pod {first.namespace}/{first.name}: {first.message}{more}"
+    return _true_condition(ConditionType.PODS_UNPLACED, Reason.NO_MACHINE_HELPS, message)
 
 
 def with_transition_times(
     conditions: Iterable[Condition], previous: Iterable[Condition], generation: int, now: datetime
 ) -> list[Condition]:
-    """The conditions, each with the time of its last transition."""
-    before = {each.type: each for each in previous}
+    """Set `lastTransitionTime` and `observedGeneration`. The time changes only when the status does."""
+    before = {condition.type: condition for condition in previous}
     result = []
     for condition in conditions:
         old = before.get(condition.type)
-        same = old is not None and old.status == condition.status and old.last_transition_time is not None
-        since = old.last_transition_time if same and old is not None else now
-        result.append(
-            condition.model_copy(update={"last_transition_time": since, "observed_generation": generation})
-        )
+        since = old.last_transition_time if old is not None and old.status == condition.status else None
+        update = {"last_transition_time": since or now, "observed_generation": generation}
+        result.append(condition.model_copy(update=update))
     return result
 
 
-def _phase(pool: NodePoolState, decision: Decision, machines: PoolMachines) -> PoolPhase:
+def _find_phase(pool: NodePoolState, decision: Decision, machines: PoolMachines) -> PoolPhase:
     if pool.deleting:
         return PoolPhase.DELETING
-    if isinstance(decision, Act):
-        return _acting(decision, machines)
     if isinstance(decision, Wait):
-        by_condition = {REFUSED: PoolPhase.REFUSED, "Joining": PoolPhase.GROWING}
-        return by_condition.get(decision.condition, PoolPhase.WAITING)
-    return PoolPhase.READY
-
-
-def _acting(decision: Act, machines: PoolMachines) -> PoolPhase:
-    failed = {machine.instance_id for machine in machines.failed}
-    if failed & set(decision.target.instance_ids):
+        phases: dict[str, PoolPhase] = {Reason.REFUSED: PoolPhase.REFUSED, Reason.JOINING: PoolPhase.GROWING}
+        return phases.get(decision.reason_code, PoolPhase.WAITING)
+    if not isinstance(decision, Act):
+        return PoolPhase.READY
+    if any(machine.instance_id in decision.target.instance_ids for machine in machines.failed):
         return PoolPhase.REPLACING
     return PoolPhase.SHRINKING if decision.step is StepKind.SHRINK_POOL else PoolPhase.GROWING
 
 
-def _given_up(plane: ControlPlane, machines: PoolMachines) -> Attempt | None:
-    """The newest drain that was given up and has not been retried yet."""
-    given_up = [
+def _find_failed_drain(plane: ControlPlane, machines: PoolMachines) -> Attempt | None:
+    """Return the newest failed removal that has not been retried yet."""
+    failures = [
         last
         for machine in machines.all
         if (last := plane.memory.last(machine.instance_id, StepKind.SHRINK_POOL)) is not None
         and last.outcome is Outcome.FAILED
-        and plane.at < last.finished + PAUSE_AFTER_STUCK_DRAIN
+        and plane.at < last.finished + REMOVAL_BACKOFF
     ]
-    return max(given_up, key=lambda attempt: attempt.finished, default=None)
+    return max(failures, key=lambda attempt: attempt.finished, default=None)

@@ -23,13 +23,9 @@ from wdrip.models.observation.workload import (
     Selector,
     Toleration,
 )
-from wdrip.planning.pools.autoscale import (
-    MAX_MACHINES_PER_DECISION,
-    ScaledPool,
-    build_template,
-    decide_scaling,
-    estimate_allocatable,
-)
+from wdrip.planning.pools.autoscaler.pool import MAX_MACHINES_PER_DECISION, ScaledPool
+from wdrip.planning.pools.autoscaler.simulation import decide_scaling
+from wdrip.planning.pools.autoscaler.template import build_template, estimate_allocatable
 
 IN_H = (Selector(requirements=(Requirement(key=ZONE, operator="In", values=("h",)),)),)
 """The Nodes that a volume of zone h allows."""
@@ -109,7 +105,7 @@ def test_how_many_machines_waiting_pods_bring(pods: list[PodState], more: int) -
     found = verdict(scaled_pool(1), [there], [filling, *pods])
     assert found.desired == 1 + more
     assert not found.remove
-    assert ("found no room" in found.reason) is (more > 0)
+    assert ("no Node has room" in found.reason) is (more > 0)
 
 
 def test_no_machine_comes_for_a_pod_that_has_room_where_it_is() -> None:
@@ -133,15 +129,15 @@ def test_a_machine_that_did_not_help_is_not_bought_again_and_again() -> None:
     picky = waiting.model_copy(update={"node_selector": {"zone": "h"}})
     template = node("a new machine", labels={"zone": "h"})
     found = verdict(scaled_pool(2, template=template), [there, came], [filling, picky])
-    assert (found.desired, found.in_vain) == (2, ("p",))
-    assert "a machine was added for it and stayed empty" in found.unplaced[0].why
+    assert (found.desired, found.unhelped_pods) == (2, ("p",))
+    assert "a machine was added for it and stayed empty" in found.unplaced[0].message
     # Also when it is gone; others get theirs.
-    remembered = AutoscalingMemory(in_vain=found.in_vain)
+    remembered = AutoscalingMemory(in_vain=found.unhelped_pods)
     pool = scaled_pool(1, template=template, memory=remembered)
     assert verdict(pool, [there], [filling, picky]).desired == 1
     again = verdict(pool, [there], [filling, picky, pod("q", uid="q")])
-    assert (again.desired, again.in_vain) == (2, ("p",))
-    assert verdict(pool, [there], [filling]).in_vain == ()
+    assert (again.desired, again.unhelped_pods) == (2, ("p",))
+    assert verdict(pool, [there], [filling]).unhelped_pods == ()
 
 
 @pytest.mark.parametrize(
@@ -153,7 +149,7 @@ def test_a_machine_that_no_pod_could_use_yet_is_not_in_vain(changes: dict[str, A
     there, filling = full("n1")
     waiting = [pod(each, uid=each, cpu=3000, unschedulable_since=ago(minutes=4)) for each in "pq"]
     came = node("n2").model_copy(update={"created": ago(minutes=2), **changes})
-    assert verdict(scaled_pool(2), [there, came], [filling, *waiting]).in_vain == ()
+    assert verdict(scaled_pool(2), [there, came], [filling, *waiting]).unhelped_pods == ()
 
 
 def test_a_machine_that_came_for_others_elsewhere_was_not_in_vain_for_a_pod() -> None:
@@ -161,7 +157,7 @@ def test_a_machine_that_came_for_others_elsewhere_was_not_in_vain_for_a_pod() ->
     came = zoned("n2", "k").model_copy(update={"created": ago(minutes=2)})
     bound = pod("db", uid="db", volumes=(IN_H,), unschedulable_since=ago(minutes=4))
     found = verdict(scaled_pool(2, zones={"h": 0}), [there, came], [filling, bound])
-    assert (found.desired, found.in_vain) == (3, ())
+    assert (found.desired, found.unhelped_pods) == (3, ())
 
 
 def test_taints_of_the_pool_keep_it_for_those_that_tolerate_them() -> None:
@@ -175,7 +171,7 @@ def test_the_bounds_are_kept_and_reported() -> None:
     there, filling = full("n1")
     found = verdict(scaled_pool(1, most=1), [there], [filling, pod("p")])
     assert found.desired == 1
-    assert "pod default/p would fit, but the pool has its max of 1 machines" in found.reason
+    assert "pod default/p would fit, but the pool is at its max of 1" in found.reason
     assert verdict(scaled_pool(1, least=3), [there], [filling]).desired == 3
     assert verdict(scaled_pool(5, most=2), [there], [filling]).desired == 2
 
@@ -257,7 +253,7 @@ def test_pods_with_free_volumes_share_machines_and_others_go_to_their_zone() -> 
     bound = pod("db", cpu=100, volumes=(IN_H,))
     assert verdict(scaled_pool(0, zones={"h": 0}), [], [bound]).desired == 1
     found = verdict(scaled_pool(0, zones={"k": 0}), [], [bound])
-    assert (found.desired, found.unplaced[0].why) == (0, "one of its volumes cannot be used there")
+    assert (found.desired, found.unplaced[0].message) == (0, "one of its volumes cannot be used there")
 
 
 def test_a_pod_that_is_bound_to_a_zone_gets_its_machine_there() -> None:
@@ -265,11 +261,11 @@ def test_a_pod_that_is_bound_to_a_zone_gets_its_machine_there() -> None:
     there, filling = zoned("n1", "h"), pod("fills", cpu=4000, node="n1")
     pods = [filling, pod("db", cpu=2000, volumes=(IN_H,)), pod("web", cpu=1000)]
     first = verdict(scaled_pool(1, zones={"k": 0, "h": 1}), [there], pods)
-    assert (first.desired, first.bound, first.unplaced_count) == (2, ("h",), 0)
+    assert (first.desired, first.required_zones, first.unplaced_count) == (2, ("h",), 0)
     then = verdict(scaled_pool(2, machines=1, zones={"k": 0, "h": 1}), [there], pods)
-    assert (then.desired, then.bound) == (2, ("h",))
+    assert (then.desired, then.required_zones) == (2, ("h",))
     free = verdict(scaled_pool(2, machines=1, zones={"k": 0, "h": 1}), [there], [filling, pods[2]])
-    assert (free.desired, free.bound) == (2, ())
+    assert (free.desired, free.required_zones) == (2, ())
 
 
 def test_a_zone_without_stock_delays_only_the_pods_that_are_bound_to_it() -> None:
@@ -277,14 +273,14 @@ def test_a_zone_without_stock_delays_only_the_pods_that_are_bound_to_it() -> Non
     bound = pod("db", volumes=(IN_H,))
     closed: dict[str, Any] = {
         "zones": {"k": 0, "h": 1},
-        "closed": {"h": "no stock"},
-        "not_coming": "no stock",
+        "unavailable_zones": {"h": "no stock"},
+        "zonal_failure": "no stock",
     }
     found = verdict(scaled_pool(2, machines=1, **closed), [there], [filling, bound])
-    assert (found.desired, found.bound) == (1, ()), "a machine in k would not help"
-    assert [(each.name, each.why) for each in found.unplaced] == [("db", "h: no stock")]
+    assert (found.desired, found.required_zones) == (1, ()), "a machine in k would not help"
+    assert [(each.name, each.message) for each in found.unplaced] == [("db", "h: no stock")]
     needed = verdict(scaled_pool(2, machines=1, **closed), [there], [filling, bound, pod("web")])
-    assert (needed.desired, needed.bound, needed.unplaced_count) == (2, (), 1)
+    assert (needed.desired, needed.required_zones, needed.unplaced_count) == (2, (), 1)
 
 
 def test_a_full_pool_gives_a_machine_back_for_one_that_a_waiting_pod_can_use() -> None:
@@ -294,7 +290,7 @@ def test_a_full_pool_gives_a_machine_back_for_one_that_a_waiting_pod_can_use() -
         scaled_pool(2, **full_pool), [there, zoned("n2", "k")], [filling, pod("db", volumes=(IN_H,))]
     )
     assert (found.desired, found.remove) == (1, ("n2",))
-    assert found.unplaced[0].why == "the pool has its max of 2 machines"
+    assert found.unplaced[0].message == "the pool is at its max of 2"
 
 
 def test_a_misspelt_claim_brings_no_machine_and_keeps_none() -> None:
@@ -302,7 +298,7 @@ def test_a_misspelt_claim_brings_no_machine_and_keeps_none() -> None:
     assert verdict(scaled_pool(0), [], [lost]).desired == 0
     found = verdict(scaled_pool(1, memory=idle_for(11, "n1")), [node("n1")], [lost])
     assert found.remove == ("n1",)
-    assert [(each.name, each.why) for each in found.unplaced] == [("p", lost.unplaceable)]
+    assert [(each.name, each.message) for each in found.unplaced] == [("p", lost.unplaceable)]
 
 
 def test_a_pod_that_the_scheduler_does_not_place_holds_machines_for_five_minutes_only() -> None:
@@ -311,7 +307,7 @@ def test_a_pod_that_the_scheduler_does_not_place_holds_machines_for_five_minutes
     waiting = pod("p", cpu=100, unschedulable_since=ago(minutes=6), unschedulable="exceed max volume count")
     found = verdict(scaled_pool(2, memory=idle_for(11, "n1")), nodes, [used, waiting])
     assert found.remove == ("n1",)
-    assert "exceed max volume count" in found.unplaced[0].why
+    assert "exceed max volume count" in found.unplaced[0].message
     recent = waiting.model_copy(update={"unschedulable_since": ago(minutes=4)})
     assert not verdict(scaled_pool(2, memory=idle_for(11, "n1")), nodes, [used, recent]).remove
 
@@ -364,7 +360,7 @@ def test_a_pool_without_stock_is_left_out_and_another_grows() -> None:
     assert {name: each.desired for name, each in found.items()} == {"a": 0, "b": 1}
     alone = decide_scaling([small], [], pods, [], NOW)["a"]
     assert (alone.desired, alone.unplaced_count) == (0, 2)
-    assert alone.unplaced[0].why == "out of stock"
+    assert alone.unplaced[0].message == "out of stock"
 
 
 def test_labels_that_a_new_node_will_have_count() -> None:
@@ -383,7 +379,7 @@ def test_pods_that_wait_for_the_next_decision_are_not_named() -> None:
 def test_a_pod_beyond_the_max_is_named() -> None:
     found = verdict(scaled_pool(0, most=1), [], [pod("p", cpu=4000), pod("q", cpu=4000)])
     assert (found.desired, found.unplaced_count) == (1, 1)
-    assert found.unplaced[0].why == "the pool has its max of 1 machines"
+    assert found.unplaced[0].message == "the pool is at its max of 1"
 
 
 # Down
@@ -459,9 +455,9 @@ def test_a_filler_keeps_no_machine() -> None:
 
 def test_a_machine_that_may_not_or_cannot_go_leaves_the_turn_to_another() -> None:
     nodes = [node("n1", scale_down_disabled=True), node("n2"), node("n3")]
-    pool = scaled_pool(3, memory=idle_for(11, "n1", "n2", "n3"), kept={"n2": "it is protected"})
+    pool = scaled_pool(3, memory=idle_for(11, "n1", "n2", "n3"), unremovable={"n2": "it is protected"})
     assert verdict(pool, nodes, []).remove == ("n3",)
-    only = scaled_pool(1, memory=idle_for(11, "n2"), kept={"n2": "it is protected"})
+    only = scaled_pool(1, memory=idle_for(11, "n2"), unremovable={"n2": "it is protected"})
     assert verdict(only, [nodes[1]], []).reason == "n2 is under-used, but it is protected"
 
 
@@ -475,7 +471,7 @@ def test_a_machine_that_may_not_or_cannot_go_leaves_the_turn_to_another() -> Non
 def test_after_a_change_it_rests(memory: AutoscalingMemory, until: datetime) -> None:
     found = verdict(scaled_pool(1, memory=memory), [node("n1")], [])
     assert found.desired == 1
-    assert f"pauses until {until:%H:%M:%S} UTC" in found.reason
+    assert f"paused until {until:%H:%M:%S} UTC" in found.reason
 
 
 def test_no_machine_goes_while_pods_are_about_to_come() -> None:
@@ -495,7 +491,7 @@ def test_daemons_do_not_make_a_machine_used() -> None:
 
 def test_a_pool_on_its_way_is_not_shrunk() -> None:
     pool = scaled_pool(2, machines=1, memory=idle_for(11, "n1"))
-    assert verdict(pool, [node("n1")], []).reason == "the pool is still being brought to its desired number"
+    assert verdict(pool, [node("n1")], []).reason == "the pool has not reached its desired size yet"
 
 
 # Always

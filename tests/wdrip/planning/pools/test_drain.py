@@ -15,7 +15,7 @@ from wdrip.planning.pools.drain import (
     BlockedPod,
     DrainOutcome,
     DrainRound,
-    loads,
+    loads_by_node,
     node_load,
     plan_drain,
 )
@@ -147,7 +147,7 @@ def test_a_pod_that_nothing_makes_again_is_named() -> None:
 def test_a_load_counts_what_would_move() -> None:
     pods = [there("a"), there("b", owner=""), there("c", owner="DaemonSet"), pod("d", node="m"), pod("e")]
     assert node_load(pods[:3]) == NodeLoad(pods=2, bare=1)
-    assert loads(pods) == {"n": NodeLoad(pods=2, bare=1), "m": NodeLoad(pods=1, bare=0)}
+    assert loads_by_node(pods) == {"n": NodeLoad(pods=2, bare=1), "m": NodeLoad(pods=1, bare=0)}
 
 
 PODS = st.lists(

@@ -7,14 +7,16 @@ import pytest
 from tests.wdrip.planning.workloads import GIB, NOW, ago, node, pod
 from wdrip.models.api.node_pool import AutoscalingBounds, AutoscalingMemory, NodePoolSpec
 from wdrip.models.observation.workload import NodeCapacity, PodState, ScalingDecision
-from wdrip.planning.pools.autoscale import ScaledPool, build_template, decide_scaling, estimate_allocatable
-from wdrip.planning.pools.gpus import (
+from wdrip.planning.pools.autoscaler.gpus import (
     AWAITING_FIRST_GPU,
     GPU,
-    MISSING,
+    GPUS_MISSING,
     measure_allocatable,
     with_expected_gpus,
 )
+from wdrip.planning.pools.autoscaler.pool import ScaledPool
+from wdrip.planning.pools.autoscaler.simulation import decide_scaling
+from wdrip.planning.pools.autoscaler.template import build_template, estimate_allocatable
 
 SPEC = NodePoolSpec.read({"infra": {"desiredCapacity": 0}})
 
@@ -50,7 +52,7 @@ def verdicts(
             machines=count[name],
             template=build_template(SPEC, {}, room, []),
             memory=AutoscalingMemory(),
-            first_alone=AWAITING_FIRST_GPU if name == "gpu" and not measured else "",
+            limited_to_one=AWAITING_FIRST_GPU if name == "gpu" and not measured else "",
         )
         for name, room in rooms.items()
     ]
@@ -71,10 +73,10 @@ NOT_SEEN = {**SEEN, GPU: 0}
         (3, [], SEEN, 3, ""),
         (1, [machine("n1", 3)], {}, 1, ""),
         (3, [machine("n1", 3)], {}, 1, AWAITING_FIRST_GPU),
-        (1, [machine("n1", 11)], {}, 1, MISSING),
-        (1, [machine("n1", 11, gpus=0)], {}, 1, MISSING),
-        (1, [machine("n1", 11)], SEEN, 1, MISSING),
-        (1, [], NOT_SEEN, 0, MISSING),
+        (1, [machine("n1", 11)], {}, 1, GPUS_MISSING),
+        (1, [machine("n1", 11, gpus=0)], {}, 1, GPUS_MISSING),
+        (1, [machine("n1", 11)], SEEN, 1, GPUS_MISSING),
+        (1, [], NOT_SEEN, 0, GPUS_MISSING),
         (3, [machine("n1", 3, gpus=1)], {}, 3, ""),
         (3, [machine("n1", 60, gpus=1), machine("n2", 60)], {}, 4, ""),
     ],
@@ -98,7 +100,7 @@ def test_machines_for_pods_that_need_gpus(
     found = verdicts([needy(f"p{number}") for number in range(waiting)], nodes, before)
     assert found["gpu"].desired == machines
     assert found["plain"].desired == 0
-    assert {each.why for each in found["gpu"].unplaced} == ({why} if why else set())
+    assert {each.message for each in found["gpu"].unplaced} == ({why} if why else set())
 
 
 def test_other_pods_go_to_machines_without_gpus() -> None:
@@ -109,4 +111,4 @@ def test_other_pods_go_to_machines_without_gpus() -> None:
 def test_a_pod_that_needs_more_gpus_than_a_machine_has_is_named() -> None:
     found = verdicts([needy("p", gpus=2)], [])
     assert (found["gpu"].desired, found["plain"].desired) == (0, 0)
-    assert found["gpu"].unplaced[0].why == f"requests more {GPU} than is available"
+    assert found["gpu"].unplaced[0].message == f"requests more {GPU} than is available"

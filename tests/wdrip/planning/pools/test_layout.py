@@ -14,7 +14,7 @@ from wdrip.models.observation.workload import (
     Requirement,
     Selector,
 )
-from wdrip.planning.pools.layout import Layout, SimulatedNode
+from wdrip.planning.pools.autoscaler.layout import Layout, SimulatedNode
 
 WEB = Selector(requirements=(Requirement(key="app", operator="In", values=("web",)),))
 
@@ -35,7 +35,7 @@ def allowed(wanted: PodState, *there: PodState) -> list[str]:
     """The Nodes to which the pod may go: two in zone k, one in h, one without a zone."""
     nodes = [zoned("k1", "k"), zoned("k2", "k"), zoned("h1", "h"), zoned("x", "")]
     layout = Layout(SimulatedNode.of(each, [one for one in there if one.node == each.name]) for each in nodes)
-    return [each.node.name for each in layout.places if not layout.why_not(wanted, each)]
+    return [each.node.name for each in layout.nodes if not layout.why_not(wanted, each)]
 
 
 @pytest.mark.parametrize(
@@ -65,5 +65,5 @@ def test_where_a_pod_may_go_beside_others(
 def test_who_was_placed_counts_for_the_next() -> None:
     layout = Layout([SimulatedNode.of(zoned("k1", "k")), SimulatedNode.of(zoned("h1", "h"))])
     pods = [web(f"p{number}", rules=(rule("apart"),)) for number in range(3)]
-    places = [layout.put(each) for each in pods]
+    places = [layout.place(each) for each in pods]
     assert [each and each.node.name for each in places] == ["k1", "h1", None]

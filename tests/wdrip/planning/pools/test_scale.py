@@ -23,17 +23,11 @@ from wdrip.models.reconcile.decision import Act, Decision, Settled, Wait
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Attempt, KnownMachine, Memory, Outcome, pool_group
 from wdrip.models.reconcile.step_kind import StepKind
-from wdrip.planning.pools.scale import (
-    MAX_LAUNCHES,
-    MAX_REMOVALS,
-    confirm_removals,
-    plan_pool,
-    plan_pools,
-    pool_machines,
-    why_unavailable,
-    why_zonal_launch_failed,
-    why_zone_is_unavailable,
-)
+from wdrip.planning.pools.backoff import why_unavailable, why_zonal_launch_failed, why_zone_is_unavailable
+from wdrip.planning.pools.grow import MAX_LAUNCHES
+from wdrip.planning.pools.machines import classify_machines
+from wdrip.planning.pools.scale import plan_pool, plan_pools
+from wdrip.planning.pools.shrink import MAX_REMOVALS, confirm_removals
 
 DEFINED = (
     CrdState(name=MASTER_SET_CRD, uid="1"),
@@ -116,9 +110,12 @@ def planned(
     attempts: tuple[Attempt, ...] = (),
     joined: tuple[str, ...] = (),
     outlook: PoolObservation | None = None,
+    scaling: ScalingDecision | None = None,
 ) -> Decision:
     memory = Memory(attempts=attempts, joined=joined)
-    return plan_pool(plane(seen([pool], machines, nodes), memory), pool, outlook or PoolObservation(), ZONES)
+    return plan_pool(
+        plane(seen([pool], machines, nodes), memory), pool, outlook or PoolObservation(), ZONES, scaling
+    )
 
 
 def launched(decision: Decision) -> list[str]:
@@ -188,7 +185,7 @@ def test_machines_whose_growth_was_broken_off_are_taken_up_with_those_that_are_m
         ("i-3", J),
         ("", K),
     ]
-    assert "pool a has 3 of 4 machines; the growth that brought i-2, i-3 was interrupted" in decision.reason
+    assert "pool a has 3 of 4 machines; the launch of i-2, i-3 was interrupted" in decision.reason
     complete = planned(a_pool(3), there, nodes)
     assert launched(complete) == [H, J]
     # One that is not wanted any more is not helped in.
@@ -199,7 +196,7 @@ def test_machines_that_are_taken_up_bound_the_batch_and_wait_after_failures() ->
     young = [machine(number, minutes=1) for number in range(12)]
     assert len(launched(planned(a_pool(20), young, nodes=[]))) == MAX_LAUNCHES
     broken = (grow_failed("", 3), grow_failed("", 0.1))
-    assert held(planned(a_pool(12), young, nodes=[], attempts=broken)).condition == "LaunchFailed"
+    assert held(planned(a_pool(12), young, nodes=[], attempts=broken)).reason_code == "LaunchFailed"
 
 
 # What fails
@@ -230,7 +227,7 @@ def test_how_a_machine_is(
 ) -> None:
     one = machine(1, minutes=minutes)
     nodes = [] if node is None else [ready(one, node)]
-    found = pool_machines(plane(seen([], [one], nodes), Memory(attempts=attempts, joined=joined)), "a")
+    found = classify_machines(plane(seen([], [one], nodes), Memory(attempts=attempts, joined=joined)), "a")
     assert getattr(found, state) == (one,)
     assert found.all == (one,)
 
@@ -239,7 +236,7 @@ def test_a_machine_that_was_ready_after_its_failed_launch_is_healings() -> None:
     one = machine(1)
     nodes = [ready(one, Health.UNKNOWN, ready_changed=ago(minutes=5))]
     memory = Memory(attempts=(grow_failed("i-1", 50),))
-    assert pool_machines(plane(seen([], [one], nodes), memory), "a").unhealthy == (one,)
+    assert classify_machines(plane(seen([], [one], nodes), memory), "a").unhealthy == (one,)
 
 
 def test_a_failed_machine_goes_and_another_comes() -> None:
@@ -258,7 +255,7 @@ def test_a_failed_machine_that_cannot_be_deleted_does_not_hold_the_pool_up() -> 
 def test_a_machine_that_healing_has_to_see_to_is_neither_replaced_nor_forgotten() -> None:
     machines = [machine(1), machine(2)]
     decision = planned(a_pool(2), machines, [ready(machines[0]), ready(machines[1], Health.UNKNOWN)])
-    assert held(decision).condition == "NotReady"
+    assert held(decision).reason_code == "NotReady"
 
 
 @pytest.mark.parametrize(
@@ -277,12 +274,12 @@ def test_launches_that_keep_failing_wait_longer_and_longer(
         return
     waiting = held(decision)
     assert waiting.until == ago(minutes=last) + timedelta(minutes=pause)
-    assert (waiting.condition, "OutOfStock" in waiting.reason) == ("LaunchFailed", True)
+    assert (waiting.reason_code, "OutOfStock" in waiting.reason) == ("LaunchFailed", True)
 
 
 def test_a_quota_that_is_used_up_has_a_condition_of_its_own() -> None:
     attempts = grow_failed(K, 3), grow_failed(K, 0.1, over_quota=True)
-    assert held(planned(a_pool(1), [], attempts=attempts)).condition == "QuotaExceeded"
+    assert held(planned(a_pool(1), [], attempts=attempts)).reason_code == "QuotaExceeded"
 
 
 def same_failures(number: int, minutes: float) -> tuple[Attempt, ...]:
@@ -299,7 +296,7 @@ def test_the_same_failure_again_and_again_buys_no_more_machines() -> None:
     assert "or when the spec changes" in rare.reason
     assert launched(planned(a_pool(5), [], attempts=same_failures(5, 31)))
     assert len(launched(planned(a_pool(5), [], attempts=same_failures(6, 361)))) == 1, "a single one is tried"
-    mended = PoolObservation(changed=ago(minutes=1))
+    mended = PoolObservation(spec_changed=ago(minutes=1))
     assert len(launched(planned(a_pool(5), [], attempts=same_failures(6, 31), outlook=mended))) == 5
 
 
@@ -317,8 +314,8 @@ def test_different_failures_are_tried_on() -> None:
 
 
 def test_a_machine_for_pods_that_are_bound_to_a_zone_is_launched_only_there() -> None:
-    needs = PoolObservation(scale=ScalingDecision(desired=3, reason="two pods found no room", bound=(H,)))
-    decision = planned(a_pool(3), [machine(1, zone=H)], outlook=needs)
+    needs = ScalingDecision(desired=3, reason="two pods found no room", required_zones=(H,))
+    decision = planned(a_pool(3), [machine(1, zone=H)], scaling=needs)
     assert launched(decision) == [H, K]
     assert isinstance(decision, Act)
     assert [each.only_here for each in decision.target.launches] == [True, False]
@@ -356,7 +353,7 @@ def rejected(subject: str, minutes: float, **more: Any) -> Attempt:
 def test_no_other_machine_goes_in_place_of_one_that_cannot_be_deleted() -> None:
     machines = [machine(1), machine(2, minutes=50), machine(3, minutes=40)]
     waiting = held(planned(a_pool(2), machines, attempts=(rejected("i-3", 5),)))
-    assert (waiting.condition, waiting.until) == ("NotDeletable", ago(minutes=5) + timedelta(minutes=30))
+    assert (waiting.reason_code, waiting.until) == ("NotDeletable", ago(minutes=5) + timedelta(minutes=30))
     assert "i-3 stays: protected" in waiting.reason
     fewer = planned(a_pool(1), machines, attempts=(rejected("i-3", 5),))
     assert isinstance(fewer, Act)
@@ -387,7 +384,7 @@ def test_a_batch_that_fails_counts_once_and_a_success_or_a_new_spec_ends_the_pau
     assert launched(planned(a_pool(1), [], attempts=batch))
     assert held(planned(a_pool(1), [], attempts=(*earlier, *batch)))
     assert launched(planned(a_pool(1), [], attempts=(*earlier, *good, *batch)))
-    mended = PoolObservation(changed=ago(minutes=0.05))
+    mended = PoolObservation(spec_changed=ago(minutes=0.05))
     assert launched(planned(a_pool(1), [], attempts=(*earlier, *batch), outlook=mended))
 
 
@@ -436,7 +433,7 @@ def test_a_blocked_machine_is_left_alone_and_another_goes() -> None:
     assert "budget default/web blocks default/w; next try at 12:25:00 UTC" in decision.reason
     later = blocked.model_copy(update={"finished": ago(minutes=30)})
     assert removed(planned(a_pool(0), machines[:1], attempts=(later,))) == ["i-1"]
-    changed = PoolObservation(changed=ago(minutes=1))
+    changed = PoolObservation(spec_changed=ago(minutes=1))
     assert removed(planned(a_pool(0), machines[:1], attempts=(blocked,), outlook=changed)) == ["i-1"]
 
 
@@ -477,13 +474,13 @@ def test_a_deleted_pool_with_a_wrong_spec_still_goes() -> None:
 
 def test_a_wrong_spec_changes_nothing_and_says_what_to_do() -> None:
     decision = held(planned(a_pool(5, autoscaling={"min": 2, "max": 1}), [machine(1)]))
-    assert decision.condition == "Refused"
+    assert decision.reason_code == "Refused"
     assert "min 2 is above max 1; raise max or lower min" in decision.reason
 
 
 def test_what_the_cloud_does_not_sell_stops_growth_only() -> None:
     outlook = PoolObservation(refusal="spec.infra: no instance type with 3 vCPU")
-    assert held(planned(a_pool(1), [], outlook=outlook)).condition == "Refused"
+    assert held(planned(a_pool(1), [], outlook=outlook)).reason_code == "Refused"
     assert removed(planned(a_pool(0), [machine(1)], outlook=outlook)) == ["i-1"]
 
 
@@ -491,9 +488,9 @@ def test_what_the_cloud_does_not_sell_stops_growth_only() -> None:
 def test_without_the_api_nothing_is_done(blind: dict[str, Any]) -> None:
     observation = seen([a_pool(9)], [machine(1)]).model_copy(update=blind)
     decision = plan_pools(plane(observation), {}, ZONES)
-    assert held(decision).condition == "ApiUnreachable"
+    assert held(decision).reason_code == "ApiUnreachable"
     nothing = observation.model_copy(update={"node_pools": None})
-    assert held(plan_pools(plane(nothing), {}, ZONES)).condition == "ApiUnreachable"
+    assert held(plan_pools(plane(nothing), {}, ZONES)).reason_code == "ApiUnreachable"
 
 
 # Autoscaling
@@ -501,7 +498,7 @@ def test_without_the_api_nothing_is_done(blind: dict[str, Any]) -> None:
 
 def scaled(desired: int, verdict: ScalingDecision, machines: list[MachineState], **more: Any) -> Decision:
     pool = a_pool(desired, autoscaling={"min": 0, "max": 10})
-    return planned(pool, machines, outlook=PoolObservation(scale=verdict), **more)
+    return planned(pool, machines, scaling=verdict, **more)
 
 
 def test_the_autoscaler_first_writes_its_number_down() -> None:
@@ -526,8 +523,8 @@ def test_a_verdict_on_machines_that_are_gone_is_not_followed() -> None:
 
 
 def test_a_pool_without_autoscaling_is_left_to_the_person() -> None:
-    outlook = PoolObservation(scale=ScalingDecision(desired=5, reason="stale"))
-    assert planned(a_pool(1), [machine(1)], outlook=outlook) == Settled()
+    stale = ScalingDecision(desired=5, reason="stale")
+    assert planned(a_pool(1), [machine(1)], scaling=stale) == Settled()
 
 
 # Several pools
@@ -546,13 +543,13 @@ def test_a_pool_that_waits_holds_up_no_other() -> None:
     decision = plan_pools(plane(seen([wrong, a_pool(1, "b")], [])), {}, ZONES)
     assert launched(decision) == [K]
     alone = plan_pools(plane(seen([wrong, a_pool(0, "b")], [])), {}, ZONES)
-    assert held(alone).condition == "Refused"
+    assert held(alone).reason_code == "Refused"
 
 
 def test_machines_of_an_unknown_pool_are_reported_and_left() -> None:
     decision = held(plan_pools(plane(seen([], [machine(1, "lost")])), {}, ZONES))
-    assert decision.condition == "StrayMachines"
-    assert "i-1 carry the tag of lost" in decision.reason
+    assert decision.reason_code == "StrayMachines"
+    assert "NodePool lost does not exist, but is in the tags of i-1" in decision.reason
 
 
 # Always
@@ -581,18 +578,18 @@ def test_whatever_is_found_the_pool_comes_to_its_number_and_never_beyond(
         observation = seen([a_pool(desired)], machines, list(states.values()))
         memory = Memory(attempts=attempts)
         decision = plan_pool(plane(observation, memory), observation.node_pools[0], PoolObservation(), ZONES)  # type: ignore[index]
-        found = pool_machines(plane(observation, memory), "a")
+        found = classify_machines(plane(observation, memory), "a")
         if isinstance(decision, Settled):
             break
         if isinstance(decision, Wait):
-            assert decision.condition in ("NotReady", "Joining")
+            assert decision.reason_code in ("NotReady", "Joining")
             states |= {each.instance_id: ready(each) for each in (*found.unhealthy, *found.joining)}
             continue
         assert isinstance(decision, Act)
         if decision.step is StepKind.GROW_POOLS:
             taken_up = {launch.instance_id for launch in decision.target.launches if launch.instance_id}
             assert taken_up <= {each.instance_id for each in found.joining}
-            assert len(found.there) + len(decision.target.launches) - len(taken_up) <= desired
+            assert len(found.active) + len(decision.target.launches) - len(taken_up) <= desired
             states |= {each.instance_id: ready(each) for each in machines if each.instance_id in taken_up}
             for launch in decision.target.launches:
                 if launch.instance_id:
@@ -602,8 +599,8 @@ def test_whatever_is_found_the_pool_comes_to_its_number_and_never_beyond(
                 states[machines[-1].instance_id] = ready(machines[-1])
         else:
             gone = set(decision.target.instance_ids)
-            healthy = gone & {each.instance_id for each in found.there}
-            assert not healthy or len(found.there) - len(healthy) >= desired
+            healthy = gone & {each.instance_id for each in found.active}
+            assert not healthy or len(found.active) - len(healthy) >= desired
             machines = [each for each in machines if each.instance_id not in gone]
             states = {key: node for key, node in states.items() if key not in gone}
     assert len(machines) == desired

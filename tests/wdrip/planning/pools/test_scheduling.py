@@ -6,7 +6,7 @@ import pytest
 
 from tests.wdrip.planning.workloads import GIB, node, pod
 from wdrip.models.observation.workload import NodeTaint, Requirement, Selector, Toleration
-from wdrip.planning.pools.scheduling import free, mismatch, selects
+from wdrip.planning.pools.scheduling import free_resources, selects, why_not_fit
 
 BATCH = NodeTaint(key="batch", value="yes", effect="NoSchedule")
 SOFT = NodeTaint(key="batch", effect="PreferNoSchedule")
@@ -43,7 +43,7 @@ SSD = Selector(requirements=(Requirement(key="disk", operator="In", values=("ssd
 )
 def test_why_a_pod_does_not_fit(wish: dict[str, Any], offer: dict[str, Any], reason: str) -> None:
     there = node("n", **offer)
-    found = mismatch(pod("p", **wish), there, free(there, []))
+    found = why_not_fit(pod("p", **wish), there, free_resources(there, []))
     assert reason in found
     assert bool(found) == bool(reason)
 
@@ -77,5 +77,5 @@ def test_every_operator_of_a_selector(
 
 def test_completed_pods_take_no_room() -> None:
     there = node("n")
-    left = free(there, [pod("a", node="n"), pod("b", node="n", phase="Succeeded")])
+    left = free_resources(there, [pod("a", node="n"), pod("b", node="n", phase="Succeeded")])
     assert left == {"cpu": 3000, "memory": 7 * GIB, "pods": 109}

@@ -27,12 +27,13 @@ def status(
     attempts: tuple[Attempt, ...] = (),
     outlook: PoolObservation | None = None,
     previous: tuple[Condition, ...] = (),
+    scaling: ScalingDecision | None = None,
     **more: Any,
 ) -> NodePoolStatus:
     observation = seen([pool], machines, **more)
     found, outlook = plane(observation, Memory(attempts=attempts)), outlook or PoolObservation()
-    decision = plan_pool(found, pool, outlook, ZONES)
-    return pool_status(found, pool, decision, outlook, previous)
+    decision = plan_pool(found, pool, outlook, ZONES, scaling)
+    return pool_status(found, pool, decision, outlook, previous, scaling=scaling)
 
 
 @pytest.mark.parametrize(
@@ -40,10 +41,10 @@ def status(
     [
         (a_pool(1), [machine(1)], (), PoolPhase.READY, ""),
         (a_pool(2), [machine(1)], (), PoolPhase.GROWING, "has 1 of 2 machines"),
-        (a_pool(0), [machine(1)], (), PoolPhase.SHRINKING, "has 1 machines, 0 wanted"),
+        (a_pool(0), [machine(1)], (), PoolPhase.SHRINKING, "scales down from 1 to 0"),
         (a_pool(0), [machine(1)], (BLOCKED,), PoolPhase.WAITING, "pods are left; next try at 12:25"),
         (a_pool(1, deleting=True), [machine(1)], (), PoolPhase.DELETING, "pool a is deleted"),
-        (a_pool(1, labels={"wdrip/x": ""}), [], (), PoolPhase.REFUSED, "wdrip/x is one of wdrip's own"),
+        (a_pool(1, labels={"wdrip/x": ""}), [], (), PoolPhase.REFUSED, "wdrip/x is reserved for wdrip"),
     ],
 )
 def test_phase_and_message(
@@ -86,10 +87,11 @@ def test_the_blocking_budget_is_named_until_the_drain_is_tried_again() -> None:
 
 
 def test_what_the_workload_reported_is_passed_on() -> None:
-    outlook = PoolObservation(
-        instance_type="ecs.c6.xlarge", scale=ScalingDecision(desired=1, reason="every machine is in use")
+    outlook = PoolObservation(instance_type="ecs.c6.xlarge")
+    scaling = ScalingDecision(desired=1, reason="every machine is in use")
+    found = status(
+        a_pool(1, autoscaling={"min": 0, "max": 2}), [machine(1)], outlook=outlook, scaling=scaling
     )
-    found = status(a_pool(1, autoscaling={"min": 0, "max": 2}), [machine(1)], outlook=outlook)
     assert (found.instance_type, found.autoscaling_reason) == ("ecs.c6.xlarge", "every machine is in use")
 
 

@@ -14,7 +14,7 @@ from wdrip.models.reconcile.decision import Act, Target
 from wdrip.models.reconcile.memory import Memory, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.pools.drain import drain_start_time
-from wdrip.planning.pools.machines import pool_machines
+from wdrip.planning.pools.machines import classify_machines
 from wdrip.planning.pools.scale import plan_pools
 from wdrip.planning.pools.status import pool_status
 from wdrip.planning.pools.turns import DRAIN_TIME_SLICE, why_drain_is_preempted
@@ -85,7 +85,7 @@ def test_a_resumed_drain_keeps_its_deadline_but_gets_a_minute(cordoned, left):
 def test_a_machine_whose_node_is_terminating_is_not_ready_and_is_removed_first():
     newer = machine(3, "a", minutes=20)
     observed = plane(seen([a_pool(1)], [OF_A, newer], [ready(OF_A, deleted=ago(minutes=1)), ready(newer)]))
-    assert pool_machines(observed, "a").ready == (newer,)
+    assert classify_machines(observed, "a").ready == (newer,)
     assert removed(plan_pools(observed, {}, ZONES)) == ["i-1"]
 
 

@@ -1,0 +1,56 @@
+"""Launching one machine of a pool."""
+
+from activities.machine.lookup import cluster_tags
+from activities.observation.pools import list_suitable_types
+from activities.runtime.step_activity import StepCall
+from wdrip import names
+from wdrip.clients.ecs import EcsClient
+from wdrip.clients.errors import OutOfStockError, QuotaExceededError
+from wdrip.errors import PermanentError
+from wdrip.models.cluster.record import InfrastructureOutputs
+from wdrip.models.observation.cluster import NodePoolState
+from wdrip.models.reconcile.decision import Launch
+
+
+def launch_machine(
+    ecs: EcsClient,
+    task: StepCall,
+    launch: Launch,
+    number: int,
+    pool: NodePoolState,
+    outputs: InfrastructureOutputs,
+) -> str:
+    """Launch a machine of the first type and zone that is in stock, and return its instance id."""
+    record, infra = task.record, pool.spec.infra
+    key = f"{pool.name}/{task.attempt_id}/{number}"
+    name = names.machine_name(record.name, pool.name, names.client_token(record.uid, key))
+    for instance in ecs.instances(tags=cluster_tags(record)):
+        if instance.name == name:
+            # An earlier try of this attempt launched it, perhaps with another type than would be chosen now.
+            return instance.instance_id
+    offers = [(t.type_id, zone) for t in list_suitable_types(ecs, record.config, pool) for zone in t.zones]
+    preferred = [offer for offer in offers if offer[1] == launch.zone_id]
+    fallbacks = [] if launch.only_here else [offer for offer in offers if offer[1] != launch.zone_id]
+    disk = infra.disk or record.config.iaas.disk
+    tags = {**infra.tags, **cluster_tags(record), names.TAG_ROLE: names.ROLE_WORKER}
+    errors = list[PermanentError]()
+    for type_id, zone in (*preferred, *fallbacks):
+        try:
+            return ecs.run_instance(
+                name=name,
+                image_id=infra.image_id or record.config.iaas.image,
+                type_id=type_id,
+                zone_id=zone,
+                vswitch_id=outputs.vswitch_ids[zone],
+                security_group_id=outputs.security_group_id,
+                disk_type=disk.type,
+                disk_gigabytes=disk.gigabytes,
+                role_name=outputs.worker_role,
+                tags={**tags, names.TAG_NODE_POOL: pool.name},
+                client_token=names.client_token(record.uid, f"{key}/{type_id}/{zone}"),
+            )
+        except (OutOfStockError, QuotaExceededError) as error:
+            # Quotas apply per instance type and addresses per vSwitch, so the next offer may succeed.
+            errors.append(error)
+    problem = f"{launch.zone_id} does not sell" if launch.only_here else f"no zone of {pool.name} sells"
+    raise errors[0] if errors else PermanentError(f"{problem} a suitable machine")

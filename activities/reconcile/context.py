@@ -1,0 +1,158 @@
+"""The state of one pass, and the documents that it loads from and saves to the bucket."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+from activities.reconcile.access import Access
+from activities.reconcile.tasks import Forget, PassTask, RecordChange, StepWatchTask
+from activities.store.memory import LoadedMemory
+from wdrip.errors import TemporaryError, WdripError
+from wdrip.models.api.stored_objects import StoredObjects
+from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.observation.cluster import Observed
+from wdrip.models.observation.workload import ScalingDecision
+from wdrip.models.reconcile.members import Health
+from wdrip.models.reconcile.memory import Memory
+from wdrip.models.reconcile.stored_memory import StoredMemory
+from wdrip.planning.healing.problems import find_problems
+from wdrip.planning.healing.symptoms import keep_only_workers, refresh_memory
+from wdrip.planning.obstacles import observed_obstacles, recovery_obstacles, select_write_obstacles
+from wdrip.planning.pools.autoscaler.plan import record_scaling
+
+Task = PassTask | StepWatchTask
+
+
+@dataclass
+class PassContext:
+    """One observation, with the documents that were updated from it."""
+
+    access: Access
+    task: Task
+    record: ClusterRecord
+    loaded: LoadedMemory
+    previous: Memory
+    """The memory before the observation."""
+    observed: Observed
+    memory: Memory
+    """The memory that the pass will save."""
+    objects: StoredObjects | None
+    """The bucket's copy of MasterSet and NodePools, as users last wrote them."""
+    objects_stored: bool
+    """True if that copy is up to date."""
+    notes: list[str]
+    """See `Pass.notes`."""
+
+    def update_record(self) -> RecordChange | None:
+        """Save the record if machines were added or removed. Return what the workflow does not know yet."""
+        record, observation, known = self.record, self.observed.observation, self.task.cluster
+        oldest_first = sorted(
+            observation.machines, key=lambda machine: (machine.created, machine.instance_id)
+        )
+        machines = [machine.record for machine in oldest_first if machine.private_ip]
+        # No machine at all most likely means that the list from ECS lags.
+        if not machines or machines == record.machines:
+            if known.as_of is None or record.updated <= known.as_of:
+                return None
+            # An earlier try of this pass wrote it, and its reply was lost.
+            masters = tuple(record.without_workers.machines)
+            return RecordChange(updated=record.updated, added=masters, complete=True)
+        new = record.model_copy(update={"machines": machines, "updated": max(observation.at, record.updated)})
+        try:
+            self.access.save_record(new, record)
+        except WdripError as error:
+            self.notes.append(f"the index could not be updated: {error}")
+            return None
+        before = {master.instance_id: master for master in record.without_workers.machines}
+        after = {master.instance_id: master for master in new.without_workers.machines}
+        return RecordChange(
+            updated=new.updated,
+            added=tuple(master for key, master in after.items() if before.get(key) != master),
+            removed=tuple(key for key in before if key not in after),
+        )
+
+    def save_memory(self, scaling: Mapping[str, ScalingDecision]) -> int | None:
+        """Save the memory if it has changed. Return its version, or None if the bucket does not have it."""
+        memory = record_scaling(self.memory, scaling)
+        stored, at = self.loaded.document, self.observed.observation.at
+        if stored is not None and self.loaded.stored and not stored.is_due(memory, at):
+            return stored.version
+        version = max(stored.version if stored else 0, self.task.memory_version) + 1
+        document = StoredMemory(cluster_uid=self.record.uid, version=version, at=at, memory=memory)
+        try:
+            self.access.save_memory(self.task.cluster, document)
+        except WdripError as error:
+            self.notes.append(f"the cluster's memory could not be written: {error}")
+            return None
+        return version
+
+
+def begin_pass(access: Access, task: Task) -> PassContext:
+    """Load the documents, observe the cluster, and update the bucket's copy of MasterSet and NodePools."""
+    notes: list[str] = []
+    record, loaded = access.record(task.cluster), access.memory(task.cluster)
+    previous = _prepare_memory(loaded, task, notes)
+    observed = access.observe(record, previous)
+    observation = observed.observation
+    if not loaded.fresh:
+        observation = observation.model_copy(update={"bucket_reachable": False})
+        observed = observed.model_copy(update={"observation": observation})
+    memory = refresh_memory(previous, observation, observed.pools)
+    # Failed writes are reported until the next status is written.
+    failed = select_write_obstacles(previous.obstacles) if observation.api is Health.HEALTHY else ()
+    obstacles = (*find_problems(observation, memory), *observed_obstacles(observation), *failed)
+    memory = memory.model_copy(update={"obstacles": (*obstacles, *recovery_obstacles(task.addons))})
+    objects, stored = _store_objects(access, record, observed, task, notes)
+    return PassContext(access, task, record, loaded, previous, observed, memory, objects, stored, notes)
+
+
+def _prepare_memory(loaded: LoadedMemory, task: Task, notes: list[str]) -> Memory:
+    """Return the memory from which the pass starts: the stored one, plus the workflow's recent attempts."""
+    stored = loaded.document
+    memory = stored.memory if stored else task.seed or Memory()
+    if stored is None and task.memory_version:
+        notes.append("the cluster's memory is gone from the bucket; waiting times start again")
+    elif stored is not None and stored.version < task.memory_version:
+        if not loaded.fresh:
+            # Another Temporal worker may have cached the current one; this one would lose attempts.
+            raise TemporaryError(
+                "the cluster's memory cannot be read, and this worker's cached copy is stale"
+            )
+        # Its symptoms may have ended since.
+        memory = memory.model_copy(update={"first_seen": {}})
+        notes.append("a stale copy of the cluster's memory was read; waiting times start again")
+    if task.forget is Forget.ALL:
+        memory = Memory()
+    elif task.forget is Forget.MASTERS:
+        memory = keep_only_workers(memory)
+    known = set(memory.attempts)
+    for attempt in sorted(task.attempts, key=lambda attempt: attempt.finished):
+        if attempt not in known:
+            memory = memory.record(attempt)
+    return memory
+
+
+def _store_objects(
+    access: Access, record: ClusterRecord, observed: Observed, task: Task, notes: list[str]
+) -> tuple[StoredObjects | None, bool]:
+    """Update the bucket's copy of MasterSet and NodePools. Return it, and whether it is up to date."""
+    try:
+        old, in_bucket = access.objects(record)
+    except WdripError as error:
+        notes.append(f"the copy of MasterSet and NodePools could not be read: {error}")
+        return None, False
+    if task.unwritten:
+        return old, in_bucket
+    new = observed.objects or old
+    # A recovery replaces the CRDs too, so objects that are missing after it were not deleted with a CRD.
+    if old and observed.objects and task.forget is Forget.NOTHING:
+        new = old.updated_with(observed.objects, [pool.name for pool in observed.terminating_pools])
+    if new is not None and observed.terminating_pools:
+        new = new.with_terminating(observed.terminating_pools)
+    if new is None or (old is not None and new.digest == old.digest):
+        return old, in_bucket
+    try:
+        access.save_objects(record, new)
+    except WdripError as error:
+        notes.append(f"MasterSet and NodePools could not be copied: {error}")
+        return old, False
+    return new, True

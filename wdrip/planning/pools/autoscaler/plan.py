@@ -1,0 +1,173 @@
+"""From an observation to the autoscaler's decisions, and from these to the memory for the next pass."""
+
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from datetime import datetime
+
+from wdrip import names
+from wdrip.models.api.node_pool import AutoscalingBounds, AutoscalingMemory
+from wdrip.models.config.cluster import ClusterConfig
+from wdrip.models.observation.cluster import ApiRead, MachineState, NodePoolState, Observed
+from wdrip.models.observation.workload import (
+    INSTANCE_TYPE,
+    ZONE,
+    NodeCapacity,
+    PoolObservation,
+    ScalingDecision,
+    Workload,
+)
+from wdrip.models.reconcile.memory import Memory, Outcome, PoolMemory, pool_group
+from wdrip.models.reconcile.step_kind import StepKind
+from wdrip.planning.control_plane import ControlPlane
+from wdrip.planning.pools import backoff
+from wdrip.planning.pools.autoscaler.gpus import AWAITING_FIRST_GPU, with_expected_gpus
+from wdrip.planning.pools.autoscaler.pool import ScaledPool
+from wdrip.planning.pools.autoscaler.simulation import decide_scaling
+from wdrip.planning.pools.autoscaler.startup import find_stuck_node, is_starting
+from wdrip.planning.pools.autoscaler.template import build_template
+from wdrip.planning.pools.machines import classify_machines
+from wdrip.planning.pools.size import effective_bounds, with_effective_size
+from wdrip.planning.pools.spec import zones_for
+
+_NEEDED_FOR_REMOVALS = frozenset((ApiRead.VOLUMES.value, ApiRead.BUDGETS.value))
+"""Without these reads the autoscaler would have to guess whether pods can move."""
+
+
+def plan_autoscaling(observed: Observed, memory: Memory, config: ClusterConfig) -> dict[str, ScalingDecision]:
+    """Decide the size of each autoscaled pool whose Node size is known. memory: from the previous pass."""
+    observation, workload, now = observed.observation, observed.workload, observed.observation.at
+    if workload is None:
+        return {}
+    plane = ControlPlane(observation, memory, config)
+    zone_labels = _find_zone_labels(workload.nodes, observation.machines)
+    scaled, starting = [], set[str]()
+    for pool in observation.node_pools or ():
+        bounds, facts = pool.spec.autoscaling, observed.pools[pool.name]
+        if bounds is None or pool.deleting:
+            continue
+        template = _find_template(pool, facts, workload, observation.machines)
+        if template is None:
+            continue
+        own, taints = [node for node in workload.nodes if node.pool == pool.name], pool.spec.taints
+        starting |= {node.name for node in own if is_starting(node, taints, facts.newest_schedulable, now)}
+        base = _describe_pool(plane, with_effective_size(plane, pool), bounds, facts, template)
+        machines = plane.machines_by_pool.get(pool.name, ())
+        upcoming = (
+            *base.upcoming,
+            *(machine.zone_id for machine in machines if machine.node_name in starting),
+        )
+        stuck = find_stuck_node(own, taints, facts.newest_schedulable, now)
+        scaled.append(replace(base, upcoming=upcoming, stuck=stuck, zone_labels=zone_labels))
+    if not scaled:
+        return {}
+    decisions = decide_scaling(
+        scaled, _adjust_nodes(observed, workload, starting), workload.pods, workload.budgets, now
+    )
+    may_remove = _NEEDED_FOR_REMOVALS.isdisjoint(observation.unreadable)
+    return {name: decision for name, decision in decisions.items() if may_remove or not decision.remove}
+
+
+def record_scaling(memory: Memory, scaling: Mapping[str, ScalingDecision]) -> Memory:
+    """Return the memory with the state from which the autoscaler continues in the next pass."""
+    if not scaling or memory.pools is None:
+        return memory
+    pools = dict(memory.pools)
+    for name, decision in scaling.items():
+        update = {"under_used_since": decision.under_used_since, "in_vain": decision.unhelped_pods}
+        pools[name] = pools[name].model_copy(update=update)
+    return memory.model_copy(update={"pools": pools})
+
+
+def _adjust_nodes(observed: Observed, workload: Workload, starting: set[str]) -> list[NodeCapacity]:
+    """Return the Nodes with the GPUs that they will soon report. Those with a startup taint are not Ready."""
+    gpus = {
+        machine.node_name: facts.gpus or 0
+        for machine in observed.observation.machines
+        if (facts := observed.pools.get(machine.node_pool)) and facts.instance_type == machine.instance_type
+    }
+    nodes = [n.model_copy(update={"ready": False}) if n.name in starting else n for n in workload.nodes]
+    return with_expected_gpus(nodes, gpus, observed.observation.at)
+
+
+def _describe_pool(
+    plane: ControlPlane,
+    pool: NodePoolState,
+    bounds: AutoscalingBounds,
+    facts: PoolObservation,
+    template: NodeCapacity,
+) -> ScaledPool:
+    machines = classify_machines(plane, pool.name)
+    healing = [machine for machine in machines.unhealthy if machine.zone_id not in plane.disrupted_zones]
+    count = Counter(machine.zone_id for machine in machines.active)
+    zones = zones_for(pool.spec, plane.config.iaas.all_zones)
+    return ScaledPool(
+        name=pool.name,
+        bounds=effective_bounds(plane, pool, bounds),
+        desired=pool.desired,
+        machines=len(machines.active),
+        template=template,
+        memory=_load_state(plane.memory, pool),
+        lost=len(machines.unhealthy) - len(healing),
+        upcoming=tuple(machine.zone_id for machine in (*machines.joining, *machines.refused, *healing)),
+        refused=tuple(machine.node_name for machine in machines.refused),
+        zones={zone: count[zone] for zone in zones},
+        unavailable_zones={
+            zone: why for zone in zones if (why := backoff.why_zone_is_unavailable(plane, pool, facts, zone))
+        },
+        zonal_failure=backoff.why_zonal_launch_failed(plane, pool),
+        unavailable=backoff.why_unavailable(plane, pool, facts),
+        limited_to_one=AWAITING_FIRST_GPU if facts.gpus and not facts.allocatable else "",
+        unremovable={
+            machine.node_name: pause[1] or "its drain timed out"
+            for machine in machines.active
+            if (pause := backoff.removal_backoff(plane, machine, facts))
+        },
+    )
+
+
+def _find_template(
+    pool: NodePoolState, facts: PoolObservation, workload: Workload, machines: Sequence[MachineState]
+) -> NodeCapacity | None:
+    """Return the Node of a new machine; None if its size is unknown, e.g. while there is no Node at all.
+
+    The size is measured on a Node of the same type, else estimated, else taken from any Node of the pool.
+    """
+    types = {machine.node_name: machine.instance_type for machine in machines}
+    own = [node for node in workload.nodes if node.pool == pool.name and node.ready]
+    allocatable = facts.allocatable or facts.estimated_allocatable
+    if allocatable is None and own:
+        allocatable = own[0].allocatable
+    if allocatable is None or not workload.nodes:
+        return None
+    same_type = [node for node in own if types.get(node.name) == facts.instance_type]
+    sample = (same_type or own or workload.nodes)[0]
+    daemons = [pod for pod in workload.pods if pod.node == sample.name and pod.owner == "DaemonSet"]
+    labels = {**workload.node_labels, names.TAG_NODE_POOL: pool.name, INSTANCE_TYPE: facts.instance_type}
+    return build_template(pool.spec, labels, allocatable, daemons)
+
+
+def _find_zone_labels(nodes: Sequence[NodeCapacity], machines: Sequence[MachineState]) -> tuple[str, ...]:
+    """Return the standard zone label and others that end in `/zone`, such as those of CSI drivers.
+
+    A user's own label may also have the zone as its value, but new Nodes do not get it.
+    """
+    zones = {machine.node_name: machine.zone_id for machine in machines}
+    keys = {key for node in nodes for key, value in node.labels.items() if value == zones.get(node.name)}
+    return tuple(sorted({ZONE, *(key for key in keys if key.endswith("/zone"))}))
+
+
+def _load_state(memory: Memory, pool: NodePoolState) -> AutoscalingMemory:
+    previous, group = (memory.pools or {}).get(pool.name, PoolMemory()), pool_group(pool.name)
+    done = [item for item in memory.attempts if item.group == group and item.outcome is Outcome.DONE]
+
+    def last_finished(step: StepKind) -> datetime | None:
+        return max((attempt.finished for attempt in done if attempt.step is step), default=None)
+
+    return AutoscalingMemory(
+        under_used_since=previous.under_used_since,
+        # A machine with another spec may help these pods.
+        in_vain=previous.in_vain if previous.shape == pool.spec_digest else (),
+        grew=last_finished(StepKind.GROW_POOLS),
+        shrank=last_finished(StepKind.SHRINK_POOL),
+    )

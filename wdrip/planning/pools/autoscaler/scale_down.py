@@ -1,0 +1,155 @@
+"""Removing machines that have been under-used for a while: empty ones together, others one at a time.
+
+Each pod on the machine must have a controller and no local data, be evictable, and fit elsewhere.
+"""
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+
+from wdrip.models.observation.workload import BudgetState, NodeCapacity, PodState, ScalingDecision
+from wdrip.planning.pools.autoscaler.layout import Layout, SimulatedNode
+from wdrip.planning.pools.autoscaler.pool import (
+    MAX_MACHINES_PER_DECISION,
+    ScaledPool,
+    describe_pods,
+    is_expendable,
+    placement_order,
+)
+from wdrip.planning.pools.drain import needs_eviction, order_evictions
+from wdrip.planning.pools.scheduling import CPU, MEMORY
+
+UNDER_USED_BELOW = 0.5
+"""A machine is under-used while its pods request less than this share of both its CPU and its memory."""
+
+UNDER_USED_FOR = timedelta(minutes=10)
+_DURATION = f"{UNDER_USED_FOR.total_seconds() / 60:g} minutes"
+
+DELAY_AFTER_SCALE_UP = timedelta(minutes=10)
+DELAY_AFTER_SCALE_DOWN = timedelta(minutes=1)
+"""Lets evicted pods be scheduled before the next machine is removed."""
+
+MAX_CANDIDATES = 20
+"""How many removals one decision simulates, starting with the least used machine."""
+
+
+@dataclass(frozen=True)
+class ScaleDown:
+    """Chooses the machines to remove from one pool. Nodes, pods and budgets are the whole cluster's."""
+
+    pool: ScaledPool
+    nodes: Sequence[NodeCapacity]
+    on_node: Mapping[str, Sequence[PodState]]
+    budgets: Sequence[BudgetState]
+    now: datetime
+
+    def remove_refused(self) -> ScalingDecision | None:
+        """Remove the machines whose join is refused. Call this only if no pod waits for them."""
+        pool = self.pool
+        names = pool.refused[: max(pool.desired - pool.bounds.min, 0)][:MAX_MACHINES_PER_DECISION]
+        if not names or pool.machines != pool.desired or self._delayed_until():
+            return None
+        return ScalingDecision(
+            desired=pool.desired - len(names),
+            remove=names,
+            reason=f"no pod waits for {', '.join(names)}, whose join is refused",
+            under_used_since=dict(pool.memory.under_used_since),
+        )
+
+    def decide(self, pods_expected: bool) -> ScalingDecision:
+        """pods_expected: pending pods are about to be scheduled onto existing machines."""
+        pool = self.pool
+        own = [
+            node for node in self.nodes if node.pool == pool.name and node.ready and not node.unschedulable
+        ]
+        # A Node stays under-used until it is cordoned, so a refused removal is retried without a new wait.
+        since = {
+            node.name: min(pool.memory.under_used_since.get(node.name, self.now), self.now)
+            for node in own
+            if not node.scale_down_disabled and self._utilization(node) < UNDER_USED_BELOW
+        }
+        if pool.desired > pool.bounds.max:
+            reason = f"max is {pool.bounds.max}"
+            return ScalingDecision(desired=pool.bounds.max, reason=reason, under_used_since=since)
+        due = [node for node in own if node.name in since and since[node.name] + UNDER_USED_FOR <= self.now]
+        removable = [node for node in due if node.name not in pool.unremovable]
+        blocker = self._why_blocked(pods_expected)
+        if removable and not blocker:
+            names, reason = self._choose(removable)
+        else:
+            names, reason = [], blocker or self._why_none_is_due(due, since)
+        desired = pool.desired - len(names)
+        return ScalingDecision(desired=desired, remove=tuple(names), reason=reason, under_used_since=since)
+
+    def _why_blocked(self, pods_expected: bool) -> str:
+        """Return why no machine may be removed now, however little it is used; empty if one may."""
+        if self.pool.machines != self.pool.desired:
+            return "the pool has not reached its desired size yet"
+        if pods_expected:
+            return "pending pods are about to be scheduled onto existing machines"
+        if self.pool.desired <= self.pool.bounds.min:
+            return f"the pool is at its min of {self.pool.bounds.min}"
+        until = self._delayed_until()
+        return f"scale-down is paused until {until:%H:%M:%S} UTC after the last change" if until else ""
+
+    def _why_none_is_due(self, unremovable: Sequence[NodeCapacity], since: Mapping[str, datetime]) -> str:
+        if unremovable:
+            return f"{unremovable[0].name} is under-used, but {self.pool.unremovable[unremovable[0].name]}"
+        if not since:
+            return "every machine is in use"
+        subject = f"{len(since)} machines are" if len(since) > 1 else f"{min(since)} is"
+        return f"{subject} under-used, but not for long enough"
+
+    def _delayed_until(self) -> datetime | None:
+        memory = self.pool.memory
+        delays = ((memory.grew, DELAY_AFTER_SCALE_UP), (memory.shrank, DELAY_AFTER_SCALE_DOWN))
+        return max((at + delay for at, delay in delays if at and self.now < at + delay), default=None)
+
+    def _choose(self, due: Sequence[NodeCapacity]) -> tuple[list[str], str]:
+        """Return the empty Nodes, else the least used one that can be drained, else none; and the reason."""
+        candidates = sorted(due, key=lambda node: (self._utilization(node), node.name))
+        if empty := [node.name for node in candidates if not self._pods_to_evict(node)]:
+            names = empty[: min(self.pool.desired - self.pool.bounds.min, MAX_MACHINES_PER_DECISION)]
+            return names, f"{', '.join(names)} {'were' if len(names) > 1 else 'was'} empty for {_DURATION}"
+        reasons = []
+        for node in candidates[:MAX_CANDIDATES]:
+            if not (obstacle := self._why_not_drainable(node)):
+                usage = f"{node.name} was under-used for {_DURATION} ({self._utilization(node):.0%})"
+                return [node.name], f"{usage} and its pods fit elsewhere"
+            reasons.append(f"{node.name} is under-used, but {obstacle}")
+        return [], reasons[0]
+
+    def _why_not_drainable(self, node: NodeCapacity) -> str:
+        pods = self._pods_to_evict(node)
+        if unsafe := why_unsafe_to_evict(pods):
+            return unsafe
+        if blocked := order_evictions(pods, self.budgets)[1]:
+            return f"PodDisruptionBudget {blocked[0].budget} blocks {blocked[0].pod}"
+        others = [other for other in self.nodes if other.ready and other.name != node.name]
+        layout = Layout(SimulatedNode.of(other, self.on_node.get(other.name, ())) for other in others)
+        pods.sort(key=placement_order)
+        unplaced = [pod for pod in pods if not is_expendable(pod) and layout.place(pod) is None]
+        return f"{describe_pods(unplaced)} would find no room elsewhere" if unplaced else ""
+
+    def _pods_to_evict(self, node: NodeCapacity) -> list[PodState]:
+        return [pod for pod in self.on_node.get(node.name, ()) if needs_eviction(pod)]
+
+    def _utilization(self, node: NodeCapacity) -> float:
+        """Return the larger of the CPU and memory shares requested by pods that would need another Node."""
+        pods = [pod for pod in self._pods_to_evict(node) if not is_expendable(pod)]
+        return max(
+            sum(pod.requests.get(resource, 0) for pod in pods) / max(1, node.allocatable.get(resource, 0))
+            for resource in (CPU, MEMORY)
+        )
+
+
+def why_unsafe_to_evict(pods: Iterable[PodState]) -> str:
+    """Return why the autoscaler must not evict one of the pods, even if it fits elsewhere; else empty."""
+    for pod in filter(needs_eviction, pods):
+        if pod.safe_to_evict is False:
+            return f"{pod.full_name} is marked as not safe to evict"
+        if not pod.owner and not pod.safe_to_evict:
+            return f"{pod.full_name} has no controller"
+        if pod.local_data and not pod.safe_to_evict:
+            return f"{pod.full_name} has data on it ({pod.local_data})"
+    return ""

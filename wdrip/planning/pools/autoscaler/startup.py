@@ -1,0 +1,88 @@
+"""Startup taints: taints of new Nodes that are not in the pool's spec.
+
+A cloud controller manager or a network plugin taints new Nodes until it has set them up. A young Node with
+such a taint counts as starting. If the taint is still there after `STARTUP_DEADLINE`, it would most likely
+stay on further Nodes too, so the pool adds none for pods that do not tolerate it. The same applies to a Node
+that a controller cordons from the start.
+
+A taint that a user puts on a working Node is no such sign. `PoolObservation.newest_schedulable` tells the two
+cases apart.
+"""
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+
+from wdrip.models.api.node_pool import Taint
+from wdrip.models.observation.workload import NodeCapacity, NodeTaint, PodState
+from wdrip.planning.pools.scheduling import BLOCKING_EFFECTS, CORDON, tolerates
+
+STARTUP_DEADLINE = timedelta(minutes=10)
+"""The time from the creation of a Node until its startup taints must be gone."""
+
+
+@dataclass(frozen=True)
+class StuckNode:
+    """A Node that has never been schedulable."""
+
+    name: str
+    taints: tuple[NodeTaint, ...]
+
+    def why_not(self, pod: PodState) -> str:
+        """Return why another such Node would not help the pod; empty if the pod tolerates the taints."""
+        for taint in self.taints:
+            if not any(tolerates(toleration, taint) for toleration in pod.tolerations):
+                return (
+                    f"new Node {self.name} still has the taint {taint.key}; repair the controller that "
+                    "should remove it, or add it to spec.taints"
+                )
+        return ""
+
+
+def find_newest_schedulable(
+    nodes: Iterable[NodeCapacity], declared: Sequence[Taint], previous: datetime | None, now: datetime
+) -> datetime:
+    """Return the new `PoolObservation.newest_schedulable` of the pool with these Nodes and declared taints.
+
+    Without a previous value, only young Nodes are suspected.
+    """
+    created = [n.created for n in nodes if n.created and n.ready and not _extra_taints(n, declared)]
+    return max([min(previous, now) if previous else now - STARTUP_DEADLINE, *created])
+
+
+def is_starting(
+    node: NodeCapacity, declared: Sequence[Taint], newest_schedulable: datetime | None, now: datetime
+) -> bool:
+    """True if the Node is young and waits for a taint to be removed."""
+    if not node.ready or node.created is None or now >= node.created + STARTUP_DEADLINE:
+        return False
+    if newest_schedulable is not None and node.created <= newest_schedulable and node.unschedulable:
+        # It may be slower than a newer Node, but a cordon is more likely a user's.
+        return False
+    return bool(_extra_taints(node, declared))
+
+
+def find_stuck_node(
+    nodes: Iterable[NodeCapacity],
+    declared: Sequence[Taint],
+    newest_schedulable: datetime | None,
+    now: datetime,
+) -> StuckNode | None:
+    """Return the newest Node whose startup taint is overdue, unless a newer Node has been schedulable."""
+    overdue = [
+        (node.created, node.name, taints)
+        for node in nodes
+        if node.ready
+        and node.created is not None
+        and newest_schedulable is not None
+        and newest_schedulable < node.created <= now - STARTUP_DEADLINE
+        and (taints := _extra_taints(node, declared))
+    ]
+    newest = max(overdue, key=lambda entry: entry[:2], default=None)
+    return None if newest is None else StuckNode(newest[1], newest[2])
+
+
+def _extra_taints(node: NodeCapacity, declared: Sequence[Taint]) -> tuple[NodeTaint, ...]:
+    known = {(taint.key, taint.effect) for taint in declared}
+    taints = dict.fromkeys((*node.taints, *([CORDON] if node.unschedulable else [])))
+    return tuple(t for t in taints if t.effect in BLOCKING_EFFECTS and (t.key, t.effect) not in known)

@@ -1,0 +1,228 @@
+"""How long a pool waits after a failed launch, join, removal or write, and why."""
+
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+from itertools import takewhile
+
+from wdrip.models.api.conditions import Reason
+from wdrip.models.observation.cluster import MachineState, NodePoolState
+from wdrip.models.observation.refusal import describe_failure, find_refusal
+from wdrip.models.observation.workload import PoolObservation
+from wdrip.models.reconcile.decision import Wait
+from wdrip.models.reconcile.memory import Attempt, Memory, Outcome, pool_group
+from wdrip.models.reconcile.step_kind import StepKind
+from wdrip.planning.control_plane import ControlPlane
+from wdrip.planning.pools.machines import classify_machines, find_refused_join
+
+MAX_WRITE_BACKOFF = timedelta(minutes=10)
+"""A refused write costs nothing, so it is retried often enough to recover soon."""
+
+INITIAL_JOIN_BACKOFF = timedelta(minutes=2)
+MAX_JOIN_BACKOFF = timedelta(minutes=15)
+"""A refused join takes minutes, during which no other step runs."""
+
+INITIAL_BACKOFF = timedelta(minutes=1)
+MAX_LAUNCH_BACKOFF = timedelta(minutes=30)
+"""A failed launch is retried at once, then after 1, 2, 4, … minutes."""
+
+REMOVAL_BACKOFF = timedelta(minutes=30)
+MAX_REMOVAL_BACKOFF = timedelta(hours=8)
+"""After a drain that timed out or a rejected deletion. It doubles only while the deletion is rejected."""
+
+INITIAL_AUTOSCALER_BACKOFF = timedelta(minutes=5)
+"""How long the autoscaler skips a pool whose launches failed twice in a row; it doubles up to
+MAX_LAUNCH_BACKOFF. Like `--initial-node-group-backoff-duration` of Kubernetes' Cluster Autoscaler."""
+
+MAX_IDENTICAL_FAILURES = 6
+IDENTICAL_FAILURES_BACKOFF = timedelta(hours=6)
+"""After so many batches in a row have failed for the same reason, only one machine is tried at this interval
+until the spec changes: each costs money, and the next would most likely fail too."""
+
+
+@dataclass(frozen=True)
+class LaunchFailures:
+    """The launch batches that failed since the last success.
+
+    A batch counts once, however many of its machines failed: they mostly fail for the same reason.
+    """
+
+    batches: int = 0
+    last: datetime | None = None
+    message: str = ""
+    """The error of the last batch."""
+    identical: int = 0
+    """How many of the latest batches created machines that failed for the same reason. Launches that create
+    no machine, e.g. when out of stock, cost nothing and do not count."""
+    over_quota: bool = False
+    """True if the last batch failed because the account's quota is used up."""
+
+    @property
+    def retry_at(self) -> datetime | None:
+        """When the next launch may be tried; None means now."""
+        if self.last is None or self.batches <= 1:
+            return None
+        if self.identical >= MAX_IDENTICAL_FAILURES:
+            return self.last + IDENTICAL_FAILURES_BACKOFF
+        return self.last + _exponential(INITIAL_BACKOFF, self.batches - 1, MAX_LAUNCH_BACKOFF)
+
+
+def why_unavailable(plane: ControlPlane, pool: NodePoolState, facts: PoolObservation) -> str:
+    """Return why the pool cannot add machines now, so that other pools must; empty if it can."""
+    if facts.refusal:
+        return facts.refusal
+    if refused := classify_machines(plane, pool.name).refused:
+        return _describe_refused_join("a join failed: ", plane, refused[0])
+    if (wait := write_backoff(plane, pool.name, StepKind.SET_DESIRED)) is not None:
+        return wait.message
+    return why_zone_is_unavailable(plane, pool, facts, "")
+
+
+def why_zone_is_unavailable(
+    plane: ControlPlane, pool: NodePoolState, facts: PoolObservation, zone: str
+) -> str:
+    """Return why the autoscaler skips the pool for pods that need this zone (empty zone: for all pods)."""
+    failures = find_launch_failures(pool.name, plane.memory, facts.spec_changed, zone)
+    if failures.last is None or failures.retry_at is None:
+        return ""
+    pause = _exponential(INITIAL_AUTOSCALER_BACKOFF, failures.batches - 1, MAX_LAUNCH_BACKOFF)
+    until = max(failures.retry_at, failures.last + pause)
+    if plane.at >= until:
+        return ""
+    error = failures.message or "no reason was given"
+    return f"its launches failed; backing off until {until:%H:%M:%S} UTC: {error}"
+
+
+def why_zonal_launch_failed(plane: ControlPlane, pool: NodePoolState) -> str:
+    """Return the last launch's error if it was restricted to one zone, until the size is written again."""
+    steps, group = (StepKind.GROW_POOLS, StepKind.SET_DESIRED), pool_group(pool.name)
+    own = [attempt for attempt in plane.memory.attempts if attempt.group == group and attempt.step in steps]
+    last = max((attempt.started for attempt in own), default=None)
+    return next((attempt.detail for attempt in own if attempt.only_in and attempt.started == last), "")
+
+
+def find_launch_failures(pool: str, memory: Memory, since: datetime | None, zone: str = "") -> LaunchFailures:
+    """Return the pool's failures after `since`; with a zone, those of launches restricted to that zone."""
+    attempts = [
+        attempt
+        for attempt in memory.attempts
+        if attempt.group == pool_group(pool)
+        and attempt.step is StepKind.GROW_POOLS
+        and (since is None or attempt.finished > since)
+    ]
+    # A refused join is retried after `join_backoff`, and delays no launch once it has succeeded.
+    refused = {
+        join.subject for join in attempts if join.subject.startswith("i-") and find_refusal(join.detail)
+    }
+    successes = [
+        attempt.started
+        for attempt in attempts
+        if attempt.outcome is Outcome.DONE and (not zone or _zone_of(memory, attempt.subject) == zone)
+    ]
+    last_success = max(successes, default=None)
+    failures = [
+        attempt
+        for attempt in attempts
+        if attempt.outcome is Outcome.FAILED
+        and attempt.only_in == zone
+        and attempt.subject not in refused
+        and (last_success is None or attempt.started > last_success)
+    ]
+    if not failures:
+        return LaunchFailures()
+    last = max(failures, key=lambda attempt: attempt.finished)
+    batches = {attempt.started: attempt for attempt in sorted(failures, key=lambda attempt: attempt.finished)}
+    errors = [_normalize_error(attempt) for _, attempt in sorted(batches.items(), reverse=True)]
+    identical = len(list(takewhile(lambda error: error and error == errors[0], errors)))
+    return LaunchFailures(len(batches), last.finished, last.detail, identical, last.over_quota)
+
+
+def _zone_of(memory: Memory, instance_id: str) -> str:
+    known = memory.machines.get(instance_id)
+    return known.zone_id if known is not None else ""
+
+
+def _normalize_error(attempt: Attempt) -> str:
+    """Return the error without ids, addresses and times; empty if the attempt created no machine."""
+    if not attempt.subject.startswith("i-"):
+        return ""
+    return re.sub(r"\S*\d\S*", "#", attempt.detail) or "#"
+
+
+def removal_backoff(
+    plane: ControlPlane, machine: MachineState, facts: PoolObservation
+) -> tuple[datetime, str] | None:
+    """Return until when a failed removal is not retried, and its error. A new spec ends the wait."""
+    last = plane.memory.last(machine.instance_id, StepKind.SHRINK_POOL)
+    if last is None or last.outcome is Outcome.DONE:
+        return None
+    if facts.spec_changed is not None and last.finished <= facts.spec_changed:
+        return None
+    # Each retry drains the machine again, so retries that cannot succeed must become rare.
+    rejections = sum(item.not_deletable and item.subject == last.subject for item in plane.memory.attempts)
+    until = last.finished + _exponential(REMOVAL_BACKOFF, max(1, rejections), MAX_REMOVAL_BACKOFF)
+    if last.not_deletable and find_refusal(last.detail) is not None:
+        # The cordon was refused, so nothing was drained.
+        until = last.finished + _exponential(INITIAL_BACKOFF, rejections, MAX_WRITE_BACKOFF)
+    return (until, last.detail) if plane.at < until else None
+
+
+def find_failed_removals(memory: Memory) -> frozenset[str]:
+    """Return the instance ids of all machines for which `removal_backoff` may apply."""
+    removals = (attempt for attempt in memory.attempts if attempt.step is StepKind.SHRINK_POOL)
+    return frozenset(attempt.subject for attempt in removals if attempt.outcome is not Outcome.DONE)
+
+
+def is_undeletable(plane: ControlPlane, machine: MachineState, facts: PoolObservation) -> bool:
+    """True if deleting the machine was rejected recently."""
+    last = plane.memory.last(machine.instance_id, StepKind.SHRINK_POOL)
+    return last is not None and last.not_deletable and removal_backoff(plane, machine, facts) is not None
+
+
+def write_backoff(plane: ControlPlane, pool: str, step: StepKind) -> Wait | None:
+    """Return the wait after a failed write to the NodePool. A first failure waits only if it is a refusal."""
+    attempts = [attempt for attempt in plane.memory.tried("", (step,)) if attempt.group == pool_group(pool)]
+    failures = _count_consecutive_failures(attempts)
+    if not failures:
+        return None
+    last = attempts[-1]
+    refused = find_refusal(last.detail) is not None
+    until = last.finished + _exponential(INITIAL_BACKOFF, failures, MAX_WRITE_BACKOFF)
+    if plane.at >= until or (failures == 1 and not refused):
+        return None
+    prefix = f"pool {pool}: {step.value} is retried at {until:%H:%M:%S} UTC: "
+    reason = Reason.REQUEST_REFUSED if refused else Reason.STEP_FAILED
+    return Wait(message=describe_failure(prefix, last.detail), until=until, reason_code=reason)
+
+
+def join_backoff(plane: ControlPlane, refused: Sequence[MachineState], facts: PoolObservation) -> Wait | None:
+    """Return the wait before refused joins are retried; None if they are due.
+
+    A change of the spec ends the wait, because its labels or taints may be what was refused.
+    """
+    joins = [plane.memory.tried(machine.instance_id, (StepKind.GROW_POOLS,)) for machine in refused]
+    latest = max(joins, key=lambda attempts: attempts[-1].finished, default=None)
+    if latest is None or (facts.spec_changed is not None and latest[-1].finished <= facts.spec_changed):
+        return None
+    failures = _count_consecutive_failures(latest)
+    until = latest[-1].finished + _exponential(INITIAL_JOIN_BACKOFF, failures, MAX_JOIN_BACKOFF)
+    if plane.at >= until:
+        return None
+    prefix = f"pool {refused[0].node_pool} adds no machine; next join at {until:%H:%M:%S} UTC: "
+    message = _describe_refused_join(prefix, plane, refused[0])
+    return Wait(message=message, until=until, reason_code=Reason.REQUEST_REFUSED)
+
+
+def _describe_refused_join(prefix: str, plane: ControlPlane, machine: MachineState) -> str:
+    join = find_refused_join(plane, machine)
+    return describe_failure(prefix, join.detail if join else "")
+
+
+def _count_consecutive_failures(attempts: Sequence[Attempt]) -> int:
+    return len(list(takewhile(lambda attempt: attempt.outcome is Outcome.FAILED, reversed(attempts))))
+
+
+def _exponential(initial: timedelta, failures: int, maximum: timedelta) -> timedelta:
+    pause: timedelta = initial * 2 ** min(failures - 1, 10)
+    return min(pause, maximum)

@@ -1,0 +1,91 @@
+"""Growing a pool: in parallel batches, spread evenly over the zones, with a backoff after failed launches."""
+
+from collections import Counter
+from collections.abc import Mapping, Sequence
+
+from wdrip.models.api.conditions import Reason
+from wdrip.models.observation.cluster import MachineState
+from wdrip.models.reconcile.decision import Act, Decision, Launch, StepKind, Target, Wait
+from wdrip.planning.healing.symptoms import JOIN_DEADLINE
+from wdrip.planning.pools.backoff import MAX_IDENTICAL_FAILURES, find_launch_failures
+from wdrip.planning.pools.context import PoolContext
+from wdrip.planning.pools.spec import zones_for
+from wdrip.planning.topology import describe_machines
+
+MAX_LAUNCHES = 10
+"""How many machines start in parallel, across all pools: ECS throttles RunInstances, and each machine puts
+load on the package download and the API server."""
+
+
+def plan_growth(context: PoolContext) -> Decision:
+    """Launch the missing machines, and continue the joins that were interrupted."""
+    plane, pool, machines = context.plane, context.pool, context.machines
+    if context.facts.refusal:
+        return Wait(message=context.facts.refusal, reason_code=Reason.REFUSED)
+    failures = find_launch_failures(pool.name, plane.memory, context.facts.spec_changed)
+    one_at_a_time = failures.identical >= MAX_IDENTICAL_FAILURES
+    if (until := failures.retry_at) is not None and plane.at < until:
+        message = (
+            f"{failures.batches} launches failed in a row, the last one because: "
+            f"{failures.message or 'no reason was given'}; next try at {until:%H:%M:%S} UTC"
+            f"{', or when the spec changes' if one_at_a_time else ''}"
+        )
+        reason_code = Reason.QUOTA_EXCEEDED if failures.over_quota else Reason.LAUNCH_FAILED
+        return Wait(message=message, until=until, reason_code=reason_code)
+    interrupted = find_interrupted(context)
+    slots = (1 if one_at_a_time else MAX_LAUNCHES) - len(machines.joining)
+    if slots <= 0 and not interrupted:
+        return wait_for_joins(machines.joining)
+    missing = min(pool.desired - len(machines.active), max(slots, 0))
+    zones = zones_for(pool.spec, context.cluster_zones)
+    required = [z for z in (context.scaling.required_zones if context.scaling else ()) if z in zones][
+        :missing
+    ]
+    count = Counter([*(machine.zone_id for machine in machines.active), *required])
+    healthy_zones = [zone for zone in zones if zone not in plane.disrupted_zones] or zones
+    spread = _spread(healthy_zones, count, missing - len(required))
+    launches = [
+        *_resume_launches(pool.name, interrupted),
+        *(Launch(node_pool=pool.name, zone_id=zone, only_here=True) for zone in required),
+        *(Launch(node_pool=pool.name, zone_id=zone) for zone in spread),
+    ]
+    reason = f"pool {pool.name} has {len(machines.active)} of {pool.desired} machines"
+    if interrupted:
+        reason += f"; the launch of {describe_machines(interrupted)} was interrupted"
+    return context.act(StepKind.GROW_POOLS, Target(launches=tuple(launches[:MAX_LAUNCHES])), reason)
+
+
+def retry_joins(context: PoolContext, machines: Sequence[MachineState]) -> Act:
+    target = Target(launches=_resume_launches(context.pool.name, machines[:MAX_LAUNCHES]))
+    reason = f"the join of {describe_machines(machines)} was refused, and is tried again"
+    return context.act(StepKind.GROW_POOLS, target, reason)
+
+
+def find_interrupted(context: PoolContext) -> list[MachineState]:
+    """Return the joining machines whose step was interrupted.
+
+    No step runs during planning, and a step that ended has recorded an attempt for each of its machines.
+    """
+    memory, joining = context.plane.memory, context.machines.joining
+    return [machine for machine in joining if memory.last(machine.instance_id, StepKind.GROW_POOLS) is None]
+
+
+def wait_for_joins(joining: Sequence[MachineState]) -> Wait:
+    until = min(machine.created for machine in joining) + JOIN_DEADLINE
+    message = f"{describe_machines(joining)} must be Ready by {until:%H:%M:%S} UTC, or will be replaced"
+    return Wait(message=message, until=until, reason_code=Reason.JOINING)
+
+
+def _resume_launches(pool: str, machines: Sequence[MachineState]) -> tuple[Launch, ...]:
+    return tuple(Launch(node_pool=pool, zone_id=m.zone_id, instance_id=m.instance_id) for m in machines)
+
+
+def _spread(zones: Sequence[str], existing: Mapping[str, int], number: int) -> list[str]:
+    """Choose a zone for each new machine: the one with the fewest machines, or the first of several."""
+    count = Counter(existing)
+    chosen = []
+    for _ in range(number):
+        zone = min(zones, key=count.__getitem__)
+        count[zone] += 1
+        chosen.append(zone)
+    return chosen

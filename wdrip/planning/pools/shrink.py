@@ -1,0 +1,170 @@
+"""Choosing the machines to remove from a pool.
+
+If a drain times out, that machine is skipped for a while and another is removed instead. This is not done for
+a machine that could not be deleted: the cause, e.g. a missing permission, mostly affects the next machine
+too, and each would be drained for nothing.
+"""
+
+from collections.abc import Sequence
+from datetime import timedelta
+
+from wdrip.models.api.conditions import Reason
+from wdrip.models.observation.cluster import ApiRead, MachineState
+from wdrip.models.observation.refusal import describe_failure, find_refusal
+from wdrip.models.observation.workload import NodeLoad
+from wdrip.models.reconcile.decision import Act, Decision, StepKind, Target, Wait
+from wdrip.planning.control_plane import ControlPlane
+from wdrip.planning.crds import describe_crd_problem
+from wdrip.planning.healing.circuit_breakers import TRIP_THRESHOLD, is_tripped
+from wdrip.planning.healing.symptoms import JOIN_DEADLINE
+from wdrip.planning.machine_guards import wait_for_uncertain
+from wdrip.planning.pools.backoff import is_undeletable, removal_backoff, write_backoff
+from wdrip.planning.pools.context import PoolContext
+from wdrip.planning.pools.grow import MAX_LAUNCHES
+from wdrip.planning.pools.machines import classify_machines
+from wdrip.planning.pools.size import effective_size, is_being_removed
+from wdrip.planning.topology import describe_machines
+
+MAX_REMOVALS = 5
+"""How many machines are drained in parallel: their pods all need new Nodes at once."""
+
+
+def plan_shrinking(context: PoolContext) -> Decision:
+    """Remove the machines above the desired size."""
+    plane, pool, machines = context.plane, context.pool, context.machines
+    excess, bounds = len(machines.confirmed) - pool.desired, pool.spec.autoscaling
+    reason = f"pool {pool.name} scales down from {len(machines.active)} to {pool.desired}"
+    begun = [m for m in machines.confirmed if is_being_removed(plane, m)][: min(excess, MAX_REMOVALS)]
+    if bounds is not None and begun and len(machines.confirmed) <= bounds.max:
+        # The autoscaler chose these. Passing the size makes the step check their pods by its rules again.
+        return _wait_for_workload(context, begun) or _remove(context, begun, reason, pool.desired)
+    candidates = _sort_for_removal(context)
+    undeletable = sum(is_undeletable(plane, machine, context.facts) for machine in candidates)
+    return _remove_first(context, candidates, min(max(0, excess - undeletable), MAX_REMOVALS), reason)
+
+
+def plan_deletion(context: PoolContext) -> Decision:
+    """Remove the machines of a deleted pool, then its finalizer."""
+    name, machines = context.pool.name, context.machines
+    if not machines.all:
+        reason = f"pool {name} is deleted and has no machines left"
+        release = context.act(StepKind.RELEASE_POOL, Target(node_pool=name), reason)
+        return write_backoff(context.plane, name, StepKind.RELEASE_POOL) or release
+    candidates = [*machines.failed, *_sort_for_removal(context)]
+    return _remove_first(context, candidates, MAX_REMOVALS, f"pool {name} is deleted")
+
+
+def remove_failed(context: PoolContext) -> Act | Wait | None:
+    """Remove failed machines before others are launched, so that a pool never costs more than it should."""
+    plane, machines = context.plane, context.machines
+    failed = [
+        machine for machine in machines.failed if removal_backoff(plane, machine, context.facts) is None
+    ]
+    had_node = [machine for machine in failed if machine.instance_id in plane.memory.joined]
+    tripped = is_tripped(len(had_node), len(machines.all))
+    if removable := [machine for machine in failed if not tripped or machine not in had_node][:MAX_LAUNCHES]:
+        minutes = JOIN_DEADLINE.total_seconds() / 60
+        problem = f"failed, or had no Node {minutes:g} minutes after the start"
+        return _remove(context, removable, f"{describe_machines(removable)} {problem}; being replaced")
+    if not tripped:
+        return None
+    return Wait(
+        message=f"{len(had_node)} of {len(machines.all)} machines failed at once, more than "
+        f"{TRIP_THRESHOLD:.0%}: {describe_machines(had_node)} had Nodes and are not replaced; "
+        "`kubectl delete node` replaces a single one",
+        until=plane.at + timedelta(minutes=1),
+        reason_code=Reason.CIRCUIT_BREAKER,
+    )
+
+
+def remove_unneeded(context: PoolContext) -> Act | None:
+    """Remove the machines that the autoscaler chose from a pool that has its desired size."""
+    scaling, active = context.scaling, context.machines.active
+    if scaling is None or context.pool.spec.autoscaling is None:
+        return None
+    if write_backoff(context.plane, context.pool.name, StepKind.SET_DESIRED) is not None:
+        return None
+    chosen = [machine for machine in active if machine.node_name in scaling.remove]
+    if not chosen or len(chosen) != len(active) - scaling.desired:
+        return None
+    return _remove(context, chosen[:MAX_LAUNCHES], scaling.reason, scaling.desired)
+
+
+def confirm_removals(plane: ControlPlane, pool: str, planned: Sequence[str]) -> tuple[str, ...]:
+    """Return the instance ids of a running SHRINK_POOL step that must still be removed, or none if unknown.
+
+    Called with a fresh observation before each deletion: a user may have raised the size during a long drain.
+    """
+    state = next((state for state in plane.observation.node_pools or () if state.name == pool), None)
+    if state is None or plane.observation.nodes is None or describe_crd_problem(plane, state):
+        return ()
+    machines = classify_machines(plane, pool)
+    failed = [machine.instance_id for machine in machines.failed]
+    active = {machine.instance_id for machine in machines.active}
+    size = effective_size(plane, state, removing=planned)
+    if state.spec.autoscaling is not None:
+        # A size above max may stay in the spec: another writer resets it, or wdrip's write is refused.
+        size = min(size, state.spec.autoscaling.max)
+    excess = len(active) if state.deleting else max(0, len(machines.confirmed) - size)
+    due = [instance_id for instance_id in planned if instance_id in active][:excess]
+    return tuple(instance_id for instance_id in planned if instance_id in failed or instance_id in due)
+
+
+def _sort_for_removal(context: PoolContext) -> list[MachineState]:
+    """Unhealthy machines come first, then cordoned ones, empty ones, those without bare pods, the newest."""
+    cordoned = {node.name for node in context.plane.observation.nodes or () if node.unschedulable}
+    ready = frozenset(machine.instance_id for machine in context.machines.ready)
+    empty = NodeLoad(pods=0, bare=0)
+
+    def sort_key(machine: MachineState) -> tuple[bool, bool, bool, bool, float, str]:
+        load = context.facts.loads.get(machine.node_name, empty)
+        return (
+            machine.instance_id in ready,
+            machine.node_name not in cordoned,
+            load.pods > 0,
+            load.bare > 0,
+            -machine.created.timestamp(),
+            machine.instance_id,
+        )
+
+    return sorted(context.machines.active, key=sort_key)
+
+
+def _remove_first(
+    context: PoolContext, candidates: Sequence[MachineState], limit: int, reason: str
+) -> Decision:
+    """Remove the first candidates whose removal has not failed recently, or wait for the next retry."""
+    plane, facts = context.plane, context.facts
+    confirmed = [machine for machine in candidates if machine.is_confirmed]
+    if not confirmed and (wait := wait_for_uncertain(plane, candidates)) is not None:
+        return wait
+    backoffs = [(removal_backoff(plane, machine, facts), machine) for machine in confirmed]
+    if chosen := [machine for backoff, machine in backoffs if backoff is None][:limit]:
+        return _wait_for_workload(context, chosen) or _remove(context, chosen, reason)
+    until, error, machine = min(((*b, machine) for b, machine in backoffs if b), key=lambda entry: entry[0])
+    if find_refusal(error) is not None:
+        prefix = f"{machine.instance_id} of pool {context.pool.name} stays until {until:%H:%M:%S} UTC: "
+        message, rejected = describe_failure(prefix, error), Reason.REQUEST_REFUSED
+    else:
+        message = f"{reason}, but {machine.instance_id} stays: {error or 'its drain timed out'}"
+        message, rejected = f"{message}; next try at {until:%H:%M:%S} UTC", Reason.NOT_DELETABLE
+    reason_code = rejected if is_undeletable(plane, machine, facts) else Reason.DRAIN_BLOCKED
+    return Wait(message=message, until=until, reason_code=reason_code)
+
+
+def _wait_for_workload(context: PoolContext, machines: Sequence[MachineState]) -> Wait | None:
+    """Return a wait if the machines have Nodes, and pods or PodDisruptionBudgets cannot be read."""
+    unreadable = context.plane.observation.unreadable
+    read = next((read.value for read in (ApiRead.PODS, ApiRead.BUDGETS) if read.value in unreadable), None)
+    if read is None or not any(machine.node_name in context.plane.nodes for machine in machines):
+        return None
+    prefix = f"pool {context.pool.name} does not shrink while {read} cannot be read: "
+    return Wait(message=describe_failure(prefix, unreadable[read]), reason_code=Reason.WORKLOAD_UNREADABLE)
+
+
+def _remove(
+    context: PoolContext, machines: Sequence[MachineState], reason: str, desired: int | None = None
+) -> Act:
+    ids = tuple(machine.instance_id for machine in machines)
+    target = Target(node_pool=context.pool.name, instance_ids=ids, desired=desired)
+    return context.act(StepKind.SHRINK_POOL, target, reason)

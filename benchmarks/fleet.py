@@ -125,7 +125,7 @@ async def _measure_idle(activities: "_Activities", count: int, seconds: int, met
     memory, threads = _read_process_status("VmRSS") * 1024 / 1e6, _read_process_status("Threads")
     print(f"then idle for {span:.0f} s: {share:.1%} of a core, {memory:.0f} MB, {threads} threads")
     now = datetime.now(UTC)
-    current = [watch for watch in activities.followed if watch.watched.digest(now) and not watch.trouble]
+    current = [watch for watch in activities.followed if watch.fingerprint.digest(now) and not watch.problem]
     print(f"watches: {len(current)} of {count} are current, {begun['await_change']} restarted meanwhile")
     hourly = 3600 / span / count
     print(

@@ -222,7 +222,7 @@ def test_a_pool_grows_for_pods_without_room_up_to_its_bound(kept: Kept) -> None:
         lambda: _status(kept, "elastic").get("readyReplicas") == 1, JOINED_SECONDS, "the pool to grow"
     )
     kept.stack.until(
-        lambda: "would fit, but the pool has its max of 1" in _status(kept, "elastic")["autoscalingReason"],
+        lambda: "would fit, but the pool is at its max of 1" in _status(kept, "elastic")["autoscalingReason"],
         60,
         "the bound to be told",
     )
@@ -235,7 +235,7 @@ def test_a_pool_grows_for_pods_without_room_up_to_its_bound(kept: Kept) -> None:
         for each in kept.operations()
         if each["what"] == "SetDesired" and datetime.fromisoformat(each["started"]) >= since
     ]
-    assert "found no room: 1 more" in grown["why"]
+    assert "scaling up by 1" in grown["why"]
     kept.kubectl("delete", "deployment", "apart")
     kept.kubectl("delete", "nodepool", "elastic")
     assert kept.machines(names.ROLE_WORKER, "elastic") == []

@@ -30,8 +30,6 @@ from wdrip.models.cluster.record import ClusterRecord, MachineRecord, Phase, Ver
 from wdrip.models.reconcile.members import EtcdMember, Health
 from wdrip.models.reconcile.memory import KnownMachine, Memory, Obstacle
 from wdrip.models.reconcile.stored_memory import StoredMemory
-from wdrip.planning.pools.pauses import REQUEST_REFUSED
-from wdrip.planning.pools.scale import DELETION_PROTECTED
 
 Output = pytest.CaptureFixture[str]
 
@@ -225,7 +223,7 @@ def test_what_blocks_wdrip_is_unhealthy_and_what_only_lingers_is_a_warning() -> 
     assert "webhook \\x1b[2Jgate denies it" in shown
 
 
-@pytest.mark.parametrize(("condition", "until"), [(REQUEST_REFUSED, NOW), (DELETION_PROTECTED, None)])
+@pytest.mark.parametrize(("condition", "until"), [("RequestRefused", NOW), ("DeletionProtected", None)])
 def test_a_pool_that_only_a_user_can_free_is_unhealthy(condition: str, until: datetime | None) -> None:
     found = concluded(facts(progress=_running(condition=condition, waiting_for="why", waiting_until=until)))
     assert (found.health, found.reasons) == (ClusterHealth.UNHEALTHY, ["waits: why"])

@@ -59,7 +59,7 @@ async def test_a_long_step_repeats_all_attempts_only_when_the_bucket_lacks_them(
     await stage.until_seen("grown", lambda: len(world.cluster.workers("blue")) == 30)
     world.fail("shrink_pool", Fault.HANGS)
     world.cluster.apply_pool("blue", 29)
-    await stage.until_seen("watched", lambda: any(each.going for each in world.statuses))
+    await stage.until_seen("watched", lambda: any(each.draining for each in world.statuses))
 
     events = (await stage.handle.fetch_history()).events
     scheduled = [each.activity_task_scheduled_event_attributes for each in events]

@@ -497,7 +497,7 @@ async def test_a_drain_of_a_day_adds_only_its_backups_to_the_history(
     added = await longest_drain(stage, pause, BACKUPS_A_DAY)
 
     assert stage.world.looks.count("write_status") >= LONGEST_DRAIN / pause
-    assert stage.world.statuses[-1].going
+    assert stage.world.statuses[-1].draining
     assert stage.world.statuses[-1].observed.observation.at - began >= LONGEST_DRAIN
     history = (await stage.handle.fetch_history()).events
     scheduled = [each.activity_task_scheduled_event_attributes for each in history]

@@ -20,7 +20,8 @@ from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.crds import plan_crds
 from wdrip.planning.healing.symptoms import refresh_memory
-from wdrip.planning.pools.scale import confirm_removals, plan_pool, plan_pools
+from wdrip.planning.pools.scale import plan_pool, plan_pools
+from wdrip.planning.pools.shrink import confirm_removals
 
 MASTERS_CRD, POOLS_CRD = DEFINED
 POOLS_TERMINATING = POOLS_CRD.model_copy(update={"terminating": True})

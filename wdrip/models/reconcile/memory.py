@@ -127,7 +127,7 @@ class PoolMemory(WorkflowState):
     in_vain: tuple[str, ...] = ()
     """UIDs of pending pods that a new machine with this spec did not help."""
     opened: AwareDatetime | None = None
-    """See `PoolObservation.opened`."""
+    """See `PoolObservation.newest_schedulable`."""
 
 
 class Comparison(WorkflowState):

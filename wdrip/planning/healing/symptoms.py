@@ -218,11 +218,10 @@ def _pool_memory(pool: NodePoolState, observed: PoolObservation, before: PoolMem
         instance_type=observed.instance_type,
         gpus=observed.gpus,
         refusal=observed.refusal,
-        measured=observed.measured,
-        changed=observed.changed,
-        opened=observed.opened,
-        under_used_since=observed.scale.under_used_since if observed.scale else {},
-        in_vain=observed.scale.in_vain if observed.scale else in_vain,
+        measured=observed.allocatable,
+        changed=observed.spec_changed,
+        opened=observed.newest_schedulable,
+        in_vain=in_vain,
     )
 
 

@@ -308,7 +308,7 @@ def test_the_judge_demands_healing_beside_a_startup_taint(start, monkeypatch) ->
 
 
 def test_the_judge_counts_machines_that_do_not_help(start, monkeypatch) -> None:
-    monkeypatch.setattr("activities.observation.pools.find_stuck_node", lambda *_: None)
+    monkeypatch.setattr("wdrip.planning.pools.autoscaler.plan.find_stuck_node", lambda *_: None)
     stage = start(1, 0, manifest=autoscaled(0, 0))
     stage.happen([TaintStays(0, CILIUM), Jobs(0, 1)])
     with pytest.raises(RuleBroken, match="machines bought"):

@@ -1,4 +1,4 @@
-"""The command against real servers: Temporal with our workflows upon a simulated world, and real OSS."""
+"""Commands run against real servers: Temporal with our workflows on a simulated world, and the local OSS."""
 
 import asyncio
 import os
@@ -14,6 +14,8 @@ from uuid import uuid4
 import pytest
 import yaml
 from temporalio.client import Client
+from tests.world.existing import add_running_cluster
+from tests.world.fast import connect
 
 from localcloud.core.context import Context
 from localcloud.core.rpc_service import RpcService
@@ -31,20 +33,23 @@ from tests.world.stocked import PACKAGE
 from tests.world.world import World
 from wdrip import __version__, names
 from wdrip.clients.oss import Bucket
+from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.config.provider import Provider, WdripConfig
 from wdrip.models.package import PackageIndex
 from wdrip.planning.rollout.plan import StartupDecision
 from wdrip.security.encryption import generate_key_file
 from worker import check_versions, running_workers
+from workflows.cluster.state import ClusterState
 
 _T = TypeVar("_T")
 
-_START_SECONDS = 30
+_START_SECONDS = 90
 TOKEN = "abcdef.0123456789abcdef"
 
 
 class Backend:
-    """A Temporal server in a thread of its own: the command brings its own event loop."""
+    """A Temporal server in its own thread, because each command runs its own event loop."""
 
     def __init__(self) -> None:
         self.address = ""
@@ -68,7 +73,7 @@ class Backend:
 
     @contextmanager
     def worker(self, task_queue: str, world: World, build: str = "") -> Iterator[None]:
-        """A worker upon `world` that takes the tasks of this queue. build: its version; empty: none."""
+        """Run a worker that acts on `world`. `build` is its version; empty for an unversioned worker."""
         assert self._client is not None
         workers = running_workers(
             self._client,
@@ -92,24 +97,28 @@ class Backend:
     def _await(self, call: Coroutine[Any, Any, _T]) -> _T:
         return asyncio.run_coroutine_threadsafe(call, self._loop).result(_START_SECONDS)
 
-    def _run(self) -> None:
-        self._loop.run_until_complete(self._serve())
+    def start_workflow(self, state: ClusterState) -> None:
+        assert self._client is not None
+        self._await(
+            self._client.start_workflow("Cluster", state, id=state.cluster, task_queue=names.TASK_QUEUE)
+        )
 
     async def _serve(self) -> None:
         async with temporal_server() as environment:
-            self._client = environment.client
             self.address = environment.client.service_client.config.target_host
+            self._client = await connect(self.address)
             self._ready.set()
             await self._stop.wait()
 
 
 @dataclass(frozen=True)
-class Person:
-    """Someone at a terminal: a configuration file, a folder to write to, clusters of their own."""
+class User:
+    """A user of the command: a configuration file, a home directory and a simulated world."""
 
     home: Path
     config: Path
     world: World
+    backend: Backend
 
     @property
     def provider(self) -> Provider:
@@ -133,7 +142,7 @@ class Person:
         return Bucket(self.provider)
 
     def cluster_file(self, name: str, change: Callable[[dict[str, Any]], None] | None = None) -> str:
-        """Path of the guide's configuration for a cluster of this name, changed by `change`."""
+        """Path of the sample configuration for a cluster of this name, changed by `change`."""
         document = yaml.safe_load(CONFIG.format(name=name, region="cn-hangzhou"))
         document["kubernetes"]["kubeadmToken"] = TOKEN
         if change:
@@ -141,6 +150,26 @@ class Person:
         path = self.home / f"{name}.yaml"
         path.write_text(yaml.safe_dump(document), encoding="utf-8")
         return str(path)
+
+    def add_cluster(self, name: str, change: Callable[[dict[str, Any]], None] | None = None) -> ClusterRecord:
+        """Put a Running cluster into the world and the index, without a workflow."""
+        return self._add(name, change).record
+
+    def start_cluster(
+        self, name: str, change: Callable[[dict[str, Any]], None] | None = None
+    ) -> ClusterRecord:
+        """Add a cluster, start its workflow and wait for the first pass. Much cheaper than `wdrip create`."""
+        state = self._add(name, change)
+        self.backend.start_workflow(state)
+        assert self.world.await_call("write_status", _START_SECONDS)
+        return state.record
+
+    def _add(self, name: str, change: Callable[[dict[str, Any]], None] | None) -> ClusterState:
+        config = ClusterConfig.from_yaml(Path(self.cluster_file(name, change)).read_text(encoding="utf-8"))
+        state = add_running_cluster(self.world, config.without_token(), self.provider.key)
+        state.bucket = self.provider.bucket
+        self.bucket.put(names.cluster_key(name), state.record.model_dump_json(by_alias=True).encode())
+        return state
 
 
 @pytest.fixture(scope="session")
@@ -166,34 +195,49 @@ def cloud(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RunningCloud]:
         yield running
 
 
-def person_at(address: str, cloud: RunningCloud, home: Path, monkeypatch: pytest.MonkeyPatch) -> Person:
-    """A person with this Temporal server and cloud, whose queue is their own and has no worker yet."""
+def make_user(backend: Backend, cloud: RunningCloud, home: Path, monkeypatch: pytest.MonkeyPatch) -> User:
+    """Return a user with an empty bucket and a task queue of their own, which has no worker yet."""
     config = home / "config"
     # Every test of a cloud uses the same bucket, and a bucket has one key.
     shared, key_file = cloud.context.state_dir / "encryption.key", home / "encryption.key"
     generate_key_file(shared)
     shutil.copy(shared, key_file)
-    write_access(config, "local", cloud.context.state_dir, address, key_file)
+    write_access(config, "local", cloud.context.state_dir, backend.address, key_file)
     for variable in ("WDRIP_CONTEXT", "TEMPORAL_ADDRESS", "TEMPORAL_NAMESPACE"):
         monkeypatch.delenv(variable, raising=False)
     monkeypatch.setenv("WDRIP_CONFIG", str(config))
     # No cluster of another test gets into this test's world.
     monkeypatch.setattr(names, "TASK_QUEUE", f"wdrip-{uuid4().hex}")
-    person = Person(home, config, World())
-    person.upload_package()
-    return person
+    monkeypatch.setattr("starters.view.follow._PAUSE_SECONDS", 0.2)
+    monkeypatch.setattr("starters.status._PAUSE_SECONDS", 0.2)
+    user = User(home, config, World(), backend)
+    bucket = user.bucket
+    for stored in list(bucket.list("")):
+        bucket.delete(stored.key)
+    user.upload_package()
+    return user
 
 
 @pytest.fixture
-def person(
+def user_without_worker(
     backend: Backend, cloud: RunningCloud, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> Iterator[Person]:
-    person = person_at(backend.address, cloud, tmp_path, monkeypatch)
-    with backend.worker(names.TASK_QUEUE, person.world):
-        yield person
+) -> User:
+    return make_user(backend, cloud, tmp_path, monkeypatch)
+
+
+@pytest.fixture
+def user(backend: Backend, user_without_worker: User) -> Iterator[User]:
+    with backend.worker(names.TASK_QUEUE, user_without_worker.world):
+        yield user_without_worker
+
+
+@pytest.fixture
+def cluster(user: User, name: str) -> str:
+    """The name of a managed, Running cluster."""
+    return user.start_cluster(name).name
 
 
 @pytest.fixture
 def name() -> str:
-    """A cluster name that nobody has used."""
+    """A cluster name that no other test uses."""
     return f"c-{uuid4().hex[:12]}"

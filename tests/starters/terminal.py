@@ -1,4 +1,4 @@
-"""A command in a terminal of its own, as a person has it: a pty of a given size."""
+"""Runs a command in a pty of a given size."""
 
 import fcntl
 import os
@@ -17,15 +17,15 @@ _ESCAPES = re.compile(r"\x1b\[[0-9;?]*[A-Za-z]")
 
 
 @dataclass(frozen=True)
-class Ended:
-    """How a command in a terminal ended, and all that it wrote."""
+class TerminalResult:
+    """The exit code and output of a command that ran in a terminal."""
 
     code: int
     raw: str
 
     @property
     def text(self) -> str:
-        """Without colours and movements, lines ended as in a file."""
+        """The output without escape sequences and carriage returns."""
         return _ESCAPES.sub("", self.raw).replace("\r\n", "\n")
 
 
@@ -36,12 +36,12 @@ def in_terminal(
     answers: Sequence[str] = (),
     seconds: float = 60,
     before: str = "",
-) -> Ended:
+) -> TerminalResult:
     """Run `wdrip ARGUMENTS` in a terminal of that size; each answer is typed when the command waits.
 
     before: Python that its process executes first.
     """
-    person, terminal = pty.openpty()
+    controller, terminal = pty.openpty()
     fcntl.ioctl(terminal, termios.TIOCSWINSZ, struct.pack("HHHH", lines, columns, 0, 0))
     environment = {**os.environ, "TERM": "xterm-256color"}
     for name in ("COLUMNS", "LINES", "NO_COLOR"):
@@ -56,27 +56,27 @@ def in_terminal(
     )
     os.close(terminal)
     try:
-        raw = _read(person, list(answers), time.monotonic() + seconds)
-        return Ended(process.wait(10), raw)
+        raw = _read(controller, list(answers), time.monotonic() + seconds)
+        return TerminalResult(process.wait(10), raw)
     finally:
         process.kill()
         process.wait()
-        os.close(person)
+        os.close(controller)
 
 
-def _read(person: int, answers: list[str], deadline: float) -> str:
+def _read(controller: int, answers: list[str], deadline: float) -> str:
     """All that is written until the command ends."""
-    said = b""
+    output = b""
     while time.monotonic() < deadline:
-        if not select.select([person], [], [], 0.1)[0]:
-            # Whoever asks has written the question, without a line's end, and waits.
-            if answers and said.rstrip(b" ")[-1:] in (b":", b"]"):
-                os.write(person, f"{answers.pop(0)}\n".encode())
+        if not select.select([controller], [], [], 0.1)[0]:
+            # A prompt has no newline at its end.
+            if answers and output.rstrip(b" ")[-1:] in (b":", b"]"):
+                os.write(controller, f"{answers.pop(0)}\n".encode())
             continue
         try:
-            chunk = os.read(person, 65536)
+            chunk = os.read(controller, 65536)
         except OSError:
-            # EIO: nobody has the other end any more.
-            return said.decode()
-        said += chunk
-    raise TimeoutError(f"it has not ended: {said.decode()!r}")
+            # EIO: the command has closed its end.
+            return output.decode()
+        output += chunk
+    raise TimeoutError(f"it has not ended: {output.decode()!r}")

@@ -1,4 +1,4 @@
-"""`wdrip backup`, `wdrip backup verify`, `wdrip get -r backup`: what a person reads, and the exit codes."""
+"""Output and exit codes of `wdrip backup`, `wdrip backup verify` and `wdrip get -r backup`."""
 
 import asyncio
 import hashlib
@@ -10,7 +10,7 @@ import pytest
 from temporalio.client import Client
 
 from starters import backup, get
-from tests.starters.conftest import Person
+from tests.starters.conftest import User
 from tests.starters.test_cli import completed
 from tests.wdrip.backup_entries import UID, entry
 from tests.world.guide import guide_config
@@ -35,7 +35,7 @@ NEWEST, OLDER = "20211002-1024", "20211002-1014"
 
 
 @pytest.fixture
-def cluster(person: Person, name: str) -> str:
+def cluster(user: User, name: str) -> str:
     """The name of a running cluster."""
     versions = Versions(kubernetes="1.20.2", etcd="3.4.23", runtime="containerd 1.6.20")
     long_ago = datetime(2021, 10, 1, tzinfo=UTC)
@@ -50,84 +50,80 @@ def cluster(person: Person, name: str) -> str:
         created=long_ago,
         updated=long_ago,
     )
-    person.bucket.ensure()
-    person.bucket.put(names.cluster_key(name), record.model_dump_json(by_alias=True).encode())
-    person.world.index[name] = record
+    user.bucket.ensure()
+    user.bucket.put(names.cluster_key(name), record.model_dump_json(by_alias=True).encode())
+    user.world.index[name] = record
     return name
 
 
-def stored(person: Person, cluster: str, *entries: BackupEntry) -> None:
+def store_backups(user: User, cluster: str, *entries: BackupEntry) -> None:
     """Entries with objects of the right length."""
-    for each in entries:
-        person.bucket.put(each.path, bytes(each.size))
-        BackupStore(person.bucket, cluster).write_entry(each)
+    for stored in entries:
+        user.bucket.put(stored.path, bytes(stored.size))
+        BackupStore(user.bucket, cluster).write_entry(stored)
 
 
 def rows(capsys: Output) -> tuple[list[list[str]], str]:
-    """The table's rows in words, and what is on stderr."""
+    """The table's rows as lists of cells, and stderr."""
     captured = capsys.readouterr()
     head, *body = [line.split() for line in captured.out.splitlines()]
     assert head == ["NAME", "PREFIX", "DATE", "PATH", "SIZE", "REVISION", "VERIFIED"]
     return body, captured.err
 
 
-def test_a_backup_now_is_shown_as_the_guide_lists_them(cluster: str, capsys: Output) -> None:
+def test_new_backup_is_shown_as_a_table_row(cluster: str, capsys: Output) -> None:
     assert backup.main(["-n", cluster]) == 0
     (row,), _ = rows(capsys)
     assert row[0] == cluster
     assert row[3] == f"wdrip/backup/{cluster}/{row[2]}/snapshot.db"
 
 
-def test_a_backup_that_restores(cluster: str, capsys: Output) -> None:
+def test_verify_reports_a_backup_that_restores(cluster: str, capsys: Output) -> None:
     assert backup.main(["verify", "-n", cluster]) == 0
     (row,), err = rows(capsys)
     assert (row[2], row[-1]) == (NEWEST, "restored")
     assert f"backup {NEWEST} restores: it has revision 100, 40 keys, the marker" in err
 
 
-def test_one_that_does_not_restore_is_bad_and_the_exit_code_says_so(
-    person: Person, cluster: str, capsys: Output
-) -> None:
-    stored(person, cluster, entry(OLDER, Quality.SOUND, name=cluster))
-    person.world.bad_backups.add(OLDER)
+def test_verify_exits_1_for_a_backup_that_does_not_restore(user: User, cluster: str, capsys: Output) -> None:
+    store_backups(user, cluster, entry(OLDER, Quality.SOUND, name=cluster))
+    user.world.bad_backups.add(OLDER)
     assert backup.main(["verify", "-n", cluster, "--backup", OLDER]) == 1
     (row,), err = rows(capsys)
     assert (row[2], row[-1]) == (OLDER, "bad")
     assert err.splitlines()[-1] == f"wdrip: backup {OLDER} of {cluster} is bad: it does not restore"
 
 
-def test_a_drill_that_could_not_be_done_says_nothing_of_the_backup(
-    person: Person, cluster: str, capsys: Output
-) -> None:
-    person.world.fail("verify_backup", Fault.REFUSED)
+def test_drill_that_could_not_run_gives_no_result(user: User, cluster: str, capsys: Output) -> None:
+    user.world.fail("verify_backup", Fault.REFUSED)
     assert backup.main(["verify", "-n", cluster]) == 1
     captured = capsys.readouterr()
     assert captured.out == ""
     assert captured.err.splitlines()[-1] == "wdrip: verify_backup was refused by the simulated cloud"
 
 
-def test_a_date_without_a_backup_begins_nothing(person: Person, cluster: str, capsys: Output) -> None:
-    stored(person, cluster, entry(OLDER, Quality.SOUND, name=cluster))
+def test_unknown_date_starts_no_workflow(user: User, cluster: str, capsys: Output) -> None:
+    store_backups(user, cluster, entry(OLDER, Quality.SOUND, name=cluster))
     assert backup.main(["verify", cluster, "--backup", "2021100-1014"]) == 2
     line = capsys.readouterr().err.splitlines()[-1]
     assert line == (
         f"wdrip: --backup: cluster `{cluster}` has no backup of `2021100-1014`; "
         f"choose one of `wdrip get -r backup {cluster}`; the latest: {OLDER}"
     )
-    assert asyncio.run(_workflows(person, cluster)) == 0
+    assert asyncio.run(_workflows(user, cluster)) == 0
 
 
-def test_a_cluster_that_does_not_run_is_not_backed_up(person: Person, cluster: str, capsys: Output) -> None:
-    record = person.world.index[cluster].model_copy(update={"phase": Phase.CREATING})
-    person.bucket.put(names.cluster_key(cluster), record.model_dump_json(by_alias=True).encode())
+def test_cluster_that_does_not_run_is_not_backed_up(user: User, cluster: str, capsys: Output) -> None:
+    record = user.world.index[cluster].model_copy(update={"phase": Phase.CREATING})
+    user.bucket.put(names.cluster_key(cluster), record.model_dump_json(by_alias=True).encode())
     assert backup.main([cluster]) == 2
     assert f"cluster `{cluster}` is Creating; wait until it is Running" in capsys.readouterr().err
-    assert asyncio.run(_workflows(person, cluster)) == 0
+    assert asyncio.run(_workflows(user, cluster)) == 0
 
 
-async def _workflows(person: Person, cluster: str) -> int:
+async def _workflows(user: User, cluster: str) -> int:
     """How many there are of the cluster's backups and drills."""
-    client = await Client.connect(person.temporal_address)
+    client = await Client.connect(user.temporal_address)
     return (await client.count_workflows(f"WorkflowId STARTS_WITH '{cluster}/'")).count
 
 
@@ -152,16 +148,16 @@ def test_wrong_usage(arguments: list[str], line: str, capsys: Output) -> None:
     assert capsys.readouterr().err.splitlines() == [line]
 
 
-@pytest.mark.parametrize("verb", [[], ["verify"]])
-def test_no_such_cluster(verb: list[str], person: Person, name: str, capsys: Output) -> None:
-    person.bucket.ensure()
-    assert backup.main([*verb, "-n", name]) == 2
+@pytest.mark.parametrize("command", [[], ["verify"]])
+def test_no_such_cluster(command: list[str], user: User, name: str, capsys: Output) -> None:
+    user.bucket.ensure()
+    assert backup.main([*command, "-n", name]) == 2
     assert f"wdrip: --name: there is no cluster `{name}`" in capsys.readouterr().err
 
 
-def test_the_list_is_the_guides(person: Person, cluster: str, capsys: Output) -> None:
-    stored(
-        person,
+def test_list_shows_path_size_revision_and_verification(user: User, cluster: str, capsys: Output) -> None:
+    store_backups(
+        user,
         cluster,
         entry(NEWEST, Quality.SOUND, name=cluster),
         entry(OLDER, Quality.VERIFIED, name=cluster),
@@ -179,11 +175,11 @@ def test_the_list_is_the_guides(person: Person, cluster: str, capsys: Output) ->
     )
 
 
-def test_the_list_says_how_to_restore_an_earlier_cluster_of_the_name(
-    person: Person, cluster: str, capsys: Output
+def test_list_says_how_to_restore_an_earlier_cluster_of_the_name(
+    user: User, cluster: str, capsys: Output
 ) -> None:
     earlier = [entry(date, name=cluster, cluster_uid="former") for date in (OLDER, "20211002-1004")]
-    stored(person, cluster, entry(NEWEST, name=cluster), *earlier)
+    store_backups(user, cluster, entry(NEWEST, name=cluster), *earlier)
     assert get.main(["-r", "backup", "-n", cluster]) == 0
     found, err = rows(capsys)
     assert len(found) == 3
@@ -192,11 +188,11 @@ def test_the_list_says_how_to_restore_an_earlier_cluster_of_the_name(
     assert f"the last good backup is {NEWEST}" in err
 
 
-def test_nothing_is_said_while_backups_come(person: Person, cluster: str, capsys: Output) -> None:
+def test_list_has_no_warning_while_backups_are_recent(user: User, cluster: str, capsys: Output) -> None:
     now = datetime.now(UTC)
     restored = Verification(verified_at=now, kind=VerificationKind.DRILL, ok=True)
-    stored(
-        person,
+    store_backups(
+        user,
         cluster,
         entry(now.strftime(DATE_FORMAT), Quality.VERIFIED, name=cluster, taken_at=now, verdicts=[restored]),
     )
@@ -204,12 +200,12 @@ def test_nothing_is_said_while_backups_come(person: Person, cluster: str, capsys
     assert "warning" not in rows(capsys)[1]
 
 
-def test_the_list_names_what_is_wrong(person: Person, cluster: str, capsys: Output) -> None:
+def test_list_warns_of_bad_backups_and_a_damaged_index(user: User, cluster: str, capsys: Output) -> None:
     three = [entry(date, name=cluster) for date in (NEWEST, OLDER, "20211002-1004")]
-    stored(person, cluster, *three, entry("20211002-0954", Quality.BAD, name=cluster))
-    person.bucket.delete(three[0].path)
-    person.bucket.put(three[1].path, b"")
-    person.bucket.put(names.backup_index_key(cluster), b"{")
+    store_backups(user, cluster, *three, entry("20211002-0954", Quality.BAD, name=cluster))
+    user.bucket.delete(three[0].path)
+    user.bucket.put(three[1].path, b"")
+    user.bucket.put(names.backup_index_key(cluster), b"{")
 
     assert get.main(["-r", "backup", "-n", cluster]) == 0
 
@@ -221,22 +217,22 @@ def test_the_list_names_what_is_wrong(person: Person, cluster: str, capsys: Outp
     assert "warning: backup 20211002-0954 is bad: it does not restore" in err
 
 
-def test_the_list_names_what_is_wrong_with_the_bucket(
-    person: Person, cluster: str, capsys: Output, monkeypatch: pytest.MonkeyPatch
+def test_list_warns_of_a_public_or_versioned_bucket(
+    user: User, cluster: str, capsys: Output, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    stored(person, cluster, entry(OLDER, Quality.SOUND, name=cluster))
+    store_backups(user, cluster, entry(OLDER, Quality.SOUND, name=cluster))
     monkeypatch.setattr(Bucket, "settings", lambda _bucket: BucketSettings("public-read", "Enabled"))
 
     assert get.main(["-r", "backup", "-n", cluster]) == 0
 
     _, err = rows(capsys)
-    assert f"warning: anyone on the internet may read bucket {person.bucket.name} (ACL public-read)" in err
-    assert f"warning: bucket {person.bucket.name} has versioning" in err
+    assert f"warning: anyone on the internet may read bucket {user.bucket.name} (ACL public-read)" in err
+    assert f"warning: bucket {user.bucket.name} has versioning" in err
 
 
-def test_a_backups_page_has_the_log_of_its_drill(person: Person, cluster: str, capsys: Output) -> None:
-    stored(person, cluster, *(entry(date, Quality.SOUND, name=cluster) for date in (NEWEST, OLDER)))
-    BackupStore(person.bucket, cluster).store_drill_log(OLDER, "fetching 18 bytes\nrestored\n")
+def test_backup_details_include_the_drill_log(user: User, cluster: str, capsys: Output) -> None:
+    store_backups(user, cluster, *(entry(date, Quality.SOUND, name=cluster) for date in (NEWEST, OLDER)))
+    BackupStore(user.bucket, cluster).store_drill_log(OLDER, "fetching 18 bytes\nrestored\n")
 
     assert get.main(["backups", cluster, "--backup", OLDER, "-o", "json"]) == 0
 
@@ -248,7 +244,7 @@ def test_a_backups_page_has_the_log_of_its_drill(person: Person, cluster: str, c
     assert get.main([cluster, "--backup", OLDER]) == 2
 
 
-def test_no_backups_yet(person: Person, cluster: str, capsys: Output) -> None:
+def test_no_backups_yet(user: User, cluster: str, capsys: Output) -> None:
     assert get.main(["backups", cluster]) == 0
     assert f"cluster {cluster} has no backups yet; take one with `wdrip backup" in capsys.readouterr().err
     assert get.main(["backups", cluster, "-o", "json"]) == 0
@@ -257,17 +253,17 @@ def test_no_backups_yet(person: Person, cluster: str, capsys: Output) -> None:
 
 
 @pytest.mark.parametrize("index", ["damaged", "of today"])
-def test_one_that_is_not_understood_is_listed_as_such(
-    person: Person, cluster: str, index: str, capsys: Output
+def test_unreadable_backup_is_listed_as_not_understood(
+    user: User, cluster: str, index: str, capsys: Output
 ) -> None:
-    stored(person, cluster, entry(NEWEST, name=cluster), entry(OLDER, name=cluster))
+    store_backups(user, cluster, entry(NEWEST, name=cluster), entry(OLDER, name=cluster))
     key = names.backup_entry_key(cluster, NEWEST)
-    person.bucket.put(key, b'{"shape": "of a newer version"}')
-    BackupStore(person.bucket, cluster).rewrite_index()
+    user.bucket.put(key, b'{"shape": "of a newer version"}')
+    BackupStore(user.bucket, cluster).rewrite_index()
     if index == "damaged":
-        person.bucket.put(names.backup_index_key(cluster), b"{")
-    # Nor is the cluster's own entry; its backups are listed all the same.
-    person.bucket.put(names.cluster_key(cluster), b'{"shape": "of a newer version"}')
+        user.bucket.put(names.backup_index_key(cluster), b"{")
+    # The cluster's own entry is unreadable too; its backups are still listed.
+    user.bucket.put(names.cluster_key(cluster), b'{"shape": "of a newer version"}')
 
     assert get.main(["-r", "backup", "-n", cluster]) == 0
 
@@ -284,13 +280,13 @@ def test_one_that_is_not_understood_is_listed_as_such(
     assert last == {**kind, "name": cluster, "date": NEWEST, "notUnderstood": True}
 
 
-def test_dates_of_backups_are_completed(cluster: str, person: Person) -> None:
-    stored(person, cluster, *(entry(date, Quality.SOUND, name=cluster) for date in (NEWEST, OLDER)))
+def test_dates_of_backups_are_completed(cluster: str, user: User) -> None:
+    store_backups(user, cluster, *(entry(date, Quality.SOUND, name=cluster) for date in (NEWEST, OLDER)))
     assert completed("backup", "verify", cluster, "--backup", "2021") == [NEWEST, OLDER]
     assert completed("recover", "-n", cluster, "--backup", OLDER[:-1]) == [OLDER]
 
 
-def test_the_policy_is_shown_and_changed(cluster: str, capsys: Output) -> None:
+def test_policy_is_shown_and_changed(cluster: str, capsys: Output) -> None:
     assert backup.main(["policy", cluster]) == 0
     assert ["keep", "4"] in [line.split() for line in capsys.readouterr().out.splitlines()]
     assert backup.main(["policy", cluster, "--set", "keep=8", "--set", "cron=*/5 * * * *", "-o", "json"]) == 0
@@ -317,23 +313,23 @@ def test_the_policy_is_shown_and_changed(cluster: str, capsys: Output) -> None:
         ("keep.a=3", "--set: `keep.a=3` is not KEY=VALUE"),
     ],
 )
-def test_a_bad_policy_changes_nothing(cluster: str, change: str, refused: str, capsys: Output) -> None:
+def test_bad_policy_changes_nothing(cluster: str, change: str, refused: str, capsys: Output) -> None:
     assert backup.main(["policy", cluster, "--set", change]) == 2
     assert refused in capsys.readouterr().err
 
 
-def test_a_backup_that_was_lost_is_downloaded_from_its_second_copy(
-    cluster: str, person: Person, capsys: Output
+def test_backup_that_was_lost_is_downloaded_from_its_second_copy(
+    cluster: str, user: User, capsys: Output
 ) -> None:
-    second, content = second_bucket(person.provider, "wdrip-copies", ""), b"a snapshot"
+    second, content = second_bucket(user.provider, "wdrip-copies", ""), b"a snapshot"
     now = datetime.now(UTC)
     second.ensure()
     copy = SecondCopy(bucket=second.name, region="", due_since=now, copied_at=now)
     facts = {"size": len(content), "sha256": hashlib.sha256(content).hexdigest()}
     copied = entry(NEWEST, name=cluster).model_copy(update={**facts, "second_copy": copy})
-    BackupStore(person.bucket, cluster).write_entry(copied)
+    BackupStore(user.bucket, cluster).write_entry(copied)
     second.put(copied.path, content)
-    target = person.home / "snapshot.db"
+    target = user.home / "snapshot.db"
 
     assert backup.main(["download", cluster, "-w", str(target)]) == 0
 
@@ -341,27 +337,25 @@ def test_a_backup_that_was_lost_is_downloaded_from_its_second_copy(
     assert f"{copied.path} is lost; reading the second copy" in capsys.readouterr().err
 
 
-def test_a_backup_is_downloaded_whole_or_not_at_all(cluster: str, person: Person, capsys: Output) -> None:
+def test_backup_is_downloaded_whole_or_not_at_all(cluster: str, user: User, capsys: Output) -> None:
     content = b"a snapshot"
     digest = hashlib.sha256(content).hexdigest()
     good = entry(NEWEST, name=cluster).model_copy(update={"size": len(content), "sha256": digest})
-    BackupStore(person.bucket, cluster).write_entry(good)
-    person.bucket.put(good.path, content)
-    target = person.home / "snapshot.db"
+    BackupStore(user.bucket, cluster).write_entry(good)
+    user.bucket.put(good.path, content)
+    target = user.home / "snapshot.db"
     assert backup.main(["download", cluster, "-w", str(target)]) == 0
     assert (target.read_bytes(), target.stat().st_mode & 0o777) == (content, 0o600)
     assert backup.main(["download", cluster, "-w", str(target)]) == 2
 
-    person.bucket.put(good.path, b"a snapshoT")
-    other = person.home / "other.db"
+    user.bucket.put(good.path, b"a snapshoT")
+    other = user.home / "other.db"
     assert backup.main(["download", cluster, "--backup", NEWEST, "-w", str(other)]) == 1
     assert "is damaged" in capsys.readouterr().err
-    assert [each for each in person.home.iterdir() if "other.db" in each.name] == []
+    assert [path for path in user.home.iterdir() if "other.db" in path.name] == []
 
 
-def test_a_change_of_the_policy_keeps_one_that_has_not_reached_the_index(
-    cluster: str, capsys: Output
-) -> None:
+def test_policy_change_preserves_one_that_has_not_reached_the_index(cluster: str, capsys: Output) -> None:
     """The index follows only after the running step; here the bucket's never does."""
     assert backup.main(["policy", cluster, "--set", "keep=100"]) == 0
     capsys.readouterr()
@@ -370,7 +364,7 @@ def test_a_change_of_the_policy_keeps_one_that_has_not_reached_the_index(
     assert (policy["keep"], policy["tiers"]["daily"]) == (100, 7)
 
 
-def test_whoever_names_a_public_second_bucket_is_warned_at_once(
+def test_setting_a_public_second_bucket_warns_immediately(
     cluster: str, capsys: Output, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(Bucket, "settings", lambda _bucket: BucketSettings("public-read", ""))

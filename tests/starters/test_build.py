@@ -1,4 +1,4 @@
-"""build by its `main(argv)`: what is refused before anything is fetched, and with which exit code."""
+"""`wdrip build`: what is rejected before anything is downloaded, and with which exit code."""
 
 from pathlib import Path
 
@@ -10,8 +10,8 @@ from wdrip.package import NEWEST_VERSION, BuiltPackage
 
 
 @pytest.fixture
-def asked(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> list[tuple[str, str | None]]:
-    """What the package builder is asked for: version and source. It makes nothing."""
+def builds(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> list[tuple[str, str | None]]:
+    """The version and source of each call to the package builder, which builds nothing."""
     requests: list[tuple[str, str | None]] = []
 
     def build_package(_cache: Path, version: str, _report: object, source: str | None = None) -> BuiltPackage:
@@ -24,21 +24,21 @@ def asked(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> list[tuple[str, st
 
 
 @pytest.mark.parametrize("option", ["--kubernetes", "--version"])
-def test_the_version_is_asked_for_by_either_name(option: str, asked: list[tuple[str, str | None]]) -> None:
+def test_version_option_has_two_names(option: str, builds: list[tuple[str, str | None]]) -> None:
     assert build.main([option, "1.37.3", "--from", "modules"]) == 0
-    assert asked == [("1.37.3", "modules")]
+    assert builds == [("1.37.3", "modules")]
 
 
-def test_without_options_the_newest_version_by_the_first_source_that_can_be_used(
-    asked: list[tuple[str, str | None]], capsys: pytest.CaptureFixture[str]
+def test_default_is_the_newest_version_from_any_source(
+    builds: list[tuple[str, str | None]], capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert build.main([]) == 0
-    assert asked == [(NEWEST_VERSION, None)]
+    assert builds == [(NEWEST_VERSION, None)]
     assert capsys.readouterr().out.strip().endswith("package.tar.gz")
 
 
-def test_a_bucket_that_cannot_take_the_package_is_reported_before_it_is_built(
-    asked: list[tuple[str, str | None]],
+def test_bucket_access_is_checked_before_the_build(
+    builds: list[tuple[str, str | None]],
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
     capsys: pytest.CaptureFixture[str],
@@ -51,7 +51,7 @@ def test_a_bucket_that_cannot_take_the_package_is_reported_before_it_is_built(
     )
     assert build.main(["--upload"]) == 2
     assert "127.0.0.1:1 cannot be reached" in capsys.readouterr().err
-    assert asked == []
+    assert builds == []
 
 
 @pytest.mark.parametrize(
@@ -71,7 +71,7 @@ def test_a_bucket_that_cannot_take_the_package_is_reported_before_it_is_built(
         (["--from", "elsewhere"], "'elsewhere' is not one of 'official', 'modules', 'distribution'"),
     ],
 )
-def test_what_cannot_be_had_is_refused_with_exit_code_2_and_leaves_nothing(
+def test_unavailable_package_is_rejected_and_leaves_no_cache(
     arguments: list[str],
     problem: str,
     tmp_path: Path,

@@ -1,7 +1,7 @@
-"""The command's frame: help without imports, one line per failure, exit codes."""
+"""The command line itself: help without imports, one line for each failure, exit codes."""
 
 import json
-import os
+import runpy
 import subprocess
 import sys
 from collections.abc import Callable
@@ -9,6 +9,7 @@ from pathlib import Path
 
 import click
 import pytest
+from click.testing import CliRunner
 
 from starters import cli, token, version
 from starters.run import run
@@ -42,30 +43,33 @@ def _imported_by(*arguments: str) -> set[str]:
 
 
 @pytest.mark.parametrize("arguments", [["-h"], ["version"], ["token", "new"], ["completion", "bash"]])
-def test_light_verbs_import_nothing_heavy(arguments: list[str]) -> None:
+def test_light_commands_import_nothing_heavy(arguments: list[str]) -> None:
     assert _imported_by(*arguments) == set()
 
 
-def test_help_lists_every_verb(capsys: pytest.CaptureFixture[str]) -> None:
+def test_help_lists_every_command(capsys: pytest.CaptureFixture[str]) -> None:
     assert cli.main(["-h"]) == 0
     text = capsys.readouterr().out
     assert r"\___/  \____||_|" in text
-    for verb, summary in VERBS.items():
-        assert verb in text
+    for command, summary in VERBS.items():
+        assert command in text
         assert summary in text
 
 
-@pytest.mark.parametrize("verb", sorted(VERBS))
-def test_each_verb_helps_and_runs_as_a_module(verb: str) -> None:
-    done = subprocess.run(
-        [sys.executable, "-m", f"starters.{verb}", "-h"], capture_output=True, text=True, check=False
-    )
-    assert done.returncode == 0, done.stderr
-    assert f"wdrip {verb}" in done.stdout
+@pytest.mark.parametrize("command", sorted(VERBS))
+@pytest.mark.filterwarnings("ignore:.*found in sys.modules:RuntimeWarning")
+def test_each_command_runs_as_a_module(command, monkeypatch, capsys):
+    monkeypatch.setattr(sys, "argv", [command, "-h"])
+    monkeypatch.setattr("wdrip.process_exit.exit_process", sys.exit)
+    with pytest.raises(SystemExit, match=r"^0$"):
+        runpy.run_module(f"starters.{command}", run_name="__main__")
+    assert f"wdrip {command}" in capsys.readouterr().out
 
 
 @pytest.mark.parametrize("arguments", [[], ["token"]])
-def test_a_command_with_verbs_alone_helps(arguments: list[str], capsys: pytest.CaptureFixture[str]) -> None:
+def test_group_without_arguments_prints_its_help(
+    arguments: list[str], capsys: pytest.CaptureFixture[str]
+) -> None:
     assert cli.main(arguments) == 0
     captured = capsys.readouterr()
     assert captured.err == ""
@@ -82,7 +86,7 @@ def test_a_command_with_verbs_alone_helps(arguments: list[str], capsys: pytest.C
         (token.main, ["new", "--loud"], "wdrip token new -h"),
     ],
 )
-def test_wrong_usage_names_the_help_that_tells(
+def test_wrong_usage_points_to_the_right_help(
     main: Callable[[list[str]], int], arguments: list[str], place: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert main(arguments) == 2
@@ -122,7 +126,7 @@ def test_each_failure_has_its_line_and_code(
     assert capsys.readouterr().err.strip() == line
 
 
-def test_a_failure_is_broken_between_words_on_a_terminal(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_failure_is_broken_between_words_on_a_terminal(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("WDRIP_CONFIG", "/a/folder/of/somebody/config")
     ended = in_terminal("get", columns=80)
     assert ended.code == 2
@@ -131,7 +135,7 @@ def test_a_failure_is_broken_between_words_on_a_terminal(monkeypatch: pytest.Mon
     assert f"{first} {second.strip()}".endswith("or start the local cloud with `wdrip up`")
 
 
-def test_debugging_shows_where(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_debugging_raises_the_error(monkeypatch: pytest.MonkeyPatch) -> None:
     @click.command
     def command() -> None:
         raise PermanentError("odd")
@@ -146,7 +150,7 @@ def test_debugging_shows_where(monkeypatch: pytest.MonkeyPatch) -> None:
     [("gett", "get"), ("creat", "create"), ("wacth", "watch"), ("list", "get"), ("rm", "delete"),
      ("restore", "recover")],
 )  # fmt: skip
-def test_a_command_that_is_not_known_is_suggested(
+def test_unknown_command_gets_a_suggestion(
     written: str, meant: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert cli.main([written]) == 2
@@ -156,7 +160,7 @@ def test_a_command_that_is_not_known_is_suggested(
 
 
 @pytest.mark.parametrize(
-    ("arguments", "said"),
+    ("arguments", "output"),
     [
         (
             ["backup", "verfy", "c1"],
@@ -174,14 +178,14 @@ def test_a_command_that_is_not_known_is_suggested(
         ),
     ],
 )
-def test_a_misspelt_word_before_a_name_is_named(
-    arguments: list[str], said: str, capsys: pytest.CaptureFixture[str]
+def test_misspelled_word_before_a_name_is_reported(
+    arguments: list[str], output: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert cli.main(arguments) == 2
-    assert said in capsys.readouterr().err
+    assert output in capsys.readouterr().err
 
 
-def test_help_and_version_have_their_usual_words(capsys: pytest.CaptureFixture[str]) -> None:
+def test_help_command_and_version_flag_work(capsys: pytest.CaptureFixture[str]) -> None:
     assert cli.main(["--version"]) == 0
     assert capsys.readouterr().out == f"{__version__}\n"
     for arguments in (["help", "backup", "verify"], ["backup", "verify", "-h"]):
@@ -203,11 +207,11 @@ def test_tokens_have_kubernetes_form_and_differ(capsys: pytest.CaptureFixture[st
     assert token.main(["new"]) == 0
     assert token.main(["new"]) == 0
     first, second = capsys.readouterr().out.split()
-    for each in (first, second):
-        head, _, tail = each.partition(".")
+    for item in (first, second):
+        head, _, tail = item.partition(".")
         assert (len(head), len(tail)) == (6, 16)
         assert (head + tail).isalnum()
-        assert each == each.lower()
+        assert item == item.lower()
     assert first != second
 
 
@@ -217,30 +221,23 @@ def test_completion_script_names_the_command(shell: str, capsys: pytest.CaptureF
     assert "_WDRIP_COMPLETE" in capsys.readouterr().out
 
 
-def completed(*words: str) -> list[str]:
-    """What bash offers behind these words, of which the last is not complete."""
+def completed(*arguments: str) -> list[str]:
+    """What bash offers for the last of these words."""
     environment = {
-        **os.environ,
         "_WDRIP_COMPLETE": "bash_complete",
-        "COMP_WORDS": " ".join(["wdrip", *words]),
-        "COMP_CWORD": str(len(words)),
+        "COMP_WORDS": " ".join(["wdrip", *arguments]),
+        "COMP_CWORD": str(len(arguments)),
     }
-    done = subprocess.run(
-        [sys.executable, "-c", "import sys; sys.argv[0] = 'wdrip'; from starters.cli import main; main()"],
-        capture_output=True,
-        text=True,
-        check=False,
-        env=environment,
-    )
-    return [each.removeprefix("plain,") for each in done.stdout.split()]
+    done = CliRunner().invoke(cli.command, prog_name="wdrip", env=environment, catch_exceptions=False)
+    return [item.removeprefix("plain,") for item in done.stdout.split()]
 
 
-def test_completion_offers_verbs() -> None:
+def test_completion_offers_commands() -> None:
     assert completed("c") == ["certificates", "completion", "config", "create"]
     assert completed("help", "ge") == ["get"]
 
 
-def test_completion_of_what_cannot_be_asked_offers_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_completion_offers_nothing_on_an_error(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("WDRIP_CONFIG", "/nonexistent")
     assert completed("watch", "a") == []
 
@@ -261,13 +258,13 @@ def test_every_problem_of_a_file_has_its_line(
     monkeypatch.setenv("WDRIP_CONFIG", str(path))
     assert cli.main(["get"]) == 2
     lines = [line for line in capsys.readouterr().err.splitlines() if line.startswith("wdrip: ")]
-    said = {line.split(": ")[1]: line for line in lines}
-    # What an unknown key was meant to be is not missing, too.
-    assert sorted(said) == [
+    output = {line.split(": ")[1]: line for line in lines}
+    # The key that an unknown one resembles is not also reported as missing.
+    assert sorted(output) == [
         "context",
         "current-context",
         "providers[0].provider.value.bucketName",
         "temporal.adress",
     ]
-    assert len(lines) == len(said)
-    assert "did you mean `contexts`?" in said["context"]
+    assert len(lines) == len(output)
+    assert "did you mean `contexts`?" in output["context"]

@@ -1,4 +1,4 @@
-"""Two contexts on one Temporal namespace: a verb in one never reaches the other's cluster of that name."""
+"""Two contexts on one Temporal namespace: a command never reaches the other's cluster of the same name."""
 
 import asyncio
 import json
@@ -14,7 +14,7 @@ from temporalio.contrib.pydantic import pydantic_data_converter
 
 from starters import approve, backup, create, delete, get, migrate, recover, scale, watch
 from starters.client import backup as backup_workflow
-from tests.starters.conftest import Person
+from tests.starters.conftest import User
 from tests.starters.test_recover import Terminal
 from tests.wdrip.backup_entries import entry
 from tests.world.world import Fault
@@ -47,22 +47,20 @@ def put(bucket: Bucket, record: ClusterRecord) -> None:
 
 
 @pytest.fixture
-def prod(person: Person, name: str, capsys: Output) -> ClusterRecord:
-    """Prod's cluster, which runs and is kept."""
-    assert create.main(["--config", person.cluster_file(name), "--wait"]) == 0
-    record = person.world.index[name]
-    put(person.bucket, record)
-    person.world.store = [entry(DATE, Quality.SOUND, name=name)]
+def prod(user: User, name: str, capsys: Output) -> ClusterRecord:
+    """Prod's cluster, which is Running and managed."""
+    record = user.start_cluster(name)
+    user.world.store = [entry(DATE, Quality.SOUND, name=name)]
     capsys.readouterr()
     return record
 
 
 @pytest.fixture
-def staging(prod: ClusterRecord, person: Person, monkeypatch: pytest.MonkeyPatch) -> ClusterRecord:
+def staging(prod: ClusterRecord, user: User, monkeypatch: pytest.MonkeyPatch) -> ClusterRecord:
     """Staging's cluster of the same name, in the index of its own bucket; its context is the current one."""
-    add_context(person.config, "wdrip-staging")
+    add_context(user.config, "wdrip-staging")
     monkeypatch.setenv("WDRIP_CONTEXT", "staging")
-    provider = WdripConfig.load({"WDRIP_CONFIG": str(person.config)}).provider(STAGING)
+    provider = WdripConfig.load({"WDRIP_CONFIG": str(user.config)}).provider(STAGING)
     record = prod.model_copy(update={"uid": "staging-uid", "provider": STAGING})
     put(Bucket(provider), record)
     return record
@@ -74,49 +72,49 @@ def refusal(capsys: Output) -> str:
     return lines[0]
 
 
-VERBS: dict[str, Callable[[str], int]] = {
+CHANGES: dict[str, Callable[[str], int]] = {
     "delete": lambda name: delete.main(["-n", name, "--yes", "--force"]),
     "scale": lambda name: scale.main(["-n", name, "--target-count", "3"]),
     "recover": lambda name: recover.main(["-n", name, "--yes"]),
     "approve": lambda name: approve.main(["-n", name, "--yes"]),
 }
-QUESTIONS: dict[str, Callable[[str], int]] = {
+READS: dict[str, Callable[[str], int]] = {
     "watch": lambda name: watch.main(["-n", name]),
     "operations": lambda name: get.main(["-r", "operations", "-n", name]),
 }
 
 
-@pytest.mark.parametrize("verb", VERBS)
-def test_a_verb_in_one_context_never_reaches_the_others_cluster(
-    verb: str, staging: ClusterRecord, prod: ClusterRecord, person: Person, capsys: Output
+@pytest.mark.parametrize("command", CHANGES)
+def test_command_never_changes_another_contexts_cluster(
+    command: str, staging: ClusterRecord, prod: ClusterRecord, user: User, capsys: Output
 ) -> None:
-    before = list(person.world.calls)
+    before = list(user.world.calls)
 
-    assert VERBS[verb](staging.name) == 2
+    assert CHANGES[command](staging.name) == 2
 
     line = refusal(capsys)
     assert "staging-uid" in line
     assert f"provider {PROD}, region cn-hangzhou, bucket wdrip-index, uid {prod.uid}" in line
     assert "(`temporal.namespace`)" in line
-    assert person.world.calls == before
-    assert person.world.billed() != []
+    assert user.world.calls == before
+    assert user.world.billed() != []
 
 
 @pytest.mark.parametrize("flags", [[], ["--delete-backups"]])
-def test_the_question_says_that_backups_of_earlier_clusters_go_too(
+def test_confirmation_mentions_backups_of_earlier_clusters(
     flags: list[str], prod: ClusterRecord, capsys: Output, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("sys.stdin", Terminal("no\n"))
     assert delete.main(["-n", prod.name, *flags]) == 2
-    said = f"every backup under the name {prod.name}, also of earlier clusters" in capsys.readouterr().err
-    assert said is bool(flags)
+    output = f"every backup under the name {prod.name}, also of earlier clusters" in capsys.readouterr().err
+    assert output is bool(flags)
 
 
-@pytest.mark.parametrize("question", QUESTIONS)
-def test_an_answer_about_the_others_cluster_is_not_shown(
+@pytest.mark.parametrize("question", READS)
+def test_another_contexts_cluster_is_not_shown(
     question: str, staging: ClusterRecord, prod: ClusterRecord, capsys: Output
 ) -> None:
-    assert QUESTIONS[question](staging.name) == 2
+    assert READS[question](staging.name) == 2
     captured = capsys.readouterr()
     assert captured.out == ""
     assert (
@@ -125,71 +123,71 @@ def test_an_answer_about_the_others_cluster_is_not_shown(
     )
 
 
-@pytest.mark.parametrize("verb", [*VERBS, *QUESTIONS])
+@pytest.mark.parametrize("command", [*CHANGES, *READS])
 def test_without_a_cluster_of_its_own_a_context_sees_none(
-    verb: str, staging: ClusterRecord, person: Person, capsys: Output
+    command: str, staging: ClusterRecord, user: User, capsys: Output
 ) -> None:
     """The index of staging has no entry; the workflow of the name is prod's."""
-    provider = WdripConfig.load({"WDRIP_CONFIG": str(person.config)}).provider(STAGING)
+    provider = WdripConfig.load({"WDRIP_CONFIG": str(user.config)}).provider(STAGING)
     Bucket(provider).delete(names.cluster_key(staging.name))
-    before = list(person.world.calls)
+    before = list(user.world.calls)
 
-    assert {**VERBS, **QUESTIONS}[verb](staging.name) == 2
+    assert {**CHANGES, **READS}[command](staging.name) == 2
 
     assert "wdrip: --name: " in capsys.readouterr().err
-    assert person.world.calls == before
+    assert user.world.calls == before
 
 
-def test_a_key_alone_does_not_make_two_contexts_one(
-    prod: ClusterRecord, person: Person, capsys: Output
+def test_same_provider_key_with_another_bucket_is_another_context(
+    prod: ClusterRecord, user: User, capsys: Output
 ) -> None:
-    """Another person's configuration calls its provider alike, and its bucket has no such cluster."""
-    text = person.config.read_text(encoding="utf-8").replace("wdrip-index", "wdrip-elsewhere")
-    person.config.write_text(text, encoding="utf-8")
+    """Another user's configuration has the same provider key, and its bucket has no such cluster."""
+    text = user.config.read_text(encoding="utf-8").replace("wdrip-index", "wdrip-elsewhere")
+    user.config.write_text(text, encoding="utf-8")
     assert delete.main(["-n", prod.name, "--yes"]) == 2
     assert "manages another cluster (" in refusal(capsys)
-    assert person.world.billed() != []
+    assert user.world.billed() != []
 
 
 @pytest.mark.parametrize(
     ("arguments", "activity"), [(["-n"], "take_backup"), (["verify", "-n"], "verify_backup")]
 )
-def test_a_backup_or_drill_of_the_others_cluster_is_not_joined(
-    arguments: list[str], activity: str, staging: ClusterRecord, person: Person, capsys: Output
+def test_backup_or_drill_of_another_contexts_cluster_is_not_joined(
+    arguments: list[str], activity: str, staging: ClusterRecord, user: User, capsys: Output
 ) -> None:
-    person.world.fail(activity, Fault.HANGS)
-    begun = asyncio.run(_begin_prods(person, staging.name, "verify" if "verify" in arguments else "backup"))
-    assert person.world.await_call(activity, 30)
+    user.world.fail(activity, Fault.HANGS)
+    begun = asyncio.run(_start_for_prod(user, staging.name, "verify" if "verify" in arguments else "backup"))
+    assert user.world.await_call(activity, 30)
 
     assert backup.main([*arguments, staging.name]) == 2
 
     captured = capsys.readouterr()
     assert captured.out == ""
     assert f"the running workflow {begun} belongs to another cluster {staging.name} (uid " in captured.err
-    person.world.lift_faults()
+    user.world.lift_faults()
 
 
 @pytest.mark.parametrize(
     ("arguments", "activity"), [(["-n"], "take_backup"), (["verify", "-n"], "verify_backup")]
 )
-def test_what_a_joined_run_that_does_not_say_whose_it_is_made_of_the_others_cluster_is_not_taken_for_ours(
+def test_result_of_a_joined_run_without_a_memo_is_checked_for_its_cluster(
     arguments: list[str],
     activity: str,
     staging: ClusterRecord,
-    person: Person,
+    user: User,
     capsys: Output,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """Who starts a workflow without the command gives it no memo."""
-    person.world.fail(activity, Fault.HANGS)
+    """A workflow that was not started by the command has no memo."""
+    user.world.fail(activity, Fault.HANGS)
     what = "verify" if "verify" in arguments else "backup"
-    begun = asyncio.run(_begin_prods(person, staging.name, what, memo=False))
-    assert person.world.await_call(activity, 30)
+    begun = asyncio.run(_start_for_prod(user, staging.name, what, memo=False))
+    assert user.world.await_call(activity, 30)
     start = backup_workflow._start_or_join
 
     async def joined(*given: Any) -> Any:
         started = await start(*given)
-        person.world.lift_faults()
+        user.world.lift_faults()
         return started
 
     monkeypatch.setattr(backup_workflow, "_start_or_join", joined)
@@ -201,10 +199,10 @@ def test_what_a_joined_run_that_does_not_say_whose_it_is_made_of_the_others_clus
     assert f"the running workflow {begun} belongs to another cluster {staging.name} (uid " in captured.err
 
 
-async def _begin_prods(person: Person, name: str, what: str, *, memo: bool = True) -> str:
-    """Begin a backup or a drill of prod's cluster, as the command does; the workflow's id. memo: with it."""
-    client = await Client.connect(person.temporal_address, data_converter=pydantic_data_converter)
-    record = person.world.index[name]
+async def _start_for_prod(user: User, name: str, what: str, *, memo: bool = True) -> str:
+    """Start a backup or a drill of prod's cluster as the command does, and return the workflow ID."""
+    client = await Client.connect(user.temporal_address, data_converter=pydantic_data_converter)
+    record = user.world.index[name]
     handle = await client.start_workflow(
         {"backup": "Backup", "verify": "VerifyBackup"}[what],
         {"cluster": name, "reason": "by hand", **record.ref().model_dump()},
@@ -216,7 +214,7 @@ async def _begin_prods(person: Person, name: str, what: str, *, memo: bool = Tru
     return handle.id
 
 
-def test_the_list_does_not_say_that_the_others_workflow_keeps_it(
+def test_another_contexts_workflow_does_not_count_as_managing_the_cluster(
     staging: ClusterRecord, capsys: Output
 ) -> None:
     assert get.main(["-n", staging.name, "-o", "json"]) == 0
@@ -226,23 +224,23 @@ def test_the_list_does_not_say_that_the_others_workflow_keeps_it(
     assert "Temporal has no workflow for it" in shown["keptDetail"]
 
 
-def test_a_create_does_not_advise_to_delete_the_others_cluster(
-    staging: ClusterRecord, person: Person, capsys: Output
+def test_create_does_not_suggest_deleting_another_contexts_cluster(
+    staging: ClusterRecord, user: User, capsys: Output
 ) -> None:
     """Staging's index does not have the name; the workflow of that name is prod's."""
-    provider = WdripConfig.load({"WDRIP_CONFIG": str(person.config)}).provider(STAGING)
+    provider = WdripConfig.load({"WDRIP_CONFIG": str(user.config)}).provider(STAGING)
     Bucket(provider).delete(names.cluster_key(staging.name))
-    Bucket(provider).put(names.PACKAGE_INDEX_KEY, person.bucket.get(names.PACKAGE_INDEX_KEY) or b"")
-    assert create.main(["--config", person.cluster_file(staging.name)]) == 2
+    Bucket(provider).put(names.PACKAGE_INDEX_KEY, user.bucket.get(names.PACKAGE_INDEX_KEY) or b"")
+    assert create.main(["--config", user.cluster_file(staging.name)]) == 2
     line = refusal(capsys)
     assert f"cluster {staging.name} already exists with provider {PROD}, " in line
     assert "wdrip delete" not in line
 
 
-def test_migrate_leaves_the_others_workflow_alone(
-    staging: ClusterRecord, prod: ClusterRecord, person: Person, capsys: Output
+def test_migrate_leaves_another_contexts_workflow_unchanged(
+    staging: ClusterRecord, prod: ClusterRecord, user: User, capsys: Output
 ) -> None:
-    asyncio.run(_as_of_before(person, prod))
+    asyncio.run(_restart_as_0_2_0(user, prod))
     assert migrate.main(["-n", staging.name]) == 1
     err = capsys.readouterr().err
     assert (
@@ -250,9 +248,9 @@ def test_migrate_leaves_the_others_workflow_alone(
     )
 
 
-async def _as_of_before(person: Person, record: ClusterRecord) -> None:
-    """Let prod's workflow have been started by 0.2.0."""
-    client = await Client.connect(person.temporal_address, data_converter=pydantic_data_converter)
+async def _restart_as_0_2_0(user: User, record: ClusterRecord) -> None:
+    """Replace prod's workflow with one that has the input of 0.2.0."""
+    client = await Client.connect(user.temporal_address, data_converter=pydantic_data_converter)
     await client.get_workflow_handle(record.name).terminate()
     entry = json.loads(record.model_dump_json(by_alias=True))
     progress = {"operation": "keep", "phase": "Running"}
@@ -264,28 +262,28 @@ async def _as_of_before(person: Person, record: ClusterRecord) -> None:
 
 
 @pytest.fixture
-def second(prod: ClusterRecord, person: Person, monkeypatch: pytest.MonkeyPatch) -> ClusterRecord:
+def second(prod: ClusterRecord, user: User, monkeypatch: pytest.MonkeyPatch) -> ClusterRecord:
     """A second context that names the same bucket: it sees prod's cluster in the index."""
-    add_context(person.config, person.bucket.name)
+    add_context(user.config, user.bucket.name)
     monkeypatch.setenv("WDRIP_CONTEXT", "staging")
     return prod
 
 
-@pytest.mark.parametrize("verb", [*VERBS, "backup"])
-def test_a_second_context_of_one_bucket_changes_nothing_and_names_the_first(
-    verb: str, second: ClusterRecord, person: Person, capsys: Output
+@pytest.mark.parametrize("command", [*CHANGES, "backup"])
+def test_second_context_of_one_bucket_changes_nothing_and_names_the_first(
+    command: str, second: ClusterRecord, user: User, capsys: Output
 ) -> None:
-    before = list(person.world.calls)
-    verbs: dict[str, Callable[[str], int]] = {**VERBS, "backup": lambda name: backup.main(["-n", name])}
-    assert verbs[verb](second.name) == 2
+    before = list(user.world.calls)
+    verbs: dict[str, Callable[[str], int]] = {**CHANGES, "backup": lambda name: backup.main(["-n", name])}
+    assert verbs[command](second.name) == 2
     assert refusal(capsys).startswith(
         f"wdrip: provider: cluster `{second.name}` in bucket wdrip-index is managed with provider {PROD}, "
         f"not with this context's {STAGING}; choose that provider's context"
     )
-    assert person.world.calls == before
+    assert user.world.calls == before
 
 
-def test_a_second_context_of_one_bucket_shows_what_is_there(second: ClusterRecord, capsys: Output) -> None:
+def test_second_context_of_one_bucket_can_read_the_cluster(second: ClusterRecord, capsys: Output) -> None:
     assert get.main(["-n", second.name, "-o", "json"]) == 0
     shown = json.loads(capsys.readouterr().out)
     assert (shown["provider"], shown["kept"]) == (PROD, True)
@@ -293,19 +291,19 @@ def test_a_second_context_of_one_bucket_shows_what_is_there(second: ClusterRecor
     assert get.main(["-r", "operations", "-n", second.name]) == 0
 
 
-def test_a_context_whose_region_is_not_the_clusters_is_refused(
-    prod: ClusterRecord, person: Person, capsys: Output
+def test_context_whose_region_is_not_the_clusters_is_refused(
+    prod: ClusterRecord, user: User, capsys: Output
 ) -> None:
-    put(person.bucket, prod.model_copy(update={"region": "cn-beijing"}))
+    put(user.bucket, prod.model_copy(update={"region": "cn-beijing"}))
     assert delete.main(["-n", prod.name, "--yes"]) == 2
     assert refusal(capsys).startswith("wdrip: region: cluster ")
 
 
-# --- the question ---------------------------------------------------------------------------------
+# --- confirmation ---------------------------------------------------------------------------------
 
 
-def test_the_question_says_which_cluster_is_deleted(
-    prod: ClusterRecord, person: Person, monkeypatch: pytest.MonkeyPatch, capsys: Output
+def test_confirmation_identifies_the_cluster(
+    prod: ClusterRecord, user: User, monkeypatch: pytest.MonkeyPatch, capsys: Output
 ) -> None:
     meant = f"(provider {PROD}, region cn-hangzhou, bucket wdrip-index, uid {prod.uid})"
     monkeypatch.setattr("sys.stdin", Terminal("no\n"))
@@ -314,13 +312,13 @@ def test_the_question_says_which_cluster_is_deleted(
         f"This permanently deletes cluster {prod.name} {meant}; its backups are retained. Type its name"
         in capsys.readouterr().err
     )
-    assert person.world.billed() != []
+    assert user.world.billed() != []
 
     monkeypatch.setattr("sys.stdin", Terminal(f"{prod.name}\n"))
     assert delete.main(["-n", prod.name, "--wait"]) == 0
-    assert person.world.billed() == []
+    assert user.world.billed() == []
 
 
-def test_without_a_question_the_log_says_which_cluster(prod: ClusterRecord, capsys: Output) -> None:
+def test_log_identifies_the_cluster_when_confirmation_is_skipped(prod: ClusterRecord, capsys: Output) -> None:
     assert delete.main(["-n", prod.name, "--yes", "--wait"]) == 0
     assert f"delete cluster [{prod.name}]: provider {PROD}, region " in capsys.readouterr().err

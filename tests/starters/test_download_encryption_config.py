@@ -16,15 +16,17 @@ FLAG = "--write-encryption-config"
 
 
 @pytest.fixture
-def back_up(person, name):
+def back_up(user_without_worker, name):
+    user = user_without_worker
+
     def store(*, encrypted=True, content=SNAPSHOT):
         facts = {"size": len(SNAPSHOT), "sha256": hashlib.sha256(SNAPSHOT).hexdigest()}
         made = entry(NEWEST, name=name).model_copy(update=facts)
-        BackupStore(person.bucket, name).write_entry(made)
-        person.bucket.put(made.path, content)
+        BackupStore(user.bucket, name).write_entry(made)
+        user.bucket.put(made.path, content)
         bundle = secrets_of("c1").for_encryption(encrypted)
-        sealed = encrypt_object(bundle.to_bytes(), load_key(person.provider), names.secrets_key(name))
-        person.bucket.put(names.backup_secrets_key(name, NEWEST), sealed)
+        sealed = encrypt_object(bundle.to_bytes(), load_key(user.provider), names.secrets_key(name))
+        user.bucket.put(names.backup_secrets_key(name, NEWEST), sealed)
         return bundle
 
     return store
@@ -41,7 +43,7 @@ def download(name, folder, config=""):
     return backup.main(["download", name, "-w", str(folder / "snapshot.db"), *more])
 
 
-def test_the_key_is_written_for_its_owner_only(back_up, name, folder, capsys):
+def test_key_is_written_for_its_owner_only(back_up, name, folder, capsys):
     key = back_up().secretbox_key
     assert download(name, folder, "key.yaml") == 0
     written = folder / "key.yaml"
@@ -52,7 +54,7 @@ def test_the_key_is_written_for_its_owner_only(back_up, name, folder, capsys):
 
 
 @pytest.mark.parametrize("encrypted", [True, False])
-def test_a_snapshot_that_needs_the_key_says_so(back_up, name, folder, capsys, encrypted):
+def test_snapshot_that_needs_the_key_says_so(back_up, name, folder, capsys, encrypted):
     back_up(encrypted=encrypted)
     assert download(name, folder) == 0
     assert (f"add {FLAG} FILE" in capsys.readouterr().err) == encrypted
@@ -62,18 +64,18 @@ def test_no_key_is_written_for_plain_secrets(back_up, name, folder, capsys):
     back_up(encrypted=False)
     assert download(name, folder, "key.yaml") == 0
     assert "not encrypted at rest" in capsys.readouterr().err
-    assert [each.name for each in folder.iterdir()] == ["snapshot.db"]
+    assert [path.name for path in folder.iterdir()] == ["snapshot.db"]
 
 
 @pytest.mark.parametrize("config", ["snapshot.db", "missing/key.yaml", "-", "../config"])
-def test_a_bad_path_for_the_key_writes_nothing(back_up, name, folder, capsys, config):
+def test_bad_path_for_the_key_writes_nothing(back_up, name, folder, capsys, config):
     back_up()
     assert download(name, folder, config) == 2
     assert f"wdrip: {FLAG}: " in capsys.readouterr().err
     assert list(folder.iterdir()) == []
 
 
-def test_a_damaged_snapshot_leaves_no_key_behind(back_up, name, folder):
+def test_damaged_snapshot_leaves_no_key_behind(back_up, name, folder):
     back_up(content=SNAPSHOT.upper())
     assert download(name, folder, "key.yaml") == 1
     assert list(folder.iterdir()) == []

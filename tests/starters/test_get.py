@@ -1,4 +1,4 @@
-"""get by its `main(argv)`: the list, one cluster, a kubeconfig that only its owner can read."""
+"""`wdrip get`: the list, one cluster, and a kubeconfig that only its owner can read."""
 
 import base64
 import json
@@ -9,6 +9,7 @@ import sys
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime, timedelta
+from functools import cache
 from typing import Any
 
 import pytest
@@ -17,7 +18,7 @@ from cryptography import x509
 
 from starters import cli, get
 from starters.view.documents import camel_case_keys
-from tests.starters.conftest import TOKEN, Person
+from tests.starters.conftest import TOKEN, User
 from tests.starters.test_cli import completed
 from tests.world.guide import guide_config
 from wdrip import names
@@ -49,16 +50,24 @@ def _record(name: str, endpoints: Endpoints) -> ClusterRecord:
     )
 
 
+@cache
+def _secrets() -> bytes:
+    return SecretsBundle.new(TOKEN).to_bytes()
+
+
 @pytest.fixture
-def cluster(person: Person, name: str) -> str:
-    """The name of a cluster that is in the index, with its sealed secrets."""
-    person.bucket.ensure()
+def user(user_without_worker: User) -> User:
+    return user_without_worker
+
+
+@pytest.fixture
+def cluster(user: User, name: str) -> str:
+    """The name of a cluster that is in the index, with its encrypted secrets."""
+    user.bucket.ensure()
     record = _record(name, Endpoints(public="127.47.0.9", private="192.168.0.75"))
-    person.bucket.put(names.cluster_key(name), record.model_dump_json(by_alias=True).encode())
+    user.bucket.put(names.cluster_key(name), record.model_dump_json(by_alias=True).encode())
     key = names.secrets_key(name)
-    person.bucket.put(
-        key, encrypt_object(SecretsBundle.new(TOKEN).to_bytes(), load_key(person.provider), key)
-    )
+    user.bucket.put(key, encrypt_object(_secrets(), load_key(user.provider), key))
     return name
 
 
@@ -72,16 +81,16 @@ def test_list_has_name_and_endpoints(cluster: str, capsys: Output) -> None:
     assert get.main([]) == 0
     head, *rows = capsys.readouterr().out.splitlines()
     assert head.split() == ["NAME", "ENDPOINT", "STATUS"]
-    # No workflow keeps it: it is only in the index.
+    # No workflow manages it: it is only in the index.
     assert [cluster, "127.47.0.9/192.168.0.75", "Running, not kept"] in [re.split("  +", row) for row in rows]
 
 
 @pytest.mark.parametrize("content", [b"{", b'{"shape": "of a newer version"}'], ids=["damaged", "newer"])
-def test_a_cluster_that_is_not_understood_hides_no_other(
-    person: Person, cluster: str, content: bytes, capsys: Output
+def test_cluster_that_is_not_understood_hides_no_other(
+    user: User, cluster: str, content: bytes, capsys: Output
 ) -> None:
     key = names.cluster_key("a-strange-one")
-    person.bucket.put(key, content)
+    user.bucket.put(key, content)
     try:
         assert get.main([]) == 0
         out, err = capsys.readouterr()
@@ -90,22 +99,20 @@ def test_a_cluster_that_is_not_understood_hides_no_other(
         assert [cluster, "127.47.0.9/192.168.0.75"] in [line[:2] for line in found]
         assert f"warning: {key} is " in err
         assert get.main(["-o", "json"]) == 0
-        shown = {each["name"]: each for each in json.loads(capsys.readouterr().out)["items"]}
+        shown = {item["name"]: item for item in json.loads(capsys.readouterr().out)["items"]}
         assert shown["a-strange-one"]["notUnderstood"].startswith(f"{key} is ")
         assert shown[cluster]["phase"] == "Running"
         assert get.main(["-n", "a-strange-one"]) == 1
         assert _error(capsys).startswith(f"wdrip: {key} is ")
     finally:
-        person.bucket.delete(key)
+        user.bucket.delete(key)
 
 
-def test_a_cluster_is_shown_with_what_a_newer_version_wrote(
-    person: Person, cluster: str, capsys: Output
-) -> None:
+def test_cluster_is_shown_with_what_a_newer_version_wrote(user: User, cluster: str, capsys: Output) -> None:
     key = names.cluster_key(cluster)
-    document = json.loads(person.bucket.get(key) or b"")
+    document = json.loads(user.bucket.get(key) or b"")
     document |= {"phase": "Hibernating", "future": 1}
-    person.bucket.put(key, json.dumps(document).encode())
+    user.bucket.put(key, json.dumps(document).encode())
     assert get.main(["-n", cluster, "-o", "json"]) == 0
     shown = json.loads(capsys.readouterr().out)
     assert camel_case_keys(document) == {
@@ -117,15 +124,15 @@ def test_a_cluster_is_shown_with_what_a_newer_version_wrote(
     ]
 
 
-def test_list_of_no_bucket_is_empty(person: Person, capsys: Output) -> None:
-    text = person.config.read_text(encoding="utf-8").replace("wdrip-index", "wdrip-none")
-    person.config.write_text(text, encoding="utf-8")
+def test_list_of_no_bucket_is_empty(user: User, capsys: Output) -> None:
+    text = user.config.read_text(encoding="utf-8").replace("wdrip-index", "wdrip-none")
+    user.config.write_text(text, encoding="utf-8")
     assert get.main([]) == 0
     assert capsys.readouterr().out.split() == ["NAME", "ENDPOINT", "STATUS"]
 
 
 @pytest.mark.parametrize(("form", "parse"), [("yaml", yaml.safe_load), ("json", json.loads)])
-def test_one_cluster_shows_asked_and_actual_versions(
+def test_one_cluster_shows_requested_and_actual_versions(
     form: str, parse: Callable[[str], Any], cluster: str, capsys: Output
 ) -> None:
     assert get.main(["-n", cluster, "-o", form]) == 0
@@ -138,16 +145,16 @@ def test_one_cluster_shows_asked_and_actual_versions(
     assert TOKEN not in text
 
 
-def test_unknown_cluster(person: Person, name: str, capsys: Output) -> None:
-    person.bucket.ensure()
+def test_unknown_cluster(user: User, name: str, capsys: Output) -> None:
+    user.bucket.ensure()
     assert get.main(["-n", name]) == 2
     assert (
         _error(capsys) == f"wdrip: --name: there is no cluster `{name}`; list the clusters with `wdrip get`"
     )
 
 
-def test_kubeconfig_is_signed_by_the_clusters_authority_and_private(cluster: str, person: Person) -> None:
-    path = person.home / "config.txt"
+def test_kubeconfig_is_signed_by_the_clusters_ca_and_private(cluster: str, user: User) -> None:
+    path = user.home / "config.txt"
 
     assert get.main(["-r", "kubeconfig", "-n", cluster, "-w", str(path)]) == 0
 
@@ -155,13 +162,13 @@ def test_kubeconfig_is_signed_by_the_clusters_authority_and_private(cluster: str
     document = yaml.safe_load(path.read_text(encoding="utf-8"))
     server = document["clusters"][0]["cluster"]
     assert server["server"] == "https://127.47.0.9:6443"
-    authority = _certificate(server["certificate-authority-data"])
+    ca = _certificate(server["certificate-authority-data"])
     client = _certificate(document["users"][0]["user"]["client-certificate-data"])
-    client.verify_directly_issued_by(authority)
+    client.verify_directly_issued_by(ca)
     assert "system:masters" in client.subject.rfc4514_string()
 
 
-def test_a_kubeconfig_for_a_colleague_ends_after_the_time_asked_for(cluster: str, capsys: Output) -> None:
+def test_kubeconfig_has_the_requested_user_groups_and_lifetime(cluster: str, capsys: Output) -> None:
     asked = ["--ttl", "8h", "--user", "alice", "--group", "dev", "--group", "ops"]
     assert get.main(["-r", "kubeconfig", cluster, "-w", "-", *asked]) == 0
     user = yaml.safe_load(capsys.readouterr().out)["users"][0]["user"]
@@ -171,7 +178,7 @@ def test_a_kubeconfig_for_a_colleague_ends_after_the_time_asked_for(cluster: str
     assert timedelta(hours=7, minutes=50) < left < timedelta(hours=8, minutes=1)
 
 
-def test_a_named_user_has_no_rights_that_were_not_asked_for(cluster: str, capsys: Output) -> None:
+def test_named_user_has_no_rights_that_were_not_asked_for(cluster: str, capsys: Output) -> None:
     assert get.main(["-r", "kubeconfig", cluster, "-w", "-", "--user", "alice"]) == 0
     user = yaml.safe_load(capsys.readouterr().out)["users"][0]["user"]
     assert _certificate(user["client-certificate-data"]).subject.rfc4514_string() == "CN=alice"
@@ -181,23 +188,23 @@ def _certificate(data: str) -> x509.Certificate:
     return x509.load_pem_x509_certificate(base64.b64decode(data))
 
 
-def test_merge_keeps_what_the_file_held(cluster: str, person: Person) -> None:
-    path = person.home / "config.txt"
+def test_merge_preserves_existing_entries(cluster: str, user: User) -> None:
+    path = user.home / "config.txt"
     own = {"name": "mine", "context": {"cluster": "mine", "user": "me"}}
     path.write_text(yaml.safe_dump({"contexts": [own], "clusters": [], "users": []}), encoding="utf-8")
 
     assert get.main(["-r", "kubeconfig", "-n", cluster, "-w", str(path), "--merge"]) == 0
 
     document = yaml.safe_load(path.read_text(encoding="utf-8"))
-    assert [each["name"] for each in document["contexts"]] == ["mine", cluster]
+    assert [item["name"] for item in document["contexts"]] == ["mine", cluster]
     assert document["current-context"] == cluster
 
 
-def test_kubeconfig_of_a_cluster_without_api_server(person: Person, name: str, capsys: Output) -> None:
-    person.bucket.ensure()
+def test_kubeconfig_of_a_cluster_without_api_server(user: User, name: str, capsys: Output) -> None:
+    user.bucket.ensure()
     record = _record(name, Endpoints()).model_copy(update={"phase": Phase.CREATING})
-    person.bucket.put(names.cluster_key(name), record.model_dump_json(by_alias=True).encode())
-    path = person.home / "config.txt"
+    user.bucket.put(names.cluster_key(name), record.model_dump_json(by_alias=True).encode())
+    path = user.home / "config.txt"
 
     assert get.main(["-r", "kubeconfig", "-n", name, "-w", str(path)]) == 1
 
@@ -205,19 +212,19 @@ def test_kubeconfig_of_a_cluster_without_api_server(person: Person, name: str, c
     assert not path.exists()
 
 
-def test_a_dash_is_standard_output(
-    cluster: str, person: Person, monkeypatch: pytest.MonkeyPatch, capsys: Output
+def test_dash_is_standard_output(
+    cluster: str, user: User, monkeypatch: pytest.MonkeyPatch, capsys: Output
 ) -> None:
-    monkeypatch.chdir(person.home)
+    monkeypatch.chdir(user.home)
     assert get.main(["-r", "kubeconfig", cluster, "-w", "-"]) == 0
     assert yaml.safe_load(capsys.readouterr().out)["current-context"] == cluster
-    assert not (person.home / "-").exists()
+    assert not (user.home / "-").exists()
     assert get.main(["-r", "kubeconfig", cluster, "-w", "-", "--merge"]) == 2
     assert _error(capsys).startswith("wdrip: --merge: ")
 
 
-def test_a_pipe_is_written_to_and_stays_one(cluster: str, person: Person) -> None:
-    pipe = person.home / "pipe"
+def test_pipe_is_written_to_and_not_replaced(cluster: str, user: User) -> None:
+    pipe = user.home / "pipe"
     os.mkfifo(pipe)
     with ThreadPoolExecutor() as executor:
         reader = executor.submit(pipe.read_text, encoding="utf-8")
@@ -226,8 +233,8 @@ def test_a_pipe_is_written_to_and_stays_one(cluster: str, person: Person) -> Non
     assert pipe.is_fifo()
 
 
-def test_a_link_stays_one(cluster: str, person: Person) -> None:
-    real, link = person.home / "real", person.home / "link"
+def test_symbolic_link_is_followed_and_not_replaced(cluster: str, user: User) -> None:
+    real, link = user.home / "real", user.home / "link"
     real.write_text("", encoding="utf-8")
     link.symlink_to(real)
     assert get.main(["-r", "kubeconfig", cluster, "-w", str(link)]) == 0
@@ -236,18 +243,18 @@ def test_a_link_stays_one(cluster: str, person: Person) -> None:
     assert real.stat().st_mode & 0o777 == 0o600
 
 
-def test_no_folder_is_made(cluster: str, person: Person, capsys: Output) -> None:
-    assert get.main(["-r", "kubeconfig", cluster, "-w", str(person.home / "kub" / "config")]) == 2
-    assert f"there is no folder {person.home / 'kub'}; make it" in _error(capsys)
-    assert not (person.home / "kub").exists()
+def test_no_folder_is_made(cluster: str, user: User, capsys: Output) -> None:
+    assert get.main(["-r", "kubeconfig", cluster, "-w", str(user.home / "kub" / "config")]) == 2
+    assert f"there is no folder {user.home / 'kub'}; make it" in _error(capsys)
+    assert not (user.home / "kub").exists()
 
 
 @pytest.mark.parametrize("content", ["a letter: [", "just words\n", ""], ids=["no yaml", "words", "other"])
-def test_a_file_of_something_else_is_not_replaced(
-    cluster: str, person: Person, content: str, capsys: Output
+def test_file_with_other_content_is_not_replaced(
+    cluster: str, user: User, content: str, capsys: Output
 ) -> None:
     own = {"name": "mine", "context": {"cluster": "mine", "user": "me"}}
-    path = person.home / "config.txt"
+    path = user.home / "config.txt"
     content = content or yaml.safe_dump({"contexts": [own]})
     path.write_text(content, encoding="utf-8")
     assert get.main(["-r", "kubeconfig", cluster, "-w", str(path)]) == 2
@@ -255,13 +262,13 @@ def test_a_file_of_something_else_is_not_replaced(
     assert path.read_text(encoding="utf-8") == content
 
 
-def test_its_own_file_is_written_again(cluster: str, person: Person) -> None:
-    path = person.home / "config.txt"
+def test_kubeconfig_of_the_same_cluster_is_overwritten(cluster: str, user: User) -> None:
+    path = user.home / "config.txt"
     for _ in range(2):
         assert get.main(["-r", "kubeconfig", cluster, "-w", str(path)]) == 0
 
 
-def test_etcds_members_are_listed_with_their_problems(cluster: str, person: Person, capsys: Output) -> None:
+def test_etcds_members_are_listed_with_their_problems(cluster: str, user: User, capsys: Output) -> None:
     assert get.main(["etcd"]) == 2
     assert get.main(["etcd", cluster]) == 0
     assert "have not listed etcd's members yet" in capsys.readouterr().err
@@ -273,7 +280,7 @@ def test_etcds_members_are_listed_with_their_problems(cluster: str, person: Pers
     )
     known = Memory(last_members=members, different_members=("b",))
     memory = StoredMemory(cluster_uid="u1", version=1, at=datetime.now(UTC), memory=known)
-    person.bucket.put(names.memory_key(cluster), memory.model_dump_json().encode())
+    user.bucket.put(names.memory_key(cluster), memory.model_dump_json().encode())
     assert get.main(["etcd", cluster]) == 0
     assert [line.split() for line in capsys.readouterr().out.splitlines()[1:]] == [
         ["m1", "leader", "unknown", "2.0KiB", "1.0KiB", "NOSPACE", "-"],
@@ -282,23 +289,23 @@ def test_etcds_members_are_listed_with_their_problems(cluster: str, person: Pers
     ]
     assert get.main(["-r", "etcd", "-n", cluster, "-o", "json"]) == 0
     items = json.loads(capsys.readouterr().out)["items"]
-    assert [(each["dbSize"], each["dataDiffers"]) for each in items] == [
+    assert [(item["dbSize"], item["dataDiffers"]) for item in items] == [
         (2048, False),
         (None, True),
         (None, False),
     ]
 
     failed = memory.model_copy(update={"memory": known.model_copy(update={"comparison_failed": True})})
-    person.bucket.put(names.memory_key(cluster), failed.model_dump_json().encode())
+    user.bucket.put(names.memory_key(cluster), failed.model_dump_json().encode())
     assert get.main(["-r", "etcd", "-n", cluster, "-o", "json"]) == 0
-    assert [each["dataDiffers"] for each in json.loads(capsys.readouterr().out)["items"]] == [
+    assert [item["dataDiffers"] for item in json.loads(capsys.readouterr().out)["items"]] == [
         None,
         True,
         None,
     ]
 
 
-def test_certificates_are_listed_the_first_to_end_first(cluster: str, person: Person, capsys: Output) -> None:
+def test_certificates_are_listed_by_expiry(cluster: str, user: User, capsys: Output) -> None:
     assert get.main(["certificates", cluster]) == 0
     assert "have not reported their certificates yet" in capsys.readouterr().err
 
@@ -306,7 +313,7 @@ def test_certificates_are_listed_the_first_to_end_first(cluster: str, person: Pe
     ends = {"/etc/kubernetes/pki/ca.crt": now + timedelta(days=9), "/etc/kubernetes/admin.conf": now}
     end = CertificateEnd(file="/etc/kubernetes/admin.conf", ends=now, read=now, every=ends)
     memory = StoredMemory(cluster_uid="u1", version=1, at=now, memory=Memory(certificates={"i-1": end}))
-    person.bucket.put(names.memory_key(cluster), memory.model_dump_json().encode())
+    user.bucket.put(names.memory_key(cluster), memory.model_dump_json().encode())
     assert get.main(["certificates", cluster]) == 0
     _, *rows = [line.split() for line in capsys.readouterr().out.splitlines()]
     assert [(row[0], row[1], row[3]) for row in rows] == [
@@ -326,19 +333,21 @@ def test_certificates_are_listed_the_first_to_end_first(cluster: str, person: Pe
         (["-r", "kubeconfig", "-n", "x", "-w", "-", "--ttl", "367d"], "--ttl"),
     ],
 )
-def test_missing_companions(arguments: list[str], field: str, person: Person, capsys: Output) -> None:
+def test_incomplete_or_conflicting_options_are_rejected(
+    arguments: list[str], field: str, user: User, capsys: Output
+) -> None:
     assert get.main(arguments) == 2
     assert _error(capsys).startswith(f"wdrip: {field}: ")
 
 
-def test_file_that_cannot_be_written(cluster: str, person: Person, capsys: Output) -> None:
-    blocked = person.home / "file"
+def test_file_that_cannot_be_written(cluster: str, user: User, capsys: Output) -> None:
+    blocked = user.home / "file"
     blocked.write_text("", encoding="utf-8")
     assert get.main(["-r", "kubeconfig", "-n", cluster, "-w", str(blocked / "config")]) == 2
     assert _error(capsys).startswith("wdrip: --write: ")
 
 
-def test_a_wide_list_says_more(cluster: str, capsys: Output) -> None:
+def test_wide_list_has_more_columns(cluster: str, capsys: Output) -> None:
     assert get.main(["-o", "wide"]) == 0
     head, *rows = [re.split("  +", line) for line in capsys.readouterr().out.splitlines()]
     assert head == ["NAME", "ENDPOINT", "STATUS", "VERSION", "MASTERS", "WORKERS", "REGION", "CREATED"]
@@ -346,13 +355,13 @@ def test_a_wide_list_says_more(cluster: str, capsys: Output) -> None:
             "2026-01-02T00:00:00Z"] in rows  # fmt: skip
 
 
-def test_names_and_contexts_are_completed(cluster: str, person: Person) -> None:
+def test_names_and_contexts_are_completed(cluster: str, user: User) -> None:
     assert completed("watch", cluster[:6]) == [cluster]
     assert completed("get", "-n", cluster[:6]) == [cluster]
     assert completed("get", "--context", "l") == ["local"]
 
 
-def test_the_resource_may_come_first_as_in_kubectl(cluster: str, capsys: Output) -> None:
+def test_resource_may_come_first_as_in_kubectl(cluster: str, capsys: Output) -> None:
     for written, meant in (
         (["clusters"], []),
         (["cluster", cluster, "-o", "json"], ["-n", cluster, "-o", "json"]),
@@ -365,7 +374,7 @@ def test_the_resource_may_come_first_as_in_kubectl(cluster: str, capsys: Output)
         assert lines[: len(lines) // 2] == lines[len(lines) // 2 :] != []
 
 
-def test_json_has_a_kind_and_keys_of_one_form(cluster: str, capsys: Output) -> None:
+def test_json_has_a_kind_and_camel_case_keys(cluster: str, capsys: Output) -> None:
     assert get.main([cluster, "-o", "json"]) == 0
     shown = json.loads(capsys.readouterr().out)
     assert (shown["apiVersion"], shown["kind"]) == ("alibabacloud.com/v1", "Cluster")
@@ -377,20 +386,20 @@ def test_json_has_a_kind_and_keys_of_one_form(cluster: str, capsys: Output) -> N
 
 def _keys(content: Any) -> list[str]:
     if isinstance(content, list):
-        return [key for each in content for key in _keys(each)]
+        return [key for item in content for key in _keys(item)]
     if not isinstance(content, dict):
         return []
-    return [*content, *(key for each in content.values() for key in _keys(each))]
+    return [*content, *(key for item in content.values() for key in _keys(item))]
 
 
-def test_wrong_secret(person: Person, monkeypatch: pytest.MonkeyPatch, capsys: Output) -> None:
-    person.bucket.ensure()
+def test_wrong_secret(user: User, monkeypatch: pytest.MonkeyPatch, capsys: Output) -> None:
+    user.bucket.ensure()
     monkeypatch.setenv("ALIBABA_CLOUD_ACCESS_KEY_SECRET", "wrong")
     assert get.main([]) == 2
     assert _error(capsys).startswith("wdrip: accessKeySecret: ")
 
 
-def test_a_context_is_chosen_by_an_option_of_any_verb(person: Person, capsys: Output) -> None:
+def test_context_option_is_accepted_by_commands(user: User, capsys: Output) -> None:
     for arguments in (["get", "--context", "nowhere"], ["--context", "nowhere", "get"]):
         assert cli.main(arguments) == 2
         assert _error(capsys) == "wdrip: --context: there is no context nowhere; name one of: local"
@@ -407,15 +416,15 @@ def test_a_context_is_chosen_by_an_option_of_any_verb(person: Person, capsys: Ou
         "status",
         "watch",
     ]
-    for verb in verbs:
-        assert cli.main([verb, "-h"]) == 0
-        assert "--context NAME" in capsys.readouterr().out, verb
+    for command in verbs:
+        assert cli.main([command, "-h"]) == 0
+        assert "--context NAME" in capsys.readouterr().out, command
 
 
-def test_contexts_are_listed_and_one_is_made_current(person: Person, capsys: Output) -> None:
-    text = "# mine\n" + person.config.read_text(encoding="utf-8")
+def test_contexts_are_listed_and_one_is_made_current(user: User, capsys: Output) -> None:
+    text = "# mine\n" + user.config.read_text(encoding="utf-8")
     text = text.replace("contexts:\n", "contexts:\n- name: other\n  context: {provider-key: alibaba.local}\n")
-    person.config.write_text(text, encoding="utf-8")
+    user.config.write_text(text, encoding="utf-8")
     assert cli.main(["config", "get-contexts"]) == 0
     rows = [line.split() for line in capsys.readouterr().out.splitlines()]
     assert rows == [
@@ -424,27 +433,27 @@ def test_contexts_are_listed_and_one_is_made_current(person: Person, capsys: Out
         ["*", "local", "alibaba.local", "cn-hangzhou", "wdrip-index"],
     ]
     assert cli.main(["config", "use-context", "other"]) == 0
-    assert person.config.read_text(encoding="utf-8") == text.replace(
+    assert user.config.read_text(encoding="utf-8") == text.replace(
         "current-context: local", 'current-context: "other"'
     )
-    assert person.config.stat().st_mode & 0o777 == 0o600
+    assert user.config.stat().st_mode & 0o777 == 0o600
     capsys.readouterr()
     assert cli.main(["config", "get-contexts", "-o", "json"]) == 0
     found = json.loads(capsys.readouterr().out)["items"]
-    assert [(each["name"], each["current"]) for each in found] == [("other", True), ("local", False)]
+    assert [(item["name"], item["current"]) for item in found] == [("other", True), ("local", False)]
     assert cli.main(["config", "use-context", "nowhere"]) == 2
     assert _error(capsys) == "wdrip: NAME: there is no context nowhere; name one of: other, local"
 
 
-def test_unknown_context(person: Person, monkeypatch: pytest.MonkeyPatch, capsys: Output) -> None:
+def test_unknown_context(user: User, monkeypatch: pytest.MonkeyPatch, capsys: Output) -> None:
     monkeypatch.setenv("WDRIP_CONTEXT", "nowhere")
     assert get.main([]) == 2
     assert _error(capsys) == "wdrip: WDRIP_CONTEXT: there is no context nowhere; name one of: local"
 
 
-def test_unreachable_cloud(person: Person, cloud_endpoint: str, capsys: Output) -> None:
-    text = person.config.read_text(encoding="utf-8").replace(cloud_endpoint, "http://127.0.0.1:1")
-    person.config.write_text(text, encoding="utf-8")
+def test_unreachable_cloud(user: User, cloud_endpoint: str, capsys: Output) -> None:
+    text = user.config.read_text(encoding="utf-8").replace(cloud_endpoint, "http://127.0.0.1:1")
+    user.config.write_text(text, encoding="utf-8")
     assert get.main([]) == 2
     assert _error(capsys) == (
         "wdrip: endpoints: cannot list oss://wdrip-index/wdrip/clusters/: 127.0.0.1:1 cannot be reached, "
@@ -453,11 +462,11 @@ def test_unreachable_cloud(person: Person, cloud_endpoint: str, capsys: Output) 
 
 
 @pytest.fixture
-def cloud_endpoint(person: Person) -> str:
-    return person.provider.oss_endpoint
+def cloud_endpoint(user: User) -> str:
+    return user.provider.oss_endpoint
 
 
-def test_answers_within_its_budget_of_imports(person: Person) -> None:
+def test_list_imports_no_unneeded_sdk(user: User) -> None:
     """A list needs OSS and Temporal and nothing else: no ECS or ROS SDK, no Kubernetes client."""
     sdks = ("alibabacloud_ecs20140526", "alibabacloud_ros20190910", "kubernetes")
     heavy = ("aiohttp", *sdks)
@@ -465,13 +474,13 @@ def test_answers_within_its_budget_of_imports(person: Person) -> None:
         "import sys; from starters.get import main; code = main([]);"
         f"print([name for name in {heavy!r} if name in sys.modules], file=sys.stderr); sys.exit(code)"
     )
-    person.bucket.ensure()
+    user.bucket.ensure()
     done = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr
     assert done.stderr.splitlines()[-1] == "[]"
 
 
-def test_packages_of_several_versions_stand_side_by_side_oldest_first(person: Person, capsys: Output) -> None:
+def test_packages_are_listed_oldest_first(user: User, capsys: Output) -> None:
     def entry(version: str, etcd: str, coredns: str | None) -> PackageEntry:
         versions = PackageVersions(
             kubernetes=version, etcd=etcd, containerd="2.4.3", runc="1.5.3", cni="1.10.0", coredns=coredns
@@ -482,7 +491,7 @@ def test_packages_of_several_versions_stand_side_by_side_oldest_first(person: Pe
             versions=versions,
         )  # fmt: skip
 
-    person.bucket.ensure()
+    user.bucket.ensure()
     index = (
         PackageIndex()
         .with_entry(entry("1.37.3", "3.7.4", "1.14.6"))
@@ -501,7 +510,7 @@ def test_packages_of_several_versions_stand_side_by_side_oldest_first(person: Pe
     )
     document = json.loads(index.model_dump_json())
     document["packages"].append({"shape": "of a newer version"})
-    person.bucket.put(names.PACKAGE_INDEX_KEY, json.dumps(document).encode())
+    user.bucket.put(names.PACKAGE_INDEX_KEY, json.dumps(document).encode())
     try:
         assert get.main(["-r", "packages"]) == 0
         head, *rows = [re.split("  +", line) for line in capsys.readouterr().out.splitlines()]
@@ -514,22 +523,22 @@ def test_packages_of_several_versions_stand_side_by_side_oldest_first(person: Pe
         assert [row for row in rows if row[-1] == "a-v1-linux-amd64"] == [["1", "20 MB", "a-v1-linux-amd64"]]
         assert get.main(["-r", "packages", "-o", "json"]) == 0
         shown = json.loads(capsys.readouterr().out)["items"]
-        assert [each.get("name") for each in shown] == [
+        assert [item.get("name") for item in shown] == [
             "kubernetes-v1.37.3-linux-amd64",
             "kubernetes-v1.9.2-linux-amd64",
             "a-v1-linux-amd64",
             None,
         ]
     finally:
-        person.bucket.delete(names.PACKAGE_INDEX_KEY)
+        user.bucket.delete(names.PACKAGE_INDEX_KEY)
 
 
-def test_a_bucket_without_packages_says_how_to_make_one(person: Person, capsys: Output) -> None:
-    person.bucket.delete(names.PACKAGE_INDEX_KEY)
+def test_bucket_without_packages_says_how_to_make_one(user: User, capsys: Output) -> None:
+    user.bucket.delete(names.PACKAGE_INDEX_KEY)
     assert get.main(["-r", "packages"]) == 0
     assert "wdrip build --upload" in capsys.readouterr().err
 
 
-def test_packages_of_one_cluster_are_refused(person: Person, capsys: Output) -> None:
+def test_packages_of_one_cluster_are_refused(user: User, capsys: Output) -> None:
     assert get.main(["-r", "packages", "-n", "x"]) == 2
     assert _error(capsys).startswith("wdrip: --name: ")

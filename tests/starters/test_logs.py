@@ -1,4 +1,4 @@
-"""`wdrip logs` by its `main(argv)`, with a real bucket."""
+"""`wdrip logs` with a real bucket."""
 
 import asyncio
 import json
@@ -8,12 +8,12 @@ from datetime import UTC, datetime, timedelta
 import pytest
 import yaml
 
-from starters import create, logs, scale
+from starters import logs, scale
 from starters.client.operations import query_operations
 from starters.client.session import load_config
 from starters.run import print_error
 from starters.view.tables import table
-from tests.starters.conftest import Person
+from tests.starters.conftest import User
 from tests.starters.test_status import record
 from wdrip import names
 from wdrip.models.base.log_reference import append_log_reference, log_id
@@ -21,26 +21,27 @@ from wdrip.models.base.log_reference import append_log_reference, log_id
 NOON = datetime(2026, 1, 2, 12, tzinfo=UTC)
 
 
-def store(person: Person, name: str, script: str, text: bytes, at: datetime = NOON) -> str:
+def store(user: User, name: str, script: str, text: bytes, at: datetime = NOON) -> str:
     key = names.log_key(names.logs_folder(name, "u1"), at, script, "ab12")
-    person.bucket.put(key, text)
+    user.bucket.put(key, text)
     return key
 
 
-def index(person: Person, name: str) -> None:
-    person.bucket.put(names.cluster_key(name), record(name=name).model_dump_json(by_alias=True).encode())
+def index(user: User, name: str) -> None:
+    user.bucket.put(names.cluster_key(name), record(name=name).model_dump_json(by_alias=True).encode())
 
 
 @pytest.fixture
-def offline(person: Person) -> Person:
-    """Temporal cannot be used: its certificate file is missing."""
-    config = yaml.safe_load(person.config.read_text())
-    config["temporal"]["tls"] = {"serverCaFile": str(person.home / "missing.pem")}
-    person.config.write_text(yaml.safe_dump(config))
-    return person
+def offline(user_without_worker: User) -> User:
+    """A user who cannot use Temporal: its certificate file is missing."""
+    user = user_without_worker
+    config = yaml.safe_load(user.config.read_text())
+    config["temporal"]["tls"] = {"serverCaFile": str(user.home / "missing.pem")}
+    user.config.write_text(yaml.safe_dump(config))
+    return user
 
 
-def test_logs_of_an_undone_create_are_printed_without_temporal(offline, name, capsys):
+def test_logs_of_a_rolled_back_create_are_printed_without_temporal(offline, name, capsys):
     first = store(offline, name, "init-control-plane", b"first\n")
     store(offline, name, "init-control-plane", b"second\n", NOON + timedelta(minutes=1))
     store(offline, name, "diagnostics", b"third", NOON + timedelta(minutes=2))
@@ -71,30 +72,27 @@ def test_logs_are_listed(offline, name, capsys):
     assert (item["kind"], item["id"], item["key"], item["size"]) == ("Log", row[0], key, 5)
 
 
-def test_an_operation_selects_the_logs_of_its_time(person, name, capsys):
-    assert create.main(["--config", person.cluster_file(name), "--wait"]) == 0
-    person.bucket.put(
-        names.cluster_key(name), person.world.index[name].model_dump_json(by_alias=True).encode()
-    )
-    assert scale.main(["-n", name, "--target-count", "3", "--wait"]) == 0
+def test_operation_selects_the_logs_of_its_time(user, name, capsys):
+    user.start_cluster(name)
+    assert scale.main(["-n", name, "--target-count", "1", "--wait"]) == 0
     operation = asyncio.run(query_operations(load_config(), name)).operations[-1]
-    store(person, name, "earlier", b"earlier")
-    store(person, name, "join-cluster", b"during", operation.finished)
-    store(person, name, "later", b"later", operation.finished + timedelta(minutes=1))
+    store(user, name, "earlier", b"earlier")
+    store(user, name, "join-cluster", b"during", operation.finished)
+    store(user, name, "later", b"later", operation.finished + timedelta(minutes=1))
     capsys.readouterr()
 
     assert logs.main([name, operation.what.lower()]) == 0
     assert capsys.readouterr().out == "during\n"
 
 
-def test_what_is_missing_is_named(offline, name, capsys):
+def test_missing_cluster_or_log_is_reported(offline, name, capsys):
     assert logs.main([name]) == 2
     assert f"there is no cluster `{name}`" in capsys.readouterr().err
     index(offline, name)
     try:
         assert logs.main([name]) == 0
-        said = capsys.readouterr()
-        assert (said.out, "has no logs" in said.err) == ("", True)
+        output = capsys.readouterr()
+        assert (output.out, "has no logs" in output.err) == ("", True)
 
         store(offline, name, "join-cluster", b"text")
         for arguments, problem in (
@@ -113,7 +111,7 @@ def test_what_is_missing_is_named(offline, name, capsys):
         offline.bucket.delete(names.cluster_key(name))
 
 
-def test_a_machines_text_cannot_control_the_terminal(offline, name, capsys):
+def test_machines_text_cannot_control_the_terminal(offline, name, capsys):
     store(offline, name, "join-cluster", b"\x1b[2J[red]a\tb\r\nc\rd\xff" + "\u009b\u202e机".encode())
     assert logs.main([name]) == 0
     assert capsys.readouterr().out == "\\x1b[2J[red]a\tb\nc\\rd\\xff\\x9b\\u202e机\n"

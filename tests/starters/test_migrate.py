@@ -1,7 +1,7 @@
-"""migrate by its `main(argv)`, upon real servers and a simulated world.
+"""`wdrip migrate` with real servers and a simulated world.
 
-Here a workflow of 0.2.0 is one whose input lacks what this version writes; tests/e2e/test_migrate.py has one
-that 0.2.0 itself keeps.
+Here a workflow of 0.2.0 is one whose input lacks this version's fields; tests/e2e/test_migrate.py has one
+that 0.2.0 itself manages.
 """
 
 import asyncio
@@ -18,9 +18,9 @@ from temporalio.common import WorkflowIDConflictPolicy
 from temporalio.contrib.pydantic import pydantic_data_converter
 from temporalio.worker import Worker
 
-from starters import create, get, migrate
+from starters import get, migrate
 from starters.client import temporal
-from tests.starters.conftest import Person
+from tests.starters.conftest import User
 from wdrip import names
 from workflows.cluster.state import ClusterState
 
@@ -28,25 +28,23 @@ Output = pytest.CaptureFixture[str]
 
 
 @pytest.fixture
-def cluster(person: Person, name: str, capsys: Output) -> str:
-    """The name of a cluster that runs, in the index, too, and whose workflow's input is of 0.2.0."""
-    assert create.main(["--config", person.cluster_file(name), "--wait"]) == 0
-    record = person.world.index[name]
-    person.bucket.put(f"wdrip/clusters/{name}.json", record.model_dump_json(by_alias=True).encode())
+def cluster(user: User, name: str, capsys: Output) -> str:
+    """The name of a running cluster whose workflow has the input of 0.2.0."""
+    record = user.add_cluster(name)
     state = ClusterState(cluster=name, record=record).model_dump(mode="json", by_alias=True)
     state["progress"] = {"operation": "keep", "phase": "Running"}
     del state["format"]
-    asyncio.run(_start(person, name, state))
+    asyncio.run(_start(user, name, state))
     capsys.readouterr()
     return name
 
 
-async def _client(person: Person) -> Client:
-    return await Client.connect(person.temporal_address, data_converter=pydantic_data_converter)
+async def _client(user: User) -> Client:
+    return await Client.connect(user.temporal_address, data_converter=pydantic_data_converter)
 
 
-async def _start(person: Person, name: str, state: dict[str, Any]) -> None:
-    client = await _client(person)
+async def _start(user: User, name: str, state: dict[str, Any]) -> None:
+    client = await _client(user)
     await client.start_workflow(
         "Cluster",
         state,
@@ -56,80 +54,77 @@ async def _start(person: Person, name: str, state: dict[str, Any]) -> None:
     )
 
 
-async def _run_id(person: Person, workflow_id: str) -> str:
-    found = await (await _client(person)).get_workflow_handle(workflow_id).describe()
+async def _run_id(user: User, workflow_id: str) -> str:
+    found = await (await _client(user)).get_workflow_handle(workflow_id).describe()
     assert found.run_id
     return found.run_id
 
 
-def test_a_kept_cluster_is_brought_over_once(cluster: str, person: Person, capsys: Output) -> None:
-    before = asyncio.run(_run_id(person, cluster))
+def test_cluster_is_migrated_once(cluster: str, user: User, capsys: Output) -> None:
+    before = asyncio.run(_run_id(user, cluster))
 
-    # Without a name all clusters are brought over; other tests' share the bucket.
-    migrate.main([])
+    assert migrate.main([]) == 0
     assert f"{cluster}: migrated; the previous run was {before}" in capsys.readouterr().err
-    after = asyncio.run(_run_id(person, cluster))
+    after = asyncio.run(_run_id(user, cluster))
     assert after != before
 
     assert migrate.main(["-n", cluster]) == 0
     assert "is already managed by this version" in capsys.readouterr().err
-    assert asyncio.run(_run_id(person, cluster)) == after
+    assert asyncio.run(_run_id(user, cluster)) == after
     assert get.main(["-r", "operations", "-n", cluster, "-o", "json"]) == 0
-    assert "migrate" in [each["what"] for each in json.loads(capsys.readouterr().out)["items"]]
+    assert "migrate" in [item["what"] for item in json.loads(capsys.readouterr().out)["items"]]
 
 
-def test_a_cluster_that_is_being_created_is_left_to_0_2_0(
-    cluster: str, person: Person, capsys: Output
-) -> None:
-    record = person.world.index[cluster].model_dump(mode="json", by_alias=True) | {"phase": "Creating"}
+def test_cluster_that_is_being_created_is_left_to_0_2_0(cluster: str, user: User, capsys: Output) -> None:
+    record = user.world.index[cluster].model_dump(mode="json", by_alias=True) | {"phase": "Creating"}
     state = ClusterState(cluster=cluster).model_dump(mode="json", by_alias=True) | {"record": record}
     state["progress"] = {"operation": "create", "phase": "Creating"}
     del state["format"]
-    asyncio.run(_start(person, cluster, state))
-    before = asyncio.run(_run_id(person, cluster))
+    asyncio.run(_start(user, cluster, state))
+    before = asyncio.run(_run_id(user, cluster))
 
     assert migrate.main(["-n", cluster]) == 1
-    said = capsys.readouterr().err
-    assert f"{cluster}: not migrated: it is Creating: start the worker of 0.2.0 again" in said
-    assert asyncio.run(_run_id(person, cluster)) == before
+    output = capsys.readouterr().err
+    assert f"{cluster}: not migrated: it is Creating: start the worker of 0.2.0 again" in output
+    assert asyncio.run(_run_id(user, cluster)) == before
 
 
-def test_a_cluster_that_0_2_0_let_be_cancelled_is_named_with_the_remedy(
-    cluster: str, person: Person, capsys: Output
+def test_cluster_whose_0_2_0_workflow_was_cancelled_is_reported_as_unmanaged(
+    cluster: str, user: User, capsys: Output
 ) -> None:
     """*Request Cancellation* ended the workflows of that version."""
-    asyncio.run(_terminate(person, cluster))
+    asyncio.run(_terminate(user, cluster))
     assert migrate.main(["-n", cluster]) == 1
-    said = capsys.readouterr().err
-    assert f"{cluster}: not migrated: {cluster} (Running) is unmanaged: its workflow was" in said
-    assert f"`wdrip adopt {cluster}` resumes managing it" in said
+    output = capsys.readouterr().err
+    assert f"{cluster}: not migrated: {cluster} (Running) is unmanaged: its workflow was" in output
+    assert f"`wdrip adopt {cluster}` resumes managing it" in output
 
 
-async def _terminate(person: Person, name: str) -> None:
-    await (await _client(person)).get_workflow_handle(name).terminate()
+async def _terminate(user: User, name: str) -> None:
+    await (await _client(user)).get_workflow_handle(name).terminate()
 
 
-def test_no_such_cluster(person: Person, name: str, capsys: Output) -> None:
-    person.bucket.ensure()
+def test_no_such_cluster(user: User, name: str, capsys: Output) -> None:
+    user.bucket.ensure()
     assert migrate.main(["-n", name]) == 2
     assert f"there is no cluster `{name}`" in capsys.readouterr().err
 
 
 @workflow.defn(name="Backup", sandboxed=False)
-class _BackupOfFormer:
+class _LegacyBackup:
     @workflow.run
     async def run(self) -> None:
         await workflow.wait_condition(lambda: False)
 
 
 @contextmanager
-def _former_worker(person: Person, cluster: str) -> Iterator[None]:
+def _legacy_worker(user: User, cluster: str) -> Iterator[None]:
     """A worker with the identity that workers of 0.2.0 have, and a backup that it began and left."""
     loop = asyncio.new_event_loop()
 
     async def begin() -> Worker:
-        client = await Client.connect(person.temporal_address, identity="17@former")
-        worker = Worker(client, task_queue="of-0.2.0", workflows=[_BackupOfFormer])
+        client = await Client.connect(user.temporal_address, identity="17@former")
+        worker = Worker(client, task_queue="of-0.2.0", workflows=[_LegacyBackup])
         await worker.__aenter__()
         handle = await client.start_workflow(
             "Backup", id=names.backup_workflow_id(cluster), task_queue="of-0.2.0"
@@ -147,27 +142,27 @@ def _former_worker(person: Person, cluster: str) -> Iterator[None]:
         loop.close()
 
 
-def test_a_backup_that_0_2_0_began_does_not_block_the_next(cluster: str, person: Person) -> None:
-    with _former_worker(person, cluster):
+def test_backup_that_0_2_0_began_does_not_block_the_next(cluster: str, user: User) -> None:
+    with _legacy_worker(user, cluster):
         pass
 
     assert migrate.main(["-n", cluster]) == 0
 
-    found = asyncio.run(_describe(person, names.backup_workflow_id(cluster)))
+    found = asyncio.run(_describe(user, names.backup_workflow_id(cluster)))
     assert found == "TERMINATED"
 
 
-async def _describe(person: Person, workflow_id: str) -> str:
-    found = await (await _client(person)).get_workflow_handle(workflow_id).describe()
+async def _describe(user: User, workflow_id: str) -> str:
+    found = await (await _client(user)).get_workflow_handle(workflow_id).describe()
     assert found.status
     return found.status.name
 
 
-def test_a_worker_of_0_2_0_that_still_runs_is_refused(
-    cluster: str, person: Person, capsys: Output, monkeypatch: pytest.MonkeyPatch
+def test_worker_of_0_2_0_that_still_runs_is_refused(
+    cluster: str, user: User, capsys: Output, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    before = asyncio.run(_run_id(person, cluster))
-    with _former_worker(person, cluster):
+    before = asyncio.run(_run_id(user, cluster))
+    with _legacy_worker(user, cluster):
         asked = 0
 
         async def still_asking(client: Client) -> dict[str, Any]:
@@ -179,4 +174,4 @@ def test_a_worker_of_0_2_0_that_still_runs_is_refused(
         assert migrate.main([]) == 2
 
     assert "17@former of wdrip 0.2.0 still takes tasks" in capsys.readouterr().err
-    assert asyncio.run(_run_id(person, cluster)) == before
+    assert asyncio.run(_run_id(user, cluster)) == before

@@ -1,4 +1,4 @@
-"""recover and approve by their `main(argv)`: what is shown, what is asked, and what comes of it."""
+"""`wdrip recover` and `wdrip approve`: the plan, the confirmation and the outcome."""
 
 import io
 import json
@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
-from starters import approve, create, recover
+from starters import approve, recover
 from starters.view.offers import describe_plan, describe_sizes
-from tests.starters.conftest import Person
+from tests.starters.conftest import User
 from tests.wdrip.backup_entries import entry
 from tests.world.world import Fault
 from wdrip.models.backup.index import Quality
@@ -24,19 +24,17 @@ NEWEST, OLDER = "20211002-1024", "20211002-1014"
 
 
 class Terminal(io.StringIO):
-    """A person who answers, and then says no more."""
+    """Standard input that claims to be a terminal."""
 
     def isatty(self) -> bool:
         return True
 
 
 @pytest.fixture
-def cluster(person: Person, name: str, capsys: Output) -> str:
+def cluster(user: User, name: str, capsys: Output) -> str:
     """The name of a cluster that runs and has two good backups."""
-    assert create.main(["--config", person.cluster_file(name), "--wait"]) == 0
-    record = person.world.index[name]
-    person.bucket.put(f"wdrip/clusters/{name}.json", record.model_dump_json(by_alias=True).encode())
-    person.world.store = [entry(date, Quality.SOUND, name=name) for date in (NEWEST, OLDER)]
+    user.start_cluster(name)
+    user.world.store = [entry(date, Quality.SOUND, name=name) for date in (NEWEST, OLDER)]
     capsys.readouterr()
     return name
 
@@ -67,36 +65,36 @@ def _error(text: str) -> str:
         (["--yes"], "wdrip: --name: there is no cluster `x`; list the clusters with `wdrip get`"),
     ],
 )
-def test_what_cannot_be_is_one_line(
-    person: Person, arguments: list[str], line: str, monkeypatch: pytest.MonkeyPatch, capsys: Output
+def test_invalid_arguments_give_one_error_line(
+    user: User, arguments: list[str], line: str, monkeypatch: pytest.MonkeyPatch, capsys: Output
 ) -> None:
-    person.bucket.ensure()
+    user.bucket.ensure()
     monkeypatch.setattr("sys.stdin", io.StringIO())
     assert recover.main(["-n", "x", *arguments]) == 2
     assert _error(capsys.readouterr().err).startswith(line)
 
 
-SAVED = ["take_backup"]
-"""Before anything is planned, what is there now is backed up."""
+BACKUP_ONLY = ["take_backup"]
+"""The current state is backed up before anything is planned."""
 
 
-def test_a_backup_that_is_not_there_is_refused_and_nothing_begins(
-    cluster: str, person: Person, capsys: Output
+def test_backup_that_is_not_there_is_refused_and_nothing_begins(
+    cluster: str, user: User, capsys: Output
 ) -> None:
-    before = len(person.world.calls)
+    before = len(user.world.calls)
     assert recover.main(["-n", cluster, "--backup", "20200101-0000", "--yes"]) == 2
     assert "--backup: 20200101-0000: " in _error(capsys.readouterr().err)
-    assert person.world.calls[before:] == SAVED
+    assert user.world.calls[before:] == BACKUP_ONLY
 
 
-def test_nothing_to_recover_from_is_told(cluster: str, person: Person, capsys: Output) -> None:
-    person.world.store = []
-    person.world.fail("take_backup", Fault.REFUSED)
+def test_cluster_without_backups_is_reported(cluster: str, user: User, capsys: Output) -> None:
+    user.world.store = []
+    user.world.fail("take_backup", Fault.REFUSED)
     assert recover.main(["-n", cluster, "--yes"]) == 1
     assert f"{cluster} has no backups" in _error(capsys.readouterr().err)
 
 
-def test_a_source_without_backups_is_bad_input(cluster: str, capsys: Output) -> None:
+def test_source_without_backups_is_bad_input(cluster: str, capsys: Output) -> None:
     assert recover.main(["-n", cluster, "-f", "nosuch", "--yes"]) == 2
     assert "--from: nosuch has no backups; " in _error(capsys.readouterr().err)
 
@@ -106,7 +104,7 @@ def test_nothing_to_approve(cluster: str, capsys: Output) -> None:
     assert f"--name: no recovery of {cluster} waits for approval" in _error(capsys.readouterr().err)
 
 
-def test_no_such_cluster_to_approve(person: Person, name: str, capsys: Output) -> None:
+def test_no_such_cluster_to_approve(user: User, name: str, capsys: Output) -> None:
     assert approve.main(["-n", name, "--yes"]) == 2
     assert f"there is no cluster `{name}`" in _error(capsys.readouterr().err)
 
@@ -114,10 +112,10 @@ def test_no_such_cluster_to_approve(person: Person, name: str, capsys: Output) -
 # --- asked ----------------------------------------------------------------------------------------
 
 
-def test_the_plan_is_shown_and_no_changes_nothing(
-    cluster: str, person: Person, monkeypatch: pytest.MonkeyPatch, capsys: Output
+def test_answering_no_shows_the_plan_and_changes_nothing(
+    cluster: str, user: User, monkeypatch: pytest.MonkeyPatch, capsys: Output
 ) -> None:
-    before = len(person.world.calls)
+    before = len(user.world.calls)
     answer(monkeypatch, "n\n")
     assert recover.main(["-n", cluster, "--backup", OLDER]) == 0
 
@@ -125,47 +123,47 @@ def test_the_plan_is_shown_and_no_changes_nothing(
     assert f"{cluster} is recovered from backup {OLDER} of {cluster} (20512 bytes, revision 100" in shown.out
     assert "what is lost: every change after 2021-10-02 10:14 UTC" in shown.out
     assert "masters: not recorded at the backup, 1 now" in shown.out
-    uid = person.world.index[cluster].uid
+    uid = user.world.index[cluster].uid
     place = "provider alibaba.local, region cn-hangzhou, bucket wdrip-index"
     assert f"Recover {cluster} ({place}, uid {uid})?" in shown.err
     assert "nothing was changed" in shown.err
-    assert person.world.calls[before:] == SAVED
+    assert user.world.calls[before:] == BACKUP_ONLY
     assert approve.main(["-n", cluster, "--yes"]) == 2, "the offer is withdrawn"
 
 
-@pytest.mark.parametrize("verb", [recover, approve])
-def test_the_plan_as_data(
-    cluster: str, person: Person, monkeypatch: pytest.MonkeyPatch, capsys: Output, verb: ModuleType
+@pytest.mark.parametrize("command", [recover, approve])
+def test_plan_is_printed_as_json(
+    cluster: str, user: User, monkeypatch: pytest.MonkeyPatch, capsys: Output, command: ModuleType
 ) -> None:
     answer(monkeypatch, "")
     assert recover.main(["-n", cluster, "--backup", OLDER, "-o", "json"]) == 130
     answer(monkeypatch, "n\n")
-    if verb is approve:
+    if command is approve:
         capsys.readouterr()
         assert approve.main(["-n", cluster, "-o", "json"]) == 0
     plan = json.loads(capsys.readouterr().out)
     assert (plan["kind"], plan["target"], plan["backup"]["date"]) == ("RecoveryPlan", cluster, OLDER)
 
 
-def test_yes_lets_it_begin_and_it_is_followed(
-    cluster: str, person: Person, monkeypatch: pytest.MonkeyPatch, capsys: Output
+def test_answering_yes_starts_and_follows_the_recovery(
+    cluster: str, user: User, monkeypatch: pytest.MonkeyPatch, capsys: Output
 ) -> None:
     answer(monkeypatch, "y\n")
     assert recover.main(["-n", cluster, "--backup", OLDER]) == 0
     shown = capsys.readouterr()
     assert f"cluster {cluster}: recover done, Running" in shown.err
-    assert f"recovered from backup {OLDER} of {cluster}" in person.world.index[cluster].notes
+    assert f"recovered from backup {OLDER} of {cluster}" in user.world.index[cluster].notes
 
 
-def test_progress_goes_beside_the_plan_as_data(cluster: str, capsys: Output) -> None:
+def test_progress_goes_to_stderr_when_the_plan_is_json(cluster: str, capsys: Output) -> None:
     assert recover.main(["-n", cluster, "--yes", "-o", "json"]) == 0
     shown = capsys.readouterr()
     assert json.loads(shown.out)["kind"] == "RecoveryPlan"
     assert "Restore" in shown.err
 
 
-def test_what_nobody_answered_waits_for_approval(
-    cluster: str, person: Person, monkeypatch: pytest.MonkeyPatch, capsys: Output
+def test_unanswered_offer_waits_for_approval(
+    cluster: str, user: User, monkeypatch: pytest.MonkeyPatch, capsys: Output
 ) -> None:
     answer(monkeypatch, "")
     assert recover.main(["-n", cluster, "--backup", OLDER]) == 130
@@ -176,7 +174,7 @@ def test_what_nobody_answered_waits_for_approval(
     shown = capsys.readouterr()
     assert shown.out == plan
     assert "nothing was changed; the recovery still waits for approval" in shown.err
-    assert "pause_backups" not in person.world.calls
+    assert "pause_backups" not in user.world.calls
 
     assert approve.main(["-n", cluster, "--yes"]) == 0
     assert f"cluster {cluster}: recover done, Running" in capsys.readouterr().err
@@ -185,32 +183,28 @@ def test_what_nobody_answered_waits_for_approval(
 # --- followed -------------------------------------------------------------------------------------
 
 
-def test_a_recovery_that_fails_says_why_and_exits_1(cluster: str, person: Person, capsys: Output) -> None:
-    person.world.fail("build_recovery_master", Fault.REFUSED)
+def test_recovery_that_fails_says_why_and_exits_1(cluster: str, user: User, capsys: Output) -> None:
+    user.world.fail("build_recovery_master", Fault.REFUSED)
     assert recover.main(["-n", cluster, "--yes"]) == 1
     line = _error(capsys.readouterr().err)
     assert line.startswith(f"wdrip: recover of {cluster} failed: ")
     assert line.endswith("everything is unchanged")
 
 
-def test_consent_to_whatever_restores_is_followed_to_the_one_that_does(
-    cluster: str, person: Person, capsys: Output
-) -> None:
-    person.world.bad_backups = {NEWEST}
+def test_yes_falls_back_to_the_next_good_backup(cluster: str, user: User, capsys: Output) -> None:
+    user.world.bad_backups = {NEWEST}
     assert recover.main(["-n", cluster, "--yes"]) == 0
-    assert f"recovered from backup {OLDER} of {cluster}" in person.world.index[cluster].notes
+    assert f"recovered from backup {OLDER} of {cluster}" in user.world.index[cluster].notes
     assert f"cluster {cluster}: recover done, Running" in capsys.readouterr().err
 
 
-def test_the_sizes_at_the_backup_come_back_when_asked_for(
-    cluster: str, person: Person, capsys: Output
-) -> None:
-    person.world.restored = (1, {"p": 0})
+def test_sizes_of_the_backup_are_restored_on_request(cluster: str, user: User, capsys: Output) -> None:
+    user.world.restored = (1, {"p": 0})
     assert recover.main(["-n", cluster, "--backup", OLDER, "--sizes", "backup", "--yes"]) == 0
     shown = capsys.readouterr().out
     assert "node pool default-nodepool: none at the backup, 0 now" in shown
     assert "the backup's sizes are restored: machines beyond them are deleted (--sizes backup)" in shown
-    assert "write_sizes" not in person.world.calls
+    assert "write_sizes" not in user.world.calls
 
 
 def test_without_waiting_the_watch_command_is_named(cluster: str, capsys: Output) -> None:
@@ -218,10 +212,10 @@ def test_without_waiting_the_watch_command_is_named(cluster: str, capsys: Output
     assert f"[ wdrip watch --name {cluster} ]" in capsys.readouterr().err
 
 
-# --- the words ------------------------------------------------------------------------------------
+# --- messages -------------------------------------------------------------------------------------
 
 
-def test_onto_another_cluster_it_is_said_what_is_replaced() -> None:
+def test_plan_for_another_cluster_says_what_is_replaced() -> None:
     plan = RecoveryPlan(
         target="new",
         source="old",
@@ -247,7 +241,7 @@ def test_onto_another_cluster_it_is_said_what_is_replaced() -> None:
 
 
 @pytest.mark.parametrize("only_while_lost", [True, False])
-def test_what_ends_with_the_loss_says_so_and_how_to_go_back_in_any_case(only_while_lost: bool) -> None:
+def test_plan_says_when_it_applies_only_while_quorum_is_lost(only_while_lost: bool) -> None:
     plan = RecoveryPlan(
         target="x",
         source="x",
@@ -257,14 +251,14 @@ def test_what_ends_with_the_loss_says_so_and_how_to_go_back_in_any_case(only_whi
         only_while_lost=only_while_lost,
         steps=(),
     )
-    said = (
+    output = (
         "if etcd has its quorum again before the old machines are stopped, nothing is recovered; to restore "
         f"the backup anyway: wdrip recover -n x --backup {OLDER}"
     )
-    assert (said in describe_plan(plan).splitlines()) is only_while_lost
+    assert (output in describe_plan(plan).splitlines()) is only_while_lost
 
 
-def sized(source: str = "x", **changes: Any) -> list[str]:
+def size_lines(source: str = "x", **changes: Any) -> list[str]:
     """What an offer says of sizes."""
     pools = {"gone": Size(at_backup=2, now=None), "since": Size(at_backup=None, now=1)}
     seen = datetime(2026, 1, 1, tzinfo=UTC)
@@ -281,31 +275,31 @@ def sized(source: str = "x", **changes: Any) -> list[str]:
     return describe_sizes(plan)
 
 
-def test_an_offer_says_how_large_the_cluster_was_is_and_becomes() -> None:
-    assert sized() == [
+def test_offer_shows_the_sizes_at_the_backup_and_now() -> None:
+    assert size_lines() == [
         "masters: 1 at the backup, 3 now",
         "node pool gone: 2 at the backup, deleted since",
         "node pool since: none at the backup, 1 now",
         "the current sizes are preserved; --sizes backup restores those of the backup",
     ]
-    assert sized(choice=SizesChoice.BACKUP)[-2:] == [
+    assert size_lines(choice=SizesChoice.BACKUP)[-2:] == [
         "the backup's sizes are restored: machines beyond them are deleted (--sizes backup)",
         "machines of node pools that the backup lacks (since) stay until you decide: see `wdrip watch`",
     ]
 
 
-def test_an_offer_says_what_is_not_known() -> None:
+def test_offer_says_what_is_not_known() -> None:
     unrecorded = Size(at_backup=None, now=3)
-    assert sized(recorded=False, masters=unrecorded)[0] == "masters: not recorded at the backup, 3 now"
-    assert sized(seen=None)[1:] == [
+    assert size_lines(recorded=False, masters=unrecorded)[0] == "masters: not recorded at the backup, 3 now"
+    assert size_lines(seen=None)[1:] == [
         "node pool gone: 2 at the backup, not known now",
         "node pool since: none at the backup, 1 now",
         "the current sizes are not known: nothing gets fewer machines than it has",
     ]
 
 
-def test_an_offer_onto_another_cluster_says_whose_sizes_they_are() -> None:
-    assert sized("old") == [
+def test_offer_onto_another_cluster_says_whose_sizes_they_are() -> None:
+    assert size_lines("old") == [
         "masters: 1 of old at the backup, 3 of x now",
         "node pool gone: 2 of old at the backup, none of x now",
         "node pool since: none of old at the backup, 1 of x now",
@@ -314,14 +308,14 @@ def test_an_offer_onto_another_cluster_says_whose_sizes_they_are() -> None:
     ]
 
 
-def test_an_offer_of_many_pools_stays_readable() -> None:
-    lines = sized(pools={f"p{number:03}": Size(at_backup=1, now=1) for number in range(100)})
+def test_offer_of_many_pools_stays_readable() -> None:
+    lines = size_lines(pools={f"p{number:03}": Size(at_backup=1, now=1) for number in range(100)})
     assert len(lines) == 23
     assert lines[21] == "and 80 more node pools"
 
 
-def test_a_webhook_that_blocks_the_recovered_cluster_is_the_last_line(cluster, person, capsys):
-    person.world.addon_health = AddonHealth(
+def test_webhook_that_blocks_the_recovered_cluster_is_the_last_line(cluster, user, capsys):
+    user.world.addon_health = AddonHealth(
         ok=False, reason="AdmissionBlocks", message="free it: kubectl patch"
     )
     assert recover.main(["-n", cluster, "--yes"]) == 0

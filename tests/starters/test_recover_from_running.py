@@ -1,4 +1,4 @@
-"""`wdrip recover -f` while the source still runs: what is shown, and which consent it takes."""
+"""`wdrip recover -f` while the source still runs: what is shown, and which approval it needs."""
 
 import asyncio
 
@@ -29,13 +29,13 @@ VOLUMES = HARMLESS.model_copy(update={"volumes": ObjectSample.of(["d", "c", "b",
 
 
 @pytest.fixture
-def prod(person, cluster, monkeypatch):
+def prod(user, cluster, monkeypatch):
     """Gives the cluster `prod` its backups, the newest first, and sets fields of the plans."""
 
     def back_up(*resources, source_answers=True, **fields):
-        person.world.store = [
-            entry(date, Quality.SOUND, name="prod").model_copy(update={"shared_resources": each})
-            for date, each in zip((NEWEST, OLDER), resources, strict=False)
+        user.world.store = [
+            entry(date, Quality.SOUND, name="prod").model_copy(update={"shared_resources": item})
+            for date, item in zip((NEWEST, OLDER), resources, strict=False)
         ]
         plan, update = recovering.plan_recovery, {"source_answers": source_answers, **fields}
         monkeypatch.setattr(
@@ -45,8 +45,8 @@ def prod(person, cluster, monkeypatch):
     return back_up
 
 
-def restored(person, cluster):
-    return [each for each in person.world.index[cluster].notes if each.startswith("recovered from")]
+def restored(user, cluster):
+    return [note for note in user.world.index[cluster].notes if note.startswith("recovered from")]
 
 
 @pytest.mark.parametrize(
@@ -58,17 +58,17 @@ def restored(person, cluster):
     ],
 )
 def test_yes_is_not_enough_when_both_clusters_would_share_cloud_resources(
-    prod, cluster, person, capsys, resources, named
+    prod, cluster, user, capsys, resources, named
 ):
     prod(resources)
     assert recover.main(["-n", cluster, "-f", "prod", "--yes"]) == 2
     error = _error(capsys.readouterr().err)
     assert f"the API server of prod still answers, and both clusters would act on {named}" in error
     assert FLAG in error
-    assert "pause_backups" not in person.world.calls
+    assert "pause_backups" not in user.world.calls
     assert recover.main(["-n", cluster, "-f", "prod", "--yes", FLAG]) == 0
     assert f"still answers: both clusters will act on {named}" in capsys.readouterr().out
-    assert restored(person, cluster) == [f"recovered from backup {NEWEST} of prod"]
+    assert restored(user, cluster) == [f"recovered from backup {NEWEST} of prod"]
 
 
 @pytest.mark.parametrize(
@@ -78,7 +78,7 @@ def test_yes_is_not_enough_when_both_clusters_would_share_cloud_resources(
         (BALANCER, False, "if prod runs again, both clusters will act on 1 LoadBalancer Service"),
     ],
 )
-def test_no_flag_is_needed_for_cron_jobs_or_a_silent_source(
+def test_no_flag_is_needed_for_cron_jobs_or_an_unreachable_source(
     prod, cluster, capsys, resources, source_answers, shown
 ):
     prod(resources, source_answers=source_answers)
@@ -86,19 +86,19 @@ def test_no_flag_is_needed_for_cron_jobs_or_a_silent_source(
     assert shown in capsys.readouterr().out
 
 
-def test_an_answer_at_the_terminal_is_not_enough(prod, cluster, person, capsys, monkeypatch):
+def test_answer_at_the_terminal_is_not_enough(prod, cluster, user, capsys, monkeypatch):
     prod(BALANCER)
     answer(monkeypatch, "y\n")
     assert recover.main(["-n", cluster, "-f", "prod"]) == 2
     assert f"this needs {FLAG}" in capsys.readouterr().out
     assert approve.main(["-n", cluster, "--yes", FLAG]) == 2, "the offer is withdrawn"
     assert recover.main(["-n", cluster, "-f", "prod", FLAG]) == 0
-    assert restored(person, cluster)
+    assert restored(user, cluster)
 
 
-def test_the_next_backup_needs_the_flag_if_only_it_has_a_load_balancer(prod, cluster, person, capsys):
+def test_next_backup_needs_the_flag_if_only_it_has_a_load_balancer(prod, cluster, user, capsys):
     prod(HARMLESS, BALANCER)
-    person.world.bad_backups = {NEWEST}
+    user.world.bad_backups = {NEWEST}
     assert recover.main(["-n", cluster, "-f", "prod", "--yes"]) == 1
     assert f"backup {OLDER} is offered instead" in _error(capsys.readouterr().err)
 
@@ -114,23 +114,23 @@ def test_the_next_backup_needs_the_flag_if_only_it_has_a_load_balancer(prod, clu
         asyncio.run(approve_as_another_system())
     assert approve.main(["-n", cluster, "--yes"]) == 2
     assert FLAG in _error(capsys.readouterr().err)
-    assert not restored(person, cluster)
+    assert not restored(user, cluster)
     assert approve.main(["-n", cluster, "--yes", FLAG]) == 0
-    assert restored(person, cluster) == [f"recovered from backup {OLDER} of prod"]
+    assert restored(user, cluster) == [f"recovered from backup {OLDER} of prod"]
 
 
-def test_the_flag_is_rejected_without_a_source(cluster, capsys):
+def test_flag_is_rejected_without_a_source(cluster, capsys):
     assert recover.main(["-n", cluster, "--yes", FLAG]) == 2
     assert "applies only with --from" in _error(capsys.readouterr().err)
 
 
-def test_the_record_gets_the_settings_of_the_plan_only_when_the_recovery_succeeds(prod, cluster, person):
+def test_record_gets_the_settings_of_the_plan_only_when_the_recovery_succeeds(prod, cluster, user):
     kubernetes = Kubernetes(version="1.20.4", encrypt_secrets=True)
     settings = RecoveredSettings(kubernetes=kubernetes, addons=Addons(), addon_packages=("metrics",))
     prod(HARMLESS, HARMLESS, settings=settings)
-    person.world.bad_backups = {NEWEST}
+    user.world.bad_backups = {NEWEST}
     assert recover.main(["-n", cluster, "-f", "prod", "--backup", NEWEST, "--yes"]) == 1
-    assert not person.world.index[cluster].config.kubernetes.encrypt_secrets
+    assert not user.world.index[cluster].config.kubernetes.encrypt_secrets
     assert approve.main(["-n", cluster, "--yes"]) == 0
-    record = person.world.index[cluster]
+    record = user.world.index[cluster]
     assert (record.config.kubernetes, record.addon_packages) == (kubernetes, ["metrics"])

@@ -1,4 +1,4 @@
-"""`wdrip rollout`: roll-out, ramp and the way back, with clusters that are kept meanwhile."""
+"""`wdrip rollout`: ramp, promotion, rollback and rescue while clusters are managed."""
 
 import asyncio
 import json
@@ -13,7 +13,7 @@ from temporalio import workflow
 
 from starters import backup, create, get, rollout
 from tests.localcloud.running import RunningCloud
-from tests.starters.conftest import Backend, Person, person_at
+from tests.starters.conftest import Backend, User, make_user
 from tests.world.world import Fault
 from wdrip import names
 from wdrip.clients.temporal import worker_deployment
@@ -27,17 +27,15 @@ _SECONDS = 60
 
 
 @pytest.fixture
-def operator(
-    backend: Backend, cloud: RunningCloud, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> Person:
-    """A person whose deployment and queue are their own, and have no worker yet."""
+def operator(backend: Backend, cloud: RunningCloud, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> User:
+    """A user with a deployment and a task queue of their own, and no worker yet."""
     monkeypatch.setattr(names, "DEPLOYMENT", f"wdrip-{uuid4().hex}")
-    return person_at(backend.address, cloud, tmp_path, monkeypatch)
+    return make_user(backend, cloud, tmp_path, monkeypatch)
 
 
 @pytest.fixture
-def running(backend: Backend, operator: Person) -> Running:
-    """A worker of a version, which has found out what it may take."""
+def running(backend: Backend, operator: User) -> Running:
+    """Starts a worker of a version, and waits until a version is current."""
 
     @contextmanager
     def start(build: str) -> Iterator[None]:
@@ -52,25 +50,17 @@ def until(seen: Callable[[], bool]) -> None:
     deadline = time.monotonic() + _SECONDS
     while not seen():
         assert time.monotonic() < deadline
-        time.sleep(0.1)
-
-
-def make(operator: Person, name: str, capsys: Output) -> None:
-    """Create a cluster that is in the index, too."""
-    assert create.main(["--config", operator.cluster_file(name), "--wait"]) == 0
-    record = operator.world.index[name]
-    operator.bucket.put(names.cluster_key(name), record.model_dump_json(by_alias=True).encode())
-    capsys.readouterr()
+        time.sleep(0.25)
 
 
 def versions(capsys: Output) -> dict[str, dict[str, object]]:
     """The versions by build id, as `status -o json` shows them."""
     capsys.readouterr()
     assert rollout.main(["status", "-o", "json"]) == 0
-    return {each["version"]: each for each in json.loads(capsys.readouterr().out)["items"]}
+    return {item["version"]: item for item in json.loads(capsys.readouterr().out)["items"]}
 
 
-def kept_by(capsys: Output, build: str) -> list[str]:
+def clusters_on(capsys: Output, build: str) -> list[str]:
     found: list[str] = versions(capsys)[build]["clusters"]  # type: ignore[assignment]
     return found
 
@@ -78,26 +68,26 @@ def kept_by(capsys: Output, build: str) -> list[str]:
 def line(capsys: Output, build: str) -> str:
     capsys.readouterr()
     assert rollout.main(["status"]) == 0
-    return next(each for each in capsys.readouterr().out.splitlines() if each.startswith(build))
+    return next(line for line in capsys.readouterr().out.splitlines() if line.startswith(build))
 
 
-def test_a_first_worker_of_a_fresh_namespace_takes_what_is_asked(
-    operator: Person, running: Running, backend: Backend, name: str, capsys: Output
+def test_first_worker_of_a_new_namespace_becomes_current(
+    operator: User, running: Running, backend: Backend, name: str, capsys: Output
 ) -> None:
     with running(OLD):
-        make(operator, name, capsys)
+        assert create.main(["--config", operator.cluster_file(name), "--wait"]) == 0
         found, problems = backend.check_versions(OLD)
         assert found.message == f"version {OLD} is the current version"
         assert problems == []
-        until(lambda: kept_by(capsys, OLD) == [name])
+        until(lambda: clusters_on(capsys, OLD) == [name])
         assert line(capsys, OLD).endswith("takes new workflows")
 
 
-def test_a_version_is_ramped_promoted_and_taken_back(
-    operator: Person, running: Running, backend: Backend, name: str, capsys: Output
+def test_version_is_ramped_promoted_and_rolled_back(
+    operator: User, running: Running, backend: Backend, name: str, capsys: Output
 ) -> None:
     with running(OLD):
-        make(operator, name, capsys)
+        operator.start_cluster(name)
         with running(NEW):
             assert f"{OLD} is current; move clusters to it" in backend.check_versions(NEW)[0].message
             assert line(capsys, NEW).endswith("waits for `wdrip rollout ramp` or `promote`")
@@ -105,32 +95,32 @@ def test_a_version_is_ramped_promoted_and_taken_back(
             assert rollout.main(["ramp", "100"]) == 0
             assert f"version {NEW} takes 100 % of the clusters" in capsys.readouterr().err
             assert rollout.main(["status", "-w", "--timeout", "60"]) == 0
-            until(lambda: kept_by(capsys, NEW) == [name])
+            until(lambda: clusters_on(capsys, NEW) == [name])
             assert "ramping 100 %" in line(capsys, NEW)
 
             assert rollout.main(["undo"]) == 0
             assert f"version {OLD} is current: clusters go back" in capsys.readouterr().err
-            until(lambda: kept_by(capsys, OLD) == [name])
+            until(lambda: clusters_on(capsys, OLD) == [name])
 
             assert rollout.main(["promote"]) == 0
             assert f"version {NEW} is current" in capsys.readouterr().err
-            until(lambda: kept_by(capsys, NEW) == [name])
+            until(lambda: clusters_on(capsys, NEW) == [name])
             assert line(capsys, OLD).endswith("until Temporal confirms that it is drained (minutes)")
             assert versions(capsys)[OLD]["mayStop"] is False
 
             assert rollout.main(["undo"]) == 0
-            until(lambda: kept_by(capsys, OLD) == [name])
-            # Asked for twice in a hurry, it does not go forward again.
+            until(lambda: clusters_on(capsys, OLD) == [name])
+            # A second undo does not go forward again.
             assert rollout.main(["undo"]) == 2
             assert "there is no version before the current one" in capsys.readouterr().err
-            assert kept_by(capsys, OLD) == [name]
+            assert clusters_on(capsys, OLD) == [name]
 
 
-def test_a_step_under_way_holds_its_version_and_says_so(
-    operator: Person, running: Running, name: str, capsys: Output
+def test_running_step_delays_the_move_and_is_shown(
+    operator: User, running: Running, name: str, capsys: Output
 ) -> None:
     with running(OLD):
-        make(operator, name, capsys)
+        operator.start_cluster(name)
         operator.world.fail("launch_master", Fault.HANGS)
         operator.world.cluster.scale(3)
         assert operator.world.await_call("launch_master", _SECONDS)
@@ -145,18 +135,18 @@ def test_a_step_under_way_holds_its_version_and_says_so(
             assert operator.world.calls.count("launch_master") == 1
 
 
-def test_what_is_new_starts_on_the_current_version(
-    operator: Person, running: Running, name: str, capsys: Output
+def test_new_workflows_start_on_the_current_version(
+    operator: User, running: Running, name: str, capsys: Output
 ) -> None:
     with running(OLD), running(NEW):
         assert rollout.main(["promote"]) == 0
-        make(operator, name, capsys)
-        until(lambda: kept_by(capsys, NEW) == [name])
+        operator.start_cluster(name)
+        until(lambda: clusters_on(capsys, NEW) == [name])
         assert backup.main(["-n", name]) == 0
 
 
 def test_clusters_of_a_version_without_a_worker_are_named_everywhere(
-    operator: Person,
+    operator: User,
     running: Running,
     backend: Backend,
     name: str,
@@ -164,14 +154,14 @@ def test_clusters_of_a_version_without_a_worker_are_named_everywhere(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     with running(OLD):
-        make(operator, name, capsys)
+        operator.start_cluster(name)
     with running(NEW):
-        until(lambda: kept_by(capsys, OLD) == [name])
-        # It is listed for 75 s after its last question.
-        now = _without(worker_deployment.describe_queue, OLD)
+        until(lambda: clusters_on(capsys, OLD) == [name])
+        # Temporal lists a worker for 75 s after its last poll.
+        now = hide_workers(worker_deployment.describe_queue, OLD)
         monkeypatch.setattr(worker_deployment, "describe_queue", now)
-        words = f"no worker of version {OLD} runs, and 1 cluster ({name}) depends on it"
-        assert any(words in each for each in backend.check_versions(NEW)[1])
+        message = f"no worker of version {OLD} runs, and 1 cluster ({name}) depends on it"
+        assert any(message in item for item in backend.check_versions(NEW)[1])
         assert "START A WORKER of it" in line(capsys, OLD)
         assert get.main([]) == 0
         captured = capsys.readouterr()
@@ -183,21 +173,21 @@ def test_clusters_of_a_version_without_a_worker_are_named_everywhere(
         assert f"no worker of version {OLD} is running" in capsys.readouterr().err
 
 
-def test_clusters_whose_version_cannot_be_had_any_more_are_rescued(
-    operator: Person, running: Running, name: str, capsys: Output, monkeypatch: pytest.MonkeyPatch
+def test_clusters_of_a_version_that_is_gone_are_rescued(
+    operator: User, running: Running, name: str, capsys: Output, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with running(OLD):
-        make(operator, name, capsys)
+        operator.start_cluster(name)
     with running(NEW):
         assert rollout.main(["promote"]) == 0
         assert rollout.main(["rescue"]) == 0
         assert "is recognized after 75 s" in capsys.readouterr().err
-        now = _without(worker_deployment.describe_queue, OLD)
+        now = hide_workers(worker_deployment.describe_queue, OLD)
         monkeypatch.setattr(worker_deployment, "describe_queue", now)
-        until(lambda: kept_by(capsys, OLD) == [name])
+        until(lambda: clusters_on(capsys, OLD) == [name])
         assert rollout.main(["rescue"]) == 0
         assert f"{name}: version {NEW} continues it" in capsys.readouterr().err
-        until(lambda: kept_by(capsys, NEW) == [name])
+        until(lambda: clusters_on(capsys, NEW) == [name])
         operator.world.cluster.scale(3)
         until(lambda: operator.world.cluster.voting() == 3)
         assert operator.world.cluster.broken_rules == []
@@ -212,23 +202,23 @@ class _AnotherCode:
         await asyncio.sleep(3600)
 
 
-def test_what_another_version_cannot_continue_is_left_to_its_own(
+def test_workflow_that_cannot_be_rescued_stays_on_its_version(
     backend: Backend,
-    operator: Person,
+    operator: User,
     running: Running,
     name: str,
     capsys: Output,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     with running(OLD):
-        make(operator, name, capsys)
+        operator.start_cluster(name)
     monkeypatch.setattr("starters.client.rollout._PROPAGATION_SECONDS", 5)
     describe = worker_deployment.describe_queue
     monkeypatch.setattr("worker.WORKFLOWS", [_AnotherCode])
     with running(NEW):
         assert rollout.main(["promote"]) == 0
-        monkeypatch.setattr(worker_deployment, "describe_queue", _without(describe, OLD))
-        until(lambda: kept_by(capsys, OLD) == [name])
+        monkeypatch.setattr(worker_deployment, "describe_queue", hide_workers(describe, OLD))
+        until(lambda: clusters_on(capsys, OLD) == [name])
         assert rollout.main(["rescue"]) == 1
         assert f"{name}: version {NEW} cannot continue what version {OLD} began" in capsys.readouterr().err
     monkeypatch.setattr("worker.WORKFLOWS", WORKFLOWS)
@@ -237,26 +227,26 @@ def test_what_another_version_cannot_continue_is_left_to_its_own(
         assert rollout.main(["undo"]) == 0
         operator.world.cluster.scale(3)
         until(lambda: operator.world.cluster.voting() == 3)
-        assert kept_by(capsys, OLD) == [name]
+        assert clusters_on(capsys, OLD) == [name]
 
 
-def _without(describe: Callable[..., object], build: str) -> Callable[..., object]:
+def hide_workers(describe: Callable[..., object], build: str) -> Callable[..., object]:
     """The queue as it is when the workers of this build are no longer listed."""
 
     async def described(client: object) -> object:
         found = await describe(client)  # type: ignore[misc]
-        workers = tuple(each for each in found.workers if each.build_id != build)
+        workers = tuple(worker for worker in found.workers if worker.build_id != build)
         return type(found)(workers, found.accepting_builds)
 
     return described
 
 
 def test_bad_input_is_refused_in_a_line(
-    operator: Person, running: Running, capsys: Output, monkeypatch: pytest.MonkeyPatch
+    operator: User, running: Running, capsys: Output, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("starters.client.rollout._PROPAGATION_SECONDS", 0)
     with running(OLD):
-        for arguments, words in (
+        for arguments, message in (
             (["ramp", "0"], "is not in the range"),
             (["ramp", "10"], "no worker is running whose version is newer than the current one"),
             (["promote", "--build-id", "0.9.9"], f"Temporal knows no version 0.9.9; it knows {OLD}"),
@@ -265,4 +255,4 @@ def test_bad_input_is_refused_in_a_line(
         ):
             assert rollout.main(arguments) == 2
             captured = capsys.readouterr().err.splitlines()
-            assert words in captured[-1]
+            assert message in captured[-1]

@@ -4,8 +4,17 @@ from contextlib import contextmanager
 
 import pytest
 
-from starters import create, rollout
-from tests.starters.test_rollout import NEW, OLD, _without, kept_by, operator, running, until, versions
+from starters import rollout
+from tests.starters.test_rollout import (
+    NEW,
+    OLD,
+    clusters_on,
+    hide_workers,
+    operator,
+    running,
+    until,
+    versions,
+)
 from wdrip import names
 from wdrip.clients.temporal import worker_deployment
 
@@ -29,12 +38,9 @@ def released(running, monkeypatch):
     return start
 
 
-def make(operator, name, capsys, *, encrypted=True):
-    path = operator.cluster_file(name, lambda config: config["kubernetes"].update(encryptSecrets=encrypted))
-    assert create.main(["--config", path, "--wait"]) == 0
-    record = operator.world.index[name]
-    operator.bucket.put(names.cluster_key(name), record.model_dump_json(by_alias=True).encode())
-    until(lambda: kept_by(capsys, NEW) == [name])
+def start_on_new_version(operator, name, capsys, *, encrypted=True):
+    operator.start_cluster(name, lambda config: config["kubernetes"].update(encryptSecrets=encrypted))
+    until(lambda: clusters_on(capsys, NEW) == [name])
 
 
 def test_no_command_moves_an_encrypted_cluster_to_a_version_without_encryption(
@@ -48,7 +54,7 @@ def test_no_command_moves_an_encrypted_cluster_to_a_version_without_encryption(
 
     with released(), running(NEW):
         assert rollout.main(["ramp", "100"]) == 0
-        make(operator, name, capsys)
+        start_on_new_version(operator, name, capsys)
         refused("undo")
         refused("ramp", "1")
         assert versions(capsys)[NEW]["state"] == "ramping"
@@ -57,44 +63,44 @@ def test_no_command_moves_an_encrypted_cluster_to_a_version_without_encryption(
         refused("undo", "--force")
         refused("ramp", "5", "--build-id", OLD)
         refused("promote", "--build-id", OLD)
-        assert (versions(capsys)[NEW]["state"], kept_by(capsys, NEW)) == ("current", [name])
+        assert (versions(capsys)[NEW]["state"], clusters_on(capsys, NEW)) == ("current", [name])
         with running("0.3.2-next"):
             assert rollout.main(["promote"]) == 0
-            until(lambda: kept_by(capsys, "0.3.2-next") == [name])
+            until(lambda: clusters_on(capsys, "0.3.2-next") == [name])
 
 
-def test_an_encrypted_cluster_is_not_rescued_by_a_version_without_encryption(
+def test_encrypted_cluster_is_not_rescued_by_a_version_without_encryption(
     operator, running, released, name, capsys, monkeypatch
 ):
     with released():
         with running(NEW):
             assert rollout.main(["ramp", "100"]) == 0
-            make(operator, name, capsys)
-        without = _without(worker_deployment.describe_queue, NEW)
+            start_on_new_version(operator, name, capsys)
+        without = hide_workers(worker_deployment.describe_queue, NEW)
         monkeypatch.setattr(worker_deployment, "describe_queue", without)
         assert rollout.main(["rescue"]) == 1
         assert "lacks a feature: the cluster uses kubernetes.encryptSecrets" in capsys.readouterr().err
-        assert kept_by(capsys, NEW) == [name]
+        assert clusters_on(capsys, NEW) == [name]
 
 
-def test_a_cluster_whose_entry_cannot_be_read_goes_back_only_by_force(
+def test_cluster_whose_entry_cannot_be_read_goes_back_only_by_force(
     operator, running, released, name, capsys
 ):
     with released(), running(NEW):
         assert rollout.main(["promote"]) == 0
-        make(operator, name, capsys, encrypted=False)
+        start_on_new_version(operator, name, capsys, encrypted=False)
         operator.bucket.put(names.cluster_key(name), b"{")
         assert rollout.main(["undo"]) == 2
         assert f"{names.cluster_key(name)} is damaged" in capsys.readouterr().err
         assert rollout.main(["undo", "--force"]) == 0
-        until(lambda: kept_by(capsys, OLD) == [name])
+        until(lambda: clusters_on(capsys, OLD) == [name])
         operator.bucket.delete(names.cluster_key(name))
 
 
-def test_a_ramp_ends_when_a_third_version_is_promoted(operator, running, released, name, capsys):
+def test_ramp_ends_when_a_third_version_is_promoted(operator, running, released, name, capsys):
     with released(), running(NEW), running("0.3.2-next"):
         assert rollout.main(["ramp", "100", "--build-id", NEW]) == 0
-        make(operator, name, capsys)
+        start_on_new_version(operator, name, capsys)
         assert rollout.main(["promote", "--build-id", "0.3.2-next"]) == 0
-        until(lambda: kept_by(capsys, "0.3.2-next") == [name])
+        until(lambda: clusters_on(capsys, "0.3.2-next") == [name])
         assert versions(capsys)[NEW]["state"] != "ramping"

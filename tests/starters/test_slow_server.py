@@ -1,6 +1,6 @@
-"""Commands that wait for a durable operation outlast a slow Temporal server, and say how it stands if not.
+"""Commands survive a slow Temporal server, and say how to follow the operation if they give up.
 
-The server and the workflows are real; calls of the command fail between it and the server.
+The server and the workflows are real; failures are injected into the command's calls.
 """
 
 import asyncio
@@ -17,7 +17,7 @@ from temporalio.service import RPCError, RPCStatusCode, _BridgeServiceClient
 from starters import backup, create, delete, scale, status, watch
 from starters.client import backup as backup_client
 from starters.client import updates, waiting
-from tests.starters.conftest import person_at
+from tests.starters.conftest import make_user
 from tests.starters.test_status import cluster  # noqa: F401
 from tests.world.world import Fault
 from wdrip import names
@@ -76,7 +76,7 @@ def impatient(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.parametrize(
-    ("verb", "arguments"),
+    ("command", "arguments"),
     [
         (backup, []),
         (backup, ["verify"]),
@@ -87,22 +87,22 @@ def impatient(monkeypatch: pytest.MonkeyPatch) -> None:
     ],
     ids=["backup", "verify", "watch", "scale", "delete", "status"],
 )
-def test_a_command_outlasts_a_lost_reply_to_each_of_its_calls(cluster, server, verb, arguments, capsys):
+def test_command_survives_a_lost_reply_to_each_of_its_calls(cluster, server, command, arguments, capsys):
     server.calls.clear()
     server.once_each = True
-    assert verb.main([*arguments, cluster]) == 0, capsys.readouterr().err
+    assert command.main([*arguments, cluster]) == 0, capsys.readouterr().err
     assert min(server.calls.values()) > 1
 
 
-def test_a_repeated_create_is_not_taken_for_a_second_one(person, name, server):
+def test_repeated_create_is_not_taken_for_a_second_one(user, name, server):
     server.once_each = True
-    assert create.main(["--config", person.cluster_file(name), "--wait"]) == 0
+    assert create.main(["--config", user.cluster_file(name), "--wait"]) == 0
     assert server.calls["execute_multi_operation"] == 2
 
 
-def test_a_request_is_not_repeated_to_a_later_run(person, cluster, server):
+def test_request_is_not_repeated_to_a_later_run(user, cluster, server):
     async def until_deleted() -> None:
-        client = await Client.connect(person.temporal_address)
+        client = await Client.connect(user.temporal_address)
         server.once_each = False
         await client.get_workflow_handle(cluster).result()
 
@@ -113,7 +113,7 @@ def test_a_request_is_not_repeated_to_a_later_run(person, cluster, server):
 
 
 @pytest.mark.parametrize(
-    ("verb", "arguments", "last_call", "advice"),
+    ("command", "arguments", "last_call", "advice"),
     [
         (backup, [], "start_workflow_execution", "the backup may have started; if so, it continues"),
         (
@@ -133,63 +133,63 @@ def test_a_request_is_not_repeated_to_a_later_run(person, cluster, server):
     ],
     ids=["start", "backup", "verify", "watch", "request"],
 )
-def test_a_command_that_gives_up_says_how_to_follow_the_operation(
-    cluster, server, impatient, verb, arguments, last_call, advice, capsys
+def test_command_that_gives_up_says_how_to_follow_the_operation(
+    cluster, server, impatient, command, arguments, last_call, advice, capsys
 ):
     server.down_after = last_call
-    assert verb.main([*arguments, cluster]) == 1
-    said = capsys.readouterr().err.splitlines()[-1]
-    assert "no answer from Temporal or a worker for 0 minutes (context deadline exceeded)" in said
-    assert advice in said
+    assert command.main([*arguments, cluster]) == 1
+    output = capsys.readouterr().err.splitlines()[-1]
+    assert "no answer from Temporal or a worker for 0 minutes (context deadline exceeded)" in output
+    assert advice in output
 
 
-def test_a_backup_that_does_not_end_is_left_running(person, cluster, monkeypatch, capsys):
+def test_backup_that_does_not_end_is_left_running(user, cluster, monkeypatch, capsys):
     monkeypatch.setattr(backup_client, "_POLL_SECONDS", 0.1)
     monkeypatch.setitem(backup_client._DEADLINES, "Backup", timedelta())
-    person.world.fail("take_backup", Fault.HANGS)
+    user.world.fail("take_backup", Fault.HANGS)
     assert backup.main([cluster]) == 1
     assert f"{cluster}/backup has not ended after 0 s; the backup continues" in capsys.readouterr().err
 
 
-def test_an_accepted_request_is_not_reported_as_having_no_worker(person, name, server, monkeypatch):
+def test_accepted_request_is_not_reported_as_having_no_worker(user, name, server, monkeypatch):
     monkeypatch.setattr(updates, "UNANSWERED_SECONDS", 0.1)
     server.failures["query_workflow"] = ALWAYS
-    person.world.fail("validate_cluster", Fault.HANGS)
+    user.world.fail("validate_cluster", Fault.HANGS)
     is_accepted, answers = updates.Update._is_accepted, []
 
     async def asked_during_validation(self, run=""):
-        assert await asyncio.to_thread(person.world.await_call, "validate_cluster", 60)
+        assert await asyncio.to_thread(user.world.await_call, "validate_cluster", 60)
         answers.append(await is_accepted(self, run))
-        person.world.lift_faults()
+        user.world.lift_faults()
         return answers[-1]
 
     monkeypatch.setattr(updates.Update, "_is_accepted", asked_during_validation)
-    assert create.main(["--config", person.cluster_file(name)]) == 0
+    assert create.main(["--config", user.cluster_file(name)]) == 0
     assert answers[0] is True
 
 
-def test_a_dead_worker_is_still_noticed(backend, cloud, tmp_path, name, monkeypatch, capsys):
-    person = person_at(backend.address, cloud, tmp_path, monkeypatch)
+def test_dead_worker_is_still_noticed(backend, cloud, tmp_path, name, monkeypatch, capsys):
+    user = make_user(backend, cloud, tmp_path, monkeypatch)
     monkeypatch.setattr("starters.client.temporal.require_worker", lambda _: asyncio.sleep(0))
     monkeypatch.setattr(updates, "UNANSWERED_SECONDS", 1.0)
     monkeypatch.setattr(updates, "SIGN_OF_LIFE", timedelta(seconds=2))
-    assert create.main(["--config", person.cluster_file(name)]) == 2
+    assert create.main(["--config", user.cluster_file(name)]) == 2
     assert "no worker takes tasks" in capsys.readouterr().err
 
 
 def test_status_is_not_healthy_while_the_workflow_does_not_answer(cluster, server, capsys):
     server.failures["query_workflow"] = ALWAYS
     assert status.main([cluster, "--wait", "--timeout", "0.1"]) == 3
-    said = capsys.readouterr()
-    assert "cannot tell whether an operation is running: context deadline exceeded" in said.out
-    assert f"wdrip continues to work on it; follow it with `wdrip watch {cluster}`" in said.err
+    output = capsys.readouterr()
+    assert "cannot tell whether an operation is running: context deadline exceeded" in output.out
+    assert f"wdrip continues to work on it; follow it with `wdrip watch {cluster}`" in output.err
 
 
-def test_a_requested_backup_is_not_the_first_one_that_is_still_running(person, cluster, monkeypatch):
-    record = person.world.index[cluster]
+def test_requested_backup_is_not_the_first_one_that_is_still_running(user, cluster, monkeypatch):
+    record = user.world.index[cluster]
 
     async def start_first() -> None:
-        client = await Client.connect(person.temporal_address, data_converter=pydantic_data_converter)
+        client = await Client.connect(user.temporal_address, data_converter=pydantic_data_converter)
         await client.start_workflow(
             "Backup",
             BackupRequest(cluster=cluster, reason="after its creation", **dict(record.ref())),
@@ -201,11 +201,11 @@ def test_a_requested_backup_is_not_the_first_one_that_is_still_running(person, c
     result = backup_client._wait_for_result
 
     async def after_joining(*arguments):
-        person.world.lift_faults()
+        user.world.lift_faults()
         return await result(*arguments)
 
-    person.world.fail("take_backup", Fault.HANGS)
+    user.world.fail("take_backup", Fault.HANGS)
     asyncio.run(start_first())
     monkeypatch.setattr(backup_client, "_wait_for_result", after_joining)
     assert backup.main([cluster]) == 0
-    assert person.world.calls.count("take_backup") == 2
+    assert user.world.calls.count("take_backup") == 2

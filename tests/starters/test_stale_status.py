@@ -1,4 +1,4 @@
-"""What is only remembered is shown as remembered, with its age, and never as healthy."""
+"""Stale observations are shown with their age, and never as healthy."""
 
 import json
 from datetime import UTC, datetime, timedelta
@@ -12,7 +12,7 @@ from starters.client.management import ManagementState
 from starters.client.status_models import ClusterHealth
 from starters.view.status import tree
 from starters.view.status_table import status_table
-from tests.starters.test_status import KEPT, cluster, facts, member, rendered  # noqa: F401
+from tests.starters.test_status import MANAGED, cluster, facts, member, rendered  # noqa: F401
 from wdrip import names
 from wdrip.models.cluster.progress import Progress
 from wdrip.models.cluster.record import Phase
@@ -25,7 +25,7 @@ from wdrip.planning.healing.symptoms import API_DOWN, refresh_memory, symptom
 MINUTE = timedelta(minutes=1)
 
 
-def shown(memory: Memory, at: datetime, management: ManagementState = KEPT, **changes):
+def shown(memory: Memory, at: datetime, management: ManagementState = MANAGED, **changes):
     found: Facts = facts(
         memory=memory,
         members=memory.last_members,
@@ -48,7 +48,7 @@ def after_the_masters_deletion(memory: Memory, at: datetime) -> Memory:
     return refresh_memory(memory, lost)
 
 
-def test_a_deleted_master_is_not_shown_as_it_was():
+def test_deleted_master_is_shown_as_gone():
     now = datetime.now(UTC)
     found = shown(after_the_masters_deletion(healthy(now - 7 * MINUTE), now - 2 * MINUTE), now - 2 * MINUTE)
 
@@ -75,12 +75,16 @@ def test_a_deleted_master_is_not_shown_as_it_was():
     [
         (3, ManagementState(False, detail="no worker takes tasks"), None),
         (3, ManagementState(None, detail="Temporal does not answer"), None),
-        (3, KEPT, Progress(phase=Phase.RUNNING, condition="NotSeen", waiting_for="it could not be observed")),
-        (3, KEPT, Progress(phase=Phase.RECOVERING)),
-        (45, KEPT, Progress(phase=Phase.RUNNING)),
+        (
+            3,
+            MANAGED,
+            Progress(phase=Phase.RUNNING, condition="NotSeen", waiting_for="it could not be observed"),
+        ),
+        (3, MANAGED, Progress(phase=Phase.RECOVERING)),
+        (45, MANAGED, Progress(phase=Phase.RUNNING)),
     ],
 )
-def test_everything_is_remembered_while_nothing_observes_the_cluster(minutes, management, progress):
+def test_everything_is_stale_while_nothing_observes_the_cluster(minutes, management, progress):
     at = datetime.now(UTC) - minutes * MINUTE
     found = shown(healthy(at), at, management, progress=progress, objects=None)
     assert found.health is not ClusterHealth.HEALTHY
@@ -100,19 +104,19 @@ def test_everything_is_remembered_while_nothing_observes_the_cluster(minutes, ma
 )
 def test_members_are_current_if_the_last_pass_read_or_confirmed_them(read, symptoms, health):
     at = datetime.now(UTC)
-    first_seen = {symptom(each): at for each in symptoms}
+    first_seen = {symptom(item): at for item in symptoms}
     memory = healthy(at - read * MINUTE).model_copy(update={"first_seen": first_seen})
     assert shown(memory, at).masters[0].health is health
 
 
-def test_the_outage_before_a_recovery_is_not_reported_after_it():
+def test_outage_before_a_recovery_is_not_reported_after_it():
     at = datetime.now(UTC) - 2 * MINUTE
     found = shown(after_the_masters_deletion(healthy(at - MINUTE, "i-old"), at), at)
     assert (found.api_server_down_since, found.stale) == (None, True)
     assert found.health is not ClusterHealth.UNHEALTHY
 
 
-def test_the_memory_is_stored_when_members_can_no_longer_be_read_and_when_they_can_again():
+def test_memory_is_stored_when_members_can_no_longer_be_read_and_when_they_can_again():
     at = datetime.now(UTC)
     read = healthy(at).model_copy(update={"first_seen": {symptom(API_DOWN): at}})
     assert StoredMemory(cluster_uid="u1", version=1, at=at, memory=read).is_due(read, at + MINUTE)
@@ -121,25 +125,25 @@ def test_the_memory_is_stored_when_members_can_no_longer_be_read_and_when_they_c
     assert unread.is_due(read.model_copy(update={"members_read": at + 2 * MINUTE}), at + 2 * MINUTE)
 
 
-def test_every_command_marks_the_members_of_a_dead_cluster(cluster, person, capsys):  # noqa: F811
-    record, now = person.world.index[cluster], datetime.now(UTC)
+def test_every_command_marks_the_members_of_a_dead_cluster(cluster, user, capsys):  # noqa: F811
+    record, now = user.world.index[cluster], datetime.now(UTC)
     memory = after_the_masters_deletion(healthy(now - 7 * MINUTE, record.machines[0].instance_id), now)
     stored = StoredMemory(cluster_uid=record.uid, version=2, at=now, memory=memory)
-    person.bucket.put(names.memory_key(cluster), stored.model_dump_json().encode())
+    user.bucket.put(names.memory_key(cluster), stored.model_dump_json().encode())
 
     assert status.main([cluster, "-o", "json"]) == 1
     found = json.loads(capsys.readouterr().out)
     assert (found["membersRemembered"], found["masters"][0]["machine"]) == (True, "gone")
 
     assert get.main(["etcd", cluster]) == 0
-    said = capsys.readouterr()
-    assert said.out.splitlines()[1].split()[2] == "unknown"
-    assert "warning: the members were last observed 7 min ago" in said.err
+    output = capsys.readouterr()
+    assert output.out.splitlines()[1].split()[2] == "unknown"
+    assert "warning: the members were last observed 7 min ago" in output.err
     assert get.main(["etcd", cluster, "-o", "json"]) == 0
     (item,) = json.loads(capsys.readouterr().out)["items"]
     assert (item["health"], item["lastHealth"], item["remembered"]) == ("unknown", "healthy", True)
 
     assert get.main([cluster, "-o", "json"]) == 0
-    said = capsys.readouterr()
-    assert json.loads(said.out)["apiServerDownSince"] == now.isoformat()
-    assert f"warning: the API server of {cluster} has been down since" in said.err
+    output = capsys.readouterr()
+    assert json.loads(output.out)["apiServerDownSince"] == now.isoformat()
+    assert f"warning: the API server of {cluster} has been down since" in output.err

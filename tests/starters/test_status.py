@@ -1,4 +1,4 @@
-"""status by its `main(argv)`: a word, a tree and an exit code, without the cluster's API server."""
+"""`wdrip status`: health, tree and exit code, without the cluster's API server."""
 
 import json
 import re
@@ -13,12 +13,12 @@ import yaml
 from rich.console import Console
 from rich.tree import Tree
 
-from starters import create, get, scale, status
+from starters import get, scale, status
 from starters.client.health import Facts, build_status
 from starters.client.management import ManagementState
 from starters.client.status_models import ClusterHealth, ClusterStatus
 from starters.view.status import tree
-from tests.starters.conftest import Person
+from tests.starters.conftest import User
 from tests.wdrip.backup_entries import entry
 from tests.world.guide import guide_config
 from tests.world.world import Fault
@@ -34,7 +34,7 @@ from wdrip.models.reconcile.stored_memory import StoredMemory
 Output = pytest.CaptureFixture[str]
 
 NOW = datetime(2026, 1, 2, 12, tzinfo=UTC)
-KEPT = ManagementState(True, by="1@host")
+MANAGED = ManagementState(True, by="1@host")
 
 
 def machine(instance_id: str, ip: str, role: str = names.ROLE_MASTER) -> MachineRecord:
@@ -91,20 +91,20 @@ def facts(**changes: object) -> Facts:
     return replace(made, **changes)  # type: ignore[arg-type]
 
 
-def concluded(found: Facts, management: ManagementState | None = KEPT) -> ClusterStatus:
+def status_of(found: Facts, management: ManagementState | None = MANAGED) -> ClusterStatus:
     return build_status(found, management, "local", NOW)
 
 
-# --- what is concluded ----------------------------------------------------------------------------
+# --- health ---------------------------------------------------------------------------------------
 
 
-def test_status_of_a_cluster_that_is_well() -> None:
-    found = concluded(facts())
+def test_status_of_a_healthy_cluster() -> None:
+    found = status_of(facts())
     assert (found.health, found.reasons) == (ClusterHealth.HEALTHY, [])
-    assert [(each.member, each.leader, each.health) for each in found.masters] == [
+    assert [(master.member, master.leader, master.health) for master in found.masters] == [
         ("a1", True, Health.HEALTHY)
     ]
-    assert [(each.name, each.desired, each.machines, each.autoscaling) for each in found.pools] == [
+    assert [(pool.name, pool.desired, pool.machines, pool.autoscaling) for pool in found.pools] == [
         ("p", 1, 1, "1-5")
     ]
     assert found.last_backup is not None
@@ -127,47 +127,47 @@ def _running(**changes: object) -> Progress:
         (facts(), ManagementState(None, detail="is not known"), ClusterHealth.UNHEALTHY, "is not known"),
         (
             facts(members=(member(Health.UNHEALTHY),)),
-            KEPT,
+            MANAGED,
             ClusterHealth.UNHEALTHY,
             "etcd member .* not healthy",
         ),
-        (facts(backups=backups(age=timedelta(hours=5))), KEPT, ClusterHealth.UNHEALTHY, "BackupTooOld"),
+        (facts(backups=backups(age=timedelta(hours=5))), MANAGED, ClusterHealth.UNHEALTHY, "BackupTooOld"),
         (
             facts(progress=_running(condition="ApprovalNeeded", waiting_for="consent")),
-            KEPT,
+            MANAGED,
             ClusterHealth.UNHEALTHY,
             "wdrip approve -n c1",
         ),
         (
             facts(progress=_running(condition="Refused", waiting_for="spec.infra: no such size")),
-            KEPT,
+            MANAGED,
             ClusterHealth.UNHEALTHY,
             "waits: spec.infra: no such size",
         ),
-        (facts(progress=_running(failure="it broke")), KEPT, ClusterHealth.UNHEALTHY, "it broke"),
+        (facts(progress=_running(failure="it broke")), MANAGED, ClusterHealth.UNHEALTHY, "it broke"),
         (facts(record=record(phase=Phase.FAILED), progress=None), None, ClusterHealth.UNHEALTHY, "it failed"),
         (
             facts(progress=_running(waiting_for="i-1 is stopped")),
-            KEPT,
+            MANAGED,
             ClusterHealth.PROGRESSING,
             "waits: i-1 is stopped",
         ),
         (
             facts(progress=_running(steps=[Step(name="s", title="Join", status=StepStatus.RUNNING)])),
-            KEPT,
+            MANAGED,
             ClusterHealth.PROGRESSING,
             "Join",
         ),
-        (facts(objects=objects(3)), KEPT, ClusterHealth.PROGRESSING, "scaling up: 1 master, 3 desired"),
+        (facts(objects=objects(3)), MANAGED, ClusterHealth.PROGRESSING, "scaling up: 1 master, 3 desired"),
         (
             facts(objects=objects(workers=2)),
-            KEPT,
+            MANAGED,
             ClusterHealth.PROGRESSING,
             "node pool p has size 1, 2 desired",
         ),
         (
             facts(progress=_running(operation="create", phase=Phase.CREATING)),
-            KEPT,
+            MANAGED,
             ClusterHealth.PROGRESSING,
             "it is Creating",
         ),
@@ -176,7 +176,7 @@ def _running(**changes: object) -> Progress:
 def test_status_says_what_is_wrong_and_what_is_being_done(
     found: Facts, management: ManagementState | None, health: ClusterHealth, reason: str
 ) -> None:
-    shown = concluded(found, management)
+    shown = status_of(found, management)
     assert shown.health is health
     assert re.search(reason, shown.reasons[0])
 
@@ -188,35 +188,35 @@ def rendered(shown: Tree, width: int) -> str:
     return captured.get()
 
 
-def test_status_without_a_look_says_that_members_are_not_known() -> None:
-    shown = rendered(tree(concluded(facts(members=(), machines={}, observed_at=None))), 200)
+def test_status_without_an_observation_says_that_members_are_unknown() -> None:
+    shown = rendered(tree(status_of(facts(members=(), machines={}, observed_at=None))), 200)
     assert "masters: 1 of 1; etcd's members are not known" in shown
     assert "p: size unknown, 1 desired, autoscaling 1-5" in shown
 
 
-def test_status_tree_fits_into_80_columns_and_keeps_every_word() -> None:
+def test_status_tree_wraps_to_80_columns_without_losing_words() -> None:
     progress = _running(
         waiting_for="a machine to boot " * 8, waiting_since=NOW, waiting_until=NOW, then="again"
     )
-    shown = concluded(facts(progress=progress))
+    shown = status_of(facts(progress=progress))
     narrow, wide = rendered(tree(shown), 80), rendered(tree(shown), 1000)
     assert max(len(line) for line in narrow.splitlines()) <= 80
     assert re.findall(r"\w+", narrow) == re.findall(r"\w+", wide)
     assert "192.168.0.1.i-1, cn-hangzhou-k, leader a1, healthy, Kubernetes 1.20.2" in wide
 
 
-def test_a_deleted_add_on_is_shown_and_the_cluster_is_as_healthy_as_before() -> None:
-    found = concluded(facts(deleted_addons=("DaemonSet kube-proxy",)))
+def test_deleted_add_on_is_shown_and_the_cluster_is_as_healthy_as_before() -> None:
+    found = status_of(facts(deleted_addons=("DaemonSet kube-proxy",)))
     assert (found.health, found.deleted_addons) == (ClusterHealth.HEALTHY, ["DaemonSet kube-proxy"])
     assert "deleted add-ons, not created again: DaemonSet kube-proxy" in rendered(tree(found), 200)
 
 
-def test_what_blocks_wdrip_is_unhealthy_and_what_only_lingers_is_a_warning() -> None:
+def test_serious_obstacle_is_unhealthy_and_a_minor_one_is_a_warning() -> None:
     held = Obstacle(reason="NodeTerminating", message="Node n1 is held by example.com/keep", serious=False)
     refused = Obstacle(reason="StatusRefused", message="webhook \x1b[2Jgate denies it", serious=True)
-    lingering = concluded(facts(memory=Memory(obstacles=(held,))))
+    lingering = status_of(facts(memory=Memory(obstacles=(held,))))
     assert (lingering.health, lingering.warnings) == (ClusterHealth.HEALTHY, [held.message])
-    blocked = concluded(facts(memory=Memory(obstacles=(held, refused))))
+    blocked = status_of(facts(memory=Memory(obstacles=(held, refused))))
     assert (blocked.health, blocked.reasons) == (ClusterHealth.UNHEALTHY, [refused.message])
     shown = rendered(tree(blocked), 200)
     assert f"warning: {held.message}" in shown
@@ -224,13 +224,13 @@ def test_what_blocks_wdrip_is_unhealthy_and_what_only_lingers_is_a_warning() -> 
 
 
 @pytest.mark.parametrize(("condition", "until"), [("RequestRefused", NOW), ("DeletionProtected", None)])
-def test_a_pool_that_only_a_user_can_free_is_unhealthy(condition: str, until: datetime | None) -> None:
-    found = concluded(facts(progress=_running(condition=condition, waiting_for="why", waiting_until=until)))
+def test_pool_that_only_a_user_can_free_is_unhealthy(condition: str, until: datetime | None) -> None:
+    found = status_of(facts(progress=_running(condition=condition, waiting_for="why", waiting_until=until)))
     assert (found.health, found.reasons) == (ClusterHealth.UNHEALTHY, ["waits: why"])
 
 
-def test_an_autoscaled_pool_may_have_more_machines_than_its_manifest_says() -> None:
-    found = concluded(facts(objects=objects(workers=0)))
+def test_autoscaled_pool_may_have_more_machines_than_its_manifest_says() -> None:
+    found = status_of(facts(objects=objects(workers=0)))
     assert (found.health, found.pools[0].desired) == (ClusterHealth.HEALTHY, 1)
 
 
@@ -238,33 +238,31 @@ def test_an_autoscaled_pool_may_have_more_machines_than_its_manifest_says() -> N
 
 
 @pytest.fixture
-def cluster(person: Person, name: str, capsys: Output) -> str:
+def cluster(user: User, name: str, capsys: Output) -> str:
     """The name of a cluster that runs, in the index, too, and was just backed up."""
-    assert create.main(["--config", person.cluster_file(name), "--wait"]) == 0
-    made = person.world.index[name]
-    person.bucket.put(names.cluster_key(name), made.model_dump_json(by_alias=True).encode())
+    made = user.start_cluster(name)
     one = entry(datetime.now(UTC).strftime("%Y%m%d-%H%M"), Quality.VERIFIED, name=name, cluster_uid=made.uid)
     index = BackupIndex.of([one.model_copy(update={"taken_at": datetime.now(UTC)})])
-    person.bucket.put(names.backup_index_key(name), index.model_dump_json(by_alias=True).encode())
+    user.bucket.put(names.backup_index_key(name), index.model_dump_json(by_alias=True).encode())
     seen, (first, *_) = datetime.now(UTC), made.machines
     member_name = names.node_name(first.private_ip, first.instance_id)
     one_member = EtcdMember(id="b2", name=member_name, peer_url="", leader=True, health=Health.HEALTHY)
     memory = StoredMemory(cluster_uid=made.uid, version=1, at=seen, memory=Memory(last_members=(one_member,)))
-    person.bucket.put(names.memory_key(name), memory.model_dump_json().encode())
+    user.bucket.put(names.memory_key(name), memory.model_dump_json().encode())
     capsys.readouterr()
     return name
 
 
-def test_status_exit_code_is_the_health(cluster: str, person: Person, capsys: Output) -> None:
+def test_status_exit_code_is_the_health(cluster: str, user: User, capsys: Output) -> None:
     assert status.main([cluster, "--wait"]) == 0
     out = capsys.readouterr().out
     assert out.startswith(f"✓ {cluster}  Running, Healthy\n")
     assert "managed: yes, by " in out
     assert re.search(r"✓ \S+, cn-hangzhou-k, leader b2, healthy, Kubernetes 1\.20\.2", out)
 
-    person.world.fail("launch_master", Fault.HANGS)
+    user.world.fail("launch_master", Fault.HANGS)
     assert scale.main([cluster, "--target-count", "3"]) == 0
-    assert person.world.await_call("launch_master", 60)
+    assert user.world.await_call("launch_master", 60)
     capsys.readouterr()
     assert status.main([cluster, "-o", "json"]) == 3
     shown = json.loads(capsys.readouterr().out)
@@ -272,21 +270,19 @@ def test_status_exit_code_is_the_health(cluster: str, person: Person, capsys: Ou
     assert shown["waitingFor"]
 
 
-def test_status_reminds_of_a_key_that_was_never_verified(
-    cluster: str, person: Person, capsys: Output
-) -> None:
-    person.bucket.put(names.secrets_key(cluster), b"sealed")
+def test_status_reminds_of_a_key_that_was_never_verified(cluster: str, user: User, capsys: Output) -> None:
+    user.bucket.put(names.secrets_key(cluster), b"sealed")
     try:
         assert status.main([cluster]) == 0
         assert re.search("reminder: .*wdrip key verify", capsys.readouterr().out)
         status.main([])
         assert len(re.findall("reminder: .*wdrip key verify", capsys.readouterr().err)) == 1
     finally:
-        person.bucket.delete(names.secrets_key(cluster))
+        user.bucket.delete(names.secrets_key(cluster))
 
 
-def test_status_answers_while_temporal_is_away(
-    cluster: str, person: Person, monkeypatch: pytest.MonkeyPatch, capsys: Output
+def test_status_works_while_temporal_is_unreachable(
+    cluster: str, user: User, monkeypatch: pytest.MonkeyPatch, capsys: Output
 ) -> None:
     monkeypatch.setenv("TEMPORAL_ADDRESS", "127.0.0.1:1")
     assert status.main([cluster]) == 1
@@ -295,20 +291,20 @@ def test_status_answers_while_temporal_is_away(
     assert "last good: " in out
 
 
-def add_contexts(person: Person, **providers: str) -> None:
-    """Name to provider; that called `broken` does not answer."""
-    document = yaml.safe_load(person.config.read_text(encoding="utf-8"))
+def add_contexts(user: User, **providers: str) -> None:
+    """Add contexts, given as name=provider. The provider `broken` is unreachable."""
+    document = yaml.safe_load(user.config.read_text(encoding="utf-8"))
     broken = json.loads(json.dumps(document["providers"][0]))
     broken["name"] = "broken"
     broken["provider"]["value"]["endpoints"]["oss"] = "http://127.0.0.1:1"
     document["providers"].append(broken)
     for context, provider in providers.items():
         document["contexts"].append({"name": context, "context": {"provider-key": provider}})
-    person.config.write_text(yaml.safe_dump(document), encoding="utf-8")
+    user.config.write_text(yaml.safe_dump(document), encoding="utf-8")
 
 
-def test_status_of_all_contexts_is_a_line_each(cluster: str, person: Person, capsys: Output) -> None:
-    add_contexts(person, again="alibaba.local", far="broken")
+def test_status_of_all_contexts_is_a_line_each(cluster: str, user: User, capsys: Output) -> None:
+    add_contexts(user, again="alibaba.local", far="broken")
     assert status.main([]) == 1
     captured = capsys.readouterr()
     head, *rows = [re.split("  +", line) for line in captured.out.splitlines()]
@@ -318,24 +314,24 @@ def test_status_of_all_contexts_is_a_line_each(cluster: str, person: Person, cap
 
 
 def test_status_of_all_shows_a_cluster_that_is_not_understood(
-    cluster: str, person: Person, capsys: Output
+    cluster: str, user: User, capsys: Output
 ) -> None:
     key = names.cluster_key("a-strange-one")
-    person.bucket.put(key, b"{")
+    user.bucket.put(key, b"{")
     try:
         assert status.main([]) == 1
         rows = [line.split() for line in capsys.readouterr().out.splitlines()]
         assert ["a-strange-one", "local", "not-understood"] in [row[:3] for row in rows]
         assert [cluster, "local", "Running"] in [row[:3] for row in rows]
         assert status.main(["-o", "json"]) == 1
-        shown = {each["name"]: each for each in json.loads(capsys.readouterr().out)["items"]}
+        shown = {item["name"]: item for item in json.loads(capsys.readouterr().out)["items"]}
         assert shown["a-strange-one"]["notUnderstood"].startswith(f"{key} is ")
     finally:
-        person.bucket.delete(key)
+        user.bucket.delete(key)
 
 
-def test_status_of_all_in_one_context(cluster: str, person: Person, capsys: Output) -> None:
-    add_contexts(person, far="broken")
+def test_status_of_all_in_one_context(cluster: str, user: User, capsys: Output) -> None:
+    add_contexts(user, far="broken")
     status.main(["--context", "local"])
     captured = capsys.readouterr()
     assert cluster in captured.out
@@ -344,25 +340,22 @@ def test_status_of_all_in_one_context(cluster: str, person: Person, capsys: Outp
     assert "there is no context nowhere" in capsys.readouterr().err
 
 
-@pytest.mark.parametrize("verb", [get, status])
-def test_an_empty_list_says_how_to_create_a_cluster(
-    verb: ModuleType, person: Person, monkeypatch: pytest.MonkeyPatch, capsys: Output
+@pytest.mark.parametrize("command", [get, status])
+def test_empty_list_says_how_to_create_a_cluster(
+    command: ModuleType, user: User, monkeypatch: pytest.MonkeyPatch, capsys: Output
 ) -> None:
-    person.bucket.ensure()
-    for module in ("starters.get", "starters.client.cluster_status"):
-        monkeypatch.setattr(f"{module}.list_records", lambda _: ([], {}))
-    assert verb.main([]) == 0
+    assert command.main([]) == 0
     assert "there is no cluster yet; create one with `wdrip create" in capsys.readouterr().err
 
 
-def test_status_of_no_such_cluster(person: Person, name: str, capsys: Output) -> None:
-    person.bucket.ensure()
+def test_status_of_no_such_cluster(user: User, name: str, capsys: Output) -> None:
+    user.bucket.ensure()
     assert status.main([name]) == 2
     assert f"there is no cluster `{name}`" in capsys.readouterr().err
 
 
-@pytest.mark.parametrize("verb", ["get", "status"])
-def test_a_list_loads_only_what_it_uses(cluster: str, verb: str) -> None:
+@pytest.mark.parametrize("command", ["get", "status"])
+def test_list_loads_only_what_it_uses(cluster: str, command: str) -> None:
     """Most of its time is that of imports: at most eight times as much as `wdrip -h`."""
     unused = (
         "Crypto.PublicKey._openssh",
@@ -376,7 +369,7 @@ def test_a_list_loads_only_what_it_uses(cluster: str, verb: str) -> None:
         "temporalio.worker",
     )
     script = (
-        f"import sys; from starters.{verb} import main; main([]);"
+        f"import sys; from starters.{command} import main; main([]);"
         f"print([name for name in {unused!r} if name in sys.modules], file=sys.stderr);"
         "from wdrip.process_exit import leave; leave(0)"
     )

@@ -1,7 +1,6 @@
-"""watch and --wait by their `main(argv)`: they follow until nothing is left to do."""
+"""`wdrip watch` and --wait follow operations until nothing is left to do."""
 
 import threading
-import time
 from datetime import UTC, datetime
 
 import pytest
@@ -11,7 +10,7 @@ from activities.reconcile.reconcile import reconcile
 from activities.reconcile.tasks import Pass, PassTask
 from starters import backup, create, scale, watch
 from starters.view.follow import is_over
-from tests.starters.conftest import Person
+from tests.starters.conftest import User
 from tests.starters.terminal import in_terminal
 from tests.world.world import Fault
 from wdrip import names
@@ -25,55 +24,50 @@ _SECONDS = 60
 NOW = datetime(2026, 1, 2, tzinfo=UTC)
 
 
-@pytest.fixture
-def cluster(person: Person, name: str, capsys: Output) -> str:
-    """The name of a cluster that runs, in the index, too."""
-    assert create.main(["--config", person.cluster_file(name), "--wait"]) == 0
-    record = person.world.index[name]
-    person.bucket.put(f"wdrip/clusters/{name}.json", record.model_dump_json(by_alias=True).encode())
-    capsys.readouterr()
-    return name
-
-
-def test_watch_follows_a_scaling_to_its_end(cluster: str, person: Person, capsys: Output) -> None:
+def test_watch_follows_a_scaling_to_its_end(cluster: str, user: User, capsys: Output) -> None:
     assert scale.main(["--name", cluster, "--target-count", "3"]) == 0
     assert watch.main([cluster]) == 0
-    assert person.world.cluster.voting() == 3
+    assert user.world.cluster.voting() == 3
     assert f"cluster {cluster}: nothing is left to do, Running" in capsys.readouterr().err
 
 
-def test_watch_follows_a_change_that_wdrip_is_still_looking_at(
-    cluster: str, person: Person, monkeypatch: pytest.MonkeyPatch
+def test_watch_waits_for_a_pass_that_is_still_running(
+    cluster: str, user: User, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """As after `kubectl scale masterset`: a pass over real machines takes seconds."""
-    looks = threading.Event()
+    started, watched = threading.Event(), threading.Event()
 
     def slowly(access: Access, task: PassTask) -> Pass:
-        looks.set()
-        time.sleep(1)
+        started.set()
+        assert watched.wait(_SECONDS)
         return reconcile(access, task)
+
+    def check(progress: Progress) -> bool:
+        watched.set()
+        return is_over(progress)
 
     assert scale.main([cluster, "--target-count", "1", "--wait"]) == 0
     monkeypatch.setattr("tests.world.keeping.reconcile", slowly)
-    person.world.cluster.scale(2)
-    assert looks.wait(_SECONDS)
+    user.world.cluster.scale(2)
+    assert started.wait(_SECONDS)
+    monkeypatch.setattr("starters.view.follow.is_over", check)
     assert watch.main([cluster]) == 0
-    assert person.world.cluster.voting() == 2
+    assert user.world.cluster.voting() == 2
 
 
-def test_scale_waits_until_the_masters_are_there(cluster: str, person: Person) -> None:
+def test_scale_wait_returns_when_the_masters_have_joined(cluster: str, user: User) -> None:
     assert scale.main([cluster, "--target-count", "3", "--wait"]) == 0
-    assert person.world.cluster.voting() == 3
+    assert user.world.cluster.voting() == 3
 
 
-def test_backup_does_not_wait_when_told_so(cluster: str, person: Person, capsys: Output) -> None:
-    person.world.fail("take_backup", Fault.HANGS)
+def test_backup_no_wait_returns_immediately(cluster: str, user: User, capsys: Output) -> None:
+    user.world.fail("take_backup", Fault.HANGS)
     assert backup.main([cluster, "--no-wait"]) == 0
-    assert person.world.await_call("take_backup", _SECONDS)
+    assert user.world.await_call("take_backup", _SECONDS)
     assert f"[ wdrip get -r backup {cluster} ]" in capsys.readouterr().err
 
 
-def test_follow_stays_when_nothing_is_left_to_do(cluster: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_follow_continues_when_nothing_is_left_to_do(cluster: str, monkeypatch: pytest.MonkeyPatch) -> None:
     ends = 0
 
     def counted(progress: Progress) -> bool:
@@ -87,16 +81,21 @@ def test_follow_stays_when_nothing_is_left_to_do(cluster: str, monkeypatch: pyte
     assert watch.main([cluster, "--follow"]) == 130
 
 
-@pytest.mark.parametrize("columns", [80, 120])
-def test_a_terminal_shows_every_step_within_its_width(cluster: str, columns: int) -> None:
+def test_terminal_shows_every_step_within_its_width(user: User, name: str) -> None:
+    assert create.main(["--config", user.cluster_file(name), "--wait"]) == 0
+    for columns in (80, 120):
+        _assert_steps_fit(name, columns)
+
+
+def _assert_steps_fit(cluster: str, columns: int) -> None:
     queue = f"from wdrip import names; names.TASK_QUEUE = {names.TASK_QUEUE!r}"
     ended = in_terminal("watch", cluster, columns=columns, lines=24, before=queue)
     assert ended.code == 0, ended.text
-    # What was drawn over is still there in what was written: the last picture counts.
-    picture = "NAME" + ended.text.rpartition("NAME")[2]
-    for step in (each for each in CREATE_STEPS if each not in (MANIFESTS, OPTIONAL_ADDONS)):
-        assert step.title in " ".join(picture.split())
-    table = [line for line in picture.splitlines() if not line.startswith(("I", "wdrip"))]
+    # The output contains every redraw; only the last frame counts.
+    frame = "NAME" + ended.text.rpartition("NAME")[2]
+    for step in (step for step in CREATE_STEPS if step not in (MANIFESTS, OPTIONAL_ADDONS)):
+        assert step.title in " ".join(frame.split())
+    table = [line for line in frame.splitlines() if not line.startswith(("I", "wdrip"))]
     assert max(len(line) for line in table) <= columns
 
 
@@ -126,5 +125,5 @@ def _progress(**changes: object) -> Progress:
         (_progress(condition="ApiUnreachable", waiting_for="the API server"), False),
     ],
 )
-def test_what_is_over(progress: Progress, over: bool) -> None:
+def test_watch_ends_only_when_settled_or_waiting_for_the_user(progress: Progress, over: bool) -> None:
     assert is_over(progress) is over

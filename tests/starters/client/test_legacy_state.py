@@ -1,6 +1,6 @@
-"""What a workflow of wdrip 0.2.0 knew, read from histories that 0.2.0 wrote.
+"""The state of a wdrip 0.2.0 workflow, read from histories that 0.2.0 wrote.
 
-The histories in `released/` are those of 0.2.0's own tests, without the events and inputs that are not read.
+The histories in `released/` come from 0.2.0's own tests, without the events and inputs that are not read.
 """
 
 import json
@@ -25,7 +25,7 @@ def _events(name: str, until: str = "") -> Sequence[HistoryEvent]:
     """The history up to the update or activity of that name, without it."""
     text = (Path(__file__).parent / "released" / f"{name}-0.2.0.json").read_text(encoding="utf-8")
     events = WorkflowHistory.from_json(name, text).events
-    ends = [index for index, each in enumerate(events) if until and until in _names(each)]
+    ends = [index for index, event in enumerate(events) if until and until in _names(event)]
     return events[: ends[0]] if ends else events
 
 
@@ -42,7 +42,7 @@ def _read(events: Sequence[HistoryEvent]) -> ClusterState:
     return state
 
 
-def test_a_cluster_of_0_2_0_goes_on_with_its_entry_and_memory() -> None:
+def test_cluster_of_0_2_0_continues_with_its_record_and_memory() -> None:
     state = _read(_events("cluster-scaled", until="delete"))
 
     assert state.record is not None
@@ -50,18 +50,18 @@ def test_a_cluster_of_0_2_0_goes_on_with_its_entry_and_memory() -> None:
     assert len(state.record.machines) == 2
     assert state.progress.phase is Phase.RUNNING
     assert state.delete is None
-    remembered = state.reconcile.seed
-    assert remembered is not None
-    assert {each.step for each in remembered.attempts} >= {
+    memory = state.reconcile.seed
+    assert memory is not None
+    assert {item.step for item in memory.attempts} >= {
         StepKind.LAUNCH_MASTER,
         StepKind.JOIN_ETCD,
     }
-    assert len(remembered.last_members) == 2
+    assert len(memory.last_members) == 2
     assert state.reconcile.operations[-1].what == "migrate"
 
 
-def test_what_was_remembered_of_a_large_cluster_is_brought_within_the_limits_of_a_state() -> None:
-    """1,000 Nodes, all ill, and as many failed steps as 0.2.0 remembered."""
+def test_memory_of_a_large_cluster_is_trimmed_to_the_state_limits() -> None:
+    """1,000 Nodes, all unhealthy, and as many failed steps as 0.2.0 stored."""
     nodes = [f"i-bp12a2wcmbrd4383{number:04}" for number in range(1000)]
     steps = [StepKind.GROW_POOLS, StepKind.REBOOT]
     failed = [
@@ -79,8 +79,8 @@ def test_what_was_remembered_of_a_large_cluster_is_brought_within_the_limits_of_
     symptoms = {f"node-unhealthy/{node}": NOW for node in nodes}
     memory = Memory(attempts=tuple(failed), joined=tuple(nodes), first_seen=symptoms)
     events = list(_events("cluster-scaled", until="delete"))
-    look = next(each for each in reversed(events) if "observe" in _names(each))
-    payload = look.activity_task_scheduled_event_attributes.input.payloads[0]
+    observe = next(event for event in reversed(events) if "observe" in _names(event))
+    payload = observe.activity_task_scheduled_event_attributes.input.payloads[0]
     payload.data = json.dumps(json.loads(payload.data) | {"memory": memory.model_dump(mode="json")}).encode()
 
     state = _read(events)
@@ -91,25 +91,25 @@ def test_what_was_remembered_of_a_large_cluster_is_brought_within_the_limits_of_
     assert state.reconcile.seed.first_seen == symptoms
 
 
-def test_what_was_asked_for_and_not_written_is_still_asked_for() -> None:
-    asked = _read(_events("cluster-scaled", until="set_replicas"))
+def test_pending_scale_request_is_preserved() -> None:
+    requested = _read(_events("cluster-scaled", until="set_replicas"))
     written = _read(_events("cluster-scaled", until="delete"))
 
-    assert asked.reconcile.scale is not None
-    assert asked.reconcile.scale.target == 2
+    assert requested.reconcile.scale is not None
+    assert requested.reconcile.scale.target == 2
     assert written.reconcile.scale is None
 
 
-def test_a_number_asked_for_while_another_was_written_is_not_lost() -> None:
+def test_scale_request_made_while_another_is_written_is_preserved() -> None:
     events = list(_events("cluster-scaled", until="delete"))
-    asked = next(each for each in events if "scale" in _names(each))
+    requested = next(event for event in events if "scale" in _names(event))
     again = HistoryEvent()
-    again.CopyFrom(asked)
+    again.CopyFrom(requested)
     payload = again.workflow_execution_update_accepted_event_attributes.accepted_request.input.args.payloads[
         0
     ]
     payload.data = payload.data.replace(b'"target":2', b'"target":5')
-    writing = next(index for index, each in enumerate(events) if "set_replicas" in _names(each))
+    writing = next(index for index, event in enumerate(events) if "set_replicas" in _names(event))
 
     state = _read([*events[: writing + 1], again, *events[writing + 1 :]])
 
@@ -117,12 +117,12 @@ def test_a_number_asked_for_while_another_was_written_is_not_lost() -> None:
     assert state.reconcile.scale.target == 5
 
 
-def test_a_history_that_lacks_what_is_read_is_named_not_a_crash() -> None:
+def test_missing_payload_field_is_reported() -> None:
     events = list(_events("cluster-recovered"))
     child = next(
-        each.start_child_workflow_execution_initiated_event_attributes
-        for each in events
-        if each.start_child_workflow_execution_initiated_event_attributes.workflow_type.name == "Recover"
+        event.start_child_workflow_execution_initiated_event_attributes
+        for event in events
+        if event.start_child_workflow_execution_initiated_event_attributes.workflow_type.name == "Recover"
     )
     child.input.payloads[0].data = b"{}"
 
@@ -130,14 +130,14 @@ def test_a_history_that_lacks_what_is_read_is_named_not_a_crash() -> None:
         _read(events)
 
 
-def test_a_delete_that_had_begun_goes_on() -> None:
+def test_started_delete_continues() -> None:
     state = _read(_events("cluster-scaled", until="delete_machines"))
 
     assert state.delete is not None
     assert state.progress.phase is Phase.DELETING
 
 
-def test_machines_that_a_recovery_set_aside_are_still_deleted_later() -> None:
+def test_machines_replaced_by_a_recovery_are_still_deleted_later() -> None:
     waiting = _read(_events("cluster-recovered", until="forget_former"))
     gone = _read(_events("cluster-recovered", until="delete"))
 
@@ -148,19 +148,19 @@ def test_machines_that_a_recovery_set_aside_are_still_deleted_later() -> None:
     assert gone.retiring is None
 
 
-def test_a_recovery_under_way_and_a_create_are_seen_as_such() -> None:
+def test_running_recovery_and_create_are_recognized() -> None:
     assert _read(_events("cluster-recovered", until="take_backup")).progress.phase is Phase.RUNNING
     recovering = [
-        each
-        for each in _events("cluster-recovered")
-        if not each.HasField("child_workflow_execution_completed_event_attributes")
+        event
+        for event in _events("cluster-recovered")
+        if not event.HasField("child_workflow_execution_completed_event_attributes")
     ]
-    cut = next(index for index, each in enumerate(recovering) if "Recover" in str(each))
+    cut = next(index for index, event in enumerate(recovering) if "Recover" in str(event))
     assert _read(recovering[: cut + 1]).progress.phase is Phase.RECOVERING
     assert _read(_events("cluster-scaled", until="define_objects")).progress.phase is Phase.CREATING
 
 
-def test_a_history_of_this_version_needs_nothing() -> None:
+def test_history_of_this_version_needs_no_migration() -> None:
     events = list(_events("cluster-scaled"))
     payload = events[0].workflow_execution_started_event_attributes.input.payloads[0]
     payload.data = json.dumps(ClusterState(cluster="c").model_dump(mode="json")).encode()
@@ -168,7 +168,7 @@ def test_a_history_of_this_version_needs_nothing() -> None:
     assert read_legacy_state(events, NOW) is None
 
 
-def test_what_cannot_be_read_is_said() -> None:
+def test_payload_that_is_not_plain_json_is_reported() -> None:
     events = list(_events("cluster-scaled"))
     payload = events[0].workflow_execution_started_event_attributes.input.payloads[0]
     payload.metadata["encoding"] = b"binary/encrypted"

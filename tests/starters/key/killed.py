@@ -1,38 +1,34 @@
-"""`wdrip key rotate` in a process that gets SIGKILL after one of its writes."""
+"""`python -m tests.starters.key.killed N`: a key rotation that gets SIGKILL after its Nth write."""
 
 import itertools
 import os
 import signal
 import sys
-
-import oss2  # noqa: F401 - imported once, before the processes are forked
+import threading
 
 from starters import key
-from wdrip.clients.keys import rotation as key_rotation  # noqa: F401 - likewise
 from wdrip.clients.oss import Bucket
-from wdrip.clients.temporal import connection as temporal  # noqa: F401 - likewise
 
 
-def rotate_until_killed(config: str, writes: int) -> None:
-    os.environ["WDRIP_CONFIG"] = config
-    count = itertools.count(1)
+def call_after_each_write(set_attribute, callback):
+    """Wrap every call by which a rotation changes the bucket or the key file."""
 
-    def fatal(write):
+    def wrap(write, owner):
         def call(*arguments, **options):
             result = write(*arguments, **options)
-            if next(count) == writes:
-                os.kill(os.getpid(), signal.SIGKILL)
+            # In a test's process, the local cloud's thread writes files too.
+            if owner is Bucket or threading.current_thread() is threading.main_thread():
+                callback()
             return result
 
         return call
 
-    for owner, name in (
-        (Bucket, "put"),
-        (Bucket, "create"),
-        (Bucket, "delete"),
-        (os, "fdopen"),
-        (os, "fsync"),
-        (os, "replace"),
-    ):
-        setattr(owner, name, fatal(getattr(owner, name)))
+    for owner, names in ((Bucket, ("put", "create", "delete")), (os, ("fdopen", "fsync", "replace"))):
+        for name in names:
+            set_attribute(owner, name, wrap(getattr(owner, name), owner))
+
+
+if __name__ == "__main__":
+    count, last = itertools.count(1), int(sys.argv[1])
+    call_after_each_write(setattr, lambda: next(count) == last and os.kill(os.getpid(), signal.SIGKILL))
     sys.exit(key.main(["rotate"]))

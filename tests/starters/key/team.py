@@ -1,4 +1,4 @@
-"""A team's machine and bucket, filled as wdrip 0.3.0 leaves it: sealed objects and no key index."""
+"""A team's machine and bucket, as wdrip 0.3.0 leaves them: encrypted objects and no key index."""
 
 import os
 import queue
@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from functools import cached_property
 from pathlib import Path
 from uuid import uuid4
 
@@ -31,6 +32,8 @@ from wdrip.security.key_file import MasterKey, read_keys
 ROOT = Path(__file__).parents[3]
 DATE = "20260101-0000"
 REGION = "cn-hangzhou"
+
+State = tuple[dict[tuple[str, str], bytes], dict[str, bytes]]
 
 
 @dataclass
@@ -65,15 +68,15 @@ class Team:
     def keys(self) -> MasterKey:
         return read_keys(self.key_file)
 
-    @property
+    @cached_property
     def provider(self) -> Provider:
         return WdripConfig.load({"WDRIP_CONFIG": str(self.config)}).provider()
 
-    @property
+    @cached_property
     def bucket(self) -> Bucket:
         return Bucket(self.provider)
 
-    @property
+    @cached_property
     def copies(self) -> Bucket:
         return second_bucket(self.provider, f"{self.bucket_name}-copies", REGION)
 
@@ -84,11 +87,11 @@ class Team:
         self.add_backup("prod", copied=True)
         staged = names.staged_secrets_key("prod", "a1")
         self.bucket.put(staged, encrypt_object(b"staged", self.keys, staged))
-        self.bucket.put(names.previous_secrets_key("prod", "a1"), self.sealed("prod", b"former"))
+        self.bucket.put(names.previous_secrets_key("prod", "a1"), self.encrypt("prod", b"former"))
         self.add_backup("gone")
         return self
 
-    def sealed(self, cluster: str, content: bytes, key: MasterKey | None = None) -> bytes:
+    def encrypt(self, cluster: str, content: bytes, key: MasterKey | None = None) -> bytes:
         return encrypt_object(content, key or self.keys, names.secrets_key(cluster))
 
     def add_cluster(self, name: str, key: MasterKey | None = None) -> None:
@@ -107,52 +110,67 @@ class Team:
         bucket = self.bucket
         bucket.ensure()
         bucket.put(names.cluster_key(name), record.model_dump_json(by_alias=True).encode())
-        bucket.put(names.secrets_key(name), self.sealed(name, name.encode(), key))
+        bucket.put(names.secrets_key(name), self.encrypt(name, name.encode(), key))
 
     def add_backup(
         self, name: str, date: str = DATE, *, copied: bool = False, key: MasterKey | None = None
     ) -> None:
         now, copy = datetime.now(UTC), None
-        sealed = self.sealed(name, f"{name} at {date}".encode(), key)
+        encrypted = self.encrypt(name, f"{name} at {date}".encode(), key)
         self.bucket.ensure()
-        self.bucket.put(names.backup_secrets_key(name, date), sealed)
+        self.bucket.put(names.backup_secrets_key(name, date), encrypted)
         if copied:
             copy = SecondCopy(bucket=self.copies.name, region=REGION, due_since=now, copied_at=now)
             self.copies.ensure()
-            self.copies.put(names.backup_secrets_key(name, date), sealed)
+            self.copies.put(names.backup_secrets_key(name, date), encrypted)
             self.copies.put(names.backup_key(name, date), b"snapshot")
-        made = entry(date, name=name, key_id=read_key_id(sealed), second_copy=copy)
+        made = entry(date, name=name, key_id=read_key_id(encrypted), second_copy=copy)
         BackupStore(self.bucket, name).write_entry(made)
 
-    def objects(self) -> dict[tuple[str, str], bytes]:
+    def objects(self, suffix: str = "") -> dict[tuple[str, str], bytes]:
         """Everything in both buckets, by bucket and key."""
         return {
             (bucket.name, found.key): bucket.get(found.key) or b""
             for bucket in (self.bucket, self.copies)
             for found in bucket.list("")
+            if found.key.endswith(suffix)
         }
 
-    def state(self) -> object:
-        """What a refused command must leave as it is."""
+    def state(self) -> "State":
+        """The content of both buckets, and of the key file's folder."""
         return self.objects(), {path.name: path.read_bytes() for path in self.key_file.parent.iterdir()}
 
     def list_encrypted_objects(self) -> dict[tuple[str, str], bytes]:
-        return {place: content for place, content in self.objects().items() if place[1].endswith(".sealed")}
+        return self.objects(".sealed")
 
     def fingerprints(self) -> set[str]:
-        """Of the keys that objects are sealed with."""
+        """The fingerprints of the keys that objects are encrypted with."""
         return {read_key_id(content) for content in self.list_encrypted_objects().values()}
 
     def secrets(self, keys: MasterKey | None = None) -> dict[str, bytes]:
-        """What every sealed object contains, opened as the activities open it."""
-        opened = {}
+        """The content of every encrypted object, decrypted as the activities do it."""
+        decrypted = {}
         for (bucket, key), content in self.list_encrypted_objects().items():
             cluster = key.split("/")[2].removesuffix(".sealed")
             purpose = key if "staged" in key else names.secrets_key(cluster)
-            opened[bucket.removeprefix(self.bucket_name) + key] = decrypt_object(
+            decrypted[bucket.removeprefix(self.bucket_name) + key] = decrypt_object(
                 content, keys or self.keys, purpose
             )
-        return opened
+        return decrypted
+
+    def restore(self, state: State) -> None:
+        """Put the buckets and the key file's folder back into an earlier state."""
+        (objects, files), current = state, self.objects()
+        buckets = {bucket.name: bucket for bucket in (self.bucket, self.copies)}
+        for bucket, key in current.keys() - objects.keys():
+            buckets[bucket].delete(key)
+        for (bucket, key), content in objects.items() - current.items():
+            buckets[bucket].put(key, content)
+        for path in self.key_file.parent.iterdir():
+            path.unlink()
+        for name, content in files.items():
+            self.key_file.with_name(name).write_bytes(content)
+            self.key_file.with_name(name).chmod(0o600)
 
     @contextmanager
     def worker(self, **environment: str) -> Iterator["Worker"]:

@@ -9,7 +9,7 @@ import sys
 import pytest
 
 from starters import create, get, key, status
-from tests.starters.conftest import Person
+from tests.starters.conftest import User
 from tests.starters.key.team import DATE, Team, error_line
 from wdrip import names
 from wdrip.clients.keys.index import key_reminders, read_index
@@ -22,17 +22,17 @@ from wdrip.security.key_file import MasterKey, read_keys
 OTHER = MasterKey(bytes(range(32)))
 
 
-def exported(team, name="saved.key"):
+def export_key(team, name="saved.key"):
     assert key.main(["export", str(team.home / name)]) == 0
     return team.home / name
 
 
 def test_create_says_where_the_key_is_and_what_is_lost_without_it(team: Team, capsys):
     assert key.main(["create"]) == 0
-    said = capsys.readouterr().out
-    assert str(team.key_file) in said
-    assert "no recovery" in said
-    assert "wdrip key export FILE" in said
+    output = capsys.readouterr().out
+    assert str(team.key_file) in output
+    assert "no recovery" in output
+    assert "wdrip key export FILE" in output
     assert team.key_file.stat().st_mode & 0o777 == 0o600
     assert read_index(team.bucket).active == [team.keys.id]
     assert all(team.keys.text().strip().encode() not in content for content in team.objects().values())
@@ -47,7 +47,7 @@ def test_create_again_changes_nothing(team: Team, capsys):
 
 
 @pytest.mark.parametrize("arguments", [[], ["--replace"]])
-def test_create_refuses_a_bucket_with_sealed_secrets(team: Team, capsys, arguments):
+def test_create_refuses_a_bucket_with_encrypted_secrets(team: Team, capsys, arguments):
     team.fill().key_file.unlink()
     before = team.state()
     assert key.main(["create", *arguments]) == 2
@@ -55,7 +55,7 @@ def test_create_refuses_a_bucket_with_sealed_secrets(team: Team, capsys, argumen
     assert team.state() == before
 
 
-def test_a_lost_key_that_sealed_nothing_is_replaced_only_on_request(team: Team, capsys):
+def test_lost_unused_key_is_replaced_only_on_request(team: Team, capsys):
     assert key.main(["create"]) == 0
     lost = team.keys.id
     team.key_file.unlink()
@@ -66,17 +66,17 @@ def test_a_lost_key_that_sealed_nothing_is_replaced_only_on_request(team: Team, 
     assert read_index(team.bucket).active == [team.keys.id] != [lost]
 
 
-def test_a_first_create_that_generates_the_key_says_so(team: Team):
+def test_first_create_that_generates_the_key_says_so(team: Team):
     team.bucket.ensure()
-    said = []
-    assert ensure_key(team.provider, team.bucket, said.append) == team.keys
-    ensure_key(team.provider, team.bucket, said.append)
-    (notice,) = said
+    output = []
+    assert ensure_key(team.provider, team.bucket, output.append) == team.keys
+    ensure_key(team.provider, team.bucket, output.append)
+    (notice,) = output
     assert str(team.key_file) in notice
     assert "no recovery" in notice
 
 
-def test_the_image_generates_no_key_and_names_the_command_that_does(team: Team):
+def test_image_generates_no_key_and_names_the_command_that_does(team: Team):
     team.bucket.ensure()
     provider = WdripConfig.load({"WDRIP_CONFIG": str(team.config), "WDRIP_GENERATE_KEY": "0"}).provider()
     with pytest.raises(InvalidInput, match="`wdrip key create`"):
@@ -85,7 +85,7 @@ def test_the_image_generates_no_key_and_names_the_command_that_does(team: Team):
 
 
 @pytest.mark.parametrize("bucket_of", ["this version", "0.3.0", "0.3.0 with only backups"])
-def test_a_second_key_cannot_seal_into_the_bucket(team: Team, bucket_of):
+def test_second_key_cannot_be_used_for_the_bucket(team: Team, bucket_of):
     generate_key_file(team.key_file)
     if bucket_of == "this version":
         assert key.main(["create"]) == 0
@@ -104,7 +104,7 @@ def test_a_second_key_cannot_seal_into_the_bucket(team: Team, bucket_of):
 
 
 @pytest.mark.parametrize("content", [b"{", b'{"keys": "of a newer version"}'])
-def test_a_recovery_does_not_depend_on_a_readable_key_index(team: Team, content):
+def test_recovery_does_not_depend_on_a_readable_key_index(team: Team, content):
     team.fill().bucket.put(names.key_index_key(1), content)
     assert require_key(team.provider, team.bucket) == team.keys
     assert load_active_key(team.provider, team.bucket) == team.keys
@@ -116,18 +116,18 @@ def test_a_recovery_does_not_depend_on_a_readable_key_index(team: Team, content)
     [("", "is empty"), (OTHER.text()[:30], "is truncated"), (OTHER.text(), "is not the key of bucket")],
     ids=["empty", "truncated", "another bucket's"],
 )
-def test_a_bad_key_file_gets_one_line_and_changes_nothing(team: Team, capsys, text, problem):
+def test_bad_key_file_gets_one_line_and_changes_nothing(team: Team, capsys, text, problem):
     team.fill().key_file.write_text(text, encoding="ascii")
     before = team.state()
     for arguments in (["create"], ["show"], ["export", "-"], ["verify", str(team.key_file)], ["rotate"]):
         assert key.main(arguments) == 2, arguments
-        said = capsys.readouterr()
-        assert f"{team.key_file} {problem}" in error_line(said.err)
-        assert OTHER.text()[:30] not in said.out + said.err
+        output = capsys.readouterr()
+        assert f"{team.key_file} {problem}" in error_line(output.err)
+        assert OTHER.text()[:30] not in output.out + output.err
         assert team.state() == before
 
 
-def test_a_key_file_that_others_can_read_gets_a_warning(team: Team, capsys):
+def test_key_file_that_others_can_read_gets_a_warning(team: Team, capsys):
     team.fill().key_file.chmod(0o644)
     assert get.main(["-r", "backup", "-n", "prod"]) == 0
     assert f"run `chmod 600 {team.key_file}`" in capsys.readouterr().err
@@ -152,7 +152,7 @@ def test_show_names_the_needed_key_when_the_file_is_missing(team: Team, capsys):
 
 
 def test_export_writes_a_private_key_file_and_overwrites_nothing(team: Team, capsys):
-    saved = exported(team.fill())
+    saved = export_key(team.fill())
     assert (read_keys(saved), saved.stat().st_mode & 0o777) == (team.keys, 0o600)
     saved.write_text("something else", encoding="ascii")
     assert key.main(["export", "-w", str(saved)]) == 2
@@ -169,16 +169,16 @@ def test_export_works_on_a_file_system_without_links(team: Team, monkeypatch):
 
     team.fill()
     monkeypatch.setattr(os, "link", refuse)
-    saved = exported(team)
+    saved = export_key(team)
     assert read_keys(saved) == team.keys
     saved.write_text("another key", encoding="ascii")
     assert key.main(["export", str(saved)]) == 2
     assert saved.read_text(encoding="ascii") == "another key"
 
 
-def test_the_reminder_ends_when_a_saved_copy_was_verified(team: Team, capsys):
+def test_reminder_ends_when_a_saved_copy_was_verified(team: Team, capsys):
     assert key_reminders(team.bucket) == []
-    saved = exported(team.fill())
+    saved = export_key(team.fill())
     assert key.main(["verify", str(team.key_file)]) == 0
     (reminder,) = key_reminders(team.bucket)
     assert "`wdrip key verify FILE`" in reminder, "the key file itself is no saved copy"
@@ -192,7 +192,7 @@ def test_the_reminder_ends_when_a_saved_copy_was_verified(team: Team, capsys):
     assert team.objects() == before
 
 
-def test_the_key_file_on_standard_input_is_not_a_saved_copy(team: Team, monkeypatch):
+def test_key_file_on_standard_input_is_not_a_saved_copy(team: Team, monkeypatch):
     with team.fill().key_file.open(encoding="ascii") as original:
         monkeypatch.setattr(sys, "stdin", original)
         assert key.main(["verify", "-"]) == 0
@@ -207,17 +207,17 @@ def test_verify_reads_standard_input(team: Team, monkeypatch):
 
 @pytest.mark.parametrize("where", ["cluster", "backup", "second copy"])
 def test_verify_fails_if_one_object_needs_another_key(team: Team, capsys, where):
-    saved = exported(team.fill())
+    saved = export_key(team.fill())
     bucket = team.copies if where == "second copy" else team.bucket
     place = names.secrets_key("prod") if where == "cluster" else names.backup_secrets_key("prod", DATE)
-    bucket.put(place, team.sealed("prod", b"secrets", OTHER))
+    bucket.put(place, team.encrypt("prod", b"secrets", OTHER))
     assert key.main(["verify", str(saved)]) == 1
     assert f"oss://{bucket.name}/{place} is encrypted with key {OTHER.id}" in capsys.readouterr().err
     assert key_reminders(team.bucket)
 
 
-def test_verify_does_not_take_a_missing_second_bucket_for_an_empty_one(team: Team, capsys):
-    saved = exported(team.fill())
+def test_verify_fails_if_the_second_bucket_is_missing(team: Team, capsys):
+    saved = export_key(team.fill())
     for found in list(team.copies.list("")):
         team.copies.delete(found.key)
     team.copies._oss.delete_bucket()
@@ -226,20 +226,20 @@ def test_verify_does_not_take_a_missing_second_bucket_for_an_empty_one(team: Tea
 
 
 def test_verify_decrypts_and_names_what_is_damaged_or_missing(team: Team, capsys):
-    saved = exported(team.fill())
+    saved = export_key(team.fill())
     swapped = names.backup_secrets_key("gone", DATE)
-    team.bucket.put(swapped, team.sealed("prod", b"sealed with the right key for another cluster"))
+    team.bucket.put(swapped, team.encrypt("prod", b"sealed with the right key for another cluster"))
     team.bucket.delete(names.backup_secrets_key("prod", DATE))
     team.bucket.delete(names.secrets_key("prod"))
     assert key.main(["verify", str(saved)]) == 1
-    said = capsys.readouterr().err
-    assert f"{swapped} is damaged" in said
-    assert f"{names.backup_secrets_key('prod', DATE)} is missing" in said
-    assert f"{names.secrets_key('prod')} is missing" in said
+    output = capsys.readouterr().err
+    assert f"{swapped} is damaged" in output
+    assert f"{names.backup_secrets_key('prod', DATE)} is missing" in output
+    assert f"{names.secrets_key('prod')} is missing" in output
 
 
 def test_status_reminds_and_has_the_same_exit_code(team: Team, capsys):
-    saved = exported(team.fill())
+    saved = export_key(team.fill())
     code = status.main(["prod"])
     assert "wdrip key verify FILE" in " ".join("".join(capsys.readouterr()).split())
     assert key.main(["verify", str(saved)]) == 0
@@ -248,10 +248,10 @@ def test_status_reminds_and_has_the_same_exit_code(team: Team, capsys):
     assert "wdrip key" not in "".join(capsys.readouterr())
 
 
-def test_a_cluster_is_not_created_with_another_buckets_key_file(person: Person, name, capsys):
-    load_active_key(person.provider, person.bucket)
-    person.provider.encryption_key_file.write_text(OTHER.text(), encoding="ascii")
-    before = list(person.bucket.list(""))
-    assert create.main(["--config", person.cluster_file(name)]) == 2
+def test_cluster_is_not_created_with_another_buckets_key_file(user: User, name, capsys):
+    load_active_key(user.provider, user.bucket)
+    user.provider.encryption_key_file.write_text(OTHER.text(), encoding="ascii")
+    before = list(user.bucket.list(""))
+    assert create.main(["--config", user.cluster_file(name)]) == 2
     assert "is not the key of bucket" in error_line(capsys.readouterr().err)
-    assert (list(person.bucket.list("")), person.world.index) == (before, {})
+    assert (list(user.bucket.list("")), user.world.index) == (before, {})

@@ -17,7 +17,7 @@ import yaml
 
 from starters import cli
 from tests.deploy.image import worker_environment
-from tests.starters.conftest import TOKEN, Backend, Person
+from tests.starters.conftest import TOKEN, Backend, User
 from tests.starters.key.team import ROOT, Team
 from tests.world.world import World
 from wdrip import names
@@ -34,10 +34,14 @@ def commands(heading):
     return [shlex.split(line, comments=True) for line in lines]
 
 
-def run(words):
-    words = [str(Path(word).expanduser()) if word.startswith("~") else word for word in words]
-    code = cli.main(words[1:]) if words[0] == "wdrip" else subprocess.run(words, check=False).returncode
-    assert code == 0, words
+def run(arguments):
+    arguments = [str(Path(word).expanduser()) if word.startswith("~") else word for word in arguments]
+    code = (
+        cli.main(arguments[1:])
+        if arguments[0] == "wdrip"
+        else subprocess.run(arguments, check=False).returncode
+    )
+    assert code == 0, arguments
 
 
 def log_in(team, monkeypatch):
@@ -63,19 +67,19 @@ def test_clusters_are_managed_again_after_the_workers_machine_and_temporal_were_
         del config["providers"][0]["provider"]["value"]["encryptionKeyFile"]
         lost.config.write_text(yaml.safe_dump(config), encoding="utf-8")
         log_in(lost, monkeypatch)
-        for words in commands("Create and save the key"):
-            run(words)
+        for arguments in commands("Create and save the key"):
+            run(arguments)
         assert key_reminders(lost.bucket) == []
         safe.mkdir()
         shutil.copy(lost.config, safe)
         shutil.move("wdrip-index.key", safe)
-        user = Person(lost.home, lost.config, world)
+        user = User(lost.home, lost.config, world, temporal)
         user.upload_package()
         run(["wdrip", "create", "--config", user.cluster_file("prod"), "--wait"])
         lost.bucket.put(
             names.cluster_key("prod"), world.index["prod"].model_dump_json(by_alias=True).encode()
         )
-        lost.bucket.put(names.secrets_key("prod"), lost.sealed("prod", bundle.to_bytes()))
+        lost.bucket.put(names.secrets_key("prod"), lost.encrypt("prod", bundle.to_bytes()))
         lost.add_backup("prod", copied=True)
     shutil.rmtree(lost.home)
 
@@ -85,27 +89,27 @@ def test_clusters_are_managed_again_after_the_workers_machine_and_temporal_were_
         log_in(new, monkeypatch)
         shutil.copytree(safe, "saved")
         capsys.readouterr()
-        for words in commands("Losing the worker's machine and Temporal"):
-            if "compose" not in words:
-                run(words)
+        for arguments in commands("Losing the worker's machine and Temporal"):
+            if "compose" not in arguments:
+                run(arguments)
                 continue
             environment = worker_environment(new.home) | {"TEMPORAL_ADDRESS": new.address}
             running.enter_context(new.worker(**environment)).line_with(" ready: task queue")
             running.enter_context(temporal.worker(names.TASK_QUEUE, world))
 
-    said = capsys.readouterr().out
-    assert "decrypts everything: 1 cluster, 1 backup and 1 second copy" in said
-    assert re.search(r"^prod .* Running$", said, re.MULTILINE)
+    output = capsys.readouterr().out
+    assert "decrypts everything: 1 cluster, 1 backup and 1 second copy" in output
+    assert re.search(r"^prod .* Running$", output, re.MULTILINE)
     assert [owner.installation for owner in world.owners.values()] == [world.installation]
     (cluster,) = yaml.safe_load(Path("prod.kubeconfig").read_text(encoding="utf-8"))["clusters"]
-    authority = base64.b64decode(cluster["cluster"]["certificate-authority-data"]).decode()
-    assert authority == bundle.cluster_ca.certificate
+    ca = base64.b64decode(cluster["cluster"]["certificate-authority-data"]).decode()
+    assert ca == bundle.cluster_ca.certificate
 
 
-def test_the_rotation_of_the_page_ends_with_a_verified_copy(team: Team, monkeypatch):
+def test_documented_rotation_ends_with_a_verified_copy(team: Team, monkeypatch):
     old = team.fill().keys.id
     monkeypatch.chdir(team.home)
-    for words in commands("Rotate the key"):
-        run(words)
+    for arguments in commands("Rotate the key"):
+        run(arguments)
     assert team.fingerprints() == {team.keys.id} != {old}
     assert key_reminders(team.bucket) == []

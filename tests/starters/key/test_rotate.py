@@ -1,10 +1,11 @@
 """`wdrip key rotate` against the local cloud's OSS and a Temporal server."""
 
 import base64
-import itertools
-import multiprocessing
 import shutil
 import signal
+import subprocess
+import sys
+import time
 from datetime import UTC, datetime, timedelta
 from functools import partial
 from uuid import uuid4
@@ -13,7 +14,7 @@ import pytest
 
 from starters import key
 from tests.starters.key import killed
-from tests.starters.key.team import DATE, Team, error_line
+from tests.starters.key.team import DATE, ROOT, Team, error_line
 from tests.wdrip.backup_entries import entry
 from tests.world.world import World
 from wdrip import names
@@ -37,11 +38,11 @@ def as_released_code_reads(path):
     return MasterKey(base64.b64decode(path.read_text(encoding="ascii"), validate=False))
 
 
-def rotation_on(team):
+def make_rotation(team):
     return Rotation(team.provider, team.bucket, partial(second_bucket, team.provider), dict, print, 0)
 
 
-def test_everything_is_resealed_with_the_new_key_and_has_the_same_content(team: Team, capsys):
+def test_everything_is_reencrypted_with_the_new_key_and_has_the_same_content(team: Team, capsys):
     old, secrets, saved = team.fill().keys, team.secrets(), team.home / "saved.key"
     assert key.main(["export", str(saved)]) == key.main(["verify", str(saved)]) == 0
 
@@ -70,47 +71,53 @@ def test_backups_from_before_a_rotation_stay_usable_with_the_new_key_alone(team:
     )
 
 
+def assert_next_rotation_finishes(team, old, secrets):
+    assert team.secrets() == secrets
+    assert load_active_key(team.provider, team.bucket).id in team.keys.ids
+    assert key.main(["rotate", "--timeout", "0"]) == 0
+    assert team.secrets(MasterKey(team.keys.key)) == secrets
+    assert team.keys.id != old
+    assert not read_index(team.bucket).rotating_to
+    assert sorted(path.name for path in team.key_file.parent.iterdir()) == ["config", "encryption.key"]
+
+
 @pytest.mark.timeout(600)
-def test_a_rotation_that_is_killed_after_any_write_loses_nothing_and_is_finished_by_the_next(
-    team: Team, monkeypatch
-):
-    processes = multiprocessing.get_context("forkserver")
-    processes.set_forkserver_preload([killed.__name__])
-    for writes in itertools.count(1):
-        victim = Team.new(team.home.with_name(f"killed-{writes}"), team.cloud, team.address).fill()
-        old, secrets = victim.keys.id, victim.secrets()
-        process = processes.Process(target=killed.rotate_until_killed, args=(str(victim.config), writes))
-        process.start()
-        process.join()
-        if process.exitcode == 0:
-            break
-        assert process.exitcode == -signal.SIGKILL
-        assert victim.secrets() == secrets, writes
-        assert load_active_key(victim.provider, victim.bucket).id in victim.keys.ids
-        monkeypatch.setenv("WDRIP_CONFIG", str(victim.config))
-        assert key.main(["rotate", "--timeout", "0"]) == 0, writes
-        assert victim.secrets(MasterKey(victim.keys.key)) == secrets, writes
-        assert victim.keys.id != old
-        assert not read_index(victim.bucket).rotating_to
-        assert sorted(path.name for path in victim.key_file.parent.iterdir()) == ["config", "encryption.key"]
-    assert writes > 25
+def test_rotation_interrupted_after_any_write_loses_nothing_and_the_next_finishes_it(team: Team, monkeypatch):
+    """One rotation records what a kill after each write would leave; the next starts from each state."""
+    old, secrets, states = team.fill().keys.id, team.secrets(), []
+    with monkeypatch.context() as patch:
+        killed.call_after_each_write(patch.setattr, lambda: states.append(team.state()))
+        assert key.main(["rotate"]) == 0
+    assert len(states) > 25
+    for number, state in enumerate(states):
+        if state not in states[:number]:
+            team.restore(state)
+            assert_next_rotation_finishes(team, old, secrets)
 
 
-def test_nothing_is_resealed_while_a_worker_runs_that_does_not_report_its_keys(
+def test_rotation_killed_by_sigkill_does_not_block_the_next(team: Team):
+    old, secrets = team.fill().keys.id, team.secrets()
+    process = subprocess.run([sys.executable, "-m", killed.__name__, "15"], cwd=ROOT, check=False)
+    assert process.returncode == -signal.SIGKILL
+    assert read_index(team.bucket).rotating_to
+    assert_next_rotation_finishes(team, old, secrets)
+
+
+def test_nothing_is_reencrypted_while_a_worker_does_not_report_its_keys(
     team: Team, backend, monkeypatch, capsys
 ):
     """As those of 0.3.0, which must still be able to read a key file that they share with the command."""
     monkeypatch.setattr(names, "TASK_QUEUE", f"wdrip-{uuid4().hex}")
-    old, sealed = team.fill().keys, team.list_encrypted_objects()
+    old, encrypted = team.fill().keys, team.list_encrypted_objects()
     with backend.worker(names.TASK_QUEUE, World()):
         config = key._open_bucket()[0]
         while not key._list_workers(config):
-            pass
+            time.sleep(0.05)
         assert key.main(["rotate", "--timeout", "0"]) == 1
-    said = error_line(capsys.readouterr().err)
-    assert "@test wdrip/" in said
-    assert "run `wdrip key rotate` again" in said
-    assert team.list_encrypted_objects() == sealed
+    output = error_line(capsys.readouterr().err)
+    assert "@test wdrip/" in output
+    assert "run `wdrip key rotate` again" in output
+    assert team.list_encrypted_objects() == encrypted
     assert len(team.keys.ids) == 2
     assert as_released_code_reads(team.key_file) == old
     assert load_active_key(team.provider, team.bucket).id == old.id
@@ -125,7 +132,7 @@ def test_without_temporal_nothing_changes(team: Team, monkeypatch, capsys):
     assert team.state() == before
 
 
-def test_workers_of_another_installation_take_a_flag(team: Team, capsys):
+def test_another_installation_requires_a_flag(team: Team, capsys):
     owner = Owner(epoch=1, installation="default at other.test:7233", run="r", since=datetime.now(UTC))
     write_owner(team.fill().bucket, "uid-prod", owner)
     before = team.state()
@@ -136,19 +143,19 @@ def test_workers_of_another_installation_take_a_flag(team: Team, capsys):
 
 
 @pytest.mark.parametrize("machine", ["the same", "another"])
-def test_a_second_rotation_at_the_same_time_is_refused(team: Team, capsys, machine):
+def test_second_rotation_at_the_same_time_is_refused(team: Team, capsys, machine):
     first = team.fill()
     if machine == "another":
         first = team.another_machine()
         shutil.copy(team.key_file, first.key_file)
-    with rotation_on(first).exclusive():
+    with make_rotation(first).exclusive():
         before = team.state()
         assert key.main(["rotate"]) == 2
         assert "another `wdrip key rotate`" in error_line(capsys.readouterr().err)
         assert team.state() == before
 
 
-def test_a_rotation_is_continued_only_with_its_key_or_withdrawn(team: Team, monkeypatch, capsys):
+def test_rotation_is_continued_only_with_its_key_or_withdrawn(team: Team, monkeypatch, capsys):
     other = team.fill().another_machine()
     shutil.copy(team.key_file, other.key_file)
     assert key.main(["rotate", "--add-only"]) == 0
@@ -165,7 +172,7 @@ def test_a_rotation_is_continued_only_with_its_key_or_withdrawn(team: Team, monk
     assert other.fingerprints() == {other.keys.id}
 
 
-def test_a_new_key_that_is_lost_halfway_does_not_lock_what_the_saved_key_opens(team: Team, capsys):
+def test_new_key_that_is_lost_halfway_can_be_withdrawn(team: Team, capsys):
     saved = team.fill().key_file.read_bytes()
     with lock_secrets(team.bucket, "prod", "recovery"):
         assert key.main(["rotate", "--timeout", "0"]) == 1
@@ -180,7 +187,7 @@ def test_a_new_key_that_is_lost_halfway_does_not_lock_what_the_saved_key_opens(t
     assert names.secrets_key("prod") not in lost
 
 
-def test_an_immutable_copy_is_named_and_opens_with_the_exported_file(team: Team, capsys):
+def test_immutable_copy_is_reported_and_the_exported_file_decrypts_it(team: Team, capsys):
     old, secrets = team.fill().keys.id, team.secrets()
     team.copies._oss.complete_bucket_worm(team.copies._oss.init_bucket_worm(1).worm_id)
     assert key.main(["rotate"]) == 0
@@ -194,7 +201,7 @@ def test_an_immutable_copy_is_named_and_opens_with_the_exported_file(team: Team,
     assert key.main(["verify", str(saved)]) == 1
 
 
-def test_a_bucket_that_two_keys_have_sealed_gets_one(team: Team, capsys):
+def test_bucket_encrypted_with_two_keys_is_rotated_to_one(team: Team, capsys):
     second = MasterKey.generate()
     team.fill().add_cluster("stray", second)
     assert key.main(["rotate"]) == 2
@@ -204,7 +211,7 @@ def test_a_bucket_that_two_keys_have_sealed_gets_one(team: Team, capsys):
     assert team.fingerprints() == {team.keys.id}
 
 
-def test_a_recovery_cannot_write_between_the_read_and_the_write_of_a_rotation(team: Team, monkeypatch):
+def test_recovery_cannot_write_between_the_read_and_the_write_of_a_rotation(team: Team, monkeypatch):
     team.fill()
     put, refused = Bucket.put, []
 
@@ -220,11 +227,11 @@ def test_a_recovery_cannot_write_between_the_read_and_the_write_of_a_rotation(te
     assert refused == ["`wdrip key rotate` is re-encrypting the secrets of prod"]
 
 
-def test_a_rotation_waits_for_a_recovery_that_writes_and_reseals_other_clusters(team: Team, capsys):
+def test_rotation_waits_for_a_recovery_and_reencrypts_other_clusters(team: Team, capsys):
     old = team.fill().keys
     with lock_secrets(team.bucket, "prod", "recovery"):
         assert key.main(["rotate", "--timeout", "0"]) == 1
-        team.bucket.put(names.secrets_key("prod"), team.sealed("prod", b"adopted", old))
+        team.bucket.put(names.secrets_key("prod"), team.encrypt("prod", b"adopted", old))
     assert "prod (a worker is writing" in error_line(capsys.readouterr().err)
     assert read_key_id(team.bucket.get(names.backup_secrets_key("gone", DATE))) != old.id
     assert key.main(["rotate", "--abort"]) == 2
@@ -232,7 +239,7 @@ def test_a_rotation_waits_for_a_recovery_that_writes_and_reseals_other_clusters(
     assert team.secrets(MasterKey(team.keys.key))[names.secrets_key("prod")] == b"adopted"
 
 
-def test_the_lock_of_a_killed_rotation_expires(team: Team, monkeypatch):
+def test_lock_of_a_killed_rotation_expires(team: Team, monkeypatch):
     team.bucket.ensure()
     rotation_lock(team.bucket, "prod", "killed").renew()
     with pytest.raises(TemporaryError), lock_secrets(team.bucket, "prod", "recovery"):
@@ -242,7 +249,7 @@ def test_the_lock_of_a_killed_rotation_expires(team: Team, monkeypatch):
         pass
 
 
-def test_a_backup_that_has_read_the_old_secrets_is_waited_for(team: Team, capsys):
+def test_backup_that_has_read_the_old_secrets_is_waited_for(team: Team, capsys):
     old, store = team.fill().keys, BackupStore(team.bucket, "prod")
     date, claim = store.claim("attempt", datetime.now(UTC))
     sent = UploadedSnapshot(member="m", taken_at=datetime.now(UTC), facts=entry(date), etags={})
@@ -254,7 +261,7 @@ def test_a_backup_that_has_read_the_old_secrets_is_waited_for(team: Team, capsys
     assert team.fingerprints() == {team.keys.id}
 
 
-def test_a_backup_that_is_removed_meanwhile_does_not_come_back(team: Team, monkeypatch):
+def test_backup_that_is_removed_meanwhile_does_not_come_back(team: Team, monkeypatch):
     team.fill()
     put = Bucket.put
 

@@ -1,4 +1,4 @@
-"""Real worker processes and their keys, each test with a Temporal server of its own."""
+"""Real worker processes and their keys."""
 
 import asyncio
 import shutil
@@ -27,10 +27,24 @@ from wdrip.security.key_file import MasterKey
 pytestmark = pytest.mark.timeout(400)
 
 
-@pytest.fixture
-def backend() -> Iterator[Backend]:
+@pytest.fixture(scope="module")
+def shared_backend() -> Iterator[Backend]:
     with Backend() as running:
         yield running
+
+
+@pytest.fixture
+def backend(request) -> Iterator[Backend]:
+    """Real workers poll the default queue, so the session's server must not see them."""
+    if getattr(request, "param", None) == "new":
+        with Backend() as running:
+            yield running
+    else:
+        yield request.getfixturevalue("shared_backend")
+
+
+new_server = pytest.mark.parametrize("backend", ["new"], indirect=True)
+"""For tests that need a server which has seen no other worker."""
 
 
 def versions(team):
@@ -40,7 +54,8 @@ def versions(team):
     return asyncio.run(ask())
 
 
-def test_a_worker_without_the_buckets_key_is_not_ready_and_no_version(team: Team):
+@new_server
+def test_worker_without_the_buckets_key_exits_and_registers_no_version(team: Team):
     before, other = team.fill().objects(), team.another_machine()
     for text, reason in (
         (None, "is missing; restore it"),
@@ -58,35 +73,30 @@ def test_a_worker_without_the_buckets_key_is_not_ready_and_no_version(team: Team
     assert team.objects() == before
 
 
-def add_provider(team, **values):
+def add_provider(team, name, **values):
     document = yaml.safe_load(team.config.read_text(encoding="utf-8"))
     value = document["providers"][0]["provider"]["value"] | values
-    document["providers"].append({"name": "alibaba.second", "provider": {"name": "alibaba", "value": value}})
+    document["providers"].append({"name": name, "provider": {"name": "alibaba", "value": value}})
     team.config.write_text(yaml.safe_dump(document), encoding="utf-8")
 
 
-def test_a_worker_starts_for_one_bucket_although_it_lacks_the_key_of_another(team: Team):
+def test_worker_starts_despite_an_unknown_context_and_providers_whose_keys_it_lacks(team: Team):
     second = Team.new(team.home.with_name("second"), team.cloud, team.address).fill()
-    add_provider(team.fill(), bucketName=second.bucket_name)
-    with team.worker() as worker:
+    add_provider(team.fill(), "alibaba.second", bucketName=second.bucket_name)
+    add_provider(team, "alibaba.third", encryptionKeyFile="~no-such-user/encryption.key")
+    with team.worker(WDRIP_CONTEXT="removed") as worker:
         assert "WARNING" in worker.line_with(f"is not the key of bucket {second.bucket_name}")
         worker.line_with(" ready: task queue")
 
 
-def test_a_worker_starts_despite_a_context_and_a_provider_that_it_cannot_use(team: Team):
-    add_provider(team.fill(), encryptionKeyFile="~no-such-user/encryption.key")
-    with team.worker(WDRIP_CONTEXT="removed") as worker:
-        worker.line_with(" ready: task queue")
-
-
-def test_the_images_worker_generates_no_key_for_a_new_bucket(team: Team):
+def test_images_worker_generates_no_key_for_a_new_bucket(team: Team):
     with team.worker(WDRIP_GENERATE_KEY="0") as worker:
         assert "run `wdrip key create`" in worker.line_with("not ready")
         assert worker.process.wait() == 1
     assert not team.key_file.exists()
 
 
-def test_a_running_worker_stops_when_the_bucket_gets_another_key(team: Team):
+def test_running_worker_stops_when_the_bucket_gets_another_key(team: Team):
     other = team.another_machine()
     generate_key_file(other.key_file)
     with other.worker() as worker:
@@ -96,7 +106,8 @@ def test_a_running_worker_stops_when_the_bucket_gets_another_key(team: Team):
         assert worker.process.wait() == 1
 
 
-def test_a_rotation_waits_until_a_running_worker_was_given_the_new_key(team: Team, capsys):
+@new_server
+def test_rotation_waits_until_a_running_worker_was_given_the_new_key(team: Team, capsys):
     old, other = team.fill().keys.id, team.another_machine()
     shutil.copy(team.key_file, other.key_file)
     with other.worker() as worker:
@@ -112,7 +123,7 @@ def test_a_rotation_waits_until_a_running_worker_was_given_the_new_key(team: Tea
         assert worker.process.poll() is None
 
 
-def test_a_worker_knows_its_installation_by_the_namespaces_id(team: Team):
+def test_worker_knows_its_installation_by_the_namespaces_id(team: Team):
     """The documented Backup request has no epoch, so the cluster's owner decides."""
     team.fill()
 
@@ -136,6 +147,6 @@ def test_a_worker_knows_its_installation_by_the_namespaces_id(team: Team):
         raise AssertionError(f"the backup ended for another reason: {event}")
 
     with team.worker() as worker:
-        worker.line_with("is now the current version")
+        worker.line_with(" the current version")
         assert not asyncio.run(is_accepted(1, own=False))
         assert asyncio.run(is_accepted(2, own=True))

@@ -62,7 +62,7 @@ def test_fresh_file_is_private_and_complete(tmp_path: Path, cloud: Path) -> None
     assert set(value["endpoints"]) == {"ecs", "ros", "oss", "ossInternal"}
 
 
-def test_persons_own_file_keeps_its_say(tmp_path: Path, cloud: Path) -> None:
+def test_existing_file_preserves_its_current_context(tmp_path: Path, cloud: Path) -> None:
     config = tmp_path / "config"
     config.write_text(_OWN, encoding="utf-8")
 
@@ -70,7 +70,7 @@ def test_persons_own_file_keeps_its_say(tmp_path: Path, cloud: Path) -> None:
 
     document = _read(config)
     assert document["current-context"] == "devEnv"
-    assert [each["name"] for each in document["providers"]] == ["alibaba.dev", "alibaba.local"]
+    assert [item["name"] for item in document["providers"]] == ["alibaba.dev", "alibaba.local"]
     assert document["providers"][0] == yaml.safe_load(_OWN)["providers"][0]
 
 
@@ -83,11 +83,11 @@ def test_writing_again_replaces_the_entry(tmp_path: Path, cloud: Path) -> None:
     assert _write(config, cloud) is True
 
     document = _read(config)
-    assert [each["provider"]["value"]["accessKeyId"] for each in document["providers"]] == ["LTAInew"]
-    assert [each["name"] for each in document["contexts"]] == ["local"]
+    assert [item["provider"]["value"]["accessKeyId"] for item in document["providers"]] == ["LTAInew"]
+    assert [item["name"] for item in document["contexts"]] == ["local"]
 
 
-def test_removing_leaves_the_persons_own(tmp_path: Path, cloud: Path) -> None:
+def test_removing_preserves_the_users_entries(tmp_path: Path, cloud: Path) -> None:
     config = tmp_path / "config"
     config.write_text(_OWN, encoding="utf-8")
     _write(config, cloud)
@@ -97,7 +97,7 @@ def test_removing_leaves_the_persons_own(tmp_path: Path, cloud: Path) -> None:
     assert _read(config) == yaml.safe_load(_OWN)
 
 
-def test_removing_from_a_file_of_its_own_removes_the_file(tmp_path: Path, cloud: Path) -> None:
+def test_removing_the_only_entry_deletes_the_file(tmp_path: Path, cloud: Path) -> None:
     config = tmp_path / "config"
     _write(config, cloud)
 

@@ -13,7 +13,7 @@ def _listening() -> socket.socket:
     return server
 
 
-def test_taken_port_is_replaced_and_kept(tmp_path: Path) -> None:
+def test_taken_port_is_replaced_and_stored(tmp_path: Path) -> None:
     with _listening() as server:
         taken = server.getsockname()[1]
         ports = load_or_assign_ports(tmp_path, {"temporal": taken, "webUi": taken})
@@ -28,7 +28,7 @@ def test_free_port_is_used_as_wanted(tmp_path: Path) -> None:
     assert load_or_assign_ports(tmp_path, {"temporal": number}) == {"temporal": number}
 
 
-def test_answers_only_where_something_listens() -> None:
+def test_is_listening_only_while_the_socket_is_open() -> None:
     with _listening() as server:
         address = f"127.0.0.1:{server.getsockname()[1]}"
         assert is_listening(address)

@@ -47,38 +47,21 @@ def cloud(tmp_path: Path) -> Iterator[RunningCloud]:
 
 
 def _pids(stack: LocalStack) -> dict[str, int | None]:
-    return {each.name: each.pid() for each in stack.processes}
+    return {process.name: process.pid() for process in stack.processes}
 
 
-def test_up_promotes_a_worker_of_other_code(
-    stack: LocalStack, capsys: Output, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setenv("WDRIP_BUILD_ID", "0.3.0-first")
-    assert up.main(["--state", str(stack.state_dir)]) == 0
-    worker = _pids(stack)["worker"]
-    assert worker is not None
-    os.kill(worker, signal.SIGKILL)
-    assert wait_until(lambda: _pids(stack)["worker"] is None)
-    capsys.readouterr()
-    monkeypatch.setenv("WDRIP_BUILD_ID", "0.3.0-second")
-    assert up.main(["--state", str(stack.state_dir)]) == 0
-    said = capsys.readouterr().out
-    assert "version 0.3.0-second is now current, replacing 0.3.0-first" in said
-    assert rollout.main(["status"]) == 0
-    assert "0.3.0-second   current" in capsys.readouterr().out
-
-
-def test_up_is_idempotent_heals_and_down_asks_and_leaves_nothing(
+def test_up_is_idempotent_restarts_and_promotes_and_down_asks_and_leaves_nothing(
     stack: LocalStack, capsys: Output, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     monkeypatch.setenv("WDRIP_CACHE", str(tmp_path / "no images"))
+    monkeypatch.setenv("WDRIP_BUILD_ID", "0.3.0-first")
     assert up.main(["--state", str(stack.state_dir)]) == 0
     first = _pids(stack)
     assert all(first.values())
-    said = capsys.readouterr().out
-    assert "machines      cannot start yet, they need " in said
-    assert "Web UI http://127.0.0.1:" in said
-    (view,) = re.findall(r"only the clusters' workflows: (\S+)", said)
+    output = capsys.readouterr().out
+    assert "machines      cannot start yet, they need " in output
+    assert "Web UI http://127.0.0.1:" in output
+    (view,) = re.findall(r"only the clusters' workflows: (\S+)", output)
     assert asyncio.run(_matching(stack, parse_qs(urlsplit(view).query)["query"][0])) == 0
     document = yaml.safe_load(stack.config.read_text(encoding="utf-8"))
     assert document["current-context"] == stack.name
@@ -91,13 +74,18 @@ def test_up_is_idempotent_heals_and_down_asks_and_leaves_nothing(
         assert pid is not None
         os.kill(pid, signal.SIGKILL)
     assert wait_until(lambda: not any(_pids(stack).values()))
+    capsys.readouterr()
+    monkeypatch.setenv("WDRIP_BUILD_ID", "0.3.0-second")
     assert up.main(["--state", str(stack.state_dir)]) == 0
+    assert "version 0.3.0-second is now current, replacing 0.3.0-first" in capsys.readouterr().out
+    assert rollout.main(["status"]) == 0
+    assert "0.3.0-second   current" in capsys.readouterr().out
     second = _pids(stack)
     assert all(second.values())
     assert not set(second.values()) & set(first.values())
     assert yaml.safe_load(stack.config.read_text(encoding="utf-8")) == document
 
-    # Nobody is there to be asked.
+    # There is no terminal to ask on.
     assert down.main(["--state", str(stack.state_dir)]) == 2
     assert all(_pids(stack).values())
     refused = in_terminal("down", "--state", str(stack.state_dir), answers=["n"])
@@ -122,16 +110,16 @@ async def _matching(stack: LocalStack, query: str) -> int:
     return (await (await Client.connect(address)).count_workflows(query)).count
 
 
-def test_a_directory_of_something_else_is_left_alone(
+def test_directory_that_is_not_a_stack_is_left_unchanged(
     stack: LocalStack, tmp_path: Path, capsys: Output
 ) -> None:
     home = tmp_path / "other"
     home.mkdir()
     (home / "letter").write_text("dear", encoding="utf-8")
-    for verb in (up, down):
-        assert verb.main(["--state", str(home), *(["--yes"] if verb is down else [])]) == 2
+    for command in (up, down):
+        assert command.main(["--state", str(home), *(["--yes"] if command is down else [])]) == 2
         assert "contains something other than a local stack" in capsys.readouterr().err
-    assert [each.name for each in home.iterdir()] == ["letter"]
+    assert [path.name for path in home.iterdir()] == ["letter"]
 
 
 def test_down_names_the_clusters_that_it_would_delete(stack: LocalStack, cloud: RunningCloud) -> None:

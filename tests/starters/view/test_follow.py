@@ -12,7 +12,7 @@ from wdrip.models.cluster.record import Phase
 NOW = datetime(2026, 1, 2, tzinfo=UTC)
 
 
-def test_a_document_is_printed_for_each_change() -> None:
+def test_document_is_printed_for_each_change() -> None:
     stream = StringIO()
     documents = Documents("c1", stream)
     machine = Row("ALIYUN::ECS::VPC", "vpc", "CREATE_COMPLETE", "done")

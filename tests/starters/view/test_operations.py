@@ -1,4 +1,4 @@
-"""What was done to a cluster, as people see it."""
+"""The table of a cluster's operations."""
 
 from datetime import UTC, datetime, timedelta
 
@@ -13,9 +13,9 @@ BEGIN = datetime(2026, 3, 1, 12, 0, 0, 500_000, tzinfo=UTC)
 FOLDER = names.logs_folder("c1", "uid-1")
 
 
-def test_each_operation_names_all_logs_that_were_kept_during_it() -> None:
+def test_each_operation_lists_the_logs_stored_during_it() -> None:
     joins = [
-        names.log_key(FOLDER, BEGIN + timedelta(seconds=each), "join-cluster", "ab12") for each in (0, 9)
+        names.log_key(FOLDER, BEGIN + timedelta(seconds=item), "join-cluster", "ab12") for item in (0, 9)
     ]
     later = names.log_key(FOLDER, BEGIN + timedelta(minutes=5), "take-snapshot", "cd34")
     failed = Operation(
@@ -28,14 +28,14 @@ def test_each_operation_names_all_logs_that_were_kept_during_it() -> None:
         # An excerpt has room for one.
         detail=f"it did not join; log: {log_command(joins[1])}",
     )
-    well = failed.model_copy(
+    succeeded = failed.model_copy(
         update={
             "started": BEGIN + timedelta(minutes=1),
             "finished": BEGIN + timedelta(minutes=2),
             "detail": "",
         }
     )
-    logs = logs_by_operation([failed, well], [*joins, later, f"{FOLDER}something-else"])
+    logs = logs_by_operation([failed, succeeded], [*joins, later, f"{FOLDER}something-else"])
     assert logs == [joins, []]
-    table = operations_table([failed, well], logs)
+    table = operations_table([failed, succeeded], logs)
     assert [table.count(log_command(key)) for key in (*joins, later)] == [1, 1, 0]

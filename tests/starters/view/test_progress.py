@@ -19,7 +19,7 @@ _BEGIN = datetime(2026, 1, 2, 3, 4, 5, tzinfo=UTC)
 
 @pytest.fixture(autouse=True)
 def _own_clock() -> Iterator[None]:
-    """A person eight hours east of Greenwich (in POSIX' form, which needs no time zone database)."""
+    """A time zone of UTC+8 (in POSIX form, which needs no time zone database)."""
     with pytest.MonkeyPatch.context() as environment:
         environment.setenv("TZ", "CST-8")
         time.tzset()
@@ -48,7 +48,7 @@ def _progress() -> Progress:
     )
 
 
-def test_line_has_the_guides_form() -> None:
+def test_line_has_mark_kind_name_status_and_times() -> None:
     rows = step_rows(_progress())
     kind, _, rest = line(rows[0], rows, _at(60)).partition("】")
     assert kind.rstrip() == "✓ 【WDRIP::STEP"
@@ -56,14 +56,14 @@ def test_line_has_the_guides_form() -> None:
     assert line(rows[1], rows, _at(60)).endswith("[Running, 1/3] 2026-01-02T11:04:45+08:00 20s")
 
 
-def test_lines_of_every_resource_type_of_the_stack_stand_below_each_other() -> None:
+def test_lines_of_all_resource_types_are_aligned() -> None:
     resources = stack_template(guide_config("kubernetes-id-001"))["Resources"]
     kinds = {resource["Type"] for resource in resources.values()}
     rows = [Row(kind, "it", "CREATE_COMPLETE", "done") for kind in [*kinds, "WDRIP::STEP"]]
     assert len({line(row, rows, _at(0)).index("】") for row in rows}) == 1
 
 
-def test_failed_row_tells_why() -> None:
+def test_failed_row_shows_the_reason() -> None:
     row = Row("WDRIP::STEP", "etcd", "Failed", "failed", _at(0), _at(1), "disk full")
     assert line(row, [row], _at(2)).endswith("1s disk full")
 
@@ -76,7 +76,7 @@ def test_summary_answers_what_is_waited_for() -> None:
     )
 
 
-def test_a_deletes_time_is_its_own_not_that_of_the_old_resources() -> None:
+def test_duration_of_a_delete_ignores_the_age_of_resources() -> None:
     deleting = Progress(
         operation="delete",
         phase=Phase.DELETING,
@@ -95,7 +95,7 @@ def test_only_changes_are_printed_and_nothing_pending() -> None:
     progress.steps[1].finished = _at(50)
     after = step_rows(progress)
 
-    assert [each.split("】")[1].split(" [")[0] for each in changed_lines([], before, _at(60))] == [
+    assert [item.split("】")[1].split(" [")[0] for item in changed_lines([], before, _at(60))] == [
         "(Create network)",
         "(Start etcd with TLS)",
     ]
@@ -103,7 +103,7 @@ def test_only_changes_are_printed_and_nothing_pending() -> None:
     assert "(Start etcd with TLS) [Done, 2/3]" in changed
 
 
-def test_a_step_that_runs_again_is_printed_again_and_the_earlier_one_is_not() -> None:
+def test_step_that_runs_again_is_printed_again_and_the_earlier_one_is_not() -> None:
     def backup(start: int, end: int) -> Row:
         return Row("WDRIP::STEP", "Take a backup", "Done", "done", _at(start), _at(end))
 
@@ -125,14 +125,14 @@ def test_table_shows_every_row_and_the_count() -> None:
     assert "waits for etcd to be healthy" in text
 
 
-def test_times_are_the_persons_own_and_name_their_zone() -> None:
+def test_times_are_local_and_include_the_zone() -> None:
     row = Row("ALIYUN::ECS::VPC", "vpc", "CREATE_COMPLETE", "done", _at(0), _at(3))
     assert "2026-01-02T11:04:05+08:00 2026-01-02T11:04:08+08:00 3s" in line(row, [row], _at(9))
 
 
 def _many() -> list[Row]:
     """As a create has them: the stack's resources, then the steps."""
-    kinds = sorted({each["Type"] for each in stack_template(guide_config("c1"))["Resources"].values()})
+    kinds = sorted({item["Type"] for item in stack_template(guide_config("c1"))["Resources"].values()})
     done = [
         Row(kind, f"Its{number}", "CREATE_COMPLETE", "done", _at(0), _at(9))
         for number, kind in enumerate(kinds)
@@ -159,14 +159,14 @@ def test_every_name_and_mark_is_there_at_any_width(width: int) -> None:
 
 
 @pytest.mark.parametrize(("width", "height"), [(80, 23), (120, 23), (80, 10)])
-def test_the_picture_is_no_taller_than_the_terminal(width: int, height: int) -> None:
+def test_table_is_no_taller_than_the_terminal(width: int, height: int) -> None:
     lines = _drawn(width, height)
     assert len(lines) <= height
     assert any("Step number 0 of the create" in line for line in lines)
     assert any("more done" in line for line in lines)
 
 
-def test_after_its_end_the_time_stands_still() -> None:
+def test_duration_stops_at_the_end() -> None:
     step = Step(name="s", title="s", status=StepStatus.DONE, started=_at(0), finished=_at(40))
     done = Progress(operation="create", phase=Phase.RUNNING, steps=[step])
     assert summary(done, _at(9000)) == "create: Running, 40s"

@@ -16,9 +16,7 @@ MADE = datetime(2026, 12, 18, 17, 0, tzinfo=UTC)
 CHANGED = MADE + timedelta(minutes=8)
 
 
-def test_the_last_picture_of_a_delete_shows_what_is_deleted(
-    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
-) -> None:
+def test_final_rows_of_a_delete_are_fetched_again(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     statuses = ["CREATE_COMPLETE", "DELETE_IN_PROGRESS", "DELETE_COMPLETE"]
 
     def resources(_: str) -> list[StackResource]:
@@ -30,7 +28,7 @@ def test_the_last_picture_of_a_delete_shows_what_is_deleted(
     now = CHANGED + timedelta(seconds=3)
     (first,) = shown("stack-1", False)
     assert (first.status, elapsed(first, now)) == ("CREATE_COMPLETE", "480s")
-    # A person does not read faster than the cloud is asked.
+    # Calls to the cloud are rate limited.
     assert shown("stack-1", False) == [first]
     (deleting,) = shown("stack-1", True)
     assert (deleting.status, elapsed(deleting, now)) == ("DELETE_IN_PROGRESS", "3s")

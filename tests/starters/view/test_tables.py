@@ -1,4 +1,4 @@
-"""Tables keep every word on a narrow terminal, and whole lines elsewhere."""
+"""Tables lose no word on a narrow terminal, and do not wrap elsewhere."""
 
 import re
 import sys
@@ -29,7 +29,7 @@ def terminal(monkeypatch: pytest.MonkeyPatch) -> pytest.MonkeyPatch:
 
 
 @pytest.mark.parametrize("columns", [70, 80, 120])
-def test_a_narrow_terminal_shows_every_word(terminal: pytest.MonkeyPatch, columns: int) -> None:
+def test_narrow_terminal_shows_every_word(terminal: pytest.MonkeyPatch, columns: int) -> None:
     terminal.setenv("COLUMNS", str(columns))
     shown = table(HEAD, ROWS, below="WHY")
     assert max(map(len, shown.splitlines())) <= columns
@@ -41,12 +41,12 @@ def test_a_narrow_terminal_shows_every_word(terminal: pytest.MonkeyPatch, column
     assert shown.count("cn-hangzhou-k") == 2
 
 
-def test_a_wide_terminal_shows_a_line_each(terminal: pytest.MonkeyPatch) -> None:
+def test_wide_terminal_shows_a_line_each(terminal: pytest.MonkeyPatch) -> None:
     terminal.setenv("COLUMNS", "400")
     assert len(table(HEAD, ROWS, below="WHY").splitlines()) == 3
 
 
-def test_a_name_that_no_terminal_shows_stays_whole(terminal: pytest.MonkeyPatch) -> None:
+def test_name_wider_than_the_terminal_is_not_cut(terminal: pytest.MonkeyPatch) -> None:
     terminal.setenv("COLUMNS", "40")
     name = "c" * 63
     assert name in table(("NAME", "WHY"), [(name, "a reason")])
@@ -58,14 +58,14 @@ def test_sentences_and_questions_break_between_words(terminal: pytest.MonkeyPatc
     shown = wrap_for_terminal(question, sys.stdout, answer=10).splitlines()
     assert len(shown) == 2
     assert max(map(len, shown)) <= 70
-    assert " ".join(each.strip() for each in shown) == question
+    assert " ".join(item.strip() for item in shown) == question
     assert wrap_for_terminal(question, sys.stdout, answer=90), "a long name is typed on the next line"
     terminal.setattr(sys.stdout, "isatty", lambda: False)
     assert wrap_for_terminal(question, sys.stdout) == question
 
 
 @pytest.mark.parametrize("output", ["table", "wide"])
-def test_a_file_has_whole_lines(monkeypatch: pytest.MonkeyPatch, output: str) -> None:
+def test_file_has_whole_lines(monkeypatch: pytest.MonkeyPatch, output: str) -> None:
     monkeypatch.setenv("COLUMNS", "40")
     lines = table(HEAD, ROWS, output, below="WHY").splitlines()
     assert [re.split("   +", line)[0] for line in lines] == ["TIME", ROWS[0][0], ROWS[1][0]]

@@ -1,4 +1,4 @@
-"""The guide's file is accepted as it stands; whatever cannot work is refused in one clear line."""
+"""The sample configuration is accepted unchanged; invalid values are rejected in one clear line."""
 
 import copy
 from typing import Any
@@ -21,7 +21,7 @@ MISSING = object()
 
 
 def changed(path: str, value: object) -> str:
-    """The guide's file with one key changed, or taken out when `value` is MISSING."""
+    """The sample file with one key changed, or taken out when `value` is MISSING."""
     document = copy.deepcopy(GUIDE)
     *parents, last = path.split(".")
     place = document
@@ -40,7 +40,7 @@ def refusal(text: str) -> InvalidInput:
     return refused.value
 
 
-def test_the_guides_file_is_read_with_every_value() -> None:
+def test_sample_file_is_read_with_every_value() -> None:
     config = ClusterConfig.from_yaml(yaml.safe_dump(GUIDE))
     assert config.clusterid == "kubernetes-id-001"
     assert config.iaas.worker_count == 1
@@ -58,23 +58,23 @@ def test_host_bits_of_ranges_are_cleared() -> None:
     assert str(network.svccidr) == "172.19.0.0/20"
 
 
-def test_the_token_is_in_no_dump_and_no_repr() -> None:
+def test_token_is_in_no_dump_and_no_repr() -> None:
     config = ClusterConfig.from_yaml(yaml.safe_dump(GUIDE))
     assert config.token() == TOKEN
     for text in (repr(config), str(config), config.model_dump_json(), str(config.model_dump())):
         assert TOKEN not in text
 
 
-def test_without_token_holds_none() -> None:
+def test_without_token_removes_the_token() -> None:
     bare = ClusterConfig.from_yaml(yaml.safe_dump(GUIDE)).without_token()
     assert bare.token() is None
 
 
-def test_a_missing_token_is_accepted() -> None:
+def test_missing_token_is_accepted() -> None:
     assert ClusterConfig.from_yaml(changed("kubernetes.kubeadmToken", MISSING)).token() is None
 
 
-def test_a_dump_is_read_back_as_the_same_configuration() -> None:
+def test_dump_is_read_back_as_the_same_configuration() -> None:
     bare = ClusterConfig.from_yaml(yaml.safe_dump(GUIDE)).without_token()
     assert ClusterConfig.model_validate_json(bare.model_dump_json()) == bare
     assert '"workerCount":1' in bare.model_dump_json()
@@ -186,7 +186,7 @@ def test_a_dump_is_read_back_as_the_same_configuration() -> None:
         ("quorumloss", {}, "quorumloss: is unknown; did you mean `quorumLoss`?"),
     ],
 )
-def test_what_cannot_work_is_refused_in_one_line(path: str, value: object, line: str) -> None:
+def test_invalid_value_is_rejected_in_one_line(path: str, value: object, line: str) -> None:
     message = str(refusal(changed(path, value)))
     assert message.startswith(line)
     assert "\n" not in message
@@ -198,7 +198,7 @@ def test_values_out_of_range_do_not_hide_each_other() -> None:
     document["network"] |= {"netMask": 40, "svccidr": "172.19.0.0/30"}
     refused = refusal(yaml.safe_dump(document))
     assert isinstance(refused, SeveralInvalid)
-    assert [each.field for each in refused.each] == [
+    assert [item.field for item in refused.each] == [
         "iaas.disk.size",
         "iaas.disk.type",
         "network.svccidr",
@@ -206,7 +206,7 @@ def test_values_out_of_range_do_not_hide_each_other() -> None:
     ]
 
 
-def test_backups_are_taken_as_the_guide_says_unless_the_file_says_otherwise() -> None:
+def test_backup_policy_has_defaults_that_the_file_overrides() -> None:
     assert ClusterConfig.from_yaml(yaml.safe_dump(GUIDE)).backup == BackupPolicy()
     wanted = {"cron": "0 */2 * * *", "keep": 12, "tiers": {"daily": 7}, "drillEverySeconds": 3600}
     backup = ClusterConfig.from_yaml(changed("backup", wanted)).backup
@@ -218,7 +218,7 @@ def test_backups_are_taken_as_the_guide_says_unless_the_file_says_otherwise() ->
     )
 
 
-def test_a_lost_quorum_waits_for_a_person_unless_the_file_says_otherwise() -> None:
+def test_lost_quorum_waits_for_approval_by_default() -> None:
     assert ClusterConfig.from_yaml(yaml.safe_dump(GUIDE)).quorum_loss.act_after_seconds is None
     config = ClusterConfig.from_yaml(changed("quorumLoss", {"actAfterSeconds": 300})).without_token()
     assert config.quorum_loss.act_after_seconds == 300
@@ -246,7 +246,7 @@ def test_names_that_every_service_accepts_are_accepted(name: str) -> None:
         ("- a", "configuration file: has no keys; write `key: value` lines as in docs/install.md"),
     ],
 )
-def test_what_is_no_mapping_is_refused(text: str, line: str) -> None:
+def test_file_that_is_not_a_mapping_is_rejected(text: str, line: str) -> None:
     assert str(refusal(text)) == line
 
 
@@ -264,25 +264,25 @@ def test_what_is_no_mapping_is_refused(text: str, line: str) -> None:
         ("iaas: {zones: [], zones: []}", "zones: is a duplicate key, again in line 1; remove one"),
     ],
 )
-def test_a_key_that_stands_twice_is_refused(text: str, line: str) -> None:
+def test_duplicate_key_is_rejected(text: str, line: str) -> None:
     assert str(refusal(text)).startswith(line)
 
 
-def test_a_key_with_a_line_break_leaves_the_refusal_on_one_line() -> None:
+def test_key_with_a_line_break_leaves_the_refusal_on_one_line() -> None:
     assert str(refusal('iaas: {"a\\nb": 1}')).startswith(
         r"iaas.'a\nb': is unknown; known here: workerCount, "
     )
     assert str(refusal('{"a\\nb": 1, "a\\nb": 2}')).startswith(r"'a\nb': is a duplicate key")
 
 
-def test_a_refused_token_shows_nowhere_in_the_error() -> None:
+def test_refused_token_shows_nowhere_in_the_error() -> None:
     error = refusal(changed("kubernetes.kubeadmToken", "TOPSECRET.0123456789abcdef"))
     chain = [error, error.__cause__]
-    assert not any("TOPSECRET" in repr(each) for each in chain)
+    assert not any("TOPSECRET" in repr(item) for item in chain)
     assert error.__suppress_context__
 
 
-def test_workers_count_into_the_room_that_the_pod_range_needs() -> None:
+def test_pod_range_must_have_room_for_the_workers() -> None:
     document = copy.deepcopy(GUIDE)
     document["iaas"]["workerCount"] = 600
     assert "607 are needed" in str(refusal(yaml.safe_dump(document)))
@@ -290,7 +290,7 @@ def test_workers_count_into_the_room_that_the_pod_range_needs() -> None:
     assert ClusterConfig.from_yaml(yaml.safe_dump(document)).iaas.worker_count == 600
 
 
-def test_further_zones_follow_the_first_without_doubles() -> None:
+def test_additional_zones_follow_the_first_without_duplicates() -> None:
     config = ClusterConfig.from_yaml(changed("iaas.zones", ["cn-hangzhou-h", "cn-hangzhou-k"]))
     assert config.iaas.all_zones == ("cn-hangzhou-k", "cn-hangzhou-h")
 
@@ -314,14 +314,14 @@ def test_any_value_is_accepted_or_refused_in_one_line(path: str, value: object) 
         assert error.remedy
 
 
-def test_the_schema_describes_every_key_in_the_files_own_words() -> None:
+def test_schema_uses_the_yaml_keys() -> None:
     schema = ClusterConfig.model_json_schema()
     assert {"clusterid", "iaas", "registry", "cloudType", "kubernetes", "network"} <= set(
         schema["properties"]
     )
     network = schema["$defs"]["Network"]
     assert set(network["properties"]) == {"mode", "plugin", "podcidr", "svccidr", "domain", "netMask"}
-    assert all(each.get("description") for each in network["properties"].values())
+    assert all(item.get("description") for item in network["properties"].values())
     assert "kubeadmToken" in schema["$defs"]["Kubernetes"]["properties"]
     assert schema["properties"]["quorumLoss"] == {"$ref": "#/$defs/QuorumLossPolicy"}
     assert set(schema["$defs"]["QuorumLossPolicy"]["properties"]) == {"actAfterSeconds"}

@@ -1,4 +1,4 @@
-"""Files of manifests: what is no object is refused by file and document."""
+"""Manifest files: an invalid object is reported with its file and document number."""
 
 import pytest
 
@@ -26,11 +26,11 @@ items:
 """
 
 
-def test_all_objects_are_packed_those_that_others_need_first() -> None:
+def test_all_objects_are_packed_with_namespaces_and_crds_first() -> None:
     found = unpack_manifests(
         pack_manifests(list(read_manifests("addons.manifests[0]", "folder/ccm.yaml", ADDON)))
     )
-    assert [each.description for each in found] == [
+    assert [item.description for item in found] == [
         "ccm.yaml: Namespace one",
         "ccm.yaml: Deployment kube-system/ccm",
         "ccm.yaml: ConfigMap two",
@@ -58,7 +58,7 @@ def test_all_objects_are_packed_those_that_others_need_first() -> None:
         ),
     ],
 )
-def test_what_is_no_manifest_is_refused(text: str, problem: str) -> None:
+def test_invalid_manifest_is_rejected(text: str, problem: str) -> None:
     with pytest.raises(InvalidInput) as refused:
         list(read_manifests("addons.manifests[0]", "a.yaml", text))
     assert (refused.value.field, refused.value.problem) == ("addons.manifests[0]", problem)

@@ -1,4 +1,4 @@
-"""`~/.wdrip/config`: the guide's file, optional keys, the environment's word over it, clear refusals."""
+"""`~/.wdrip/config`: the sample file, optional keys, environment overrides and error messages."""
 
 from pathlib import Path
 
@@ -27,7 +27,7 @@ temporal:
 
 
 def load(home: Path, text: str | None = GUIDE, **environment: str) -> WdripConfig:
-    """The configuration of a person whose home directory is `home`."""
+    """The configuration of a user whose home directory is `home`."""
     if text is not None:
         path = home / ".wdrip" / "config"
         path.parent.mkdir(exist_ok=True)
@@ -42,7 +42,7 @@ def refusal(home: Path, text: str | None, **environment: str) -> str:
     return str(refused.value)
 
 
-def test_the_guides_file_gives_the_provider_with_alibaba_clouds_addresses(tmp_path: Path) -> None:
+def test_sample_file_uses_alibaba_clouds_endpoints(tmp_path: Path) -> None:
     provider = load(tmp_path).provider()
     assert (provider.key, provider.bucket, provider.region) == ("alibaba.dev", "wdrip-index", "cn-hangzhou")
     assert provider.access_key_id == "LTAIexample"
@@ -53,17 +53,17 @@ def test_the_guides_file_gives_the_provider_with_alibaba_clouds_addresses(tmp_pa
     assert provider.encryption_key_file == tmp_path / ".wdrip" / "encryption.key"
 
 
-def test_a_changed_file_counts_at_once(tmp_path: Path) -> None:
+def test_changed_file_takes_effect_immediately(tmp_path: Path) -> None:
     load(tmp_path)
     assert load(tmp_path, GUIDE.replace("wdrip-index", "another-one")).provider().bucket == "another-one"
 
 
-def test_the_nearest_package_serves_unless_exact_is_asked_for(tmp_path: Path) -> None:
+def test_version_policy_defaults_to_nearest(tmp_path: Path) -> None:
     assert load(tmp_path).provider().version_policy == "nearest"
     assert load(tmp_path, LOCAL).provider().version_policy == "exact"
 
 
-def test_the_optional_keys_say_where_everything_is(tmp_path: Path) -> None:
+def test_optional_keys_set_endpoints_and_paths(tmp_path: Path) -> None:
     config = load(tmp_path, LOCAL)
     provider = config.provider("alibaba.dev")
     assert provider.endpoints.ros == "http://127.0.0.1:18002"
@@ -74,14 +74,14 @@ def test_the_optional_keys_say_where_everything_is(tmp_path: Path) -> None:
     assert (found["target_host"], found["namespace"]) == ("temporal:7233", "wdrip")
 
 
-def test_temporal_is_on_this_machine_unless_said_otherwise(tmp_path: Path) -> None:
+def test_temporal_address_defaults_to_localhost(tmp_path: Path) -> None:
     assert connect_settings(load(tmp_path))["target_host"] == "localhost:7233"
     environment = {"TEMPORAL_ADDRESS": "elsewhere:7233", "TEMPORAL_NAMESPACE": "other"}
     found = connect_settings(load(tmp_path, LOCAL, **environment))
     assert (found["target_host"], found["namespace"]) == ("elsewhere:7233", "other")
 
 
-def test_the_environment_names_the_file_the_context_and_the_key(tmp_path: Path) -> None:
+def test_environment_names_the_file_the_context_and_the_key(tmp_path: Path) -> None:
     other = tmp_path / "other"
     other.write_text(GUIDE.replace("devEnv", "test"), encoding="utf-8")
     config = load(tmp_path, None, WDRIP_CONFIG=str(other), WDRIP_CONTEXT="test")
@@ -92,7 +92,7 @@ def test_the_environment_names_the_file_the_context_and_the_key(tmp_path: Path) 
     assert provider.access_key_secret.get_secret_value() == "other-secret"
 
 
-def test_an_unset_variable_leaves_the_files_word(tmp_path: Path) -> None:
+def test_unset_variable_does_not_override_the_file(tmp_path: Path) -> None:
     provider = load(tmp_path, GUIDE, ALIBABA_CLOUD_ACCESS_KEY_ID="").provider()
     assert provider.access_key_id == "LTAIexample"
 
@@ -103,7 +103,7 @@ def test_no_secret_shows_in_text(tmp_path: Path) -> None:
     assert not any("very-secret" in text or "other-secret" in text for text in texts)
 
 
-def test_a_file_that_others_can_read_is_warned_about(tmp_path: Path) -> None:
+def test_file_that_others_can_read_is_warned_about(tmp_path: Path) -> None:
     assert load(tmp_path).warnings() == []
     (tmp_path / ".wdrip" / "config").chmod(0o640)
     (warning,) = load(tmp_path, None).warnings()
@@ -111,7 +111,7 @@ def test_a_file_that_others_can_read_is_warned_about(tmp_path: Path) -> None:
     assert f"chmod 600 {tmp_path}" in warning
 
 
-def test_the_guides_placeholders_are_recognised(tmp_path: Path) -> None:
+def test_placeholders_are_rejected(tmp_path: Path) -> None:
     field = "providers[0].provider.value.accessKeyId: is still a placeholder; replace it"
     for text in ("{replace-with-your-own-accessKeyId}", '"{replace-with-your-own-accessKeyId}"', '""'):
         assert refusal(tmp_path, GUIDE.replace("LTAIexample", text)).startswith(field)
@@ -147,37 +147,37 @@ def test_the_guides_placeholders_are_recognised(tmp_path: Path) -> None:
         ("region: cn-hangzhou", "region: 1", "providers[0].provider.value.region: must be text"),
     ],
 )
-def test_what_is_wrong_is_named_with_its_remedy(tmp_path: Path, old: str, new: str, line: str) -> None:
+def test_errors_name_the_field_and_the_remedy(tmp_path: Path, old: str, new: str, line: str) -> None:
     message = refusal(tmp_path, GUIDE.replace(old, new))
     assert message.startswith(line)
     assert "very-secret" not in message
 
 
-def test_an_endpoint_without_scheme_is_refused(tmp_path: Path) -> None:
+def test_endpoint_without_scheme_is_refused(tmp_path: Path) -> None:
     text = LOCAL.replace("http://127.0.0.1:18001", "127.0.0.1:18001")
     assert refusal(tmp_path, text).startswith(
         "providers[0].provider.value.endpoints.ecs: is not a service address; write scheme, host and port"
     )
 
 
-def test_a_context_of_the_environment_that_is_not_there_is_named_as_such(tmp_path: Path) -> None:
+def test_unknown_context_in_the_environment_names_the_variable(tmp_path: Path) -> None:
     assert refusal(tmp_path, GUIDE, WDRIP_CONTEXT="gone").startswith(
         "WDRIP_CONTEXT: there is no context gone"
     )
 
 
-def test_without_a_file_the_remedy_is_told(tmp_path: Path) -> None:
+def test_missing_file_error_has_a_remedy(tmp_path: Path) -> None:
     assert refusal(tmp_path, None) == (
         f"{tmp_path}/.wdrip/config: there is no configuration file; write it as in docs/install.md, or start "
         "the local cloud with `wdrip up`"
     )
 
 
-def test_a_directory_in_the_files_place_is_refused(tmp_path: Path) -> None:
+def test_directory_instead_of_the_file_is_rejected(tmp_path: Path) -> None:
     assert "cannot be read" in refusal(tmp_path, None, WDRIP_CONFIG=str(tmp_path))
 
 
-def test_the_schema_uses_the_files_own_keys() -> None:
+def test_schema_uses_the_files_own_keys() -> None:
     definitions = ConfigFile.model_json_schema()["$defs"]
     assert {"accessKeyId", "accessKeySecret", "bucketName", "region"} <= set(
         definitions["ProviderValue"]["properties"]

@@ -1,4 +1,4 @@
-"""Which features keep a cluster from moving to another version."""
+"""Which features prevent a cluster from moving to another version."""
 
 from dataclasses import replace
 from datetime import UTC, datetime
@@ -33,7 +33,7 @@ def cluster(spec=FIXED, phase=Phase.RUNNING, **objects):
     )
 
 
-def test_a_cluster_without_new_features_may_go_back():
+def test_cluster_without_new_features_may_go_back():
     assert find_obstacle(cluster(), present=SUPPORTED, target=()) == ""
 
 
@@ -46,7 +46,7 @@ def test_a_cluster_without_new_features_may_go_back():
         ({"autoscaling": {"min": 0, "max": 3}}, "desiredCapacity"),
     ],
 )
-def test_a_pool_that_the_other_version_would_not_understand_is_an_obstacle(spec, field):
+def test_pool_that_the_other_version_would_not_understand_is_an_obstacle(spec, field):
     assert find_obstacle(cluster(spec), present=SUPPORTED, target=(), force=True).endswith(field)
     assert find_obstacle(cluster(spec), present=SUPPORTED, target=SUPPORTED) == ""
 
@@ -60,12 +60,12 @@ def test_unknown_use_is_an_obstacle_where_the_cluster_would_lose_a_feature(store
     assert find_obstacle(stored, present=(), target=()) == ""
 
 
-def test_a_feature_of_a_newer_version_than_the_command_counts_as_unknown():
+def test_feature_of_a_newer_version_than_the_command_counts_as_unknown():
     found = find_obstacle(cluster(), present={*SUPPORTED, "upgrades"}, target=SUPPORTED)
     assert found.startswith("may use upgrades (unknown to this command)")
 
 
-def test_a_key_is_an_obstacle_from_the_start_of_its_rotation():
+def test_key_is_an_obstacle_from_the_start_of_its_rotation():
     first = KeyIndex.of(["a"])
     finished = first.with_pending("b").with_active("b").model_copy(update={"resealing": False})
     found = [

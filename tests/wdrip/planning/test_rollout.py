@@ -1,4 +1,4 @@
-"""What a version may take, whose workers may be stopped, and which version a person means."""
+"""Which tasks a version gets, whose workers may be stopped, and which version a command selects."""
 
 from datetime import UTC, datetime, timedelta
 
@@ -35,7 +35,7 @@ def cluster(name: str, build: str, operation: str = "") -> OpenWorkflow:
 
 
 def deployment(*versions: Version, ramping: str = "", percentage: float = 0) -> Deployment:
-    current = next((each.build_id for each in versions if each.state is VersionState.CURRENT), "")
+    current = next((version.build_id for version in versions if version.state is VersionState.CURRENT), "")
     newest_first = tuple(sorted(versions, key=lambda each: each.created, reverse=True))
     return Deployment(newest_first, current, ramping, percentage)
 
@@ -44,22 +44,22 @@ CURRENT_A = version(A, VersionState.CURRENT)
 NEW_B = version(B, VersionState.INACTIVE, ever=False)
 
 
-class TestArrival:
+class TestWorkerStartup:
     def test_nothing_is_done_before_temporal_knows_the_version(self) -> None:
         found = decide_startup(Deployment(), [], A)
         assert (found.message, found.settled, found.make_current) == ("", False, False)
 
-    def test_the_first_version_of_all_becomes_current(self) -> None:
+    def test_first_version_of_all_becomes_current(self) -> None:
         found = decide_startup(deployment(version(A, VersionState.INACTIVE, ever=False)), [worker(A)], A)
         assert found.make_current
         assert found.message == f"version {A} is now the current version: there was none"
 
-    def test_a_second_one_does_not(self) -> None:
+    def test_second_version_does_not_become_current(self) -> None:
         found = decide_startup(deployment(CURRENT_A, NEW_B), [worker(A), worker(B)], B)
         assert not found.make_current
         assert f"version {B} takes no new tasks: {A} is current" in found.message
 
-    def test_nor_the_first_while_a_worker_of_0_2_0_runs(self) -> None:
+    def test_no_version_becomes_current_while_a_worker_of_0_2_0_runs(self) -> None:
         """Its clusters' workflows would go to a worker that cannot continue them."""
         former = LiveWorker("17@host", "", NOW)
         found = decide_startup(
@@ -68,7 +68,7 @@ class TestArrival:
         assert (found.make_current, found.settled) == (False, False)
         assert "17@host of wdrip 0.2.0 is running" in found.message
 
-    def test_a_ramping_one_says_its_share(self) -> None:
+    def test_ramping_version_reports_its_percentage(self) -> None:
         ramping = version(B, VersionState.RAMPING)
         found = decide_startup(deployment(CURRENT_A, ramping, ramping=B, percentage=12.5), [worker(B)], B)
         assert found.message == f"version {B} takes 12.5 % of the clusters; {A} is current"
@@ -76,7 +76,7 @@ class TestArrival:
 
 class TestAdvice:
     @pytest.mark.parametrize(
-        ("state", "used", "works", "may_stop", "words"),
+        ("state", "used", "works", "may_stop", "message"),
         [
             (VersionState.CURRENT, True, True, False, "takes new workflows"),
             (VersionState.CURRENT, False, False, False, "START A WORKER of it, or promote another"),
@@ -93,21 +93,21 @@ class TestAdvice:
             (VersionState.DRAINING, False, True, False, "leave its workers running until Temporal confirms"),
             (VersionState.DRAINED, False, True, True, "its workers can be stopped"),
             (VersionState.DRAINED, False, False, True, "nothing depends on it"),
-            # Temporal's look at what is drained is older than a workflow that is there.
+            # Temporal's drainage status can be older than a running workflow.
             (VersionState.DRAINED, True, True, False, "leave its workers running"),
             (VersionState.INACTIVE, False, True, True, "waits for `wdrip rollout ramp` or `promote`"),
         ],
     )
-    def test_of_each_state(
-        self, state: VersionState, used: bool, works: bool, may_stop: bool, words: str
+    def test_advice_for_each_state(
+        self, state: VersionState, used: bool, works: bool, may_stop: bool, message: str
     ) -> None:
         workers = [worker(A)] if works else []
         workflows = [cluster("prod", A, "Drain")] if used else []
         (use,) = list_version_uses(deployment(version(A, state)), workers, workflows)
         assert use.may_stop is may_stop
-        assert describe_version(use).startswith(words)
+        assert describe_version(use).startswith(message)
 
-    def test_a_backup_holds_a_version_as_a_cluster_does(self) -> None:
+    def test_backup_holds_a_version_as_a_cluster_does(self) -> None:
         backup = OpenWorkflow("prod/backup", "Backup", A)
         (use,) = list_version_uses(deployment(version(A, VersionState.DRAINED)), [worker(A)], [backup])
         assert not use.may_stop
@@ -115,14 +115,14 @@ class TestAdvice:
 
     def test_many_clusters_are_counted_and_some_named(self) -> None:
         clusters = [cluster(f"c{number}", A) for number in range(8)]
-        (words,) = describe_stranded(
+        (message,) = describe_stranded(
             list_version_uses(deployment(version(A, VersionState.DRAINING)), [], clusters)
         )
-        assert "8 clusters (c0, c1, c2, c3, c4, and 3 more) depend on it" in words
+        assert "8 clusters (c0, c1, c2, c3, c4, and 3 more) depend on it" in message
 
 
 class TestRescue:
-    def test_of_what_has_no_worker_or_fails_elsewhere_and_of_nothing_else(self) -> None:
+    def test_only_stranded_or_failing_workflows_of_other_versions_are_rescued(self) -> None:
         found = deployment(
             version(A, VersionState.DRAINING),
             version(B, VersionState.DRAINING),
@@ -132,7 +132,7 @@ class TestRescue:
         here = OpenWorkflow("here", "Cluster", C, failing=True)
         workflows = [cluster("left", A), cluster("well", B), failing, here, cluster("fine", C)]
         use = list_version_uses(found, [worker(B), worker(C)], workflows)
-        assert [each.id for each in find_workflows_to_rescue(use, C)] == ["failing", "left"]
+        assert [item.id for item in find_workflows_to_rescue(use, C)] == ["failing", "left"]
         assert describe_version(use[1]) == "FAILS for failing: `wdrip rollout undo`, then `rescue`"
 
 
@@ -141,18 +141,20 @@ class TestSettled:
         ("percentage", "on", "settled"),
         [(0, A, True), (0, B, False), (10, A, True), (10, B, True), (10, C, False), (100, A, False)],
     )
-    def test_by_where_a_cluster_is(self, percentage: float, on: str, settled: bool) -> None:
+    def test_rollout_is_settled_when_clusters_are_on_their_target_version(
+        self, percentage: float, on: str, settled: bool
+    ) -> None:
         others = (version(B, VersionState.RAMPING), version(C, VersionState.DRAINING))
         found = deployment(CURRENT_A, *others, ramping=B if percentage else "", percentage=percentage)
         assert is_settled(found, list_version_uses(found, [], [cluster("prod", on)])) is settled
 
 
 class TestWhichVersion:
-    def test_the_newest_with_a_worker_is_rolled_out(self) -> None:
+    def test_newest_with_a_worker_is_rolled_out(self) -> None:
         found = deployment(CURRENT_A, NEW_B, version(C, VersionState.INACTIVE, ever=False))
         assert version_to_ramp(list_version_uses(found, [worker(B)], []), found, "").version.build_id == B
 
-    def test_the_one_that_ramps_goes_on(self) -> None:
+    def test_ramping_version_is_preferred(self) -> None:
         newest = version(C, VersionState.INACTIVE, ever=False)
         found = deployment(CURRENT_A, version(B, VersionState.RAMPING), newest, ramping=B, percentage=10)
         assert (
@@ -160,7 +162,7 @@ class TestWhichVersion:
             == B
         )
 
-    def test_an_older_one_only_by_its_name(self) -> None:
+    def test_older_version_is_chosen_only_by_name(self) -> None:
         found = deployment(version(A, VersionState.DRAINED), version(B, VersionState.CURRENT))
         use = list_version_uses(found, [worker(A), worker(B)], [])
         with pytest.raises(InvalidInput, match="newer than the current one"):
@@ -171,7 +173,7 @@ class TestWhichVersion:
         found = deployment(CURRENT_A, version(B, VersionState.RAMPING), ramping=B, percentage=10)
         assert version_to_undo_to(list_version_uses(found, [worker(A), worker(B)], []), found, "") is None
 
-    def test_undo_goes_to_the_one_before_and_never_forward(self) -> None:
+    def test_undo_goes_to_the_previous_version_and_never_forward(self) -> None:
         before = (version(A, VersionState.DRAINED), version(B, VersionState.DRAINING))
         found = deployment(*before, version(C, VersionState.CURRENT))
         back = version_to_undo_to(list_version_uses(found, [worker(A), worker(B), worker(C)], []), found, "")
@@ -181,7 +183,7 @@ class TestWhichVersion:
         with pytest.raises(InvalidInput, match="no version before"):
             version_to_undo_to(list_version_uses(at_the_first, [worker(A), worker(B)], []), at_the_first, "")
 
-    def test_never_to_one_that_was_never_rolled_out(self) -> None:
+    def test_undo_skips_a_version_that_was_never_rolled_out(self) -> None:
         found = deployment(version(A, VersionState.INACTIVE, ever=False), version(B, VersionState.CURRENT))
         with pytest.raises(InvalidInput, match="no version before"):
             version_to_undo_to(list_version_uses(found, [worker(A), worker(B)], []), found, "")

@@ -45,7 +45,7 @@ class _Resource(click.Choice[str]):
         return super().convert(_PLURALS.get(value, value), param, ctx)
 
 
-class _Get(click.Command):
+class _GetCommand(click.Command):
     """Also accepts the resource first, as kubectl does: `get backups NAME`."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
@@ -69,7 +69,7 @@ class _Get(click.Command):
         return [first, *more] if isinstance(first, str) else []
 
 
-@click.command(name="get", cls=_Get)
+@click.command(name="get", cls=_GetCommand)
 @name_argument(required=False, help="The cluster's name (`clusterid`); without it all clusters are listed.")
 @click.option("-r", "--resource", type=_Resource(_RESOURCES), default="cluster", show_default=True,
               help="The resource to show.")  # fmt: skip

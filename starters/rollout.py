@@ -45,7 +45,7 @@ def command() -> None:
 @context_option
 def status(watch: bool, timeout: float, output: str) -> int:
     """Show which version manages how many clusters, and whose workers may be stopped."""
-    return asyncio.run(_status(watch, timeout or math.inf, output))
+    return asyncio.run(_show_status(watch, timeout or math.inf, output))
 
 
 @command.command(name="ramp", short_help="move a percentage of the clusters to a new version")
@@ -152,7 +152,7 @@ async def _apply_change(change: "Callable[[Client], Awaitable[str]]") -> int:
     return DONE
 
 
-async def _status(watch: bool, seconds: float, output: str) -> int:
+async def _show_status(watch: bool, seconds: float, output: str) -> int:
     from starters.client.rollout import describe_rollout
     from starters.view.versions import version_contents, versions_table
     from wdrip.errors import PermanentError

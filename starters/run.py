@@ -47,7 +47,7 @@ def run(command: click.Command, argv: Sequence[str] | None, name: str) -> int:
     """
     arguments = None if argv is None else list(argv)
     try:
-        answer = _call(command, arguments, name)
+        answer = _invoke(command, arguments, name)
     except click.ClickException as error:
         message = error.format_message().rstrip(".")
         # Several suggestions come in brackets.
@@ -66,11 +66,11 @@ def run(command: click.Command, argv: Sequence[str] | None, name: str) -> int:
     except Exception as error:
         if _is_debugging():
             raise
-        return _report(error)
+        return _report_error(error)
     return answer if isinstance(answer, int) else DONE
 
 
-def _call(command: click.Command, arguments: list[str] | None, name: str) -> object:
+def _invoke(command: click.Command, arguments: list[str] | None, name: str) -> object:
     try:
         return command.main(
             args=arguments, prog_name=name, standalone_mode=False, help_option_names=["-h", "--help"]
@@ -87,7 +87,7 @@ def _command_path(error: click.ClickException, name: str) -> str:
     return name if context is None else context.command_path
 
 
-def _report(error: Exception) -> int:
+def _report_error(error: Exception) -> int:
     if isinstance(error, UnreachableError):
         error = error.refusal()
     if isinstance(error, WdripError):

@@ -45,10 +45,10 @@ def command(name: str | None, output: str, wait: bool, seconds: float) -> int:
 
     if wait and not name:
         raise InvalidInput("--wait", "it waits for one cluster", "add its name")
-    return asyncio.run(_status(load_config(), name, output, seconds if wait else 0))
+    return asyncio.run(_show_status(load_config(), name, output, seconds if wait else 0))
 
 
-async def _status(config: "WdripConfig", name: str | None, output: str, seconds: float) -> int:
+async def _show_status(config: "WdripConfig", name: str | None, output: str, seconds: float) -> int:
     from starters.client.cluster_status import read_all_statuses
     from starters.client.session import NO_CLUSTERS
     from starters.client.status_models import ClusterHealth

@@ -171,7 +171,7 @@ def _other_cluster_error(name: str, wanted: ClusterContext, actual: ClusterRef) 
 async def query_offer(client: Client, name: str) -> OfferResponse:
     """Return the recovery offer. Raises RPCError if Temporal or the worker does not answer."""
     offered: OfferResponse = await retry_read(
-        lambda: _handle(client, name).query(
+        lambda: _workflow_handle(client, name).query(
             names.QUERY_OFFER, result_type=OfferResponse, rpc_timeout=_QUERY_TIMEOUT
         )
     )
@@ -180,7 +180,7 @@ async def query_offer(client: Client, name: str) -> OfferResponse:
 
 async def query_progress(client: Client, name: str) -> Progress:
     """Return the operation's progress. Raises RPCError like `query_offer`."""
-    progress: Progress = await _handle(client, name).query(
+    progress: Progress = await _workflow_handle(client, name).query(
         names.QUERY_PROGRESS, result_type=Progress, rpc_timeout=_QUERY_TIMEOUT
     )
     return progress
@@ -188,7 +188,7 @@ async def query_progress(client: Client, name: str) -> Progress:
 
 async def query_record(client: Client, name: str) -> ClusterRecord:
     """Return the workflow's own record of a running cluster. Raises RPCError like `query_offer`."""
-    record: ClusterRecord = await _handle(client, name).query(
+    record: ClusterRecord = await _workflow_handle(client, name).query(
         names.QUERY_RECORD, result_type=ClusterRecord, rpc_timeout=_QUERY_TIMEOUT
     )
     return record
@@ -204,7 +204,7 @@ async def _update_from_record(
 
 async def _update(client: Client, name: str, update: str, arguments: Sequence[BaseModel]) -> Accepted:
     async def send(update_id: str) -> Accepted:
-        answer: Accepted = await _handle(client, name).execute_update(
+        answer: Accepted = await _workflow_handle(client, name).execute_update(
             update, args=arguments, id=update_id, result_type=Accepted, rpc_timeout=_UPDATE_TIMEOUT
         )
         return answer
@@ -250,7 +250,7 @@ async def _await_answer(name: str, update: Update[Answer]) -> Answer:
         raise _translate_error(error, name) from error
 
 
-def _handle(client: Client, name: str) -> WorkflowHandle[object, str]:
+def _workflow_handle(client: Client, name: str) -> WorkflowHandle[object, str]:
     return client.get_workflow_handle(names.cluster_workflow_id(name))
 
 

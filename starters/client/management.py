@@ -95,11 +95,11 @@ async def workflow_status(client: HasService, name: str, uid: str = "") -> int |
 
     If `uid` is given, a workflow that manages another cluster of the same name counts as none.
     """
-    found = await retry_read(lambda: _describe(client, name, uid))
+    found = await retry_read(lambda: _describe_own_workflow(client, name, uid))
     return found.status if found else None
 
 
-async def _describe(client: HasService, name: str, uid: str) -> WorkflowExecutionInfo | None:
+async def _describe_own_workflow(client: HasService, name: str, uid: str) -> WorkflowExecutionInfo | None:
     info = await describe_workflow(client, names.cluster_workflow_id(name))
     if info is None:
         return None
@@ -142,7 +142,7 @@ async def observe_management(
             if isinstance(client, str):
                 raise PermanentError(client)
             workflows = await asyncio.gather(
-                *(_describe(client, record.name, record.uid) for record in relevant)
+                *(_describe_own_workflow(client, record.name, record.uid) for record in relevant)
             )
             workers = await live_workers(client)
     except (WdripError, RPCError, TimeoutError) as error:

@@ -15,7 +15,7 @@ def member_items(memory: Memory, seen: LastSeen = _CURRENT) -> list[dict[str, ob
     return [
         {
             **member.model_dump(mode="json"),
-            "health": _health(member, seen),
+            "health": _format_health(member, seen),
             "dataDiffers": member.id in memory.different_members or others,
             "lastHealth": str(member.health),
             "remembered": seen.members_stale,
@@ -32,7 +32,7 @@ def member_table(memory: Memory, output: str, seen: LastSeen = _CURRENT) -> str:
         (
             member.name or member.id,
             "leader" if member.leader else "learner" if member.learner else "voter",
-            _health(member, seen),
+            _format_health(member, seen),
             "-" if member.db_size is None else format_bytes(member.db_size),
             "-" if member.db_in_use is None else format_bytes(member.db_in_use),
             "CORRUPT" if member.corrupt else "NOSPACE" if member.full else "-",
@@ -43,5 +43,5 @@ def member_table(memory: Memory, output: str, seen: LastSeen = _CURRENT) -> str:
     return table(("MEMBER", "ROLE", "HEALTH", "SIZE", "IN USE", "ALARM", "DATA"), rows, output)
 
 
-def _health(member: EtcdMember, seen: LastSeen) -> str:
+def _format_health(member: EtcdMember, seen: LastSeen) -> str:
     return str(Health.UNKNOWN if seen.members_stale else member.health)

@@ -20,7 +20,7 @@ def log_items(logs: "Sequence[ObjectInfo]") -> list[dict[str, object]]:
     return [
         {
             "id": log_id(info.key),
-            "time": _time(info),
+            "time": _format_time(info),
             "script": log_script(info.key),
             "size": info.size,
             "key": info.key,
@@ -31,7 +31,7 @@ def log_items(logs: "Sequence[ObjectInfo]") -> list[dict[str, object]]:
 
 def log_table(logs: "Sequence[ObjectInfo]", output: str) -> str:
     """Return each log as a row."""
-    rows = [(log_id(info.key), _time(info), log_script(info.key), format_bytes(info.size)) for info in logs]
+    rows = [(log_id(info.key), _format_time(info), log_script(info.key), format_bytes(info.size)) for info in logs]
     return table(("ID", "TIME", "SCRIPT", "SIZE"), rows, output)
 
 
@@ -41,10 +41,10 @@ def print_logs(bucket: "Bucket", logs: "Sequence[ObjectInfo]") -> None:
         content = bucket.get(info.key)
         if content is None:
             raise PermanentError(f"log {log_id(info.key)} has just been removed")
-        log(f"log {log_id(info.key)}, stored at {_time(info)}")
+        log(f"log {log_id(info.key)}, stored at {_format_time(info)}")
         text = content.decode(errors="backslashreplace").replace("\r\n", "\n")
         print(escape_controls(text.removesuffix("\n")), flush=True)
 
 
-def _time(info: "ObjectInfo") -> str:
+def _format_time(info: "ObjectInfo") -> str:
     return f"{names.log_time(info.key) or info.modified:%Y-%m-%dT%H:%M:%SZ}"

@@ -85,7 +85,7 @@ def _grid(shown: Sequence[Row], rows: Sequence[Row], now: datetime, width: int) 
     if not narrow:
         grid.add_column("KIND", no_wrap=True)
     grid.add_column("NAME", overflow="fold")
-    grid.add_column(f"STATUS [{count(rows)}]", no_wrap=True)
+    grid.add_column(f"STATUS [{format_count(rows)}]", no_wrap=True)
     for heading in () if narrow else ("STARTED", "FINISHED"):
         grid.add_column(f"{heading} {now.astimezone():%Z}", no_wrap=True)
     grid.add_column("ELAPSED", justify="right", no_wrap=True)
@@ -143,7 +143,7 @@ def line(row: Row, rows: Sequence[Row], now: datetime) -> str:
     mark = _MARKS[row.state][0]
     parts = [
         f"{mark} 【{row.kind:<{_KIND_WIDTH}}】({row.name})",
-        f"[{row.status}, {count(rows)}]",
+        f"[{row.status}, {format_count(rows)}]",
         *(
             moment.astimezone().isoformat(timespec="seconds")
             for moment in (row.started, row.finished)
@@ -155,7 +155,7 @@ def line(row: Row, rows: Sequence[Row], now: datetime) -> str:
     return escape_controls(" ".join(part for part in parts if part))
 
 
-def count(rows: Sequence[Row]) -> str:
+def format_count(rows: Sequence[Row]) -> str:
     """Return the finished rows out of all, e.g. `7/23`."""
     return f"{sum(row.state == 'done' for row in rows)}/{len(rows)}"
 

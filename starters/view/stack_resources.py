@@ -53,26 +53,26 @@ class StackResources:
 
 
 def _stack_row(stack: "Stack") -> Row:
-    return Row("ALIYUN::ROS::Stack", stack.name, stack.status, _state(stack.status), detail=stack.reason)
+    return Row("ALIYUN::ROS::Stack", stack.name, stack.status, _row_state(stack.status), detail=stack.reason)
 
 
 def _resource_row(resource: "StackResource") -> Row:
-    state = _state(resource.status)
+    state = _row_state(resource.status)
     # ROS has the time of the create and of the last change, and not when an update or a delete began.
     created = resource.status.startswith("CREATE_")
-    begun = resource.updated if state == "running" else None
+    started = resource.updated if state == "running" else None
     return Row(
         kind=resource.type,
         name=resource.name,
         status=resource.status,
         state=state,
-        started=resource.created if created else begun,
+        started=resource.created if created else started,
         finished=resource.updated if state != "running" else None,
         detail=resource.reason,
     )
 
 
-def _state(status: str) -> str:
+def _row_state(status: str) -> str:
     """Map `*_IN_PROGRESS` to running, `*_COMPLETE` to done, `*_FAILED` to failed, and `INIT_*` to pending."""
     if status.startswith("INIT_"):
         return "pending"

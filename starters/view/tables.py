@@ -23,10 +23,10 @@ def table(head: _Row, rows: Iterable[_Row], output: str = "table", *, below: str
     other cells. Nothing wraps with `wide`, or in a file or a pipe.
     """
     lines = [tuple(escape_controls(" ".join(cell.split())) for cell in row) for row in (head, *rows)]
-    widths = _widths(lines)
+    widths = _column_widths(lines)
     width = get_terminal_size().columns
-    if output == "wide" or not sys.stdout.isatty() or _total(widths) <= width:
-        return "\n".join(_line(row, widths) for row in lines)
+    if output == "wide" or not sys.stdout.isatty() or _total_width(widths) <= width:
+        return "\n".join(_format_row(row, widths) for row in lines)
     texts = [""] * len(lines)
     if below in head:
         column = head.index(below)
@@ -40,19 +40,19 @@ def table(head: _Row, rows: Iterable[_Row], output: str = "table", *, below: str
     return "\n".join(result)
 
 
-def _widths(lines: Sequence[_Row]) -> list[int]:
+def _column_widths(lines: Sequence[_Row]) -> list[int]:
     return [max(map(len, column)) for column in zip(*lines, strict=True)]
 
 
-def _total(widths: Sequence[int]) -> int:
+def _total_width(widths: Sequence[int]) -> int:
     return sum(widths) + len(_GAP) * (len(widths) - 1)
 
 
 def _fit_widths(lines: Sequence[_Row], width: int) -> list[int]:
     """Return column widths that fit without cutting a word. The first column is never narrowed."""
-    widths = _widths(lines)
-    words = _widths([[max(cell.split() or [""], key=len) for cell in row] for row in lines])
-    while _total(widths) > width:
+    widths = _column_widths(lines)
+    words = _column_widths([[max(cell.split() or [""], key=len) for cell in row] for row in lines])
+    while _total_width(widths) > width:
         longer = [number for number in range(1, len(widths)) if widths[number] > words[number]]
         if not longer:
             break
@@ -64,7 +64,7 @@ def _wrap_row(row: _Row, widths: Sequence[int]) -> list[str]:
     cells = [_wrap(cell, width) or [""] for cell, width in zip(row, widths, strict=True)]
     height = max(map(len, cells))
     return [
-        _line([cell[line] if line < len(cell) else "" for cell in cells], widths) for line in range(height)
+        _format_row([cell[line] if line < len(cell) else "" for cell in cells], widths) for line in range(height)
     ]
 
 
@@ -73,5 +73,5 @@ def _wrap(text: str, width: int, indent: str = "") -> list[str]:
     return wrap(text, width, initial_indent=indent, subsequent_indent=indent, break_on_hyphens=False)
 
 
-def _line(row: _Row, widths: Sequence[int]) -> str:
+def _format_row(row: _Row, widths: Sequence[int]) -> str:
     return _GAP.join(f"{cell:<{width}}" for cell, width in zip(row, widths, strict=True)).rstrip()

@@ -12,7 +12,7 @@ _HEAD = ("VERSION", "STATE", "WORKERS", "CLUSTERS", "OTHERS", "WHAT TO DO")
 
 def versions_table(rollout: Rollout, output: str = "table") -> str:
     """Return a line for each version, newest first; then what has no version."""
-    rows = [_row(use) for use in rollout.versions]
+    rows = [_version_row(use) for use in rollout.versions]
     if rollout.unversioned or rollout.unversioned_workers:
         clusters = sum(workflow.type == CLUSTER for workflow in rollout.unversioned)
         others = len(rollout.unversioned) - clusters
@@ -21,12 +21,12 @@ def versions_table(rollout: Rollout, output: str = "table") -> str:
     return table(_HEAD, rows, output, below="WHAT TO DO")
 
 
-def _row(use: VersionUse) -> tuple[str, ...]:
+def _version_row(use: VersionUse) -> tuple[str, ...]:
     counts = (len(use.workers), len(use.clusters), len(use.others))
-    return (use.version.build_id, _state(use), *map(str, counts), describe_version(use))
+    return (use.version.build_id, _format_state(use), *map(str, counts), describe_version(use))
 
 
-def _state(use: VersionUse) -> str:
+def _format_state(use: VersionUse) -> str:
     if use.version.state is VersionState.RAMPING and use.percentage is not None:
         return f"{use.version.state} {use.percentage:g} %"
     return str(use.version.state)

@@ -31,7 +31,9 @@ def log_items(logs: "Sequence[ObjectInfo]") -> list[dict[str, object]]:
 
 def log_table(logs: "Sequence[ObjectInfo]", output: str) -> str:
     """Return each log as a row."""
-    rows = [(log_id(info.key), _format_time(info), log_script(info.key), format_bytes(info.size)) for info in logs]
+    rows = [
+        (log_id(info.key), _format_time(info), log_script(info.key), format_bytes(info.size)) for info in logs
+    ]
     return table(("ID", "TIME", "SCRIPT", "SIZE"), rows, output)
 
 

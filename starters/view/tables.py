@@ -64,7 +64,8 @@ def _wrap_row(row: _Row, widths: Sequence[int]) -> list[str]:
     cells = [_wrap(cell, width) or [""] for cell, width in zip(row, widths, strict=True)]
     height = max(map(len, cells))
     return [
-        _format_row([cell[line] if line < len(cell) else "" for cell in cells], widths) for line in range(height)
+        _format_row([cell[line] if line < len(cell) else "" for cell in cells], widths)
+        for line in range(height)
     ]
 
 

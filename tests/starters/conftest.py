@@ -54,6 +54,8 @@ class Backend:
     def __init__(self) -> None:
         self.address = ""
         self._client: Client | None = None
+        self._fast_client: Client | None = None
+        """Only for workers of the simulated world: it shortens their pauses."""
         self._loop = asyncio.new_event_loop()
         self._stop = asyncio.Event()
         self._ready = threading.Event()
@@ -74,9 +76,9 @@ class Backend:
     @contextmanager
     def worker(self, task_queue: str, world: World, build: str = "") -> Iterator[None]:
         """Run a worker that acts on `world`. `build` is its version; empty for an unversioned worker."""
-        assert self._client is not None
+        assert self._fast_client is not None
         workers = running_workers(
-            self._client,
+            self._fast_client,
             SimulatedActivities(world).all_of(),
             build,
             task_queue=task_queue,
@@ -106,7 +108,7 @@ class Backend:
     async def _serve(self) -> None:
         async with temporal_server() as environment:
             self.address = environment.client.service_client.config.target_host
-            self._client = await connect(self.address)
+            self._client, self._fast_client = environment.client, await connect(self.address)
             self._ready.set()
             await self._stop.wait()
 

@@ -12,7 +12,7 @@ from wdrip.errors import InvalidInput, WdripError
 from wdrip.models.backup.index import BackupEntry, BackupIndex, Verification, VerificationKind
 from wdrip.models.base.stored import NotUnderstoodError
 from wdrip.models.cluster.record import ClusterRecord, Phase
-from wdrip.planning.backup.buckets import describe_public_access, describe_versioning_costs
+from wdrip.planning.backup.buckets import describe_public_access
 from wdrip.planning.backup.health import evaluate_backup_health
 from wdrip.planning.backup.schedule import format_duration
 
@@ -105,12 +105,14 @@ def warn_of_bucket_settings(bucket: "Bucket") -> None:
     with suppress(WdripError):
         # Only the bucket's owner can read its settings; other users can still list backups.
         settings = bucket.settings()
-        for problem in (
-            describe_public_access(bucket.name, settings.acl),
-            describe_versioning_costs(bucket.name, settings.versioning),
-        ):
-            if problem:
-                log(f"warning: {problem}")
+        if problem := describe_public_access(bucket.name, settings.acl):
+            log(f"warning: {problem}")
+        if settings.versioning:
+            log(
+                f"warning: bucket {bucket.name} has versioning, so deleted and overwritten objects are still "
+                "billed; add a lifecycle rule for the prefix `wdrip/` that deletes previous versions, e.g. "
+                "after 7 days"
+            )
 
 
 def _warn_of_problems(index: BackupIndex, record: ClusterRecord | None) -> None:

@@ -14,8 +14,6 @@ from uuid import uuid4
 import pytest
 import yaml
 from temporalio.client import Client
-from tests.world.existing import add_running_cluster
-from tests.world.fast import connect
 
 from localcloud.core.context import Context
 from localcloud.core.rpc_service import RpcService
@@ -28,6 +26,8 @@ from tests.localcloud.ros.fabric import InMemoryFabric
 from tests.localcloud.running import RunningCloud, running_cloud
 from tests.temporal_server import temporal_server
 from tests.world.activities import SimulatedActivities
+from tests.world.existing import add_running_cluster
+from tests.world.fast import connect
 from tests.world.guide import CONFIG
 from tests.world.stocked import PACKAGE
 from tests.world.world import World
@@ -44,7 +44,7 @@ from workflows.cluster.state import ClusterState
 
 _T = TypeVar("_T")
 
-_START_SECONDS = 90
+_START_SECONDS = 60
 TOKEN = "abcdef.0123456789abcdef"
 
 

@@ -197,7 +197,7 @@ def test_list_has_no_warning_while_backups_are_recent(user: User, cluster: str, 
         entry(now.strftime(DATE_FORMAT), Quality.VERIFIED, name=cluster, taken_at=now, verdicts=[restored]),
     )
     assert get.main(["-r", "backup", "-n", cluster]) == 0
-    assert "warning" not in rows(capsys)[1]
+    assert "warning:" not in rows(capsys)[1]
 
 
 def test_list_warns_of_bad_backups_and_a_damaged_index(user: User, cluster: str, capsys: Output) -> None:

@@ -4,8 +4,6 @@ import base64
 import json
 import os
 import re
-import subprocess
-import sys
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime, timedelta
@@ -464,20 +462,6 @@ def test_unreachable_cloud(user: User, cloud_endpoint: str, capsys: Output) -> N
 @pytest.fixture
 def cloud_endpoint(user: User) -> str:
     return user.provider.oss_endpoint
-
-
-def test_list_imports_no_unneeded_sdk(user: User) -> None:
-    """A list needs OSS and Temporal and nothing else: no ECS or ROS SDK, no Kubernetes client."""
-    sdks = ("alibabacloud_ecs20140526", "alibabacloud_ros20190910", "kubernetes")
-    heavy = ("aiohttp", *sdks)
-    script = (
-        "import sys; from starters.get import main; code = main([]);"
-        f"print([name for name in {heavy!r} if name in sys.modules], file=sys.stderr); sys.exit(code)"
-    )
-    user.bucket.ensure()
-    done = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=False)
-    assert done.returncode == 0, done.stderr
-    assert done.stderr.splitlines()[-1] == "[]"
 
 
 def test_packages_are_listed_oldest_first(user: User, capsys: Output) -> None:

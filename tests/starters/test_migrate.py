@@ -124,7 +124,7 @@ def _legacy_worker(user: User, cluster: str) -> Iterator[None]:
 
     async def begin() -> Worker:
         client = await Client.connect(user.temporal_address, identity="17@former")
-        worker = Worker(client, task_queue="of-0.2.0", workflows=[_LegacyBackup])
+        worker = Worker(client, task_queue="of-0.2.0", workflows=[_LegacyBackup], build_id="0.2.0")
         await worker.__aenter__()
         handle = await client.start_workflow(
             "Backup", id=names.backup_workflow_id(cluster), task_queue="of-0.2.0"

@@ -371,7 +371,7 @@ def test_list_loads_only_what_it_uses(cluster: str, command: str) -> None:
     script = (
         f"import sys; from starters.{command} import main; main([]);"
         f"print([name for name in {unused!r} if name in sys.modules], file=sys.stderr);"
-        "from wdrip.process_exit import leave; leave(0)"
+        "from wdrip.process_exit import exit_process; exit_process(0)"
     )
     done = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True)
     assert cluster in done.stdout

@@ -6,22 +6,22 @@ from wdrip.models.keys import KeyIndex, WorkerKeys
 
 
 def reminders(index: KeyIndex | None, bucket: str) -> list[str]:
-    """What a team has left to do about the bucket's key. index: None if an earlier version has sealed objects
-    and no key is recorded yet."""
-    found = []
+    """Return what the user still has to do about the bucket's key. `index` is None if an earlier version
+    encrypted objects and recorded no key."""
+    messages = []
     if index is not None and index.rotating_to:
-        found.append(
+        messages.append(
             f"the rotation of the encryption key of bucket {bucket} is not finished; "
             "run `wdrip key rotate` to continue it"
         )
     if index is None or any(key.fingerprint in index.required and not key.verified_at for key in index.keys):
         new = "new " if index is not None and len(index.active) < len(index.keys) else ""
-        found.append(
+        messages.append(
             f"no saved copy of the {new}encryption key of bucket {bucket} has been verified, and without the "
             "key no cluster can be recovered; run `wdrip key export FILE`, store FILE on another machine, "
             "and check it with `wdrip key verify FILE`"
         )
-    return found
+    return messages
 
 
 def describe_workers_without_key(

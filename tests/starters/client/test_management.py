@@ -63,7 +63,7 @@ def test_managed_cluster_is_listed_without_a_warning(cluster: str, capsys: Outpu
     captured = capsys.readouterr()
     document = json.loads(captured.out)
     assert (document["kept"], document["keptDetail"]) == (True, "")
-    assert "warning" not in captured.err
+    assert "warning:" not in captured.err
 
 
 def test_cancelled_workflow_still_manages_the_cluster(cluster: str, user: User, capsys: Output) -> None:

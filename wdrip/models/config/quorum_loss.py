@@ -6,9 +6,6 @@ from pydantic import Field, StrictInt, model_validator
 
 from wdrip.models.base.parsing import StoredDocument, field_error
 
-APPROVAL_NEEDED = "ApprovalNeeded"
-"""Condition of a cluster that waits for a person's consent to its recovery."""
-
 
 class QuorumLossPolicy(StoredDocument):
     """What wdrip does when a cluster has permanently lost its quorum."""

@@ -119,7 +119,7 @@ def reference() -> str:
 
 def command_contexts() -> Iterator[click.Context]:
     """Yield a click context for every command and subcommand, in the order of the page."""
-    root = click.Context(cli.command, info_name="wdrip")
+    root = click.Context(cli.command, info_name="wdrip", help_option_names=run.HELP_OPTIONS)
     for name in (name for names in GROUPS.values() for name in names):
         command = cli.command.get_command(root, name)
         assert command is not None, name  # noqa: S101

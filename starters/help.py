@@ -4,7 +4,7 @@ import sys
 
 import click
 
-from starters.run import make_main
+from starters.run import HELP_OPTIONS, make_main
 from starters.verbs import VERBS
 
 
@@ -19,7 +19,7 @@ def command(path: tuple[str, ...]) -> None:
     """Show the help of a command, or of wdrip itself."""
     from starters.cli import command as wdrip  # the group itself loads this module
 
-    wdrip.main([*path, "-h"], prog_name="wdrip", standalone_mode=False, help_option_names=["-h", "--help"])
+    wdrip.main([*path, "-h"], prog_name="wdrip", standalone_mode=False, help_option_names=HELP_OPTIONS)
 
 
 main = make_main(command)

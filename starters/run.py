@@ -22,6 +22,10 @@ INTERRUPTED = 130
 """What shells report for a process ended by SIGINT (128 + 2)."""
 
 
+HELP_OPTIONS = ["-h", "--help"]
+"""click caches a command's help option on first use, so every context must pass these names."""
+
+
 class Main(Protocol):
     def __call__(self, argv: Sequence[str] | None = None) -> int: ...
 
@@ -73,7 +77,7 @@ def run(command: click.Command, argv: Sequence[str] | None, name: str) -> int:
 def _invoke(command: click.Command, arguments: list[str] | None, name: str) -> object:
     try:
         return command.main(
-            args=arguments, prog_name=name, standalone_mode=False, help_option_names=["-h", "--help"]
+            args=arguments, prog_name=name, standalone_mode=False, help_option_names=HELP_OPTIONS
         )
     except click.exceptions.NoArgsIsHelpError as error:
         # `wdrip` or `wdrip token` without arguments prints the help and succeeds.

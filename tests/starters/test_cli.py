@@ -12,7 +12,7 @@ import pytest
 from click.testing import CliRunner
 
 from starters import cli, token, version
-from starters.run import run
+from starters.run import HELP_OPTIONS, run
 from starters.verbs import VERBS
 from tests.starters.terminal import in_terminal
 from wdrip import __version__
@@ -228,7 +228,8 @@ def completed(*arguments: str) -> list[str]:
         "COMP_WORDS": " ".join(["wdrip", *arguments]),
         "COMP_CWORD": str(len(arguments)),
     }
-    done = CliRunner().invoke(cli.command, prog_name="wdrip", env=environment, catch_exceptions=False)
+    done = CliRunner().invoke(cli.command, prog_name="wdrip", env=environment, help_option_names=HELP_OPTIONS)
+    assert done.exit_code == 0, done.exception
     return [item.removeprefix("plain,") for item in done.stdout.split()]
 
 

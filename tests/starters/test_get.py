@@ -15,6 +15,7 @@ import yaml
 from cryptography import x509
 
 from starters import cli, get
+from starters.verbs import VERBS
 from starters.view.documents import camel_case_keys
 from tests.starters.conftest import TOKEN, User
 from tests.starters.test_cli import completed
@@ -401,20 +402,18 @@ def test_context_option_is_accepted_by_commands(user: User, capsys: Output) -> N
     for arguments in (["get", "--context", "nowhere"], ["--context", "nowhere", "get"]):
         assert cli.main(arguments) == 2
         assert _error(capsys) == "wdrip: --context: there is no context nowhere; name one of: local"
-    verbs = [
-        "approve",
-        "backup",
-        "build",
-        "create",
-        "delete",
-        "get",
-        "migrate",
-        "recover",
-        "scale",
-        "status",
-        "watch",
-    ]
-    for command in verbs:
+    for command in set(VERBS) - {
+        "completion",
+        "config",
+        "down",
+        "help",
+        "schema",
+        "token",
+        "up",
+        "version",
+        "rollout",
+        "certificates",
+    }:
         assert cli.main([command, "-h"]) == 0
         assert "--context NAME" in capsys.readouterr().out, command
 

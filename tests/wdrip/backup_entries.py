@@ -22,7 +22,7 @@ def moment(date: str) -> datetime:
 
 
 def entry(date: str, quality: Quality = Quality.SOUND, **changes: object) -> BackupEntry:
-    """A backup of CLUSTER; `quality` decides its verdicts."""
+    """Build an entry of CLUSTER with the verifications that give it `quality`."""
     name = str(changes.get("name", CLUSTER))
     verdicts = [
         Verification(verified_at=moment(date), kind=kind, ok=ok, reason="" if ok else "it does not restore")

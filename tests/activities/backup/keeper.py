@@ -1,4 +1,4 @@
-"""A cluster that is backed up on a cloud in memory, whose machines do what scripts would."""
+"""A cluster that is backed up on an in-memory cloud, whose machines simulate the snapshot scripts."""
 
 import hashlib
 import json
@@ -39,17 +39,17 @@ DAMAGED = "its sha256 is not the one of the index"
 
 @dataclass
 class BackupMachines(ScriptedMachines):
-    """A machine whose snapshot is SNAPSHOT, and that takes what lies in the bucket for good only if it is."""
+    """Machines whose snapshot is SNAPSHOT. A drill passes only if the bucket has exactly that."""
 
     oss: MemoryBucket = field(default_factory=MemoryBucket)
     copies: MemoryBucket = field(default_factory=MemoryBucket)
     """The second bucket."""
     behind: bool = False
-    """What is sent while a snapshot is taken does not arrive."""
+    """True if the parts uploaded while the snapshot is taken do not arrive."""
     refused: str = ""
     """The operation that fails."""
     unfit: str = ""
-    """Address of the machine whose member takes no writes."""
+    """Address of the machine whose etcd member accepts no writes."""
     exit_code: ExitCode = ExitCode.UPLOAD_FAILED
     """How it fails; by default because the bucket rejects the transfer."""
 
@@ -118,7 +118,7 @@ def backed_up_cloud(folder: Path) -> ScriptedCloud:
 
 
 def running(cloud: ScriptedCloud, record: ClusterRecord) -> ClusterRecord:
-    """A running cluster of two masters that keeps two backups, as etcd gave them."""
+    """Store a running cluster of two masters that retains two unencrypted backups."""
     config = record.config.model_copy(update={"backup": BackupPolicy(keep=2, encrypt=False)})
     running = record.model_copy(update={"phase": Phase.RUNNING, "config": config})
     cloud.oss.objects[names.secrets_key(record.name)] = b"sealed"
@@ -135,7 +135,7 @@ EVERYTHING = ["backup.json", "claim.json", "cluster.json", "secrets.sealed", "sn
 
 @dataclass
 class Keeper:
-    """The activities, as the workflows call them."""
+    """Calls the backup activities as the workflows do."""
 
     cloud: ScriptedCloud
     run: Run
@@ -182,7 +182,7 @@ def commands(cloud: ScriptedCloud) -> list[str]:
 
 
 def remember(keeper: Keeper, *leaders: bool, split: bool = False) -> None:
-    """The last pass saw these healthy members, on the machines i-m1, i-m2, …"""
+    """Store these healthy members, on the machines i-m1, i-m2, …, as the last known ones."""
     members = tuple(
         EtcdMember(
             id=str(number),

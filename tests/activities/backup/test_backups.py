@@ -1,4 +1,4 @@
-"""Taking, verifying and removing backups, on a cloud in memory whose machines do what scripts would."""
+"""Taking, verifying and deleting backups on an in-memory cloud."""
 
 import hashlib
 import json
@@ -59,7 +59,7 @@ def keeper(cloud: ScriptedCloud, run: Run, record: ClusterRecord) -> Keeper:
 
 
 @pytest.mark.parametrize("field", ["uid", "provider", "region", "bucket"])
-def test_a_backup_of_another_cluster_of_the_name_is_refused(field: str, keeper: Keeper) -> None:
+def test_request_for_another_cluster_with_the_same_name_is_rejected(field: str, keeper: Keeper) -> None:
     """Also of the one that is in the bucket now, when the request is from before it was created again."""
     record, clients = keeper.record, keeper.cloud.clients()
     bucket = clients.provider(record.provider).bucket
@@ -71,7 +71,7 @@ def test_a_backup_of_another_cluster_of_the_name_is_refused(field: str, keeper: 
     assert record.uid in refused.value.problem
 
 
-def test_a_backup_lies_whole_in_the_bucket_and_was_looked_at(keeper: Keeper) -> None:
+def test_backup_is_complete_and_passes_the_structure_check(keeper: Keeper) -> None:
     entry = keeper.take("first")
     assert keeper.keys(entry.date) == EVERYTHING
     assert keeper.objects[entry.path] == SNAPSHOT
@@ -80,7 +80,7 @@ def test_a_backup_lies_whole_in_the_bucket_and_was_looked_at(keeper: Keeper) -> 
     assert entry.member == "192.168.0.2.i-m2", "the follower"
 
 
-def test_the_objects_as_they_were_lie_beside_the_snapshot(
+def test_stored_objects_are_saved_with_the_snapshot(
     keeper: Keeper, record: ClusterRecord, run: Run
 ) -> None:
     master_set = {"metadata": {"name": "masterset"}, "spec": {"replicas": 3}}
@@ -92,7 +92,7 @@ def test_the_objects_as_they_were_lie_beside_the_snapshot(
     assert StoredObjects.model_validate_json(beside) == objects
 
 
-def test_a_backup_has_temporals_time_whatever_its_worker_s_clock_says(keeper: Keeper) -> None:
+def test_backup_uses_temporals_clock_not_the_workers(keeper: Keeper) -> None:
     """Its date, its age and how long it counts as unfinished are compared by other workers."""
     temporals = datetime.now(UTC) - timedelta(minutes=14)
 
@@ -105,12 +105,12 @@ def test_a_backup_has_temporals_time_whatever_its_worker_s_clock_says(keeper: Ke
     assert entry.date == f"{entry.taken_at:{DATE_FORMAT}}"
 
 
-def test_an_attempt_that_is_repeated_gives_the_same_backup(keeper: Keeper) -> None:
+def test_retried_attempt_returns_the_same_backup(keeper: Keeper) -> None:
     assert keeper.take("first") == keeper.take("first")
     assert len(keeper.store.index().entries) == 1
 
 
-def test_a_bucket_that_comes_back_gets_the_snapshot_that_was_taken(
+def test_upload_resumes_after_a_bucket_outage(
     keeper: Keeper, cloud: ScriptedCloud
 ) -> None:
     assert isinstance(cloud.machines, BackupMachines)
@@ -126,12 +126,12 @@ def test_a_bucket_that_comes_back_gets_the_snapshot_that_was_taken(
     assert cloud.oss.uploads == {}
 
 
-def test_what_arrived_while_it_was_taken_is_not_sent_again(keeper: Keeper, cloud: ScriptedCloud) -> None:
+def test_parts_uploaded_during_the_snapshot_are_not_uploaded_again(keeper: Keeper, cloud: ScriptedCloud) -> None:
     keeper.take("first")
     assert commands(cloud) == ["list-etcd-members", "take-snapshot"]
 
 
-def test_what_did_not_arrive_is_sent_and_removed_from_its_machine(
+def test_missing_parts_are_uploaded_and_the_file_is_then_deleted(
     keeper: Keeper, cloud: ScriptedCloud
 ) -> None:
     assert isinstance(cloud.machines, BackupMachines)
@@ -142,7 +142,7 @@ def test_what_did_not_arrive_is_sent_and_removed_from_its_machine(
 
 
 @pytest.mark.parametrize("encrypt", [False, True])
-def test_a_backup_is_one_command_on_the_follower_that_is_remembered(
+def test_backup_takes_one_command_on_the_last_known_follower(
     keeper: Keeper, cloud: ScriptedCloud, encrypt: bool
 ) -> None:
     config = keeper.record.config.model_copy(update={"backup": BackupPolicy(encrypt=encrypt)})
@@ -154,7 +154,7 @@ def test_a_backup_is_one_command_on_the_follower_that_is_remembered(
     assert commands(cloud) == ["take-snapshot"]
 
 
-def test_members_are_queried_when_the_remembered_one_cannot_take_it(
+def test_members_are_queried_if_the_last_known_follower_fails(
     keeper: Keeper, cloud: ScriptedCloud
 ) -> None:
     assert isinstance(cloud.machines, BackupMachines)
@@ -164,7 +164,7 @@ def test_members_are_queried_when_the_remembered_one_cannot_take_it(
     assert commands(cloud) == ["take-snapshot", "list-etcd-members", "take-snapshot"]
 
 
-def test_members_are_queried_when_too_few_of_those_remembered_have_a_machine(
+def test_members_are_queried_if_too_few_known_members_have_a_machine(
     keeper: Keeper, cloud: ScriptedCloud
 ) -> None:
     remember(keeper, False, True, False, False)
@@ -173,7 +173,7 @@ def test_members_are_queried_when_too_few_of_those_remembered_have_a_machine(
 
 
 @pytest.mark.parametrize("completed", [False, True], ids=["sent", "put together"])
-def test_a_machine_that_has_sent_it_is_needed_no_more(
+def test_machine_is_not_needed_after_the_upload(
     keeper: Keeper, cloud: ScriptedCloud, monkeypatch: pytest.MonkeyPatch, completed: bool
 ) -> None:
     complete = MemoryBucket.complete_parts
@@ -194,7 +194,7 @@ def test_a_machine_that_has_sent_it_is_needed_no_more(
     assert keeper.keys(entry.date) == EVERYTHING
 
 
-def test_an_upload_that_was_aborted_is_no_backup(
+def test_aborted_upload_creates_no_entry(
     keeper: Keeper, cloud: ScriptedCloud, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     complete = MemoryBucket.complete_parts
@@ -209,7 +209,7 @@ def test_an_upload_that_was_aborted_is_no_backup(
     assert keeper.store.index().entries == ()
 
 
-def test_another_machine_sends_its_own_snapshot_from_the_start(keeper: Keeper, cloud: ScriptedCloud) -> None:
+def test_upload_starts_over_on_another_machine(keeper: Keeper, cloud: ScriptedCloud) -> None:
     assert isinstance(cloud.machines, BackupMachines)
     cloud.machines.behind, cloud.machines.refused = True, "upload-parts"
     with pytest.raises(TemporaryError, match="upload failed: 503"):
@@ -222,7 +222,7 @@ def test_another_machine_sends_its_own_snapshot_from_the_start(keeper: Keeper, c
     assert cloud.oss.aborted == [(entry.path, begun)]
 
 
-def test_one_that_is_to_be_encrypted_never_lies_in_clear_in_the_bucket(keeper: Keeper) -> None:
+def test_encrypted_backup_is_never_stored_in_plaintext(keeper: Keeper) -> None:
     policy = BackupPolicy(encrypt=True)
     config = keeper.record.config.model_copy(update={"backup": policy})
     keeper.record = keeper.record.model_copy(update={"config": config})
@@ -237,18 +237,18 @@ def test_one_that_is_to_be_encrypted_never_lies_in_clear_in_the_bucket(keeper: K
     assert keeper.verify().entry.rejection == "it has 19 bytes, not 20"
 
 
-def test_as_many_stay_as_the_policy_keeps(keeper: Keeper) -> None:
+def test_retention_keeps_as_many_backups_as_the_policy_says(keeper: Keeper) -> None:
     dates = [keeper.take(str(number)).date for number in range(5)]
     assert keeper.retain() == RetentionResult(removed=(dates[2], dates[1], dates[0]))
     assert [each.date for each in keeper.store.index().entries] == [dates[4], dates[3]]
     assert [keeper.keys(date) for date in dates] == [[], [], [], EVERYTHING, EVERYTHING]
 
 
-def test_a_backup_that_begins_while_others_are_removed_keeps_its_objects(
+def test_backup_that_begins_during_retention_keeps_its_objects(
     keeper: Keeper, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     keeper.take("first")
-    unread, begun = BackupStore.unread, []
+    unread, begun = BackupStore.unreadable_dates, []
 
     def begin_another(store: BackupStore) -> tuple[str, ...]:
         date, _ = store.claim("second", datetime.now(UTC))
@@ -256,12 +256,12 @@ def test_a_backup_that_begins_while_others_are_removed_keeps_its_objects(
         begun.append(date)
         return unread(store)
 
-    monkeypatch.setattr(BackupStore, "unread", begin_another)
+    monkeypatch.setattr(BackupStore, "unreadable_dates", begin_another)
     keeper.retain()
     assert len(keeper.keys(begun[0])) == 2
 
 
-def test_a_drill_restores_the_newest_and_its_verdict_is_stored_beside_it(keeper: Keeper) -> None:
+def test_drill_restores_the_newest_backup_and_stores_the_result(keeper: Keeper) -> None:
     keeper.take("first")
     newest = keeper.take("second")
     verified = keeper.verify()
@@ -281,7 +281,7 @@ def test_a_drill_restores_the_newest_and_its_verdict_is_stored_beside_it(keeper:
     ],
     ids=["byte flipped", "truncated", "empty", "missing"],
 )
-def test_a_bad_one_is_found_and_stays_for_a_look(keeper: Keeper, content: bytes | None, reason: str) -> None:
+def test_bad_backup_is_detected_and_preserved_for_inspection(keeper: Keeper, content: bytes | None, reason: str) -> None:
     entry = keeper.take("first")
     if content is None:
         del keeper.objects[entry.path]
@@ -294,7 +294,7 @@ def test_a_bad_one_is_found_and_stays_for_a_look(keeper: Keeper, content: bytes 
 
 
 @pytest.mark.parametrize("code", [ExitCode.NOT_IN_TIME, ExitCode.MACHINE_FAILED, ExitCode.NO_SPACE])
-def test_a_drill_that_its_machine_cannot_finish_is_no_verdict(keeper: Keeper, code: ExitCode) -> None:
+def test_unfinished_drill_does_not_mark_the_backup_bad(keeper: Keeper, code: ExitCode) -> None:
     machines = keeper.cloud.machines
     assert isinstance(machines, BackupMachines)
     taken = keeper.take("first")
@@ -309,7 +309,7 @@ def test_a_drill_that_its_machine_cannot_finish_is_no_verdict(keeper: Keeper, co
     assert keeper.store.failed_drills(keeper.record.uid) is None
 
 
-def test_a_bad_one_that_was_mended_is_good_again(keeper: Keeper) -> None:
+def test_repaired_backup_is_good_again(keeper: Keeper) -> None:
     entry = keeper.take("first")
     keeper.objects[entry.path] = b"A snapshot of etcd"
     assert keeper.verify().entry.quality is Quality.BAD
@@ -329,7 +329,7 @@ def test_a_broken_index_is_reported_and_written_again(keeper: Keeper, index: byt
     assert [each.date for each in keeper.store.index().entries] == dates[::-1]
 
 
-def test_a_drill_mends_an_entry_that_is_damaged_from_the_index(keeper: Keeper) -> None:
+def test_drill_repairs_a_damaged_entry_from_the_index(keeper: Keeper) -> None:
     date = keeper.take("first").date
     keeper.objects[names.backup_entry_key(keeper.record.name, date)] = b"{"
     assert keeper.verify(date).entry.quality is Quality.VERIFIED
@@ -338,7 +338,7 @@ def test_a_drill_mends_an_entry_that_is_damaged_from_the_index(keeper: Keeper) -
     assert entry.quality is Quality.VERIFIED
 
 
-def test_one_whose_snapshot_is_gone_leaves_the_index_and_is_reported(keeper: Keeper) -> None:
+def test_backup_without_a_snapshot_is_removed_and_reported_as_lost(keeper: Keeper) -> None:
     dates = [keeper.take(str(number)).date for number in range(2)]
     del keeper.objects[names.backup_key(keeper.record.name, dates[0])]
     assert keeper.retain() == RetentionResult(lost=(dates[0],))
@@ -347,14 +347,14 @@ def test_one_whose_snapshot_is_gone_leaves_the_index_and_is_reported(keeper: Kee
 
 
 @pytest.mark.parametrize("key_of", [names.backup_key, names.backup_entry_key])
-def test_a_backup_of_which_the_bucket_lists_only_a_part_is_not_removed(
+def test_incomplete_bucket_listing_deletes_nothing(
     keeper: Keeper, cloud: ScriptedCloud, monkeypatch: pytest.MonkeyPatch, key_of: Callable[[str, str], str]
 ) -> None:
     dates = [keeper.take(str(number)).date for number in range(2)]
     hidden, listed, before = key_of(keeper.record.name, dates[0]), cloud.oss.list, dict(keeper.objects)
 
     def incomplete(prefix: str) -> Iterator[ObjectInfo]:
-        """Of old objects, which count as none that are being written."""
+        """List the objects as old, so that none counts as being written."""
         old = (replace(each, modified=each.modified - timedelta(days=1)) for each in listed(prefix))
         return (each for each in old if each.key != hidden)
 
@@ -364,7 +364,7 @@ def test_a_backup_of_which_the_bucket_lists_only_a_part_is_not_removed(
     assert keeper.objects == before
 
 
-def test_the_parts_of_an_upload_that_was_given_up_go_with_it(keeper: Keeper, cloud: ScriptedCloud) -> None:
+def test_deleting_a_claim_aborts_its_upload(keeper: Keeper, cloud: ScriptedCloud) -> None:
     date, claim = keeper.store.claim("given up", datetime.now(UTC))
     keeper.store.update_claim(date, claim.model_copy(update={"upload_id": "upload-1"}))
     assert keeper.retain() == RetentionResult()
@@ -374,7 +374,7 @@ def test_the_parts_of_an_upload_that_was_given_up_go_with_it(keeper: Keeper, clo
     assert keeper.keys(date) == []
 
 
-def test_what_is_being_verified_is_not_removed(keeper: Keeper) -> None:
+def test_backup_in_use_is_not_deleted(keeper: Keeper) -> None:
     entry = keeper.take("first")
     with keeper.store.use(entry.date):
         for number in range(4):
@@ -384,16 +384,16 @@ def test_what_is_being_verified_is_not_removed(keeper: Keeper) -> None:
     assert keeper.keys(entry.date) == []
 
 
-def test_one_that_goes_while_it_is_looked_at_does_not_come_back(
+def test_backup_deleted_during_its_drill_is_not_recreated(
     keeper: Keeper, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     entry = keeper.take("first")
-    judge = BackupStore.judge
+    record_result = BackupStore.record_verification
 
     def too_late(self: BackupStore, *args: Any) -> BackupEntry | None:
         for key in keeper.store.sizes():
             keeper.store.delete(key)
-        return judge(self, *args)
+        return record_result(self, *args)
 
     monkeypatch.setattr(BackupStore, "record_verification", too_late)
     with pytest.raises(PermanentError, match=f"backup {entry.date} of c1 was removed during the drill"):
@@ -401,7 +401,7 @@ def test_one_that_goes_while_it_is_looked_at_does_not_come_back(
     assert keeper.keys(entry.date) == []
 
 
-def test_what_is_not_there_cannot_be_verified(keeper: Keeper) -> None:
+def test_verifying_a_missing_backup_is_invalid_input(keeper: Keeper) -> None:
     with pytest.raises(InvalidInput, match="c1 has no backups; take one"):
         keeper.verify()
     keeper.take("first")
@@ -409,7 +409,7 @@ def test_what_is_not_there_cannot_be_verified(keeper: Keeper) -> None:
         keeper.verify("20211002-1024")
 
 
-def test_a_drill_is_due_when_the_policy_wants_one(keeper: Keeper) -> None:
+def test_drill_is_due_according_to_the_policy(keeper: Keeper) -> None:
     assert keeper.due() == ""
     entry = keeper.take("first")
     assert keeper.due() == entry.date
@@ -437,7 +437,7 @@ def index_of(keeper: Keeper) -> dict[str, Any]:
     return document
 
 
-def test_unknown_fields_in_entries_and_index_cost_no_backup_and_stay(keeper: Keeper) -> None:
+def test_unknown_fields_in_entries_and_index_are_preserved(keeper: Keeper) -> None:
     dates = [keeper.take(str(number)).date for number in range(2)]
     index_key = names.backup_index_key(keeper.record.name)
     for date in dates:
@@ -459,7 +459,7 @@ def test_unknown_fields_in_entries_and_index_cost_no_backup_and_stay(keeper: Kee
 
 @pytest.mark.parametrize("change", [{"size": None}, {"path": "elsewhere"}, {"date": "20200101-0000"}])
 @pytest.mark.parametrize("index", ["as it was", "of the newer version", "damaged", "missing"])
-def test_a_backup_that_is_not_understood_is_left_alone_and_named(
+def test_unreadable_entry_is_preserved_and_reported(
     keeper: Keeper, change: dict[str, Any], index: str
 ) -> None:
     foreign, *others = (keeper.take(str(number)).date for number in range(5))
@@ -482,7 +482,7 @@ def test_a_backup_that_is_not_understood_is_left_alone_and_named(
 
 
 @pytest.mark.parametrize("snapshot", ["there", "gone"])
-def test_a_date_with_a_truncated_entry_is_never_removed_though_the_index_knows_it(
+def test_truncated_entry_is_preserved_even_if_the_index_lists_it(
     keeper: Keeper, snapshot: str
 ) -> None:
     cut, *others = (keeper.take(str(number)).date for number in range(4))
@@ -497,7 +497,7 @@ def test_a_date_with_a_truncated_entry_is_never_removed_though_the_index_knows_i
     assert keeper.retain() == RetentionResult(not_understood=(cut,)), "round after round"
 
 
-def test_a_damaged_index_is_made_of_the_entries_and_names_what_is_not_understood(keeper: Keeper) -> None:
+def test_damaged_index_is_rebuilt_and_lists_unreadable_entries(keeper: Keeper) -> None:
     dates = [keeper.take(str(number)).date for number in range(3)]
     rewrite(keeper, entry_key(keeper, dates[1]), revision="many")
     key = names.backup_index_key(keeper.record.name)
@@ -506,11 +506,11 @@ def test_a_damaged_index_is_made_of_the_entries_and_names_what_is_not_understood
     assert problem == f"{key} is damaged"
     assert [each.date for each in index.entries] == [dates[2], dates[0]]
     assert index.not_understood == (dates[1],)
-    words = f"{key} is damaged (not understood, and left unchanged: {dates[1]})"
-    assert keeper.verify(dates[0]).mended == words
+    message = f"{key} is damaged (not understood, and left unchanged: {dates[1]})"
+    assert keeper.verify(dates[0]).mended == message
 
 
-def test_what_an_older_version_did_not_understand_a_newer_one_takes_up_again(keeper: Keeper) -> None:
+def test_entry_that_becomes_readable_returns_to_the_index(keeper: Keeper) -> None:
     entry = keeper.take("first")
     text = keeper.objects[entry_key(keeper, entry.date)]
     rewrite(keeper, entry_key(keeper, entry.date), size="large")
@@ -521,7 +521,7 @@ def test_what_an_older_version_did_not_understand_a_newer_one_takes_up_again(kee
     assert keeper.store.index().not_understood == ()
 
 
-def test_one_line_of_the_index_that_is_not_understood_loses_no_other(keeper: Keeper) -> None:
+def test_unreadable_index_item_does_not_lose_the_others(keeper: Keeper) -> None:
     dates = [keeper.take(str(number)).date for number in range(2)]
     key = names.backup_index_key(keeper.record.name)
     newest, older = index_of(keeper)["entries"]
@@ -534,7 +534,7 @@ def test_one_line_of_the_index_that_is_not_understood_loses_no_other(keeper: Kee
     assert keeper.retain() == RetentionResult(not_understood=(dates[0],))
 
 
-def test_the_index_of_another_cluster_dooms_nothing_here(keeper: Keeper) -> None:
+def test_index_of_another_cluster_deletes_nothing(keeper: Keeper) -> None:
     dates = [keeper.take(str(number)).date for number in range(2)]
     key = names.backup_index_key(keeper.record.name)
     other = [entry(date, name="other") for date in reversed(dates)]
@@ -544,7 +544,7 @@ def test_the_index_of_another_cluster_dooms_nothing_here(keeper: Keeper) -> None
     assert [keeper.keys(date) for date in dates] == [EVERYTHING, EVERYTHING]
 
 
-def test_a_backup_that_the_index_does_not_have_yet_is_no_garbage(
+def test_backup_missing_from_the_index_is_not_garbage(
     keeper: Keeper, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     first = keeper.take("first")
@@ -562,7 +562,7 @@ def test_a_backup_that_the_index_does_not_have_yet_is_no_garbage(
     assert keeper.keys(second.date) == EVERYTHING
 
 
-def test_a_claim_that_is_not_understood_is_anothers(keeper: Keeper) -> None:
+def test_unreadable_claim_belongs_to_another_attempt(keeper: Keeper) -> None:
     date, _ = keeper.store.claim("a newer version's", datetime.now(UTC))
     rewrite(keeper, names.backup_claim_key(keeper.record.name, date), attempt_id=None, holder="x")
     assert keeper.take("first").date > date
@@ -571,7 +571,7 @@ def test_a_claim_that_is_not_understood_is_anothers(keeper: Keeper) -> None:
     assert keeper.keys(date) == []
 
 
-def test_a_claim_keeps_what_a_newer_version_noted(keeper: Keeper, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unknown_fields_in_a_claim_are_preserved(keeper: Keeper, monkeypatch: pytest.MonkeyPatch) -> None:
     date, _ = keeper.store.claim("first", datetime.now(UTC))
     key = names.backup_claim_key(keeper.record.name, date)
     rewrite(keeper, key, future=1)
@@ -579,7 +579,7 @@ def test_a_claim_keeps_what_a_newer_version_noted(keeper: Keeper, monkeypatch: p
     assert json.loads(keeper.objects[key])["future"] == 1
 
 
-def test_a_repeated_attempt_does_not_write_over_what_it_does_not_understand(keeper: Keeper) -> None:
+def test_retry_does_not_overwrite_an_unreadable_entry(keeper: Keeper) -> None:
     date = keeper.take("first").date
     rewrite(keeper, entry_key(keeper, date), size=None)
     text = keeper.objects[entry_key(keeper, date)]
@@ -590,7 +590,7 @@ def test_a_repeated_attempt_does_not_write_over_what_it_does_not_understand(keep
     assert keeper.objects[entry_key(keeper, date)] == text
 
 
-def test_what_is_not_understood_cannot_be_verified_and_is_said_to_be_there(keeper: Keeper) -> None:
+def test_verifying_an_unreadable_entry_reports_the_version_problem(keeper: Keeper) -> None:
     date = keeper.take("first").date
     rewrite(keeper, entry_key(keeper, date), size=None)
     keeper.retain()
@@ -599,7 +599,7 @@ def test_what_is_not_understood_cannot_be_verified_and_is_said_to_be_there(keepe
             keeper.verify(asked)
 
 
-def test_a_drill_keeps_what_a_newer_version_wrote_of_the_backup(keeper: Keeper) -> None:
+def test_drill_preserves_unknown_fields_and_verification_kinds(keeper: Keeper) -> None:
     date = keeper.take("first").date
     live = {"verified_at": "2026-01-01T00:00:00Z", "kind": "live", "ok": True, "reason": "", "future": 1}
     found = json.loads(keeper.objects[entry_key(keeper, date)])["verdicts"]
@@ -611,7 +611,7 @@ def test_a_drill_keeps_what_a_newer_version_wrote_of_the_backup(keeper: Keeper) 
     assert written["verdicts"][0] == live
 
 
-def test_a_cluster_whose_entry_is_not_understood_is_not_backed_up_and_named(keeper: Keeper) -> None:
+def test_unreadable_cluster_record_is_reported(keeper: Keeper) -> None:
     key = names.cluster_key(keeper.record.name)
     rewrite(keeper, key, uid=None)
     with pytest.raises(PermanentError, match=rf"{key} is not understood \(uid: Field required\)"):
@@ -623,7 +623,7 @@ def test_a_cluster_whose_entry_is_not_understood_is_not_backed_up_and_named(keep
 
 @pytest.fixture
 def survivors(keeper: Keeper) -> Keeper:
-    """A cluster whose members have lost each other."""
+    """A cluster whose etcd members cannot reach each other."""
     keeper.cloud.machines.report = WITHOUT_QUORUM
     return keeper
 
@@ -632,7 +632,7 @@ def enter(keeper: Keeper, date: str, quality: Quality, **facts: Any) -> None:
     keeper.store.write_entry(entry(date, quality, **{"name": "c1", "cluster_uid": "uid-1", **facts}))
 
 
-def test_an_earlier_clusters_backup_is_neither_drilled_nor_counted(keeper: Keeper) -> None:
+def test_earlier_clusters_backup_is_neither_drilled_nor_counted(keeper: Keeper) -> None:
     enter(keeper, "20211002-1014", Quality.VERIFIED, cluster_uid="uid-former")
     assert keeper.due() == ""
     with pytest.raises(InvalidInput, match="c1 has no backups"):
@@ -641,7 +641,7 @@ def test_an_earlier_clusters_backup_is_neither_drilled_nor_counted(keeper: Keepe
     assert keeper.due() == own.date
 
 
-def test_the_living_member_that_holds_most_is_saved_without_a_marker(survivors: Keeper) -> None:
+def test_survivor_with_the_highest_revision_is_saved_without_a_marker(survivors: Keeper) -> None:
     enter(survivors, "20211002-1014", Quality.SOUND, revision=6)
     saved = survivors.take("first", from_survivor=True)
     assert (saved.member, saved.marker, saved.live_keys) == ("192.168.0.2.i-m2", "", None)
@@ -650,7 +650,7 @@ def test_the_living_member_that_holds_most_is_saved_without_a_marker(survivors: 
         survivors.take("on schedule")
 
 
-def test_what_is_backed_up_already_is_not_saved_again(survivors: Keeper) -> None:
+def test_survivor_with_nothing_newer_is_not_saved(survivors: Keeper) -> None:
     enter(survivors, "20211002-1014", Quality.SOUND, revision=7)
     with pytest.raises(PermanentError, match="no etcd member that answers has a revision above 7"):
         survivors.take("first", from_survivor=True)
@@ -664,16 +664,16 @@ def test_what_is_backed_up_already_is_not_saved_again(survivors: Keeper) -> None
         (Quality.UNVERIFIED, {}),
         (Quality.SOUND, {"cluster_uid": "uid-former"}),
     ],
-    ids=["bad", "not looked at", "of a former cluster of the name"],
+    ids=["bad", "unverified", "of a former cluster of the name"],
 )
-def test_a_backup_that_could_not_be_restored_holds_nothing(
+def test_unusable_backup_does_not_prevent_saving_a_survivor(
     survivors: Keeper, quality: Quality, facts: dict[str, Any]
 ) -> None:
     enter(survivors, "20211002-1024", quality, revision=99, **facts)
     assert survivors.take("first", from_survivor=True).good
 
 
-def test_what_a_recovery_replaced_outlives_the_policy_for_a_while(keeper: Keeper) -> None:
+def test_backup_before_a_recovery_is_held_beyond_the_policy(keeper: Keeper) -> None:
     saved = keeper.take("before", from_survivor=True)
     for number in range(3):
         keeper.take(str(number))
@@ -682,7 +682,7 @@ def test_what_a_recovery_replaced_outlives_the_policy_for_a_while(keeper: Keeper
 
 
 @pytest.mark.parametrize("broken", [set(), {"i-m1", "i-m2"}], ids=["nothing newer", "no answer"])
-def test_where_nothing_can_be_saved_the_newest_backup_outlives_the_policy(
+def test_newest_backup_is_held_if_no_survivor_can_be_saved(
     survivors: Keeper, broken: set[str]
 ) -> None:
     """It is all that is left of what the recovery replaces."""
@@ -694,12 +694,12 @@ def test_where_nothing_can_be_saved_the_newest_backup_outlives_the_policy(
     assert newest in survivors.store.sizes_and_busy_dates(datetime.now(UTC))[1]
 
 
-def test_with_a_quorum_it_is_a_backup_as_ever(keeper: Keeper) -> None:
+def test_survivor_backup_with_a_quorum_has_a_marker(keeper: Keeper) -> None:
     enter(keeper, "20211002-1014", Quality.SOUND, revision=99)
     assert keeper.take("first", from_survivor=True).marker.startswith("uid-1/")
 
 
-def test_what_no_master_tells_is_not_waited_for(keeper: Keeper) -> None:
+def test_survivor_backup_is_not_retried_if_no_master_lists_members(keeper: Keeper) -> None:
     keeper.cloud.machines.broken = {"i-m1", "i-m2"}
     with pytest.raises(PermanentError, match="no master lists etcd's members"):
         keeper.take("first", from_survivor=True)
@@ -707,7 +707,7 @@ def test_what_no_master_tells_is_not_waited_for(keeper: Keeper) -> None:
         keeper.take("second")
 
 
-def test_a_throttled_cloud_is_asked_again_for_what_a_recovery_replaces(
+def test_survivor_backup_is_retried_if_the_cloud_is_throttled(
     survivors: Keeper, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     ask = survivors.cloud.machines.run_command

@@ -56,7 +56,7 @@ async def test_a_failed_first_backup_is_left_to_the_schedule(cloud: MemoryCloud,
         assert (await look(server.client, cloud, daily)).due is None
 
 
-async def test_a_silent_schedule_is_replaced_unless_it_is_paused(
+async def test_overdue_schedule_is_recreated_unless_it_is_paused(
     cloud: MemoryCloud, daily: ClusterRecord, monkeypatch: pytest.MonkeyPatch
 ):
     async with temporal_server() as server:

@@ -62,7 +62,7 @@ def copied_keys(keeper: Keeper, date: str) -> list[str]:
     return [key.removeprefix(folder) for key in found if key.startswith(folder)]
 
 
-def test_a_copy_has_all_that_a_recovery_needs_and_is_noted(copying: Keeper) -> None:
+def test_copy_is_complete_and_recorded_in_the_entry(copying: Keeper) -> None:
     taken = copying.take("first")
     assert taken.second_copy is not None
     assert (taken.second_copy.bucket, taken.is_copied) == ("wdrip-copies", False)
@@ -76,7 +76,7 @@ def test_a_copy_has_all_that_a_recovery_needs_and_is_noted(copying: Keeper) -> N
     assert [each.date for each in alone.entries] == [taken.date], "the second bucket can be used alone"
 
 
-def test_a_copy_that_broke_off_continues_and_writes_nothing_twice(
+def test_interrupted_copy_resumes_and_writes_nothing_twice(
     copying: Keeper, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     machines = copying.cloud.machines
@@ -104,8 +104,8 @@ def test_a_copy_that_broke_off_continues_and_writes_nothing_twice(
     assert copying.cloud.copies.uploads == {}
 
 
-def test_a_backup_stays_until_its_copy_is_whole(copying: Keeper, monkeypatch: pytest.MonkeyPatch) -> None:
-    """However slow the way to another region is."""
+def test_backup_is_retained_until_its_copy_is_complete(copying: Keeper, monkeypatch: pytest.MonkeyPatch) -> None:
+    """However slow the upload to another region is."""
     entry, complete = copying.take("first"), copying.cloud.copies.complete_parts
 
     def late(*args: Any) -> None:
@@ -121,7 +121,7 @@ def test_a_backup_stays_until_its_copy_is_whole(copying: Keeper, monkeypatch: py
     assert copying.retain().removed == (entry.date,)
 
 
-def test_copies_are_retained_like_backups_whatever_happens_to_the_first_bucket(copying: Keeper) -> None:
+def test_copy_retention_is_independent_of_the_first_bucket(copying: Keeper) -> None:
     dates = [copying.take(attempt).date for attempt in ("first", "second")]
     for date in dates:
         copy(copying, date)
@@ -175,7 +175,7 @@ def test_another_clusters_copy_of_that_date_is_left_alone(copying: Keeper) -> No
     assert copying.cloud.copies.objects == before
 
 
-def test_a_lost_reply_of_an_immutable_bucket_spoils_no_copy(
+def test_lost_reply_from_an_immutable_bucket_does_not_fail_the_copy(
     copying: Keeper, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     put = copying.cloud.copies.put
@@ -212,7 +212,7 @@ def test_an_immutable_copy_is_written_once_and_removed_when_its_protection_ends(
     assert copied_keys(copying, dates[1]) == copied_keys(copying, dates[2]) == EVERYTHING
 
 
-def test_secrets_are_not_copied_while_a_rotation_reseals_them(copying: Keeper) -> None:
+def test_secrets_are_not_copied_during_a_key_rotation(copying: Keeper) -> None:
     date = copying.take("first").date
     with (
         rotation_lock(copying.cloud.bucket(""), copying.record.name, "user").hold(),

@@ -1,4 +1,4 @@
-"""A look at a cluster's backups: schedule and attempts on a real Temporal server, the index in a bucket."""
+"""The backup health check: schedule and attempts on a real Temporal server, the index in a bucket."""
 
 from datetime import UTC, datetime, timedelta
 from uuid import uuid4
@@ -58,7 +58,7 @@ async def fail_a_backup(client: Client, cluster: str) -> None:
             )
 
 
-async def test_a_look_sees_what_is_wrong(cloud: MemoryCloud, record: ClusterRecord) -> None:
+async def test_check_reports_each_problem_with_its_reason(cloud: MemoryCloud, record: ClusterRecord) -> None:
     async with temporal_server() as server:
         client, name = server.client, record.name
         assert (await look(client, cloud, record)).reason == "BackupsUnscheduled"
@@ -76,13 +76,13 @@ async def test_a_look_sees_what_is_wrong(cloud: MemoryCloud, record: ClusterReco
         assert failed.message == "the latest attempt failed: the bucket refuses; there is no good backup"
 
         enter(cloud, name, datetime.now(UTC), uid="uid-former")
-        assert (await look(client, cloud, record)).last_good is None, "C2: that was another cluster"
+        assert (await look(client, cloud, record)).last_good is None, "that was another cluster"
 
         date = enter(cloud, name, datetime.now(UTC) + timedelta(minutes=1))
         assert (await look(client, cloud, record)).reason == "BackupRecent"
 
         handle = client.get_schedule_handle(names.backup_schedule_id(name))
-        await handle.pause(note="a person is looking")
+        await handle.pause(note="under investigation")
         paused = await look(client, cloud, record)
         assert paused.message == f"the schedule is paused; the last good backup is {date}"
 
@@ -94,7 +94,7 @@ async def test_a_look_sees_what_is_wrong(cloud: MemoryCloud, record: ClusterReco
         )
 
 
-async def test_a_look_is_reported_as_metrics(cloud: MemoryCloud, record: ClusterRecord) -> None:
+async def test_check_records_metrics(cloud: MemoryCloud, record: ClusterRecord) -> None:
     buffer = MetricBuffer(100)
     runtime = Runtime(telemetry=TelemetryConfig(metrics=buffer))
     taken = datetime(2026, 1, 1, tzinfo=UTC)

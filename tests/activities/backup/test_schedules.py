@@ -26,18 +26,18 @@ from wdrip.models.config.backup_policy import BackupPolicy
 from wdrip.models.recovery.plan import RecoveryPlan
 
 
-async def test_a_schedule_is_made_kept_up_to_date_and_deleted(
+async def test_schedule_is_created_updated_and_deleted(
     cloud: MemoryCloud, record: ClusterRecord
 ) -> None:
     async with temporal_server() as server:
-        await _made(server.client, cloud, record)
-        await _follows_the_policy(server.client, cloud, record)
-        await _paused_stays_paused(server.client, cloud, record)
-        await _b7_a_pause_that_a_recovery_left_ends(server.client, cloud, record)
-        await _says_which_cluster(server.client, cloud, record)
-        await _of_another_provider_is_left_alone(server.client, cloud, record)
-        await _of_a_later_cluster_is_not_deleted(server.client, cloud, record)
-        await _deleted(server.client, cloud, record)
+        await _check_creation(server.client, cloud, record)
+        await _check_policy_change(server.client, cloud, record)
+        await _check_user_pause_is_preserved(server.client, cloud, record)
+        await _check_recovery_pause_is_ended(server.client, cloud, record)
+        await _check_request_has_uid(server.client, cloud, record)
+        await _check_other_provider_is_untouched(server.client, cloud, record)
+        await _check_later_cluster_is_untouched(server.client, cloud, record)
+        await _check_deletion(server.client, cloud, record)
 
 
 def recovery_of(record: ClusterRecord) -> RecoverTask:
@@ -58,7 +58,7 @@ async def schedule(client: Client, cloud: MemoryCloud, record: ClusterRecord) ->
     await ActivityEnvironment(client=client).run(schedules.schedule_backups, add_to_index(cloud, record))
 
 
-async def _made(client: Client, cloud: MemoryCloud, record: ClusterRecord) -> None:
+async def _check_creation(client: Client, cloud: MemoryCloud, record: ClusterRecord) -> None:
     await ActivityEnvironment(client=client).run(
         BackupSchedules(cloud.clients()).schedule_backups, add_to_index(cloud, record)
     )
@@ -71,7 +71,7 @@ async def _made(client: Client, cloud: MemoryCloud, record: ClusterRecord) -> No
     assert found.state.note == "Backs up c1 every 10 min; keeps 4"
 
 
-async def _follows_the_policy(client: Client, cloud: MemoryCloud, record: ClusterRecord) -> None:
+async def _check_policy_change(client: Client, cloud: MemoryCloud, record: ClusterRecord) -> None:
     policy = BackupPolicy(interval_seconds=3600, keep=2)
     config = record.config.model_copy(update={"backup": policy})
     other = record.model_copy(update={"config": config})
@@ -83,18 +83,18 @@ async def _follows_the_policy(client: Client, cloud: MemoryCloud, record: Cluste
     assert found.state.note == "Backs up c1 every 1 h; keeps 2"
 
 
-async def _paused_stays_paused(client: Client, cloud: MemoryCloud, record: ClusterRecord) -> None:
+async def _check_user_pause_is_preserved(client: Client, cloud: MemoryCloud, record: ClusterRecord) -> None:
     handle = client.get_schedule_handle("c1/backup")
-    await handle.pause(note="a person is looking")
+    await handle.pause(note="under investigation")
     await ActivityEnvironment(client=client).run(
         BackupSchedules(cloud.clients()).schedule_backups, add_to_index(cloud, record)
     )
     state = (await handle.describe()).schedule.state
-    assert (state.paused, state.note) == (True, "a person is looking")
+    assert (state.paused, state.note) == (True, "under investigation")
     await handle.unpause()
 
 
-async def _b7_a_pause_that_a_recovery_left_ends(
+async def _check_recovery_pause_is_ended(
     client: Client, cloud: MemoryCloud, record: ClusterRecord
 ) -> None:
     task = recovery_of(record)
@@ -106,7 +106,7 @@ async def _b7_a_pause_that_a_recovery_left_ends(
     assert found and not found.schedule.state.paused
 
 
-async def _asked(client: Client) -> dict[str, Any]:
+async def _read_request(client: Client) -> dict[str, Any]:
     """What the schedule gives to the workflow that it starts."""
     action = (await client.get_schedule_handle("c1/backup").describe()).schedule.action
     assert isinstance(action, ScheduleActionStartWorkflow)
@@ -114,7 +114,7 @@ async def _asked(client: Client) -> dict[str, Any]:
     return asked
 
 
-async def _ask(client: Client, request: dict[str, Any]) -> None:
+async def _write_request(client: Client, request: dict[str, Any]) -> None:
     """Let the schedule give that to the workflow."""
 
     def updated(found: ScheduleUpdateInput) -> ScheduleUpdate:
@@ -126,8 +126,8 @@ async def _ask(client: Client, request: dict[str, Any]) -> None:
     await client.get_schedule_handle("c1/backup").update(updated)
 
 
-async def _says_which_cluster(client: Client, cloud: MemoryCloud, record: ClusterRecord) -> None:
-    await _ask(client, {"cluster": "c1", "provider": record.provider, "reason": "on schedule"})
+async def _check_request_has_uid(client: Client, cloud: MemoryCloud, record: ClusterRecord) -> None:
+    await _write_request(client, {"cluster": "c1", "provider": record.provider, "reason": "on schedule"})
     found = await find_schedule(client, record.key)
     assert found is not None
     assert not await is_current(client, found, record)
@@ -137,18 +137,18 @@ async def _says_which_cluster(client: Client, cloud: MemoryCloud, record: Cluste
     found = await find_schedule(client, record.key)
     assert found is not None
     assert await is_current(client, found, record)
-    assert (await _asked(client))["uid"] == record.uid
+    assert (await _read_request(client))["uid"] == record.uid
 
     policy = record.config.backup.model_copy(update={"keep": 9})
     config = record.config.model_copy(update={"backup": policy})
     assert not await is_current(client, found, record.model_copy(update={"config": config}))
 
 
-async def _of_another_provider_is_left_alone(
+async def _check_other_provider_is_untouched(
     client: Client, cloud: MemoryCloud, record: ClusterRecord
 ) -> None:
     """Nothing that is done to staging's cluster stops the backups of prod's of the same name."""
-    before = await _asked(client)
+    before = await _read_request(client)
     staging = record.model_copy(update={"uid": "another", "provider": "alibaba.staging"})
     task = recovery_of(staging)
     run = ActivityEnvironment(client=client).run
@@ -161,21 +161,21 @@ async def _of_another_provider_is_left_alone(
             await refused
     await run(BackupSchedules(cloud.clients()).unschedule_backups, staging)
     await run(BackupSchedules(cloud.clients()).pause_backups, task)
-    assert await _asked(client) == before
+    assert await _read_request(client) == before
     assert not (await client.get_schedule_handle("c1/backup").describe()).schedule.state.paused
 
 
-async def _of_a_later_cluster_is_not_deleted(
+async def _check_later_cluster_is_untouched(
     client: Client, cloud: MemoryCloud, record: ClusterRecord
 ) -> None:
     """A delete of the cluster that had the name before leaves the present one's backups alone."""
-    before = await _asked(client)
+    before = await _read_request(client)
     earlier = record.model_copy(update={"uid": "uid-earlier"})
     await ActivityEnvironment(client=client).run(BackupSchedules(cloud.clients()).unschedule_backups, earlier)
-    assert await _asked(client) == before
+    assert await _read_request(client) == before
 
 
-async def _deleted(client: Client, cloud: MemoryCloud, record: ClusterRecord) -> None:
+async def _check_deletion(client: Client, cloud: MemoryCloud, record: ClusterRecord) -> None:
     for _ in range(2):
         await ActivityEnvironment(client=client).run(
             BackupSchedules(cloud.clients()).unschedule_backups, record

@@ -46,7 +46,7 @@ def test_load_balancers_cloud_volumes_and_active_cron_jobs_are_recorded(keeper):
 
 
 @pytest.mark.parametrize("answer", [fail, lambda: [{"spec": None}]])
-def test_a_list_that_fails_is_unknown_by_itself(keeper, monkeypatch, answer):
+def test_failed_list_makes_only_its_own_kind_unknown(keeper, monkeypatch, answer):
     monkeypatch.setattr(keeper.cloud.api, "list_volumes", answer)
     found = keeper.take("a").shared_resources
     assert (found.load_balancers, found.volumes, found.may_conflict) == (ObjectSample(count=0), None, True)

@@ -1,4 +1,4 @@
-"""Add-ons: a create waits until they hold out, a recovery says within its time which do not."""
+"""A create waits until the add-ons are stable; a recovery reports in time those that are not."""
 
 from typing import Any
 
@@ -24,7 +24,7 @@ _REAL_PAUSE = waiting.pause
 
 
 class Clock:
-    """A monotonic clock that only waiting moves on; the pauses themselves are short."""
+    """A monotonic clock that advances only by waiting. The real pauses are short."""
 
     def __init__(self) -> None:
         self.now = 0.0
@@ -48,7 +48,7 @@ def clock(monkeypatch: pytest.MonkeyPatch) -> Clock:
 
 @pytest.fixture
 def api(recovery: Recovery, clock: Clock) -> ScriptedApi:
-    """One Node, kube-proxy and CoreDNS, all well; a master that finds Services to work."""
+    """One Node with healthy kube-proxy and CoreDNS, and a master on which Services work."""
     recovery.add("i-1", names.ROLE_MASTER)
     recovery.cloud.machines.outputs["try-services"] = "wdrip-services ok"
     api = recovery.cloud.api
@@ -76,7 +76,7 @@ def wait(recovery: Recovery, run: Run) -> list[str]:
     return notes
 
 
-def test_add_ons_that_hold_out_end_the_wait(recovery: Recovery, api: ScriptedApi, clock: Clock) -> None:
+def test_stable_add_ons_end_the_wait(recovery: Recovery, api: ScriptedApi, clock: Clock) -> None:
     wait(recovery, recovery.run)
     assert clock.now == 0, "a name that resolves proves both"
     del api.system["deployments"]["coredns"]
@@ -85,7 +85,7 @@ def test_add_ons_that_hold_out_end_the_wait(recovery: Recovery, api: ScriptedApi
     assert look(recovery).ok
 
 
-def test_services_that_do_not_work_fail_the_create_and_are_named_after_a_recovery(
+def test_broken_services_fail_the_create_and_are_reported_after_a_recovery(
     recovery: Recovery, api: ScriptedApi, run_late: Run
 ) -> None:
     problem = "the cluster's DNS at 172.19.0.10 does not answer"
@@ -97,7 +97,7 @@ def test_services_that_do_not_work_fail_the_create_and_are_named_after_a_recover
 
 
 @pytest.mark.parametrize("output", ["wdrip-services none: there is no Service kube-dns", "wdrip-services ok"])
-def test_services_count_as_well_where_a_master_says_so(
+def test_services_are_healthy_if_the_check_passes_or_there_is_no_dns(
     recovery: Recovery, api: ScriptedApi, output: str
 ) -> None:
     recovery.cloud.machines.outputs["try-services"] = output
@@ -105,12 +105,12 @@ def test_services_count_as_well_where_a_master_says_so(
     assert look(recovery).ok
 
 
-def test_a_master_that_cannot_be_asked_is_named(recovery: Recovery, api: ScriptedApi) -> None:
+def test_master_that_does_not_run_the_check_is_named(recovery: Recovery, api: ScriptedApi) -> None:
     recovery.cloud.machines.failing.add("try-services")
     assert look(recovery).message == "Services: i-1 did not check them within 15 s"
 
 
-def test_another_contexts_cluster_of_the_same_name_is_not_asked(recovery: Recovery, api: ScriptedApi) -> None:
+def test_master_of_another_cluster_with_the_same_name_is_not_used(recovery: Recovery, api: ScriptedApi) -> None:
     other = {**recovery.tags(), names.TAG_CLUSTER_UID: "another"}
     recovery.cloud.machines.machines.clear()
     recovery.cloud.machines.add("i-theirs", other, names.ROLE_MASTER)
@@ -122,7 +122,7 @@ def test_another_contexts_cluster_of_the_same_name_is_not_asked(recovery: Recove
 @pytest.mark.parametrize(
     ("config", "actual"), [("mode: nftables", "nftables"), ('mode: ""', "iptables"), ("mode: ipvs", "")]
 )
-def test_another_mode_of_kube_proxy_than_asked_is_noted(
+def test_kube_proxy_fallback_mode_is_noted(
     recovery: Recovery, api: ScriptedApi, config: str, actual: str
 ) -> None:
     text = f"apiVersion: kubeproxy.config.k8s.io/v1alpha1\n{config}\nnodePortAddresses: null\n"
@@ -134,7 +134,7 @@ def test_another_mode_of_kube_proxy_than_asked_is_noted(
     assert without_waiting == ([note] if actual else [])
 
 
-def test_without_coredns_kube_proxy_suffices_but_is_needed(
+def test_coredns_is_optional_but_kube_proxy_is_required(
     recovery: Recovery, api: ScriptedApi, run_late: Run
 ) -> None:
     del api.system["deployments"]
@@ -178,10 +178,10 @@ def test_a_crash_loop_fails_the_create_with_the_pod_and_its_last_line(
     )
 
 
-def test_of_two_that_crash_both_pods_and_their_last_lines_are_shown(
+def test_two_crashing_pods_are_both_shown_with_their_last_lines(
     recovery: Recovery, api: ScriptedApi, run_late: Run
 ) -> None:
-    """Also where the reason is kept: behind the step's title, in at most 300 characters."""
+    """Even in the stored message, which follows the step's title and has at most 300 characters."""
     lines = {
         "kube-proxy-x7k2p": "can't use the IPVS proxier: the required kernel modules are not loaded " * 3,
         "coredns-74ff55c5b-9xq2z": "plugin/forward: no valid upstream addresses found",
@@ -225,7 +225,7 @@ def test_a_pod_that_is_ready_only_between_its_crashes_is_not_ready(
     assert "all are Ready, for less than 10 s" in health.message
 
 
-def test_one_that_was_restarted_has_to_hold_out_for_longer(
+def test_restarted_container_must_be_stable_for_longer(
     recovery: Recovery, api: ScriptedApi, clock: Clock
 ) -> None:
     api.system_pods[0] = addon_pod_item("kube-proxy-1", "kube-proxy", restartCount=1)
@@ -233,7 +233,7 @@ def test_one_that_was_restarted_has_to_hold_out_for_longer(
     assert clock.now >= 10
 
 
-def test_a_look_ends_in_time_and_names_each_that_is_not_well(
+def test_check_ends_in_time_and_names_each_unhealthy_add_on(
     recovery: Recovery, api: ScriptedApi, clock: Clock
 ) -> None:
     api.system["deployments"]["metrics"] = addon_item("metrics")
@@ -256,7 +256,7 @@ def test_the_last_line_of_a_log_is_quoted_without_its_secrets(recovery: Recovery
     assert "its last log line: no volume API: AccessKeySecret=[hidden] was refused" in look(recovery).message
 
 
-def test_an_api_server_that_does_not_answer_is_no_verdict(recovery: Recovery, api: ScriptedApi) -> None:
+def test_unreachable_api_server_makes_health_unknown(recovery: Recovery, api: ScriptedApi) -> None:
     api.down = 10**6
     health = look(recovery)
     assert (health.ok, health.reason) == (False, "AddOnsUnknown")

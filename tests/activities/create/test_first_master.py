@@ -1,4 +1,4 @@
-"""What goes to a machine on its way to a control plane: nothing secret, nothing left behind."""
+"""The commands that set up the first master contain no secrets, and leave none in the bucket."""
 
 import pytest
 
@@ -51,7 +51,7 @@ def test_a_machine_that_shows_no_certificate_is_reported_with_its_log(
         run(bootstrap.prepare_identity, task)
 
 
-def test_secrets_leave_transit_once_the_machine_has_them(
+def test_uploaded_secrets_are_deleted_after_delivery(
     cloud: MemoryCloud, run: Run, bootstrap: Bootstrap, handover: HandoverTask
 ) -> None:
     run(bootstrap.hand_over_secrets, handover)
@@ -62,7 +62,7 @@ def test_secrets_leave_transit_once_the_machine_has_them(
 @pytest.mark.parametrize(
     ("code", "error"), [(ExitCode.SECRETS_CORRUPTED, PermanentError), (None, TemporaryError)]
 )
-def test_secrets_leave_transit_also_when_the_machine_did_not_take_them(
+def test_uploaded_secrets_are_deleted_after_a_failed_delivery(
     code: int | None,
     error: type[Exception],
     cloud: MemoryCloud,
@@ -108,7 +108,7 @@ def test_a_machine_gets_the_images_of_the_clusters_add_ons_after_its_software(
     assert addon.image in image
 
 
-def test_a_machine_gets_the_software_of_its_cluster_although_another_one_was_uploaded_since(
+def test_machine_gets_its_clusters_package_even_after_a_newer_upload(
     cloud: MemoryCloud, run: Run, bootstrap: Bootstrap, task: NodeTask
 ) -> None:
     """CoreDNS' Deployment names the image that the first package had; a later one may lack it."""
@@ -122,7 +122,7 @@ def test_a_machine_gets_the_software_of_its_cluster_although_another_one_was_upl
         assert expected.sha256 in cloud.machines.commands[-1][2]
 
 
-def test_diagnostics_that_cannot_be_had_do_not_hide_the_failure_they_explain(
+def test_failed_diagnostics_return_their_error_instead_of_raising(
     cloud: MemoryCloud, run: Run, bootstrap: Bootstrap, task: NodeTask
 ) -> None:
     cloud.machines.answers = [answer(1, "journalctl: broken")]

@@ -1,4 +1,4 @@
-"""The stack's life, with every call made twice."""
+"""Creating, updating and deleting the stack, with every call retried."""
 
 import dataclasses
 
@@ -34,7 +34,7 @@ def test_a_stack_is_made_once_and_its_outputs_are_reported(
     assert len(cloud.stacks.stacks) == 1
 
 
-def test_a_stack_whose_token_was_forgotten_is_recognised_by_its_tags(
+def test_stack_is_found_by_its_tags_after_its_client_token_expired(
     cloud: MemoryCloud, run: Run, infrastructure: Infrastructure, record: ClusterRecord
 ) -> None:
     first = run(infrastructure.create_stack, record)
@@ -65,7 +65,7 @@ def test_a_failed_stack_is_reported_with_its_own_reasons(
         run(infrastructure.await_stack, record)
 
 
-def test_a_stack_that_never_completes_is_given_up_in_words(
+def test_stack_timeout_reports_the_last_status(
     cloud: MemoryCloud, run: Run, run_late: Run, infrastructure: Infrastructure, record: ClusterRecord
 ) -> None:
     cloud.stacks.looks = 10**6

@@ -1,4 +1,4 @@
-"""Machines are started once, waited for with a reason, and gone when they are said to be gone."""
+"""Launching, awaiting and deleting machines."""
 
 import dataclasses
 
@@ -29,7 +29,7 @@ def started(
     return StartedMachine(record=record, instance_id=run(machines.start_first_master, task))
 
 
-def test_asked_twice_it_is_one_machine_with_the_clusters_tags(
+def test_retried_launch_returns_the_same_tagged_machine(
     cloud: MemoryCloud,
     run: Run,
     machines: Machines,
@@ -54,16 +54,16 @@ def test_a_machine_that_runs_and_answers_is_reported_with_its_address(
     assert (machine.instance_id, machine.private_ip) == (started.instance_id, "192.168.0.77")
 
 
-def test_a_machine_whose_assistant_never_answers_is_given_up_with_the_reason(
+def test_cloud_assistant_timeout_is_reported(
     cloud: MemoryCloud, run_late: Run, machines: Machines, started: StartedMachine
 ) -> None:
     cloud.machines.assistant_ready = lambda instance_id: False  # type: ignore[method-assign]
-    words = r"waited 0:00:0\d for the Cloud Assistant of i-1; last seen: no response yet; check the machine"
-    with pytest.raises(PermanentError, match=words):
+    pattern = r"waited 0:00:0\d for the Cloud Assistant of i-1; last seen: no response yet; check the machine"
+    with pytest.raises(PermanentError, match=pattern):
         run_late(machines.await_machine, started)
 
 
-def test_a_machine_that_never_runs_is_given_up_with_its_state(
+def test_launch_timeout_reports_the_machines_status(
     cloud: MemoryCloud, run_late: Run, machines: Machines, started: StartedMachine
 ) -> None:
     pending = cloud.machines.machines[started.instance_id]
@@ -85,7 +85,7 @@ def test_only_the_clusters_own_machines_are_deleted(
     assert list(cloud.machines.machines) == ["i-9"]
 
 
-def test_a_machine_that_does_not_go_is_named(
+def test_deletion_timeout_names_the_machine(
     cloud: MemoryCloud, run_late: Run, record: ClusterRecord, started: StartedMachine
 ) -> None:
     cloud.machines.delete_instance = lambda instance_id: None  # type: ignore[method-assign]
@@ -93,7 +93,7 @@ def test_a_machine_that_does_not_go_is_named(
         run_late(CloudResources(cloud.clients()).delete_machines, record)
 
 
-def test_what_still_costs_money_is_named(
+def test_remaining_billed_resources_are_named(
     cloud: MemoryCloud, run: Run, record: ClusterRecord, started: StartedMachine
 ) -> None:
     tags = {names.TAG_CLUSTER_UID: record.uid}
@@ -104,17 +104,17 @@ def test_what_still_costs_money_is_named(
     assert f"stack {stack_id}" in str(reported.value)
 
 
-def test_a_stack_of_another_cluster_of_the_name_is_not_ours_to_tell(
+def test_stack_of_another_cluster_with_the_same_name_is_not_reported(
     cloud: MemoryCloud, run: Run, record: ClusterRecord
 ) -> None:
     cloud.stacks.create_stack(record.name, {}, {}, "token", {names.TAG_CLUSTER_UID: "uid-0"})
     run(CloudResources(cloud.clients()).confirm_gone, record)
 
 
-def test_a_machine_of_the_index_that_has_lost_its_tags_is_found_by_a_delete(
+def test_recorded_machine_without_tags_is_deleted(
     cloud: MemoryCloud, run: Run, record: ClusterRecord, started: StartedMachine
 ) -> None:
-    """Nothing else would find what costs money and keeps the network from going."""
+    """Otherwise it would stay billed, and block the deletion of the network."""
     own = cloud.machines.machines[started.instance_id]
     machine = MachineRecord(
         instance_id=own.instance_id, private_ip=own.private_ip, zone_id=own.zone_id, role="worker"

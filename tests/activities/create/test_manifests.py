@@ -1,4 +1,4 @@
-"""A person's own manifests: applied once, in an order that works; what is rejected is named."""
+"""The user's manifests are applied once, in an order that works, and rejected objects are named."""
 
 from typing import Any
 
@@ -47,14 +47,14 @@ def test_all_that_is_accepted_is_applied_and_the_rest_named(
     assert notes == ["addons.manifests: addon.yaml: Pod bad: it is invalid"]
 
 
-def test_a_persons_fields_have_another_manager_than_wdrips(
+def test_manifests_use_their_own_field_manager(
     cloud: MemoryCloud, run: Run, task: ManifestsTask
 ) -> None:
     run(Manifests(cloud.clients()).apply_manifests, task)
     assert cloud.api.managers == {"wdrip-manifests"}
 
 
-def test_an_object_whose_kind_never_comes_is_named_in_time(
+def test_object_with_an_unknown_kind_is_reported_after_the_timeout(
     cloud: MemoryCloud, run: Run, task: ManifestsTask, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("activities.create.manifests.MAX_STALL_SECONDS", 0.0)

@@ -1,4 +1,4 @@
-"""The cluster's own API: a node waited for with its reason, and wdrip's kinds with their default objects."""
+"""Waiting for the first Node, and installing wdrip's CRDs and default objects."""
 
 import pytest
 
@@ -46,7 +46,7 @@ def test_a_node_that_does_not_become_ready_is_reported_with_its_own_reason(
         run_late(kubernetes.await_node_ready, task)
 
 
-def test_an_endpoint_that_is_not_there_yet_is_looked_at_again(
+def test_unreachable_endpoint_is_polled_again(
     cloud: MemoryCloud, run: Run, kubernetes: Kubernetes, task: NodeTask
 ) -> None:
     looks: list[str] = []
@@ -62,7 +62,7 @@ def test_an_endpoint_that_is_not_there_yet_is_looked_at_again(
     assert looks == [NODE] * 3
 
 
-def test_the_default_objects_come_after_both_kinds_are_served(
+def test_default_objects_are_created_after_the_crds(
     cloud: MemoryCloud, run: Run, kubernetes: Kubernetes, task: NodeTask
 ) -> None:
     run(kubernetes.create_default_objects, task.record)
@@ -70,7 +70,7 @@ def test_the_default_objects_come_after_both_kinds_are_served(
     assert cloud.api.objects == [("mastersets", "masterset"), ("nodepools", "default-nodepool")]
 
 
-def test_kinds_that_are_never_served_are_named_and_no_object_is_made(
+def test_crds_that_are_never_served_are_named_and_no_object_is_created(
     cloud: MemoryCloud, run_late: Run, kubernetes: Kubernetes, task: NodeTask
 ) -> None:
     cloud.api.is_established = lambda definition: False  # type: ignore[method-assign]

@@ -1,4 +1,4 @@
-"""What lies in the bucket: sealed secrets and the index entry."""
+"""The cluster's encrypted secrets and index entry in the bucket."""
 
 import json
 
@@ -29,7 +29,7 @@ def task(cloud: MemoryCloud, record: ClusterRecord) -> SecretsTask:
     return SecretsTask(record=record, token_reference=REFERENCE)
 
 
-def test_secrets_are_sealed_with_the_given_token_which_leaves_transit(
+def test_secrets_are_encrypted_and_the_uploaded_token_is_deleted(
     cloud: MemoryCloud, run: Run, task: SecretsTask
 ) -> None:
     assert run(Secrets(cloud.clients()).issue_secrets, task) is None
@@ -41,7 +41,7 @@ def test_secrets_are_sealed_with_the_given_token_which_leaves_transit(
     assert read_bundle(cloud.clients(), task.record).kubeadm_token == TOKEN
 
 
-def test_a_repeated_issue_keeps_what_the_first_one_made(
+def test_retry_preserves_the_first_secrets(
     cloud: MemoryCloud, run: Run, task: SecretsTask
 ) -> None:
     run(Secrets(cloud.clients()).issue_secrets, task)
@@ -117,7 +117,7 @@ def test_an_entry_of_a_newer_version_is_not_overwritten(
     assert cloud.oss.objects[key] == newer
 
 
-def test_the_copy_of_the_objects_is_the_cluster_s_own_and_goes_with_its_entry(
+def test_stored_objects_belong_to_one_cluster_and_are_deleted_with_it(
     cloud: MemoryCloud, run: Run, record: ClusterRecord
 ) -> None:
     index, clients = Index(cloud.clients()), cloud.clients()
@@ -133,7 +133,7 @@ def test_the_copy_of_the_objects_is_the_cluster_s_own_and_goes_with_its_entry(
     assert not [key for key in cloud.oss.objects if "c1" in key and "transit" not in key]
 
 
-def test_an_entry_that_is_not_understood_still_holds_its_name(
+def test_unreadable_entry_still_reserves_its_name(
     cloud: MemoryCloud, run: Run, record: ClusterRecord
 ) -> None:
     index, key = Index(cloud.clients()), "wdrip/clusters/c1.json"
@@ -147,7 +147,7 @@ def test_an_entry_that_is_not_understood_still_holds_its_name(
 
 
 @pytest.mark.parametrize("content", [b"{", b"[]", b'{"uid": 5}'])
-def test_an_entry_of_nobody_knows_whom_is_never_removed(
+def test_entry_without_a_valid_uid_is_never_removed(
     cloud: MemoryCloud, run: Run, record: ClusterRecord, content: bytes
 ) -> None:
     cloud.oss.objects["wdrip/clusters/c1.json"] = content

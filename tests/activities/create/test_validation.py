@@ -1,4 +1,4 @@
-"""The cloud-side checks of a create, and how long they have patience."""
+"""The validation of a create against the cloud, and how long it is retried."""
 
 import dataclasses
 import secrets
@@ -44,7 +44,7 @@ def waited(duration: timedelta) -> Run:
     return environment.run
 
 
-def test_the_guides_configuration_is_accepted_with_what_will_run(cloud: MemoryCloud, run: Run) -> None:
+def test_example_configuration_is_accepted_with_the_actual_versions(cloud: MemoryCloud, run: Run) -> None:
     found = run(Validation(cloud.clients()).validate_cluster, REQUEST)
     assert (found.package, found.software) == ("kubernetes-v1.20.2-linux-amd64", PACKAGE)
     assert found.asked.kubernetes == "1.20.4-aliyun.1"
@@ -63,7 +63,7 @@ def test_a_configuration_that_would_not_fit_into_the_workflows_state_is_refused(
     assert "kubernetes.oidc.ca" in refused.value.remedy
 
 
-def test_a_configuration_that_no_command_can_bring_onto_the_first_master_is_refused(
+def test_configuration_too_long_for_a_command_is_rejected(
     cloud: MemoryCloud, run: Run
 ) -> None:
     def validated(count: int) -> None:
@@ -77,7 +77,7 @@ def test_a_configuration_that_no_command_can_bring_onto_the_first_master_is_refu
 
 
 @pytest.mark.parametrize(("field", "named"), [("region", "region"), ("bucket", "bucketName")])
-def test_a_provider_that_the_worker_calls_alike_and_that_is_another_is_refused(
+def test_provider_with_the_same_key_but_other_settings_is_rejected(
     field: str, named: str, cloud: MemoryCloud, run: Run
 ) -> None:
     ours = cloud.provider("alibaba.test")
@@ -89,7 +89,7 @@ def test_a_provider_that_the_worker_calls_alike_and_that_is_another_is_refused(
     assert "of provider alibaba.test is another in the request, " in refused.value.problem
 
 
-def test_the_guides_own_two_files_are_accepted_and_both_versions_reported(
+def test_example_files_are_accepted_and_version_differences_are_noted(
     cloud: MemoryCloud, run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     file = tmp_path / "config"
@@ -122,7 +122,7 @@ def test_a_refused_request_leaves_no_object(cloud: MemoryCloud, run: Run) -> Non
     assert cloud.oss.objects == before
 
 
-def test_an_argument_that_the_packages_program_lacks_is_refused(cloud: MemoryCloud, run: Run) -> None:
+def test_argument_that_the_packages_binary_lacks_is_rejected(cloud: MemoryCloud, run: Run) -> None:
     manifest = PackageManifest(
         **{name: getattr(PACKAGE, name) for name in ("name", "architecture", "origin", "versions")},
         arguments={"kube-scheduler": ["v"]},

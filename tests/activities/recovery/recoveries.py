@@ -1,4 +1,4 @@
-"""What the activities of a recovery work on: a running cluster on a scripted cloud, and backups."""
+"""Fixtures for the recovery activities: a running cluster on a scripted cloud, and its backups."""
 
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -29,7 +29,7 @@ OLD = "old"
 
 @cache
 def secrets_of(cluster: str) -> SecretsBundle:
-    """The identity of a cluster; made once, since keys take their time."""
+    """Return a cluster's secrets. Cached, because generating keys is slow."""
     return SecretsBundle.new("abcdef.0123456789abcdef")
 
 
@@ -71,7 +71,7 @@ class Recovery:
         return found.tags[names.TAG_ROLE], found.status
 
     def operations(self) -> list[tuple[str, str]]:
-        """What was carried out on machines: instance id and operation, in order."""
+        """Return the operations that ran on machines, in order, as instance id and name."""
         return [(where, name) for where, name, _ in self.cloud.machines.commands]
 
     def script(self, operation: str) -> str:
@@ -86,7 +86,7 @@ class Recovery:
         of: ClusterRecord | None = None,
         **changes: Any,
     ) -> BackupEntry:
-        """Lay a backup into the bucket, whole; by default of the cluster itself."""
+        """Store a complete backup in the bucket; by default of the cluster itself."""
         record = of or self.record
         facts = {"name": record.name, "cluster_uid": record.uid, "size": len(SNAPSHOT)}
         made = entry(date, quality, **{**facts, **changes})
@@ -123,10 +123,10 @@ class Recovery:
         )
 
     def sealed(self, bundle: SecretsBundle, key: str) -> bytes:
-        """As they lie under that key of the bucket."""
+        """Encrypt the secrets for that bucket key."""
         return encrypt_object(bundle.to_bytes(), load_key(self.cloud.provider("")), key)
 
     def opened(self, key: str, sealed_for: str = "") -> SecretsBundle:
-        """The secrets under that key of the bucket."""
+        """Decrypt the secrets stored under that bucket key."""
         plain = decrypt_object(self.objects[key], load_key(self.cloud.provider("")), sealed_for or key)
         return SecretsBundle.from_bytes(plain)

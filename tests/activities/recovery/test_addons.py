@@ -30,7 +30,7 @@ def task(recovery: Recovery, of: ClusterRecord) -> RecoverTask:
 
 @pytest.fixture
 def api(recovery: Recovery) -> ScriptedApi:
-    """What people had made of their add-ons; the new master carries one kube-proxy and no CoreDNS."""
+    """Add-ons as users changed them. The new master has a kube-proxy image and no CoreDNS image."""
     api = recovery.cloud.api
     data = {"kubeconfig.conf": KUBECONFIG, "config.conf": "mode: iptables  # changed by hand\n"}
     api.system = {
@@ -53,7 +53,7 @@ def bind(recovery: Recovery, given: RecoverTask) -> tuple[str, ...]:
     return reported
 
 
-def test_onto_another_cluster_only_the_image_becomes_its_own(recovery: Recovery, api: ScriptedApi) -> None:
+def test_onto_another_cluster_only_the_image_is_replaced(recovery: Recovery, api: ScriptedApi) -> None:
     wanted = copy.deepcopy(api.system)
     template = wanted["daemonsets"]["kube-proxy"]["spec"]["template"]["spec"]
     template["containers"][0]["image"] = f"{TARGET}/acs/kube-proxy:v1.20.2"
@@ -74,7 +74,7 @@ def test_in_place_nothing_of_the_add_ons_is_touched(recovery: Recovery, api: Scr
     assert (api.system, api.changes) == (before, [])
 
 
-def test_in_place_an_image_of_another_package_becomes_the_one_that_is_there(
+def test_in_place_an_image_from_another_package_is_replaced(
     recovery: Recovery, api: ScriptedApi
 ) -> None:
     api.system["daemonsets"]["kube-proxy"] = addon_item(
@@ -89,7 +89,7 @@ def test_in_place_an_image_of_another_package_becomes_the_one_that_is_there(
 
 
 @pytest.mark.parametrize("in_place", [True, False])
-def test_an_image_that_a_person_took_from_the_public_name_space_stays(
+def test_image_that_a_user_chose_from_the_public_repository_stays(
     recovery: Recovery, api: ScriptedApi, in_place: bool
 ) -> None:
     versions = PACKAGE.versions.model_copy(update={"coredns": "1.7.0"})
@@ -104,7 +104,7 @@ def test_an_image_that_a_person_took_from_the_public_name_space_stays(
     assert api.system["deployments"]["coredns"] == chosen
 
 
-def test_an_image_of_the_package_that_the_cluster_had_is_replaced_whatever_was_uploaded_since(
+def test_source_image_is_replaced_even_after_a_newer_package_upload(
     recovery: Recovery, api: ScriptedApi
 ) -> None:
     """The bucket's present package of that name has no CoreDNS."""
@@ -116,7 +116,7 @@ def test_an_image_of_the_package_that_the_cluster_had_is_replaced_whatever_was_u
     assert f"coredns: {TARGET}/acs/coredns:1.8.4" in bind(recovery, task(recovery, of))
 
 
-def test_add_ons_that_people_removed_stay_away(recovery: Recovery, api: ScriptedApi) -> None:
+def test_deleted_add_ons_are_not_recreated(recovery: Recovery, api: ScriptedApi) -> None:
     api.system = {}
     assert bind(recovery, task(recovery, elsewhere(recovery))) == ()
     assert [each for each in api.changes if each[0] == "change"] == []

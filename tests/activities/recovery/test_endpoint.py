@@ -1,4 +1,4 @@
-"""To whom the load balancer leads, and what restored pools keep of the cloud that they come from."""
+"""Switching the load balancer, and adapting restored pools to the target."""
 
 import pytest
 
@@ -37,7 +37,7 @@ def becomes_ready(recovery: Recovery, ready: str = "True") -> None:
     recovery.cloud.api.node_items[name] = node_item(name, ready)
 
 
-def test_the_switch_leads_to_the_new_master_alone(
+def test_switch_makes_the_new_master_the_only_backend(
     recovery: Recovery, endpoint: RecoveryEndpoint, here: RecoverTask
 ) -> None:
     becomes_ready(recovery)
@@ -49,7 +49,7 @@ def test_the_switch_leads_to_the_new_master_alone(
     assert recovery.machine("i-m1") == (names.ROLE_MASTER, "Running")
 
 
-def test_one_that_does_not_serve_through_it_is_no_master(
+def test_machine_that_does_not_serve_is_not_tagged_as_a_master(
     recovery: Recovery, run_late: Run, endpoint: RecoveryEndpoint, here: RecoverTask
 ) -> None:
     with pytest.raises(PermanentError, match="last seen: no such Node; check the stack's load balancer"):
@@ -57,13 +57,13 @@ def test_one_that_does_not_serve_through_it_is_no_master(
     assert recovery.machine("i-new") == (names.ROLE_COMING, "Running")
 
 
-def test_a_kubelet_that_admission_refuses_does_not_undo_the_switch(recovery, endpoint, here):
+def test_kubelet_refused_by_admission_does_not_fail_the_switch(recovery, endpoint, here):
     becomes_ready(recovery, "Unknown")
     recovery.run(endpoint.switch_endpoint, here)
     assert recovery.machine("i-new") == (names.ROLE_MASTER, "Running")
 
 
-def test_switched_back_it_leads_to_those_that_served_before(
+def test_switch_back_restores_the_previous_masters(
     recovery: Recovery, endpoint: RecoveryEndpoint, here: RecoverTask
 ) -> None:
     recovery.add("i-m2", names.ROLE_RETIRED, "Stopped", recovery=ATTEMPT)
@@ -77,7 +77,7 @@ def test_switched_back_it_leads_to_those_that_served_before(
     assert recovery.machine("i-new") == (names.ROLE_COMING, "Running")
 
 
-def test_pools_keep_nothing_of_the_other_cloud(recovery: Recovery, endpoint: RecoveryEndpoint) -> None:
+def test_pools_lose_the_sources_zones_and_image(recovery: Recovery, endpoint: RecoveryEndpoint) -> None:
     pools = recovery.cloud.api.pools
     for name, infra in (
         ("elsewhere", {"zones": ["cn-beijing-a"], "imageId": "theirs"}),

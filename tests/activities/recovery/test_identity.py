@@ -33,7 +33,7 @@ def over(recovery: Recovery) -> RecoverTask:
     return recovery.task(recovery.back_up(of=recovery.old))
 
 
-def test_secrets_are_laid_ready_under_a_key_of_their_own(
+def test_secrets_are_staged_under_their_own_key(
     recovery: Recovery, identity: RecoveryIdentity, here: RecoverTask
 ) -> None:
     before = dict(recovery.objects)
@@ -43,7 +43,7 @@ def test_secrets_are_laid_ready_under_a_key_of_their_own(
     assert {key for key in recovery.objects if recovery.objects[key] != before.get(key)} == {STAGED}
 
 
-def test_what_a_machine_may_have_been_given_is_never_replaced(
+def test_retry_does_not_replace_staged_secrets(
     recovery: Recovery, identity: RecoveryIdentity, over: RecoverTask
 ) -> None:
     recovery.run(identity.stage_identity, over)
@@ -52,7 +52,7 @@ def test_what_a_machine_may_have_been_given_is_never_replaced(
     assert recovery.objects[STAGED] == given
 
 
-def test_another_clusters_token_is_replaced_and_its_network_moves_in(
+def test_another_clusters_token_is_replaced_and_its_network_is_used(
     recovery: Recovery, identity: RecoveryIdentity, over: RecoverTask
 ) -> None:
     assert recovery.run(identity.stage_identity, over) == recovery.old.config.network
@@ -74,7 +74,7 @@ def test_secrets_that_are_missing_are_named(
     assert FORMER not in recovery.objects
 
 
-def test_another_clusters_secrets_in_this_ones_place_are_not_opened(
+def test_secrets_copied_from_another_cluster_are_not_decrypted(
     recovery: Recovery, identity: RecoveryIdentity, here: RecoverTask, over: RecoverTask
 ) -> None:
     stranger = recovery.objects[names.backup_secrets_key(OLD, over.backup.date)]
@@ -84,7 +84,7 @@ def test_another_clusters_secrets_in_this_ones_place_are_not_opened(
     assert STAGED not in recovery.objects
 
 
-def test_they_become_the_clusters_own_and_the_former_are_kept(
+def test_adoption_activates_staged_secrets_and_retains_the_previous_ones(
     recovery: Recovery, identity: RecoveryIdentity, over: RecoverTask
 ) -> None:
     former = recovery.objects[OWN]
@@ -97,7 +97,7 @@ def test_they_become_the_clusters_own_and_the_former_are_kept(
 
 @pytest.mark.parametrize("adopted", [0, 1, 2])
 @pytest.mark.parametrize("staged", [True, False])
-def test_whatever_was_done_is_put_back_exactly(
+def test_rollback_restores_the_bucket_exactly(
     recovery: Recovery, identity: RecoveryIdentity, over: RecoverTask, adopted: int, staged: bool
 ) -> None:
     before = dict(recovery.objects)
@@ -110,7 +110,7 @@ def test_whatever_was_done_is_put_back_exactly(
     assert recovery.objects == before
 
 
-def test_in_the_end_only_the_clusters_own_are_left(
+def test_cleanup_leaves_only_the_active_secrets(
     recovery: Recovery, identity: RecoveryIdentity, over: RecoverTask
 ) -> None:
     recovery.run(identity.stage_identity, over)

@@ -1,4 +1,4 @@
-"""The new first master: one machine an attempt, proven, restored, cleaned of what is not there any more."""
+"""The new first master of a recovery: built, verified, restored, and cleaned of stale Nodes."""
 
 import json
 from dataclasses import replace
@@ -27,7 +27,7 @@ def masters(recovery: Recovery) -> RecoveryMasters:
 
 @pytest.fixture
 def staged(recovery: Recovery) -> RecoverTask:
-    """A recovery whose secrets lie ready; the cluster's own are lost."""
+    """A recovery whose secrets are staged; the cluster's own are lost."""
     key = names.staged_secrets_key("c1", ATTEMPT)
     task = recovery.task(recovery.back_up())
     recovery.objects[key] = recovery.sealed(recovery.opened(names.secrets_key("c1")), key)
@@ -48,7 +48,7 @@ def prints(recovery: Recovery, operation: str, **finding: object) -> None:
 # --- built ----------------------------------------------------------------------------------------
 
 
-def test_it_is_built_aside_with_the_secrets_that_were_laid_ready(
+def test_master_is_built_with_the_staged_secrets(
     recovery: Recovery, masters: RecoveryMasters, staged: RecoverTask
 ) -> None:
     machine: MachineRecord = recovery.run(masters.build_recovery_master, staged)
@@ -63,7 +63,7 @@ def test_it_is_built_aside_with_the_secrets_that_were_laid_ready(
     assert [key for key in recovery.objects if key.startswith(names.TRANSIT_PREFIX)] == []
 
 
-def test_the_next_zone_serves_and_a_repetition_finds_that_machine(
+def test_next_zone_is_used_if_sold_out_and_a_retry_finds_that_machine(
     recovery: Recovery, masters: RecoveryMasters, staged: RecoverTask
 ) -> None:
     recovery.cloud.machines.sold_out = {(TYPE, FIRST)}
@@ -74,7 +74,7 @@ def test_the_next_zone_serves_and_a_repetition_finds_that_machine(
     assert len(recovery.cloud.machines.machines) == 1
 
 
-def test_a_zone_that_may_have_taken_the_masters_with_it_comes_last(
+def test_zone_of_the_lost_masters_is_tried_last(
     recovery: Recovery, masters: RecoveryMasters, staged: RecoverTask
 ) -> None:
     lost = MachineRecord(instance_id="i-m1", private_ip="192.168.0.9", zone_id=FIRST, role=names.ROLE_MASTER)
@@ -91,7 +91,7 @@ def test_another_attempt_has_a_machine_of_its_own(
     assert machine.instance_id != theirs.instance_id
 
 
-def test_every_zone_that_has_none_is_named(
+def test_every_sold_out_zone_is_named(
     recovery: Recovery, masters: RecoveryMasters, staged: RecoverTask
 ) -> None:
     recovery.cloud.machines.sold_out = {(TYPE, zone) for zone in ZONES}
@@ -99,7 +99,7 @@ def test_every_zone_that_has_none_is_named(
         recovery.run(masters.build_recovery_master, staged)
 
 
-def test_released_only_what_this_attempt_built_goes(
+def test_rollback_deletes_only_this_attempts_machine(
     recovery: Recovery, masters: RecoveryMasters, built: RecoverTask
 ) -> None:
     recovery.add("i-m1", names.ROLE_MASTER, recovery=ATTEMPT)
@@ -117,7 +117,7 @@ def test_released_only_what_this_attempt_built_goes(
     [(None, "its object is missing from the bucket"), (SNAPSHOT[:-1], "it has 17 bytes, not 18")],
     ids=["missing", "truncated"],
 )
-def test_what_is_not_there_needs_no_drill_to_be_bad(
+def test_missing_or_truncated_backup_is_bad_without_a_drill(
     recovery: Recovery, masters: RecoveryMasters, built: RecoverTask, content: bytes | None, reason: str
 ) -> None:
     del recovery.objects[built.backup.path]
@@ -133,7 +133,7 @@ def test_what_is_not_there_needs_no_drill_to_be_bad(
 @pytest.mark.parametrize(
     ("ok", "quality"), [(True, Quality.VERIFIED), (False, Quality.BAD)], ids=["good", "bad"]
 )
-def test_a_drill_proves_it_and_its_verdict_is_stored_beside_it(
+def test_restore_test_result_is_stored_in_the_entry(
     recovery: Recovery, masters: RecoveryMasters, built: RecoverTask, ok: bool, quality: Quality
 ) -> None:
     prints(recovery, "verify-snapshot", ok=ok, reason="" if ok else "it does not restore")
@@ -145,7 +145,7 @@ def test_a_drill_proves_it_and_its_verdict_is_stored_beside_it(
     assert names.backup_hold_key("c1", NEWEST) not in recovery.objects
 
 
-def test_a_machine_that_tells_nothing_says_nothing_against_the_backup(
+def test_missing_output_does_not_mark_the_backup_bad(
     recovery: Recovery, masters: RecoveryMasters, built: RecoverTask
 ) -> None:
     with pytest.raises(PermanentError, match="i-new reported no verification result"):
@@ -155,7 +155,7 @@ def test_a_machine_that_tells_nothing_says_nothing_against_the_backup(
     assert recovery.store("c1").index().entries == (built.backup,)
 
 
-def test_etcd_is_restored_as_a_cluster_that_no_old_member_takes_for_its_own(
+def test_etcd_is_restored_with_a_new_cluster_token(
     recovery: Recovery, masters: RecoveryMasters, built: RecoverTask
 ) -> None:
     prints(recovery, "restore-etcd", revision=100, live_keys=40)
@@ -177,7 +177,7 @@ def test_the_control_plane_starts_with_certificates_for_this_clusters_addresses(
 
 @pytest.fixture
 def nodes(recovery: Recovery, built: RecoverTask) -> dict[str, str]:
-    """Restored Nodes by instance id: of the new master, an old one, a worker, and of somebody else."""
+    """Restored Nodes by instance id: the new master, an old one and a worker. One more is not wdrip's."""
     recovery.add("i-old", names.ROLE_RETIRED, "Stopped", recovery=ATTEMPT)
     recovery.add("i-w", names.ROLE_WORKER)
     machines = recovery.cloud.machines.machines.values()
@@ -206,7 +206,7 @@ def test_in_place_the_node_of_a_worker_without_tags_stays(
     assert recovery.run(masters.remove_stale_nodes, built) == (nodes["i-old"], nodes["i-w"])
 
 
-def test_in_place_no_node_goes_whose_machine_cannot_be_looked_up(
+def test_in_place_no_node_is_deleted_if_ecs_does_not_respond(
     recovery: Recovery,
     masters: RecoveryMasters,
     built: RecoverTask,
@@ -220,7 +220,7 @@ def test_in_place_no_node_goes_whose_machine_cannot_be_looked_up(
     assert recovery.run(masters.remove_stale_nodes, built) == ()
 
 
-def test_onto_another_no_node_but_the_new_ones_stays(
+def test_onto_another_cluster_all_other_nodes_are_deleted(
     recovery: Recovery, masters: RecoveryMasters, built: RecoverTask, nodes: dict[str, str]
 ) -> None:
     over = built.model_copy(update={"plan": recovery.task(recovery.back_up(of=recovery.old)).plan})

@@ -1,4 +1,4 @@
-"""From what a recovery is offered, and why it is rejected before anything is touched."""
+"""Which backup a recovery offers, and why it is rejected before anything is changed."""
 
 import json
 from typing import Any
@@ -34,7 +34,7 @@ def offered(recovery: Recovery, source: str = "", **more: Any) -> RecoveryPlan:
     return plan
 
 
-def test_the_newest_good_one_is_offered_and_what_it_loses(recovery: Recovery) -> None:
+def test_newest_good_backup_is_offered_with_what_would_be_lost(recovery: Recovery) -> None:
     recovery.back_up(NEWEST, Quality.BAD)
     recovery.back_up(OLDER, revision=100)
     add_to_index(recovery.cloud, recovery.record)
@@ -46,7 +46,7 @@ def test_the_newest_good_one_is_offered_and_what_it_loses(recovery: Recovery) ->
     assert recovery.objects == {**before, names.backup_hold_key("c1", OLDER, "offer"): b""}
 
 
-def test_an_offered_backup_outlives_those_that_are_taken_before_the_consent(recovery: Recovery) -> None:
+def test_offered_backup_is_held_until_the_approval(recovery: Recovery) -> None:
     recovery.back_up(OLDER)
     add_to_index(recovery.cloud, recovery.record)
     offered(recovery, date=OLDER)
@@ -80,13 +80,13 @@ def test_the_sizes_at_the_backup_and_now_are_shown(recovery: Recovery) -> None:
         assert not sizes.recorded
 
 
-def test_an_offer_that_only_a_loss_brought_says_so(recovery: Recovery) -> None:
+def test_offer_after_a_quorum_loss_confirms_the_loss_again(recovery: Recovery) -> None:
     recovery.back_up()
     assert Stage.LOOK_AGAIN in offered(recovery, only_while_lost=True).steps
     assert Stage.LOOK_AGAIN not in offered(recovery).steps
 
 
-def test_the_named_one_is_offered(recovery: Recovery) -> None:
+def test_chosen_backup_is_offered(recovery: Recovery) -> None:
     recovery.back_up(NEWEST)
     recovery.back_up(OLDER)
     assert offered(recovery, date=OLDER).backup.date == OLDER
@@ -94,26 +94,26 @@ def test_the_named_one_is_offered(recovery: Recovery) -> None:
         offered(recovery, date="20200101-0000")
 
 
-def test_one_whose_object_is_not_whole_is_passed_over(recovery: Recovery) -> None:
+def test_backup_with_the_wrong_size_is_skipped(recovery: Recovery) -> None:
     recovery.back_up(OLDER)
     recovery.objects[recovery.back_up(NEWEST).path] += b"!"
     assert offered(recovery).backup.date == OLDER
 
 
-def test_a_former_cluster_of_the_name_is_not_brought_back(recovery: Recovery) -> None:
+def test_earlier_cluster_with_the_same_name_is_not_offered(recovery: Recovery) -> None:
     recovery.back_up(NEWEST, cluster_uid="uid-former")
     with pytest.raises(PermanentError, match="to an earlier cluster that was also named c1"):
         offered(recovery)
 
 
-def test_a_former_cluster_of_the_name_is_brought_back_by_name_and_date(recovery: Recovery) -> None:
+def test_earlier_cluster_is_offered_if_source_and_date_are_given(recovery: Recovery) -> None:
     recovery.back_up(NEWEST)
     recovery.back_up(OLDER, cluster_uid="uid-former")
     plan = offered(recovery, recovery.record.name, date=OLDER)
     assert (plan.backup.date, plan.earlier, plan.in_place) == (OLDER, True, False)
 
 
-def test_what_another_key_has_sealed_is_not_offered(recovery: Recovery) -> None:
+def test_backup_encrypted_with_another_key_is_not_offered(recovery: Recovery) -> None:
     recovery.back_up(NEWEST, key_id="another")
     with pytest.raises(PermanentError, match="encrypted with a key other than the configured one"):
         offered(recovery)
@@ -133,7 +133,7 @@ def test_the_other_cluster_need_not_be_in_the_index(recovery: Recovery, content:
     assert offered(recovery, OLD).backup.name == OLD
 
 
-def test_a_former_cluster_of_the_others_name_is_not_brought_over(recovery: Recovery) -> None:
+def test_earlier_cluster_with_the_sources_name_is_not_offered(recovery: Recovery) -> None:
     recovery.back_up(of=recovery.old, cluster_uid="uid-former")
     recovery.objects[names.cluster_key(OLD)] = recovery.old.model_dump_json(by_alias=True).encode()
     with pytest.raises(PermanentError, match="to an earlier cluster that was also named old"):
@@ -141,23 +141,23 @@ def test_a_former_cluster_of_the_others_name_is_not_brought_over(recovery: Recov
 
 
 @pytest.mark.parametrize(
-    ("content", "words"),
+    ("content", "problem"),
     [(None, "is missing from the bucket"), (b"{", "is damaged: it is not JSON")],
     ids=["gone", "broken"],
 )
-def test_without_the_record_beside_the_backup_nothing_is_brought_over(
-    recovery: Recovery, content: bytes | None, words: str
+def test_transfer_needs_the_record_stored_with_the_backup(
+    recovery: Recovery, content: bytes | None, problem: str
 ) -> None:
     backup = recovery.back_up(of=recovery.old)
     key = names.backup_config_key(OLD, backup.date)
     del recovery.objects[key]
     if content is not None:
         recovery.objects[key] = content
-    with pytest.raises(PermanentError, match=f"{key} {words}; choose another backup with --backup"):
+    with pytest.raises(PermanentError, match=f"{key} {problem}; choose another backup with --backup"):
         offered(recovery, OLD)
 
 
-def test_networks_that_touch_are_refused(recovery: Recovery) -> None:
+def test_overlapping_networks_are_rejected(recovery: Recovery) -> None:
     recovery.back_up(of=recovery.old)
     iaas = recovery.record.config.iaas.model_copy(update={"vpccidr": "172.16.0.0/12"})
     own = {"podcidr": "10.0.0.0/16", "svccidr": "10.1.0.0/20"}
@@ -175,7 +175,7 @@ def test_a_disk_too_small_is_refused(recovery: Recovery, monkeypatch: pytest.Mon
         offered(recovery, OLD)
 
 
-def test_only_a_cluster_that_runs_takes_another_in(recovery: Recovery) -> None:
+def test_transfer_needs_a_running_target(recovery: Recovery) -> None:
     recovery.back_up(of=recovery.old)
     recovery.record = recovery.record.model_copy(update={"phase": Phase.FAILED})
     with pytest.raises(InvalidInput, match="--name: cluster c1 is Failed"):
@@ -191,7 +191,7 @@ def make_newer(recovery: Recovery, date: str) -> None:
     BackupStore(recovery.cloud.bucket(""), recovery.record.name).rewrite_index()
 
 
-def test_one_that_is_not_understood_is_passed_over_and_named(recovery: Recovery) -> None:
+def test_unreadable_entry_is_skipped_and_named(recovery: Recovery) -> None:
     recovery.back_up(NEWEST)
     recovery.back_up(OLDER)
     make_newer(recovery, NEWEST)
@@ -205,7 +205,7 @@ def test_one_that_is_not_understood_is_passed_over_and_named(recovery: Recovery)
         offered(recovery, date=NEWEST)
 
 
-def test_with_none_that_is_understood_nobody_says_that_there_are_none(recovery: Recovery) -> None:
+def test_only_unreadable_entries_are_not_reported_as_no_backups(recovery: Recovery) -> None:
     recovery.back_up(NEWEST)
     make_newer(recovery, NEWEST)
     with pytest.raises(

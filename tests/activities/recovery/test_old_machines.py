@@ -1,4 +1,4 @@
-"""Old machines rest, come back, and go in the end: which ones, and which are never touched."""
+"""Which old machines a recovery stops, restarts and deletes, and which it never touches."""
 
 from dataclasses import replace
 
@@ -42,7 +42,7 @@ def state(recovery: Recovery) -> dict[str, tuple[str, str]]:
     return {each: recovery.machine(each) for each in recovery.cloud.machines.machines}
 
 
-def test_in_place_only_the_masters_rest(recovery: Recovery, old: OldMachines, here: RecoverTask) -> None:
+def test_in_place_only_the_masters_are_stopped(recovery: Recovery, old: OldMachines, here: RecoverTask) -> None:
     first = recovery.run(old.stop_old_machines, here)
     assert recovery.run(old.stop_old_machines, here) == first == ("i-m1", "i-m2")
     assert state(recovery) == {
@@ -54,7 +54,7 @@ def test_in_place_only_the_masters_rest(recovery: Recovery, old: OldMachines, he
     }
 
 
-def test_none_is_set_aside_while_nobody_knows_who_keeps_the_cluster(
+def test_nothing_is_stopped_while_the_owner_is_unknown(
     recovery: Recovery, old: OldMachines, here: RecoverTask, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Another installation may have taken it over, and its masters serve."""
@@ -70,7 +70,7 @@ def test_none_is_set_aside_while_nobody_knows_who_keeps_the_cluster(
     assert state(recovery) == before
 
 
-def test_onto_another_every_machine_that_was_there_rests_and_can_be_taken_back(
+def test_onto_another_cluster_all_machines_are_stopped_and_can_be_restarted(
     recovery: Recovery, old: OldMachines, here: RecoverTask
 ) -> None:
     over = here.model_copy(update={"plan": recovery.task(recovery.back_up(of=recovery.old)).plan})
@@ -81,7 +81,7 @@ def test_onto_another_every_machine_that_was_there_rests_and_can_be_taken_back(
     assert (state(recovery)["i-m1"], state(recovery)["i-w"]) == (MASTER, WORKER)
 
 
-def test_taken_back_they_serve_again(recovery: Recovery, old: OldMachines, here: RecoverTask) -> None:
+def test_rollback_restores_roles_and_starts_the_machines(recovery: Recovery, old: OldMachines, here: RecoverTask) -> None:
     recovery.run(old.stop_old_machines, here)
     recovery.add("i-other", names.ROLE_RETIRED, "Stopped", recovery="another attempt")
     for _ in range(2):
@@ -96,7 +96,7 @@ def test_taken_back_they_serve_again(recovery: Recovery, old: OldMachines, here:
     }
 
 
-def test_one_without_stock_does_not_hold_up_the_others_and_is_a_master_again(
+def test_out_of_stock_machine_regains_its_role_and_does_not_block_others(
     recovery: Recovery, old: OldMachines, here: RecoverTask
 ) -> None:
     """wdrip starts stopped masters, but only those that are tagged as such."""
@@ -111,7 +111,7 @@ def test_one_without_stock_does_not_hold_up_the_others_and_is_a_master_again(
     assert state(recovery)["i-m1"] == MASTER
 
 
-def test_what_an_earlier_recovery_retired_goes_with_the_rest(
+def test_machine_retired_by_an_earlier_recovery_is_included(
     recovery: Recovery, old: OldMachines, here: RecoverTask
 ) -> None:
     recovery.add("i-other", names.ROLE_RETIRED, "Stopped", recovery="another attempt")
@@ -134,7 +134,7 @@ def test_only_what_is_still_retired_is_deleted(
     assert set(state(recovery)) == {"i-m2", "i-w", "i-theirs", "i-new"}
 
 
-def test_what_is_retired_but_was_not_named_stays(recovery: Recovery, old: OldMachines) -> None:
+def test_retired_machine_outside_the_task_is_not_deleted(recovery: Recovery, old: OldMachines) -> None:
     recovery.add("i-other", names.ROLE_RETIRED, "Stopped", recovery="another attempt")
     task = RetireTask(
         cluster=add_to_index(recovery.cloud, recovery.record), instance_ids=("i-m1",), attempt_id=ATTEMPT
@@ -143,7 +143,7 @@ def test_what_is_retired_but_was_not_named_stays(recovery: Recovery, old: OldMac
     assert {"i-other", "i-m1"} <= set(state(recovery))
 
 
-def test_a_master_that_has_lost_its_tags_rests_and_goes_with_the_others(
+def test_master_without_tags_is_stopped_and_restarted(
     recovery: Recovery, old: OldMachines, here: RecoverTask
 ) -> None:
     """Left running, it would serve what the cluster was before."""
@@ -161,7 +161,7 @@ def test_a_master_that_has_lost_its_tags_rests_and_goes_with_the_others(
 
 
 def without_role(recovery: Recovery, instance_id: str, **left: str) -> None:
-    """Somebody takes the role from its tags, or gives it another value."""
+    """Remove the machine's role tag, or give it another value."""
     own = recovery.cloud.machines.machines[instance_id]
     kept = {key: value for key, value in own.tags.items() if key != names.TAG_ROLE}
     recovery.cloud.machines.machines[instance_id] = replace(own, tags={**kept, **left})
@@ -169,7 +169,7 @@ def without_role(recovery: Recovery, instance_id: str, **left: str) -> None:
 
 @pytest.mark.parametrize("left", [{}, {names.TAG_ROLE: ""}, {names.TAG_ROLE: "Worker"}])
 @pytest.mark.parametrize("indexed", [True, False])
-def test_in_place_a_worker_that_has_lost_its_role_works_on(
+def test_in_place_a_worker_without_its_role_keeps_running(
     recovery: Recovery, old: OldMachines, here: RecoverTask, indexed: bool, left: dict[str, str]
 ) -> None:
     without_role(recovery, "i-w", **left)
@@ -180,7 +180,7 @@ def test_in_place_a_worker_that_has_lost_its_role_works_on(
     assert (own.status, own.tags.get(names.TAG_ROLE, "")) == ("Running", left.get(names.TAG_ROLE, ""))
 
 
-def test_a_master_of_the_index_that_has_lost_its_role_rests_and_comes_back(
+def test_recorded_master_without_its_role_is_stopped_and_restarted(
     recovery: Recovery, old: OldMachines, here: RecoverTask
 ) -> None:
     without_role(recovery, "i-m1")
@@ -192,7 +192,7 @@ def test_a_master_of_the_index_that_has_lost_its_role_rests_and_comes_back(
 
 
 @pytest.mark.parametrize("left", [{}, {names.TAG_ROLE: "Worker"}])
-def test_onto_another_a_machine_of_unknown_role_is_taken_back_too(
+def test_onto_another_cluster_a_machine_of_unknown_role_is_restarted_too(
     recovery: Recovery, old: OldMachines, here: RecoverTask, left: dict[str, str]
 ) -> None:
     without_role(recovery, "i-w", **left)
@@ -203,7 +203,7 @@ def test_onto_another_a_machine_of_unknown_role_is_taken_back_too(
     assert state(recovery)["i-w"] == (left.get(names.TAG_ROLE, ""), "Running")
 
 
-def test_a_former_role_that_somebody_deleted_does_not_stop_the_undo(
+def test_deleted_former_role_tag_does_not_fail_the_rollback(
     recovery: Recovery, old: OldMachines, here: RecoverTask
 ) -> None:
     recovery.run(old.stop_old_machines, here)
@@ -221,10 +221,10 @@ def lost(recovery: Recovery, here: RecoverTask) -> RecoverTask:
     return here.model_copy(update={"plan": here.plan.model_copy(update={"only_while_lost": True})})
 
 
-def test_a_quorum_that_is_back_once_the_worker_is_leaves_every_machine_alone(
+def test_returned_quorum_leaves_every_machine_alone(
     recovery: Recovery, old: OldMachines, lost: RecoverTask
 ) -> None:
-    """However long ago the last look was: the worker may have been away between the two."""
+    """The Temporal worker may have been down since the previous stage checked it."""
     before = state(recovery)
     recovery.cloud.machines.report = REPORT
     with pytest.raises(QuorumBackError, match="etcd has its quorum again: 2 of 2 voters healthy"):
@@ -235,12 +235,12 @@ def test_a_quorum_that_is_back_once_the_worker_is_leaves_every_machine_alone(
     )
 
 
-def test_a_loss_that_goes_on_sets_them_aside(recovery: Recovery, old: OldMachines, lost: RecoverTask) -> None:
+def test_machines_are_stopped_while_the_quorum_is_still_lost(recovery: Recovery, old: OldMachines, lost: RecoverTask) -> None:
     assert recovery.run(old.stop_old_machines, lost) == ("i-m1", "i-m2")
     assert state(recovery)["i-m1"] == RETIRED
 
 
-def test_once_the_first_is_set_aside_what_answers_ends_nothing(
+def test_quorum_is_not_checked_after_the_first_machine_is_retired(
     recovery: Recovery, old: OldMachines, lost: RecoverTask
 ) -> None:
     recovery.cloud.machines.tag_instances(

@@ -1,4 +1,4 @@
-"""The last look before a recovery disturbs what still runs."""
+"""The last check before a recovery's first disruptive stage."""
 
 from typing import Any
 
@@ -33,26 +33,26 @@ def look(recovery: Recovery) -> str:
     return ""
 
 
-def test_members_that_are_healthy_again_are_seen_while_the_api_server_is_still_away(
+def test_healthy_members_end_the_recovery_even_if_the_api_server_is_down(
     recovery: Recovery,
 ) -> None:
     recovery.cloud.api.down, recovery.cloud.machines.report = 99, REPORT
     assert look(recovery) == "etcd has its quorum again: 2 of 2 voters healthy, 2 needed"
 
 
-def test_an_api_server_that_answers_is_enough(recovery: Recovery) -> None:
+def test_responding_api_server_ends_the_recovery(recovery: Recovery) -> None:
     recovery.cloud.machines.silent = True
     assert look(recovery) == "etcd has its quorum again: the API server answers"
 
 
 @pytest.mark.parametrize("silent", [True, False], ids=["silence", "sick members"])
-def test_what_nobody_shows_ends_nothing(recovery: Recovery, silent: bool) -> None:
+def test_recovery_continues_without_evidence_of_a_quorum(recovery: Recovery, silent: bool) -> None:
     recovery.cloud.api.down, recovery.cloud.machines.report = 99, SICK
     recovery.cloud.machines.silent = silent
     assert look(recovery) == ""
 
 
-def test_a_throttled_cloud_shows_nothing_and_is_asked_again(
+def test_throttled_cloud_is_retried(
     recovery: Recovery, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The one master that could be asked may be the isolated one."""

@@ -92,7 +92,7 @@ def test_secrets_are_encrypted_if_the_backup_or_the_target_has_it(
     assert key not in task.model_dump_json()
 
 
-def test_a_plan_that_does_not_know_of_the_encryption_builds_nothing(recovery: Recovery) -> None:
+def test_plan_without_the_encryption_setting_builds_nothing(recovery: Recovery) -> None:
     back_up(recovery, recovery.old, encrypted=True)
     of_earlier_version = offered(recovery, OLD).model_copy(update={"settings": None})
     with pytest.raises(PermanentError, match="encrypted at rest"):

@@ -17,7 +17,7 @@ MASTER_SET = {"metadata": {"name": "masterset"}, "spec": {"replicas": 3}}
 
 
 def kept(recovery: Recovery, **pools: int) -> StoredObjects:
-    """What people asked for last: three masters, and these pools."""
+    """The last requested sizes: three masters, and these pools."""
     items = [pool_item(name, desired) for name, desired in pools.items()]
     return StoredObjects.of(recovery.record.uid, datetime(2026, 1, 1, tzinfo=UTC), MASTER_SET, items)
 
@@ -42,7 +42,7 @@ def restored(recovery: Recovery) -> None:
         recovery.cloud.machines.add(name, recovery.tags(), names.ROLE_WORKER, "p")
 
 
-def test_the_sizes_of_now_are_written_once(recovery: Recovery) -> None:
+def test_current_sizes_are_written_once(recovery: Recovery) -> None:
     api = recovery.cloud.api
     assert write(recovery, kept(recovery, p=2, since=1)) == ()
     assert api.masters is not None
@@ -57,13 +57,13 @@ def test_the_sizes_of_now_are_written_once(recovery: Recovery) -> None:
     assert {each[0] for each in api.changes} == {"define"}
 
 
-def test_a_pool_that_is_asked_for_no_more_goes(recovery: Recovery) -> None:
+def test_pool_deleted_since_the_backup_is_deleted(recovery: Recovery) -> None:
     write(recovery, kept(recovery, p=5))
     assert recovery.cloud.api.pools["p"]["spec"]["infra"]["desiredCapacity"] == 5
     assert "gone" not in recovery.cloud.api.pools
 
 
-def test_without_any_copy_nothing_gets_fewer_machines_than_it_has(recovery: Recovery) -> None:
+def test_without_stored_objects_no_pool_shrinks(recovery: Recovery) -> None:
     recovery.cloud.machines.add("i-s1", recovery.tags(), names.ROLE_WORKER, "since")
     notes = write(recovery, None)
     api = recovery.cloud.api
@@ -76,7 +76,7 @@ def test_without_any_copy_nothing_gets_fewer_machines_than_it_has(recovery: Reco
     assert notes == ("node pool since is not in the backup and its spec is not known: apply it again",)
 
 
-def test_workers_that_were_set_aside_count_as_the_targets(recovery: Recovery) -> None:
+def test_retired_workers_count_towards_the_targets_sizes(recovery: Recovery) -> None:
     for name in ("i-r1", "i-r2", "i-r3"):
         tags = {**recovery.tags(), names.TAG_FORMER_ROLE: names.ROLE_WORKER}
         recovery.cloud.machines.add(name, tags, names.ROLE_RETIRED, "gone")
@@ -94,7 +94,7 @@ def test_a_pool_that_was_being_deleted_at_the_backup_is_made_again(recovery: Rec
     assert made["spec"]["infra"]["desiredCapacity"] == 2
 
 
-def test_a_definition_that_was_being_deleted_at_the_backup_takes_nothing_with_it(
+def test_crd_being_deleted_at_the_backup_does_not_delete_current_pools(
     recovery: Recovery,
 ) -> None:
     api = recovery.cloud.api

@@ -27,7 +27,7 @@ def back_up_old(recovery):
         ([TemporaryError("no answer in time")] * 9, False),
     ],
 )
-def test_any_answer_at_the_address_of_the_source_counts(recovery, monkeypatch, errors, answers):
+def test_any_response_from_the_sources_address_counts(recovery, monkeypatch, errors, answers):
     left = iter(errors)
 
     def reach():
@@ -47,7 +47,7 @@ def test_a_recovery_in_place_shares_nothing(recovery):
     assert offered(recovery).check_sharing(allowed=False) is None
 
 
-def test_an_old_offer_is_another_plan_once_the_source_answers(recovery):
+def test_plan_differs_once_the_source_responds(recovery):
     back_up_old(recovery)
     plan = offered(recovery, OLD)
     assert plan.is_equivalent_to(offered(recovery, OLD))

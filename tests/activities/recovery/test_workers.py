@@ -1,4 +1,4 @@
-"""Workers are led to the recovered control plane; one that cannot be holds no other up."""
+"""Worker nodes reconnect to the recovered control plane; one that fails does not delay the others."""
 
 from datetime import UTC, datetime, timedelta
 from time import monotonic
@@ -38,13 +38,13 @@ def node(recovery: Recovery, instance_id: str) -> str:
     return names.node_name(recovery.cloud.machines.machines[instance_id].private_ip, instance_id)
 
 
-def says(recovery: Recovery, instance_id: str, renewed: str, ready: str = "True") -> None:
+def report_node(recovery: Recovery, instance_id: str, renewed: str, ready: str = "True") -> None:
     name = node(recovery, instance_id)
     recovery.cloud.api.node_items[name] = node_item(name, ready)
     recovery.cloud.api.leases[name] = renewed
 
 
-def test_each_running_worker_is_renewed_and_a_problem_is_reported(
+def test_each_running_worker_is_restarted_and_failures_are_reported(
     recovery: Recovery, workers: RecoveryWorkers, here: RecoverTask
 ) -> None:
     recovery.cloud.machines.broken = {"i-b"}
@@ -54,7 +54,7 @@ def test_each_running_worker_is_renewed_and_a_problem_is_reported(
     assert recovery.cloud.api.changes == [("delete pods", "kube-system", "k8s-app=kube-proxy")]
 
 
-def test_one_that_hangs_does_not_hold_up_the_others(
+def test_hung_worker_does_not_delay_the_others(
     recovery: Recovery, workers: RecoveryWorkers, here: RecoverTask, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("activities.recovery.workers.DELIVERY_TIMEOUT", timedelta(seconds=1))
@@ -67,7 +67,7 @@ def test_one_that_hangs_does_not_hold_up_the_others(
 
 
 @pytest.mark.parametrize(("etcd", "restarted"), [("3.4.23", True), ("3.7.4", False)])
-def test_dns_restarts_where_its_watches_would_stay_silent(
+def test_coredns_is_restarted_only_if_etcd_cannot_bump_revisions(
     recovery: Recovery, workers: RecoveryWorkers, here: RecoverTask, etcd: str, restarted: bool
 ) -> None:
     has = Versions(kubernetes="1.20.2", etcd=etcd, runtime="1.6.20")
@@ -79,11 +79,11 @@ def test_dns_restarts_where_its_watches_would_stay_silent(
     assert ("metadata" in template) == restarted
 
 
-def test_workers_are_back_when_they_have_spoken_since(
+def test_workers_are_back_once_they_have_renewed_their_leases(
     recovery: Recovery, workers: RecoveryWorkers, here: RecoverTask
 ) -> None:
-    says(recovery, "i-a", SINCE)
-    says(recovery, "i-b", SINCE)
+    report_node(recovery, "i-a", SINCE)
+    report_node(recovery, "i-b", SINCE)
     recovery.cloud.api.down = 1
     assert recovery.run(workers.await_workers, here) == ""
 
@@ -91,11 +91,11 @@ def test_workers_are_back_when_they_have_spoken_since(
 @pytest.mark.parametrize(
     ("renewed", "ready"), [(BEFORE, "True"), (SINCE, "False")], ids=["silent since", "not ready"]
 )
-def test_what_the_backup_says_of_a_worker_does_not_count(
+def test_restored_node_status_alone_does_not_count_as_ready(
     recovery: Recovery, run_late: Run, workers: RecoveryWorkers, here: RecoverTask, renewed: str, ready: str
 ) -> None:
-    says(recovery, "i-a", SINCE)
-    says(recovery, "i-b", renewed, ready)
+    report_node(recovery, "i-a", SINCE)
+    report_node(recovery, "i-b", renewed, ready)
     late = run_late(workers.await_workers, here)
     assert f"not back: {node(recovery, 'i-b')}; healing continues with them" in late
 
@@ -125,7 +125,7 @@ def test_kube_proxy_keeps_its_pods_when_a_rule_admits_other_pods_but_not_them(re
 
 
 @pytest.mark.parametrize(("etcd", "restarted"), [("3.4.23", True), ("3.7.4", False)])
-def test_dns_is_restarted_within_its_pods_only_where_its_watches_would_stay_silent(
+def test_coredns_containers_are_restarted_only_if_etcd_cannot_bump_revisions(
     recovery, workers, here, etcd, restarted
 ):
     def down(path, manifest):

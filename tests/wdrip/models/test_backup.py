@@ -1,4 +1,4 @@
-"""The backup index and its entries: order, places, verdicts; and the policy's refusals."""
+"""The backup index and its entries: order, paths and verifications; and invalid policies."""
 
 import pytest
 from pydantic import ValidationError
@@ -17,7 +17,7 @@ def verdict(kind: VerificationKind, ok: bool) -> Verification:
     return Verification(verified_at=moment(LATE), kind=kind, ok=ok, reason="" if ok else "broken")
 
 
-def test_the_guides_places() -> None:
+def test_bucket_layout_of_a_backup() -> None:
     assert names.backup_index_key(CLUSTER) == "wdrip/backup/kubernetes-id-001/index.json"
     one = entry(LATE)
     assert (one.prefix, one.path) == (
@@ -31,7 +31,7 @@ def test_an_index_survives_json() -> None:
     assert BackupIndex.model_validate_json(index.model_dump_json()) == index
 
 
-def test_entries_stand_newest_first_in_whatever_order_they_come() -> None:
+def test_entries_are_sorted_newest_first() -> None:
     index = BackupIndex().with_entry(entry(LATE)).with_entry(entry(EARLY))
     assert [each.date for each in index.entries] == [LATE, EARLY]
 
@@ -52,7 +52,7 @@ def test_an_index_out_of_order_or_with_a_date_twice_is_damaged(dates: list[str])
         {"date": "2021-10-02"},
     ],
 )
-def test_an_entry_that_cannot_be_true_is_damaged(change: dict[str, object]) -> None:
+def test_invalid_entry_is_rejected(change: dict[str, object]) -> None:
     with pytest.raises(ValidationError):
         BackupEntry.model_validate({**entry(LATE).model_dump(), **change})
 
@@ -79,7 +79,7 @@ DRILL, STRUCTURE = VerificationKind.DRILL, VerificationKind.STRUCTURE
         ([(STRUCTURE, False)], Quality.BAD),
     ],
 )
-def test_standing_is_what_the_newest_verdict_of_each_kind_says(
+def test_quality_follows_the_latest_verification_of_each_kind(
     verdicts: list[tuple[VerificationKind, bool]], quality: Quality
 ) -> None:
     index = BackupIndex.of([entry(LATE, Quality.UNVERIFIED)])
@@ -91,12 +91,12 @@ def test_standing_is_what_the_newest_verdict_of_each_kind_says(
     assert found.rejection == ("broken" if quality is Quality.BAD else "")
 
 
-def test_a_verdict_on_a_backup_that_is_gone_changes_nothing() -> None:
+def test_verification_of_a_deleted_backup_changes_nothing() -> None:
     index = BackupIndex.of([entry(LATE)])
     assert index.with_verdict(EARLY, verdict(DRILL, True)) == index
 
 
-def test_the_guides_policy_is_the_default() -> None:
+def test_default_policy() -> None:
     policy = BackupPolicy()
     assert (policy.interval_seconds, policy.keep, policy.cron) == (600, 4, None)
     assert policy.encrypt, "a snapshot has every Secret of the cluster"

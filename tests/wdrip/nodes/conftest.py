@@ -15,7 +15,7 @@ from wdrip.security.bundle import SecretsBundle
 
 @pytest.fixture
 def sandbox(tmp_path: Path) -> Iterator[Sandbox]:
-    """A machine in miniature; gone after the test."""
+    """A sandbox that is removed after the test."""
     sandbox = Sandbox(tmp_path)
     try:
         yield sandbox

@@ -1,4 +1,4 @@
-"""A sandbox with a real etcd: the package's own programs, TLS, and a `systemctl` that starts the member."""
+"""A sandbox with a real etcd: the package's binaries, TLS, and a `systemctl` that starts the member."""
 
 import io
 import random

@@ -1,4 +1,4 @@
-"""What the index claims of a snapshot, and how a machine verifies it."""
+"""The index entry of a snapshot, and its verification on a machine."""
 
 from datetime import UTC, datetime
 from pathlib import Path
@@ -35,7 +35,7 @@ def served(folder: Path, content: bytes) -> str:
     return f"file://{path}"
 
 
-def query_machine(machine: EtcdMachine, content: bytes, claims: BackupEntry) -> Verification:
+def verify_on(machine: EtcdMachine, content: bytes, claims: BackupEntry) -> Verification:
     result = machine.launch(backups.verify_snapshot(claims, served(machine.folder, content)))
     assert result.code == 0, result.output
     return backups.parse_verification(result.output, NOW)

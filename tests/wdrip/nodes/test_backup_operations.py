@@ -1,4 +1,4 @@
-"""Backup operations as they are sent, and uploads to a server that is well or ill."""
+"""The backup operations as rendered commands, and uploads to a healthy or failing server."""
 
 import base64
 import hashlib
@@ -117,7 +117,7 @@ def uploaded(machine: Sandbox, server: PutServer) -> Result:
     return result
 
 
-def test_an_upload_arrives_whole_with_no_header_that_was_not_signed(
+def test_upload_is_complete_and_has_no_unsigned_header(
     machine: Sandbox, server: PutServer
 ) -> None:
     result = uploaded(machine, server)
@@ -129,7 +129,7 @@ def test_an_upload_arrives_whole_with_no_header_that_was_not_signed(
     assert sent == {"content-length"}
 
 
-def test_a_server_that_is_ill_for_a_while_is_asked_again(machine: Sandbox, server: PutServer) -> None:
+def test_server_error_is_retried(machine: Sandbox, server: PutServer) -> None:
     server.statuses = [503, 500, 429]
     assert uploaded(machine, server).code == 0
     assert len(server.headers) == 4
@@ -143,13 +143,13 @@ def test_a_refusal_is_reported_at_once(machine: Sandbox, server: PutServer) -> N
     assert len(server.headers) == 1
 
 
-def test_a_server_that_stays_ill_is_given_up(machine: Sandbox, server: PutServer) -> None:
+def test_persistent_server_error_fails_the_upload(machine: Sandbox, server: PutServer) -> None:
     server.statuses = [503] * 9
     assert uploaded(machine, server).code == ExitCode.UPLOAD_FAILED
     assert len(server.headers) == 5
 
 
-def test_content_that_changed_on_the_way_is_seen(machine: Sandbox, server: PutServer) -> None:
+def test_corruption_in_transit_is_detected(machine: Sandbox, server: PutServer) -> None:
     server.spoil = True
     result = uploaded(machine, server)
     assert result.code == ExitCode.UPLOAD_FAILED

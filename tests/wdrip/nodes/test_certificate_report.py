@@ -1,4 +1,4 @@
-"""What a master says of its certificates."""
+"""Parsing a master's certificate report."""
 
 from datetime import UTC, datetime
 
@@ -11,7 +11,7 @@ def line(days: int, path: str) -> str:
     return f"wdrip-certificate {int(NOW.timestamp()) + days * 86_400} {int(NOW.timestamp())} {path}"
 
 
-def test_only_those_that_kubeadm_renews_are_waited_for_and_all_are_listed() -> None:
+def test_earliest_expiry_is_of_a_renewed_certificate_and_all_are_listed() -> None:
     paths = {
         "/etc/kubernetes/kubelet.conf": 1,
         "/etc/etcd/pki/server.crt": 2,

@@ -25,7 +25,7 @@ def with_certificate(sandbox: Sandbox, bundle: SecretsBundle, lifetime: timedelt
     sandbox.path(f"{FOLDER}/kubelet-client-1.pem").write_text(pair.certificate + pair.key, encoding="utf-8")
 
 
-def test_one_that_has_ended_is_reported_and_the_one_that_is_sent_comes_into_use(
+def test_expired_kubelet_certificate_is_reported_and_replaced(
     sandbox: Sandbox, bundle: SecretsBundle
 ) -> None:
     for program in ("ctr", "kubeadm"):
@@ -104,7 +104,7 @@ def test_certificates_are_read_again_only_when_one_has_changed(
     assert sandbox.path("/run/openssl").read_text(encoding="utf-8").split() == ["read", "read"]
 
 
-def test_a_renewal_asks_no_api_server_and_restarts_it_last_without_waiting_for_watches(
+def test_renewal_needs_no_api_server_and_restarts_it_last(
     sandbox: Sandbox,
 ) -> None:
     sandbox.program(

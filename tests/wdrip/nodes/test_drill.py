@@ -1,4 +1,4 @@
-"""What a drill says of a sound snapshot when its machine fails, with etcd's programs played by scripts."""
+"""A drill's result when its machine fails, with scripts in place of etcd's binaries."""
 
 import hashlib
 
@@ -39,7 +39,7 @@ def drilled(sandbox: Sandbox, **faults: str) -> Result:
     return sandbox.launch(backups.verify_snapshot(claims, f"file://{sandbox.folder}/object"))
 
 
-def test_a_sound_one_passes(sandbox: Sandbox) -> None:
+def test_good_snapshot_passes(sandbox: Sandbox) -> None:
     result = drilled(sandbox)
     assert result.code == 0, result.output
     assert '"ok":true' in result.output
@@ -55,13 +55,13 @@ def test_a_sound_one_passes(sandbox: Sandbox) -> None:
         "echo 'runtime: failed to create new OS thread (have 5 already; errno=11)' >&2; exit 2",
     ],
 )
-def test_what_the_machine_did_not_finish_is_no_verdict(sandbox: Sandbox, moment: str, fault: str) -> None:
+def test_machine_failure_does_not_mark_the_backup_bad(sandbox: Sandbox, moment: str, fault: str) -> None:
     result = drilled(sandbox, **{moment: fault})
     assert result.code == ExitCode.MACHINE_FAILED, result.output
     assert "wdrip-result" not in result.output
 
 
-def test_an_etcd_that_is_too_slow_is_no_verdict(sandbox: Sandbox) -> None:
+def test_slow_etcd_does_not_mark_the_backup_bad(sandbox: Sandbox) -> None:
     result = drilled(sandbox, read="exit 1")
     assert result.code == ExitCode.NOT_IN_TIME, result.output
     assert "wdrip-result" not in result.output
@@ -81,12 +81,12 @@ def test_a_lease_that_ends_before_it_is_read_is_no_fault_of_the_backup(sandbox: 
         ("start", "restored, it does not become healthy: page 7: invalid"),
     ],
 )
-def test_what_etcd_itself_refuses_is_bad(sandbox: Sandbox, moment: str, words: str) -> None:
+def test_snapshot_that_etcd_rejects_is_bad(sandbox: Sandbox, moment: str, words: str) -> None:
     result = drilled(sandbox, **{moment: "echo 'page 7: invalid' >&2; exit 1"})
     assert f'{{"ok":false,"reason":"{words}"}}' in result.output, result.output
 
 
-def test_a_large_one_has_more_time(sandbox: Sandbox) -> None:
+def test_larger_snapshot_gets_more_time(sandbox: Sandbox) -> None:
     script = backups.verify_snapshot(entry("20211002-1024", size=8 * 1024**3), "file:///none").script
     function = script[script.index("start_seconds() {") :].partition("\n}")[0]
     assert sandbox.run(f"WDRIP_SIZE={8 * 1024**3}\n{function}\n}}\nstart_seconds").output == "978\n"

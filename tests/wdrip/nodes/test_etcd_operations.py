@@ -1,4 +1,4 @@
-"""What changes etcd's members, with an etcdctl that answers as told and writes down what it was asked."""
+"""The membership operations, with a scripted etcdctl that records its calls."""
 
 from importlib.resources import files
 
@@ -67,7 +67,7 @@ def test_a_member_that_is_not_there_cannot_be_promoted(sandbox: Sandbox) -> None
     ],
     ids=["3.4", "3.7"],
 )
-def test_the_leader_is_found_whatever_etcdctl_prints_beside(sandbox: Sandbox, columns: str) -> None:
+def test_leader_is_found_in_every_status_format(sandbox: Sandbox, columns: str) -> None:
     etcd_with(sandbox, FIRST)
     sandbox.path("/run/answers").write_text(f"https://192.168.0.77:2379, c3ef4c84e94466d, {columns}\n")
     result = sandbox.launch(etcd_operations.move_etcd_leader("c3ef4c84e94466d", deadline_seconds=2))
@@ -118,27 +118,27 @@ def test_a_learner_that_is_there_is_reported_again(sandbox: Sandbox, line: str) 
     assert etcd_operations.parse_added_member(result.output) == "f8e37c629f168165"
 
 
-def test_a_refusal_to_add_is_reported_in_etcds_words(sandbox: Sandbox) -> None:
+def test_refused_add_is_reported_with_etcds_error(sandbox: Sandbox) -> None:
     etcd_with(sandbox, FIRST)
     result = sandbox.launch(etcd_operations.add_etcd_learner("n2", "192.168.0.78"))
     assert result.code == 1
     assert "was not added: etcdserver: refused" in result.output
 
 
-def test_removing_what_is_gone_is_success(sandbox: Sandbox) -> None:
+def test_removing_a_missing_member_succeeds(sandbox: Sandbox) -> None:
     etcd_with(sandbox, FIRST)
     assert sandbox.launch(etcd_operations.remove_etcd_member("f8e37c629f168165")).code == 0
     assert "member remove" not in calls(sandbox)
 
 
-def test_a_list_that_cannot_be_read_is_not_an_absence(sandbox: Sandbox) -> None:
+def test_unreadable_member_list_is_an_error_not_an_absence(sandbox: Sandbox) -> None:
     sandbox.program("etcdctl", "#!/bin/bash\nexit 1\n")
     sandbox.program("sleep", _SHORT_SLEEP)
     result = sandbox.launch(etcd_operations.remove_etcd_member("f8e37c629f168165"))
     assert result.code == ExitCode.NOT_IN_TIME
 
 
-def test_a_refused_removal_is_reported_in_etcds_words(sandbox: Sandbox) -> None:
+def test_refused_removal_is_reported_with_etcds_error(sandbox: Sandbox) -> None:
     etcd_with(sandbox, FIRST, LEARNER)
     result = sandbox.launch(etcd_operations.remove_etcd_member("f8e37c629f168165"))
     assert result.code == 1
@@ -158,7 +158,7 @@ def test_members_that_cannot_be_read_are_reported_as_such(sandbox: Sandbox) -> N
     assert '{"members": null, "endpoints": []}' in result.output
 
 
-def test_whether_the_data_are_there_is_reported(sandbox: Sandbox) -> None:
+def test_presence_of_etcd_data_is_reported(sandbox: Sandbox) -> None:
     def gone() -> bool:
         return etcd_operations.data_is_gone(sandbox.launch(etcd_operations.check_etcd_data()).output)
 

@@ -1,4 +1,4 @@
-"""What `list-etcd-members` prints, as etcd 3.4 really wrote it, read."""
+"""Parsing the output of `list-etcd-members`, as etcd 3.4 writes it."""
 
 import json
 from typing import Any
@@ -55,7 +55,7 @@ def read(members: list[dict[str, Any]], *answers: dict[str, Any]) -> tuple[EtcdM
     return found
 
 
-def test_a_member_is_read_whole() -> None:
+def test_every_field_of_a_member_is_parsed() -> None:
     (member,) = read([listed(FIRST, 77, "n1")], answer(77, FIRST, leader=FIRST))
     assert member == EtcdMember(
         id="c3ef4c84e94466d",
@@ -82,7 +82,7 @@ def test_a_voter_without_the_quorum_is_unhealthy_though_it_answers() -> None:
     assert (member.health, member.leader) == (Health.UNHEALTHY, False)
 
 
-def test_a_learner_is_healthy_when_it_tells_its_status() -> None:
+def test_learner_is_healthy_if_it_reports_its_status() -> None:
     (member,) = read([listed(FIRST, 77, "n1", learner=True)], answer(77, FIRST, health=False, leader=SECOND))
     assert (member.learner, member.health, member.leader) == (True, Health.HEALTHY, False)
 
@@ -107,12 +107,12 @@ def test_an_unstarted_member_is_unknown_and_nameless() -> None:
     assert (member.health, member.started, member.client_url) == (Health.UNKNOWN, False, "")
 
 
-def test_another_member_at_its_address_does_not_speak_for_it() -> None:
+def test_status_of_another_member_at_its_address_is_ignored() -> None:
     (member,) = read([listed(FIRST, 77, "n1")], answer(77, SECOND, leader=SECOND))
     assert (member.health, member.leader) == (Health.UNHEALTHY, False)
 
 
-def test_of_two_that_say_they_lead_the_newer_term_does() -> None:
+def test_leader_is_the_claimant_with_the_newer_term() -> None:
     members = [listed(FIRST, 77, "n1"), listed(SECOND, 78, "n2")]
     cut_off = answer(77, FIRST, health=False, leader=FIRST, raftTerm=2)
     first, second = read(members, cut_off, answer(78, SECOND, leader=SECOND, raftTerm=3))

@@ -9,7 +9,7 @@ ROOT = Path(__file__).parents[3]
 SCRIPTS = sorted((ROOT / "wdrip/nodes/scripts").rglob("*.sh"))
 
 
-def test_no_script_gives_a_number_of_its_own() -> None:
+def test_no_script_uses_a_literal_exit_code() -> None:
     for script in SCRIPTS:
         text = script.read_text(encoding="utf-8")
         assert not re.findall(r"(?m)^\s*(?:export )?[A-Z_]+=\d\d$", text), script

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.wdrip.nodes.etcd_machine import EtcdMachine
-from tests.wdrip.nodes.snapshot_claims import DATE, entry, query_machine, served
+from tests.wdrip.nodes.snapshot_claims import DATE, entry, verify_on, served
 from wdrip.nodes import backup_operations as backups
 from wdrip.nodes.etcd_operations import defragment_etcd_member
 from wdrip.security.bundle import SecretsBundle
@@ -48,7 +48,7 @@ def test_a_full_etcd_is_backed_up_and_the_restored_one_takes_writes(
     assert facts.marker == ""
     content = full.path(f"/var/lib/wdrip/snapshots/{DATE}/snapshot.db").read_bytes()
     with closing(EtcdMachine(tmp_path, programs, bundle)) as fresh:
-        assert query_machine(fresh, content, entry(facts)).ok
+        assert verify_on(fresh, content, entry(facts)).ok
         url = served(fresh.folder, content)
         result = fresh.launch(backups.restore_etcd(entry(facts), url, fresh.name, fresh.ip, "token-2"))
         assert result.code == 0, result.output

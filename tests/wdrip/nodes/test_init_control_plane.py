@@ -72,7 +72,7 @@ def test_a_new_cluster_gets_the_add_ons_that_the_package_holds(machine: Sandbox)
         ("iptables", "v1.37.3", _NFT_ACCEPTS, "iptables", ""),
     ],
 )
-def test_kube_proxy_gets_a_mode_in_which_it_can_work_here(
+def test_kube_proxy_gets_a_mode_that_works_on_the_machine(
     machine: Sandbox, asked: str, version: str, probe: str, actual: str, why: str
 ) -> None:
     assert not Path("/proc/net/ip_vs").exists()
@@ -130,7 +130,7 @@ def test_nftables_needs_the_kernel_version_that_kube_proxy_asks_for(machine, ask
         ),
     ],
 )
-def test_a_failure_ends_with_the_failing_programs_own_reason(machine, kubeadm, kubelet, reason):
+def test_failure_reports_the_failing_components_own_error(machine, kubeadm, kubelet, reason):
     machine.program(
         "kubeadm", f"#!/bin/bash\n[[ $1 == init ]] || exit 0\ncat <<'END'\n{kubeadm}\nEND\nexit 1\n"
     )

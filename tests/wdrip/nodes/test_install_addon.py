@@ -36,7 +36,7 @@ def test_the_image_is_imported_and_never_removed_to_save_space(sandbox: Sandbox)
     assert list(sandbox.path("/var/lib/wdrip/package").iterdir()) == []
 
 
-def test_another_content_than_the_index_names_is_not_imported(sandbox: Sandbox) -> None:
+def test_package_with_the_wrong_hash_is_not_imported(sandbox: Sandbox) -> None:
     sandbox.program("ctr", CTR)
     url, _ = package(sandbox.folder)
     assert sandbox.launch(install_addon(url, "0" * 64, IMAGE)).code == ExitCode.PACKAGE_CORRUPTED

@@ -1,4 +1,4 @@
-"""What a machine's kubelet and containerd are given, by what the machine is, with programs of the test."""
+"""The kubelet and containerd settings for each kind of machine, with stand-in binaries."""
 
 import hashlib
 import io
@@ -94,7 +94,7 @@ BELOW_ITS_OWN = {"cgroupRoot": "/wdrip-0123456789ab", "enforceNodeAllocatable": 
         ("cgroup2fs", False, {"cgroupDriver": "cgroupfs", **BELOW_ITS_OWN}),
     ],
 )
-def test_a_kubelet_of_today_runs_with_the_control_groups_that_are_there(
+def test_current_kubelet_is_configured_for_the_machines_cgroups(
     machine: Sandbox, groups: str, container: bool, expected: dict[str, Any]
 ) -> None:
     # Version 2 without delegation: no scope of systemd gets its controllers.
@@ -135,7 +135,7 @@ def test_an_older_kubelet_gets_the_same_as_flags(machine: Sandbox) -> None:
         (TODAY, 3, "io.containerd.cri.v1.images", "io.containerd.cri.v1.runtime"),
     ],
 )
-def test_containerd_reads_its_settings_where_its_version_looks_for_them(
+def test_containerd_settings_match_its_version(
     machine: Sandbox, programs: tuple[str, str], version: int, images: str, runtime: str
 ) -> None:
     install(machine, programs, "tmpfs", container=True)

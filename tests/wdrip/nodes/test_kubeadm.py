@@ -185,7 +185,7 @@ def test_a_worker_joins_without_a_control_plane_section() -> None:
     assert worker["discovery"] == {"file": {"kubeConfigPath": DISCOVERY_FILE}}
 
 
-def test_labels_and_taints_of_a_pool_are_there_from_the_first_moment() -> None:
+def test_node_registers_with_its_pools_labels_and_taints() -> None:
     taints = (Taint(key="gpu", value="yes", effect="NoSchedule"),)
     node = replace(NODE, labels={"pool": "a", "topology.kubernetes.io/zone": "k"}, taints=taints)
     registration = yaml.safe_load(join_config(replace(JOINING, node=node)))["nodeRegistration"]
@@ -231,7 +231,7 @@ def test_a_label_that_would_keep_the_kubelet_from_starting_is_refused(label: str
 
 
 @pytest.mark.parametrize(("kubernetes", "version"), ONE_OF_EACH)
-def test_what_a_person_asks_of_the_programs_reaches_kubeadm(kubernetes: str, version: int) -> None:
+def test_users_component_arguments_reach_kubeadm(kubernetes: str, version: int) -> None:
     given = documents(replace(GIVEN, kubernetes_version=kubernetes, kubernetes=ASKED))
     cluster = given["ClusterConfiguration"]
     assert refused(cluster, cluster_configuration(version)) == []

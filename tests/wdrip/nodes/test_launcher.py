@@ -1,4 +1,4 @@
-"""What a launcher does with a run that is new, under way, finished, failed or gone."""
+"""What a launcher does with a run that is new, running, finished, failed or killed."""
 
 import os
 import threading
@@ -28,7 +28,7 @@ def test_output_and_exit_code_are_the_scripts(sandbox: Sandbox) -> None:
     assert "hello" in result.output
 
 
-def test_a_finished_run_answers_again_without_running_again(sandbox: Sandbox) -> None:
+def test_cached_success_is_returned_without_running_again(sandbox: Sandbox) -> None:
     counting = operation(f"echo x >>{sandbox.folder}/count")
     assert [sandbox.launch(counting).code for _ in range(3)] == [0, 0, 0]
     assert (sandbox.folder / "count").read_text() == "x\n"
@@ -45,7 +45,7 @@ def test_a_failure_is_reported_once_and_then_tried_again(sandbox: Sandbox) -> No
     assert sandbox.starts(failing) == 2
 
 
-def test_a_look_runs_every_time(sandbox: Sandbox) -> None:
+def test_uncached_operation_runs_every_time(sandbox: Sandbox) -> None:
     look = operation("echo seen", caches_success=False)
     assert [sandbox.launch(look).code for _ in range(2)] == [0, 0]
     assert sandbox.starts(look) == 2
@@ -63,8 +63,8 @@ def test_a_long_run_is_found_again(sandbox: Sandbox) -> None:
     assert sandbox.starts(long) == 1
 
 
-def test_a_look_that_nobody_waited_for_does_not_answer_the_next_one_much_later(sandbox: Sandbox) -> None:
-    """What it saw has changed since, and a remedy would be on record without having been tried again."""
+def test_old_unreported_result_is_not_returned(sandbox: Sandbox) -> None:
+    """Its observation is stale, and a remediation would be recorded without having run."""
     look = operation(
         f"echo x >>{sandbox.folder}/count; sleep 2; wc -l <{sandbox.folder}/count", caches_success=False
     )
@@ -86,7 +86,7 @@ def test_two_launchers_at_once_start_one_run(sandbox: Sandbox) -> None:
     assert sandbox.starts(slow) == 1
 
 
-def test_a_run_ended_from_outside_starts_again(sandbox: Sandbox) -> None:
+def test_killed_run_starts_again(sandbox: Sandbox) -> None:
     long, gate = gated(sandbox)
     assert sandbox.launch(long, wait_seconds=1).code == ExitCode.STILL_RUNNING
     sandbox.kill_unit(long)
@@ -96,7 +96,7 @@ def test_a_run_ended_from_outside_starts_again(sandbox: Sandbox) -> None:
     assert sandbox.starts(long) == 2
 
 
-def test_a_run_that_ends_from_outside_while_watched_is_reported(sandbox: Sandbox) -> None:
+def test_run_killed_while_awaited_is_reported(sandbox: Sandbox) -> None:
     dying = operation("kill -KILL 0")
     result = sandbox.launch(dying)
     assert result.code == ExitCode.INTERRUPTED
@@ -136,7 +136,7 @@ def test_output_is_the_end_of_a_long_log(sandbox: Sandbox) -> None:
     assert len(output) < 17_000
 
 
-def test_private_parts_are_files_of_the_run_alone(sandbox: Sandbox) -> None:
+def test_private_files_exist_only_during_the_run(sandbox: Sandbox) -> None:
     secret = operation(
         'stat -c %a "$PRIVATE" "$PRIVATE/url"; cat "$PRIVATE/url"', private={"url": "it's $HOME `x`"}
     )
@@ -155,12 +155,12 @@ def test_a_fresh_url_is_the_same_operation(sandbox: Sandbox) -> None:
     assert sandbox.starts(fetching("a")) == 1
 
 
-def test_a_script_may_say_anything(sandbox: Sandbox) -> None:
+def test_script_may_contain_any_text(sandbox: Sandbox) -> None:
     odd = operation("cat <<'X'\n$HOME `date` \\ 'quoted' \"twice\"\nX")
     assert "$HOME `date` \\ 'quoted' \"twice\"" in sandbox.launch(odd).output
 
 
 @pytest.mark.parametrize("seconds", [0, -1])
-def test_waiting_must_take_time(seconds: int) -> None:
+def test_wait_must_be_positive(seconds: int) -> None:
     with pytest.raises(ValueError, match="wait_seconds"):
         launch(operation("true"), seconds)

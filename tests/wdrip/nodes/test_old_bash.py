@@ -72,7 +72,7 @@ def test_every_construct_has_its_example() -> None:
 
 
 @pytest.mark.parametrize("text", _BORNE)
-def test_what_every_supported_bash_understands_is_let_be(text: str) -> None:
+def test_portable_constructs_are_accepted(text: str) -> None:
     assert findings(text) == []
 
 
@@ -81,7 +81,7 @@ def test_no_script_needs_more_than_bash_4_2(script: Path) -> None:
     assert findings(script.read_text(encoding="utf-8")) == []
 
 
-def test_lint_looks_at_the_scripts_and_names_line_release_and_remedy(tmp_path: Path) -> None:
+def test_lint_names_line_release_and_fix(tmp_path: Path) -> None:
     assert "hack/old_bash.py wdrip/nodes/scripts/*/*.sh" in (_ROOT / "hack" / "lint.sh").read_text()
     bad = tmp_path / "bad.sh"
     bad.write_text("set -u\nwait -n\n")
@@ -93,7 +93,7 @@ def test_lint_looks_at_the_scripts_and_names_line_release_and_remedy(tmp_path: P
 
 
 @pytest.mark.parametrize("script", _SCRIPTS, ids=lambda script: script.stem)
-def test_no_script_takes_a_word_for_missing_because_it_stopped_reading(script: Path) -> None:
+def test_no_script_pipes_into_grep_quiet(script: Path) -> None:
     """Under pipefail `… | grep -q` fails when the writer is still at it: SIGPIPE ends that one."""
     quitting = re.compile(r"(?<!\|)\|\s*grep\s+(-\w*q|--quiet|-\w*m\d*\s)")
     assert quitting.findall(script.read_text(encoding="utf-8")) == []

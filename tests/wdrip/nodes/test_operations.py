@@ -127,7 +127,7 @@ def file_url(path: Path) -> str:
     return f"file://{path}"
 
 
-def test_identity_is_made_once_and_kept_to_root(sandbox: Sandbox, certificate: str) -> None:
+def test_identity_is_created_once_and_readable_only_by_root(sandbox: Sandbox, certificate: str) -> None:
     again = sandbox.launch(operations.prepare_identity("another name, so that it runs again"))
     assert operations.parse_certificate(again.output) == certificate
     assert sandbox.path("/var/lib/wdrip/identity.key").stat().st_mode & 0o777 == 0o600
@@ -188,14 +188,14 @@ def test_secrets_that_were_swapped_on_the_way_are_refused(sandbox: Sandbox, cert
 
 
 @pytest.mark.parametrize("name", ["etc/cron.d/job", "etc/kubernetes/admin.conf", "root/.ssh/authorized_keys"])
-def test_secrets_go_only_where_they_belong(sandbox: Sandbox, certificate: str, name: str) -> None:
+def test_secrets_with_unexpected_paths_are_rejected(sandbox: Sandbox, certificate: str, name: str) -> None:
     result = sandbox.launch(sent(sandbox, tar_of({name: b"x"}), certificate))
     assert result.code == ExitCode.SECRETS_CORRUPTED
     assert "unexpected members" in result.output
     assert not sandbox.path(f"/{name}").exists()
 
 
-def test_a_url_that_gives_nothing_is_a_failed_download(sandbox: Sandbox, certificate: str) -> None:
+def test_failing_url_is_a_failed_download(sandbox: Sandbox, certificate: str) -> None:
     sandbox.program("sleep", "#!/bin/bash\n[[ $1 == 0.* ]] && exec /bin/sleep $1; exit 0\n")
     result = sandbox.launch(operations.receive_secrets(file_url(sandbox.folder / "missing"), "0" * 64))
     assert result.code == ExitCode.DOWNLOAD_FAILED

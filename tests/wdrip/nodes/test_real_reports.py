@@ -1,4 +1,4 @@
-"""What wdrip makes of the reports of three real etcd members that are split, or have the alarm CORRUPT."""
+"""The reports of three real etcd members that are split, or have the CORRUPT alarm."""
 
 import json
 import subprocess
@@ -91,12 +91,12 @@ def observe(machines: list[EtcdMachine]) -> ClusterObservation:
         for number, (key, each) in enumerate(by_id.items())
     )
 
-    def query_machine(_ecs: object, instance_id: str, operation: NodeOperation, _seconds: int) -> QueryResult:
+    def verify_on(_ecs: object, instance_id: str, operation: NodeOperation, _seconds: int) -> QueryResult:
         result = by_id[instance_id].launch(operation)
         assert result.code == 0, result.output
         return QueryResult(True, result.output)
 
-    with patch.object(etcd_members, "query_machine", query_machine):
+    with patch.object(etcd_members, "verify_on", verify_on):
         heard = etcd_members.query_masters(Mock(), masters, joined=by_id)
     return ClusterObservation(
         at=now, api=Health.HEALTHY, machines=masters, nodes=None, members=heard.members, split=heard.split

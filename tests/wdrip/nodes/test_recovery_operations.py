@@ -80,13 +80,13 @@ def deleted(machine: Sandbox, operation: NodeOperation) -> set[str]:
 ALWAYS = {"secret bootstrap-token-revoked"}
 
 
-def test_named_nodes_go_with_what_depends_on_them(machine):
+def test_named_nodes_are_deleted_with_their_dependents(machine):
     expected = {"node old-1", "lease old-1", "pods spec.nodeName=old-1", "volumeattachment csi-1"}
     assert deleted(machine, clean("old-1")) == ALWAYS | expected
     assert not machine.path("/run/proxy.json").exists()
 
 
-def test_onto_another_cluster_every_other_node_goes(machine):
+def test_onto_another_cluster_every_other_node_is_deleted(machine):
     assert deleted(machine, clean(all_others=True)) == ALWAYS | {
         *("node old-1", "node old-2", "lease old-1", "lease old-2", "volumeattachment csi-1"),
         "pods spec.nodeName!=,spec.nodeName!=new",
@@ -101,7 +101,7 @@ def test_onto_another_cluster_only_the_server_of_kube_proxy_changes(machine):
     ]
 
 
-def test_many_nodes_go_by_a_few_commands(machine):
+def test_many_nodes_are_deleted_in_a_few_commands(machine):
     many = [f"old-{number}" for number in range(250)]
     assert {f"node {name}" for name in many} <= deleted(machine, clean(*many))
     assert machine.path("/run/calls").read_text().count(" delete node ") == 3

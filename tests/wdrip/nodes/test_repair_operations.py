@@ -278,7 +278,7 @@ def test_missing_manifests_and_kubeconfigs_are_written_again_with_the_clusters_a
     assert not running.path("/run/killed").exists()
 
 
-def test_a_manifest_is_replaced_only_if_its_program_does_not_start(running: Master) -> None:
+def test_manifest_is_replaced_only_if_its_component_does_not_start(running: Master) -> None:
     running.sh(f"echo '# --no-such-flag' >>{MANIFESTS}/kube-scheduler.yaml")
     running.sh(f"echo '# edited' >>{MANIFESTS}/kube-controller-manager.yaml")
     result = running.restart()
@@ -289,7 +289,7 @@ def test_a_manifest_is_replaced_only_if_its_program_does_not_start(running: Mast
     assert "edited" in running.sh(f"cat {MANIFESTS}/kube-controller-manager.yaml")
 
 
-def test_a_program_that_gets_no_lease_is_restarted_and_its_reason_is_reported(running: Master) -> None:
+def test_component_without_a_lease_is_restarted_and_its_error_reported(running: Master) -> None:
     folder = "/var/log/pods/kube-system_kube-controller-manager-n1_uid/kube-controller-manager"
     running.sh(f"touch /run/refused; mkdir -p {folder}")
     running.path(f"{folder}/0.log").write_text(
@@ -317,7 +317,7 @@ def test_a_program_that_gets_no_lease_is_restarted_and_its_reason_is_reported(ru
         ([], False),
     ],
 )
-def test_a_program_without_the_usual_lease_is_recognized(
+def test_component_without_the_usual_lease_is_recognized(
     sandbox: Sandbox, flags: list[str], *, unelected: bool
 ) -> None:
     sandbox.run(f"mkdir -p {MANIFESTS}")

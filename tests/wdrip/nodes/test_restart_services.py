@@ -1,4 +1,4 @@
-"""What the mildest remedy does to a master whose API server hangs."""
+"""What restart-services does on a master whose API server hangs."""
 
 from dataclasses import replace
 
@@ -20,7 +20,7 @@ _TIMED_OUT, _REFUSED, _ANSWERED = 28, 7, 0
     ("curl_says", "manifest", "ended"),
     [(_TIMED_OUT, True, True), (_REFUSED, True, False), (_ANSWERED, True, False), (_TIMED_OUT, False, False)],
 )
-def test_an_api_server_is_ended_only_when_it_accepts_connections_and_answers_none(
+def test_api_server_is_killed_only_if_it_hangs(
     sandbox: Sandbox, *, curl_says: int, manifest: bool, ended: bool
 ) -> None:
     sandbox.program("ctr", _CTR)

@@ -42,7 +42,7 @@ def machine(sandbox: Sandbox) -> Sandbox:
     return sandbox
 
 
-def test_parts_make_the_object_and_go_on_where_they_were(machine: Sandbox, bucket: Any) -> None:
+def test_parts_form_the_object_and_the_upload_resumes(machine: Sandbox, bucket: Any) -> None:
     upload = bucket.init_multipart_upload(KEY).upload_id
 
     def send(numbers: list[int]) -> str:
@@ -74,7 +74,7 @@ def test_a_part_that_was_not_signed_is_refused(machine: Sandbox, bucket: Any) ->
     assert "HTTP status 403" in result.output
 
 
-def test_a_part_that_arrived_otherwise_is_a_failed_upload(machine: Sandbox, bucket: Any) -> None:
+def test_corrupted_part_is_a_failed_upload(machine: Sandbox, bucket: Any) -> None:
     # What is read for the MD5 and what is read for sending differ.
     machine.program(
         "dd", '#!/bin/bash\n/bin/dd "$@" | if mkdir /run/once 2>/dev/null; then cat; else tr t T; fi\n'

@@ -1,4 +1,4 @@
-"""Snapshots of a real etcd: taken, looked at when whole and when damaged in every way, restored."""
+"""Snapshots of a real etcd: taken, verified intact and damaged, and restored."""
 
 import hashlib
 import subprocess
@@ -11,7 +11,7 @@ import pytest
 from tests.wdrip.nodes.etcd_machine import LEADERS_LEASE, EtcdMachine
 from tests.wdrip.nodes.put_server import PutServer, put_server
 from tests.wdrip.nodes.sandbox import Result
-from tests.wdrip.nodes.snapshot_claims import DATE, NOW, entry, query_machine, served
+from tests.wdrip.nodes.snapshot_claims import DATE, NOW, entry, verify_on, served
 from wdrip.models.backup.index import BackupEntry, SnapshotFacts, Verification, VerificationKind
 from wdrip.nodes import backup_operations as backups
 from wdrip.nodes.exit_codes import ExitCode
@@ -139,7 +139,7 @@ def test_parts_are_sent_while_it_is_written_and_no_copy_stays(master: EtcdMachin
     assert not master.path("/var/lib/wdrip/snapshots/20211002-1400").exists()
 
 
-def test_a_bucket_that_refuses_does_not_hinder_it(master: EtcdMachine) -> None:
+def test_refused_upload_does_not_fail_the_snapshot(master: EtcdMachine) -> None:
     with put_server() as server:
         server.statuses = [403] * 9
         result = taken_in_parts(master, server, "20211002-1410")
@@ -150,14 +150,14 @@ def test_a_bucket_that_refuses_does_not_hinder_it(master: EtcdMachine) -> None:
     assert master.path("/var/lib/wdrip/snapshots/20211002-1410/snapshot.db").stat().st_size == size
 
 
-def test_what_was_written_wrong_is_reported(master: EtcdMachine, programs: Path) -> None:
+def test_corrupted_snapshot_is_reported(master: EtcdMachine, programs: Path) -> None:
     with put_server() as server, slow_save(master, programs, damage="tr r R"):
         result = taken_in_parts(master, server, "20211002-1420")
     assert result.code == ExitCode.SNAPSHOT_CORRUPTED
     assert "does not have the hash that etcd gave it" in result.output
 
 
-def test_one_that_breaks_off_is_reported(master: EtcdMachine) -> None:
+def test_interrupted_snapshot_is_reported(master: EtcdMachine) -> None:
     real = master.path("/usr/local/sbin/etcdctl").read_text()
     master.program("etcdctl", real.replace("exec", '[[ "$*" != *"snapshot save"* ]] || exit 1\nexec'))
     try:
@@ -186,7 +186,7 @@ def test_a_full_disk_is_reported_before_anything_is_written(master: EtcdMachine)
     assert "1000 are free" in result.output
 
 
-def test_discarded_means_gone(master: EtcdMachine) -> None:
+def test_discard_deletes_the_snapshot(master: EtcdMachine) -> None:
     master.launch(backups.take_snapshot("20211002-1300", master.ip, "uid"))
     folder = master.path("/var/lib/wdrip/snapshots/20211002-1300")
     assert folder.exists()
@@ -197,11 +197,11 @@ def test_discarded_means_gone(master: EtcdMachine) -> None:
 def test_a_good_backup_passes(fresh: EtcdMachine, snapshot: tuple[bytes, SnapshotFacts]) -> None:
     content, facts = snapshot
     expected = Verification(verified_at=NOW, kind=VerificationKind.DRILL, ok=True)
-    assert query_machine(fresh, content, entry(facts)) == expected
+    assert verify_on(fresh, content, entry(facts)) == expected
 
 
 def test_a_drill_leaves_nothing_behind(fresh: EtcdMachine, snapshot: tuple[bytes, SnapshotFacts]) -> None:
-    query_machine(fresh, snapshot[0], entry(snapshot[1]))
+    verify_on(fresh, snapshot[0], entry(snapshot[1]))
     assert list(fresh.path("/var/lib/wdrip/snapshots").iterdir()) == []
     running = [path.read_bytes() for path in Path("/proc").glob("[0-9]*/cmdline") if path.exists()]
     assert not [line for line in running if b"unix://client:1" in line]
@@ -237,7 +237,7 @@ def test_a_damaged_object_is_bad(
     reason: str,
 ) -> None:
     content, facts = snapshot
-    verdict = query_machine(fresh, damage(content), entry(facts))
+    verdict = verify_on(fresh, damage(content), entry(facts))
     assert not verdict.ok
     assert reason in verdict.reason
 
@@ -255,7 +255,7 @@ def test_damage_that_the_index_does_not_know_of_is_bad(
 ) -> None:
     content, facts = damage(snapshot[0]), snapshot[1]
     claims = entry(facts, sha256=hashlib.sha256(content).hexdigest(), size=len(content))
-    verdict = query_machine(fresh, content, claims)
+    verdict = verify_on(fresh, content, claims)
     assert not verdict.ok
     assert reason in verdict.reason
 
@@ -269,16 +269,16 @@ def test_damage_that_the_index_does_not_know_of_is_bad(
         ({"marker": "another/20211002-1024"}, "lacks the marker"),
     ],
 )
-def test_another_database_than_the_index_says_is_bad(
+def test_database_that_differs_from_its_entry_is_bad(
     fresh: EtcdMachine, snapshot: tuple[bytes, SnapshotFacts], claim: dict[str, object], reason: str
 ) -> None:
     content, facts = snapshot
-    verdict = query_machine(fresh, content, entry(facts, **claim))
+    verdict = verify_on(fresh, content, entry(facts, **claim))
     assert not verdict.ok
     assert reason in verdict.reason
 
 
-def test_a_missing_object_is_no_verdict(fresh: EtcdMachine, snapshot: tuple[bytes, SnapshotFacts]) -> None:
+def test_missing_object_is_a_download_failure(fresh: EtcdMachine, snapshot: tuple[bytes, SnapshotFacts]) -> None:
     fresh.program("sleep", "#!/bin/bash\n[[ $1 == 0.* ]] && exec /bin/sleep $1; exit 0\n")
     url = f"file://{fresh.folder}/missing"
     result = fresh.launch(backups.verify_snapshot(entry(snapshot[1]), url))
@@ -314,7 +314,7 @@ def test_restored_is_a_new_cluster_with_the_old_keys(
     assert members[0].split(", ")[0] not in master.etcdctl("member", "list")
 
 
-def test_restoring_again_takes_nothing_back(
+def test_repeated_restore_loses_no_later_writes(
     fresh: EtcdMachine, snapshot: tuple[bytes, SnapshotFacts]
 ) -> None:
     content, facts = snapshot
@@ -329,7 +329,7 @@ def test_restoring_again_takes_nothing_back(
     assert fresh.etcdctl("get", "/registry/pods/new", "--print-value-only") == "written since\n"
 
 
-def test_data_from_elsewhere_are_left_alone(
+def test_other_etcd_data_is_preserved(
     fresh: EtcdMachine, snapshot: tuple[bytes, SnapshotFacts]
 ) -> None:
     content, facts = snapshot
@@ -343,7 +343,7 @@ def test_data_from_elsewhere_are_left_alone(
     assert fresh.etcdctl("get", "/registry/pods/own", "--print-value-only") == "precious\n"
 
 
-def test_a_restore_cut_short_begins_again(fresh: EtcdMachine, snapshot: tuple[bytes, SnapshotFacts]) -> None:
+def test_interrupted_restore_starts_over(fresh: EtcdMachine, snapshot: tuple[bytes, SnapshotFacts]) -> None:
     content, facts = snapshot
     left = fresh.path("/var/lib/etcd/member-data.restoring")
     left.mkdir(parents=True)
@@ -381,7 +381,7 @@ def encrypted(master: EtcdMachine, snapshot: tuple[bytes, SnapshotFacts]) -> tup
     return server.objects["/1"], entry(facts, ciphertext=ciphertext)
 
 
-def test_an_encrypted_one_tells_nothing_and_its_facts_are_right(
+def test_encrypted_snapshot_hides_its_content_and_has_correct_facts(
     snapshot: tuple[bytes, SnapshotFacts], encrypted: tuple[bytes, BackupEntry], bundle: SecretsBundle
 ) -> None:
     content, claims = encrypted
@@ -392,14 +392,14 @@ def test_an_encrypted_one_tells_nothing_and_its_facts_are_right(
     assert claims.stored.size == len(content)
 
 
-def test_an_encrypted_one_passes_on_any_master_of_the_cluster(
+def test_encrypted_snapshot_passes_on_any_master(
     fresh: EtcdMachine, encrypted: tuple[bytes, BackupEntry]
 ) -> None:
-    assert query_machine(fresh, *encrypted).ok
+    assert verify_on(fresh, *encrypted).ok
     assert list(fresh.path("/var/lib/wdrip/snapshots").iterdir()) == []
 
 
-def test_an_encrypted_one_is_restored(fresh: EtcdMachine, encrypted: tuple[bytes, BackupEntry]) -> None:
+def test_encrypted_snapshot_is_restored(fresh: EtcdMachine, encrypted: tuple[bytes, BackupEntry]) -> None:
     content, claims = encrypted
     url = served(fresh.folder, content)
     result = fresh.launch(backups.restore_etcd(claims, url, fresh.name, fresh.ip, "token-2"))
@@ -408,14 +408,14 @@ def test_an_encrypted_one_is_restored(fresh: EtcdMachine, encrypted: tuple[bytes
     assert list(fresh.path("/var/lib/wdrip/snapshots").iterdir()) == []
 
 
-def test_a_damaged_encrypted_one_is_bad(fresh: EtcdMachine, encrypted: tuple[bytes, BackupEntry]) -> None:
+def test_damaged_encrypted_snapshot_is_bad(fresh: EtcdMachine, encrypted: tuple[bytes, BackupEntry]) -> None:
     content, claims = encrypted
-    verdict = query_machine(fresh, flipped(content), claims)
+    verdict = verify_on(fresh, flipped(content), claims)
     assert (verdict.ok, verdict.reason) == (False, "its sha256 is not the one of the index")
 
 
 @pytest.mark.parametrize("key", ["0" * 64, ""], ids=["another", "none"])
-def test_a_wrong_key_says_nothing_against_the_backup(
+def test_wrong_key_does_not_mark_the_backup_bad(
     fresh: EtcdMachine, encrypted: tuple[bytes, BackupEntry], key: str
 ) -> None:
     content, claims = encrypted

@@ -81,7 +81,7 @@ def verdict(master: Sandbox) -> str:
     return parse_services_result(result.output)
 
 
-def test_a_name_that_resolves_to_a_service_that_answers_is_well(master: Sandbox) -> None:
+def test_resolved_and_reachable_service_is_ok(master: Sandbox) -> None:
     with name_server(at(API)):
         assert verdict(master) == "ok"
 
@@ -98,7 +98,7 @@ def test_a_wrong_answer_is_named(master: Sandbox, answer: Answer, expected: str)
         assert verdict(master) == expected
 
 
-def test_silence_is_named(master: Sandbox) -> None:
+def test_dns_timeout_is_reported(master: Sandbox) -> None:
     assert verdict(master) == f"the cluster's DNS at {DNS} does not answer"
 
 
@@ -108,11 +108,11 @@ def test_a_service_that_does_not_answer_is_named(master: Sandbox) -> None:
         assert verdict(master) == f"the Service kubernetes at {API} does not answer"
 
 
-def test_a_cluster_without_dns_has_none(master: Sandbox) -> None:
+def test_cluster_without_dns_reports_none(master: Sandbox) -> None:
     master.program("kubectl", "#!/bin/bash\n")
     assert verdict(master).startswith("none")
 
 
-def test_an_output_without_a_verdict_is_none() -> None:
+def test_output_without_a_result_is_an_error() -> None:
     with pytest.raises(ValueError, match="did not say"):
         parse_services_result("something else")

@@ -97,7 +97,7 @@ def test_every_value_means_the_same_to_each_systemd(unit: Path) -> None:
     assert other == []
 
 
-def test_what_is_walked_is_all_that_is_written() -> None:
+def test_every_unit_file_is_checked_and_installed() -> None:
     """No script makes up a unit or drop-in of its own, and every file of units/ reaches a machine."""
     texts = {path.name: path.read_text(encoding="utf-8") for path in _SCRIPTS}
     assert [name for name, text in texts.items() if re.search(r"\[(Unit|Service|Install)\]", text)] == []

@@ -1,4 +1,4 @@
-"""Whether a cluster is backed up as its policy wants, and what is said when it is not."""
+"""Whether a cluster's backups meet its policy, and the message if they do not."""
 
 import re
 from datetime import UTC, datetime, timedelta
@@ -71,11 +71,11 @@ def test_overdue_by_cron() -> None:
     assert health(35 * 60, policy=daily) == ("BackupTooOld", 2)
 
 
-def test_an_alarm_of_ones_own() -> None:
+def test_max_age_overrides_the_default_limit() -> None:
     assert health(13, policy=BackupPolicy(max_age_seconds=700)) == ("BackupTooOld", 0)
 
 
-def test_only_good_ones_count_for_the_age() -> None:
+def test_only_good_backups_count_for_the_age() -> None:
     index = BackupIndex.of(
         [entry(dated(NOW - 3 * MINUTE), Quality.UNVERIFIED), entry(dated(NOW - 40 * MINUTE))]
     )
@@ -104,7 +104,7 @@ def test_paused_and_failed_are_reported_with_the_last_good_one() -> None:
     assert all("the last good backup is 20211002-1021" in each.message for each in found)
 
 
-def test_one_that_is_too_old_tells_why_none_comes() -> None:
+def test_too_old_backup_reports_the_latest_failure() -> None:
     index = BackupIndex.of([entry(dated(NOW - 60 * MINUTE))])
     found = evaluate_backup_health(
         index, BackupPolicy(), NOW, NOW - 1000 * MINUTE, failure="the bucket refuses"
@@ -125,7 +125,7 @@ def test_one_that_is_too_old_tells_why_none_comes() -> None:
         (150 * 60, 3 * 86_400, "DrillMissed"),
     ],
 )
-def test_that_none_was_restored_for_long_is_reported(drilled: int, interval: int, found: str) -> None:
+def test_overdue_drill_is_reported(drilled: int, interval: int, found: str) -> None:
     restored = entry(dated(NOW - drilled * MINUTE), Quality.VERIFIED)
     index = BackupIndex.of([restored, entry(dated(NOW - 3 * MINUTE))])
     policy = BackupPolicy(interval_seconds=interval)
@@ -134,7 +134,7 @@ def test_that_none_was_restored_for_long_is_reported(drilled: int, interval: int
     assert health.ok or f"none was restored as a drill since {restored.date}" in health.message
 
 
-def test_all_is_said_in_the_same_words_as_long_as_nothing_changes() -> None:
+def test_message_is_stable_while_nothing_changes() -> None:
     index = BackupIndex.of([entry(dated(NOW - 3 * MINUTE))])
     looks = (
         evaluate_backup_health(index, BackupPolicy(), NOW + each * MINUTE, NOW - 1000 * MINUTE)
@@ -143,13 +143,13 @@ def test_all_is_said_in_the_same_words_as_long_as_nothing_changes() -> None:
     assert len(set(looks)) == 1
 
 
-def test_a_drill_of_the_future_hides_no_miss() -> None:
+def test_drill_dated_in_the_future_hides_no_missed_drill() -> None:
     ahead = Verification(verified_at=NOW + 100_000 * MINUTE, kind=VerificationKind.DRILL, ok=True)
     index = BackupIndex.of([entry(dated(NOW))]).with_verdict(dated(NOW), ahead)
     assert evaluate_backup_health(index, BackupPolicy(), NOW, NOW - 49 * 60 * MINUTE).reason == "DrillMissed"
 
 
-def test_a_backup_of_the_future_hides_no_miss() -> None:
+def test_backup_dated_in_the_future_hides_no_missed_backup() -> None:
     # Taken by a clock that was a day ahead; the schedule has been running for an hour since.
     index = BackupIndex.of([entry(dated(NOW + 1440 * MINUTE))])
     found = evaluate_backup_health(index, BackupPolicy(), NOW + 60 * MINUTE, NOW)
@@ -167,7 +167,7 @@ def test_backups_that_are_not_understood_are_reported_while_the_others_come() ->
     )
 
 
-def test_backups_that_anyone_may_read_are_reported_before_all_else() -> None:
+def test_public_bucket_is_reported_first() -> None:
     found = evaluate_backup_health(
         BackupIndex(), BackupPolicy(), NOW, NOW - 2000 * MINUTE, exposed="anyone may read"
     )

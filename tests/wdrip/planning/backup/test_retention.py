@@ -1,4 +1,4 @@
-"""What goes: every small case, the rules over random indexes, and many rounds on end."""
+"""Retention: every small case, invariants over random indexes, and many rounds in a row."""
 
 from collections.abc import Iterable
 from datetime import UTC, datetime, timedelta
@@ -30,7 +30,7 @@ def objects(entries: Iterable[BackupEntry]) -> set[str]:
 
 
 def check(index: BackupIndex, keys: set[str], policy: BackupPolicy, in_flight: set[str]) -> RetentionPlan:
-    """A round, with everything that must hold of any."""
+    """Plan one round, and assert the invariants of every round."""
     done = plan_retention(CLUSTER, UID, index, keys, policy, in_flight)
     left, doomed = done.index.entries, set(done.keys_to_delete)
     # Every entry keeps its object, and every object that stays has an entry or is being worked on.
@@ -77,7 +77,7 @@ def test_every_index_of_up_to_five_backups(keep: int) -> None:
     keep=st.integers(1, 6),
     tiers=st.builds(BackupTiers, hourly=st.integers(0, 5), daily=st.integers(0, 5), weekly=st.integers(0, 3)),
 )
-def test_the_rules_hold_of_any_index(
+def test_invariants_hold_for_any_index(
     backups: list[tuple[int, Quality, bool, bool]],
     garbage: set[int],
     foreign: set[int],
@@ -92,7 +92,7 @@ def test_the_rules_hold_of_any_index(
     check(index, keys, BackupPolicy(keep=keep, tiers=tiers), in_flight)
 
 
-def test_the_guides_four_are_kept() -> None:
+def test_default_policy_retains_four() -> None:
     index = BackupIndex.of(entry(date(10 * n)) for n in range(5))
     done = check(index, objects(index.entries), BackupPolicy(), set())
     assert [each.date for each in done.removed] == [date(0)]
@@ -108,32 +108,32 @@ def test_an_old_drilled_backup_outlives_newer_ones_that_nobody_restored() -> Non
     assert [each.date for each in done.index.entries] == [date(80), date(70), date(60), date(50), date(0)]
 
 
-def test_bad_ones_push_no_good_one_out() -> None:
+def test_bad_backups_do_not_displace_good_ones() -> None:
     index = BackupIndex.of([entry(date(0)), *(entry(date(10 * n), Quality.BAD) for n in range(1, 9))])
     done = check(index, objects(index.entries), BackupPolicy(), set())
     assert [each.date for each in done.index.entries] == [date(80), date(70), date(60), date(50), date(0)]
 
 
-def test_a_bad_one_goes_once_a_good_one_is_newer() -> None:
+def test_bad_backup_is_deleted_once_a_good_one_is_newer() -> None:
     index = BackupIndex.of([entry(date(0), Quality.BAD), entry(date(10))])
     done = check(index, objects(index.entries), BackupPolicy(), set())
     assert [each.date for each in done.removed] == [date(0)]
 
 
-def test_an_entry_without_object_leaves_and_is_reported() -> None:
+def test_entry_without_a_snapshot_is_reported_as_lost() -> None:
     index = BackupIndex.of([entry(date(0)), entry(date(10))])
     done = check(index, objects([entry(date(10))]), BackupPolicy(), set())
     assert [each.date for each in done.lost] == [date(0)]
 
 
-def test_an_upload_that_never_got_its_entry_is_garbage_and_one_under_way_is_not() -> None:
+def test_upload_without_an_entry_is_garbage_unless_in_progress() -> None:
     index = BackupIndex.of([entry(date(0))])
     keys = objects(index.entries) | {names.backup_key(CLUSTER, date(n)) for n in (10, 20)}
     done = check(index, keys, BackupPolicy(), {date(20)})
     assert done.keys_to_delete == (names.backup_key(CLUSTER, date(10)),)
 
 
-def test_other_clusters_objects_are_nobodys_garbage() -> None:
+def test_other_clusters_objects_are_not_garbage() -> None:
     others = {"wdrip/backup/kubernetes-id-0011/20211001-0000/snapshot.db", "wdrip/clusters/a.json"}
     assert plan_retention(CLUSTER, UID, BackupIndex(), others, BackupPolicy()).keys_to_delete == ()
 
@@ -146,7 +146,7 @@ def test_a_date_with_an_entry_that_is_not_understood_is_never_garbage() -> None:
     assert set(done.keys_to_delete) == claimed, "what has no entry of its own is garbage still"
 
 
-def test_with_nothing_understood_no_backup_goes() -> None:
+def test_nothing_is_deleted_if_no_entry_is_readable() -> None:
     keys = objects(entry(date(10 * n)) for n in range(4))
     assert plan_retention(CLUSTER, UID, BackupIndex(), keys, BackupPolicy(keep=1)).keys_to_delete == ()
 
@@ -154,13 +154,13 @@ def test_with_nothing_understood_no_backup_goes() -> None:
 @pytest.mark.parametrize(
     "rest", ["policy.json", "pins/20211001-0000", "2021-10-01T00:00/snapshot.db", "x/y/z"]
 )
-def test_what_lies_under_no_date_is_not_ours_to_remove(rest: str) -> None:
+def test_objects_without_a_date_are_preserved(rest: str) -> None:
     key = names.backup_folder(CLUSTER) + rest
     assert plan_retention(CLUSTER, UID, BackupIndex(), {key}, BackupPolicy()).keys_to_delete == ()
 
 
 @pytest.mark.parametrize("policy", [{"tiers": {"monthly": 12}}, {"keepForDays": 90}])
-def test_what_a_newer_version_keeps_for_longer_stays_by_the_day(policy: dict[str, object]) -> None:
+def test_policy_of_a_newer_version_retains_the_last_of_each_day(policy: dict[str, object]) -> None:
     index = BackupIndex.of(entry(date(6 * 60 * number)) for number in range(40 * 4))
     last_of_each_day = {each.date for each in index.entries if each.date.endswith("-1800")}
     known = BackupPolicy(keep=2)
@@ -169,7 +169,7 @@ def test_what_a_newer_version_keeps_for_longer_stays_by_the_day(policy: dict[str
     assert {each.date for each in done.index.entries} == last_of_each_day | {done.index.entries[1].date}
 
 
-def test_backups_of_an_earlier_cluster_of_the_name_neither_count_nor_go() -> None:
+def test_earlier_clusters_backups_are_neither_counted_nor_deleted() -> None:
     former = [entry(date(10 * n), Quality.VERIFIED, cluster_uid="former") for n in range(6)]
     own = [entry(date(100 + 10 * n)) for n in range(5)]
     index = BackupIndex.of([*former, *own])

@@ -32,7 +32,7 @@ def dated(at: datetime) -> str:
     return at.strftime(DATE_FORMAT)
 
 
-def test_the_guides_schedule() -> None:
+def test_default_schedule() -> None:
     spec = build_backup_spec(CLUSTER, BackupPolicy())
     assert (spec.interval, spec.crons) == (10 * MINUTE, ())
     assert "every 10 min" in spec.note
@@ -46,7 +46,7 @@ def test_a_fleet_is_spread_over_the_interval() -> None:
     assert max(sum(offset // MINUTE == minute for offset in offsets) for minute in range(10)) < 120
 
 
-def test_a_clusters_place_stays_the_same() -> None:
+def test_clusters_offset_is_stable() -> None:
     assert build_backup_spec("a", BackupPolicy()) == build_backup_spec("a", BackupPolicy())
 
 
@@ -63,7 +63,7 @@ def test_a_date_is_utc_to_the_minute() -> None:
 
 
 @given(now=st.datetimes(datetime(2020, 1, 1), datetime(2030, 1, 1)), taken=st.sets(st.integers(0, 10**6)))
-def test_dates_only_ever_rise(now: datetime, taken: set[int]) -> None:
+def test_dates_always_increase(now: datetime, taken: set[int]) -> None:
     dates = {dated(datetime(2024, 12, 31, tzinfo=UTC) + each * MINUTE) for each in taken}
     found = next_date(now.replace(tzinfo=UTC), dates)
     assert all(found > each for each in dates)
@@ -76,7 +76,7 @@ def test_a_drill_is_due_a_day_after_the_last() -> None:
     assert choose_backup_to_drill(drilled, BackupPolicy(), moment("20211002-0900")) == drilled.entries[0]
 
 
-def test_a_drill_of_the_future_puts_off_no_other() -> None:
+def test_drill_dated_in_the_future_delays_no_other() -> None:
     ahead = Verification(verified_at=NOW + timedelta(days=300), kind=VerificationKind.DRILL, ok=True)
     index = BackupIndex.of([entry("20211002-1000")]).with_verdict("20211002-1000", ahead)
     assert choose_backup_to_drill(index, BackupPolicy(), NOW) is not None
@@ -92,7 +92,7 @@ def test_after_a_failed_drill_the_next_backup_is_due_and_the_bad_one_is_not() ->
     assert choose_backup_to_drill(index.with_entry(later), BackupPolicy(), NOW) == later
 
 
-def test_drills_that_keep_failing_are_few() -> None:
+def test_failing_drills_back_off() -> None:
     """A machine that finishes none leaves no verdict; each ten minutes there is another backup."""
     drills: list[datetime] = []
     failed = None
@@ -113,5 +113,5 @@ def test_no_drill_is_due_without_backups() -> None:
     ("seconds", "words"),
     [(-5, "0 s"), (90, "90 s"), (120, "2 min"), (3600, "1 h"), (12_345, "3 h 25 min"), (190_000, "2 d 4 h")],
 )
-def test_durations_in_words(seconds: int, words: str) -> None:
+def test_format_duration(seconds: int, words: str) -> None:
     assert format_duration(timedelta(seconds=seconds)) == words

@@ -1,4 +1,4 @@
-"""From whom a backup is taken."""
+"""Which etcd member a backup is taken from."""
 
 from itertools import permutations
 
@@ -32,12 +32,12 @@ UNFIT = [
         ([LEADER, *UNFIT], "leader"),
     ],
 )
-def test_the_choice_does_not_hang_on_the_lists_order(members: list[EtcdMember], chosen: str) -> None:
+def test_choice_does_not_depend_on_the_order_of_members(members: list[EtcdMember], chosen: str) -> None:
     assert {choose_backup_member(order).name for order in permutations(members)} == {chosen}
 
 
 @pytest.mark.parametrize("members", [[], UNFIT])
-def test_with_nobody_fit_it_is_tried_again_later(members: list[EtcdMember]) -> None:
+def test_no_healthy_member_is_a_temporary_error(members: list[EtcdMember]) -> None:
     with pytest.raises(TemporaryError, match="no etcd member is healthy"):
         choose_backup_member(members)
 
@@ -51,12 +51,12 @@ SURVIVORS = [
 ]
 
 
-def test_without_a_quorum_the_voter_that_holds_most_is_chosen() -> None:
+def test_without_a_quorum_the_highest_revision_is_chosen() -> None:
     assert {choose_surviving_member(order, 8).name for order in permutations(SURVIVORS)} == {"most"}
 
 
 @pytest.mark.parametrize("members", [[], SURVIVORS])
-def test_a_survivor_that_holds_no_more_than_a_backup_is_of_no_use(members: list[EtcdMember]) -> None:
+def test_survivor_with_nothing_newer_is_rejected(members: list[EtcdMember]) -> None:
     with pytest.raises(PermanentError, match="no etcd member that answers has a revision above 9"):
         choose_surviving_member(members, 9)
 

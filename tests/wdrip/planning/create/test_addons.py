@@ -1,4 +1,4 @@
-"""Which add-ons are not well, in whose words; and what a recovery may change of them."""
+"""Which add-ons are unhealthy and why, and how a recovery adapts them."""
 
 import pytest
 
@@ -61,7 +61,7 @@ def crashing(name: str, addon: str = "kube-proxy") -> AddonPod:
     return pod(name, addon, ready=False, restarts=3, waiting=waiting, ended="Error, exit code 1")
 
 
-def test_add_ons_with_all_their_pods_are_no_trouble() -> None:
+def test_add_ons_with_all_their_pods_are_healthy() -> None:
     pods = [pod("p"), pod("a", "coredns"), pod("b", "coredns", node="n2")]
     assert find_problems([PROXY, DNS], pods, {"n1", "n2"}) == ()
 
@@ -75,7 +75,7 @@ def test_a_daemon_set_needs_no_pod_on_a_node_that_a_finalizer_holds(deleting):
     assert found.addon == "Deployment coredns"
 
 
-def test_one_that_must_be_there_and_is_not_is_named() -> None:
+def test_missing_required_add_on_is_named() -> None:
     (found,) = find_problems([DNS.model_copy(update={"wanted": 0})], [], {"n1"}, {"kube-proxy": "DaemonSet"})
     assert found.describe() == "DaemonSet kube-proxy: does not exist"
     # Its controller has counted no Node yet: that is not "no Node wants it".
@@ -115,7 +115,7 @@ def test_one_that_must_be_there_and_is_not_is_named() -> None:
         (pod("p", deleting=True), "has 0 of 1 pods", ("", False)),
     ],
 )
-def test_the_pod_its_reason_and_the_log_that_says_more_are_named(
+def test_problem_names_the_pod_its_reason_and_its_log(
     ill: AddonPod, told: str, log: tuple[str, bool]
 ) -> None:
     (found,) = find_problems([PROXY], [ill], {"n1"})
@@ -123,18 +123,18 @@ def test_the_pod_its_reason_and_the_log_that_says_more_are_named(
     assert (found.container, found.previous) == log
 
 
-def test_a_pod_with_a_reason_of_its_own_is_named_before_one_whose_node_is_away() -> None:
+def test_pod_with_its_own_problem_is_named_before_one_whose_node_is_down() -> None:
     away, crashes = pod("a", "coredns", node="n9"), crashing("b", "coredns")
     (found,) = find_problems([DNS], [away, crashes], {"n1"})
     assert found.pod == "b"
 
 
-def test_a_workload_that_its_controller_has_not_seen_is_not_well_yet() -> None:
+def test_workload_not_observed_by_its_controller_is_unhealthy() -> None:
     (found,) = find_problems([PROXY.model_copy(update={"observed": False})], [pod("p")], {"n1"})
     assert "has not observed it" in found.problem
 
 
-def test_a_restart_is_another_run_and_asks_for_more_patience() -> None:
+def test_restart_starts_a_new_run_and_needs_a_longer_steady_time() -> None:
     before, after = pod("p"), pod("p", run="later/1", restarts=1)
     assert list_container_runs([PROXY], [before]) != list_container_runs([PROXY], [after])
     assert list_container_runs([PROXY], [before]) == list_container_runs([PROXY], [before, pod("x", "other")])
@@ -146,7 +146,7 @@ def test_a_restart_is_another_run_and_asks_for_more_patience() -> None:
     )
 
 
-def test_what_a_resolved_name_proves_needs_no_time_as_well() -> None:
+def test_proxy_and_dns_alone_need_no_steady_time() -> None:
     well = [pod("p"), pod("d", "coredns")]
     assert required_steady_seconds([PROXY, DNS], well) == 0
     assert (
@@ -169,12 +169,12 @@ def test_what_a_resolved_name_proves_needs_no_time_as_well() -> None:
         ("panic: nil map\n\ngoroutine 1 [running]:\nmain.main()\n", "panic: nil map"),
     ],
 )
-def test_the_line_that_says_why_is_found_before_the_stacks(log: str, line: str) -> None:
+def test_exit_reason_is_found_before_goroutine_stacks(log: str, line: str) -> None:
     assert find_exit_reason(log).startswith(line)
     assert bool(find_exit_reason(log)) == bool(line)
 
 
-def test_every_name_keeps_its_place_in_a_short_message() -> None:
+def test_short_message_names_every_add_on() -> None:
     told = [
         AddonProblem(f"Deployment d{number}", "x" * 400, "pod").describe("y" * 400) for number in range(5)
     ]
@@ -204,7 +204,7 @@ def test_every_name_keeps_its_place_in_a_short_message() -> None:
         (f"{SOURCE}/coredns", None),
     ],
 )
-def test_an_image_that_the_machines_do_not_carry_becomes_the_one_that_they_do(
+def test_missing_image_is_replaced_by_an_available_one(
     image: str, becomes: str | None
 ) -> None:
     carried = {
@@ -219,7 +219,7 @@ def test_an_image_that_the_machines_do_not_carry_becomes_the_one_that_they_do(
     assert found == (None if becomes is None else [{"name": "main", "image": becomes, "args": ["--v=2"]}])
 
 
-def test_of_several_versions_the_newest_is_taken_and_nothing_when_nothing_is_known() -> None:
+def test_newest_available_version_is_chosen_and_unknown_images_stay() -> None:
     containers = [{"name": "main", "image": f"{TARGET}/kube-proxy:v1.37.0"}]
     carried = {f"{TARGET}/kube-proxy:v1.37.{patch}" for patch in (2, 9, 10)}
     brought = {"kube-proxy": "1.37.0"}

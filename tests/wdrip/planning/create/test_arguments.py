@@ -1,4 +1,4 @@
-"""Arguments of Kubernetes' programs: those that a version lacks or that wdrip sets are refused by name."""
+"""Component arguments that a version lacks, or that wdrip sets itself, are rejected by name."""
 
 from typing import Any
 
@@ -69,7 +69,7 @@ def test_an_admission_plugin_that_needs_a_registry_for_every_image_is_refused() 
         )
 
 
-def test_a_package_that_does_not_say_its_arguments_is_to_be_built_again() -> None:
+def test_package_without_an_argument_list_must_be_rebuilt() -> None:
     with pytest.raises(InvalidInput, match=r"upload it again: wdrip build --upload --kubernetes v1\.20\.2"):
         require_arguments(configured(scheduler={"extraArgs": {"v": 4}}), "v1.20.2", {})
 
@@ -130,7 +130,7 @@ def test_another_pod_network_may_have_more_addresses() -> None:
     require_kubelet_fields(config.model_copy(update={"network": network}), "v1.37.3")
 
 
-def test_a_policy_file_that_nobody_has_read_is_refused() -> None:
+def test_unresolved_audit_policy_file_is_rejected() -> None:
     assert refusal(configured(auditPolicyFile="audit.yaml")).field == "kubernetes.auditPolicyFile"
 
 

@@ -38,7 +38,7 @@ def test_what_is_offered_passes() -> None:
     require_instance_type(CONFIG, object(), [])
 
 
-def test_a_zone_that_tells_nothing_of_its_stock_passes() -> None:
+def test_zone_without_stock_information_passes() -> None:
     require_zones(CONFIG, [Zone("cn-hangzhou-k", frozenset(), frozenset())])
 
 
@@ -101,7 +101,7 @@ def test_a_long_list_of_alternatives_is_cut() -> None:
         ),
     ],
 )
-def test_an_image_that_will_not_do_is_refused(image: Image | None, line: str) -> None:
+def test_unusable_image_is_rejected(image: Image | None, line: str) -> None:
     with pytest.raises(InvalidInput) as refused:
         require_image(CONFIG, image)
     assert str(refused.value).startswith(line)

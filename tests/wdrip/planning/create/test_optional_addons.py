@@ -34,7 +34,7 @@ def test_a_kubernetes_that_is_too_old_is_refused() -> None:
         require_addons(asking(metricsServer=True), "1.20.2", [METRICS_SERVER.package])
 
 
-def test_metrics_server_is_verified_by_the_clusters_authority_and_runs_the_packages_image() -> None:
+def test_metrics_server_uses_the_clusters_ca_and_the_packages_image() -> None:
     objects = {each["kind"]: each for each in render_metrics_server("authority", "certificate", "key")}
     assert base64.b64decode(objects["APIService"]["spec"]["caBundle"]) == b"authority"
     data = objects["Secret"]["data"]
@@ -78,7 +78,7 @@ def unknown_fields(found: Any, kind: str) -> list[str]:
     return unknown + [each for name, part in known for each in unknown_fields(part, kinds[name])]
 
 
-def test_every_field_is_one_of_kubernetes_own() -> None:
+def test_every_field_exists_in_the_kubernetes_api() -> None:
     assert unknown_fields({"spec": {"replica": 1}}, "V1Deployment") == ["V1DeploymentSpec.replica"]
     for each in (*render_metrics_server("a", "c", "k"), *render_network_policy("172.19.0.0/20")):
         assert unknown_fields(each, f"V1{each['kind']}") == []

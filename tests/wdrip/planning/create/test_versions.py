@@ -47,7 +47,7 @@ def config(
     )
 
 
-def test_the_guides_versions_are_served_by_the_nearest_package_and_the_person_is_informed() -> None:
+def test_nearest_package_is_chosen_and_differences_are_noted() -> None:
     choice = choose_package(config("1.20.4-aliyun.1"), [package("1.20.2"), package("1.21.4")], "nearest")
     assert choice.package.versions.kubernetes == "1.20.2"
     assert choice.asked.model_dump() == {
@@ -69,7 +69,7 @@ def test_the_guides_versions_are_served_by_the_nearest_package_and_the_person_is
 
 
 @pytest.mark.parametrize("policy", ["exact", "nearest"])
-def test_what_was_asked_for_is_taken_when_it_is_there(policy: str) -> None:
+def test_exact_match_is_chosen_if_available(policy: str) -> None:
     asked = config("v1.20.2", "3.4.23", "containerd", "1.6.20")
     packages = [package("1.20.1"), package("1.20.2"), package("1.20.3")]
     choice = choose_package(asked, packages, policy)  # type: ignore[arg-type]
@@ -88,7 +88,7 @@ def test_what_was_asked_for_is_taken_when_it_is_there(policy: str) -> None:
         (["1.19.4", "1.20.15", "1.21.4"], "1.20.15"),
     ],
 )
-def test_nearest_is_the_patch_level_as_near_as_there_is_and_upwards_when_equal(
+def test_nearest_patch_level_is_chosen_and_a_tie_goes_up(
     there: list[str], chosen: str
 ) -> None:
     for order in permutations(there):
@@ -121,7 +121,7 @@ def test_among_equals_the_asked_etcd_wins_then_the_official_build() -> None:
         ),
     ],
 )
-def test_exact_takes_nothing_else_and_lists_what_there_is(asked: ClusterConfig, line: str) -> None:
+def test_exact_policy_rejects_others_and_lists_the_available_packages(asked: ClusterConfig, line: str) -> None:
     with pytest.raises(InvalidInput) as refused:
         choose_package(asked, [package("1.20.2"), package("1.19.9")], "exact")
     assert str(refused.value).startswith(line)
@@ -137,7 +137,7 @@ def test_another_minor_version_is_never_nearest(asked: str, build: str) -> None:
 
 
 @pytest.mark.parametrize("packages", [[], [package("1.21.14")]])
-def test_a_version_of_which_no_package_can_be_made_is_refused_with_those_of_which_one_can(
+def test_unbuildable_version_is_rejected_with_the_buildable_ones(
     packages: list[PackageEntry],
 ) -> None:
     with pytest.raises(InvalidInput) as refused:
@@ -148,7 +148,7 @@ def test_a_version_of_which_no_package_can_be_made_is_refused_with_those_of_whic
     assert tuple(COMPANIONS) == BUILT_MINORS
 
 
-def test_etcd_of_another_minor_version_than_the_packages_is_refused_with_its_own() -> None:
+def test_other_etcd_minor_version_is_rejected_with_the_packages() -> None:
     with pytest.raises(InvalidInput) as refused:
         choose_package(config("1.37.3", "v3.6.17"), [package("1.37.3", "3.7.4")], "nearest")
     assert str(refused.value) == (

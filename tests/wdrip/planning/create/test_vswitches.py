@@ -13,7 +13,7 @@ ZONES = [f"cn-hangzhou-{letter}" for letter in "abcdefgh"]
 
 
 @given(prefix=st.integers(8, 24), count=st.integers(1, MAX_ZONES))
-def test_ranges_lie_apart_inside_the_vpc(prefix: int, count: int) -> None:
+def test_ranges_are_disjoint_and_inside_the_vpc(prefix: int, count: int) -> None:
     vpc = IPv4Network(("10.0.0.0", prefix))
     ranges = vswitch_ranges(vpc, ZONES[:count])
     assert list(ranges) == ZONES[:count]
@@ -28,7 +28,7 @@ def test_a_zone_added_later_moves_none(prefix: int, count: int) -> None:
     assert {zone: after[zone] for zone in before} == before
 
 
-def test_the_guides_vpc_gives_its_first_zone_the_guides_addresses() -> None:
+def test_first_zone_gets_the_first_range_of_the_default_vpc() -> None:
     ranges = vswitch_ranges(IPv4Network("192.168.0.0/16"), ["cn-hangzhou-k"])
     assert str(ranges["cn-hangzhou-k"]) == "192.168.0.0/20"
 

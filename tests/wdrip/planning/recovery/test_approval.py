@@ -31,7 +31,7 @@ def after(minutes: float) -> datetime:
     return SINCE + timedelta(minutes=minutes)
 
 
-def test_by_default_a_person_decides_however_long_it_takes() -> None:
+def test_by_default_a_user_must_approve_however_long_it_takes() -> None:
     held = decide_auto_approval(OFF, LOST, SINCE, PLAN, after(60 * 24 * 30))
     assert isinstance(held, Wait)
     assert (held.until, held.condition) == (None, "ApprovalNeeded")
@@ -82,7 +82,7 @@ def member(name: str, health: Health) -> EtcdMember:
         (Health.UNKNOWN, None, ""),
     ],
 )
-def test_only_a_quorum_that_is_seen_ends_a_loss(api: Health, healths: str | None, words: str) -> None:
+def test_only_an_observed_quorum_ends_a_loss(api: Health, healths: str | None, words: str) -> None:
     known = {"H": Health.HEALTHY, "U": Health.UNHEALTHY, "?": Health.UNKNOWN}
     members = None
     if healths is not None:

@@ -1,4 +1,4 @@
-"""Which backup is restored, what is said of it, and that no order of steps destroys before it has proven."""
+"""Which backup is restored, and that no order of stages destroys anything before it is verified."""
 
 from datetime import UTC, datetime, timedelta
 from itertools import product
@@ -60,7 +60,7 @@ def test_the_newest_good_one_is_chosen_and_the_others_are_fallbacks() -> None:
     ("newest", "word"),
     [(Quality.BAD, "it is bad: it does not restore"), (Quality.UNVERIFIED, "it has not been verified yet")],
 )
-def test_one_that_is_not_good_is_named_and_the_next_taken(newest: Quality, word: str) -> None:
+def test_unusable_backup_is_named_and_the_next_is_chosen(newest: Quality, word: str) -> None:
     found = plan(index_of(newest, Quality.SOUND))
     assert found.backup.date == MIDDLE
     assert found.refused == (f"backup {NEWEST} is not used: {word}",)
@@ -95,13 +95,13 @@ def test_a_plan_does_not_grow_with_the_number_of_backups() -> None:
     assert found.refused[-1] == "494 more newer backups are not used: see `wdrip get -r backup`"
 
 
-def test_a_missing_object_is_passed_over() -> None:
+def test_backup_without_its_object_is_skipped() -> None:
     found = plan(index_of(Quality.SOUND, Quality.SOUND), missing=(NEWEST,))
     assert found.backup.date == MIDDLE
     assert "its object" in found.refused[0]
 
 
-def test_a_date_given_is_taken_even_if_nobody_has_looked_at_it() -> None:
+def test_chosen_backup_is_accepted_even_if_unverified() -> None:
     index = index_of(Quality.SOUND, Quality.UNVERIFIED, Quality.SOUND)
     found = plan(index, date=MIDDLE)
     assert found.backup.date == MIDDLE
@@ -128,12 +128,12 @@ def test_a_date_that_is_not_there_is_refused() -> None:
         plan(index_of(Quality.SOUND), date="20200101-0000")
 
 
-def test_no_backups_at_all() -> None:
+def test_no_backups_is_an_error() -> None:
     with pytest.raises(PermanentError, match="has no backups"):
         plan(BackupIndex())
 
 
-def test_no_verified_backup_offers_one_to_be_looked_at() -> None:
+def test_error_suggests_verifying_an_unverified_backup() -> None:
     with pytest.raises(PermanentError, match=f"wdrip backup verify.* --backup {MIDDLE}"):
         plan(index_of(Quality.BAD, Quality.UNVERIFIED))
 
@@ -153,7 +153,7 @@ def test_no_verified_backup_offers_one_to_be_looked_at() -> None:
         ({"key_id": "key-1"}, ""),
     ],
 )
-def test_what_speaks_against_a_backup(changes: dict[str, object], words: str) -> None:
+def test_reasons_why_a_backup_is_unusable(changes: dict[str, object], words: str) -> None:
     one = entry(NEWEST, Quality.SOUND, **changes)
     found = describe_unusable(one, SOURCE, TARGET, {one.path: one.size})
     assert found == "" if not words else words in found
@@ -186,7 +186,7 @@ EVERY_WAY = [
 
 
 @pytest.mark.parametrize("steps", EVERY_WAY)
-def test_nothing_is_destroyed_before_it_is_proven_wherever_it_stops(steps: tuple[Stage, ...]) -> None:
+def test_nothing_is_destroyed_before_the_backup_is_verified(steps: tuple[Stage, ...]) -> None:
     proof = {Stage.PROVE_BACKUP, Stage.RESTORE_ETCD}
     for length in range(len(steps) + 1):
         prefix = set(steps[:length])
@@ -215,7 +215,7 @@ def test_any_other_order_is_stopped_before_it_destroys(order: list[Stage]) -> No
 
 
 @pytest.mark.parametrize("in_place", [True, False])
-def test_the_last_thing_before_what_runs_is_disturbed_is_a_look(in_place: bool) -> None:
+def test_quorum_is_checked_just_before_the_first_disruptive_stage(in_place: bool) -> None:
     steps = list_stages(in_place=in_place, only_while_lost=True)
     first = next(place for place, step in enumerate(steps) if step in DISRUPTIVE)
     assert steps[first - 1] is Stage.LOOK_AGAIN
@@ -223,7 +223,7 @@ def test_the_last_thing_before_what_runs_is_disturbed_is_a_look(in_place: bool) 
 
 
 @pytest.mark.parametrize("in_place", [True, False])
-def test_sizes_are_written_before_the_cluster_is_kept_again(in_place: bool) -> None:
+def test_sizes_are_written_before_reconciling_resumes(in_place: bool) -> None:
     steps = list_stages(in_place=in_place)
     assert steps.index(Stage.SWITCH_ENDPOINT) < steps.index(Stage.WRITE_SIZES)
     assert steps.index(Stage.WRITE_SIZES) < steps.index(Stage.RESUME_AUTOMATION)
@@ -234,7 +234,7 @@ def test_sizes_are_written_before_the_cluster_is_kept_again(in_place: bool) -> N
 
 
 @pytest.mark.parametrize("steps", EVERY_WAY)
-def test_automation_rests_until_the_recovered_cluster_is_kept_again(steps: tuple[Stage, ...]) -> None:
+def test_automation_is_paused_until_the_cluster_is_recovered(steps: tuple[Stage, ...]) -> None:
     assert steps[0] is Stage.PAUSE_AUTOMATION
     later = steps[steps.index(Stage.RESUME_AUTOMATION) + 1 :]
     assert later == tuple(stage for stage, traits in TRAITS.items() if traits.later)
@@ -245,7 +245,7 @@ def test_every_stage_is_described() -> None:
     assert set(TRAITS) == set(Stage)
 
 
-def test_in_place_the_old_masters_rest_before_the_new_one_acts() -> None:
+def test_in_place_old_masters_stop_before_the_new_one_starts() -> None:
     steps = list_stages(in_place=True)
     assert steps.index(Stage.SET_OLD_ASIDE) < steps.index(Stage.START_CONTROL_PLANE)
     other = list_stages(in_place=False)
@@ -280,7 +280,7 @@ def with_earlier() -> BackupIndex:
     return BackupIndex.of([entry(NEWEST), *before])
 
 
-def test_an_earlier_cluster_of_the_name_comes_back_by_its_own_name_and_a_date() -> None:
+def test_earlier_cluster_is_selected_by_its_name_and_a_date() -> None:
     index = with_earlier()
     sizes = {each.path: each.size for each in index.entries}
     source = resolve_source(EARLIER.model_copy(update={"date": MIDDLE}), HERE, index, "uid", "key-1")
@@ -292,20 +292,20 @@ def test_an_earlier_cluster_of_the_name_comes_back_by_its_own_name_and_a_date() 
     assert found.steps == list_stages(in_place=False)
 
 
-def test_without_its_name_an_earlier_cluster_is_refused_and_the_way_is_named() -> None:
+def test_earlier_clusters_backup_without_from_is_rejected_with_the_fix() -> None:
     with pytest.raises(InvalidInput, match=f"to restore that one, add -f {CLUSTER}"):
         plan(with_earlier(), date=MIDDLE)
     assert plan(with_earlier()).fallbacks == ()
 
 
 @pytest.mark.parametrize("date", [None, NEWEST])
-def test_the_clusters_own_name_stands_only_for_an_earlier_one(date: str | None) -> None:
+def test_own_name_as_source_means_only_an_earlier_cluster(date: str | None) -> None:
     request = RecoverRequest(source=CLUSTER, date=date)
     with pytest.raises(InvalidInput, match=f"--from: is {CLUSTER} itself"):
         resolve_source(request, HERE, with_earlier(), "uid", "")
 
 
-def test_a_date_decides_which_cluster_of_anothers_name_is_meant() -> None:
+def test_date_decides_which_source_cluster_is_meant() -> None:
     onto = ClusterKey(name=NEW.name, uid="new", provider="")
     former = resolve_source(EARLIER, onto, with_earlier(), "uid", "")
     assert (former.uid, former.earlier) == ("former", True)
@@ -313,7 +313,7 @@ def test_a_date_decides_which_cluster_of_anothers_name_is_meant() -> None:
     assert (latest.uid, latest.earlier) == ("uid", False)
 
 
-def test_old_machines_go_only_when_all_masters_are_complete() -> None:
+def test_old_machines_are_deleted_only_when_all_masters_are_complete() -> None:
     retiring = Retiring(attempt_id="a", instance_ids=("i-old",))
     later = retiring.model_copy(update={"after": NOW + timedelta(minutes=1)})
     assert retiring.is_due(NOW)
@@ -332,13 +332,13 @@ GIB = 1024**3
         ("Running", 3 * GIB, "larger disks"),
     ],
 )
-def test_a_transfer_that_makes_no_sense_is_refused(phase: str, free: int, words: str) -> None:
+def test_transfer_to_an_unsuitable_target_is_rejected(phase: str, free: int, words: str) -> None:
     with pytest.raises(InvalidInput) as refused:
         require_transfer_target(NEW.name, phase, free_bytes=free, snapshot_bytes=GIB)
     assert words in str(refused.value)
 
 
-def test_a_transfer_that_makes_sense_is_not() -> None:
+def test_transfer_to_a_suitable_target_is_accepted() -> None:
     require_transfer_target(NEW.name, "Running", free_bytes=4 * GIB, snapshot_bytes=GIB)
 
 

@@ -60,13 +60,13 @@ def planned(
         ((1, [pool("p", 5, going=True)]), kept(1), SizeChanges()),
     ],
 )
-def test_in_place_the_sizes_of_now_are_written(
+def test_in_place_the_current_sizes_are_written(
     restored: tuple[int, list[Json]], now: StoredObjects, changes: SizeChanges
 ) -> None:
     assert planned(*restored, now) == changes
 
 
-def test_a_pool_made_since_is_made_again_as_it_was() -> None:
+def test_pool_created_since_the_backup_is_recreated() -> None:
     now = kept(1, pool("p", 1), pool("since", 2, labels={"team": "a"}))
     assert planned(1, [pool("p", 1)], now).created == (
         StoredObject.of(pool("since", 2, labels={"team": "a"})),
@@ -74,7 +74,7 @@ def test_a_pool_made_since_is_made_again_as_it_was() -> None:
 
 
 def test_the_bounds_of_autoscaling_are_a_size_too() -> None:
-    """A pool of five with bounds up to one would be made smaller by the next look."""
+    """The next pass would shrink a pool of five whose maximum is one."""
     narrow, wide = {"min": 0, "max": 1}, {"min": 2, "max": 9}
     found = planned(1, [pool("p", 1, autoscaling=narrow)], kept(1, pool("p", 5, autoscaling=wide)))
     assert found.changed == (("p", {**sized(5), "autoscaling": wide}),)
@@ -103,7 +103,7 @@ def test_a_pool_whose_machines_were_on_their_way_out_is_deleted_again() -> None:
     assert (found.deleted, found.notes) == (("p",), ())
 
 
-def test_without_knowledge_nothing_gets_fewer_machines_than_it_has() -> None:
+def test_without_stored_objects_no_pool_shrinks() -> None:
     pools = [pool("a", 1), pool("b", 4), pool("c", 1, autoscaling={"min": 0, "max": 2})]
     found = planned(1, pools, None, {"a": 3, "b": 2, "c": 5, "since": 1}, masters=3)
     assert found.replicas == 3
@@ -113,14 +113,14 @@ def test_without_knowledge_nothing_gets_fewer_machines_than_it_has() -> None:
     assert planned(5, pools, None, masters=3).replicas is None
 
 
-def test_a_pool_whose_spec_was_too_large_to_be_kept_keeps_its_size() -> None:
+def test_pool_whose_spec_was_too_large_to_store_keeps_its_size() -> None:
     now = kept(1, left_out={"large": 4, "larger": 1})
     found = planned(1, [pool("large", 1)], now, {"large": 4})
     assert (found.changed, found.deleted) == ((("large", sized(4)),), ())
     assert found.notes == ("node pool larger is not in the backup and its spec is not known: apply it again",)
 
 
-def test_a_backup_without_a_master_set_gets_the_one_of_now() -> None:
+def test_backup_without_a_master_set_gets_the_current_one() -> None:
     now = kept(3)
     assert plan_sizes(None, [], now, {}, 1, in_place=True) == SizeChanges(master_set=now.master_set)
     assert plan_sizes(None, [], None, {}, 1, in_place=True) == SizeChanges()
@@ -183,7 +183,7 @@ def test_nothing_that_is_wanted_shrinks_whatever_the_backup_holds(
     assert (again.replicas, again.changed, again.created, again.deleted) == (None, (), (), ())
 
 
-def test_an_offer_shows_both() -> None:
+def test_offer_shows_both_sizes() -> None:
     shown = compare_sizes(SizesChoice.NOW, kept(1, pool("p", 1), pool("gone", 2)), kept(3, pool("p", 5)), 2)
     assert shown.masters == Size(at_backup=1, now=3)
     assert shown.pools == {"gone": Size(at_backup=2, now=None), "p": Size(at_backup=1, now=5)}
@@ -192,7 +192,7 @@ def test_an_offer_shows_both() -> None:
     assert (unknown.masters, unknown.recorded, unknown.seen) == (Size(at_backup=None, now=2), False, None)
 
 
-def test_a_pool_made_after_the_last_look_stays_as_the_backup_has_it() -> None:
+def test_pool_created_after_the_last_observation_stays() -> None:
     """Nobody can have deleted it before the copy was made: it was not there then."""
     made = pool("p", 3)
     made["metadata"]["creationTimestamp"] = "2026-01-01T00:05:00Z"
@@ -211,7 +211,7 @@ def test_a_pool_made_again_after_it_was_deleted_stays() -> None:
 
 
 @pytest.mark.parametrize("machines", [{}, {"p": 2}])
-def test_a_pool_that_was_being_deleted_when_its_kind_ended_does_not_come_back(
+def test_pool_being_deleted_with_its_crd_does_not_come_back(
     machines: dict[str, int],
 ) -> None:
     now = kept(1, pool("p", 2, going=True)).with_terminating([StoredObject.of(pool("p", 2))])
@@ -222,7 +222,7 @@ def test_a_pool_that_was_being_deleted_when_its_kind_ended_does_not_come_back(
     assert planned(1, [pool("p", 1)], now, machines, in_place=False).changed == ()
 
 
-def test_a_pool_whose_spec_was_not_kept_gets_the_number_that_was() -> None:
+def test_pool_without_a_stored_spec_gets_its_stored_size() -> None:
     now = kept(1, left_out={"p": 2})
     assert planned(1, [pool("p", 5)], now).changed == (("p", sized(2)),)
     found = planned(1, [pool("p", 5, autoscaling={"min": 3, "max": 9})], now)
@@ -278,6 +278,6 @@ def test_a_protected_pool_whose_deletion_waits_is_recovered_with_its_protection(
     )
 
 
-def test_a_pool_that_was_deleted_with_consent_does_not_come_back_protected():
+def test_pool_unprotected_and_deleted_does_not_come_back_protected():
     changes = planned(1, [pool("p", 2, deletionProtection=True)], kept(1))
     assert changes == SizeChanges(changed=(("p", {"deletionProtection": False}),), deleted=("p",))

@@ -11,6 +11,7 @@ from activities.store.memory import read_memory
 from activities.store.records import read_record
 from activities.support import clock
 from activities.support.clients import Clients
+from activities.support.group import ActivityGroup
 from activities.tasks import BackupTask
 from wdrip import names
 from wdrip.clients.backup_store import BackupStore
@@ -36,10 +37,7 @@ from wdrip.planning.ownership import require_installation
 from wdrip.security.encryption import read_key_id
 
 
-class Backups:
-    def __init__(self, clients: Clients) -> None:
-        self._clients = clients
-
+class Backups(ActivityGroup):
     @activity.defn(no_thread_cancel_exception=True)
     def find_cluster(self, request: BackupRequest) -> OwnedRef:
         """Return a reference to the cluster. Raises as `read_running_cluster` does."""
@@ -70,13 +68,10 @@ class Backups:
 
     @activity.defn(no_thread_cancel_exception=True)
     def retain_backups(self, cluster: ClusterKey) -> RetentionResult:
-        """Apply the retention policy to the cluster's backups; see `apply_retention`.
-
-        Raises PermanentError while etcd is split: the newer backups may be from the side that will be
-        discarded.
-        """
+        """Run `apply_retention`. Raises PermanentError while etcd is split."""
         record = read_record(self._clients, cluster)
         if read_memory(self._clients, cluster).memory.split:
+            # The newer backups may be from the side that will be discarded.
             raise PermanentError(
                 "etcd was split, and all backups stay until the masters are one cluster again"
             )
@@ -184,8 +179,7 @@ class Backups:
         return SecondCopy(bucket=target.bucket, region=region, due_since=since)
 
     def _save_config(self, record: ClusterRecord, date: str) -> str:
-        """Store the record, objects and encrypted secrets with the snapshot. Return the encryption key's
-        id."""
+        """Store the record, objects and encrypted secrets with the snapshot. Return the key's id."""
         bucket = self._clients.bucket(record.provider)
         secrets = bucket.get(names.secrets_key(record.name))
         if secrets is None:
@@ -234,11 +228,7 @@ def apply_retention(store: BackupStore, record: ClusterRecord) -> RetentionResul
 
 
 def read_running_cluster(clients: Clients, request: BackupRequest) -> ClusterRecord:
-    """Read the cluster's record from the bucket.
-
-    Raises InvalidInput unless the cluster is Running, matches the request, and is managed by this
-    installation.
-    """
+    """Read the record. Raises InvalidInput unless it is Running, matches the request, and is managed here."""
     key, bucket = names.cluster_key(request.cluster), clients.bucket(request.provider)
     document = bucket.get(key)
     if document is None:
@@ -266,12 +256,8 @@ def _assign_machine(
     # Parts uploaded from another machine belong to a different snapshot.
     if claim.upload_id:
         snapshots.abort_upload(date, claim.upload_id)
-    new = {
-        "instance_id": machine.instance_id,
-        "taken_at": clock.now(),
-        "upload_id": snapshots.begin_upload(date),
-    }
-    claim = claim.model_copy(update=new)
+    update = {"instance_id": machine.instance_id, "taken_at": clock.now()}
+    claim = claim.model_copy(update={**update, "upload_id": snapshots.begin_upload(date)})
     store.update_claim(date, claim)
     return claim
 

@@ -10,12 +10,12 @@ from contextlib import suppress
 from temporalio import activity
 
 from activities.backup.backups import apply_retention
-from activities.backup.snapshots import URL_SECONDS, Snapshots
+from activities.backup.snapshots import URL_SECONDS, Snapshots, parsing_output
 from activities.machine.run_command import run_operation
 from activities.store.memory import read_memory
 from activities.store.records import read_record
 from activities.support import clock
-from activities.support.clients import Clients
+from activities.support.group import ActivityGroup
 from activities.tasks import CopyTask
 from wdrip import names
 from wdrip.clients.backup_store import BackupStore
@@ -30,10 +30,7 @@ from wdrip.models.observation.cluster import MachineState
 from wdrip.nodes.backup_operations import PARTS_AHEAD, copy_snapshot, parse_uploaded_parts, remaining_parts
 
 
-class Copies:
-    def __init__(self, clients: Clients) -> None:
-        self._clients = clients
-
+class Copies(ActivityGroup):
     @activity.defn(no_thread_cancel_exception=True)
     def copy_backup(self, task: CopyTask) -> None:
         """Copy a backup to the second bucket through a master, and record that in the backup's entry.
@@ -105,12 +102,8 @@ class Copies:
             }
             url = first.presigned_get(entry.path, URL_SECONDS)
             output = run_operation(ecs, machine.instance_id, copy_snapshot(entry, url, upload_id, urls))
-            try:
+            with parsing_output(f"{machine.instance_id} reported nothing about what it copied"):
                 etags |= parse_uploaded_parts(output)
-            except ValueError as error:
-                raise PermanentError(
-                    f"{machine.instance_id} reported nothing about what it copied: {error}"
-                ) from error
         Snapshots(ecs, second, record).complete_upload(entry.date, upload_id, etags, entry.stored.size)
 
     def _choose_master(self, record: ClusterRecord, first: Bucket) -> MachineState:

@@ -7,7 +7,7 @@ from activities.backup.snapshots import Snapshots
 from activities.store.backup_source import find_backup_bucket
 from activities.store.records import read_record
 from activities.support import clock
-from activities.support.clients import Clients
+from activities.support.group import ActivityGroup
 from activities.tasks import VerifyTask
 from wdrip.clients.backup_store import BackupStore
 from wdrip.clients.oss import Bucket
@@ -19,10 +19,7 @@ from wdrip.planning.backup.schedule import choose_backup_to_drill
 from wdrip.security.redaction import redact
 
 
-class Drills:
-    def __init__(self, clients: Clients) -> None:
-        self._clients = clients
-
+class Drills(ActivityGroup):
     @activity.defn(no_thread_cancel_exception=True)
     def find_due_drill(self, request: BackupRequest) -> str:
         """Return the date of the backup that is due for a drill, or an empty string."""
@@ -67,7 +64,7 @@ class Drills:
             return failure, failure.reason
         snapshots = Snapshots(self._clients.ecs(record.provider), bucket, record)
         machine, _ = snapshots.choose_source()
-        return snapshots.verify(machine, entry)
+        return snapshots.verify(machine.instance_id, entry)
 
     def _store(self, record: ClusterRecord) -> BackupStore:
         return BackupStore(self._clients.bucket(record.provider), record.name)

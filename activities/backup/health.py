@@ -17,7 +17,7 @@ from temporalio.exceptions import FailureError
 from activities.backup.schedules import find_attempt, find_schedule, is_current, is_paused_by_recovery
 from activities.store.records import read_record
 from activities.support import clock
-from activities.support.clients import Clients
+from activities.support.group import ActivityGroup
 from wdrip import names
 from wdrip.clients.backup_store import BackupStore
 from wdrip.clients.oss import Bucket
@@ -37,11 +37,8 @@ _UNSUCCESSFUL = (
 )
 
 
-class BackupHealthChecks:
+class BackupHealthChecks(ActivityGroup):
     """Unlike most activities, this one is asynchronous, because Temporal's client is."""
-
-    def __init__(self, clients: Clients) -> None:
-        self._clients = clients
 
     @activity.defn(name="look_at_backups")
     async def check_backups(self, cluster: ClusterKey) -> BackupHealth:
@@ -74,10 +71,8 @@ class BackupHealthChecks:
 
     def _describe_public_access(self, record: ClusterRecord, first: Bucket) -> str:
         """Describe public access to the first bucket or, if that is private, to the second."""
-        problem, target = (
-            describe_public_access(first.name, first.settings().acl),
-            record.config.backup.copy_to,
-        )
+        problem = describe_public_access(first.name, first.settings().acl)
+        target = record.config.backup.copy_to
         if problem or target is None:
             return problem
         with suppress(WdripError):

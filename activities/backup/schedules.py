@@ -29,7 +29,7 @@ from temporalio.exceptions import WorkflowAlreadyStartedError
 from temporalio.service import RPCError, RPCStatusCode
 
 from activities.store.records import read_record
-from activities.support.clients import Clients
+from activities.support.group import ActivityGroup
 from activities.tasks import RecoverTask
 from wdrip import names
 from wdrip.errors import PermanentError
@@ -46,15 +46,12 @@ _RECOVERY_NOTE_PREFIX = "paused by recovery "
 _RPC_TIMEOUT = timedelta(seconds=10)
 
 
-class BackupSchedules:
+class BackupSchedules(ActivityGroup):
     """Unlike most activities, these are asynchronous, because Temporal's client is.
 
     A schedule's id contains only the cluster's name. The schedule of another provider's cluster with the same
     name is never changed.
     """
-
-    def __init__(self, clients: Clients) -> None:
-        self._clients = clients
 
     @activity.defn
     async def schedule_backups(self, cluster: ClusterKey) -> None:
@@ -102,8 +99,7 @@ class BackupSchedules:
     async def restart_backups(self, cluster: ClusterKey) -> None:
         """Start the overdue backup, and recreate the schedule that missed it, unless that is paused.
 
-        A stuck schedule may ignore both a trigger and an update, so the backup is started directly and the
-        schedule is deleted.
+        A stuck schedule may ignore a trigger and an update, so it is bypassed and deleted.
         """
         client = activity.client()
         found = await find_schedule(client, cluster)
@@ -178,9 +174,8 @@ def _ignore_not_found() -> Iterator[None]:
 async def find_attempt(client: Client, cluster: str) -> WorkflowExecutionDescription | None:
     """Return the latest `Backup` workflow for this cluster name, or None."""
     with _ignore_not_found():
-        return await client.get_workflow_handle(names.backup_workflow_id(cluster)).describe(
-            rpc_timeout=_RPC_TIMEOUT
-        )
+        handle = client.get_workflow_handle(names.backup_workflow_id(cluster))
+        return await handle.describe(rpc_timeout=_RPC_TIMEOUT)
     return None
 
 
@@ -215,9 +210,8 @@ def is_paused_by_recovery(description: ScheduleDescription) -> bool:
 async def is_current(client: Client, description: ScheduleDescription, record: ClusterRecord) -> bool:
     """False if the policy has changed, or an earlier version wrote the schedule with a different request."""
     summary = getattr(description.schedule.action, "static_summary", None)
-    notes = (
-        await client.data_converter.decode([summary], [str]) if isinstance(summary, Payload) else [summary]
-    )
+    decode = client.data_converter.decode
+    notes = await decode([summary], [str]) if isinstance(summary, Payload) else [summary]
     if notes != [build_backup_spec(record.name, record.config.backup).note]:
         return False
     return await _read_request(client, description) == _build_request(record).model_dump(mode="json")

@@ -1,7 +1,7 @@
 """Moves snapshots between an etcd member and the bucket. They never pass through the Temporal worker."""
 
-from collections.abc import Collection, Iterable, Mapping
-from contextlib import suppress
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 
 from activities.machine.etcd_members import read_members
@@ -18,19 +18,7 @@ from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import MachineState
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Memory
-from wdrip.nodes.backup_operations import (
-    PARTS_AHEAD,
-    PARTS_PER_COMMAND,
-    discard_snapshot,
-    parse_ciphertext_facts,
-    parse_snapshot_facts,
-    parse_uploaded_parts,
-    parse_verification,
-    remaining_parts,
-    take_snapshot,
-    upload_parts,
-    verify_snapshot,
-)
+from wdrip.nodes import backup_operations as operations
 from wdrip.planning.backup.source import choose_backup_member, choose_surviving_member
 from wdrip.planning.etcd.quorum import has_quorum
 
@@ -56,7 +44,7 @@ class LocalSnapshot:
     @property
     def is_uploaded(self) -> bool:
         """True if every part was uploaded. The machine has then deleted its file."""
-        return not remaining_parts(self.stored.size, self.etags)
+        return not operations.remaining_parts(self.stored.size, self.etags)
 
 
 @dataclass(frozen=True)
@@ -101,9 +89,8 @@ class Snapshots:
         reachable = [member for member in members if member.name in running]
         previous = [member for member in reachable if running[member.name].instance_id == preferred]
         if min_revision is not None and not has_quorum(members):
-            return running[
-                choose_surviving_member(previous or reachable, min_revision, different).name
-            ], False
+            survivor = choose_surviving_member(previous or reachable, min_revision, different)
+            return running[survivor.name], False
         return running[choose_backup_member(previous or reachable, different).name], True
 
     def begin_upload(self, date: str) -> str:
@@ -116,42 +103,32 @@ class Snapshots:
     def take(self, machine: MachineState, date: str, upload_id: str, *, quorum: bool) -> LocalSnapshot:
         """Take the snapshot, or return the one that the machine has already taken for this date."""
         encrypt = self.record.config.backup.encrypt
-        operation = take_snapshot(
+        operation = operations.take_snapshot(
             date,
             machine.private_ip,
             self.record.uid,
             quorum=quorum,
             encrypt=encrypt,
             upload_id=upload_id,
-            urls=self._urls(date, upload_id, range(1, PARTS_AHEAD + 1)),
+            urls=self._urls(date, upload_id, range(1, operations.PARTS_AHEAD + 1)),
         )
         output = run_operation(self.ecs, machine.instance_id, operation)
-        try:
-            return LocalSnapshot(
-                parse_snapshot_facts(output),
-                parse_ciphertext_facts(output) if encrypt else None,
-                parse_uploaded_parts(output),
-            )
-        except ValueError as error:
-            raise PermanentError(
-                f"{machine.instance_id} reported nothing about its snapshot: {error}"
-            ) from error
+        with parsing_output(f"{machine.instance_id} reported nothing about its snapshot"):
+            facts = operations.parse_snapshot_facts(output)
+            ciphertext = operations.parse_ciphertext_facts(output) if encrypt else None
+            return LocalSnapshot(facts, ciphertext, operations.parse_uploaded_parts(output))
 
     def upload(
         self, machine: MachineState, date: str, upload_id: str, snapshot: LocalSnapshot
     ) -> dict[int, str]:
         """Upload the missing parts from the machine. Return the ETags of all parts."""
-        size, etags = snapshot.stored.size, dict(snapshot.etags)
-        while remaining := remaining_parts(size, etags):
-            urls = self._urls(date, upload_id, remaining[:PARTS_PER_COMMAND])
-            operation = upload_parts(date, upload_id, urls, size, encrypted=snapshot.ciphertext is not None)
+        size, etags, encrypted = snapshot.stored.size, dict(snapshot.etags), snapshot.ciphertext is not None
+        while remaining := operations.remaining_parts(size, etags):
+            urls = self._urls(date, upload_id, remaining[: operations.PARTS_PER_COMMAND])
+            operation = operations.upload_parts(date, upload_id, urls, size, encrypted=encrypted)
             output = run_operation(self.ecs, machine.instance_id, operation)
-            try:
-                etags |= parse_uploaded_parts(output)
-            except ValueError as error:
-                raise PermanentError(
-                    f"{machine.instance_id} reported nothing about what it uploaded: {error}"
-                ) from error
+            with parsing_output(f"{machine.instance_id} reported nothing about what it uploaded"):
+                etags |= operations.parse_uploaded_parts(output)
         return etags
 
     def complete_upload(self, date: str, upload_id: str, etags: Mapping[int, str], size: int) -> None:
@@ -164,18 +141,16 @@ class Snapshots:
         if found is None or found.size != size:
             raise PermanentError(f"{key} did not arrive complete in the bucket; take another backup")
 
-    def verify(self, machine: MachineState, entry: BackupEntry) -> tuple[Verification, str]:
-        """Download and restore the backup on the machine. Return the result and the log."""
+    def verify(self, instance_id: str, entry: BackupEntry, *, keep: bool = False) -> tuple[Verification, str]:
+        """Test-restore the backup on the machine; see `verify_snapshot`. Return the result and the log."""
         url = self.bucket.presigned_get(entry.path, URL_SECONDS)
-        output = run_operation(self.ecs, machine.instance_id, verify_snapshot(entry, url))
-        try:
-            return parse_verification(output, clock.now()), output
-        except ValueError as error:
-            raise PermanentError(f"{machine.instance_id} reported no verification result: {error}") from error
+        output = run_operation(self.ecs, instance_id, operations.verify_snapshot(entry, url, keep=keep))
+        with parsing_output(f"{instance_id} reported no verification result"):
+            return operations.parse_verification(output, clock.now()), output
 
     def discard(self, instance_id: str, date: str) -> None:
         """Delete the machine's snapshot file. If that fails, a later backup on the machine deletes it."""
-        start_unattended(self.ecs, instance_id, discard_snapshot(date))
+        start_unattended(self.ecs, instance_id, operations.discard_snapshot(date))
 
     def _urls(self, date: str, upload_id: str, parts: Iterable[int]) -> dict[int, str]:
         key = self._key(date)
@@ -183,3 +158,12 @@ class Snapshots:
 
     def _key(self, date: str) -> str:
         return names.backup_key(self.record.name, date)
+
+
+@contextmanager
+def parsing_output(message: str) -> Iterator[None]:
+    """Turn a parser's ValueError into a PermanentError that begins with `message`."""
+    try:
+        yield
+    except ValueError as error:
+        raise PermanentError(f"{message}: {error}") from error

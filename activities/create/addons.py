@@ -13,7 +13,7 @@ from activities.machine.lookup import machines_in_service
 from activities.machine.run_command import query_machine
 from activities.store.records import read_record
 from activities.store.secrets import read_bundle
-from activities.support.clients import Clients
+from activities.support.group import ActivityGroup
 from activities.support.waiting import Pending, pause, wait_for
 from activities.tasks import AddonsTask
 from wdrip import names
@@ -54,16 +54,12 @@ class _Observation:
     has_dns: bool
 
 
-class Addons:
+class Addons(ActivityGroup):
     """Checks add-ons through the public endpoint."""
-
-    def __init__(self, clients: Clients) -> None:
-        self._clients = clients
 
     @activity.defn(no_thread_cancel_exception=True)
     def apply_addons(self, record: ClusterRecord) -> None:
-        """Create the objects of the optional add-ons. This runs once, so users' later changes are
-        preserved."""
+        """Create the objects of the optional add-ons: only once, so users' later changes are preserved."""
         with cluster_api(self._clients, record) as api:
             for addon in addons_of_packages(record.addon_packages):
                 for manifest in self._build_objects(record, addon):
@@ -134,9 +130,8 @@ class Addons:
     def _check_services(self, record: ClusterRecord) -> str:
         """Test DNS and Services from a master. Return the problem; empty if they work or there is no DNS."""
         ecs = self._clients.ecs(record.provider)
-        masters = (
-            machine for machine in machines_in_service(ecs, record) if machine.role == names.ROLE_MASTER
-        )
+        machines = machines_in_service(ecs, record)
+        masters = (machine for machine in machines if machine.role == names.ROLE_MASTER)
         master = next((machine for machine in masters if machine.status == "Running"), None)
         if master is None:
             return "no master is running that could check them"

@@ -43,11 +43,7 @@ def require_new(cluster: str, bucket: Bucket) -> None:
 
 
 def require_software(config: ClusterConfig, provider: Provider, bucket: Bucket) -> PackageChoice:
-    """Choose the package for the requested versions.
-
-    Raises InvalidInput if none fits, a component lacks a requested argument, or an add-on's package is
-    missing.
-    """
+    """Choose the package. Raises InvalidInput unless it has the requested versions, arguments and add-ons."""
     index = read_package_index(bucket)
     choice = choose_package(config, index.packages, provider.version_policy)
     require_addons(config, choice.package.versions.kubernetes, [addon.name for addon in index.addons])

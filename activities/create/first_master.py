@@ -4,7 +4,7 @@ from temporalio import activity
 
 from activities.machine import bootstrap
 from activities.machine.run_command import describe_with_log
-from activities.support.clients import Clients
+from activities.support.group import ActivityGroup
 from activities.tasks import HandoverTask, InitTask, NodeTask
 from wdrip import names
 from wdrip.errors import TemporaryError, WdripError
@@ -15,11 +15,8 @@ from wdrip.nodes.kubeadm import KubeadmInput, NodeIdentity, init_config
 from wdrip.nodes.launcher import NodeOperation
 
 
-class Bootstrap:
+class Bootstrap(ActivityGroup):
     """Runs idempotent operations on a machine. A failure raises PermanentError with the end of the log."""
-
-    def __init__(self, clients: Clients) -> None:
-        self._clients = clients
 
     @activity.defn(no_thread_cancel_exception=True)
     def prepare_identity(self, task: NodeTask) -> str:

@@ -4,7 +4,7 @@ import hashlib
 
 from temporalio import activity
 
-from activities.support.clients import Clients
+from activities.support.group import ActivityGroup
 from activities.support.waiting import Pending, wait_for
 from activities.tasks import BackendsTask
 from wdrip import names
@@ -17,11 +17,8 @@ from wdrip.models.cluster.record import ClusterRecord, InfrastructureOutputs
 _REMEDY = "check the stack's events in the ROS console, then create the cluster again"
 
 
-class Infrastructure:
+class Infrastructure(ActivityGroup):
     """Client tokens make every call safe to retry."""
-
-    def __init__(self, clients: Clients) -> None:
-        self._clients = clients
 
     @activity.defn(no_thread_cancel_exception=True)
     def create_stack(self, record: ClusterRecord) -> str:

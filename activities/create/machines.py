@@ -3,16 +3,13 @@
 from temporalio import activity
 
 from activities.machine.lookup import await_running, cluster_tags, to_machine_record
-from activities.support.clients import Clients
+from activities.support.group import ActivityGroup
 from activities.tasks import MachineTask, StartedMachine
 from wdrip import names
 from wdrip.models.cluster.record import MachineRecord
 
 
-class Machines:
-    def __init__(self, clients: Clients) -> None:
-        self._clients = clients
-
+class Machines(ActivityGroup):
     @activity.defn(no_thread_cancel_exception=True)
     def start_first_master(self, task: MachineTask) -> str:
         """Launch the first master and return its instance id. A retry returns the same machine.

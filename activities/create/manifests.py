@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 from temporalio import activity
 
 from activities.api.session import cluster_api
-from activities.support.clients import Clients
+from activities.support.group import ActivityGroup
 from activities.support.waiting import Pending, deadline, pause
 from activities.tasks import ManifestsTask
 from wdrip.clients.errors import NotFoundError
@@ -18,17 +18,13 @@ from wdrip.security.encryption import decrypt_object, load_key
 MAX_STALL_SECONDS = 60.0
 """How long to retry objects whose kind, namespace or webhook is missing, while no other object succeeds."""
 _FIELD_MANAGER = "wdrip-manifests"
-"""Not wdrip's own field manager: a manifest that sets one field of an add-on would remove the other
-fields."""
+"""Not wdrip's own: with that, a manifest that sets one field of an add-on would remove the others."""
 _RETRY_SECONDS = 1.0
 _MAX_LISTED = 5
 """How many rejected objects the notes list."""
 
 
-class Manifests:
-    def __init__(self, clients: Clients) -> None:
-        self._clients = clients
-
+class Manifests(ActivityGroup):
     @activity.defn(no_thread_cancel_exception=True)
     def apply_manifests(self, task: ManifestsTask) -> list[str]:
         """Apply every object that the API server accepts, and return notes on the others.

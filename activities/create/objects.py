@@ -3,7 +3,7 @@
 from temporalio import activity
 
 from activities.api.session import await_node, cluster_api
-from activities.support.clients import Clients
+from activities.support.group import ActivityGroup
 from activities.support.waiting import Pending, wait_for
 from activities.tasks import NodeTask
 from wdrip.clients.kubernetes.api import ClusterApi
@@ -11,10 +11,7 @@ from wdrip.models.api import resources
 from wdrip.models.cluster.record import ClusterRecord
 
 
-class Kubernetes:
-    def __init__(self, clients: Clients) -> None:
-        self._clients = clients
-
+class Kubernetes(ActivityGroup):
     @activity.defn(no_thread_cancel_exception=True)
     def await_node_ready(self, task: NodeTask) -> None:
         """Wait until the machine's Node is Ready, as a user sees it through the public endpoint."""

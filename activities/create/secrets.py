@@ -2,7 +2,7 @@
 
 from temporalio import activity
 
-from activities.support.clients import Clients
+from activities.support.group import ActivityGroup
 from activities.tasks import SecretsTask, TransitObject
 from wdrip import names
 from wdrip.clients.keys.master_key import ensure_key
@@ -13,10 +13,7 @@ from wdrip.security.encryption import decrypt_object, encrypt_object, load_key
 from wdrip.security.tokens import new_token
 
 
-class Secrets:
-    def __init__(self, clients: Clients) -> None:
-        self._clients = clients
-
+class Secrets(ActivityGroup):
     @activity.defn(no_thread_cancel_exception=True)
     def issue_secrets(self, task: SecretsTask) -> None:
         """Generate the CAs and keys, store them encrypted, and delete the uploaded bootstrap token.

@@ -7,7 +7,7 @@ from temporalio import activity
 from activities.create.checks import require_new, require_offered, require_software
 from activities.create.first_master import kubeadm_input
 from activities.machine.run_command import LAUNCHER_SECONDS
-from activities.support.clients import Clients
+from activities.support.group import ActivityGroup
 from activities.tasks import ValidationResult
 from wdrip import names
 from wdrip.clients.ros import RosClient
@@ -28,10 +28,7 @@ MAX_CONFIG_CHARACTERS = 30_000
 """Maximum size of a configuration as JSON. It is part of the workflow's state, whose size is limited."""
 
 
-class Validation:
-    def __init__(self, clients: Clients) -> None:
-        self._clients = clients
-
+class Validation(ActivityGroup):
     @activity.defn(no_thread_cancel_exception=True)
     def validate_cluster(self, request: CreateRequest) -> ValidationResult:
         """Check credentials, region, zones, image, instance and disk type, bucket, name and package.

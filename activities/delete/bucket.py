@@ -4,18 +4,15 @@ from temporalio import activity
 
 from activities.store.index import is_own_entry, require_own_entry
 from activities.store.logs import remove_logs
-from activities.support.clients import Clients
+from activities.support.group import ActivityGroup
 from wdrip import names
 from wdrip.clients.keys.secrets_lock import lock_secrets
 from wdrip.clients.owners import remove_owners
 from wdrip.models.cluster.record import ClusterRecord, Phase
 
 
-class BucketObjects:
+class BucketObjects(ActivityGroup):
     """Deleting an object that is already gone succeeds."""
-
-    def __init__(self, clients: Clients) -> None:
-        self._clients = clients
 
     @activity.defn(no_thread_cancel_exception=True)
     def remove_secrets(self, record: ClusterRecord) -> None:

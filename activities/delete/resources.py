@@ -1,5 +1,6 @@
 """Deletes a cluster's billed resources: its machines and its ROS stack."""
 
+from collections.abc import Callable
 from contextlib import suppress
 
 from temporalio import activity
@@ -8,39 +9,26 @@ from activities.create.infrastructure import describe_stack_failure, find_own_st
 from activities.machine.lookup import list_instances
 from activities.store.index import reject_former_owner
 from activities.store.records import read_record
-from activities.support.clients import Clients
+from activities.support.group import ActivityGroup
 from activities.support.waiting import Pending, wait_for
 from wdrip import names
-from wdrip.clients.ecs import Instance
+from wdrip.clients.ecs import EcsClient, Instance
 from wdrip.errors import PermanentError, TemporaryError
 from wdrip.models.cluster.record import ClusterRecord
 
 
-class CloudResources:
+class CloudResources(ActivityGroup):
     """Never touches the resources of another cluster with the same name."""
-
-    def __init__(self, clients: Clients) -> None:
-        self._clients = clients
 
     @activity.defn(no_thread_cancel_exception=True)
     def delete_machines(self, record: ClusterRecord) -> None:
-        """Delete every machine that has the cluster's tags or is in its record, and wait until all are
-        gone."""
+        """Delete the machines that have the cluster's tags or are in its record, and wait for that."""
         reject_former_owner(self._clients.bucket(record.provider), record)
         ecs, full_record = self._clients.ecs(record.provider), record
         # If the bucket is unreachable, delete the known machines anyway; `confirm_gone` reads it again.
         with suppress(TemporaryError):
             full_record = self._with_workers(record)
-
-        def delete_remaining() -> bool | Pending:
-            remaining = list_instances(ecs, full_record)
-            for instance in remaining:
-                ecs.delete_instance(instance.instance_id)
-            return not remaining or Pending(seen=_describe(remaining))
-
-        wait_for(
-            f"the machines of {record.name} to be gone", delete_remaining, "delete them in the ECS console"
-        )
+        delete_instances(ecs, f"the machines of {record.name}", lambda: list_instances(ecs, full_record))
 
     @activity.defn(no_thread_cancel_exception=True)
     def delete_stack(self, record: ClusterRecord) -> None:
@@ -51,7 +39,7 @@ class CloudResources:
         if stack is None:
             return
 
-        def check_deleted() -> bool | Pending:
+        def check_gone() -> bool | Pending:
             current = ros.stack(stack.stack_id)
             if current is None or current.deleted:
                 return True
@@ -60,15 +48,13 @@ class CloudResources:
             return Pending(seen=current.status)
 
         ros.delete_stack(stack.stack_id)
-        wait_for(
-            f"stack {stack.name} to be gone", check_deleted, "check the stack's events in the ROS console"
-        )
+        wait_for(f"stack {stack.name} to be gone", check_gone, "check the stack's events in the ROS console")
 
     @activity.defn(no_thread_cancel_exception=True)
     def confirm_gone(self, record: ClusterRecord) -> None:
         """Raise PermanentError if billed resources remain: machines by their tags, the stack by its name."""
         found = list_instances(self._clients.ecs(record.provider), self._with_workers(record))
-        remaining = [_describe(found)] if found else []
+        remaining = [describe_instances(found)] if found else []
         ros = self._clients.ros(record.provider)
         stack_id = ros.find_stack(names.stack_name(record.name))
         stack = ros.stack(stack_id) if stack_id else None
@@ -88,5 +74,17 @@ class CloudResources:
         return record.model_copy(update={"machines": [*machines, *others]})
 
 
-def _describe(instances: list[Instance]) -> str:
+def delete_instances(ecs: EcsClient, what: str, find: Callable[[], list[Instance]]) -> None:
+    """Delete the instances that `find` returns, until it returns none. what: names them in messages."""
+
+    def delete_remaining() -> bool | Pending:
+        remaining = find()
+        for instance in remaining:
+            ecs.delete_instance(instance.instance_id)
+        return not remaining or Pending(seen=describe_instances(remaining))
+
+    wait_for(f"{what} to be gone", delete_remaining, "delete them in the ECS console")
+
+
+def describe_instances(instances: list[Instance]) -> str:
     return ", ".join(f"machine {instance.instance_id} ({instance.status})" for instance in instances)

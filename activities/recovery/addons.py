@@ -6,15 +6,12 @@ from activities.machine.bootstrap import image_repository
 from activities.recovery.offers import read_backup_record
 from activities.runtime.stage_activity import StageCall, stage_activity
 from activities.store.packages import read_package_index
-from activities.support.clients import Clients
+from activities.support.group import ActivityGroup
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.planning.create.addons import DNS, PROXY, replace_images
 
 
-class RecoveryAddons:
-    def __init__(self, clients: Clients) -> None:
-        self._clients = clients
-
+class RecoveryAddons(ActivityGroup):
     @stage_activity("bind_addons")
     def bind_addons(self, task: StageCall) -> tuple[str, ...]:
         """Replace images from the backup's package that this cluster's machines lack; return the changes.

@@ -5,7 +5,7 @@ from activities.api.session import cluster_api
 from activities.recovery.offers import read_backup_record
 from activities.recovery.old_machines import list_previous_masters
 from activities.runtime.stage_activity import StageCall, stage_activity
-from activities.support.clients import Clients
+from activities.support.group import ActivityGroup
 from activities.support.load_balancer import update_backends
 from activities.support.waiting import Pending, wait_for
 from wdrip import names
@@ -13,10 +13,7 @@ from wdrip.errors import TemporaryError
 from wdrip.planning.recovery.plan import plan_pool_rebinding
 
 
-class RecoveryEndpoint:
-    def __init__(self, clients: Clients) -> None:
-        self._clients = clients
-
+class RecoveryEndpoint(ActivityGroup):
     @stage_activity("switch_endpoint")
     def switch_endpoint(self, task: StageCall) -> None:
         """Make the new master the only backend, wait until it serves its Node, and tag it as a master."""
@@ -58,10 +55,8 @@ class RecoveryEndpoint:
         changed = []
         with fail_on_refusal(), cluster_api(self._clients, task.record) as api:
             for pool in api.node_pools():
-                name, changes = (
-                    pool["metadata"]["name"],
-                    plan_pool_rebinding(pool["spec"], source, task.record),
-                )
+                name = pool["metadata"]["name"]
+                changes = plan_pool_rebinding(pool["spec"], source, task.record)
                 if changes:
                     api.change_node_pool(name, {"spec": {"infra": changes}})
                     changed.append(name)

@@ -6,7 +6,7 @@ from temporalio import activity
 
 from activities.recovery.offers import read_backup_record, read_backup_secrets
 from activities.runtime.stage_activity import StageCall, stage_activity
-from activities.support.clients import Clients
+from activities.support.group import ActivityGroup
 from activities.tasks import RetireTask
 from wdrip import names
 from wdrip.clients.keys.master_key import require_key
@@ -20,10 +20,7 @@ from wdrip.security.tokens import new_token
 _LOCK_HOLDER = "recovery"
 
 
-class RecoveryIdentity:
-    def __init__(self, clients: Clients) -> None:
-        self._clients = clients
-
+class RecoveryIdentity(ActivityGroup):
     @stage_activity("stage_identity")
     def stage_identity(self, task: StageCall) -> Network:
         """Copy the backup's secrets to a staging object, and return the restored cluster's network.

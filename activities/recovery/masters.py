@@ -5,18 +5,16 @@ from collections.abc import Sequence
 from functools import partial
 
 from activities.backup.drills import check_object_size
-from activities.backup.snapshots import URL_SECONDS
+from activities.backup.snapshots import URL_SECONDS, Snapshots, parsing_output
 from activities.create.first_master import Bootstrap, kubeadm_yaml
+from activities.delete.resources import delete_instances
 from activities.machine.join import NodeJoiner
 from activities.machine.launch import read_outputs, run_master
 from activities.machine.lookup import await_running, cluster_tags, look_up, to_machine_record
 from activities.machine.run_command import run_operation
-from activities.recovery.old_machines import describe_instances
 from activities.runtime.stage_activity import StageCall, stage_activity
 from activities.store.backup_source import find_backup_bucket
-from activities.support import clock
-from activities.support.clients import Clients
-from activities.support.waiting import Pending, wait_for
+from activities.support.group import ActivityGroup
 from activities.tasks import InitTask, NodeTask
 from wdrip import names
 from wdrip.clients.backup_store import BackupStore
@@ -36,26 +34,14 @@ _NODES_PER_COMMAND = 100
 """How many Nodes one command removes. A command's size is limited."""
 
 
-class RecoveryMasters:
-    """Every stage is idempotent."""
-
-    def __init__(self, clients: Clients) -> None:
-        self._clients = clients
-        self._bootstrap = Bootstrap(clients)
-        self._joining = NodeJoiner(clients)
-
+class RecoveryMasters(ActivityGroup):
     @stage_activity("build_recovery_master")
     def build_recovery_master(self, task: StageCall) -> MachineRecord:
-        """Launch a machine, install the package and deliver the staged secrets.
-
-        Raises PermanentError if all of the cluster's zones are out of stock.
-        """
+        """Launch a machine, install the package and deliver the staged secrets."""
         record, ecs = task.record, self._ecs(task)
         machine = to_machine_record(await_running(ecs, self._launch_machine(task)), names.ROLE_MASTER)
-        self._joining.prepare(
-            NodeTask(record=record, machine=machine),
-            names.staged_secrets_key(record.name, task.attempt_id),
-        )
+        staged = names.staged_secrets_key(record.name, task.attempt_id)
+        NodeJoiner(self._clients).prepare(NodeTask(record=record, machine=machine), staged)
         return machine
 
     @stage_activity("prove_backup")
@@ -64,9 +50,11 @@ class RecoveryMasters:
         entry, provider = task.backup, task.record.provider
         store = BackupStore(self._clients.bucket(provider), entry.name)
         with store.use(entry.date):
-            result = check_object_size(
-                find_backup_bucket(self._clients, provider, entry), entry
-            ) or self._verify(task)
+            bucket = find_backup_bucket(self._clients, provider, entry)
+            result = check_object_size(bucket, entry)
+            if result is None:
+                snapshots = Snapshots(self._ecs(task), bucket, task.record)
+                result, _ = snapshots.verify(task.node.machine.instance_id, entry, keep=True)
             store.record_verification(entry.date, result)
         return result
 
@@ -74,33 +62,27 @@ class RecoveryMasters:
     def restore_backup(self, task: StageCall) -> RestoredEtcd:
         """Start a one-member etcd from the backup. Raises PermanentError if its data does not match."""
         entry, machine = task.backup, task.node.machine
-        url = find_backup_bucket(self._clients, task.record.provider, entry).presigned_get(
-            entry.path, URL_SECONDS
-        )
+        bucket = find_backup_bucket(self._clients, task.record.provider, entry)
+        url = bucket.presigned_get(entry.path, URL_SECONDS)
         operation = backups.restore_etcd(entry, url, machine.node_name, machine.private_ip, task.attempt_id)
         output = self._run(task, operation)
-        try:
+        with parsing_output(f"{machine.instance_id} did not report what it restored"):
             return backups.parse_restored_etcd(output)
-        except ValueError as error:
-            raise PermanentError(f"{machine.instance_id} did not report what it restored: {error}") from error
 
     @stage_activity("start_restored_control_plane")
     def start_restored_control_plane(self, task: StageCall) -> None:
         """Start the private API server with certificates for this cluster, and register the new Node."""
         record, machine = task.record, task.node.machine
-        config = kubeadm_yaml(
-            InitTask(record=record, machine=machine, outputs=read_outputs(self._clients, record))
-        )
-        self._run(
-            task, recovery.prepare_restored(config, machine.node_name, names.endpoint_name(record.name))
-        )
+        outputs, endpoint = read_outputs(self._clients, record), names.endpoint_name(record.name)
+        config = kubeadm_yaml(InitTask(record=record, machine=machine, outputs=outputs))
+        self._run(task, recovery.prepare_restored(config, machine.node_name, endpoint))
 
     @stage_activity("clean_stale")
     def remove_stale_nodes(self, task: StageCall) -> tuple[str, ...]:
         """Delete the restored Nodes whose machines are gone, with their objects. Return their names.
 
-        Onto another cluster, all Nodes but the new one are deleted and none is returned: there may be a
-        thousand.
+        Onto another cluster, all Nodes but the new one are deleted; there may be a thousand, so none is
+        named.
         """
         machine = task.node.machine
         endpoint, network = names.endpoint_name(task.record.name), task.record.config.network
@@ -117,47 +99,21 @@ class RecoveryMasters:
 
     @stage_activity("check_restored_node")
     def check_restored_node(self, task: StageCall) -> None:
-        """Wait until the new Node is Ready, then replace the private API server with the control plane.
-
-        The load balancer does not route to it yet.
-        """
-        machine, own_network = task.node.machine, task.record.config.network.is_ours
-        if own_network:
-            self._bootstrap.configure_pod_network(task.node)
+        """Wait until the new Node is Ready, then replace the private API server with the control plane."""
+        machine, is_ours = task.node.machine, task.record.config.network.is_ours
+        if is_ours:
+            Bootstrap(self._clients).configure_pod_network(task.node)
         endpoint = names.endpoint_name(task.record.name)
-        self._run(
-            task,
-            recovery.start_restored(machine.node_name, endpoint, machine.private_ip, own_network=own_network),
-        )
+        start = recovery.start_restored(machine.node_name, endpoint, machine.private_ip, own_network=is_ours)
+        self._run(task, start)
 
     @stage_activity("release_recovery_master")
     def release_recovery_master(self, task: StageCall) -> None:
         """Roll back `build_recovery_master`: delete the machine, and wait until it is gone."""
-        ecs = self._ecs(task)
-
-        def delete_remaining() -> bool | Pending:
-            remaining = self._find_new_masters(task)
-            for machine in remaining:
-                ecs.delete_instance(machine.instance_id)
-            return not remaining or Pending(seen=describe_instances(remaining))
-
-        wait_for("the recovery's machine to be gone", delete_remaining, "delete it in the ECS console")
-
-    def _verify(self, task: StageCall) -> Verification:
-        entry = task.backup
-        url = find_backup_bucket(self._clients, task.record.provider, entry).presigned_get(
-            entry.path, URL_SECONDS
-        )
-        output = self._run(task, backups.verify_snapshot(entry, url, keep=True))
-        try:
-            return backups.parse_verification(output, clock.now())
-        except ValueError as error:
-            raise PermanentError(
-                f"{task.node.machine.instance_id} reported no verification result: {error}"
-            ) from error
+        delete_instances(self._ecs(task), "the recovery's machine", lambda: self._find_new_masters(task))
 
     def _launch_machine(self, task: StageCall) -> str:
-        """Launch this recovery's machine, unless it exists, and return its instance id.
+        """Launch this recovery's machine, unless it exists. Raises PermanentError if no zone has stock.
 
         Zones with fewer old masters are tried first: their zone may be why the cluster was lost.
         """
@@ -184,9 +140,8 @@ class RecoveryMasters:
         """
         ids = [instance for node in nodes if (instance := instance_of(node))]
         found = look_up(self._ecs(task), task.record, ids)
-        return {machine.instance_id: machine.private_ip for machine in found.found} | dict.fromkeys(
-            found.failed, ""
-        )
+        addresses = {machine.instance_id: machine.private_ip for machine in found.found}
+        return addresses | dict.fromkeys(found.failed, "")
 
     def _find_new_masters(self, task: StageCall) -> list[Instance]:
         instances = self._ecs(task).instances(tags=cluster_tags(task.record))

@@ -10,6 +10,7 @@ from activities.store.packages import read_package_index
 from activities.store.records import read_record
 from activities.support import clock
 from activities.support.clients import Clients
+from activities.support.group import ActivityGroup
 from activities.support.parallel import run_parallel
 from activities.tasks import OfferTask, PolicyApproval, PolicyApprovalTask
 from wdrip import names
@@ -43,10 +44,7 @@ _PROBES = 5
 """Connections made to the source's load balancer, which may still route some to masters that are down."""
 
 
-class RecoveryOffers:
-    def __init__(self, clients: Clients) -> None:
-        self._clients = clients
-
+class RecoveryOffers(ActivityGroup):
     @activity.defn(no_thread_cancel_exception=True)
     def offer_recovery(self, task: OfferTask) -> RecoveryPlan:
         """Plan the recovery. Raises as `plan_recovery` does, or InvalidInput if the target is unsuitable."""
@@ -94,9 +92,8 @@ class RecoveryOffers:
         encrypted = bool(secrets.secretbox_key)
         packages: list[str] = []
         if set(source.addon_packages) - set(record.addon_packages):
-            packages = [
-                package.name for package in read_package_index(self._clients.bucket(record.provider)).addons
-            ]
+            index = read_package_index(self._clients.bucket(record.provider))
+            packages = [package.name for package in index.addons]
         settings = merge_settings(record, source, encrypted=encrypted, packages=packages)
         return plan.model_copy(
             update={

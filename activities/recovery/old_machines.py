@@ -1,29 +1,23 @@
-"""The machines that a recovery replaces: stops them, restarts them on a rollback, and finally deletes
-them."""
+"""Stops the machines that a recovery replaces, restarts them on a rollback, and finally deletes them."""
 
 from temporalio import activity
 
+from activities.delete.resources import delete_instances, describe_instances
 from activities.machine.lookup import cluster_tags, list_instances
 from activities.recovery.preflight import require_quorum_lost
 from activities.runtime.stage_activity import StageCall, stage_activity
 from activities.store.records import read_record
-from activities.support.clients import Clients
+from activities.support.group import ActivityGroup
 from activities.support.waiting import Pending, wait_for
 from activities.tasks import RetireTask
 from wdrip import names
 from wdrip.clients.ecs import EcsClient, Instance
 from wdrip.errors import PermanentError
-from wdrip.models.cluster.record import ClusterRecord
 
 _REMEDY = "check the machines in the ECS console"
 
 
-class OldMachines:
-    """Every activity is idempotent."""
-
-    def __init__(self, clients: Clients) -> None:
-        self._clients = clients
-
+class OldMachines(ActivityGroup):
     @stage_activity("set_old_aside")
     def stop_old_machines(self, task: StageCall) -> tuple[str, ...]:
         """Tag the replaced machines as retired and stop them, preserving their disks. Return their ids.
@@ -36,25 +30,19 @@ class OldMachines:
         """
         # The next stages need the bucket, so stop nothing while it is unreachable.
         read_record(self._clients, task.record.key.any_copy, fresh=True)
-        ecs, record = self._ecs(task.record), task.record
-        old = [
-            machine
-            for machine in _list_other_machines(ecs, task)
-            if not task.plan.in_place or _is_replaced(machine)
-        ]
+        ecs, record = self._clients.ecs(task.record.provider), task.record
+        others = _list_other_machines(ecs, task)
+        old = [machine for machine in others if not task.plan.in_place or _is_replaced(machine)]
         ids = [machine.instance_id for machine in old]
         # The previous stage checked this too, but the Temporal worker may have been down since.
         if task.plan.only_while_lost and not any(_is_retired_by(machine, task.attempt_id) for machine in old):
             require_quorum_lost(self._clients, record)
         if not ids:
             return ()
-        roles = {machine.tags.get(names.TAG_ROLE, "") for machine in old}
-        for role in sorted(roles - {names.ROLE_COMING, names.ROLE_RETIRED}):
-            in_service = [
-                machine.instance_id for machine in old if machine.tags.get(names.TAG_ROLE, "") == role
-            ]
+        roles = {machine.instance_id: machine.tags.get(names.TAG_ROLE, "") for machine in old}
+        for role in sorted(set(roles.values()) - {names.ROLE_COMING, names.ROLE_RETIRED}):
             tags = {names.TAG_RECOVERY: task.attempt_id, names.TAG_FORMER_ROLE: role}
-            ecs.tag_instances(in_service, tags)
+            ecs.tag_instances([instance_id for instance_id in ids if roles[instance_id] == role], tags)
         # Missing tags are restored here; otherwise the machine would neither be stopped nor deleted later.
         ecs.tag_instances(ids, {**cluster_tags(record), names.TAG_ROLE: names.ROLE_RETIRED})
 
@@ -74,15 +62,11 @@ class OldMachines:
     def restart_old_machines(self, task: StageCall) -> None:
         """Roll back `stop_old_machines`: restore the machines' roles, then start them.
 
-        Raises PermanentError if a machine cannot be started. Its role is restored, so healing starts it
-        later.
+        Raises PermanentError if one cannot be started. Its role is restored, so healing starts it later.
         """
-        ecs, record = self._ecs(task.record), task.record
-        retired = [
-            machine
-            for machine in _list_other_machines(ecs, task)
-            if machine.tags.get(names.TAG_RECOVERY) == task.attempt_id
-        ]
+        ecs, record = self._clients.ecs(task.record.provider), task.record
+        others = _list_other_machines(ecs, task)
+        retired = [machine for machine in others if machine.tags.get(names.TAG_RECOVERY) == task.attempt_id]
         for machine in retired:
             if _is_retired_by(machine, task.attempt_id):
                 role = machine.tags.get(names.TAG_FORMER_ROLE, "")
@@ -107,35 +91,21 @@ class OldMachines:
 
     @activity.defn(no_thread_cancel_exception=True)
     def retire_old_machines(self, task: RetireTask) -> None:
-        """Delete those of the task's machines that are still tagged as retired, and wait until they are
-        gone."""
+        """Delete those of the task's machines that are still tagged as retired, and wait for that."""
         record = read_record(self._clients, task.cluster, fresh=True)
-        ecs = self._ecs(record)
-        wanted = {**cluster_tags(record), names.TAG_ROLE: names.ROLE_RETIRED}
-
-        def delete_remaining() -> bool | Pending:
-            remaining = ecs.instances(ids=task.instance_ids, tags=wanted)
-            for machine in remaining:
-                ecs.delete_instance(machine.instance_id)
-            return not remaining or Pending(seen=describe_instances(remaining))
-
-        wait_for("the retired machines to be gone", delete_remaining, "delete them in the ECS console")
-
-    def _ecs(self, record: ClusterRecord) -> EcsClient:
-        return self._clients.ecs(record.provider)
+        ecs = self._clients.ecs(record.provider)
+        tags = {**cluster_tags(record), names.TAG_ROLE: names.ROLE_RETIRED}
+        delete_instances(ecs, "the retired machines", lambda: ecs.instances(ids=task.instance_ids, tags=tags))
 
 
 def list_previous_masters(ecs: EcsClient, task: StageCall) -> list[Instance]:
     """List the masters that served before this recovery, whether or not it has stopped them."""
-    return [
-        machine
-        for machine in _list_other_machines(ecs, task)
-        if machine.tags.get(names.TAG_ROLE) == names.ROLE_MASTER
-        or (
-            _is_retired_by(machine, task.attempt_id)
-            and machine.tags.get(names.TAG_FORMER_ROLE) == names.ROLE_MASTER
-        )
-    ]
+
+    def was_master(machine: Instance) -> bool:
+        tag = names.TAG_FORMER_ROLE if _is_retired_by(machine, task.attempt_id) else names.TAG_ROLE
+        return machine.tags.get(tag) == names.ROLE_MASTER
+
+    return [machine for machine in _list_other_machines(ecs, task) if was_master(machine)]
 
 
 def _is_retired_by(instance: Instance, attempt_id: str) -> bool:
@@ -152,7 +122,3 @@ def _list_other_machines(ecs: EcsClient, task: StageCall) -> list[Instance]:
 def _is_replaced(instance: Instance) -> bool:
     """True for a master, or a machine left by an earlier recovery: a recovery in place replaces those."""
     return instance.tags.get(names.TAG_ROLE) in (names.ROLE_MASTER, names.ROLE_COMING, names.ROLE_RETIRED)
-
-
-def describe_instances(instances: list[Instance]) -> str:
-    return ", ".join(f"{machine.instance_id} {machine.status}" for machine in instances)

@@ -5,15 +5,13 @@ from activities.machine.lookup import machines_in_service
 from activities.observation.cluster import observe_api
 from activities.runtime.stage_activity import StageCall, stage_activity
 from activities.support.clients import Clients
+from activities.support.group import ActivityGroup
 from wdrip.errors import QuorumBackError
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.planning.recovery.approval import describe_quorum_return
 
 
-class RecoveryPreflight:
-    def __init__(self, clients: Clients) -> None:
-        self._clients = clients
-
+class RecoveryPreflight(ActivityGroup):
     @stage_activity("look_again")
     def confirm_quorum_lost(self, task: StageCall) -> None:
         require_quorum_lost(self._clients, task.record)

@@ -12,7 +12,7 @@ from activities.machine.lookup import cluster_tags
 from activities.observation.workload import read_crds
 from activities.store.index import read_stored_objects
 from activities.store.records import read_record
-from activities.support.clients import Clients
+from activities.support.group import ActivityGroup
 from activities.tasks import SizesTask
 from wdrip import names
 from wdrip.clients.errors import extract_refusal
@@ -24,10 +24,7 @@ from wdrip.models.cluster.record import ClusterRecord
 from wdrip.planning.recovery.sizes import SizeChanges, plan_sizes
 
 
-class RecoverySizes:
-    def __init__(self, clients: Clients) -> None:
-        self._clients = clients
-
+class RecoverySizes(ActivityGroup):
     @activity.defn(no_thread_cancel_exception=True)
     def write_sizes(self, task: SizesTask) -> tuple[str, ...]:
         """Overwrite the backup's sizes with the last requested ones. Return warnings for the user."""
@@ -47,12 +44,10 @@ class RecoverySizes:
     def _count_workers(self, record: ClusterRecord) -> dict[str, int]:
         """Count the worker nodes by pool, including those that this recovery has stopped."""
         instances = self._clients.ecs(record.provider).instances(tags=cluster_tags(record))
-        roles = [
-            (machine.tags.get(names.TAG_FORMER_ROLE) or machine.tags.get(names.TAG_ROLE), machine)
-            for machine in instances
-        ]
         pools = (
-            machine.tags.get(names.TAG_NODE_POOL, "") for role, machine in roles if role == names.ROLE_WORKER
+            tags.get(names.TAG_NODE_POOL, "")
+            for tags in (machine.tags for machine in instances)
+            if (tags.get(names.TAG_FORMER_ROLE) or tags.get(names.TAG_ROLE)) == names.ROLE_WORKER
         )
         return dict(Counter(pool for pool in pools if pool))
 
@@ -71,9 +66,8 @@ def _update_crds(api: ClusterApi) -> None:
 
 def _list_backup_only_pools(api: ClusterApi, stored: StoredObjects) -> list[StoredObject]:
     """List the NodePools that are in the backup but not among the last known objects."""
-    return [
-        StoredObject.of(pool) for pool in api.node_pools() if stored.pool(pool["metadata"]["name"]) is None
-    ]
+    pools = (pool for pool in api.node_pools() if stored.pool(pool["metadata"]["name"]) is None)
+    return [StoredObject.of(pool) for pool in pools]
 
 
 def _write(api: ClusterApi, changes: SizeChanges) -> None:

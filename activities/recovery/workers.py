@@ -11,7 +11,7 @@ from activities.api.session import cluster_api
 from activities.machine.lookup import machines_in_service
 from activities.machine.run_command import DELIVERY_TIMEOUT, run_operation
 from activities.runtime.stage_activity import StageCall, stage_activity
-from activities.support.clients import Clients
+from activities.support.group import ActivityGroup
 from activities.support.parallel import run_parallel
 from activities.support.waiting import Pending, wait_for
 from wdrip import names
@@ -37,10 +37,7 @@ _PROXY_LABEL = f"k8s-app={PROXY}"
 _RESTARTED = "kubectl.kubernetes.io/restartedAt"
 
 
-class RecoveryWorkers:
-    def __init__(self, clients: Clients) -> None:
-        self._clients = clients
-
+class RecoveryWorkers(ActivityGroup):
     @stage_activity("renew_workers")
     def restart_worker_services(self, task: StageCall) -> tuple[str, ...]:
         """Restart kubelet and kube-proxy on the worker nodes, and CoreDNS. Return the first few failures.
@@ -79,8 +76,7 @@ class RecoveryWorkers:
     def await_workers(self, task: StageCall) -> str:
         """Wait until every running worker node is Ready. Return a message if some are not by the deadline.
 
-        A restored Node's status is as old as the backup, so its kubelet must also have renewed its lease
-        since.
+        A restored Node's status is as old as the backup, so its kubelet must also have renewed its lease.
         """
         wanted = {worker.node_name for worker in self._list_workers(task) if worker.status == "Running"}
         since = activity.info().scheduled_time

@@ -2,12 +2,13 @@
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Protocol, TypeVar
+from typing import TypeVar
 
 from temporalio import activity
 
 from activities.store.records import read_record
 from activities.support.clients import Clients
+from activities.support.group import ActivityGroup
 from activities.tasks import NodeTask, RecoverTask
 from wdrip.models.backup.index import BackupEntry
 from wdrip.models.cluster.record import ClusterRecord, MachineRecord
@@ -43,12 +44,7 @@ def read_stage(clients: Clients, task: RecoverTask) -> StageCall:
     return StageCall(record, task.plan, task.attempt_id, task.machine)
 
 
-class _Owner(Protocol):
-    @property
-    def _clients(self) -> Clients: ...
-
-
-Owner = TypeVar("Owner", bound=_Owner)
+Owner = TypeVar("Owner", bound=ActivityGroup)
 Result = TypeVar("Result")
 
 

@@ -7,8 +7,7 @@ from wdrip.models.config.component_arguments import ADMISSION_PLUGINS, Oidc
 
 AUDIT_POLICY_FILE = "etc/kubernetes/audit/policy.json"
 OIDC_CA_FILE = "etc/kubernetes/pki/oidc-ca.crt"
-"""Files in a master's secrets archive, if configured. kubeadm mounts the pki folder into the API server's
-pod."""
+"""In a master's secrets archive, if configured. kubeadm mounts the pki folder into the API server's pod."""
 
 ENCRYPTION_FILE = "etc/kubernetes/pki/encryption-config.yaml"
 """The EncryptionConfiguration. It is in that archive if the cluster's secrets include a key for it."""

@@ -17,8 +17,7 @@ from wdrip.models.recovery.plan import RestoredEtcd
 from wdrip.nodes.launcher import NodeOperation, curl_config, render
 
 MARKER_KEY = "/wdrip/backup-marker"
-"""An etcd key outside Kubernetes' prefix. Its value identifies the backup that a database was restored
-from."""
+"""An etcd key outside Kubernetes' prefix. Its value identifies the backup that was restored."""
 
 PART_BYTES = 512 * 1024 * 1024
 """Part size of uploads; an interrupted part is uploaded again. 2 GiB, etcd's default database limit, takes
@@ -32,8 +31,7 @@ PARTS_AHEAD = 3
 """The same for the commands that take or copy a snapshot, whose scripts are longer."""
 
 REVISION_BUMP = 1_000_000_000
-"""How far a restore raises the revision. A billion, as etcd's documentation recommends, is years of
-changes."""
+"""How far a restore raises the revision: years of changes, as etcd's documentation recommends."""
 
 _ETAGS = TypeAdapter(dict[int, str])
 _RESULT = re.compile(r"^wdrip-result (\{.*\})$", re.MULTILINE)
@@ -114,12 +112,7 @@ def upload_parts(
 
 
 def copy_snapshot(
-    entry: BackupEntry,
-    url: str,
-    upload_id: str,
-    urls: Mapping[int, str],
-    *,
-    part_bytes: int = PART_BYTES,
+    entry: BackupEntry, url: str, upload_id: str, urls: Mapping[int, str], *, part_bytes: int = PART_BYTES
 ) -> NodeOperation:
     """Download a backup from `url`, and upload up to PARTS_AHEAD parts to another bucket, as `upload_parts`.
 

@@ -21,19 +21,14 @@ def list_etcd_members(endpoints: Sequence[str] = ()) -> NodeOperation:
     The list comes from this machine's member, or else from the first of `endpoints` (client URLs) that
     responds. Takes a few seconds at most, and succeeds even if all members are down.
     """
-    return render(
-        "list-etcd-members",
-        {"ENDPOINTS": ",".join((LOCAL_ETCD, *endpoints))},
-        parts=("etcd",),
-        caches_success=False,
-    )
+    parameters = {"ENDPOINTS": ",".join((LOCAL_ETCD, *endpoints))}
+    return render("list-etcd-members", parameters, parts=("etcd",), caches_success=False)
 
 
 def compare_etcd_data(endpoints: Sequence[str]) -> NodeOperation:
     """Print the data hash of each of `endpoints` (client URLs of healthy members) at one common revision."""
-    return render(
-        "compare-etcd-data", {"ENDPOINTS": ",".join(endpoints)}, parts=("etcd",), caches_success=False
-    )
+    parameters = {"ENDPOINTS": ",".join(endpoints)}
+    return render("compare-etcd-data", parameters, parts=("etcd",), caches_success=False)
 
 
 def check_etcd_data() -> NodeOperation:
@@ -81,8 +76,7 @@ def start_joining_etcd(
 def promote_etcd_member(member_id: str, deadline_seconds: int = 300) -> NodeOperation:
     """On a healthy member: promote a learner once it has caught up, provided that it responds.
 
-    Succeeds if it is already a voter. Fails with NO_SUCH_MEMBER, or with NOT_IN_TIME and the learner's
-    progress.
+    Succeeds if it is already a voter. Fails with NO_SUCH_MEMBER, or with NOT_IN_TIME and its progress.
     """
     return _render_change("promote-etcd-member", {"MEMBER_ID": member_id, "DEADLINE": str(deadline_seconds)})
 
@@ -106,12 +100,8 @@ def defragment_etcd_member(ip: str) -> NodeOperation:
     A full etcd is compacted first, and accepts writes again once every responding member is below the quota.
     The member does not respond meanwhile, for about 10 s per GiB.
     """
-    return render(
-        "defragment-etcd-member",
-        {"IP": ip, "DEADLINE": "1500"},
-        parts=("etcd", "etcd-space"),
-        caches_success=False,
-    )
+    parameters = {"IP": ip, "DEADLINE": "1500"}
+    return render("defragment-etcd-member", parameters, parts=("etcd", "etcd-space"), caches_success=False)
 
 
 def parse_added_member(output: str) -> str:

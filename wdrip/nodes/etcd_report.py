@@ -35,9 +35,8 @@ def read_report(output: str) -> tuple[EtcdMember, ...] | None:
 
 def has_several_leaders(output: str) -> bool:
     """True if several members in the output of `list_etcd_members` claim to be the leader."""
-    statuses = [
-        entry["Status"] for answer in _extract_report(output)["endpoints"] for entry in answer["status"]
-    ]
+    answers = _extract_report(output)["endpoints"]
+    statuses = [entry["Status"] for answer in answers for entry in answer["status"]]
     return len([status for status in statuses if status.get("leader") == status["header"]["member_id"]]) > 1
 
 

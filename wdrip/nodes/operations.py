@@ -77,9 +77,8 @@ def receive_secrets(url: str, digest: str) -> NodeOperation:
 
 def set_endpoint_address(endpoint_name: str, address: str) -> NodeOperation:
     """Resolve the API server's name to `address` in /etc/hosts: a master's own address, a worker's VIP."""
-    return render(
-        "set-endpoint-address", {"ENDPOINT_NAME": endpoint_name, "ADDRESS": address}, parts=("endpoint",)
-    )
+    parameters = {"ENDPOINT_NAME": endpoint_name, "ADDRESS": address}
+    return render("set-endpoint-address", parameters, parts=("endpoint",))
 
 
 def start_first_etcd(member_name: str, ip: str, cluster_token: str) -> NodeOperation:
@@ -87,11 +86,8 @@ def start_first_etcd(member_name: str, ip: str, cluster_token: str) -> NodeOpera
 
     Needs `install_package` and `receive_secrets`. Fails with NOT_IN_TIME and etcd's log.
     """
-    return render(
-        "start-first-etcd",
-        {"MEMBER_NAME": member_name, "IP": ip, "CLUSTER_TOKEN": cluster_token},
-        parts=("etcd",),
-    )
+    parameters = {"MEMBER_NAME": member_name, "IP": ip, "CLUSTER_TOKEN": cluster_token}
+    return render("start-first-etcd", parameters, parts=("etcd",))
 
 
 def init_control_plane(kubeadm_yaml: str, node_name: str) -> NodeOperation:
@@ -130,8 +126,7 @@ def join_worker(
 
 
 POD_NETWORK_SECONDS = 300
-"""How long a registered Node may wait for its pod range. A running controller manager assigns it in
-seconds."""
+"""How long a registered Node may wait for its pod range, which normally takes seconds."""
 
 
 def configure_pod_network(
@@ -160,23 +155,13 @@ def configure_pod_network(
     )
 
 
-def wait_node_ready(node_name: str, deadline_seconds: int) -> NodeOperation:
-    """Wait until the Node is Ready; on NOT_IN_TIME the output has its conditions and the kubelet's log."""
-    return render(
-        "wait-node-ready", {"NODE_NAME": node_name, "DEADLINE": str(deadline_seconds)}, caches_success=False
-    )
-
-
 def try_services(domain: str) -> NodeOperation:
     """On a master: resolve a Service's name in the cluster's DNS `domain`, and connect to it."""
     return render("try-services", {"DOMAIN": domain}, caches_success=False)
 
 
 def parse_services_result(output: str) -> str:
-    """Parse the output of `try_services`: `ok`, the problem, or `none…` if the cluster has no DNS.
-
-    Raises ValueError if it has no result.
-    """
+    """Return `ok`, the problem, or `none…` (no DNS) from `try_services`. Raises ValueError if it has none."""
     match = re.search(r"^wdrip-services (.+)$", output, re.MULTILINE)
     if match is None:
         raise ValueError("the machine did not say whether Services work")

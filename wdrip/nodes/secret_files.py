@@ -28,8 +28,7 @@ KUBELET_KEY_FILE = "var/lib/kubelet/pki/kubelet.key"
 which no client could verify."""
 
 KUBELET_CLIENT_FILE = "var/lib/kubelet/pki/kubelet.client.pem"
-"""A replacement for an expired kubelet client certificate, with its key. It is the only file in its
-archive."""
+"""Replaces an expired kubelet client certificate and its key. It is the only file in its archive."""
 
 MASTER_SECRET_FILES = (
     "etc/kubernetes/pki/ca.crt",

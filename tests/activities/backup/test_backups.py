@@ -80,9 +80,7 @@ def test_backup_is_complete_and_passes_the_structure_check(keeper: Keeper) -> No
     assert entry.member == "192.168.0.2.i-m2", "the follower"
 
 
-def test_stored_objects_are_saved_with_the_snapshot(
-    keeper: Keeper, record: ClusterRecord, run: Run
-) -> None:
+def test_stored_objects_are_saved_with_the_snapshot(keeper: Keeper, record: ClusterRecord, run: Run) -> None:
     master_set = {"metadata": {"name": "masterset"}, "spec": {"replicas": 3}}
     objects = StoredObjects.of(record.uid, datetime.now(UTC), master_set, [])
     keeper.objects[names.stored_objects_key(record.name)] = objects.model_dump_json().encode()
@@ -110,9 +108,7 @@ def test_retried_attempt_returns_the_same_backup(keeper: Keeper) -> None:
     assert len(keeper.store.index().entries) == 1
 
 
-def test_upload_resumes_after_a_bucket_outage(
-    keeper: Keeper, cloud: ScriptedCloud
-) -> None:
+def test_upload_resumes_after_a_bucket_outage(keeper: Keeper, cloud: ScriptedCloud) -> None:
     assert isinstance(cloud.machines, BackupMachines)
     cloud.machines.behind, cloud.machines.refused = True, "upload-parts"
     with pytest.raises(TemporaryError, match="upload failed: 503"):
@@ -126,7 +122,9 @@ def test_upload_resumes_after_a_bucket_outage(
     assert cloud.oss.uploads == {}
 
 
-def test_parts_uploaded_during_the_snapshot_are_not_uploaded_again(keeper: Keeper, cloud: ScriptedCloud) -> None:
+def test_parts_uploaded_during_the_snapshot_are_not_uploaded_again(
+    keeper: Keeper, cloud: ScriptedCloud
+) -> None:
     keeper.take("first")
     assert commands(cloud) == ["list-etcd-members", "take-snapshot"]
 
@@ -154,9 +152,7 @@ def test_backup_takes_one_command_on_the_last_known_follower(
     assert commands(cloud) == ["take-snapshot"]
 
 
-def test_members_are_queried_if_the_last_known_follower_fails(
-    keeper: Keeper, cloud: ScriptedCloud
-) -> None:
+def test_members_are_queried_if_the_last_known_follower_fails(keeper: Keeper, cloud: ScriptedCloud) -> None:
     assert isinstance(cloud.machines, BackupMachines)
     remember(keeper, False, True)
     cloud.machines.unfit = "192.168.0.1"
@@ -281,7 +277,9 @@ def test_drill_restores_the_newest_backup_and_stores_the_result(keeper: Keeper) 
     ],
     ids=["byte flipped", "truncated", "empty", "missing"],
 )
-def test_bad_backup_is_detected_and_preserved_for_inspection(keeper: Keeper, content: bytes | None, reason: str) -> None:
+def test_bad_backup_is_detected_and_preserved_for_inspection(
+    keeper: Keeper, content: bytes | None, reason: str
+) -> None:
     entry = keeper.take("first")
     if content is None:
         del keeper.objects[entry.path]
@@ -482,9 +480,7 @@ def test_unreadable_entry_is_preserved_and_reported(
 
 
 @pytest.mark.parametrize("snapshot", ["there", "gone"])
-def test_truncated_entry_is_preserved_even_if_the_index_lists_it(
-    keeper: Keeper, snapshot: str
-) -> None:
+def test_truncated_entry_is_preserved_even_if_the_index_lists_it(keeper: Keeper, snapshot: str) -> None:
     cut, *others = (keeper.take(str(number)).date for number in range(4))
     key = entry_key(keeper, cut)
     keeper.objects[key] = keeper.objects[key][:20]
@@ -682,9 +678,7 @@ def test_backup_before_a_recovery_is_held_beyond_the_policy(keeper: Keeper) -> N
 
 
 @pytest.mark.parametrize("broken", [set(), {"i-m1", "i-m2"}], ids=["nothing newer", "no answer"])
-def test_newest_backup_is_held_if_no_survivor_can_be_saved(
-    survivors: Keeper, broken: set[str]
-) -> None:
+def test_newest_backup_is_held_if_no_survivor_can_be_saved(survivors: Keeper, broken: set[str]) -> None:
     """It is all that is left of what the recovery replaces."""
     newest = "20211002-1014"
     enter(survivors, newest, Quality.SOUND, revision=7)

@@ -104,7 +104,9 @@ def test_interrupted_copy_resumes_and_writes_nothing_twice(
     assert copying.cloud.copies.uploads == {}
 
 
-def test_backup_is_retained_until_its_copy_is_complete(copying: Keeper, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_backup_is_retained_until_its_copy_is_complete(
+    copying: Keeper, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """However slow the upload to another region is."""
     entry, complete = copying.take("first"), copying.cloud.copies.complete_parts
 

@@ -26,9 +26,7 @@ from wdrip.models.config.backup_policy import BackupPolicy
 from wdrip.models.recovery.plan import RecoveryPlan
 
 
-async def test_schedule_is_created_updated_and_deleted(
-    cloud: MemoryCloud, record: ClusterRecord
-) -> None:
+async def test_schedule_is_created_updated_and_deleted(cloud: MemoryCloud, record: ClusterRecord) -> None:
     async with temporal_server() as server:
         await _check_creation(server.client, cloud, record)
         await _check_policy_change(server.client, cloud, record)
@@ -94,9 +92,7 @@ async def _check_user_pause_is_preserved(client: Client, cloud: MemoryCloud, rec
     await handle.unpause()
 
 
-async def _check_recovery_pause_is_ended(
-    client: Client, cloud: MemoryCloud, record: ClusterRecord
-) -> None:
+async def _check_recovery_pause_is_ended(client: Client, cloud: MemoryCloud, record: ClusterRecord) -> None:
     task = recovery_of(record)
     await ActivityEnvironment(client=client).run(BackupSchedules(cloud.clients()).pause_backups, task)
     found = await find_schedule(client, record.key)

@@ -110,7 +110,9 @@ def test_master_that_does_not_run_the_check_is_named(recovery: Recovery, api: Sc
     assert look(recovery).message == "Services: i-1 did not check them within 15 s"
 
 
-def test_master_of_another_cluster_with_the_same_name_is_not_used(recovery: Recovery, api: ScriptedApi) -> None:
+def test_master_of_another_cluster_with_the_same_name_is_not_used(
+    recovery: Recovery, api: ScriptedApi
+) -> None:
     other = {**recovery.tags(), names.TAG_CLUSTER_UID: "another"}
     recovery.cloud.machines.machines.clear()
     recovery.cloud.machines.add("i-theirs", other, names.ROLE_MASTER)

@@ -47,9 +47,7 @@ def test_all_that_is_accepted_is_applied_and_the_rest_named(
     assert notes == ["addons.manifests: addon.yaml: Pod bad: it is invalid"]
 
 
-def test_manifests_use_their_own_field_manager(
-    cloud: MemoryCloud, run: Run, task: ManifestsTask
-) -> None:
+def test_manifests_use_their_own_field_manager(cloud: MemoryCloud, run: Run, task: ManifestsTask) -> None:
     run(Manifests(cloud.clients()).apply_manifests, task)
     assert cloud.api.managers == {"wdrip-manifests"}
 

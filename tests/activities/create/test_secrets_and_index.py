@@ -41,9 +41,7 @@ def test_secrets_are_encrypted_and_the_uploaded_token_is_deleted(
     assert read_bundle(cloud.clients(), task.record).kubeadm_token == TOKEN
 
 
-def test_retry_preserves_the_first_secrets(
-    cloud: MemoryCloud, run: Run, task: SecretsTask
-) -> None:
+def test_retry_preserves_the_first_secrets(cloud: MemoryCloud, run: Run, task: SecretsTask) -> None:
     run(Secrets(cloud.clients()).issue_secrets, task)
     first = cloud.oss.objects["wdrip/secrets/c1.sealed"]
     run(Secrets(cloud.clients()).issue_secrets, task)

@@ -63,9 +63,7 @@ def test_a_configuration_that_would_not_fit_into_the_workflows_state_is_refused(
     assert "kubernetes.oidc.ca" in refused.value.remedy
 
 
-def test_configuration_too_long_for_a_command_is_rejected(
-    cloud: MemoryCloud, run: Run
-) -> None:
+def test_configuration_too_long_for_a_command_is_rejected(cloud: MemoryCloud, run: Run) -> None:
     def validated(count: int) -> None:
         sans = [f"{secrets.token_hex(30)}.example" for _ in range(count)]
         config = REQUEST.config.model_copy(update={"sans": sans})

@@ -74,9 +74,7 @@ def test_in_place_nothing_of_the_add_ons_is_touched(recovery: Recovery, api: Scr
     assert (api.system, api.changes) == (before, [])
 
 
-def test_in_place_an_image_from_another_package_is_replaced(
-    recovery: Recovery, api: ScriptedApi
-) -> None:
+def test_in_place_an_image_from_another_package_is_replaced(recovery: Recovery, api: ScriptedApi) -> None:
     api.system["daemonsets"]["kube-proxy"] = addon_item(
         "kube-proxy", image=f"{TARGET}/acs/kube-proxy:v1.20.4"
     )

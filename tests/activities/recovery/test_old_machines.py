@@ -42,7 +42,9 @@ def state(recovery: Recovery) -> dict[str, tuple[str, str]]:
     return {each: recovery.machine(each) for each in recovery.cloud.machines.machines}
 
 
-def test_in_place_only_the_masters_are_stopped(recovery: Recovery, old: OldMachines, here: RecoverTask) -> None:
+def test_in_place_only_the_masters_are_stopped(
+    recovery: Recovery, old: OldMachines, here: RecoverTask
+) -> None:
     first = recovery.run(old.stop_old_machines, here)
     assert recovery.run(old.stop_old_machines, here) == first == ("i-m1", "i-m2")
     assert state(recovery) == {
@@ -81,7 +83,9 @@ def test_onto_another_cluster_all_machines_are_stopped_and_can_be_restarted(
     assert (state(recovery)["i-m1"], state(recovery)["i-w"]) == (MASTER, WORKER)
 
 
-def test_rollback_restores_roles_and_starts_the_machines(recovery: Recovery, old: OldMachines, here: RecoverTask) -> None:
+def test_rollback_restores_roles_and_starts_the_machines(
+    recovery: Recovery, old: OldMachines, here: RecoverTask
+) -> None:
     recovery.run(old.stop_old_machines, here)
     recovery.add("i-other", names.ROLE_RETIRED, "Stopped", recovery="another attempt")
     for _ in range(2):
@@ -235,7 +239,9 @@ def test_returned_quorum_leaves_every_machine_alone(
     )
 
 
-def test_machines_are_stopped_while_the_quorum_is_still_lost(recovery: Recovery, old: OldMachines, lost: RecoverTask) -> None:
+def test_machines_are_stopped_while_the_quorum_is_still_lost(
+    recovery: Recovery, old: OldMachines, lost: RecoverTask
+) -> None:
     assert recovery.run(old.stop_old_machines, lost) == ("i-m1", "i-m2")
     assert state(recovery)["i-m1"] == RETIRED
 

@@ -52,9 +52,7 @@ def test_recovery_continues_without_evidence_of_a_quorum(recovery: Recovery, sil
     assert look(recovery) == ""
 
 
-def test_throttled_cloud_is_retried(
-    recovery: Recovery, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_throttled_cloud_is_retried(recovery: Recovery, monkeypatch: pytest.MonkeyPatch) -> None:
     """The one master that could be asked may be the isolated one."""
     recovery.cloud.api.down, recovery.cloud.machines.report = 99, SICK
     ask = recovery.cloud.machines.run_command

@@ -117,9 +117,7 @@ def uploaded(machine: Sandbox, server: PutServer) -> Result:
     return result
 
 
-def test_upload_is_complete_and_has_no_unsigned_header(
-    machine: Sandbox, server: PutServer
-) -> None:
+def test_upload_is_complete_and_has_no_unsigned_header(machine: Sandbox, server: PutServer) -> None:
     result = uploaded(machine, server)
     assert result.code == 0
     assert server.objects == {"/object": CONTENT}

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.wdrip.nodes.etcd_machine import EtcdMachine
-from tests.wdrip.nodes.snapshot_claims import DATE, entry, verify_on, served
+from tests.wdrip.nodes.snapshot_claims import DATE, entry, served, verify_on
 from wdrip.nodes import backup_operations as backups
 from wdrip.nodes.etcd_operations import defragment_etcd_member
 from wdrip.security.bundle import SecretsBundle

@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.wdrip.nodes.node_ready import wait_node_ready
 from tests.wdrip.nodes.sandbox import Sandbox
 from wdrip.nodes import etcd_operations, operations, secret_files
 from wdrip.nodes.exit_codes import ExitCode
@@ -50,7 +51,7 @@ def every_operation() -> list[NodeOperation]:
         operations.join_control_plane(LONG_YAML, NODE, ENDPOINT_NAME, "192.168.0.99", "192.168.0.77"),
         operations.join_worker(LONG_YAML, NODE, ENDPOINT_NAME, "192.168.0.99"),
         operations.configure_pod_network(NODE, "172.16.0.0/16", 25),
-        operations.wait_node_ready(NODE, 120),
+        wait_node_ready(NODE, 120),
         operations.list_nodes(),
         operations.collect_diagnostics(),
         operations.restart_services(),

@@ -11,7 +11,7 @@ import pytest
 from tests.wdrip.nodes.etcd_machine import LEADERS_LEASE, EtcdMachine
 from tests.wdrip.nodes.put_server import PutServer, put_server
 from tests.wdrip.nodes.sandbox import Result
-from tests.wdrip.nodes.snapshot_claims import DATE, NOW, entry, verify_on, served
+from tests.wdrip.nodes.snapshot_claims import DATE, NOW, entry, served, verify_on
 from wdrip.models.backup.index import BackupEntry, SnapshotFacts, Verification, VerificationKind
 from wdrip.nodes import backup_operations as backups
 from wdrip.nodes.exit_codes import ExitCode
@@ -278,7 +278,9 @@ def test_database_that_differs_from_its_entry_is_bad(
     assert reason in verdict.reason
 
 
-def test_missing_object_is_a_download_failure(fresh: EtcdMachine, snapshot: tuple[bytes, SnapshotFacts]) -> None:
+def test_missing_object_is_a_download_failure(
+    fresh: EtcdMachine, snapshot: tuple[bytes, SnapshotFacts]
+) -> None:
     fresh.program("sleep", "#!/bin/bash\n[[ $1 == 0.* ]] && exec /bin/sleep $1; exit 0\n")
     url = f"file://{fresh.folder}/missing"
     result = fresh.launch(backups.verify_snapshot(entry(snapshot[1]), url))
@@ -329,9 +331,7 @@ def test_repeated_restore_loses_no_later_writes(
     assert fresh.etcdctl("get", "/registry/pods/new", "--print-value-only") == "written since\n"
 
 
-def test_other_etcd_data_is_preserved(
-    fresh: EtcdMachine, snapshot: tuple[bytes, SnapshotFacts]
-) -> None:
+def test_other_etcd_data_is_preserved(fresh: EtcdMachine, snapshot: tuple[bytes, SnapshotFacts]) -> None:
     content, facts = snapshot
     fresh.start_etcd()
     fresh.etcdctl("put", "/registry/pods/own", "precious")

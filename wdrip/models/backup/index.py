@@ -2,7 +2,7 @@
 
 from collections.abc import Collection, Iterable
 from enum import StrEnum
-from typing import Annotated, Self
+from typing import Annotated, ClassVar, Self
 
 from pydantic import AwareDatetime, ConfigDict, Field, model_validator
 
@@ -170,7 +170,7 @@ class BackupEntry(SnapshotFacts):
         """Why the latest failed verification failed; empty if none did."""
         return next((result.reason for result in reversed(self.verdicts) if not result.ok), "")
 
-    mismatch = describe_mismatch  # Its name in 0.3.0.
+    mismatch: ClassVar = describe_mismatch  # Its name in 0.3.0.
 
 
 class FailedDrills(_Model):
@@ -213,12 +213,8 @@ class BackupIndex(_Model):
 
     def with_entries(self, entries: Iterable[BackupEntry], not_understood: Collection[str]) -> "BackupIndex":
         """Return this index with exactly these entries, given in any order."""
-        return self.model_copy(
-            update={
-                "entries": self.of(entries).entries,
-                "not_understood": tuple(sorted(not_understood, reverse=True)),
-            }
-        )
+        dates = tuple(sorted(not_understood, reverse=True))
+        return self.model_copy(update={"entries": self.of(entries).entries, "not_understood": dates})
 
     def with_entry(self, entry: BackupEntry) -> "BackupIndex":
         """Return this index with `entry` added, or replacing the entry with its date."""
@@ -235,7 +231,7 @@ class BackupIndex(_Model):
         entry = self.find_entry(date)
         return self if entry is None else self.with_entry(entry.with_verdict(verdict))
 
-    dated = find_entry  # Its name in 0.3.0.
+    dated: ClassVar = find_entry  # Its name in 0.3.0.
 
 
 Verdict, VerdictKind = Verification, VerificationKind  # Their names in 0.3.0.

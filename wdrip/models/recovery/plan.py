@@ -123,8 +123,7 @@ class RecoveryPlan(_Model):
     """True if the source is a deleted cluster whose name has been reused."""
     backup: BackupEntry
     fallbacks: tuple[str, ...] = ()
-    """Dates of older good backups, newest first. If the chosen one cannot be restored, the next is offered,
-    and needs its own approval."""
+    """Dates of older good backups, newest first. Each is offered for approval if the previous one fails."""
     refused: tuple[Text, ...] = ()
     """Why newer backups are not used: one message each for the newest, and one for all others."""
     loss: Text
@@ -213,8 +212,7 @@ class ApproveRequest(_Model, ClusterRef):
     """Input of the `approve` update, which starts the offered recovery."""
 
     offered: AwareDatetime | None = None
-    """`Offer.at` of the offer that was shown; no other offer is approved. Clients of earlier versions omit
-    it, and are rejected."""
+    """`Offer.at` of the only offer that is approved. Earlier clients omit it, and are rejected."""
     restores: str
     """Date of the backup that was shown; no other backup is approved."""
     allow_shared_resources: bool = Field(False, exclude_if=lambda allowed: not allowed)

@@ -11,11 +11,8 @@ from wdrip.models.config.backup_policy import BackupPolicy
 
 @dataclass(frozen=True)
 class RetentionPlan:
-    """One round of retention: first write the index, then delete the objects.
-
-    In this order a crash can leave objects without an entry, which the next round deletes, but never an entry
-    without its objects.
-    """
+    """One round of retention. Entries are deleted first: after a crash, the next round finds their
+    objects."""
 
     index: BackupIndex
     """The index to write."""
@@ -76,9 +73,8 @@ def _select_retained(entries: list[BackupEntry], policy: BackupPolicy) -> set[st
         retained += _last_per_period(usable, len(usable), lambda taken: f"{taken:%Y%m%d}")
     retained += [entry for entry in usable if entry.good][:1]
     retained += [entry for entry in usable if entry.quality is Quality.VERIFIED][:1]
-    return {entry.date for entry in retained} | {
-        entry.date for entry in _list_recent_bad(entries)[: policy.keep]
-    }
+    retained += _list_recent_bad(entries)[: policy.keep]
+    return {entry.date for entry in retained}
 
 
 def _list_recent_bad(entries: list[BackupEntry]) -> list[BackupEntry]:
@@ -92,8 +88,7 @@ def _last_per_period(
 ) -> list[BackupEntry]:
     """Return the newest entry of each of the latest `count` periods that have one.
 
-    Uses `taken_at`, not the date: after a clock was ahead, dates stay in the future and advance by one minute
-    per backup.
+    Uses `taken_at`: after a clock was ahead, dates stay in the future and advance a minute per backup.
     """
     newest: dict[str, BackupEntry] = {}
     for entry in entries:

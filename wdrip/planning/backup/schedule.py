@@ -45,9 +45,8 @@ def build_backup_spec(cluster: str, policy: BackupPolicy) -> BackupSpec:
     )
     if policy.cron is not None:
         crons = tuple(f"{shift % 60} {fields} *" for fields in Cron(policy.cron).schedules)
-        return BackupSpec(
-            None, crons, timedelta(), CATCH_UP, f"Backs up {cluster} at `{policy.cron}`; {retention}"
-        )
+        note = f"Backs up {cluster} at `{policy.cron}`; {retention}"
+        return BackupSpec(None, crons, timedelta(), CATCH_UP, note)
     offset = timedelta(seconds=shift % policy.interval_seconds)
     note = f"Backs up {cluster} every {format_duration(policy.interval)}; {retention}"
     return BackupSpec(policy.interval, (), offset, CATCH_UP, note)
@@ -56,8 +55,7 @@ def build_backup_spec(cluster: str, policy: BackupPolicy) -> BackupSpec:
 def next_date(now: datetime, taken: Collection[str]) -> str:
     """Return the date for a backup that begins now, later than all of the existing dates in `taken`.
 
-    So neither two backups in one minute nor a clock that went back overwrites a backup or makes a new one
-    look old.
+    So two backups in one minute, or a clock that went back, never overwrite or reorder backups.
     """
     date = now.astimezone(UTC).replace(second=0, microsecond=0)
     if taken:
@@ -78,12 +76,8 @@ def choose_backup_to_drill(
     """
     if failed is not None and timedelta() <= now - failed.last < _pause_after(failed.count, policy):
         return None
-    drills = [
-        result.verified_at
-        for entry in index.entries
-        for result in entry.verdicts
-        if result.kind is VerificationKind.DRILL and result.ok
-    ]
+    results = (result for entry in index.entries for result in entry.verdicts)
+    drills = [result.verified_at for result in results if result.kind is VerificationKind.DRILL and result.ok]
     every = timedelta(seconds=policy.drill_every_seconds)
     recent = any(timedelta() <= now - time < every for time in drills)
     newest = next(iter(index.entries), None)

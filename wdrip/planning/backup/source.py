@@ -13,11 +13,7 @@ def choose_backup_member(members: Sequence[EtcdMember], different: Collection[st
     that returns with other data starts as a follower. Raises TemporaryError if no voter is healthy: the
     quorum is then at risk, and a backup would only add load.
     """
-    healthy = [
-        member
-        for member in members
-        if member.started and not member.learner and member.health is Health.HEALTHY
-    ]
+    healthy = [member for member in _list_voters(members) if member.health is Health.HEALTHY]
     if not healthy:
         raise TemporaryError("no etcd member is healthy, so no backup can be taken from one")
     if all(member.id in different for member in healthy):
@@ -37,14 +33,14 @@ def choose_surviving_member(
     responding member is above it, or if all of those report the CORRUPT alarm: their snapshot would become
     the newest backup, and a recovery would restore the alarm.
     """
-    newer = [
-        member
-        for member in members
-        if member.started and not member.learner and (member.revision or 0) > min_revision
-    ]
+    newer = [member for member in _list_voters(members) if (member.revision or 0) > min_revision]
     if not newer:
         raise PermanentError(f"no etcd member that answers has a revision above {min_revision}")
     intact = [member for member in newer if not member.corrupt]
     if not intact:
         raise PermanentError("etcd has raised the alarm CORRUPT, which a snapshot would contain")
     return max(intact, key=lambda member: (member.id not in different, member.revision or 0))
+
+
+def _list_voters(members: Sequence[EtcdMember]) -> list[EtcdMember]:
+    return [member for member in members if member.started and not member.learner]

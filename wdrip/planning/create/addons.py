@@ -134,9 +134,8 @@ def report_healthy() -> AddonHealth:
 
 
 def report_unhealthy(messages: Sequence[str]) -> AddonHealth:
-    return AddonHealth(
-        ok=False, reason=Reason.ADDONS_NOT_READY, message=_join_within(messages, MAX_TEXT_LENGTH)
-    )
+    message = _join_within(messages, MAX_TEXT_LENGTH)
+    return AddonHealth(ok=False, reason=Reason.ADDONS_NOT_READY, message=message)
 
 
 def describe_create_failure(messages: Sequence[str], remedy: str) -> str:
@@ -155,8 +154,7 @@ def _join_within(messages: Sequence[str], limit: int) -> str:
 
 
 def describe_proxy_fallback(requested: str, config: str) -> list[str]:
-    """Return a note if kube-proxy's configuration has another mode than requested. Its default is
-    iptables."""
+    """Return a note if kube-proxy's configuration has another mode than requested (default: iptables)."""
     found = _MODE.search(config)
     actual = found[1] if found else "iptables"
     if actual == requested:
@@ -208,11 +206,8 @@ def _version_key(image: str) -> tuple[list[int], str]:
 
 def _select_pods(addons: Iterable[Addon], pods: Iterable[AddonPod]) -> list[AddonPod]:
     selectors = [addon.selector for addon in addons]
-    return [
-        pod
-        for pod in pods
-        if not pod.deleting and any(selects(selector, pod.labels) for selector in selectors)
-    ]
+    live = (pod for pod in pods if not pod.deleting)
+    return [pod for pod in live if any(selects(selector, pod.labels) for selector in selectors)]
 
 
 def _find_problem(
@@ -245,10 +240,5 @@ def _find_pod_problem(addon: Addon, pod: AddonPod, ready_nodes: Collection[str])
         problem = f"{_CRASH_LOOP} after {container.ended}"
     # While a container waits for its restart, its last output is in the previous run's log.
     has_log = bool(container.run or container.ended)
-    return AddonProblem(
-        addon.title,
-        problem,
-        pod.name,
-        container.name if has_log else "",
-        previous=bool(container.waiting and container.ended),
-    )
+    previous = bool(container.waiting and container.ended)
+    return AddonProblem(addon.title, problem, pod.name, container.name if has_log else "", previous)

@@ -102,21 +102,17 @@ def plan_recovery(
     if source.earlier:
         # Never fall back to a backup of the cluster that has the name now.
         index = index.of_cluster(source.uid)
-    problems_by_date = {
-        entry.date: describe_unusable(entry, source, target, sizes) for entry in index.entries
-    }
-    usable = [entry for entry in index.entries if not problems_by_date[entry.date] and entry.good]
-    chosen = (
-        _require_usable(date, source, index, problems_by_date, usable) if date else next(iter(usable), None)
-    )
+    rejections = {entry.date: describe_unusable(entry, source, target, sizes) for entry in index.entries}
+    usable = [entry for entry in index.entries if not rejections[entry.date] and entry.good]
+    chosen = _require_usable(date, source, index, rejections, usable) if date else next(iter(usable), None)
     if chosen is None:
-        raise _no_backup_error(source, target, index, problems_by_date)
+        raise _no_backup_error(source, target, index, rejections)
     in_place = source.name == target.name and not source.earlier
     # A user who chooses an older backup knows that the newer ones are good.
     known = {entry.date for entry in usable} if date else ()
     unused = [
         other
-        for other in sorted([*problems_by_date, *index.not_understood], reverse=True)
+        for other in sorted([*rejections, *index.not_understood], reverse=True)
         if other > chosen.date and other not in known
     ]
     return RecoveryPlan(
@@ -127,7 +123,7 @@ def plan_recovery(
         fallbacks=tuple(entry.date for entry in usable if entry.date < chosen.date)[:MAX_LISTED_BACKUPS],
         refused=(
             *(
-                f"backup {other} is not used: {problems_by_date.get(other, _NOT_UNDERSTOOD) or _UNVERIFIED}"
+                f"backup {other} is not used: {rejections.get(other, _NOT_UNDERSTOOD) or _UNVERIFIED}"
                 for other in unused[:MAX_LISTED_BACKUPS]
             ),
             *_describe_rest(len(unused) - MAX_LISTED_BACKUPS),
@@ -248,13 +244,13 @@ def _require_usable(
     date: str,
     source: RecoverySource,
     index: BackupIndex,
-    problems_by_date: dict[str, str],
+    rejections: dict[str, str],
     usable: Sequence[BackupEntry],
 ) -> BackupEntry:
     """Return the backup with that date. It may be unverified, because a recovery verifies it first."""
     entry = index.find_entry(date)
     missing = _NOT_UNDERSTOOD if date in index.not_understood else f"{source.name} has no such backup"
-    problem = problems_by_date[date] if entry is not None else missing
+    problem = rejections[date] if entry is not None else missing
     if entry is not None and not problem:
         return entry
     if entry is not None and source.uid and entry.cluster_uid != source.uid:
@@ -278,7 +274,7 @@ def _describe_rest(count: int) -> tuple[str, ...]:
 
 
 def _no_backup_error(
-    source: RecoverySource, target: RecoveryTarget, index: BackupIndex, problems_by_date: dict[str, str]
+    source: RecoverySource, target: RecoveryTarget, index: BackupIndex, rejections: dict[str, str]
 ) -> PermanentError:
     if not index.entries and not index.not_understood:
         if source.name != target.name:
@@ -291,11 +287,9 @@ def _no_backup_error(
             f"{source.name} has no backups: there is nothing to recover from. If a master's disk still "
             "exists, its etcd data under /var/lib/etcd may be copied from there"
         )
-    dates = sorted([*problems_by_date, *index.not_understood], reverse=True)[:MAX_LISTED_BACKUPS]
-    reasons = "; ".join(
-        f"{date}: {problems_by_date.get(date, _NOT_UNDERSTOOD) or _UNVERIFIED}" for date in dates
-    )
-    unverified = next((entry.date for entry in index.entries if not problems_by_date[entry.date]), None)
+    dates = sorted([*rejections, *index.not_understood], reverse=True)[:MAX_LISTED_BACKUPS]
+    reasons = "; ".join(f"{date}: {rejections.get(date, _NOT_UNDERSTOOD) or _UNVERIFIED}" for date in dates)
+    unverified = next((entry.date for entry in index.entries if not rejections[entry.date]), None)
     remedy = (
         f"verify it with `wdrip backup verify -n {source.name}`, or name it: --backup {unverified}"
         if unverified

@@ -50,8 +50,7 @@ _FROM_BACKUP: Mapping[str, tuple[str, ...]] = {
     ),
     "scheduler": _ALL_COMPONENTS,
 }
-"""Patterns of the arguments taken from the backup. Where the backup relied on a default, so does the
-result."""
+"""Patterns of the arguments taken from the backup, even where it relied on the default."""
 
 _NOT_SET = "not set"
 
@@ -68,11 +67,7 @@ def merge_settings(
     # No data depends on OIDC or auditing being off, so the target's settings apply if the backup has none.
     has_oidc = old.oidc is not None or any(name.startswith("oidc-") for name in old.api_server.extra_args)
     has_audit = old.audit_policy is not None
-    more = {
-        "api_server": [
-            pattern for pattern, present in (("oidc-*", has_oidc), ("audit-*", has_audit)) if present
-        ]
-    }
+    more = {"api_server": (("oidc-*",) if has_oidc else ()) + (("audit-*",) if has_audit else ())}
     components = {
         field: _merge_arguments(getattr(old, field), getattr(new, field), (*patterns, *more.get(field, ())))
         for field, patterns in _FROM_BACKUP.items()

@@ -79,19 +79,12 @@ def plan_sizes(
     ]
     restored_names = {pool["metadata"]["name"] for pool in restored_pools}
     deleting = set(stored.deleted) if stored else set()
-    new = (
-        tuple(pool for pool in stored.node_pools if pool.name not in restored_names | deleting)
-        if stored
-        else ()
-    )
+    stored_pools = stored.node_pools if stored else ()
+    new = tuple(pool for pool in stored_pools if pool.name not in restored_names | deleting)
     # In a recovery onto another cluster, the target's worker nodes are deleted anyway.
     used = set(machines) if in_place or stored is None else set()
-    unknown = sorted(
-        (used | set(stored.left_out if stored else ()))
-        - restored_names
-        - deleting
-        - {pool.name for pool in new}
-    )
+    used |= set(stored.left_out if stored else ())
+    unknown = sorted(used - restored_names - deleting - {pool.name for pool in new})
     return SizeChanges(
         replicas=_plan_replicas(restored_set, stored, masters, in_place=in_place),
         master_set=stored.master_set if stored and restored_set is None else None,
@@ -127,11 +120,9 @@ def _choose_target(
     existing = machines.get(restored["metadata"]["name"], 0)
     if stored is None:
         return _PoolTarget(at_least=existing, min_autoscaling=0 if in_place else existing)
-    return (
-        _target_in_place(restored, stored, existing)
-        if in_place
-        else _target_on_other_cluster(restored["metadata"]["name"], stored)
-    )
+    if in_place:
+        return _target_in_place(restored, stored, existing)
+    return _target_on_other_cluster(restored["metadata"]["name"], stored)
 
 
 def _target_on_other_cluster(name: str, stored: StoredObjects) -> _PoolTarget:
@@ -195,11 +186,8 @@ def _plan_pool(restored: Json, target: _PoolTarget) -> _PoolChange:
         # The user who deleted it after the backup had to turn its protection off.
         unprotect = {"deletionProtection": False} if spec.get("deletionProtection") else {}
         return _PoolChange(name, unprotect, deleted=not deleting)
-    changes = (
-        _patch_to_match(spec, target.same_size_as.spec)
-        if target.same_size_as
-        else _patch_to_minimum(spec, target)
-    )
+    wanted = target.same_size_as
+    changes = _patch_to_match(spec, wanted.spec) if wanted else _patch_to_minimum(spec, target)
     if not deleting:
         return _PoolChange(name, changes, note=target.note)
     if target.same_size_as:

@@ -204,9 +204,7 @@ def test_short_message_names_every_add_on() -> None:
         (f"{SOURCE}/coredns", None),
     ],
 )
-def test_missing_image_is_replaced_by_an_available_one(
-    image: str, becomes: str | None
-) -> None:
+def test_missing_image_is_replaced_by_an_available_one(image: str, becomes: str | None) -> None:
     carried = {
         f"{TARGET}/kube-proxy:v1.20.2",
         f"{TARGET}/coredns:1.7.0",

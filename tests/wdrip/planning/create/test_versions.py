@@ -88,9 +88,7 @@ def test_exact_match_is_chosen_if_available(policy: str) -> None:
         (["1.19.4", "1.20.15", "1.21.4"], "1.20.15"),
     ],
 )
-def test_nearest_patch_level_is_chosen_and_a_tie_goes_up(
-    there: list[str], chosen: str
-) -> None:
+def test_nearest_patch_level_is_chosen_and_a_tie_goes_up(there: list[str], chosen: str) -> None:
     for order in permutations(there):
         choice = choose_package(config("1.20.4-aliyun.1"), [package(each) for each in order], "nearest")
         assert choice.package.versions.kubernetes == chosen
@@ -121,7 +119,9 @@ def test_among_equals_the_asked_etcd_wins_then_the_official_build() -> None:
         ),
     ],
 )
-def test_exact_policy_rejects_others_and_lists_the_available_packages(asked: ClusterConfig, line: str) -> None:
+def test_exact_policy_rejects_others_and_lists_the_available_packages(
+    asked: ClusterConfig, line: str
+) -> None:
     with pytest.raises(InvalidInput) as refused:
         choose_package(asked, [package("1.20.2"), package("1.19.9")], "exact")
     assert str(refused.value).startswith(line)

@@ -8,7 +8,7 @@ from temporalio.testing import ActivityEnvironment
 
 from activities.backup.schedules import BackupSchedules, find_attempt
 from activities.support import clock
-from tests.activities.backup.test_health import enter, fail_a_backup, look
+from tests.activities.backup.test_health import add_entry, fail_a_backup, check
 from tests.activities.backup.test_schedules import recovery_of, schedule
 from tests.temporal_server import temporal_server
 from tests.world.cloud import MemoryCloud
@@ -31,13 +31,13 @@ async def test_the_first_backup_starts_once_and_ends_with_its_cluster(
         client, schedules = server.client, BackupSchedules(cloud.clients())
         run = ActivityEnvironment(client=client).run
         await schedule(client, cloud, daily)
-        assert (await look(client, cloud, daily)).due is BackupDue.FIRST
+        assert (await check(client, cloud, daily)).due is BackupDue.FIRST
 
         await run(schedules.start_first_backup, daily.key)
         first = await find_attempt(client, daily.name)
         await run(schedules.start_first_backup, daily.key)
         assert (await find_attempt(client, daily.name)).run_id == first.run_id
-        assert (await look(client, cloud, daily)).due is None
+        assert (await check(client, cloud, daily)).due is None
 
         namesake = daily.model_copy(update={"uid": "another"})
         await run(schedules.unschedule_backups, namesake)
@@ -46,14 +46,14 @@ async def test_the_first_backup_starts_once_and_ends_with_its_cluster(
         assert (await find_attempt(client, daily.name)).status is WorkflowExecutionStatus.TERMINATED
 
         await schedule(client, cloud, namesake)
-        assert (await look(client, cloud, namesake)).due is BackupDue.FIRST
+        assert (await check(client, cloud, namesake)).due is BackupDue.FIRST
 
 
 async def test_a_failed_first_backup_is_left_to_the_schedule(cloud: MemoryCloud, daily: ClusterRecord):
     async with temporal_server() as server:
         await schedule(server.client, cloud, daily)
         await fail_a_backup(server.client, daily.name)
-        assert (await look(server.client, cloud, daily)).due is None
+        assert (await check(server.client, cloud, daily)).due is None
 
 
 async def test_overdue_schedule_is_recreated_unless_it_is_paused(
@@ -67,16 +67,16 @@ async def test_overdue_schedule_is_recreated_unless_it_is_paused(
             f"{daily.name}/backup/overdue-{environment.info.scheduled_time:%FT%TZ}"
         )
         await schedule(client, cloud, daily)
-        enter(cloud, daily.name, datetime.now(UTC))
-        assert (await look(client, cloud, daily)).due is None
+        add_entry(cloud, daily.name, datetime.now(UTC))
+        assert (await check(client, cloud, daily)).due is None
         created = (await handle.describe()).info.created_at
 
         monkeypatch.setattr(clock, "now", lambda: datetime.now(UTC) + timedelta(hours=25))
-        assert (await look(client, cloud, daily)).due is BackupDue.OVERDUE
+        assert (await check(client, cloud, daily)).due is BackupDue.OVERDUE
 
         for pause in (handle.pause(), environment.run(schedules.pause_backups, recovery_of(daily))):
             await pause
-            assert (await look(client, cloud, daily)).due is None
+            assert (await check(client, cloud, daily)).due is None
             await environment.run(schedules.restart_backups, daily.key)
             found = await handle.describe()
             assert (found.schedule.state.paused, found.info.created_at) == (True, created)

@@ -9,14 +9,14 @@ import pytest
 from activities.backup.copies import Copies
 from activities.store.backup_source import find_backup_bucket
 from activities.tasks import CopyTask
-from tests.activities.backup.keeper import (
-    EVERYTHING,
+from tests.activities.backup.harness import (
+    ALL_OBJECTS,
     SNAPSHOT,
     BackupMachines,
-    Keeper,
+    Harness,
     backed_up_cloud,
     commands,
-    remember,
+    store_members,
     running,
 )
 from tests.activities.conftest import Run
@@ -32,44 +32,44 @@ from wdrip.models.config.backup_policy import BackupPolicy, CopyTarget
 
 
 @pytest.fixture
-def copying(tmp_path: Path, run: Run, record: ClusterRecord) -> Keeper:
+def copying(tmp_path: Path, run: Run, record: ClusterRecord) -> Harness:
     """A cluster that keeps one backup, and copies it."""
     cloud = backed_up_cloud(tmp_path)
-    keeper = Keeper(cloud, run, running(cloud, record))
+    harness = Harness(cloud, run, running(cloud, record))
     policy = BackupPolicy(
         keep=1, encrypt=False, copy_to=CopyTarget(bucket="wdrip-copies", region="cn-beijing")
     )
-    config = keeper.record.config.model_copy(update={"backup": policy})
-    keeper.record = keeper.record.model_copy(update={"config": config})
-    keeper.objects[names.cluster_key(keeper.record.name)] = keeper.record.model_dump_json(
+    config = harness.record.config.model_copy(update={"backup": policy})
+    harness.record = harness.record.model_copy(update={"config": config})
+    harness.objects[names.cluster_key(harness.record.name)] = harness.record.model_dump_json(
         by_alias=True
     ).encode()
-    remember(keeper, False, True)
-    return keeper
+    store_members(harness, False, True)
+    return harness
 
 
-def copy(keeper: Keeper, date: str) -> BackupEntry:
+def copy(harness: Harness, date: str) -> BackupEntry:
     """The backup's entry after it was copied."""
-    keeper.run(Copies(keeper.cloud.clients()).copy_backup, CopyTask(cluster=keeper.key, date=date))
-    found = keeper.store.entry(date)
+    harness.run(Copies(harness.cloud.clients()).copy_backup, CopyTask(cluster=harness.key, date=date))
+    found = harness.store.entry(date)
     assert found is not None
     return found
 
 
-def copied_keys(keeper: Keeper, date: str) -> list[str]:
-    folder = f"{names.backup_folder(keeper.record.name)}{date}/"
-    found = sorted(keeper.cloud.copies.objects)
+def copied_keys(harness: Harness, date: str) -> list[str]:
+    folder = f"{names.backup_folder(harness.record.name)}{date}/"
+    found = sorted(harness.cloud.copies.objects)
     return [key.removeprefix(folder) for key in found if key.startswith(folder)]
 
 
-def test_copy_is_complete_and_recorded_in_the_entry(copying: Keeper) -> None:
+def test_copy_is_complete_and_recorded_in_the_entry(copying: Harness) -> None:
     taken = copying.take("first")
     assert taken.second_copy is not None
     assert (taken.second_copy.bucket, taken.is_copied) == ("wdrip-copies", False)
 
     assert copy(copying, taken.date).is_copied
 
-    assert copied_keys(copying, taken.date) == EVERYTHING
+    assert copied_keys(copying, taken.date) == ALL_OBJECTS
     assert copying.cloud.copies.objects[taken.path] == SNAPSHOT
     assert commands(copying.cloud) == ["take-snapshot", "copy-snapshot"]
     alone = BackupStore(copying.cloud.second_bucket("", taken.second_copy), taken.name).index()
@@ -77,7 +77,7 @@ def test_copy_is_complete_and_recorded_in_the_entry(copying: Keeper) -> None:
 
 
 def test_interrupted_copy_resumes_and_writes_nothing_twice(
-    copying: Keeper, monkeypatch: pytest.MonkeyPatch
+    copying: Harness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     machines = copying.cloud.machines
     assert isinstance(machines, BackupMachines)
@@ -105,7 +105,7 @@ def test_interrupted_copy_resumes_and_writes_nothing_twice(
 
 
 def test_backup_is_retained_until_its_copy_is_complete(
-    copying: Keeper, monkeypatch: pytest.MonkeyPatch
+    copying: Harness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """However slow the upload to another region is."""
     entry, complete = copying.take("first"), copying.cloud.copies.complete_parts
@@ -119,11 +119,11 @@ def test_backup_is_retained_until_its_copy_is_complete(
 
     monkeypatch.setattr(copying.cloud.copies, "complete_parts", late)
     assert copy(copying, entry.date).is_copied
-    assert copied_keys(copying, entry.date) == EVERYTHING
+    assert copied_keys(copying, entry.date) == ALL_OBJECTS
     assert copying.retain().removed == (entry.date,)
 
 
-def test_copy_retention_is_independent_of_the_first_bucket(copying: Keeper) -> None:
+def test_copy_retention_is_independent_of_the_first_bucket(copying: Harness) -> None:
     dates = [copying.take(attempt).date for attempt in ("first", "second")]
     for date in dates:
         copy(copying, date)
@@ -133,23 +133,23 @@ def test_copy_retention_is_independent_of_the_first_bucket(copying: Keeper) -> N
     retained = copying.run(Copies(copying.cloud.clients()).retain_copies, copying.key)
 
     assert retained.removed == (dates[0],)
-    assert copied_keys(copying, dates[1]) == EVERYTHING
+    assert copied_keys(copying, dates[1]) == ALL_OBJECTS
 
 
-def test_no_backup_and_no_copy_is_removed_while_etcd_is_split(copying: Keeper) -> None:
+def test_no_backup_and_no_copy_is_removed_while_etcd_is_split(copying: Harness) -> None:
     before = copy(copying, copying.take("first").date).date
-    remember(copying, False, True, split=True)
+    store_members(copying, False, True, split=True)
     copy(copying, copying.take("second").date)
     retain_copies = Copies(copying.cloud.clients()).retain_copies
     with pytest.raises(PermanentError, match="split"):
         copying.retain()
     assert copying.run(retain_copies, copying.key) == RetentionResult()
-    assert copying.keys(before) == copied_keys(copying, before) == EVERYTHING
-    remember(copying, False, True)
+    assert copying.keys(before) == copied_keys(copying, before) == ALL_OBJECTS
+    store_members(copying, False, True)
     assert copying.retain() == copying.run(retain_copies, copying.key) == RetentionResult(removed=(before,))
 
 
-def test_a_backup_that_the_first_bucket_lost_is_kept_and_read_from_its_copy(copying: Keeper) -> None:
+def test_a_backup_that_the_first_bucket_lost_is_kept_and_read_from_its_copy(copying: Harness) -> None:
     date = copying.take("first").date
     entry = copy(copying, date)
     clients = copying.cloud.clients()
@@ -163,7 +163,7 @@ def test_a_backup_that_the_first_bucket_lost_is_kept_and_read_from_its_copy(copy
     assert "drill.log" in copying.keys(date)
 
 
-def test_another_clusters_copy_of_that_date_is_left_alone(copying: Keeper) -> None:
+def test_another_clusters_copy_of_that_date_is_left_alone(copying: Harness) -> None:
     date = copying.take("first").date
     copy(copying, date)
     before = dict(copying.cloud.copies.objects)
@@ -178,7 +178,7 @@ def test_another_clusters_copy_of_that_date_is_left_alone(copying: Keeper) -> No
 
 
 def test_lost_reply_from_an_immutable_bucket_does_not_fail_the_copy(
-    copying: Keeper, monkeypatch: pytest.MonkeyPatch
+    copying: Harness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     put = copying.cloud.copies.put
 
@@ -189,10 +189,10 @@ def test_lost_reply_from_an_immutable_bucket_does_not_fail_the_copy(
     monkeypatch.setattr(copying.cloud.copies, "put", repeated)
     date = copying.take("first").date
     assert copy(copying, date).is_copied
-    assert copied_keys(copying, date) == EVERYTHING
+    assert copied_keys(copying, date) == ALL_OBJECTS
 
 
-def test_an_immutable_copy_is_written_once_and_removed_when_its_protection_ends(copying: Keeper) -> None:
+def test_an_immutable_copy_is_written_once_and_removed_when_its_protection_ends(copying: Harness) -> None:
     copies = copying.cloud.copies
     dates = []
     for attempt in ("first", "second", "third"):
@@ -211,10 +211,10 @@ def test_an_immutable_copy_is_written_once_and_removed_when_its_protection_ends(
     copies.immutable = {key for key in copies.immutable if dates[0] not in key}
     assert retain() == (dates[0],)
     assert copied_keys(copying, dates[0]) == []
-    assert copied_keys(copying, dates[1]) == copied_keys(copying, dates[2]) == EVERYTHING
+    assert copied_keys(copying, dates[1]) == copied_keys(copying, dates[2]) == ALL_OBJECTS
 
 
-def test_secrets_are_not_copied_during_a_key_rotation(copying: Keeper) -> None:
+def test_secrets_are_not_copied_during_a_key_rotation(copying: Harness) -> None:
     date = copying.take("first").date
     with (
         rotation_lock(copying.cloud.bucket(""), copying.record.name, "user").hold(),

@@ -31,7 +31,7 @@ class FailingBackup:
         raise ApplicationError("the bucket refuses", type="PermanentError", non_retryable=True)
 
 
-async def look(
+async def check(
     client: Client, cloud: MemoryCloud, record: ClusterRecord, runtime: Runtime | None = None
 ) -> BackupHealth:
     environment = ActivityEnvironment(client=client)
@@ -41,7 +41,7 @@ async def look(
     return await environment.run(BackupHealthChecks(cloud.clients()).check_backups, record.key)
 
 
-def enter(
+def add_entry(
     cloud: MemoryCloud, cluster: str, at: datetime, quality: Quality = Quality.SOUND, uid: str = "uid-1"
 ) -> str:
     date = at.strftime(DATE_FORMAT)
@@ -61,34 +61,34 @@ async def fail_a_backup(client: Client, cluster: str) -> None:
 async def test_check_reports_each_problem_with_its_reason(cloud: MemoryCloud, record: ClusterRecord) -> None:
     async with temporal_server() as server:
         client, name = server.client, record.name
-        assert (await look(client, cloud, record)).reason == "BackupsUnscheduled"
+        assert (await check(client, cloud, record)).reason == "BackupsUnscheduled"
 
         await schedule(client, cloud, record)
-        expected = await look(client, cloud, record)
+        expected = await check(client, cloud, record)
         assert (expected.reason, expected.schedule_current) == ("BackupExpected", True)
         # What the schedule starts now would be a backup of another cluster of the name.
         again = record.model_copy(update={"uid": "another"})
-        assert not (await look(client, cloud, again)).schedule_current
+        assert not (await check(client, cloud, again)).schedule_current
 
         await fail_a_backup(client, name)
-        failed = await look(client, cloud, record)
+        failed = await check(client, cloud, record)
         assert failed.reason == "BackupFailed"
         assert failed.message == "the latest attempt failed: the bucket refuses; there is no good backup"
 
-        enter(cloud, name, datetime.now(UTC), uid="uid-former")
-        assert (await look(client, cloud, record)).last_good is None, "that was another cluster"
+        add_entry(cloud, name, datetime.now(UTC), uid="uid-former")
+        assert (await check(client, cloud, record)).last_good is None, "that was another cluster"
 
-        date = enter(cloud, name, datetime.now(UTC) + timedelta(minutes=1))
-        assert (await look(client, cloud, record)).reason == "BackupRecent"
+        date = add_entry(cloud, name, datetime.now(UTC) + timedelta(minutes=1))
+        assert (await check(client, cloud, record)).reason == "BackupRecent"
 
         handle = client.get_schedule_handle(names.backup_schedule_id(name))
         await handle.pause(note="under investigation")
-        paused = await look(client, cloud, record)
+        paused = await check(client, cloud, record)
         assert paused.message == f"the schedule is paused; the last good backup is {date}"
 
         await handle.unpause()
-        enter(cloud, name, datetime.now(UTC) + timedelta(minutes=2), Quality.BAD)
-        bad = await look(client, cloud, record)
+        add_entry(cloud, name, datetime.now(UTC) + timedelta(minutes=2), Quality.BAD)
+        bad = await check(client, cloud, record)
         assert bad.message == (
             f"the newest backup is bad: it does not restore; the last good backup is {date}"
         )
@@ -98,9 +98,9 @@ async def test_check_records_metrics(cloud: MemoryCloud, record: ClusterRecord) 
     buffer = MetricBuffer(100)
     runtime = Runtime(telemetry=TelemetryConfig(metrics=buffer))
     taken = datetime(2026, 1, 1, tzinfo=UTC)
-    enter(cloud, record.name, taken)
+    add_entry(cloud, record.name, taken)
     async with temporal_server() as server:
-        await look(server.client, cloud, record, runtime)
+        await check(server.client, cloud, record, runtime)
     reported = {
         update.metric.name: (update.value, [update.attributes.get(each) for each in ("cluster", "reason")])
         for update in buffer.retrieve_updates()

@@ -2,21 +2,21 @@
 
 import pytest
 
-from tests.activities.backup.test_backups import cloud, keeper, record
+from tests.activities.backup.test_backups import cloud, harness, record
 from tests.activities.recovery.recoveries import secrets_of
 from wdrip import names
 from wdrip.errors import TemporaryError
 from wdrip.models.backup.shared_resources import ObjectSample
 from wdrip.security.encryption import encrypt_object, load_key
 
-__all__ = ["cloud", "keeper", "record"]
+__all__ = ["cloud", "harness", "record"]
 
 
 @pytest.fixture(autouse=True)
-def _secrets(keeper):
+def _secrets(harness):
     key = names.secrets_key("c1")
-    keeper.objects[key] = encrypt_object(
-        secrets_of("c1").to_bytes(), load_key(keeper.cloud.provider("")), key
+    harness.objects[key] = encrypt_object(
+        secrets_of("c1").to_bytes(), load_key(harness.cloud.provider("")), key
     )
 
 
@@ -28,8 +28,8 @@ def fail():
     raise TemporaryError("cannot list: 500")
 
 
-def test_load_balancers_cloud_volumes_and_active_cron_jobs_are_recorded(keeper):
-    api = keeper.cloud.api
+def test_load_balancers_cloud_volumes_and_active_cron_jobs_are_recorded(harness):
+    api = harness.cloud.api
     api.services = [item("web", "shop", type="LoadBalancer"), item("db", "shop", type="NodePort")]
     api.volumes = [
         *(item(f"disk-{number}", csi={"driver": "diskplugin.csi.alibabacloud.com"}) for number in range(9)),
@@ -38,7 +38,7 @@ def test_load_balancers_cloud_volumes_and_active_cron_jobs_are_recorded(keeper):
         item("tmp", hostPath={}),
     ]
     api.cron_jobs = [item("bill", "shop"), item("paused", "shop", suspend=True)]
-    found = keeper.store.entry(keeper.take("a").date).shared_resources
+    found = harness.store.entry(harness.take("a").date).shared_resources
     assert found.describe() == (
         "1 LoadBalancer Service (shop/web), 10 cloud volumes (disk-0, disk-1, disk-2 and 7 more), "
         "1 CronJob (shop/bill)"
@@ -46,13 +46,13 @@ def test_load_balancers_cloud_volumes_and_active_cron_jobs_are_recorded(keeper):
 
 
 @pytest.mark.parametrize("answer", [fail, lambda: [{"spec": None}]])
-def test_failed_list_makes_only_its_own_kind_unknown(keeper, monkeypatch, answer):
-    monkeypatch.setattr(keeper.cloud.api, "list_volumes", answer)
-    found = keeper.take("a").shared_resources
+def test_failed_list_makes_only_its_own_kind_unknown(harness, monkeypatch, answer):
+    monkeypatch.setattr(harness.cloud.api, "list_volumes", answer)
+    found = harness.take("a").shared_resources
     assert (found.load_balancers, found.volumes, found.may_conflict) == (ObjectSample(count=0), None, True)
 
 
-def test_a_backup_is_taken_without_an_api_server(keeper, monkeypatch):
-    monkeypatch.setattr(keeper.cloud.api, "check_health", fail)
-    taken = keeper.take("a")
+def test_a_backup_is_taken_without_an_api_server(harness, monkeypatch):
+    monkeypatch.setattr(harness.cloud.api, "check_health", fail)
+    taken = harness.take("a")
     assert (taken.good, taken.shared_resources) == (True, None)

@@ -65,7 +65,7 @@ def api(recovery: Recovery, clock: Clock) -> ScriptedApi:
     return api
 
 
-def look(recovery: Recovery, patience: float = 18.0) -> AddonHealth:
+def check(recovery: Recovery, patience: float = 18.0) -> AddonHealth:
     task = AddonsTask(cluster=add_to_index(recovery.cloud, recovery.record), patience=patience)
     health: AddonHealth = recovery.run(Addons(recovery.cloud.clients()).check_addons, task)
     return health
@@ -82,7 +82,7 @@ def test_stable_add_ons_end_the_wait(recovery: Recovery, api: ScriptedApi, clock
     del api.system["deployments"]["coredns"]
     wait(recovery, recovery.run)
     assert 3 <= clock.now < 4
-    assert look(recovery).ok
+    assert check(recovery).ok
 
 
 def test_broken_services_fail_the_create_and_are_reported_after_a_recovery(
@@ -92,7 +92,7 @@ def test_broken_services_fail_the_create_and_are_reported_after_a_recovery(
     recovery.cloud.machines.outputs["try-services"] = f"wdrip-services {problem}"
     with pytest.raises(PermanentError, match=f"^Services: {problem}; create"):
         wait(recovery, run_late)
-    health = look(recovery)
+    health = check(recovery)
     assert (health.ok, health.reason, health.message) == (False, "AddOnsNotReady", f"Services: {problem}")
 
 
@@ -102,12 +102,12 @@ def test_services_are_healthy_if_the_check_passes_or_there_is_no_dns(
 ) -> None:
     recovery.cloud.machines.outputs["try-services"] = output
     wait(recovery, recovery.run)
-    assert look(recovery).ok
+    assert check(recovery).ok
 
 
 def test_master_that_does_not_run_the_check_is_named(recovery: Recovery, api: ScriptedApi) -> None:
     recovery.cloud.machines.failing.add("try-services")
-    assert look(recovery).message == "Services: i-1 did not check them within 15 s"
+    assert check(recovery).message == "Services: i-1 did not check them within 15 s"
 
 
 def test_master_of_another_cluster_with_the_same_name_is_not_used(
@@ -117,7 +117,7 @@ def test_master_of_another_cluster_with_the_same_name_is_not_used(
     recovery.cloud.machines.machines.clear()
     recovery.cloud.machines.add("i-theirs", other, names.ROLE_MASTER)
     recovery.add("i-ours", names.ROLE_MASTER)
-    assert look(recovery).ok
+    assert check(recovery).ok
     assert recovery.operations() == [("i-ours", "try-services")]
 
 
@@ -222,7 +222,7 @@ def test_a_pod_that_is_ready_only_between_its_crashes_is_not_ready(
 
     api.list_system_pods = pods  # type: ignore[method-assign]
     del api.system["deployments"]
-    health = look(recovery)
+    health = check(recovery)
     assert (health.ok, health.reason) == (False, "AddOnsUnknown")
     assert "all are Ready, for less than 10 s" in health.message
 
@@ -241,7 +241,7 @@ def test_check_ends_in_time_and_names_each_unhealthy_add_on(
     api.system["deployments"]["metrics"] = addon_item("metrics")
     api.system_pods[0] = addon_pod_item("kube-proxy-1", "kube-proxy", **crashing())
     api.logs["kube-proxy-1", "kube-proxy", True] = "no such mode\n"
-    health = look(recovery)
+    health = check(recovery)
     assert clock.now <= 19
     assert (health.ok, health.reason) == (False, "AddOnsNotReady")
     assert health.message == (
@@ -255,13 +255,13 @@ def test_the_last_line_of_a_log_is_quoted_without_its_secrets(recovery: Recovery
     api.system["daemonsets"]["csi"] = addon_item("csi")
     api.system_pods.append(addon_pod_item("csi-1", "csi", **crashing()))
     api.logs["csi-1", "csi", True] = "no volume API: AccessKeySecret=hgbVkIjsDqWc8wU3 was refused\n"
-    assert "its last log line: no volume API: AccessKeySecret=[hidden] was refused" in look(recovery).message
+    assert "its last log line: no volume API: AccessKeySecret=[hidden] was refused" in check(recovery).message
 
 
 def test_unreachable_api_server_makes_health_unknown(recovery: Recovery, api: ScriptedApi) -> None:
     api.down = 10**6
-    health = look(recovery)
+    health = check(recovery)
     assert (health.ok, health.reason) == (False, "AddOnsUnknown")
     assert "cannot reach the API server" in health.message
     api.down = 3
-    assert look(recovery).ok
+    assert check(recovery).ok

@@ -21,7 +21,7 @@ def endpoint(recovery: Recovery) -> RecoveryEndpoint:
 
 
 @pytest.fixture
-def here(recovery: Recovery, endpoint: RecoveryEndpoint) -> RecoverTask:
+def in_place_task(recovery: Recovery, endpoint: RecoveryEndpoint) -> RecoverTask:
     """A recovery in place that has built its master."""
     new = recovery.add("i-new", names.ROLE_COMING, recovery=ATTEMPT)
     return recovery.task(recovery.back_up(), new)
@@ -38,41 +38,41 @@ def becomes_ready(recovery: Recovery, ready: str = "True") -> None:
 
 
 def test_switch_makes_the_new_master_the_only_backend(
-    recovery: Recovery, endpoint: RecoveryEndpoint, here: RecoverTask
+    recovery: Recovery, endpoint: RecoveryEndpoint, in_place_task: RecoverTask
 ) -> None:
     becomes_ready(recovery)
     recovery.cloud.api.down = 1
     for _ in range(2):
-        recovery.run(endpoint.switch_endpoint, here)
+        recovery.run(endpoint.switch_endpoint, in_place_task)
     assert behind(recovery) == "i-new"
     assert recovery.machine("i-new") == (names.ROLE_MASTER, "Running")
     assert recovery.machine("i-m1") == (names.ROLE_MASTER, "Running")
 
 
 def test_machine_that_does_not_serve_is_not_tagged_as_a_master(
-    recovery: Recovery, run_late: Run, endpoint: RecoveryEndpoint, here: RecoverTask
+    recovery: Recovery, run_late: Run, endpoint: RecoveryEndpoint, in_place_task: RecoverTask
 ) -> None:
     with pytest.raises(PermanentError, match="last seen: no such Node; check the stack's load balancer"):
-        run_late(endpoint.switch_endpoint, here)
+        run_late(endpoint.switch_endpoint, in_place_task)
     assert recovery.machine("i-new") == (names.ROLE_COMING, "Running")
 
 
-def test_kubelet_refused_by_admission_does_not_fail_the_switch(recovery, endpoint, here):
+def test_kubelet_refused_by_admission_does_not_fail_the_switch(recovery, endpoint, in_place_task):
     becomes_ready(recovery, "Unknown")
-    recovery.run(endpoint.switch_endpoint, here)
+    recovery.run(endpoint.switch_endpoint, in_place_task)
     assert recovery.machine("i-new") == (names.ROLE_MASTER, "Running")
 
 
 def test_switch_back_restores_the_previous_masters(
-    recovery: Recovery, endpoint: RecoveryEndpoint, here: RecoverTask
+    recovery: Recovery, endpoint: RecoveryEndpoint, in_place_task: RecoverTask
 ) -> None:
     recovery.add("i-m2", names.ROLE_RETIRED, "Stopped", recovery=ATTEMPT)
     recovery.add("i-other", names.ROLE_RETIRED, "Stopped", recovery="another attempt")
     recovery.add("i-w", names.ROLE_WORKER)
     becomes_ready(recovery)
-    recovery.run(endpoint.switch_endpoint, here)
+    recovery.run(endpoint.switch_endpoint, in_place_task)
     for _ in range(2):
-        recovery.run(endpoint.switch_back, here)
+        recovery.run(endpoint.switch_back, in_place_task)
     assert behind(recovery) == "i-m1,i-m2"
     assert recovery.machine("i-new") == (names.ROLE_COMING, "Running")
 
@@ -87,8 +87,8 @@ def test_pools_lose_the_sources_zones_and_image(recovery: Recovery, endpoint: Re
     ):
         pools[name] = pool_item(name)
         pools[name]["spec"]["infra"] |= infra
-    over = recovery.task(recovery.back_up(of=recovery.old.model_copy(update={"region": "cn-beijing"})))
-    assert recovery.run(endpoint.bind_pools, over) == ("elsewhere", "both")
+    transfer = recovery.task(recovery.back_up(of=recovery.old.model_copy(update={"region": "cn-beijing"})))
+    assert recovery.run(endpoint.bind_pools, transfer) == ("elsewhere", "both")
     assert recovery.cloud.api.changes == [
         ("change", "elsewhere", {"spec": {"infra": {"zones": None, "imageId": None}}}),
         ("change", "both", {"spec": {"infra": {"zones": [ZONES[0]]}}}),

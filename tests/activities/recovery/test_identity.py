@@ -22,40 +22,40 @@ def identity(recovery: Recovery) -> RecoveryIdentity:
 
 
 @pytest.fixture
-def here(recovery: Recovery) -> RecoverTask:
+def in_place_task(recovery: Recovery) -> RecoverTask:
     """A recovery in place."""
     return recovery.task(recovery.back_up())
 
 
 @pytest.fixture
-def over(recovery: Recovery) -> RecoverTask:
+def transfer(recovery: Recovery) -> RecoverTask:
     """A recovery of another cluster."""
     return recovery.task(recovery.back_up(of=recovery.old))
 
 
 def test_secrets_are_staged_under_their_own_key(
-    recovery: Recovery, identity: RecoveryIdentity, here: RecoverTask
+    recovery: Recovery, identity: RecoveryIdentity, in_place_task: RecoverTask
 ) -> None:
     before = dict(recovery.objects)
-    assert recovery.run(identity.stage_identity, here) == recovery.record.config.network
+    assert recovery.run(identity.stage_identity, in_place_task) == recovery.record.config.network
     beside = recovery.opened(names.backup_secrets_key("c1", NEWEST), OWN)
     assert recovery.opened(STAGED) == beside
     assert {key for key in recovery.objects if recovery.objects[key] != before.get(key)} == {STAGED}
 
 
 def test_retry_does_not_replace_staged_secrets(
-    recovery: Recovery, identity: RecoveryIdentity, over: RecoverTask
+    recovery: Recovery, identity: RecoveryIdentity, transfer: RecoverTask
 ) -> None:
-    recovery.run(identity.stage_identity, over)
+    recovery.run(identity.stage_identity, transfer)
     given = recovery.objects[STAGED]
-    recovery.run(identity.stage_identity, over)
+    recovery.run(identity.stage_identity, transfer)
     assert recovery.objects[STAGED] == given
 
 
 def test_another_clusters_token_is_replaced_and_its_network_is_used(
-    recovery: Recovery, identity: RecoveryIdentity, over: RecoverTask
+    recovery: Recovery, identity: RecoveryIdentity, transfer: RecoverTask
 ) -> None:
-    assert recovery.run(identity.stage_identity, over) == recovery.old.config.network
+    assert recovery.run(identity.stage_identity, transfer) == recovery.old.config.network
     staged = recovery.opened(STAGED)
     beside = recovery.opened(names.backup_secrets_key(OLD, NEWEST), names.secrets_key(OLD))
     assert staged.kubeadm_token != beside.kubeadm_token
@@ -63,34 +63,34 @@ def test_another_clusters_token_is_replaced_and_its_network_is_used(
 
 
 def test_secrets_that_are_missing_are_named(
-    recovery: Recovery, identity: RecoveryIdentity, here: RecoverTask
+    recovery: Recovery, identity: RecoveryIdentity, in_place_task: RecoverTask
 ) -> None:
     key = names.backup_secrets_key("c1", NEWEST)
     del recovery.objects[key]
     with pytest.raises(PermanentError, match=f"{key} is missing .* choose another backup with --backup"):
-        recovery.run(identity.stage_identity, here)
+        recovery.run(identity.stage_identity, in_place_task)
     with pytest.raises(PermanentError, match=f"{STAGED} is missing"):
-        recovery.run(identity.adopt_identity, here)
+        recovery.run(identity.adopt_identity, in_place_task)
     assert FORMER not in recovery.objects
 
 
 def test_secrets_copied_from_another_cluster_are_not_decrypted(
-    recovery: Recovery, identity: RecoveryIdentity, here: RecoverTask, over: RecoverTask
+    recovery: Recovery, identity: RecoveryIdentity, in_place_task: RecoverTask, transfer: RecoverTask
 ) -> None:
-    stranger = recovery.objects[names.backup_secrets_key(OLD, over.backup.date)]
+    stranger = recovery.objects[names.backup_secrets_key(OLD, transfer.backup.date)]
     recovery.objects[names.backup_secrets_key("c1", NEWEST)] = stranger
     with pytest.raises((PermanentError, InvalidInput)):
-        recovery.run(identity.stage_identity, here)
+        recovery.run(identity.stage_identity, in_place_task)
     assert STAGED not in recovery.objects
 
 
 def test_adoption_activates_staged_secrets_and_retains_the_previous_ones(
-    recovery: Recovery, identity: RecoveryIdentity, over: RecoverTask
+    recovery: Recovery, identity: RecoveryIdentity, transfer: RecoverTask
 ) -> None:
     former = recovery.objects[OWN]
-    recovery.run(identity.stage_identity, over)
+    recovery.run(identity.stage_identity, transfer)
     for _ in range(2):
-        recovery.run(identity.adopt_identity, over)
+        recovery.run(identity.adopt_identity, transfer)
     assert recovery.opened(OWN) == recovery.opened(STAGED)
     assert recovery.objects[FORMER] == former
 
@@ -98,23 +98,23 @@ def test_adoption_activates_staged_secrets_and_retains_the_previous_ones(
 @pytest.mark.parametrize("adopted", [0, 1, 2])
 @pytest.mark.parametrize("staged", [True, False])
 def test_rollback_restores_the_bucket_exactly(
-    recovery: Recovery, identity: RecoveryIdentity, over: RecoverTask, adopted: int, staged: bool
+    recovery: Recovery, identity: RecoveryIdentity, transfer: RecoverTask, adopted: int, staged: bool
 ) -> None:
     before = dict(recovery.objects)
     if staged:
-        recovery.run(identity.stage_identity, over)
+        recovery.run(identity.stage_identity, transfer)
         for _ in range(adopted):
-            recovery.run(identity.adopt_identity, over)
+            recovery.run(identity.adopt_identity, transfer)
     for _ in range(2):
-        recovery.run(identity.roll_back_identity, over)
+        recovery.run(identity.roll_back_identity, transfer)
     assert recovery.objects == before
 
 
 def test_cleanup_leaves_only_the_active_secrets(
-    recovery: Recovery, identity: RecoveryIdentity, over: RecoverTask
+    recovery: Recovery, identity: RecoveryIdentity, transfer: RecoverTask
 ) -> None:
-    recovery.run(identity.stage_identity, over)
-    recovery.run(identity.adopt_identity, over)
+    recovery.run(identity.stage_identity, transfer)
+    recovery.run(identity.adopt_identity, transfer)
     adopted = recovery.objects[OWN]
     task = RetireTask(
         cluster=add_to_index(recovery.cloud, recovery.record), instance_ids=("i-old",), attempt_id=ATTEMPT

@@ -223,8 +223,8 @@ def test_in_place_no_node_is_deleted_if_ecs_does_not_respond(
 def test_onto_another_cluster_all_other_nodes_are_deleted(
     recovery: Recovery, masters: RecoveryMasters, built: RecoverTask, nodes: dict[str, str]
 ) -> None:
-    over = built.model_copy(update={"plan": recovery.task(recovery.back_up(of=recovery.old)).plan})
-    assert recovery.run(masters.remove_stale_nodes, over) == ()
+    transfer = built.model_copy(update={"plan": recovery.task(recovery.back_up(of=recovery.old)).plan})
+    assert recovery.run(masters.remove_stale_nodes, transfer) == ()
     assert "WDRIP_ALL_OTHERS=yes\n" in recovery.script("clean-after-restore")
 
 

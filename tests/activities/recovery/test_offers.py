@@ -25,7 +25,7 @@ from wdrip.security.encryption import load_key
 GIB = 1024**3
 
 
-def offered(recovery: Recovery, source: str = "", **more: Any) -> RecoveryPlan:
+def make_offer(recovery: Recovery, source: str = "", **more: Any) -> RecoveryPlan:
     request = RecoverRequest(source=source, date=more.pop("date", None))
     task = OfferTask(
         cluster=add_to_index(recovery.cloud, recovery.record), request=request, wanted_masters=3, **more
@@ -39,7 +39,7 @@ def test_newest_good_backup_is_offered_with_what_would_be_lost(recovery: Recover
     recovery.back_up(OLDER, revision=100)
     add_to_index(recovery.cloud, recovery.record)
     before = dict(recovery.objects)
-    plan = offered(recovery, last_revision=130)
+    plan = make_offer(recovery, last_revision=130)
     assert (plan.backup.date, plan.in_place, plan.wanted_masters) == (OLDER, True, 3)
     assert plan.refused == (f"backup {NEWEST} is not used: it is bad: it does not restore",)
     assert "30 revisions up to 130" in plan.loss
@@ -49,12 +49,12 @@ def test_newest_good_backup_is_offered_with_what_would_be_lost(recovery: Recover
 def test_offered_backup_is_held_until_the_approval(recovery: Recovery) -> None:
     recovery.back_up(OLDER)
     add_to_index(recovery.cloud, recovery.record)
-    offered(recovery, date=OLDER)
+    make_offer(recovery, date=OLDER)
     for minute in range(10, 60, 10):
         recovery.back_up(f"20211002-11{minute}")
     removed = recovery.run(Backups(recovery.cloud.clients()).retain_backups, recovery.record.key).removed
     assert removed
-    assert offered(recovery, date=OLDER).backup.date == OLDER
+    assert make_offer(recovery, date=OLDER).backup.date == OLDER
 
 
 def test_the_sizes_at_the_backup_and_now_are_shown(recovery: Recovery) -> None:
@@ -63,65 +63,65 @@ def test_the_sizes_at_the_backup_and_now_are_shown(recovery: Recovery) -> None:
         return StoredObjects.of(uid, recovery.record.updated, master_set, [pool_item("p", desired)])
 
     backup = recovery.back_up(cluster_uid=recovery.record.uid)
-    sizes = offered(recovery).sizes
+    sizes = make_offer(recovery).sizes
     assert sizes is not None
     assert (sizes.recorded, sizes.seen, sizes.masters) == (False, None, Size(at_backup=None, now=3))
     beside = names.backup_objects_key(backup.name, backup.date)
     recovery.objects[beside] = copy(1, 1).model_dump_json().encode()
     recovery.objects[names.stored_objects_key(backup.name)] = copy(3, 5).model_dump_json().encode()
-    sizes = offered(recovery).sizes
+    sizes = make_offer(recovery).sizes
     assert sizes is not None
     assert (sizes.recorded, sizes.masters) == (True, Size(at_backup=1, now=3))
     assert sizes.pools == {"p": Size(at_backup=1, now=5)}
     for damaged in (b"{", copy(1, 1, uid="another").model_dump_json().encode()):
         recovery.objects[beside] = damaged
-        sizes = offered(recovery).sizes
+        sizes = make_offer(recovery).sizes
         assert sizes is not None
         assert not sizes.recorded
 
 
 def test_offer_after_a_quorum_loss_confirms_the_loss_again(recovery: Recovery) -> None:
     recovery.back_up()
-    assert Stage.LOOK_AGAIN in offered(recovery, only_while_lost=True).steps
-    assert Stage.LOOK_AGAIN not in offered(recovery).steps
+    assert Stage.LOOK_AGAIN in make_offer(recovery, only_while_lost=True).steps
+    assert Stage.LOOK_AGAIN not in make_offer(recovery).steps
 
 
 def test_chosen_backup_is_offered(recovery: Recovery) -> None:
     recovery.back_up(NEWEST)
     recovery.back_up(OLDER)
-    assert offered(recovery, date=OLDER).backup.date == OLDER
+    assert make_offer(recovery, date=OLDER).backup.date == OLDER
     with pytest.raises(InvalidInput, match="c1 has no such backup"):
-        offered(recovery, date="20200101-0000")
+        make_offer(recovery, date="20200101-0000")
 
 
 def test_backup_with_the_wrong_size_is_skipped(recovery: Recovery) -> None:
     recovery.back_up(OLDER)
     recovery.objects[recovery.back_up(NEWEST).path] += b"!"
-    assert offered(recovery).backup.date == OLDER
+    assert make_offer(recovery).backup.date == OLDER
 
 
 def test_earlier_cluster_with_the_same_name_is_not_offered(recovery: Recovery) -> None:
     recovery.back_up(NEWEST, cluster_uid="uid-former")
     with pytest.raises(PermanentError, match="to an earlier cluster that was also named c1"):
-        offered(recovery)
+        make_offer(recovery)
 
 
 def test_earlier_cluster_is_offered_if_source_and_date_are_given(recovery: Recovery) -> None:
     recovery.back_up(NEWEST)
     recovery.back_up(OLDER, cluster_uid="uid-former")
-    plan = offered(recovery, recovery.record.name, date=OLDER)
+    plan = make_offer(recovery, recovery.record.name, date=OLDER)
     assert (plan.backup.date, plan.earlier, plan.in_place) == (OLDER, True, False)
 
 
 def test_backup_encrypted_with_another_key_is_not_offered(recovery: Recovery) -> None:
     recovery.back_up(NEWEST, key_id="another")
     with pytest.raises(PermanentError, match="encrypted with a key other than the configured one"):
-        offered(recovery)
+        make_offer(recovery)
 
 
 def test_another_cluster_is_offered_onto_this_one(recovery: Recovery) -> None:
     recovery.back_up(of=recovery.old)
-    plan = offered(recovery, OLD)
+    plan = make_offer(recovery, OLD)
     assert (plan.target, plan.source, plan.backup.name) == (recovery.record.name, OLD, OLD)
 
 
@@ -130,14 +130,14 @@ def test_the_other_cluster_need_not_be_in_the_index(recovery: Recovery, content:
     recovery.back_up(of=recovery.old)
     if content is not None:
         recovery.objects[names.cluster_key(OLD)] = content
-    assert offered(recovery, OLD).backup.name == OLD
+    assert make_offer(recovery, OLD).backup.name == OLD
 
 
 def test_earlier_cluster_with_the_sources_name_is_not_offered(recovery: Recovery) -> None:
     recovery.back_up(of=recovery.old, cluster_uid="uid-former")
     recovery.objects[names.cluster_key(OLD)] = recovery.old.model_dump_json(by_alias=True).encode()
     with pytest.raises(PermanentError, match="to an earlier cluster that was also named old"):
-        offered(recovery, OLD)
+        make_offer(recovery, OLD)
 
 
 @pytest.mark.parametrize(
@@ -154,7 +154,7 @@ def test_transfer_needs_the_record_stored_with_the_backup(
     if content is not None:
         recovery.objects[key] = content
     with pytest.raises(PermanentError, match=f"{key} {problem}; choose another backup with --backup"):
-        offered(recovery, OLD)
+        make_offer(recovery, OLD)
 
 
 def test_overlapping_networks_are_rejected(recovery: Recovery) -> None:
@@ -165,21 +165,21 @@ def test_overlapping_networks_are_rejected(recovery: Recovery) -> None:
     config = recovery.record.config.model_copy(update={"iaas": iaas, "network": network})
     recovery.record = recovery.record.model_copy(update={"config": config})
     with pytest.raises(InvalidInput, match=r"--from: the network of old conflicts with c1 .*172.16.0.0"):
-        offered(recovery, OLD)
+        make_offer(recovery, OLD)
 
 
 def test_a_disk_too_small_is_refused(recovery: Recovery, monkeypatch: pytest.MonkeyPatch) -> None:
     backup = recovery.back_up(of=recovery.old, size=11 * GIB)
     monkeypatch.setattr(BackupStore, "sizes", lambda _: {backup.path: backup.size})
     with pytest.raises(InvalidInput, match="create a cluster with larger disks"):
-        offered(recovery, OLD)
+        make_offer(recovery, OLD)
 
 
 def test_transfer_needs_a_running_target(recovery: Recovery) -> None:
     recovery.back_up(of=recovery.old)
     recovery.record = recovery.record.model_copy(update={"phase": Phase.FAILED})
     with pytest.raises(InvalidInput, match="--name: cluster c1 is Failed"):
-        offered(recovery, OLD)
+        make_offer(recovery, OLD)
 
 
 def make_newer(recovery: Recovery, date: str) -> None:
@@ -195,14 +195,14 @@ def test_unreadable_entry_is_skipped_and_named(recovery: Recovery) -> None:
     recovery.back_up(NEWEST)
     recovery.back_up(OLDER)
     make_newer(recovery, NEWEST)
-    plan = offered(recovery)
+    plan = make_offer(recovery)
     assert plan.backup.date == OLDER
     assert plan.refused == (
         f"backup {NEWEST} is not used: this version of wdrip does not understand its entry; use the version "
         "that took it",
     )
     with pytest.raises(InvalidInput, match=f"{NEWEST}: this version of wdrip does not understand its entry"):
-        offered(recovery, date=NEWEST)
+        make_offer(recovery, date=NEWEST)
 
 
 def test_only_unreadable_entries_are_not_reported_as_no_backups(recovery: Recovery) -> None:
@@ -211,14 +211,14 @@ def test_only_unreadable_entries_are_not_reported_as_no_backups(recovery: Recove
     with pytest.raises(
         PermanentError, match=rf"no backup of c1 can be used \({NEWEST}: this version of wdrip"
     ):
-        offered(recovery)
+        make_offer(recovery)
 
 
 def test_a_backup_from_before_a_rotation_of_the_key_is_offered(recovery: Recovery) -> None:
     recovery.back_up(key_id="retired")
     with pytest.raises(PermanentError, match="encrypted with a key other than"):
-        offered(recovery)
+        make_offer(recovery)
     active = load_key(recovery.cloud.provider("")).id
     rotated = KeyIndex.of(["retired"]).with_pending(active).with_active(active)
     update_index(recovery.cloud.bucket(""), lambda _: rotated)
-    assert offered(recovery).backup.date == NEWEST
+    assert make_offer(recovery).backup.date == NEWEST

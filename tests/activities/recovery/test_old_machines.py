@@ -9,7 +9,7 @@ from activities.store.records import read_record
 from activities.tasks import RecoverTask, RetireTask
 from tests.activities.indexed import add_to_index
 from tests.activities.recovery.recoveries import ATTEMPT, Recovery
-from tests.activities.recovery.test_preflight import SICK
+from tests.activities.recovery.test_preflight import UNHEALTHY_REPORT
 from tests.activities.step_helpers import REPORT
 from wdrip import names
 from wdrip.clients.oss import ObjectContent
@@ -32,7 +32,7 @@ def old(recovery: Recovery) -> OldMachines:
 
 
 @pytest.fixture
-def here(recovery: Recovery, old: OldMachines) -> RecoverTask:
+def in_place_task(recovery: Recovery, old: OldMachines) -> RecoverTask:
     """A recovery in place that has built its master."""
     new = recovery.add("i-new", names.ROLE_COMING, recovery=ATTEMPT)
     return recovery.task(recovery.back_up(), new)
@@ -43,10 +43,10 @@ def state(recovery: Recovery) -> dict[str, tuple[str, str]]:
 
 
 def test_in_place_only_the_masters_are_stopped(
-    recovery: Recovery, old: OldMachines, here: RecoverTask
+    recovery: Recovery, old: OldMachines, in_place_task: RecoverTask
 ) -> None:
-    first = recovery.run(old.stop_old_machines, here)
-    assert recovery.run(old.stop_old_machines, here) == first == ("i-m1", "i-m2")
+    first = recovery.run(old.stop_old_machines, in_place_task)
+    assert recovery.run(old.stop_old_machines, in_place_task) == first == ("i-m1", "i-m2")
     assert state(recovery) == {
         "i-m1": RETIRED,
         "i-m2": RETIRED,
@@ -57,39 +57,39 @@ def test_in_place_only_the_masters_are_stopped(
 
 
 def test_nothing_is_stopped_while_the_owner_is_unknown(
-    recovery: Recovery, old: OldMachines, here: RecoverTask, monkeypatch: pytest.MonkeyPatch
+    recovery: Recovery, old: OldMachines, in_place_task: RecoverTask, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Another installation may have taken it over, and its masters serve."""
     before = state(recovery)
-    read_record(recovery.cloud.clients(), here.cluster)
+    read_record(recovery.cloud.clients(), in_place_task.cluster)
 
     def silent(key: str, _known: str = "") -> ObjectContent:
         raise TemporaryError(f"no answer for {key}")
 
     monkeypatch.setattr(recovery.cloud.oss, "read", silent)
     with pytest.raises(TemporaryError):
-        recovery.run(old.stop_old_machines, here)
+        recovery.run(old.stop_old_machines, in_place_task)
     assert state(recovery) == before
 
 
 def test_onto_another_cluster_all_machines_are_stopped_and_can_be_restarted(
-    recovery: Recovery, old: OldMachines, here: RecoverTask
+    recovery: Recovery, old: OldMachines, in_place_task: RecoverTask
 ) -> None:
-    over = here.model_copy(update={"plan": recovery.task(recovery.back_up(of=recovery.old)).plan})
-    assert recovery.run(old.stop_old_machines, over) == ("i-m1", "i-m2", "i-w")
+    transfer = in_place_task.model_copy(update={"plan": recovery.task(recovery.back_up(of=recovery.old)).plan})
+    assert recovery.run(old.stop_old_machines, transfer) == ("i-m1", "i-m2", "i-w")
     assert state(recovery)["i-w"] == RETIRED
     assert (state(recovery)["i-new"], state(recovery)["i-theirs"]) == (COMING, MASTER)
-    recovery.run(old.restart_old_machines, over)
+    recovery.run(old.restart_old_machines, transfer)
     assert (state(recovery)["i-m1"], state(recovery)["i-w"]) == (MASTER, WORKER)
 
 
 def test_rollback_restores_roles_and_starts_the_machines(
-    recovery: Recovery, old: OldMachines, here: RecoverTask
+    recovery: Recovery, old: OldMachines, in_place_task: RecoverTask
 ) -> None:
-    recovery.run(old.stop_old_machines, here)
+    recovery.run(old.stop_old_machines, in_place_task)
     recovery.add("i-other", names.ROLE_RETIRED, "Stopped", recovery="another attempt")
     for _ in range(2):
-        recovery.run(old.restart_old_machines, here)
+        recovery.run(old.restart_old_machines, in_place_task)
     assert state(recovery) == {
         "i-m1": MASTER,
         "i-m2": MASTER,
@@ -101,31 +101,31 @@ def test_rollback_restores_roles_and_starts_the_machines(
 
 
 def test_out_of_stock_machine_regains_its_role_and_does_not_block_others(
-    recovery: Recovery, old: OldMachines, here: RecoverTask
+    recovery: Recovery, old: OldMachines, in_place_task: RecoverTask
 ) -> None:
     """wdrip starts stopped masters, but only those that are tagged as such."""
-    recovery.run(old.stop_old_machines, here)
+    recovery.run(old.stop_old_machines, in_place_task)
     recovery.cloud.machines.sold = {"i-m1"}
     for _ in range(2):
         with pytest.raises(PermanentError, match="NoStock"):
-            recovery.run(old.restart_old_machines, here)
+            recovery.run(old.restart_old_machines, in_place_task)
     assert (state(recovery)["i-m1"], state(recovery)["i-m2"]) == ((names.ROLE_MASTER, "Stopped"), MASTER)
     recovery.cloud.machines.sold = set()
-    recovery.run(old.restart_old_machines, here)
+    recovery.run(old.restart_old_machines, in_place_task)
     assert state(recovery)["i-m1"] == MASTER
 
 
 def test_machine_retired_by_an_earlier_recovery_is_included(
-    recovery: Recovery, old: OldMachines, here: RecoverTask
+    recovery: Recovery, old: OldMachines, in_place_task: RecoverTask
 ) -> None:
     recovery.add("i-other", names.ROLE_RETIRED, "Stopped", recovery="another attempt")
-    assert "i-other" in recovery.run(old.stop_old_machines, here)
+    assert "i-other" in recovery.run(old.stop_old_machines, in_place_task)
 
 
 def test_only_what_is_still_retired_is_deleted(
-    recovery: Recovery, old: OldMachines, here: RecoverTask
+    recovery: Recovery, old: OldMachines, in_place_task: RecoverTask
 ) -> None:
-    ids = recovery.run(old.stop_old_machines, here)
+    ids = recovery.run(old.stop_old_machines, in_place_task)
     recovery.cloud.machines.tag_instances(["i-m2"], {names.TAG_ROLE: names.ROLE_MASTER})
     recovery.cloud.machines.tag_instances(["i-theirs"], {names.TAG_ROLE: names.ROLE_RETIRED})
     task = RetireTask(
@@ -148,7 +148,7 @@ def test_retired_machine_outside_the_task_is_not_deleted(recovery: Recovery, old
 
 
 def test_master_without_tags_is_stopped_and_restarted(
-    recovery: Recovery, old: OldMachines, here: RecoverTask
+    recovery: Recovery, old: OldMachines, in_place_task: RecoverTask
 ) -> None:
     """Left running, it would serve what the cluster was before."""
     lost = recovery.cloud.machines.machines["i-m1"]
@@ -157,10 +157,10 @@ def test_master_without_tags_is_stopped_and_restarted(
         instance_id="i-m1", private_ip=lost.private_ip, zone_id=lost.zone_id, role=names.ROLE_MASTER
     )
     add_to_index(recovery.cloud, recovery.record.model_copy(update={"machines": [machine]}))
-    ids = recovery.run(old.stop_old_machines, here)
+    ids = recovery.run(old.stop_old_machines, in_place_task)
     assert set(ids) == {"i-m1", "i-m2"}
     assert state(recovery)["i-m1"] == RETIRED
-    recovery.run(old.restart_old_machines, here)
+    recovery.run(old.restart_old_machines, in_place_task)
     assert state(recovery)["i-m1"] == MASTER
 
 
@@ -174,55 +174,55 @@ def without_role(recovery: Recovery, instance_id: str, **left: str) -> None:
 @pytest.mark.parametrize("left", [{}, {names.TAG_ROLE: ""}, {names.TAG_ROLE: "Worker"}])
 @pytest.mark.parametrize("indexed", [True, False])
 def test_in_place_a_worker_without_its_role_keeps_running(
-    recovery: Recovery, old: OldMachines, here: RecoverTask, indexed: bool, left: dict[str, str]
+    recovery: Recovery, old: OldMachines, in_place_task: RecoverTask, indexed: bool, left: dict[str, str]
 ) -> None:
     without_role(recovery, "i-w", **left)
     worker = MachineRecord(instance_id="i-w", private_ip="192.168.0.9", zone_id="z", role=names.ROLE_WORKER)
     add_to_index(recovery.cloud, recovery.record.model_copy(update={"machines": [worker] if indexed else []}))
-    assert recovery.run(old.stop_old_machines, here) == ("i-m1", "i-m2")
+    assert recovery.run(old.stop_old_machines, in_place_task) == ("i-m1", "i-m2")
     own = recovery.cloud.machines.machines["i-w"]
     assert (own.status, own.tags.get(names.TAG_ROLE, "")) == ("Running", left.get(names.TAG_ROLE, ""))
 
 
 def test_recorded_master_without_its_role_is_stopped_and_restarted(
-    recovery: Recovery, old: OldMachines, here: RecoverTask
+    recovery: Recovery, old: OldMachines, in_place_task: RecoverTask
 ) -> None:
     without_role(recovery, "i-m1")
     master = MachineRecord(instance_id="i-m1", private_ip="192.168.0.9", zone_id="z", role=names.ROLE_MASTER)
     add_to_index(recovery.cloud, recovery.record.model_copy(update={"machines": [master]}))
-    assert recovery.run(old.stop_old_machines, here) == ("i-m1", "i-m2")
-    recovery.run(old.restart_old_machines, here)
+    assert recovery.run(old.stop_old_machines, in_place_task) == ("i-m1", "i-m2")
+    recovery.run(old.restart_old_machines, in_place_task)
     assert state(recovery)["i-m1"] == MASTER
 
 
 @pytest.mark.parametrize("left", [{}, {names.TAG_ROLE: "Worker"}])
 def test_onto_another_cluster_a_machine_of_unknown_role_is_restarted_too(
-    recovery: Recovery, old: OldMachines, here: RecoverTask, left: dict[str, str]
+    recovery: Recovery, old: OldMachines, in_place_task: RecoverTask, left: dict[str, str]
 ) -> None:
     without_role(recovery, "i-w", **left)
-    over = here.model_copy(update={"plan": recovery.task(recovery.back_up(of=recovery.old)).plan})
-    assert "i-w" in recovery.run(old.stop_old_machines, over)
+    transfer = in_place_task.model_copy(update={"plan": recovery.task(recovery.back_up(of=recovery.old)).plan})
+    assert "i-w" in recovery.run(old.stop_old_machines, transfer)
     assert state(recovery)["i-w"] == RETIRED
-    recovery.run(old.restart_old_machines, over)
+    recovery.run(old.restart_old_machines, transfer)
     assert state(recovery)["i-w"] == (left.get(names.TAG_ROLE, ""), "Running")
 
 
 def test_deleted_former_role_tag_does_not_fail_the_rollback(
-    recovery: Recovery, old: OldMachines, here: RecoverTask
+    recovery: Recovery, old: OldMachines, in_place_task: RecoverTask
 ) -> None:
-    recovery.run(old.stop_old_machines, here)
+    recovery.run(old.stop_old_machines, in_place_task)
     own = recovery.cloud.machines.machines["i-m1"]
     tags = {key: value for key, value in own.tags.items() if key != names.TAG_FORMER_ROLE}
     recovery.cloud.machines.machines["i-m1"] = replace(own, tags=tags)
-    recovery.run(old.restart_old_machines, here)
+    recovery.run(old.restart_old_machines, in_place_task)
     assert (state(recovery)["i-m1"], state(recovery)["i-m2"]) == (("", "Running"), MASTER)
 
 
 @pytest.fixture
-def lost(recovery: Recovery, here: RecoverTask) -> RecoverTask:
+def lost(recovery: Recovery, in_place_task: RecoverTask) -> RecoverTask:
     """The same, with a lost quorum as the only reason."""
-    recovery.cloud.api.down, recovery.cloud.machines.report = 99, SICK
-    return here.model_copy(update={"plan": here.plan.model_copy(update={"only_while_lost": True})})
+    recovery.cloud.api.down, recovery.cloud.machines.report = 99, UNHEALTHY_REPORT
+    return in_place_task.model_copy(update={"plan": in_place_task.plan.model_copy(update={"only_while_lost": True})})
 
 
 def test_returned_quorum_leaves_every_machine_alone(

@@ -11,7 +11,7 @@ from wdrip import names
 from wdrip.clients.errors import ThrottledError
 from wdrip.errors import QuorumBackError, TemporaryError
 
-SICK = REPORT.replace('"health": true', '"health": false')
+UNHEALTHY_REPORT = REPORT.replace('"health": true', '"health": false')
 
 
 @pytest.fixture(autouse=True)
@@ -20,7 +20,13 @@ def two_masters(recovery: Recovery) -> None:
         recovery.add(name, names.ROLE_MASTER)
 
 
-def look(recovery: Recovery) -> str:
+def stop_responding(recovery: Recovery, monkeypatch: pytest.MonkeyPatch) -> None:
+    """No machine starts a command, and the wait for that is short."""
+    recovery.cloud.machines.silent = True
+    monkeypatch.setattr("activities.machine.run_command.BEGUN_SECONDS", 0.01)
+
+
+def check(recovery: Recovery) -> str:
     """What ends the recovery; empty while nothing does."""
     new = recovery.add("i-new", names.ROLE_COMING, recovery=ATTEMPT)
     try:
@@ -37,24 +43,25 @@ def test_healthy_members_end_the_recovery_even_if_the_api_server_is_down(
     recovery: Recovery,
 ) -> None:
     recovery.cloud.api.down, recovery.cloud.machines.report = 99, REPORT
-    assert look(recovery) == "etcd has its quorum again: 2 of 2 voters healthy, 2 needed"
+    assert check(recovery) == "etcd has its quorum again: 2 of 2 voters healthy, 2 needed"
 
 
-def test_responding_api_server_ends_the_recovery(recovery: Recovery) -> None:
-    recovery.cloud.machines.silent = True
-    assert look(recovery) == "etcd has its quorum again: the API server answers"
+def test_responding_api_server_ends_the_recovery(recovery: Recovery, monkeypatch: pytest.MonkeyPatch) -> None:
+    stop_responding(recovery, monkeypatch)
+    assert check(recovery) == "etcd has its quorum again: the API server answers"
 
 
-@pytest.mark.parametrize("silent", [True, False], ids=["silence", "sick members"])
-def test_recovery_continues_without_evidence_of_a_quorum(recovery: Recovery, silent: bool) -> None:
-    recovery.cloud.api.down, recovery.cloud.machines.report = 99, SICK
-    recovery.cloud.machines.silent = silent
-    assert look(recovery) == ""
+@pytest.mark.parametrize("silent", [True, False], ids=["no response", "unhealthy members"])
+def test_recovery_continues_without_evidence_of_a_quorum(recovery: Recovery, silent: bool, monkeypatch: pytest.MonkeyPatch) -> None:
+    recovery.cloud.api.down, recovery.cloud.machines.report = 99, UNHEALTHY_REPORT
+    if silent:
+        stop_responding(recovery, monkeypatch)
+    assert check(recovery) == ""
 
 
 def test_throttled_cloud_is_retried(recovery: Recovery, monkeypatch: pytest.MonkeyPatch) -> None:
     """The one master that could be asked may be the isolated one."""
-    recovery.cloud.api.down, recovery.cloud.machines.report = 99, SICK
+    recovery.cloud.api.down, recovery.cloud.machines.report = 99, UNHEALTHY_REPORT
     ask = recovery.cloud.machines.run_command
 
     def throttled(instance_id: str, *args: Any, **options: Any) -> str:
@@ -64,4 +71,4 @@ def test_throttled_cloud_is_retried(recovery: Recovery, monkeypatch: pytest.Monk
 
     monkeypatch.setattr(recovery.cloud.machines, "run_command", throttled)
     with pytest.raises(TemporaryError, match="RunCommand is throttled"):
-        look(recovery)
+        check(recovery)

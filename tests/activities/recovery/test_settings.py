@@ -16,7 +16,7 @@ from activities.tasks import RecoverTask
 from starters.view.offers import describe_plan
 from tests.activities.indexed import add_to_index
 from tests.activities.recovery.recoveries import ATTEMPT, NEWEST, OLD, Recovery, secrets_of
-from tests.activities.recovery.test_offers import offered
+from tests.activities.recovery.test_offers import make_offer
 from wdrip import names
 from wdrip.errors import PermanentError
 from wdrip.models.cluster.record import ClusterRecord, MachineRecord
@@ -71,7 +71,7 @@ def test_secrets_are_encrypted_if_the_backup_or_the_target_has_it(
     source = with_kubernetes(recovery.record if in_place else recovery.old, encryptSecrets=not old)
     at_backup = back_up(recovery, source, encrypted=old)
     recovery.record = with_kubernetes(recovery.record, encryptSecrets=new)
-    plan = offered(recovery, "" if in_place else OLD)
+    plan = make_offer(recovery, "" if in_place else OLD)
     task = task_of(recovery, plan)
     recovery.run(RecoveryIdentity(recovery.cloud.clients()).stage_identity, task)
     files = files_of(recovery.opened(STAGED))
@@ -94,7 +94,7 @@ def test_secrets_are_encrypted_if_the_backup_or_the_target_has_it(
 
 def test_plan_without_the_encryption_setting_builds_nothing(recovery: Recovery) -> None:
     back_up(recovery, recovery.old, encrypted=True)
-    of_earlier_version = offered(recovery, OLD).model_copy(update={"settings": None})
+    of_earlier_version = make_offer(recovery, OLD).model_copy(update={"settings": None})
     with pytest.raises(PermanentError, match="encrypted at rest"):
         recovery.run(
             RecoveryIdentity(recovery.cloud.clients()).stage_identity, task_of(recovery, of_earlier_version)
@@ -108,7 +108,7 @@ def test_the_new_master_has_the_arguments_that_the_data_depends_on(recovery: Rec
     back_up(recovery, with_kubernetes(recovery.old, apiServer={"extraArgs": old}, oidc=oidc))
     new = {"api-audiences": "new", "max-requests-inflight": "800"}
     recovery.record = with_kubernetes(recovery.record, apiServer={"extraArgs": new})
-    plan = offered(recovery, OLD)
+    plan = make_offer(recovery, OLD)
     assert api_server_of(recovery, task_of(recovery, plan)) == {
         "service-account-issuer": "https://old.example",
         "service-node-port-range": "1000-2000",
@@ -130,6 +130,6 @@ def test_the_new_master_has_the_arguments_that_the_data_depends_on(recovery: Rec
 def test_a_plan_without_differences_has_no_field_that_earlier_versions_reject(recovery: Recovery) -> None:
     recovery.record = with_kubernetes(recovery.record, apiServer={"extraArgs": {"api-audiences": "a"}})
     back_up(recovery, recovery.record)
-    assert not {"settings", "differences"} & set(offered(recovery).model_dump())
+    assert not {"settings", "differences"} & set(make_offer(recovery).model_dump())
     assert "encryptSecrets" not in recovery.record.model_dump_json(by_alias=True)
     assert b"secretbox" not in secrets_of("c1").to_bytes()

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.activities.recovery.recoveries import OLD
-from tests.activities.recovery.test_offers import offered
+from tests.activities.recovery.test_offers import make_offer
 from wdrip import names
 from wdrip.clients.errors import ForbiddenError, ThrottledError
 from wdrip.errors import TemporaryError, UnreachableError
@@ -36,7 +36,7 @@ def test_any_response_from_the_sources_address_counts(recovery, monkeypatch, err
 
     back_up_old(recovery)
     monkeypatch.setattr(recovery.cloud.api, "check_health", reach)
-    plan = offered(recovery, OLD)
+    plan = make_offer(recovery, OLD)
     assert (plan.source_answers, recovery.cloud.api.server) == (answers, names.api_server(ADDRESS))
     assert (plan.check_sharing(allowed=False) is not None) == answers, "its backup records nothing"
 
@@ -44,11 +44,11 @@ def test_any_response_from_the_sources_address_counts(recovery, monkeypatch, err
 def test_a_recovery_in_place_shares_nothing(recovery):
     recovery.record = recovery.record.model_copy(update={"endpoints": Endpoints(public=ADDRESS)})
     recovery.back_up()
-    assert offered(recovery).check_sharing(allowed=False) is None
+    assert make_offer(recovery).check_sharing(allowed=False) is None
 
 
 def test_plan_differs_once_the_source_responds(recovery):
     back_up_old(recovery)
-    plan = offered(recovery, OLD)
-    assert plan.is_equivalent_to(offered(recovery, OLD))
+    plan = make_offer(recovery, OLD)
+    assert plan.is_equivalent_to(make_offer(recovery, OLD))
     assert not plan.is_equivalent_to(plan.model_copy(update={"source_answers": False}))

@@ -30,7 +30,7 @@ def workers(recovery: Recovery) -> RecoveryWorkers:
 
 
 @pytest.fixture
-def here(recovery: Recovery) -> RecoverTask:
+def in_place_task(recovery: Recovery) -> RecoverTask:
     return recovery.task(recovery.back_up())
 
 
@@ -45,22 +45,22 @@ def report_node(recovery: Recovery, instance_id: str, renewed: str, ready: str =
 
 
 def test_each_running_worker_is_restarted_and_failures_are_reported(
-    recovery: Recovery, workers: RecoveryWorkers, here: RecoverTask
+    recovery: Recovery, workers: RecoveryWorkers, in_place_task: RecoverTask
 ) -> None:
     recovery.cloud.machines.broken = {"i-b"}
-    (problem,) = recovery.run(workers.restart_worker_services, here)
+    (problem,) = recovery.run(workers.restart_worker_services, in_place_task)
     assert problem.startswith("i-b: restart-services on i-b")
     assert sorted(recovery.operations()) == [("i-a", "restart-services"), ("i-b", "restart-services")]
     assert recovery.cloud.api.changes == [("delete pods", "kube-system", "k8s-app=kube-proxy")]
 
 
 def test_hung_worker_does_not_delay_the_others(
-    recovery: Recovery, workers: RecoveryWorkers, here: RecoverTask, monkeypatch: pytest.MonkeyPatch
+    recovery: Recovery, workers: RecoveryWorkers, in_place_task: RecoverTask, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("activities.recovery.workers.DELIVERY_TIMEOUT", timedelta(seconds=1))
+    monkeypatch.setattr("activities.recovery.workers.DELIVERY_TIMEOUT", timedelta(seconds=0.1))
     recovery.cloud.machines.hung = {"i-b"}
     begun = monotonic()
-    (problem,) = recovery.run(workers.restart_worker_services, here)
+    (problem,) = recovery.run(workers.restart_worker_services, in_place_task)
     assert "Cloud Assistant did not start it" in problem
     assert monotonic() - begun < 30
     assert recovery.cloud.api.changes == [("delete pods", "kube-system", "k8s-app=kube-proxy")]
@@ -68,49 +68,49 @@ def test_hung_worker_does_not_delay_the_others(
 
 @pytest.mark.parametrize(("etcd", "restarted"), [("3.4.23", True), ("3.7.4", False)])
 def test_coredns_is_restarted_only_if_etcd_cannot_bump_revisions(
-    recovery: Recovery, workers: RecoveryWorkers, here: RecoverTask, etcd: str, restarted: bool
+    recovery: Recovery, workers: RecoveryWorkers, in_place_task: RecoverTask, etcd: str, restarted: bool
 ) -> None:
     has = Versions(kubernetes="1.20.2", etcd=etcd, runtime="1.6.20")
     record = recovery.record.model_copy(update={"actual": has})
     recovery.objects[names.cluster_key(record.name)] = record.model_dump_json(by_alias=True).encode()
     recovery.cloud.api.system["deployments"] = {"coredns": addon_item("coredns")}
-    recovery.run(workers.restart_worker_services, here)
+    recovery.run(workers.restart_worker_services, in_place_task)
     template = recovery.cloud.api.system["deployments"]["coredns"]["spec"]["template"]
     assert ("metadata" in template) == restarted
 
 
 def test_workers_are_back_once_they_have_renewed_their_leases(
-    recovery: Recovery, workers: RecoveryWorkers, here: RecoverTask
+    recovery: Recovery, workers: RecoveryWorkers, in_place_task: RecoverTask
 ) -> None:
     report_node(recovery, "i-a", SINCE)
     report_node(recovery, "i-b", SINCE)
     recovery.cloud.api.down = 1
-    assert recovery.run(workers.await_workers, here) == ""
+    assert recovery.run(workers.await_workers, in_place_task) == ""
 
 
 @pytest.mark.parametrize(
     ("renewed", "ready"), [(BEFORE, "True"), (SINCE, "False")], ids=["silent since", "not ready"]
 )
 def test_restored_node_status_alone_does_not_count_as_ready(
-    recovery: Recovery, run_late: Run, workers: RecoveryWorkers, here: RecoverTask, renewed: str, ready: str
+    recovery: Recovery, run_late: Run, workers: RecoveryWorkers, in_place_task: RecoverTask, renewed: str, ready: str
 ) -> None:
     report_node(recovery, "i-a", SINCE)
     report_node(recovery, "i-b", renewed, ready)
-    late = run_late(workers.await_workers, here)
+    late = run_late(workers.await_workers, in_place_task)
     assert f"not back: {node(recovery, 'i-b')}; healing continues with them" in late
 
 
-def test_kube_proxy_is_restarted_within_its_pods_when_new_pods_would_be_refused(recovery, workers, here):
+def test_kube_proxy_is_restarted_within_its_pods_when_new_pods_would_be_refused(recovery, workers, in_place_task):
     def down(path, manifest):
         raise TemporaryError('failed calling webhook "guard.example.com": no endpoints available')
 
     recovery.cloud.api.admit = down
-    assert recovery.run(workers.restart_worker_services, here) == ()
+    assert recovery.run(workers.restart_worker_services, in_place_task) == ()
     assert recovery.cloud.api.changes == []
     assert {where for where, name in recovery.operations() if name == "restart-watchers"} == {"i-a", "i-b"}
 
 
-def test_kube_proxy_keeps_its_pods_when_a_rule_admits_other_pods_but_not_them(recovery, workers, here):
+def test_kube_proxy_keeps_its_pods_when_a_rule_admits_other_pods_but_not_them(recovery, workers, in_place_task):
     def no_host_network(path, manifest):
         if manifest["spec"].get("hostNetwork"):
             raise PermanentError('violates PodSecurity "baseline:latest": host namespaces')
@@ -119,14 +119,14 @@ def test_kube_proxy_keeps_its_pods_when_a_rule_admits_other_pods_but_not_them(re
     proxy["spec"]["template"]["spec"]["hostNetwork"] = True
     recovery.cloud.api.system["daemonsets"] = {"kube-proxy": proxy}
     recovery.cloud.api.admit = no_host_network
-    assert recovery.run(workers.restart_worker_services, here) == ()
+    assert recovery.run(workers.restart_worker_services, in_place_task) == ()
     assert recovery.cloud.api.changes == []
     assert {where for where, name in recovery.operations() if name == "restart-watchers"} == {"i-a", "i-b"}
 
 
 @pytest.mark.parametrize(("etcd", "restarted"), [("3.4.23", True), ("3.7.4", False)])
 def test_coredns_containers_are_restarted_only_if_etcd_cannot_bump_revisions(
-    recovery, workers, here, etcd, restarted
+    recovery, workers, in_place_task, etcd, restarted
 ):
     def down(path, manifest):
         raise TemporaryError('failed calling webhook "guard.example.com": no endpoints available')
@@ -135,7 +135,7 @@ def test_coredns_containers_are_restarted_only_if_etcd_cannot_bump_revisions(
     record = recovery.record.model_copy(update={"actual": has})
     recovery.objects[names.cluster_key(record.name)] = record.model_dump_json(by_alias=True).encode()
     recovery.cloud.api.admit = down
-    recovery.run(workers.restart_worker_services, here)
+    recovery.run(workers.restart_worker_services, in_place_task)
     assert ("coredns" in recovery.script("restart-watchers")) == restarted
 
 

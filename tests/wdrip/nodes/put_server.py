@@ -23,6 +23,8 @@ class PutServer(ThreadingHTTPServer):
 
 class _Handler(BaseHTTPRequestHandler):
     server: PutServer
+    protocol_version = "HTTP/1.1"
+    """Answers `Expect: 100-continue`, for which curl would otherwise wait a second."""
 
     def do_PUT(self) -> None:
         content = self.rfile.read(int(self.headers["Content-Length"]))
@@ -46,7 +48,7 @@ class _Handler(BaseHTTPRequestHandler):
 def put_server() -> Iterator[PutServer]:
     """A server while the block runs."""
     with PutServer() as server:
-        thread = threading.Thread(target=server.serve_forever)
+        thread = threading.Thread(target=server.serve_forever, args=(0.02,))
         thread.start()
         try:
             yield server

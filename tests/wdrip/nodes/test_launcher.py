@@ -46,9 +46,9 @@ def test_a_failure_is_reported_once_and_then_tried_again(sandbox: Sandbox) -> No
 
 
 def test_uncached_operation_runs_every_time(sandbox: Sandbox) -> None:
-    look = operation("echo seen", caches_success=False)
-    assert [sandbox.launch(look).code for _ in range(2)] == [0, 0]
-    assert sandbox.starts(look) == 2
+    query = operation("echo seen", caches_success=False)
+    assert [sandbox.launch(query).code for _ in range(2)] == [0, 0]
+    assert sandbox.starts(query) == 2
 
 
 def test_a_long_run_is_found_again(sandbox: Sandbox) -> None:
@@ -65,13 +65,13 @@ def test_a_long_run_is_found_again(sandbox: Sandbox) -> None:
 
 def test_old_unreported_result_is_not_returned(sandbox: Sandbox) -> None:
     """Its observation is stale, and a remediation would be recorded without having run."""
-    look = operation(
+    query = operation(
         f"echo x >>{sandbox.folder}/count; sleep 2; wc -l <{sandbox.folder}/count", caches_success=False
     )
-    assert sandbox.launch(look, wait_seconds=1).code == ExitCode.STILL_RUNNING
+    assert sandbox.launch(query, wait_seconds=1).code == ExitCode.STILL_RUNNING
     ended = "/var/lib/wdrip/operations/test/exit-code"
     assert sandbox.run(f"until [[ -e {ended} ]]; do sleep 0.1; done; touch -d '-3 minutes' {ended}").code == 0
-    assert sandbox.launch(look).output.endswith("\n2\n")
+    assert sandbox.launch(query).output.endswith("\n2\n")
 
 
 def test_two_launchers_at_once_start_one_run(sandbox: Sandbox) -> None:

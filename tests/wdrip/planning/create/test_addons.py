@@ -193,7 +193,7 @@ def test_short_message_names_every_add_on() -> None:
         (f"{SOURCE}/kube-proxy:v1.20.2", f"{TARGET}/kube-proxy:v1.20.2"),
         (f"{SOURCE}/coredns:v1.8.0", f"{TARGET}/coredns:1.7.0"),
         (f"{TARGET}/coredns:1.8.0", f"{TARGET}/coredns:1.7.0"),
-        # Carried, a person's own choice, or one that this package does not hold.
+        # Available, a user's own choice, or one that this package does not hold.
         (f"{TARGET}/kube-proxy:v1.20.2", None),
         ("registry.example.com/mine/kube-proxy:v1", None),
         (f"{SOURCE}/etcd:3.4.13", None),

@@ -17,7 +17,7 @@ KNOWN = {
 
 
 def configured(**kubernetes: Any) -> ClusterConfig:
-    """The guide's configuration with this added to `kubernetes`."""
+    """The example configuration with this added to `kubernetes`."""
     document = guide_config("c1").model_dump(mode="json", exclude_defaults=True)
     return ClusterConfig.model_validate({**document, "kubernetes": {**document["kubernetes"], **kubernetes}})
 
@@ -140,7 +140,7 @@ def test_durations_are_accepted_as_go_reads_them(duration: str) -> None:
 
 
 def audited(*rules: dict[str, Any]) -> ClusterConfig:
-    """The guide's configuration with an audit policy of these rules."""
+    """The example configuration with an audit policy of these rules."""
     whole = [{"level": "Metadata", **rule} for rule in rules]
     return configured(auditPolicy={"apiVersion": "audit.k8s.io/v1", "kind": "Policy", "rules": whole})
 

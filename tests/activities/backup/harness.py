@@ -44,11 +44,11 @@ class BackupMachines(ScriptedMachines):
     oss: MemoryBucket = field(default_factory=MemoryBucket)
     copies: MemoryBucket = field(default_factory=MemoryBucket)
     """The second bucket."""
-    behind: bool = False
+    early_upload_fails: bool = False
     """True if the parts uploaded while the snapshot is taken do not arrive."""
     refused: str = ""
     """The operation that fails."""
-    unfit: str = ""
+    read_only_ip: str = ""
     """Address of the machine whose etcd member accepts no writes."""
     exit_code: ExitCode = ExitCode.UPLOAD_FAILED
     """How it fails; by default because the bucket rejects the transfer."""
@@ -59,11 +59,11 @@ class BackupMachines(ScriptedMachines):
         output = "done"
         if name == self.refused:
             return CommandResult(instance_id, "Failed", self.exit_code, "503", 0, "", "")
-        if name == "take-snapshot" and f"WDRIP_IP={self.unfit}\n" in content:
+        if name == "take-snapshot" and f"WDRIP_IP={self.read_only_ip}\n" in content:
             return CommandResult(instance_id, "Failed", ExitCode.NOT_IN_TIME, "cannot write", 0, "", "")
         if name == "take-snapshot":
             encrypt = "WDRIP_ENCRYPT=yes" in content
-            ahead = "" if self.behind else self._sent(content, CIPHERTEXT if encrypt else SNAPSHOT)
+            ahead = "" if self.early_upload_fails else self._sent(content, CIPHERTEXT if encrypt else SNAPSHOT)
             output = f"wdrip-parts {{{ahead}}}\nwdrip-result {_facts(content)}"
             if encrypt:
                 digest = hashlib.sha256(CIPHERTEXT).hexdigest()
@@ -130,11 +130,11 @@ def running(cloud: ScriptedCloud, record: ClusterRecord) -> ClusterRecord:
     return running
 
 
-EVERYTHING = ["backup.json", "claim.json", "cluster.json", "secrets.sealed", "snapshot.db"]
+ALL_OBJECTS = ["backup.json", "claim.json", "cluster.json", "secrets.sealed", "snapshot.db"]
 
 
 @dataclass
-class Keeper:
+class Harness:
     """Calls the backup activities as the workflows do."""
 
     cloud: ScriptedCloud
@@ -181,7 +181,7 @@ def commands(cloud: ScriptedCloud) -> list[str]:
     return [name for _, name, _ in cloud.machines.commands]
 
 
-def remember(keeper: Keeper, *leaders: bool, split: bool = False) -> None:
+def store_members(harness: Harness, *leaders: bool, split: bool = False) -> None:
     """Store these healthy members, on the machines i-m1, i-m2, …, as the last known ones."""
     members = tuple(
         EtcdMember(
@@ -194,9 +194,9 @@ def remember(keeper: Keeper, *leaders: bool, split: bool = False) -> None:
         for number, leader in enumerate(leaders, 1)
     )
     memory = StoredMemory(
-        cluster_uid=keeper.record.uid,
+        cluster_uid=harness.record.uid,
         version=1,
         at=datetime.now(UTC),
         memory=Memory(last_members=members, split=split),
     )
-    keeper.objects[names.memory_key(keeper.record.name)] = memory.model_dump_json().encode()
+    harness.objects[names.memory_key(harness.record.name)] = memory.model_dump_json().encode()

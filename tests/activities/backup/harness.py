@@ -63,7 +63,9 @@ class BackupMachines(ScriptedMachines):
             return CommandResult(instance_id, "Failed", ExitCode.NOT_IN_TIME, "cannot write", 0, "", "")
         if name == "take-snapshot":
             encrypt = "WDRIP_ENCRYPT=yes" in content
-            ahead = "" if self.early_upload_fails else self._sent(content, CIPHERTEXT if encrypt else SNAPSHOT)
+            ahead = (
+                "" if self.early_upload_fails else self._sent(content, CIPHERTEXT if encrypt else SNAPSHOT)
+            )
             output = f"wdrip-parts {{{ahead}}}\nwdrip-result {_facts(content)}"
             if encrypt:
                 digest = hashlib.sha256(CIPHERTEXT).hexdigest()

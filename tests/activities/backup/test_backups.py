@@ -14,17 +14,17 @@ import pytest
 from activities.backup.backups import Backups
 from activities.support import clock
 from tests.activities.backup.harness import (
+    ALL_OBJECTS,
     CIPHERTEXT,
     DAMAGED,
-    ALL_OBJECTS,
     SNAPSHOT,
     WITHOUT_QUORUM,
     BackupMachines,
     Harness,
     backed_up_cloud,
     commands,
-    store_members,
     running,
+    store_members,
 )
 from tests.activities.conftest import Run
 from tests.activities.scripted import ScriptedCloud
@@ -80,7 +80,9 @@ def test_backup_is_complete_and_passes_the_structure_check(harness: Harness) -> 
     assert entry.member == "192.168.0.2.i-m2", "the follower"
 
 
-def test_stored_objects_are_saved_with_the_snapshot(harness: Harness, record: ClusterRecord, run: Run) -> None:
+def test_stored_objects_are_saved_with_the_snapshot(
+    harness: Harness, record: ClusterRecord, run: Run
+) -> None:
     master_set = {"metadata": {"name": "masterset"}, "spec": {"replicas": 3}}
     objects = StoredObjects.of(record.uid, datetime.now(UTC), master_set, [])
     harness.objects[names.stored_objects_key(record.name)] = objects.model_dump_json().encode()

@@ -8,7 +8,7 @@ from temporalio.testing import ActivityEnvironment
 
 from activities.backup.schedules import BackupSchedules, find_attempt
 from activities.support import clock
-from tests.activities.backup.test_health import add_entry, fail_a_backup, check
+from tests.activities.backup.test_health import add_entry, check, fail_a_backup
 from tests.activities.backup.test_schedules import recovery_of, schedule
 from tests.temporal_server import temporal_server
 from tests.world.cloud import MemoryCloud

@@ -16,8 +16,8 @@ from tests.activities.backup.harness import (
     Harness,
     backed_up_cloud,
     commands,
-    store_members,
     running,
+    store_members,
 )
 from tests.activities.conftest import Run
 from wdrip import names

@@ -75,7 +75,9 @@ def test_nothing_is_stopped_while_the_owner_is_unknown(
 def test_onto_another_cluster_all_machines_are_stopped_and_can_be_restarted(
     recovery: Recovery, old: OldMachines, in_place_task: RecoverTask
 ) -> None:
-    transfer = in_place_task.model_copy(update={"plan": recovery.task(recovery.back_up(of=recovery.old)).plan})
+    transfer = in_place_task.model_copy(
+        update={"plan": recovery.task(recovery.back_up(of=recovery.old)).plan}
+    )
     assert recovery.run(old.stop_old_machines, transfer) == ("i-m1", "i-m2", "i-w")
     assert state(recovery)["i-w"] == RETIRED
     assert (state(recovery)["i-new"], state(recovery)["i-theirs"]) == (COMING, MASTER)
@@ -200,7 +202,9 @@ def test_onto_another_cluster_a_machine_of_unknown_role_is_restarted_too(
     recovery: Recovery, old: OldMachines, in_place_task: RecoverTask, left: dict[str, str]
 ) -> None:
     without_role(recovery, "i-w", **left)
-    transfer = in_place_task.model_copy(update={"plan": recovery.task(recovery.back_up(of=recovery.old)).plan})
+    transfer = in_place_task.model_copy(
+        update={"plan": recovery.task(recovery.back_up(of=recovery.old)).plan}
+    )
     assert "i-w" in recovery.run(old.stop_old_machines, transfer)
     assert state(recovery)["i-w"] == RETIRED
     recovery.run(old.restart_old_machines, transfer)
@@ -222,7 +226,9 @@ def test_deleted_former_role_tag_does_not_fail_the_rollback(
 def lost(recovery: Recovery, in_place_task: RecoverTask) -> RecoverTask:
     """The same, with a lost quorum as the only reason."""
     recovery.cloud.api.down, recovery.cloud.machines.report = 99, UNHEALTHY_REPORT
-    return in_place_task.model_copy(update={"plan": in_place_task.plan.model_copy(update={"only_while_lost": True})})
+    return in_place_task.model_copy(
+        update={"plan": in_place_task.plan.model_copy(update={"only_while_lost": True})}
+    )
 
 
 def test_returned_quorum_leaves_every_machine_alone(

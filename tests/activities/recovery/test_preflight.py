@@ -52,7 +52,9 @@ def test_responding_api_server_ends_the_recovery(recovery: Recovery, monkeypatch
 
 
 @pytest.mark.parametrize("silent", [True, False], ids=["no response", "unhealthy members"])
-def test_recovery_continues_without_evidence_of_a_quorum(recovery: Recovery, silent: bool, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_recovery_continues_without_evidence_of_a_quorum(
+    recovery: Recovery, silent: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
     recovery.cloud.api.down, recovery.cloud.machines.report = 99, UNHEALTHY_REPORT
     if silent:
         stop_responding(recovery, monkeypatch)

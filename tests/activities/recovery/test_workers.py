@@ -92,7 +92,12 @@ def test_workers_are_back_once_they_have_renewed_their_leases(
     ("renewed", "ready"), [(BEFORE, "True"), (SINCE, "False")], ids=["silent since", "not ready"]
 )
 def test_restored_node_status_alone_does_not_count_as_ready(
-    recovery: Recovery, run_late: Run, workers: RecoveryWorkers, in_place_task: RecoverTask, renewed: str, ready: str
+    recovery: Recovery,
+    run_late: Run,
+    workers: RecoveryWorkers,
+    in_place_task: RecoverTask,
+    renewed: str,
+    ready: str,
 ) -> None:
     report_node(recovery, "i-a", SINCE)
     report_node(recovery, "i-b", renewed, ready)
@@ -100,7 +105,9 @@ def test_restored_node_status_alone_does_not_count_as_ready(
     assert f"not back: {node(recovery, 'i-b')}; healing continues with them" in late
 
 
-def test_kube_proxy_is_restarted_within_its_pods_when_new_pods_would_be_refused(recovery, workers, in_place_task):
+def test_kube_proxy_is_restarted_within_its_pods_when_new_pods_would_be_refused(
+    recovery, workers, in_place_task
+):
     def down(path, manifest):
         raise TemporaryError('failed calling webhook "guard.example.com": no endpoints available')
 
@@ -110,7 +117,9 @@ def test_kube_proxy_is_restarted_within_its_pods_when_new_pods_would_be_refused(
     assert {where for where, name in recovery.operations() if name == "restart-watchers"} == {"i-a", "i-b"}
 
 
-def test_kube_proxy_keeps_its_pods_when_a_rule_admits_other_pods_but_not_them(recovery, workers, in_place_task):
+def test_kube_proxy_keeps_its_pods_when_a_rule_admits_other_pods_but_not_them(
+    recovery, workers, in_place_task
+):
     def no_host_network(path, manifest):
         if manifest["spec"].get("hostNetwork"):
             raise PermanentError('violates PodSecurity "baseline:latest": host namespaces')

@@ -71,7 +71,7 @@ def install(machine: Sandbox, programs: tuple[str, str], groups: str, *, contain
 @pytest.fixture
 def machine(sandbox: Sandbox, monkeypatch: pytest.MonkeyPatch) -> Sandbox:
     """A machine whose boot preparations are left out: they would reach the host's control groups."""
-    monkeypatch.setattr(operations, "_program", lambda _: "#!/bin/bash\n")
+    monkeypatch.setattr(operations, "render_standalone", lambda _: "#!/bin/bash\n")
     return sandbox
 
 

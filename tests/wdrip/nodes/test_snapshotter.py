@@ -24,7 +24,7 @@ def test_imports_and_the_nftables_probe_use_the_snapshotter_of_the_pods(
     sandbox: Sandbox, monkeypatch: pytest.MonkeyPatch, programs: tuple[str, str], snapshotter: str, flag: str
 ) -> None:
     # The boot preparations would reach the host's control groups.
-    monkeypatch.setattr(operations, "_program", lambda _: "#!/bin/bash\n")
+    monkeypatch.setattr(operations, "render_standalone", lambda _: "#!/bin/bash\n")
     monkeypatch.setattr("tests.wdrip.nodes.test_install_package.CTR", _CTR)
     sandbox.program("mount", f"#!/bin/bash\n[[ {snapshotter} == overlayfs ]]\n")
     for program in ("umount", "kubectl"):

@@ -23,7 +23,7 @@ def two_masters(recovery: Recovery) -> None:
 def stop_responding(recovery: Recovery, monkeypatch: pytest.MonkeyPatch) -> None:
     """No machine starts a command, and the wait for that is short."""
     recovery.cloud.machines.silent = True
-    monkeypatch.setattr("activities.machine.run_command.BEGUN_SECONDS", 0.01)
+    monkeypatch.setattr("activities.machine.run_command.START_SECONDS", 0.01)
 
 
 def check(recovery: Recovery) -> str:

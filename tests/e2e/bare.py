@@ -11,6 +11,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from tests.abandoned import if_killed
+from tests.wdrip.nodes.node_ready import wait_node_ready
 from tests.world.guide import guide_config
 from wdrip.models.reconcile.members import EtcdMember, Health
 from wdrip.nodes import etcd_operations, operations
@@ -134,7 +135,7 @@ def bring_up(machine: BareMachine, package: BuiltPackage) -> str:
     machine.succeed(operations.start_first_etcd(machine.node.name, machine.ip, "uid"))
     machine.succeed(initialising(machine, package))
     machine.succeed(operations.configure_pod_network(machine.node.name, POD_RANGE, 25))
-    return machine.succeed(operations.wait_node_ready(machine.node.name, 120))
+    return machine.succeed(wait_node_ready(machine.node.name, 120))
 
 
 def etcd_members(machine: BareMachine) -> dict[str, EtcdMember]:
@@ -152,7 +153,7 @@ def join(machine: BareMachine, joining: NodeOperation) -> None:
         )
         machine.succeed(joining)
         network.result()
-    machine.succeed(operations.wait_node_ready(machine.node.name, 120))
+    machine.succeed(wait_node_ready(machine.node.name, 120))
 
 
 def add_voter(first: BareMachine, second: BareMachine) -> str:

@@ -34,6 +34,7 @@ from tests.e2e.bare import (
     join,
     join_master,
 )
+from tests.wdrip.nodes.node_ready import wait_node_ready
 from wdrip.models.api.node_pool import Taint
 from wdrip.models.reconcile.members import Health
 from wdrip.nodes import etcd_operations, operations
@@ -128,7 +129,7 @@ def test_a_kill_in_the_middle_costs_only_another_launch(
     assert machine.run("systemctl", "kill", "--signal=KILL", unit).returncode == 0
     machine.succeed(init)
     machine.succeed(operations.configure_pod_network(machine.node.name, POD_RANGE, 25))
-    assert "Ready" in machine.succeed(operations.wait_node_ready(machine.node.name, 120))
+    assert "Ready" in machine.succeed(wait_node_ready(machine.node.name, 120))
 
 
 def test_diagnostics_tell_of_every_part(machine: BareMachine) -> None:

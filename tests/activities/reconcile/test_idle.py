@@ -358,7 +358,7 @@ def test_masters_that_disagree_about_etcd_are_named(cloud: ScriptedCloud, look: 
     assert said() == []
     cloud.machines.reports = {"i-m1": REPORT.replace('"health": true', '"health": false')}
     words = (
-        "i-m1 reports 0 of 2 voters healthy, 2 needed; wdrip believes i-m2: 2 of 2 voters healthy, 2 needed; "
+        "i-m1 reports 0 of 2 voters healthy, 2 needed; wdrip trusts i-m2: 2 of 2 voters healthy, 2 needed; "
         "check ports 2379 and 2380 between the masters"
     )
     assert said() == [("False", words)]

@@ -197,7 +197,7 @@ def test_what_ends_with_its_kind_is_still_kept(cloud: ScriptedCloud, run: Run, r
     gone = look(cloud, run, record)
     assert gone.objects is None
     assert gone.observation.node_pools is None
-    assert "is gone" in describe_crd_problem(plane(gone.observation))
+    assert "was deleted" in describe_crd_problem(plane(gone.observation))
 
 
 def test_what_still_ends_with_an_earlier_definition_was_deleted_by_nobody(

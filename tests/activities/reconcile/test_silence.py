@@ -40,8 +40,8 @@ ISOLATED = REPORT.replace('"health": true', '"health": false')
 
 @pytest.fixture
 def scripted(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> ScriptedCloud:
-    monkeypatch.setattr(membership, "LOOK_SECONDS", 1)
-    monkeypatch.setattr(machines, "ANSWER_SECONDS", 1)
+    monkeypatch.setattr(membership, "QUERY_SECONDS", 1)
+    monkeypatch.setattr(machines, "RESPONSE_SECONDS", 1)
     made = ScriptedCloud(tmp_path)
     stock(made)
     made.machines.report = REPORT

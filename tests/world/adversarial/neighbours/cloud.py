@@ -252,7 +252,7 @@ class SimulatedClients:
         patch.setattr(bootstrap, "prepare_identity", lambda *_: "simulated")
         patch.setattr(bootstrap, "hand_over_secrets", lambda *_: None)
         patch.setattr(observe, "query_masters", lambda *_, **__: MasterReports(*self._cluster._told()))
-        patch.setattr(observe, "different_members", lambda *_: ())
+        patch.setattr(observe, "compare_members", lambda *_: ())
 
     def ecs(self, _provider: str) -> Ecs:
         return self._ecs

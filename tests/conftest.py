@@ -20,7 +20,7 @@ settings.load_profile("wdrip")
 
 rsa.generate_private_key = fast_keys.generate_private_key
 
-# With Python's own thresholds, the garbage collector examines all modules and collected tests again and again.
+# With Python's own thresholds, the garbage collector examines all loaded modules again and again.
 gc.set_threshold(50_000, 10, 10)
 
 

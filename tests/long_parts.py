@@ -67,6 +67,7 @@ PARTS = {
     "previous-minor": Part(
         "the previous minor version", 15, _e2e("previous_minor"), (OLDEST_VERSION, "1.36.8")
     ),
+    "tutorial": Part("the commands of docs/tutorial.md", 15, _e2e("tutorial"), (NEWEST_VERSION,)),
     "releases": Part("clusters of earlier releases of wdrip", 20, _e2e("migrate", "released")),
 }
 

@@ -7,7 +7,7 @@ import oss2
 
 from benchmarks.clusters import running
 from benchmarks.ratio import Ratio, read_megabytes, time_call
-from tests.e2e.kept import NAME, Kept
+from tests.e2e.live_cluster import NAME, LiveCluster
 from wdrip.models.config.provider import Provider
 
 _RUNS = 3
@@ -48,7 +48,7 @@ def measure(folder: Path) -> list[Ratio]:
     ]
 
 
-def _fill(cluster: Kept) -> None:
+def _fill(cluster: LiveCluster) -> None:
     for first in range(0, _GIGABYTE, _BATCH):
         cluster.with_etcdctl(_FILL.format(first=first, last=first + _BATCH - 1))
 

@@ -5,14 +5,14 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from tests.abandoned import if_killed
-from tests.e2e.kept import NAME, Kept
+from tests.e2e.live_cluster import NAME, LiveCluster
 from tests.e2e.stack import BIN, Stack
-from tests.world.guide import guide_yaml, with_version
+from tests.world.examples import example_yaml, with_version
 from wdrip.package import NEWEST_VERSION
 
 
 @contextmanager
-def running(folder: Path, settings: str = "") -> Iterator[Kept]:
+def running(folder: Path, settings: str = "") -> Iterator[LiveCluster]:
     """Create a cluster of one master with the newest Kubernetes below `folder`, and remove it afterwards.
 
     settings: YAML to append to its configuration.
@@ -26,12 +26,12 @@ def running(folder: Path, settings: str = "") -> Iterator[Kept]:
             stack.wdrip("down", "--yes")
 
 
-def _create_cluster(stack: Stack, settings: str) -> Kept:
+def _create_cluster(stack: Stack, settings: str) -> LiveCluster:
     stack.wdrip("up")
     stack.build(NEWEST_VERSION)
     config, kubeconfig = stack.home / "config.yaml", stack.home / "kubeconfig"
-    text = with_version(guide_yaml(NAME, stack.wdrip("token", "new").out.strip()), NEWEST_VERSION)
+    text = with_version(example_yaml(NAME, stack.wdrip("token", "new").out.strip()), NEWEST_VERSION)
     config.write_text(text + settings, encoding="utf-8")
     stack.wdrip("create", "--wait", "--config", str(config))
     stack.wdrip("get", "-r", "kubeconfig", "-n", NAME, "-w", str(kubeconfig))
-    return Kept(stack, kubeconfig)
+    return LiveCluster(stack, kubeconfig)

@@ -14,7 +14,7 @@ from temporalio.client import Client
 
 from benchmarks.ratio import Ratio, read_megabytes, run_for_last_line, time_call
 from tests.abandoned import if_killed
-from tests.world.guide import CONFIG, with_version
+from tests.world.examples import CONFIG, with_version
 from wdrip.package import NEWEST_VERSION
 
 _ROOT = Path(__file__).parents[1]

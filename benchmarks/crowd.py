@@ -33,7 +33,7 @@ from benchmarks.kubelets import LEASE_SECONDS, Crowd
 from tests.activities.scripted import ScriptedCloud
 from tests.activities.step_helpers import report
 from tests.temporal_server import temporal_server
-from tests.world.guide import guide_config
+from tests.world.examples import example_config
 from tests.world.stage import Stage
 from wdrip import names
 from wdrip.clients.kubernetes.api import ClusterApi
@@ -272,7 +272,7 @@ def _cluster(folder: Path, bundle: SecretsBundle, nodes: int) -> tuple[_Cloud, C
         provider="alibaba.test",
         region="cn-hangzhou",
         phase=Phase.RUNNING,
-        config=guide_config("crowd"),
+        config=example_config("crowd"),
         asked=versions,
         actual=versions,
         package="",

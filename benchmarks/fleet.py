@@ -46,7 +46,7 @@ from tests.temporal_server import temporal_server
 from tests.world.activities import VERSIONS, SimulatedActivities
 from tests.world.api_server import StubApiServer, master_set, node, node_pool, server_pair
 from tests.world.cloud import MemoryCloud
-from tests.world.guide import guide_config
+from tests.world.examples import example_config
 from tests.world.stage import Stage
 from wdrip import names
 from wdrip.clients.kubernetes.api import MASTER_SETS, NODE_POOLS, NODES
@@ -198,7 +198,7 @@ def _record(stage: Stage) -> ClusterRecord:
         provider="alibaba.test",
         region="cn-hangzhou",
         phase=Phase.RUNNING,
-        config=guide_config(stage.name),
+        config=example_config(stage.name),
         asked=VERSIONS,
         actual=VERSIONS,
         package="",

@@ -28,7 +28,7 @@ from tests.e2e.bare import (
     join_master,
     version_of,
 )
-from tests.e2e.kept import JOINED_SECONDS, NAME, Kept
+from tests.e2e.live_cluster import JOINED_SECONDS, NAME, LiveCluster
 from tests.e2e.stack import Stack
 from wdrip.nodes.kubeadm import JoinInput, join_config
 from wdrip.nodes.operations import join_worker
@@ -54,7 +54,7 @@ def measure(folder: Path) -> list[Ratio]:
         return _measure(cluster, bare)
 
 
-def _measure(cluster: Kept, bare: _Baseline) -> list[Ratio]:
+def _measure(cluster: LiveCluster, bare: _Baseline) -> list[Ratio]:
     stack = cluster.stack
     cluster.await_masters(1, JOINED_SECONDS)
     began, edited = datetime.now(UTC), time.monotonic()
@@ -74,7 +74,7 @@ def _measure(cluster: Kept, bare: _Baseline) -> list[Ratio]:
     ]
 
 
-def _time_pool(cluster: Kept, name: str, machines: int) -> float:
+def _time_pool(cluster: LiveCluster, name: str, machines: int) -> float:
     """Time `kubectl apply` until all of the pool's Nodes are Ready."""
     began = time.monotonic()
     cluster.kubectl(

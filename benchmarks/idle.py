@@ -10,7 +10,7 @@ from temporalio.client import Client
 
 from benchmarks.clusters import running
 from benchmarks.ratio import Ratio
-from tests.e2e.kept import NAME
+from tests.e2e.live_cluster import NAME
 from tests.e2e.stack import Stack
 
 _IDLE = timedelta(minutes=5)

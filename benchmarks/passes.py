@@ -16,9 +16,9 @@ from temporalio.worker import Replayer, UnsandboxedWorkflowRunner
 from benchmarks.ratio import Ratio
 from tests.temporal_server import temporal_server
 from tests.workflows.test_state_size import a_day_of_failed_joins
-from tests.world.sized import (
-    MOST_HISTORY_BYTES,
-    MOST_HISTORY_EVENTS,
+from tests.world.history_size import (
+    MAX_HISTORY_BYTES,
+    MAX_HISTORY_EVENTS,
     SIZES,
     Size,
     fill,
@@ -66,10 +66,8 @@ async def _measure_pass(size: Size) -> list[Ratio]:
     async with _stage() as stage:
         largest = max(await pass_bytes(stage, size, worst=True)) / 1000
         history = await stage.handle.fetch_history()
-    limit = round(size.most / MOST_HISTORY_BYTES, 5)
-    ratios = [
-        Ratio(f"history of a pass, {size.title}", largest, _RUN, MOST_HISTORY_BYTES / 1000, "kB", limit)
-    ]
+    limit = round(size.most / MAX_HISTORY_BYTES, 5)
+    ratios = [Ratio(f"history of a pass, {size.title}", largest, _RUN, MAX_HISTORY_BYTES / 1000, "kB", limit)]
     if size.ill:
         # The worker has stopped: its threads would count as well.
         workflow, (deciding, parsing) = await _time_workflow(history), _time_decision(stage)
@@ -89,9 +87,9 @@ async def _measure_drain() -> list[Ratio]:
     title = f"history of a drain of 24 hours, {SIZES[1].title}"
     return [
         Ratio(
-            title, sum(event.ByteSize() for event in added) / 1000, _RUN, MOST_HISTORY_BYTES / 1000, "kB", 0.2
+            title, sum(event.ByteSize() for event in added) / 1000, _RUN, MAX_HISTORY_BYTES / 1000, "kB", 0.2
         ),
-        Ratio(title, len(added), _RUN, MOST_HISTORY_EVENTS, "events", 0.2),
+        Ratio(title, len(added), _RUN, MAX_HISTORY_EVENTS, "events", 0.2),
     ]
 
 

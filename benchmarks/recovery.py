@@ -5,7 +5,7 @@ from pathlib import Path
 
 from benchmarks.clusters import running
 from benchmarks.ratio import Ratio, run_for_last_line, time_call
-from tests.e2e.kept import NAME, Kept
+from tests.e2e.live_cluster import NAME, LiveCluster
 from tests.e2e.stack import BIN
 from wdrip.clients.backup_store import BackupStore
 from wdrip.clients.oss import Bucket
@@ -23,7 +23,7 @@ def measure(folder: Path) -> list[Ratio]:
     return [Ratio("recover in place", recovered, "shell script", bare, "s", 0.85)]
 
 
-def _download_backup(cluster: Kept, file: Path) -> Path:
+def _download_backup(cluster: LiveCluster, file: Path) -> Path:
     """Take a backup and download its snapshot into the file."""
     cluster.stack.wdrip("backup", "-n", NAME)
     bucket = Bucket(cluster.stack.provider)
@@ -41,7 +41,7 @@ def _time_script(snapshot: Path) -> float:
     return float(run_for_last_line(_BARE, rootfs, package, snapshot).removeprefix("seconds: "))
 
 
-def _time_recovery(cluster: Kept) -> float:
+def _time_recovery(cluster: LiveCluster) -> float:
     """Delete the only master, and time `wdrip recover`."""
     for master in cluster.masters():
         cluster.ecs.delete_instance(master.instance_id)

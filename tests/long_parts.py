@@ -48,15 +48,13 @@ PARTS = {
         "scripts on machines, built packages", 20, (*_e2e("node_operations"), "tests/wdrip"), _BOTH
     ),
     "masters": Part("1, 3, 5, 3 and 1 masters", 20, _e2e("masters")),
-    "faults": Part("slow or full disks, packet loss, reboot loops", 25, _e2e("faults_beneath")),
+    "faults": Part("slow or full disks, packet loss, reboot loops", 25, _e2e("machine_faults")),
     "healing": Part("broken, released and untagged machines", 30, _e2e("healing")),
     "pools": Part("node pools and the autoscaler", 25, _e2e("node_pools")),
     "recovery": Part("recovery in place and onto another cluster", 30, _e2e("recovery")),
     "crashes": Part("worker, Temporal and cloud are killed during operations", 25, _e2e("crashes"), _BOTH),
     "worst-day": Part("expired certificates, a full etcd, no bucket", 35, _e2e("worst_day"), _BOTH),
-    "policies": Part(
-        "other users' webhooks, finalizers and policies", 30, _e2e("other_peoples_rules"), _BOTH
-    ),
+    "policies": Part("other users' webhooks, finalizers and policies", 30, _e2e("cluster_policies"), _BOTH),
     "add-ons": Part(
         "optional add-ons, a webhook that blocks its own pod",
         30,

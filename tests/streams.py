@@ -5,10 +5,15 @@ from pathlib import PurePath
 import pytest
 from xdist.scheduler import LoadFileScheduling
 
-KEPT = ("test_masters.py", "test_healing.py", "test_node_pools.py", "test_faults_beneath.py")
-"""The files whose tests share the cluster `kept`: in two processes they would make it twice."""
+SHARED = ("test_masters.py", "test_healing.py", "test_node_pools.py", "test_machine_faults.py")
+"""The files whose tests share the cluster `shared`: in two processes they would make it twice."""
 
-LONGEST = ("tests/e2e/test_newest_basics.py", "kept", "tests/e2e/test_create.py", "tests/e2e/test_backups.py")
+LONGEST = (
+    "tests/e2e/test_newest_basics.py",
+    "shared",
+    "tests/e2e/test_create.py",
+    "tests/e2e/test_backups.py",
+)
 """These begin first, so that no process waits long for another at the end. pytest-xdist goes by the number of
 tests."""
 
@@ -26,7 +31,7 @@ class Streams(LoadFileScheduling):  # type: ignore[misc]
 
     def _split_scope(self, nodeid: str) -> str:
         file: str = super()._split_scope(nodeid)
-        return "kept" if PurePath(file).name in KEPT else file
+        return "shared" if PurePath(file).name in SHARED else file
 
 
 @pytest.hookimpl(optionalhook=True)

@@ -29,7 +29,7 @@ def _run(folder: Path, mark: Path) -> Iterator["subprocess.Popen[bytes]"]:
             process.kill()
 
 
-def test_a_killed_runs_leftovers_are_removed_once_and_a_living_ones_stay(tmp_path: Path) -> None:
+def test_leftovers_of_a_killed_run_are_removed_once_and_others_stay(tmp_path: Path) -> None:
     folder, mark = tmp_path / "runs", tmp_path / "removed"
     with _run(folder, mark) as run:
         assert remove_abandoned(folder) == []
@@ -47,7 +47,7 @@ def test_a_run_that_ends_in_order_leaves_nothing_to_do(tmp_path: Path) -> None:
     assert remove_abandoned(tmp_path) == []
 
 
-def test_a_removal_that_fails_is_told_and_tried_again(tmp_path: Path) -> None:
+def test_a_removal_that_fails_is_reported_and_tried_again(tmp_path: Path) -> None:
     with pytest.raises(KeyError), if_killed("false", folder=tmp_path):
         raise KeyError
     for _ in range(2):
@@ -55,7 +55,7 @@ def test_a_removal_that_fails_is_told_and_tried_again(tmp_path: Path) -> None:
             remove_abandoned(tmp_path)
 
 
-def test_what_only_a_checkout_that_is_gone_could_remove_stops_no_run(tmp_path: Path) -> None:
+def test_leftovers_of_a_deleted_checkout_do_not_stop_a_run(tmp_path: Path) -> None:
     for number, program in enumerate((["/no/such/checkout/wdrip"], ["env", "/no/such/checkout/wdrip"])):
         (tmp_path / str(number)).write_text(json.dumps(program), encoding="utf-8")
     assert remove_abandoned(tmp_path) == []

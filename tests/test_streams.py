@@ -2,11 +2,15 @@
 
 from pathlib import Path
 
-from tests.streams import KEPT
+from tests.streams import SHARED
 
 _E2E = Path(__file__).parent / "e2e"
 
 
-def test_every_file_that_uses_the_kept_cluster_is_in_its_stream() -> None:
-    using = {path.name for path in _E2E.glob("test_*.py") if "kept: Kept" in path.read_text(encoding="utf-8")}
-    assert using == set(KEPT)
+def test_all_files_that_use_the_shared_cluster_run_in_one_process() -> None:
+    using = {
+        path.name
+        for path in _E2E.glob("test_*.py")
+        if "shared: LiveCluster" in path.read_text(encoding="utf-8")
+    }
+    assert using == set(SHARED)

@@ -13,7 +13,7 @@ from temporalio.testing import ActivityEnvironment
 from tests.activities.recovery.recoveries import Recovery, secrets_of
 from tests.activities.scripted import ZONES, ScriptedCloud
 from tests.world.cloud import MemoryCloud
-from tests.world.guide import guide_config
+from tests.world.examples import example_config
 from tests.world.stocked import stock
 from wdrip import names
 from wdrip.clients.ros import Stack
@@ -72,7 +72,7 @@ def record() -> ClusterRecord:
         provider="alibaba.test",
         region="cn-hangzhou",
         phase=Phase.CREATING,
-        config=guide_config("c1"),
+        config=example_config("c1"),
         asked=Versions(kubernetes="1.20.4-aliyun.1", etcd="v3.4.3", runtime="docker 19.03.5"),
         actual=Versions(kubernetes="v1.20.2", etcd="v3.4.23", runtime="containerd 1.6.20"),
         package="kubernetes-v1.20.2-linux-amd64",

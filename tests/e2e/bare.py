@@ -12,7 +12,7 @@ from pathlib import Path
 
 from tests.abandoned import if_killed
 from tests.wdrip.nodes.node_ready import wait_node_ready
-from tests.world.guide import guide_config
+from tests.world.examples import example_config
 from wdrip.models.reconcile.members import EtcdMember, Health
 from wdrip.nodes import etcd_operations, operations
 from wdrip.nodes.etcd_report import read_report
@@ -111,7 +111,7 @@ def initialising(machine: BareMachine, package: BuiltPackage) -> NodeOperation:
         proxy_mode="ipvs",
         image_repository=REPOSITORY,
         node=machine.node,
-        kubernetes=guide_config("bare").kubernetes,
+        kubernetes=example_config("bare").kubernetes,
     )
     return operations.init_control_plane(init_config(given), machine.node.name)
 

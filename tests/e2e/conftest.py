@@ -10,12 +10,12 @@ import pytest
 
 from tests.abandoned import if_killed
 from tests.e2e.host import host_network, traces
-from tests.e2e.kept import JOINED_SECONDS, Kept
-from tests.e2e.kept import NAME as KEPT
+from tests.e2e.in_process import InProcessStack, run_in_process
 from tests.e2e.leftovers import assert_nothing_left
-from tests.e2e.small import Small, small
+from tests.e2e.live_cluster import JOINED_SECONDS, LiveCluster
+from tests.e2e.live_cluster import NAME as SHARED
 from tests.e2e.stack import BIN, Stack
-from tests.world.guide import guide_yaml
+from tests.world.examples import example_yaml
 
 
 @pytest.fixture(scope="session")
@@ -46,43 +46,43 @@ def _running(stack: Stack, lock: Path) -> Iterator[Stack]:
 
 
 @pytest.fixture
-def guide_config(stack: Stack, tmp_path: Path) -> "GuideConfig":
+def example_config(stack: Stack, tmp_path: Path) -> "ExampleConfig":
     """Writes the guide's config.yaml."""
-    return GuideConfig(stack, tmp_path)
+    return ExampleConfig(stack, tmp_path)
 
 
 @pytest.fixture(scope="session")
-def kept(stack: Stack, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Kept]:
+def shared(stack: Stack, tmp_path_factory: pytest.TempPathFactory) -> Iterator[LiveCluster]:
     """The guide's cluster, grown to three masters by the guide's command while somebody writes into it."""
     folder = tmp_path_factory.mktemp("kept")
-    stack.wdrip("create", "--wait", "--config", str(GuideConfig(stack, folder).write(KEPT)))
+    stack.wdrip("create", "--wait", "--config", str(ExampleConfig(stack, folder).write(SHARED)))
     kubeconfig = folder / "config.txt"
-    stack.wdrip("get", "-r", "kubeconfig", "-n", KEPT, "-w", str(kubeconfig))
-    cluster = Kept(stack, kubeconfig)
+    stack.wdrip("get", "-r", "kubeconfig", "-n", SHARED, "-w", str(kubeconfig))
+    cluster = LiveCluster(stack, kubeconfig)
     with cluster.growth:
-        said = cluster.edit("s/replicas: 1/replicas: 3/", "masterset")
-        assert "masterset.alibabacloud.com/masterset edited" in said
+        printed = cluster.edit("s/replicas: 1/replicas: 3/", "masterset")
+        assert "masterset.alibabacloud.com/masterset edited" in printed
         cluster.await_masters(3, 2 * JOINED_SECONDS)
     yield cluster
-    stack.wdrip("delete", "-n", KEPT, "--delete-backups", "--yes", "--wait")
-    assert_nothing_left(stack, KEPT)
+    stack.wdrip("delete", "-n", SHARED, "--delete-backups", "--yes", "--wait")
+    assert_nothing_left(stack, SHARED)
 
 
 @pytest.fixture(scope="session")
-def running_small(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Small]:
-    with small(tmp_path_factory.mktemp("small")) as stage:
+def in_process_stack(tmp_path_factory: pytest.TempPathFactory) -> Iterator[InProcessStack]:
+    with run_in_process(tmp_path_factory.mktemp("small")) as stage:
         yield stage
 
 
 @pytest.fixture
-def stage(running_small: Small, monkeypatch: pytest.MonkeyPatch) -> Small:
+def stage(in_process_stack: InProcessStack, monkeypatch: pytest.MonkeyPatch) -> InProcessStack:
     """The product upon a cloud without machines, in good order; the command uses its configuration."""
     for variable in list(os.environ):
         if variable.startswith(("WDRIP_", "TEMPORAL_", "ALIBABA_CLOUD_")):
             monkeypatch.delenv(variable)
-    monkeypatch.setenv("WDRIP_CONFIG", str(running_small.config))
-    running_small.reset()
-    return running_small
+    monkeypatch.setenv("WDRIP_CONFIG", str(in_process_stack.config))
+    in_process_stack.reset()
+    return in_process_stack
 
 
 @pytest.fixture
@@ -91,7 +91,7 @@ def name() -> str:
     return f"c-{uuid4().hex[:12]}"
 
 
-class GuideConfig:
+class ExampleConfig:
     """The guide's config.yaml with the guide's exports, only the cluster's name is the test's."""
 
     def __init__(self, stack: Stack, folder: Path) -> None:
@@ -102,5 +102,5 @@ class GuideConfig:
     def write(self, cluster: str) -> Path:
         """The file for a cluster of that name."""
         path = self._folder / f"{cluster}.yaml"
-        path.write_text(guide_yaml(cluster, self.token), encoding="utf-8")
+        path.write_text(example_yaml(cluster, self.token), encoding="utf-8")
         return path

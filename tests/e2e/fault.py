@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 from functools import partial
 from itertools import count
 
-from tests.e2e.kept import JOINED_SECONDS, Kept, answered
+from tests.e2e.live_cluster import JOINED_SECONDS, LiveCluster, answered
 from tests.e2e.serving import POOL
 from tests.e2e.writer import Writer
 
@@ -24,7 +24,7 @@ _changes = count(700)
 class Fault:
     """What clients and wdrip do while something is wrong with one master."""
 
-    def __init__(self, kept: Kept, writer: Writer) -> None:
+    def __init__(self, kept: LiveCluster, writer: Writer) -> None:
         self._kept = kept
         self._writer = writer
         self._since = datetime.now(UTC)
@@ -58,7 +58,7 @@ class Fault:
 
 
 @contextmanager
-def tolerated(kept: Kept, *remedies: str) -> Iterator[Fault]:
+def tolerated(kept: LiveCluster, *remedies: str) -> Iterator[Fault]:
     """A fault among three masters, from its beginning to its end: no write is lost, and nothing is destroyed.
 
     remedies: the kinds of steps that it may need, besides the harmless ones.
@@ -73,7 +73,7 @@ def tolerated(kept: Kept, *remedies: str) -> Iterator[Fault]:
     assert {each.instance_id for each in kept.masters()} == masters
 
 
-def let_wdrip_look(kept: Kept, seconds: float) -> None:
+def trigger_pass(kept: LiveCluster, seconds: float) -> None:
     """Let wdrip look at the cluster again and again for so long: each change of a pool brings a pass."""
     end = time.monotonic() + seconds
     for number in _changes:
@@ -83,11 +83,11 @@ def let_wdrip_look(kept: Kept, seconds: float) -> None:
             return
 
 
-def _change_pool(kept: Kept, number: int) -> bool:
+def _change_pool(kept: LiveCluster, number: int) -> bool:
     change = json.dumps({"spec": {"drain": {"timeoutSeconds": number}}})
     return "patched" in kept.kubectl("patch", "nodepool", POOL, "--type=merge", "-p", change)
 
 
-def _is_seen(kept: Kept) -> bool:
+def _is_seen(kept: LiveCluster) -> bool:
     pool = kept.get("nodepool", POOL)
     return bool(pool["status"].get("observedGeneration") == pool["metadata"]["generation"])

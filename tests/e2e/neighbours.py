@@ -5,7 +5,7 @@ import json
 import subprocess
 from datetime import timedelta
 
-from tests.e2e.kept import Kept
+from tests.e2e.live_cluster import LiveCluster
 from wdrip.security import pki
 
 GUARD = "guard.example.com"
@@ -76,11 +76,11 @@ spec: {hard: {secrets: 0}}
 """
 
 
-def apply(cluster: Kept, *objects: dict) -> None:
+def apply(cluster: LiveCluster, *objects: dict) -> None:
     cluster.kubectl("apply", "-f", "-", stdin="\n---\n".join(map(json.dumps, objects)))
 
 
-def install_guard(cluster: Kept, version: str) -> None:
+def install_guard(cluster: LiveCluster, version: str) -> None:
     """A fail-closed webhook on all kinds but Nodes and leases, which exempts only its own namespace. Its pod
     prefers a worker and tolerates a master."""
     ca = pki.new_ca("guard")
@@ -155,7 +155,7 @@ def install_guard(cluster: Kept, version: str) -> None:
     await_guard(cluster)
 
 
-def _all_but_nodes_and_leases(cluster: Kept) -> dict[str, list[str]]:
+def _all_but_nodes_and_leases(cluster: LiveCluster) -> dict[str, list[str]]:
     found: dict[str, list[str]] = {}
     for name in cluster.kubectl("api-resources", "--verbs=create", "-o", "name").split():
         resource, _, group = name.partition(".")
@@ -164,7 +164,7 @@ def _all_but_nodes_and_leases(cluster: Kept) -> dict[str, list[str]]:
     return found
 
 
-def verdict(cluster: Kept, name: str) -> str:
+def verdict(cluster: LiveCluster, name: str) -> str:
     """Why a ConfigMap of that name would be refused; empty if it would not."""
     command = [str(cluster.program), "--kubeconfig", str(cluster.kubeconfig), "create", "configmap", name]
     done = subprocess.run(
@@ -173,14 +173,14 @@ def verdict(cluster: Kept, name: str) -> str:
     return done.stderr if done.returncode else ""
 
 
-def await_guard(cluster: Kept) -> None:
+def await_guard(cluster: LiveCluster) -> None:
     """Wait until the webhook's pod answers."""
     denied = f'admission webhook "{GUARD}" denied the request: not that name'
     cluster.stack.until(lambda: denied in verdict(cluster, "forbidden"), 240, "the webhook to answer")
     assert verdict(cluster, "harmless") == ""
 
 
-def hold(cluster: Kept, node: str) -> None:
+def hold(cluster: LiveCluster, node: str) -> None:
     """Give the Node a finalizer that nobody removes."""
     patch = json.dumps({"metadata": {"finalizers": [FINALIZER]}})
     cluster.kubectl("patch", "node", node, "--type", "merge", "--patch", patch)

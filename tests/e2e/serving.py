@@ -6,11 +6,11 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from tests.e2e.conftest import GuideConfig
-from tests.e2e.kept import JOINED_SECONDS, Kept, answered
+from tests.e2e.conftest import ExampleConfig
 from tests.e2e.leftovers import assert_nothing_left
+from tests.e2e.live_cluster import JOINED_SECONDS, LiveCluster, answered
 from tests.e2e.stack import Stack
-from tests.world.guide import with_version
+from tests.world.examples import with_version
 from wdrip.package import NEWEST_VERSION
 
 POOL = "default-nodepool"
@@ -56,7 +56,7 @@ def serving_cluster(
     version: str = NEWEST_VERSION,
     kubernetes: str = "",
     addons: str = "",
-) -> Iterator[Kept]:
+) -> Iterator[LiveCluster]:
     """One master and one worker, until the block ends; their files are in `folder`.
 
     version: of Kubernetes. kubernetes: further lines of that section of the configuration. addons: the
@@ -65,13 +65,13 @@ def serving_cluster(
     kubectl, kubeconfig = folder / "kubectl", folder / "config.txt"
     build = ("build", "--kubernetes", version, "--upload", "--extract", "kubectl", str(kubectl))
     stack.wdrip(*build, seconds=1800)
-    config = GuideConfig(stack, folder).write(name)
+    config = ExampleConfig(stack, folder).write(name)
     text = with_version(config.read_text(), version, kubernetes)
     config.write_text(f"{text}addons: {{{addons}manifests: [web.yaml]}}\n")
     (folder / "web.yaml").write_text(WEB.replace("{version}", version))
     stack.wdrip("create", "--wait", "--config", str(config))
     stack.wdrip("get", "-r", "kubeconfig", "-n", name, "-w", str(kubeconfig))
-    cluster = Kept(stack, kubeconfig, name, kubectl)
+    cluster = LiveCluster(stack, kubeconfig, name, kubectl)
     cluster.edit("s/desiredCapacity: 0/desiredCapacity: 1/", "nodepool", POOL)
     cluster.await_pool(POOL, 1, JOINED_SECONDS)
     yield cluster
@@ -79,7 +79,7 @@ def serving_cluster(
     assert_nothing_left(stack, name)
 
 
-def pods(cluster: Kept) -> list[dict[str, Any]]:
+def pods(cluster: LiveCluster) -> list[dict[str, Any]]:
     """One that serves on each node; waits until they are so."""
     found: list[dict[str, Any]] = []
 
@@ -100,12 +100,12 @@ def pods(cluster: Kept) -> list[dict[str, Any]]:
     return found
 
 
-def in_pod(cluster: Kept, pod: str, command: str) -> str:
+def in_pod(cluster: LiveCluster, pod: str, command: str) -> str:
     """What a shell command in the pod comes to."""
     return cluster.kubectl("exec", pod, "--", "/bin/busybox", "sh", "-c", command).strip()
 
 
-def reach_by_name(cluster: Kept, service: str = "web") -> set[str]:
+def reach_by_name(cluster: LiveCluster, service: str = "web") -> set[str]:
     """From a pod on each node, reach the Service by its name; the pods that were asked."""
     there = {each["metadata"]["name"] for each in pods(cluster)}
     for pod in there:
@@ -114,13 +114,13 @@ def reach_by_name(cluster: Kept, service: str = "web") -> set[str]:
     return there
 
 
-def back_up(cluster: Kept) -> str:
+def back_up(cluster: LiveCluster) -> str:
     """Take a backup; its date."""
     (row,) = cluster.stack.wdrip("backup", "-n", cluster.name).out.splitlines()[1:]
     return row.split()[2]
 
 
-def lose_and_recover(cluster: Kept) -> None:
+def lose_and_recover(cluster: LiveCluster) -> None:
     """Delete the only master after a backup; exactly what the backup held comes back."""
     cluster.kubectl("create", "configmap", "at-the-backup")
     date = back_up(cluster)

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from tests.e2e.conftest import GuideConfig
+from tests.e2e.conftest import ExampleConfig
 from tests.e2e.stack import BIN, Output, Stack
 from wdrip import names
 from wdrip.clients.backup_store import BackupStore
@@ -78,7 +78,7 @@ def _rows(output: Output) -> list[list[str]]:
 @pytest.fixture(scope="module")
 def cluster(stack: Stack, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     """A running cluster. When it is deleted, its backups stay."""
-    config = GuideConfig(stack, tmp_path_factory.mktemp("backups")).write(NAME)
+    config = ExampleConfig(stack, tmp_path_factory.mktemp("backups")).write(NAME)
     config.write_text(config.read_text() + POLICY)
     stack.wdrip("create", "--wait", "--config", str(config))
     cluster = Cluster(stack)
@@ -116,7 +116,7 @@ def test_the_schedules_first_backup_is_restored_as_a_drill(cluster: Cluster, fir
     assert cluster.objects() == {taken: WHOLE, first: WHOLE}
 
 
-def test_the_list_is_the_guides(cluster: Cluster, taken: str) -> None:
+def test_backup_list_has_the_documented_columns(cluster: Cluster, taken: str) -> None:
     output = cluster.list()
     assert output.out.splitlines()[0].split() == [
         *("NAME", "PREFIX", "DATE", "PATH"),
@@ -131,13 +131,13 @@ def test_the_list_is_the_guides(cluster: Cluster, taken: str) -> None:
 
 
 def test_a_drill_reads_what_was_written(cluster: Cluster, taken: str) -> None:
-    said = cluster.verify(taken)
+    printed = cluster.verify(taken)
     assert re.search(
-        rf"backup {taken} restores: it has revision \d+, \d+ keys, the marker that was written", said.err
+        rf"backup {taken} restores: it has revision \d+, \d+ keys, the marker that was written", printed.err
     )
 
 
-def test_what_lies_in_the_bucket_tells_nothing(cluster: Cluster, taken: str) -> None:
+def test_stored_backup_is_encrypted(cluster: Cluster, taken: str) -> None:
     content = cluster.bucket.get(names.backup_key(NAME, taken))
     assert content is not None
     assert b"/registry/" not in content
@@ -151,7 +151,7 @@ def test_what_lies_in_the_bucket_tells_nothing(cluster: Cluster, taken: str) -> 
     assert [path for path in logs if key.encode() in path.read_bytes()] == []
 
 
-def test_the_cluster_itself_says_how_well_it_is_backed_up(cluster: Cluster, tmp_path: Path) -> None:
+def test_backup_health_is_a_condition_in_the_cluster(cluster: Cluster, tmp_path: Path) -> None:
     stack, kubeconfig = cluster.stack, tmp_path / "config.txt"
     stack.wdrip("get", "-r", "kubeconfig", "-n", NAME, "-w", str(kubeconfig))
 
@@ -182,9 +182,9 @@ def test_each_damage_is_named_and_nothing_is_removed(cluster: Cluster, taken: st
             cluster.bucket.put(path, damaged)
         assert f"wdrip: backup {taken} of {NAME} is bad: {reason}" in cluster.verify(taken, fails=1).err
         assert cluster.bucket.get(path) == damaged
-        said = cluster.list()
-        assert f"warning: backup {taken} is bad: {reason}" in said.err
-        assert _rows(said)[0][-1] == "bad"
+        printed = cluster.list()
+        assert f"warning: backup {taken} is bad: {reason}" in printed.err
+        assert _rows(printed)[0][-1] == "bad"
     cluster.bucket.put(path, content)
     cluster.verify(taken)
     assert cluster.listed()[taken] == "restored"
@@ -200,12 +200,12 @@ def test_a_damaged_index_is_named_and_mended(cluster: Cluster, taken: str) -> No
     assert key not in cluster.list().err.replace(f"[oss://{cluster.bucket.name}/{key}]", "")
 
 
-def test_what_is_not_there_is_refused(cluster: Cluster, taken: str) -> None:
-    said = cluster.verify("20211002-1024", fails=2).err
-    assert f"wdrip: --backup: cluster `{NAME}` has no backup of `20211002-1024`; choose one of" in said
+def test_unknown_backup_or_cluster_is_refused(cluster: Cluster, taken: str) -> None:
+    printed = cluster.verify("20211002-1024", fails=2).err
+    assert f"wdrip: --backup: cluster `{NAME}` has no backup of `20211002-1024`; choose one of" in printed
 
 
-def test_two_at_once_are_one(cluster: Cluster, taken: str) -> None:
+def test_concurrent_requests_share_one_backup(cluster: Cluster, taken: str) -> None:
     before = set(cluster.listed())
     with ThreadPoolExecutor() as together:
         first, second = (together.submit(cluster.back_up) for _ in range(2))
@@ -246,7 +246,7 @@ def test_a_crash_only_delays_a_backup(cluster: Cluster, taken: str, program: str
     assert len(set(cluster.listed()) - before) == 1
 
 
-def test_four_stay_and_the_newest_that_was_restored(cluster: Cluster, taken: str) -> None:
+def test_retention_preserves_four_backups_and_the_newest_verified_one(cluster: Cluster, taken: str) -> None:
     while taken in list(cluster.listed())[:4]:
         cluster.back_up()
     assert list(cluster.listed().values()) == ["structure"] * 4 + ["restored"]

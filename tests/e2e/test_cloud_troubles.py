@@ -5,9 +5,9 @@ from typing import Any
 import pytest
 
 from starters import create, delete, watch
-from tests.e2e.conftest import GuideConfig
+from tests.e2e.conftest import ExampleConfig
+from tests.e2e.in_process import InProcessStack
 from tests.e2e.leftovers import assert_nothing_left
-from tests.e2e.small import Small
 from tests.e2e.stack import Stack
 from tests.localcloud.running import wait_until
 from wdrip import names
@@ -22,14 +22,14 @@ STOP = (1, "etcd: bind: address already in use")
 """Ends a create at its first operation after the package: whatever came before has passed."""
 
 
-def failure(stage: Small, cluster: str, capsys: Output) -> str:
+def failure(stage: InProcessStack, cluster: str, capsys: Output) -> str:
     """What a create that is followed to its end says of its failure; nothing of it may be left."""
     capsys.readouterr()
     assert create.main(["--config", stage.cluster_file(cluster), "--wait"]) == 1
-    told = capsys.readouterr().err.partition(f"wdrip: create of {cluster} failed: ")[2]
-    assert told
+    message = capsys.readouterr().err.partition(f"wdrip: create of {cluster} failed: ")[2]
+    assert message
     stage.assert_nothing_of(cluster)
-    return told
+    return message
 
 
 PASSING = {
@@ -57,22 +57,22 @@ CALLS = [
 
 
 @pytest.mark.parametrize("trouble", PASSING.values(), ids=PASSING.keys())
-def test_what_passes_by_itself_is_waited_out_without_doing_anything_twice(
-    trouble: dict[str, Any], stage: Small, name: str, capsys: Output
+def test_transient_errors_are_retried_without_duplicates(
+    trouble: dict[str, Any], stage: InProcessStack, name: str, capsys: Output
 ) -> None:
     stage.runtime.failing["start-first-etcd"] = STOP
     for service, action in CALLS:
         stage.cloud.admin.add_fault(service, action, **trouble)
 
-    told = failure(stage, name, capsys)
+    message = failure(stage, name, capsys)
 
-    assert "address already in use" in told
+    assert "address already in use" in message
     assert stage.cloud.admin.faults() == [], "not every trouble has been met"
     assert len(stage.machines(name)) == 1
 
 
 def test_lost_replies_of_the_bucket_do_not_confuse_a_create_with_another(
-    stage: Small, name: str, capsys: Output
+    stage: InProcessStack, name: str, capsys: Output
 ) -> None:
     """The index entry is written only where there is none: the second try finds its own."""
     stage.runtime.failing["start-first-etcd"] = STOP
@@ -84,7 +84,7 @@ def test_lost_replies_of_the_bucket_do_not_confuse_a_create_with_another(
 
 
 def test_a_token_whose_arrival_is_unknown_does_not_stay_in_transit(
-    stage: Small, name: str, capsys: Output
+    stage: InProcessStack, name: str, capsys: Output
 ) -> None:
     stage.cloud.admin.add_fault("oss", "PutObject", "lost_reply", match={"key": names.TRANSIT_PREFIX})
 
@@ -104,20 +104,22 @@ def test_a_token_whose_arrival_is_unknown_does_not_stay_in_transit(
         ("InvalidAccountStatus.NotEnoughBalance", "Start the first master"),
     ],
 )
-def test_a_machine_that_is_not_given_is_told_with_code_and_remedy(
-    code: str, remedy: str, stage: Small, name: str, capsys: Output
+def test_refused_machine_is_reported_with_code_and_remedy(
+    code: str, remedy: str, stage: InProcessStack, name: str, capsys: Output
 ) -> None:
     stage.cloud.admin.add_fault("ecs", "RunInstances", "error", status=403, code=code, message="Not given.")
 
-    told = failure(stage, name, capsys)
+    message = failure(stage, name, capsys)
 
-    assert told.startswith("Start the first master: cannot start machine")
-    assert f"(ecs.c6.xlarge in cn-hangzhou-k): {code} Not given." in told
-    assert remedy in told
+    assert message.startswith("Start the first master: cannot start machine")
+    assert f"(ecs.c6.xlarge in cn-hangzhou-k): {code} Not given." in message
+    assert remedy in message
     assert stage.machines(name) == []
 
 
-def test_a_stack_that_fails_is_told_with_resource_and_reason(stage: Small, name: str, capsys: Output) -> None:
+def test_a_stack_that_fails_is_reported_with_resource_and_reason(
+    stage: InProcessStack, name: str, capsys: Output
+) -> None:
     stage.cloud.admin.add_fault(
         "ros.resource",
         "ALIYUN::VPC::NatGateway",
@@ -127,16 +129,16 @@ def test_a_stack_that_fails_is_told_with_resource_and_reason(stage: Small, name:
         message="No more gateways.",
     )
 
-    told = failure(stage, name, capsys)
+    message = failure(stage, name, capsys)
 
-    assert "CREATE_FAILED" in told
-    assert "(ALIYUN::VPC::NatGateway)" in told
-    assert "No more gateways. Code: QuotaExceeded.Nat" in told
+    assert "CREATE_FAILED" in message
+    assert "(ALIYUN::VPC::NatGateway)" in message
+    assert "No more gateways. Code: QuotaExceeded.Nat" in message
     assert stage.machines(name) == []
 
 
-def test_a_stack_that_cannot_be_taken_away_is_told_and_the_delete_can_be_asked_for_again(
-    stage: Small, name: str, capsys: Output
+def test_failed_stack_deletion_is_reported_and_can_be_retried(
+    stage: InProcessStack, name: str, capsys: Output
 ) -> None:
     stage.runtime.failing["start-first-etcd"] = STOP
     trouble = {"status": 403, "code": "Forbidden", "message": "Locked.", "match": {"Operation": "DELETE"}}
@@ -151,18 +153,20 @@ def test_a_stack_that_cannot_be_taken_away_is_told_and_the_delete_can_be_asked_f
     stage.assert_nothing_of(name)
 
 
-def test_a_corrupted_package_is_told_with_the_remedy(stage: Small, name: str, capsys: Output) -> None:
+def test_a_corrupted_package_is_reported_with_the_remedy(
+    stage: InProcessStack, name: str, capsys: Output
+) -> None:
     stage.runtime.failing["install-package"] = (ExitCode.PACKAGE_CORRUPTED, "sha256 is ab, not cd")
 
-    told = failure(stage, name, capsys)
+    message = failure(stage, name, capsys)
 
-    assert told.startswith("Install the software package: install-package on i-")
-    assert "sha256 differs" in told
-    assert "wdrip build --upload" in told
+    assert message.startswith("Install the software package: install-package on i-")
+    assert "sha256 differs" in message
+    assert "wdrip build --upload" in message
 
 
 def test_a_download_that_breaks_off_is_tried_again_with_another_address(
-    stage: Small, name: str, capsys: Output
+    stage: InProcessStack, name: str, capsys: Output
 ) -> None:
     stage.runtime.failing["install-package"] = (ExitCode.DOWNLOAD_FAILED, "curl: (56) Connection reset")
     assert create.main(["--config", stage.cluster_file(name)]) == 0
@@ -177,8 +181,8 @@ def test_a_download_that_breaks_off_is_tried_again_with_another_address(
     stage.assert_nothing_of(name)
 
 
-def test_a_machine_that_never_answers_is_waited_for_in_words_and_taken_away_by_a_delete(
-    stage: Small, name: str
+def test_wait_for_an_unresponsive_machine_is_reported_and_a_delete_ends_it(
+    stage: InProcessStack, name: str
 ) -> None:
     stage.runtime.deaf = True
     assert create.main(["--config", stage.cluster_file(name)]) == 0
@@ -206,12 +210,12 @@ def corrupted_package(stack: Stack) -> Any:
 @pytest.mark.timeout(300)
 @pytest.mark.usefixtures("corrupted_package")
 def test_a_real_machine_refuses_a_package_with_a_flipped_byte(
-    stack: Stack, guide_config: GuideConfig
+    stack: Stack, example_config: ExampleConfig
 ) -> None:
     cluster = "corrupted"
-    stack.wdrip("create", "--config", str(guide_config.write(cluster)))
-    said = stack.wdrip("watch", "--name", cluster, fails=1).err
-    assert "Install the software package: install-package on i-" in said
-    assert "sha256 differs" in said
-    assert "wdrip build --upload" in said
+    stack.wdrip("create", "--config", str(example_config.write(cluster)))
+    printed = stack.wdrip("watch", "--name", cluster, fails=1).err
+    assert "Install the software package: install-package on i-" in printed
+    assert "sha256 differs" in printed
+    assert "wdrip build --upload" in printed
     assert_nothing_left(stack, cluster)

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.e2e.conftest import GuideConfig
+from tests.e2e.conftest import ExampleConfig
 from tests.e2e.leftovers import assert_nothing_left
 from tests.e2e.stack import Stack
 from wdrip import names
@@ -53,12 +53,12 @@ def machines(stack: Stack) -> list[tuple[str, str]]:
 
 def test_a_delete_in_staging_does_not_reach_prods_cluster_of_the_same_name(
     stack: Stack,
-    guide_config: GuideConfig,
+    example_config: ExampleConfig,
     staging: Provider,
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    stack.wdrip("create", "--wait", "--config", str(guide_config.write(NAME)))
+    stack.wdrip("create", "--wait", "--config", str(example_config.write(NAME)))
     prod = ClusterRecord.model_validate_json(Bucket(stack.provider).get(names.cluster_key(NAME)) or b"")
     stack.wdrip("get", "-r", "kubeconfig", "-n", NAME, "-w", str(tmp_path / "kubeconfig"))
     bucket = Bucket(staging)

@@ -12,8 +12,8 @@ from datetime import UTC, datetime
 
 import pytest
 
-from tests.e2e.kept import JOINED_SECONDS, Kept
 from tests.e2e.leftovers import machines
+from tests.e2e.live_cluster import JOINED_SECONDS, LiveCluster
 from tests.e2e.serving import POOL, back_up, reach_by_name, serving_cluster
 from tests.e2e.stack import Stack
 from tests.e2e.writer import Writer
@@ -28,19 +28,19 @@ NAME = "crashes"
 
 
 @pytest.fixture(scope="module")
-def cluster(stack: Stack, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Kept]:
+def cluster(stack: Stack, tmp_path_factory: pytest.TempPathFactory) -> Iterator[LiveCluster]:
     """One master and one worker."""
     with serving_cluster(stack, tmp_path_factory.mktemp("crashes"), NAME) as found:
         yield found
 
 
-def test_growth(cluster: Kept) -> None:
+def test_crashes_only_delay_scaling_up(cluster: LiveCluster) -> None:
     with _ending_with(cluster, masters=3):
         cluster.scale_masters(3)
         _crash_each(cluster.stack, within=60)
 
 
-def test_a_renewal_of_certificates(cluster: Kept) -> None:
+def test_crashes_only_delay_a_certificate_renewal(cluster: LiveCluster) -> None:
     since = datetime.now(UTC)
     before = {each.instance_id: cluster.served_until(each.instance_id) for each in cluster.masters()}
     with _ending_with(cluster, masters=3):
@@ -51,7 +51,7 @@ def test_a_renewal_of_certificates(cluster: Kept) -> None:
     assert all(cluster.served_until(master) > ends for master, ends in before.items())
 
 
-def test_the_replacement_of_a_released_master(cluster: Kept) -> None:
+def test_crashes_only_delay_replacing_a_released_master(cluster: LiveCluster) -> None:
     since = datetime.now(UTC)
     released, *others = (each.instance_id for each in cluster.masters())
     with _ending_with(cluster, masters=3):
@@ -61,13 +61,13 @@ def test_the_replacement_of_a_released_master(cluster: Kept) -> None:
     assert set(others) < {each.instance_id for each in cluster.masters()}
 
 
-def test_a_shrink(cluster: Kept) -> None:
+def test_crashes_only_delay_scaling_down(cluster: LiveCluster) -> None:
     with _ending_with(cluster, masters=1):
         cluster.scale_masters(1)
         _crash_each(cluster.stack, within=30)
 
 
-def test_a_backup(cluster: Kept) -> None:
+def test_crashes_only_delay_a_backup(cluster: LiveCluster) -> None:
     store = BackupStore(Bucket(cluster.stack.provider), NAME)
     before = back_up(cluster)
     with _ending_with(cluster, masters=1):
@@ -77,7 +77,7 @@ def test_a_backup(cluster: Kept) -> None:
     assert "restores" in cluster.stack.wdrip("backup", "verify", NAME).err
 
 
-def test_a_recovery(cluster: Kept) -> None:
+def test_crashes_only_delay_a_recovery(cluster: LiveCluster) -> None:
     cluster.kubectl("create", "configmap", "at-the-backup")
     date = back_up(cluster)
     (master,) = cluster.masters()
@@ -92,7 +92,7 @@ def test_a_recovery(cluster: Kept) -> None:
 
 
 @contextmanager
-def _ending_with(cluster: Kept, *, masters: int) -> Iterator[None]:
+def _ending_with(cluster: LiveCluster, *, masters: int) -> Iterator[None]:
     """The block begins an operation. It loses no write, and leaves so many masters and the worker."""
     with Writer(cluster.kubeconfig) as writer:
         yield

@@ -13,13 +13,13 @@ from temporalio.testing import ActivityEnvironment
 from activities.create.addons import Addons
 from activities.support.clients import ConfiguredClients
 from activities.tasks import AddonsTask
-from tests.e2e.conftest import GuideConfig
+from tests.e2e.conftest import ExampleConfig
 from tests.e2e.host import traces
-from tests.e2e.kept import JOINED_SECONDS, Kept
+from tests.e2e.live_cluster import JOINED_SECONDS, LiveCluster
 from tests.e2e.serving import WEB, lose_and_recover, reach_by_name
 from tests.e2e.stack import Stack
 from tests.e2e.writer import Writer
-from tests.world.guide import NODE_POOL
+from tests.world.examples import NODE_POOL
 from wdrip import names
 from wdrip.clients.oss import Bucket
 from wdrip.models.cluster.record import ClusterRecord
@@ -35,9 +35,9 @@ NAME = "kubernetes-id-001"
 def created(stack: Stack, tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Path, str]]:
     """The guide's cluster, made by the guide's commands; its kubeconfig, and the token of its config.yaml."""
     folder = tmp_path_factory.mktemp("guide")
-    config = GuideConfig(stack, folder)
-    said = stack.wdrip("create", "--config", str(config.write(NAME)))
-    assert f"[ wdrip watch --name {NAME} ]" in said.err
+    config = ExampleConfig(stack, folder)
+    printed = stack.wdrip("create", "--config", str(config.write(NAME)))
+    assert f"[ wdrip watch --name {NAME} ]" in printed.err
     watched = stack.wdrip("watch", "--name", NAME).out
     assert "ALIYUN::ROS::Stack" in watched
     assert "CREATE_COMPLETE" in watched
@@ -109,7 +109,7 @@ def look_at_addons(stack: Stack) -> AddonHealth:
 
 
 def test_create_ended_when_a_name_resolved_through_a_service(stack: Stack, created: tuple[Path, str]) -> None:
-    cluster = Kept(stack, created[0], NAME)
+    cluster = LiveCluster(stack, created[0], NAME)
     (master,) = cluster.masters()
     tried = cluster.succeed(master.instance_id, "cat /var/lib/wdrip/operations/try-services/log")
     assert "wdrip-services ok" in tried
@@ -135,7 +135,7 @@ def test_a_kube_proxy_that_crashes_is_named_with_its_last_line(
     stack.until(lambda: look_at_addons(stack).ok, 120, "kube-proxy to run again")
 
 
-def test_masterset_and_nodepool_answer_the_guides_commands(stack: Stack, created: tuple[Path, str]) -> None:
+def test_masterset_and_nodepool_can_be_read_with_kubectl(stack: Stack, created: tuple[Path, str]) -> None:
     kubeconfig = created[0]
     for namespace in ((), ("-n", "kube-system")):
         assert "masterset" in stack.kubectl(kubeconfig, *namespace, "get", "masterset")
@@ -144,13 +144,11 @@ def test_masterset_and_nodepool_answer_the_guides_commands(stack: Stack, created
         )
     pool = json.loads(stack.kubectl(kubeconfig, "get", "nodepool", "default-nodepool", "-o", "json"))
     assert pool["spec"]["infra"]["desiredCapacity"] == 0
-    said = stack.kubectl(kubeconfig, "apply", "--dry-run=server", "-f", "-", stdin=NODE_POOL)
-    assert "nodepool.alibabacloud.com/nodepool-01 created" in said
+    printed = stack.kubectl(kubeconfig, "apply", "--dry-run=server", "-f", "-", stdin=NODE_POOL)
+    assert "nodepool.alibabacloud.com/nodepool-01 created" in printed
 
 
-def test_the_machine_leaves_the_traces_that_taking_down_looks_for(
-    stack: Stack, created: tuple[Path, str]
-) -> None:
+def test_leftover_check_detects_a_running_machine(stack: Stack, created: tuple[Path, str]) -> None:
     found = "\n".join(traces(stack))
     for kind in ("wl-", "/sys/fs/cgroup", "/run/wl-", "/cloud/machines/", "systemd-nspawn", "haproxy"):
         assert kind in found
@@ -168,15 +166,15 @@ def test_nothing_secret_is_in_the_history(stack: Stack, created: tuple[Path, str
 
 
 def test_a_second_cluster_of_the_name_is_refused(
-    stack: Stack, created: tuple[Path, str], guide_config: GuideConfig
+    stack: Stack, created: tuple[Path, str], example_config: ExampleConfig
 ) -> None:
-    said = stack.wdrip("create", "--config", str(guide_config.write(NAME)), fails=2).err
-    assert "clusterid" in said
-    assert "exists" in said
+    printed = stack.wdrip("create", "--config", str(example_config.write(NAME)), fails=2).err
+    assert "clusterid" in printed
+    assert "exists" in printed
 
 
 def test_its_certificates_are_renewed_on_request(stack: Stack, created: tuple[Path, str]) -> None:
-    cluster, since = Kept(stack, created[0], NAME), datetime.now(UTC)
+    cluster, since = LiveCluster(stack, created[0], NAME), datetime.now(UTC)
     (master,) = cluster.masters()
     before = cluster.served_until(master.instance_id)
     stack.wdrip("certificates", "renew", NAME)
@@ -186,11 +184,11 @@ def test_its_certificates_are_renewed_on_request(stack: Stack, created: tuple[Pa
 
 
 def test_it_is_recovered_from_a_backup(stack: Stack, created: tuple[Path, str]) -> None:
-    lose_and_recover(Kept(stack, created[0], NAME))
+    lose_and_recover(LiveCluster(stack, created[0], NAME))
 
 
 def test_it_grows_to_three_masters_and_loses_no_write(stack: Stack, created: tuple[Path, str]) -> None:
-    cluster = Kept(stack, created[0], NAME)
+    cluster = LiveCluster(stack, created[0], NAME)
     with Writer(cluster.kubeconfig) as writer:
         cluster.scale_masters(3)
         cluster.await_masters(3, JOINED_SECONDS)

@@ -10,12 +10,12 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.conftest import GuideConfig
-from tests.e2e.kept import JOINED_SECONDS, Kept, answered
+from tests.e2e.conftest import ExampleConfig
 from tests.e2e.leftovers import assert_nothing_left
+from tests.e2e.live_cluster import JOINED_SECONDS, LiveCluster, answered
 from tests.e2e.stack import Stack
 from tests.localcloud.machines.hang import hang
-from tests.world.guide import with_version
+from tests.world.examples import with_version
 from wdrip import names
 from wdrip.clients.ecs import EcsClient
 from wdrip.package import NEWEST_VERSION
@@ -35,70 +35,70 @@ systemctl stop kubelet
 
 
 @pytest.fixture(scope="module")
-def manned(kept: Kept) -> Iterator[Kept]:
+def with_workers(shared: LiveCluster) -> Iterator[LiveCluster]:
     """The cluster with five workers in its default pool, asked for by the guide's command."""
-    said = kept.edit(f"s/desiredCapacity: 0/desiredCapacity: {WORKERS}/", "nodepool", POOL)
-    assert f"nodepool.alibabacloud.com/{POOL} edited" in said
-    kept.await_pool(POOL, WORKERS, JOINED_SECONDS)
-    yield kept
-    kept.edit(f"s/desiredCapacity: {WORKERS}/desiredCapacity: 0/", "nodepool", POOL)
-    kept.await_pool(POOL, 0, JOINED_SECONDS)
+    printed = shared.edit(f"s/desiredCapacity: 0/desiredCapacity: {WORKERS}/", "nodepool", POOL)
+    assert f"nodepool.alibabacloud.com/{POOL} edited" in printed
+    shared.await_pool(POOL, WORKERS, JOINED_SECONDS)
+    yield shared
+    shared.edit(f"s/desiredCapacity: {WORKERS}/desiredCapacity: 0/", "nodepool", POOL)
+    shared.await_pool(POOL, 0, JOINED_SECONDS)
 
 
 @pytest.mark.long
-def test_six_things_that_break_at_once_are_healed(manned: Kept) -> None:
+def test_six_things_that_break_at_once_are_healed(with_workers: LiveCluster) -> None:
     """A silent kubelet, one that only a reboot brings back, a machine switched off, one released, a Node
     deleted, an etcd without its data."""
     since = datetime.now(UTC)
-    silent, hung, off, released, unwanted = manned.machines(names.ROLE_WORKER, POOL)
-    wiped = manned.masters()[0]
+    silent, hung, off, released, unwanted = with_workers.machines(names.ROLE_WORKER, POOL)
+    wiped = with_workers.masters()[0]
     deleted = names.node_name(unwanted.private_ip, unwanted.instance_id)
-    assert f'node "{deleted}" deleted' in manned.kubectl("delete", "node", deleted)
-    assert manned.on(silent.instance_id, "systemctl stop kubelet").exit_code == 0
-    assert manned.on(hung.instance_id, _UNTIL_REBOOT).exit_code == 0
+    assert f'node "{deleted}" deleted' in with_workers.kubectl("delete", "node", deleted)
+    assert with_workers.on(silent.instance_id, "systemctl stop kubelet").exit_code == 0
+    assert with_workers.on(hung.instance_id, _UNTIL_REBOOT).exit_code == 0
     wipe = "systemctl stop etcd && rm -rf /var/lib/etcd/member-data && systemctl start --no-block etcd"
-    assert manned.on(wiped.instance_id, wipe).exit_code == 0
-    manned.ecs.stop_instance(off.instance_id, force=True)
-    manned.ecs.delete_instance(released.instance_id)
+    assert with_workers.on(wiped.instance_id, wipe).exit_code == 0
+    with_workers.ecs.stop_instance(off.instance_id, force=True)
+    with_workers.ecs.delete_instance(released.instance_id)
 
-    manned.await_step(wiped.instance_id, "ReplaceSystemDisk", since)
-    manned.await_step(silent.instance_id, "RestartServices", since)
-    manned.await_masters(3, JOINED_SECONDS)
-    manned.await_step(hung.instance_id, "Reboot", since)
-    manned.await_pool(POOL, WORKERS, JOINED_SECONDS)
+    with_workers.await_step(wiped.instance_id, "ReplaceSystemDisk", since)
+    with_workers.await_step(silent.instance_id, "RestartServices", since)
+    with_workers.await_masters(3, JOINED_SECONDS)
+    with_workers.await_step(hung.instance_id, "Reboot", since)
+    with_workers.await_pool(POOL, WORKERS, JOINED_SECONDS)
 
     # Its data never came back as a cluster of its own, and no weaker remedy was tried on it.
-    assert _remedies(manned, wiped.instance_id, since) == ["ReplaceSystemDisk"]
-    assert wiped.instance_id in {each.instance_id for each in manned.masters()}
-    assert manned.done_to(off.instance_id, since) == ["StartMachine"]
-    assert manned.done_to(silent.instance_id, since) == ["RestartServices"]
-    assert _remedies(manned, hung.instance_id, since) == ["Reboot"]
-    assert manned.done_to(released.instance_id, since) == ["DeleteNode"]
-    assert manned.done_to(unwanted.instance_id, since) == ["DeleteMachine"]
-    left = {each.instance_id for each in manned.machines(names.ROLE_WORKER, POOL)}
+    assert _remedies(with_workers, wiped.instance_id, since) == ["ReplaceSystemDisk"]
+    assert wiped.instance_id in {each.instance_id for each in with_workers.masters()}
+    assert with_workers.done_to(off.instance_id, since) == ["StartMachine"]
+    assert with_workers.done_to(silent.instance_id, since) == ["RestartServices"]
+    assert _remedies(with_workers, hung.instance_id, since) == ["Reboot"]
+    assert with_workers.done_to(released.instance_id, since) == ["DeleteNode"]
+    assert with_workers.done_to(unwanted.instance_id, since) == ["DeleteMachine"]
+    left = {each.instance_id for each in with_workers.machines(names.ROLE_WORKER, POOL)}
     assert {silent.instance_id, hung.instance_id, off.instance_id} <= left
     assert not {released.instance_id, unwanted.instance_id} & left
 
 
 @pytest.mark.long
-def test_a_released_master_and_one_whose_node_is_deleted_are_replaced(manned: Kept) -> None:
+def test_a_released_master_and_one_whose_node_is_deleted_are_replaced(with_workers: LiveCluster) -> None:
     """The released one's member goes before anybody comes, the other one's after: it votes well."""
     since = datetime.now(UTC)
-    unwanted, _, released = manned.masters()
+    unwanted, _, released = with_workers.masters()
     node = names.node_name(unwanted.private_ip, unwanted.instance_id)
-    assert f'node "{node}" deleted' in manned.kubectl("delete", "node", node)
-    manned.ecs.delete_instance(released.instance_id)
-    manned.stack.until(
-        answered(lambda: _master_nodes_without(manned, released.instance_id)), 200, "its Node to go"
+    assert f'node "{node}" deleted' in with_workers.kubectl("delete", "node", node)
+    with_workers.ecs.delete_instance(released.instance_id)
+    with_workers.stack.until(
+        answered(lambda: _master_nodes_without(with_workers, released.instance_id)), 200, "its Node to go"
     )
-    manned.stack.until(
-        lambda: "DeleteMachine" in manned.done_to(unwanted.instance_id, since), 400, "the other to go"
+    with_workers.stack.until(
+        lambda: "DeleteMachine" in with_workers.done_to(unwanted.instance_id, since), 400, "the other to go"
     )
-    manned.await_masters(3, JOINED_SECONDS)
-    assert manned.done_to(released.instance_id, since)[:2] == ["RemoveMember", "DeleteNode"]
+    with_workers.await_masters(3, JOINED_SECONDS)
+    assert with_workers.done_to(released.instance_id, since)[:2] == ["RemoveMember", "DeleteNode"]
     changes = [
         (each["what"], each["subject"])
-        for each in manned.operations()
+        for each in with_workers.operations()
         if datetime.fromisoformat(each["started"]) >= since
         and each["what"] in ("RemoveMember", "LaunchMaster")
     ]
@@ -109,28 +109,28 @@ def test_a_released_master_and_one_whose_node_is_deleted_are_replaced(manned: Ke
 
 
 @pytest.mark.long
-def test_a_whole_control_plane_that_was_switched_off_comes_back(manned: Kept) -> None:
+def test_a_whole_control_plane_that_was_switched_off_comes_back(with_workers: LiveCluster) -> None:
     """With everything that was written: nothing is restored, and nobody is replaced."""
     since = datetime.now(UTC)
-    masters = [each.instance_id for each in manned.masters()]
-    manned.kubectl("create", "configmap", "before-the-night")
+    masters = [each.instance_id for each in with_workers.masters()]
+    with_workers.kubectl("create", "configmap", "before-the-night")
     for each in masters:
-        manned.ecs.stop_instance(each, force=True)
-    manned.stack.until(
-        lambda: all("StartMachine" in manned.done_to(each, since) for each in masters),
+        with_workers.ecs.stop_instance(each, force=True)
+    with_workers.stack.until(
+        lambda: all("StartMachine" in with_workers.done_to(each, since) for each in masters),
         240,
         "all to be started",
     )
-    manned.await_masters(3, 240)
-    assert sorted(each.instance_id for each in manned.masters()) == sorted(masters)
-    assert "before-the-night" in manned.kubectl("get", "configmap", "before-the-night")
+    with_workers.await_masters(3, 240)
+    assert sorted(each.instance_id for each in with_workers.masters()) == sorted(masters)
+    assert "before-the-night" in with_workers.kubectl("get", "configmap", "before-the-night")
 
 
 def test_an_only_master_that_hangs_is_ready_again_and_no_recovery_is_offered(
-    stack: Stack, guide_config: GuideConfig, tmp_path: Path
+    stack: Stack, example_config: ExampleConfig, tmp_path: Path
 ) -> None:
     """The cloud says Running, and nothing answers: neither API server nor etcd nor Cloud Assistant."""
-    name, kubeconfig, config = "hangs", tmp_path / "config.txt", guide_config.write("hangs")
+    name, kubeconfig, config = "hangs", tmp_path / "config.txt", example_config.write("hangs")
     stack.wdrip("build", "--kubernetes", NEWEST_VERSION, "--upload", seconds=1800)
     config.write_text(
         f"{with_version(config.read_text(), NEWEST_VERSION)}\nquorumLoss:\n  actAfterSeconds: 300\n"
@@ -164,38 +164,38 @@ def test_an_only_master_that_hangs_is_ready_again_and_no_recovery_is_offered(
 
 
 @pytest.mark.long
-def test_workers_whose_tags_are_all_gone_for_four_minutes_stay(manned: Kept) -> None:
+def test_workers_whose_tags_are_all_gone_for_four_minutes_stay(with_workers: LiveCluster) -> None:
     """Nobody else comes, and their Nodes and machines are as they were."""
     since = datetime.now(UTC)
-    before = manned.machines(names.ROLE_WORKER, POOL)
+    before = with_workers.machines(names.ROLE_WORKER, POOL)
     until = since + timedelta(minutes=4)
     for lost in before:
-        manned.untag(lost.instance_id)
+        with_workers.untag(lost.instance_id)
     # A look comes with a change of the pool; it finds the tags missing, too.
     change = '{"spec":{"drain":{"timeoutSeconds":601}}}'
-    manned.kubectl("patch", "nodepool", POOL, "--type=merge", "-p", change)
-    told = answered(lambda: "are missing in ECS" in _pool_message(manned))
-    manned.stack.until(told, 90, "the missing tags to be told")
-    nodes = manned.ready_nodes(f"{names.TAG_NODE_POOL}={POOL}")
-    manned.stack.until(lambda: datetime.now(UTC) > until, 300, "four minutes to pass")
-    assert manned.ready_nodes(f"{names.TAG_NODE_POOL}={POOL}") == nodes
+    with_workers.kubectl("patch", "nodepool", POOL, "--type=merge", "-p", change)
+    told = answered(lambda: "are missing in ECS" in _pool_message(with_workers))
+    with_workers.stack.until(told, 90, "the missing tags to be told")
+    nodes = with_workers.ready_nodes(f"{names.TAG_NODE_POOL}={POOL}")
+    with_workers.stack.until(lambda: datetime.now(UTC) > until, 300, "four minutes to pass")
+    assert with_workers.ready_nodes(f"{names.TAG_NODE_POOL}={POOL}") == nodes
     assert len(nodes) == WORKERS
     for lost in before:
-        manned.ecs.tag_instances([lost.instance_id], lost.tags)
-    manned.await_pool(POOL, WORKERS, 120)
-    left = manned.machines(names.ROLE_WORKER, POOL)
+        with_workers.ecs.tag_instances([lost.instance_id], lost.tags)
+    with_workers.await_pool(POOL, WORKERS, 120)
+    left = with_workers.machines(names.ROLE_WORKER, POOL)
     assert {each.instance_id for each in left} == {each.instance_id for each in before}
-    assert not {"GrowPools", "ShrinkPool", "DeleteNode", "DeleteMachine"} & set(manned.steps(since))
+    assert not {"GrowPools", "ShrinkPool", "DeleteNode", "DeleteMachine"} & set(with_workers.steps(since))
 
 
-def _pool_message(manned: Kept) -> str:
-    return str(manned.get("nodepool", POOL).get("status", {}).get("message", ""))
+def _pool_message(with_workers: LiveCluster) -> str:
+    return str(with_workers.get("nodepool", POOL).get("status", {}).get("message", ""))
 
 
-def _remedies(manned: Kept, instance: str, since: datetime) -> list[str]:
-    return [each for each in manned.done_to(instance, since) if each in REMEDIATIONS]
+def _remedies(with_workers: LiveCluster, instance: str, since: datetime) -> list[str]:
+    return [each for each in with_workers.done_to(instance, since) if each in REMEDIATIONS]
 
 
-def _master_nodes_without(manned: Kept, instance: str) -> bool:
-    nodes = manned.kubectl("get", "nodes", "-l", "node-role.kubernetes.io/master", "-o", "name")
+def _master_nodes_without(with_workers: LiveCluster, instance: str) -> bool:
+    nodes = with_workers.kubectl("get", "nodes", "-l", "node-role.kubernetes.io/master", "-o", "name")
     return instance not in nodes

@@ -6,9 +6,9 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.e2e.conftest import GuideConfig
-from tests.e2e.kept import JOINED_SECONDS, Kept, answered
+from tests.e2e.conftest import ExampleConfig
 from tests.e2e.leftovers import assert_nothing_left
+from tests.e2e.live_cluster import JOINED_SECONDS, LiveCluster, answered
 from tests.e2e.neighbours import (
     DEAD_API,
     FINALIZER,
@@ -21,7 +21,7 @@ from tests.e2e.neighbours import (
 )
 from tests.e2e.serving import POOL, back_up, serving_cluster
 from tests.e2e.stack import Stack
-from tests.world.guide import with_version
+from tests.world.examples import with_version
 from wdrip import names
 from wdrip.package import NEWEST_VERSION
 
@@ -33,7 +33,7 @@ RULES = "validatingwebhookconfigurations,validatingadmissionpolicies,validatinga
 
 
 @pytest.fixture(scope="module")
-def lived_in(stack: Stack, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Kept]:
+def lived_in(stack: Stack, tmp_path_factory: pytest.TempPathFactory) -> Iterator[LiveCluster]:
     """One master and one worker, which serves the webhook."""
     with serving_cluster(
         stack, tmp_path_factory.mktemp(OLD), OLD, kubernetes="  encryptSecrets: true\n"
@@ -51,21 +51,21 @@ def lived_in(stack: Stack, tmp_path_factory: pytest.TempPathFactory) -> Iterator
 
 
 @pytest.fixture(scope="module")
-def date(lived_in: Kept) -> str:
+def date(lived_in: LiveCluster) -> str:
     return back_up(lived_in)
 
 
 @pytest.fixture(scope="module")
-def rules(lived_in: Kept) -> list[tuple]:
+def rules(lived_in: LiveCluster) -> list[tuple]:
     return versions_of_rules(lived_in)
 
 
-def versions_of_rules(cluster: Kept) -> list[tuple]:
+def versions_of_rules(cluster: LiveCluster) -> list[tuple]:
     found = [item["metadata"] for item in cluster.get(RULES)["items"]]
     return [(metadata["name"], metadata["uid"], metadata["generation"]) for metadata in found]
 
 
-def assert_recovered(cluster: Kept, rules: list[tuple]) -> None:
+def assert_recovered(cluster: LiveCluster, rules: list[tuple]) -> None:
     # Whether its pod answers yet or not.
     assert GUARD in verdict(cluster, "forbidden")
     assert versions_of_rules(cluster) == rules
@@ -84,7 +84,7 @@ def assert_recovered(cluster: Kept, rules: list[tuple]) -> None:
     assert [node["spec"].get("unschedulable") for node in held] == [True]
 
 
-def await_addons(cluster: Kept) -> None:
+def await_addons(cluster: LiveCluster) -> None:
     def recovered() -> bool:
         conditions = cluster.get("masterset", "masterset")["status"]["conditions"]
         return ("AddOnsRecovered", "True") in {(found["type"], found["status"]) for found in conditions}
@@ -93,7 +93,7 @@ def await_addons(cluster: Kept) -> None:
 
 
 def test_it_is_recovered_in_place_with_its_rules_in_force(
-    lived_in: Kept, rules: list[tuple], date: str
+    lived_in: LiveCluster, rules: list[tuple], date: str
 ) -> None:
     workers = lived_in.machines(names.ROLE_WORKER)
     for master in lived_in.masters():
@@ -107,33 +107,33 @@ def test_it_is_recovered_in_place_with_its_rules_in_force(
 
 
 @pytest.fixture(scope="module")
-def copy(lived_in: Kept, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Kept]:
+def copy(lived_in: LiveCluster, tmp_path_factory: pytest.TempPathFactory) -> Iterator[LiveCluster]:
     """An empty cluster that does not encrypt its Secrets."""
     stack, folder = lived_in.stack, tmp_path_factory.mktemp(NEW)
-    config = GuideConfig(stack, folder).write(NEW)
+    config = ExampleConfig(stack, folder).write(NEW)
     config.write_text(with_version(config.read_text(), NEWEST_VERSION))
     stack.wdrip("create", "--wait", "--config", str(config))
     stack.wdrip("get", "-r", "kubeconfig", "-n", NEW, "-w", str(folder / "config.txt"))
-    yield Kept(stack, folder / "config.txt", NEW, lived_in.program)
+    yield LiveCluster(stack, folder / "config.txt", NEW, lived_in.program)
     stack.wdrip("delete", "-n", NEW, "--delete-backups", "--yes", "--wait")
     assert_nothing_left(stack, NEW)
 
 
-def await_worker(copy: Kept) -> None:
+def await_worker(copy: LiveCluster) -> None:
     """The restored NodePool's status counts the other cluster's worker until wdrip may write it."""
     joined = answered(lambda: len(copy.ready_nodes(f"{names.TAG_NODE_POOL}={POOL}")) == 1)
     copy.stack.until(joined, JOINED_SECONDS, "a worker")
     copy.await_pool(POOL, 1, JOINED_SECONDS)
 
 
-def recover_onto(copy: Kept, date: str) -> str:
-    said = copy.stack.wdrip("recover", "-n", NEW, "-f", OLD, "--yes", "--backup", date)
+def recover_onto(copy: LiveCluster, date: str) -> str:
+    printed = copy.stack.wdrip("recover", "-n", NEW, "-f", OLD, "--yes", "--backup", date)
     copy.stack.wdrip("get", "-r", "kubeconfig", "-n", NEW, "-w", str(copy.kubeconfig))
-    return said.out + said.err
+    return printed.out + printed.err
 
 
 def test_it_is_recovered_onto_another_cluster_and_gets_its_workers(
-    copy: Kept, rules: list[tuple], date: str
+    copy: LiveCluster, rules: list[tuple], date: str
 ) -> None:
     assert "still answers" in recover_onto(copy, date)
 
@@ -145,20 +145,20 @@ def test_it_is_recovered_onto_another_cluster_and_gets_its_workers(
 
 @pytest.mark.long
 def test_a_webhook_that_blocks_its_own_pod_is_named_with_the_command_that_frees_it(
-    lived_in: Kept, copy: Kept
+    lived_in: LiveCluster, copy: LiveCluster
 ) -> None:
     everywhere = json.dumps([{"op": "remove", "path": "/webhooks/0/namespaceSelector"}])
     lived_in.kubectl(
         "patch", "validatingwebhookconfiguration", "guard", "--type", "json", "--patch", everywhere
     )
-    said = recover_onto(copy, back_up(lived_in))
+    printed = recover_onto(copy, back_up(lived_in))
 
     named = f'webhook "{GUARD}" is down and blocks its own pods; to unblock it: kubectl '
-    assert named in said.splitlines()[-1]
+    assert named in printed.splitlines()[-1]
     copy.stack.until(
         answered(lambda: GUARD in copy.stack.wdrip("status", NEW, fails=1).out), 120, "the status"
     )
-    copy.kubectl(*shlex.split(said.rpartition(named)[2].splitlines()[0]))
+    copy.kubectl(*shlex.split(printed.rpartition(named)[2].splitlines()[0]))
     await_guard(copy)
     await_worker(copy)
     await_addons(copy)

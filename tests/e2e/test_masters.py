@@ -9,7 +9,7 @@ from itertools import pairwise
 
 import pytest
 
-from tests.e2e.kept import JOINED_SECONDS, NAME, Kept, answered
+from tests.e2e.live_cluster import JOINED_SECONDS, NAME, LiveCluster, answered
 from tests.e2e.writer import Writer
 
 pytestmark = [pytest.mark.machines, pytest.mark.long, pytest.mark.timeout(1500)]
@@ -30,87 +30,89 @@ ELECTION_SECONDS = 6.0
 needs to notice, on a busy host."""
 
 
-def test_growing_from_one_to_three_loses_no_write(kept: Kept) -> None:
-    assert kept.growth.acknowledged > 100
-    assert kept.growth.lost() == []
+def test_growing_from_one_to_three_loses_no_write(shared: LiveCluster) -> None:
+    assert shared.growth.acknowledged > 100
+    assert shared.growth.lost() == []
 
 
-def test_five_and_three_masters_bear_every_change_without_a_pause(kept: Kept) -> None:
+def test_scaling_between_three_and_five_masters_does_not_pause_writes(shared: LiveCluster) -> None:
     """On the way the number is changed in the middle, and every number that is warned about is seen."""
-    kept.await_masters(3, JOINED_SECONDS)
-    with Writer(kept.kubeconfig) as writer:
-        kept.edit("s/replicas: 3/replicas: 8/", "masterset")
-        _await_warning(kept, "ManyMasters", "more than 7 make every write slower")
-        kept.stack.wdrip("scale", "--name", NAME, "--target-count", "5")
-        kept.await_masters(5, 2 * JOINED_SECONDS)
-        assert "masterset scaled" in kept.kubectl("scale", "masterset", "masterset", "--replicas", "4")
-        _await_warning(kept, "EvenMasters", "an odd number is better")
-        kept.kubectl("scale", "masterset", "masterset", "--replicas", "3")
-        kept.await_masters(3, 2 * LEAVES_SECONDS)
+    shared.await_masters(3, JOINED_SECONDS)
+    with Writer(shared.kubeconfig) as writer:
+        shared.edit("s/replicas: 3/replicas: 8/", "masterset")
+        _await_warning(shared, "ManyMasters", "more than 7 make every write slower")
+        shared.stack.wdrip("scale", "--name", NAME, "--target-count", "5")
+        shared.await_masters(5, 2 * JOINED_SECONDS)
+        assert "masterset scaled" in shared.kubectl("scale", "masterset", "masterset", "--replicas", "4")
+        _await_warning(shared, "EvenMasters", "an odd number is better")
+        shared.kubectl("scale", "masterset", "masterset", "--replicas", "3")
+        shared.await_masters(3, 2 * LEAVES_SECONDS)
     assert writer.acknowledged > 100
     assert writer.lost() == []
     assert writer.longest_silence() < ELECTION_SECONDS
 
 
-def test_a_backup_taken_while_leaders_change_restores(kept: Kept) -> None:
+def test_a_backup_taken_while_leaders_change_restores(shared: LiveCluster) -> None:
     with ThreadPoolExecutor(1) as beside:
-        moves = beside.submit(kept.with_etcdctl, _MOVE_LEADERS)
-        table = kept.stack.wdrip("backup", "-n", NAME).out
+        moves = beside.submit(shared.with_etcdctl, _MOVE_LEADERS)
+        table = shared.stack.wdrip("backup", "-n", NAME).out
         assert not moves.done()
         assert moves.result().count("Leadership transferred") > 10
     date = table.splitlines()[1].split()[2]
-    assert f"backup {date} restores" in kept.stack.wdrip("backup", "verify", "-n", NAME, "--backup", date).err
+    assert (
+        f"backup {date} restores" in shared.stack.wdrip("backup", "verify", "-n", NAME, "--backup", date).err
+    )
 
 
-def test_shrinking_to_one_loses_no_write(kept: Kept) -> None:
-    with Writer(kept.kubeconfig) as writer:
-        kept.edit("s/replicas: 3/replicas: 1/", "-n", "kube-system", "masterset")
-        kept.await_masters(1, 2 * LEAVES_SECONDS)
+def test_shrinking_to_one_loses_no_write(shared: LiveCluster) -> None:
+    with Writer(shared.kubeconfig) as writer:
+        shared.edit("s/replicas: 3/replicas: 1/", "-n", "kube-system", "masterset")
+        shared.await_masters(1, 2 * LEAVES_SECONDS)
     assert writer.acknowledged > 50
     assert writer.lost() == []
 
 
 @pytest.mark.parametrize("replicas", [0, -1])
-def test_less_than_one_master_is_refused(kept: Kept, replicas: int) -> None:
+def test_less_than_one_master_is_refused(shared: LiveCluster, replicas: int) -> None:
     patch = json.dumps({"spec": {"replicas": replicas}})
-    said = kept.refusal("patch", "masterset", "masterset", "--type", "merge", "-p", patch)
-    assert "spec.replicas" in said
-    assert "greater than or equal to 1" in said
+    printed = shared.refusal("patch", "masterset", "masterset", "--type", "merge", "-p", patch)
+    assert "spec.replicas" in printed
+    assert "greater than or equal to 1" in printed
 
 
-def test_a_master_set_of_another_name_is_refused(kept: Kept) -> None:
+def test_a_master_set_of_another_name_is_refused(shared: LiveCluster) -> None:
     other = """
 apiVersion: alibabacloud.com/v1
 kind: MasterSet
 metadata: {name: second}
 spec: {replicas: 3}
 """
-    said = kept.refusal("apply", "-f", "-", stdin=other)
-    assert "metadata.name" in said
-    assert "masterset" in said
+    printed = shared.refusal("apply", "-f", "-", stdin=other)
+    assert "metadata.name" in printed
+    assert "masterset" in printed
 
 
-def test_what_was_done_is_told_by_operations_and_events(kept: Kept) -> None:
-    table = kept.stack.wdrip("get", "-r", "operations", "-n", NAME).out
+def test_steps_are_listed_as_operations_and_events(shared: LiveCluster) -> None:
+    table = shared.stack.wdrip("get", "-r", "operations", "-n", NAME).out
     assert table.splitlines()[0].split() == ["TIME", "SECONDS", "OPERATION", "SUBJECT", "OUTCOME", "WHY"]
     assert "CompareData" in table
-    done = kept.operations()
+    done = shared.operations()
     # A backup comes before every change to the membership.
     changes = [each["what"] for each in done if each["what"] in ("BackUp", "RemoveMember")]
     assert "RemoveMember" in changes
     assert all(earlier == "BackUp" for earlier, later in pairwise(changes) if later == "RemoveMember")
     assert all(each["why"] for each in done)
-    events = kept.kubectl("get", "events", "--field-selector", "involvedObject.kind=MasterSet")
+    events = shared.kubectl("get", "events", "--field-selector", "involvedObject.kind=MasterSet")
     assert "RemoveMember" in events
-    assert "RemoveMember" in kept.kubectl("describe", "masterset", "masterset")
+    assert "RemoveMember" in shared.kubectl("describe", "masterset", "masterset")
 
 
-def _await_warning(kept: Kept, reason: str, words: str) -> None:
+def _await_warning(shared: LiveCluster, reason: str, words: str) -> None:
     """Wait until the status accepts the number with this warning."""
 
     def warned() -> bool:
-        conditions = kept.get("masterset", "masterset").get("status", {}).get("conditions", ())
+        conditions = shared.get("masterset", "masterset").get("status", {}).get("conditions", ())
         found = {each["type"]: each for each in conditions}["Accepted"]
         return [found["status"], found["reason"], words in found["message"]] == ["True", reason, True]
 
-    kept.stack.until(answered(warned), 120, f"the warning {reason}")
+    shared.stack.until(answered(warned), 120, f"the warning {reason}")

@@ -13,10 +13,10 @@ import pytest
 import yaml
 
 from tests.contract.releases import unpack
-from tests.e2e.conftest import GuideConfig
+from tests.e2e.conftest import ExampleConfig
 from tests.e2e.host import traces
-from tests.e2e.kept import JOINED_SECONDS
 from tests.e2e.leftovers import assert_nothing_left, machines
+from tests.e2e.live_cluster import JOINED_SECONDS
 from tests.e2e.stack import Stack
 from wdrip import names
 from wdrip.clients.oss import Bucket
@@ -97,7 +97,7 @@ def _index_of_0_2_0(stack: Stack) -> Iterator[None]:
 
 def test_a_cluster_of_0_2_0_is_managed_after_migrate(own_stack: Stack, released: Path) -> None:
     stack = own_stack
-    config = GuideConfig(stack, stack.home).write(CLUSTER)
+    config = ExampleConfig(stack, stack.home).write(CLUSTER)
     stack.kill("worker")
     # As in a namespace that has only had workers of 0.2.0.
     stack.temporal("worker", "deployment", "set-current-version", "--deployment-name", names.DEPLOYMENT,

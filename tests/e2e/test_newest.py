@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from tests.e2e.kept import JOINED_SECONDS, Kept, answered
+from tests.e2e.live_cluster import JOINED_SECONDS, LiveCluster, answered
 from tests.e2e.serving import POOL, REQUEST, back_up, in_pod, pods, serving_cluster
 from tests.e2e.stack import Stack
 from wdrip import names
@@ -39,7 +39,7 @@ systemctl restart --no-block kubelet
 
 
 @pytest.fixture(scope="module")
-def newest(stack: Stack, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Kept]:
+def newest(stack: Stack, tmp_path_factory: pytest.TempPathFactory) -> Iterator[LiveCluster]:
     """A cluster with all optional add-ons."""
     for addon in OPTIONAL_ADDONS:
         stack.wdrip("build", "--addon", addon.name, "--upload", seconds=1200)
@@ -48,12 +48,12 @@ def newest(stack: Stack, tmp_path_factory: pytest.TempPathFactory) -> Iterator[K
         yield found
 
 
-def test_kubectl_top_shows_what_each_node_uses(newest: Kept) -> None:
+def test_kubectl_top_shows_what_each_node_uses(newest: LiveCluster) -> None:
     """From kubelets whose certificates metrics-server has verified, the joined worker's included."""
     _await_top(newest)
 
 
-def test_a_network_policy_denies_what_it_does_not_allow(newest: Kept) -> None:
+def test_a_network_policy_denies_what_it_does_not_allow(newest: LiveCluster) -> None:
     """One pod may still reach the other, which may not reach it."""
     allowed, denied = pods(newest)
     for pod, label in ((allowed, "yes"), (denied, "no")):
@@ -75,7 +75,9 @@ def test_a_network_policy_denies_what_it_does_not_allow(newest: Kept) -> None:
     newest.stack.until(answered(lambda: from_to() == names_of), 60, "the policy's end")
 
 
-def test_a_kubelet_that_crashes_after_each_start_is_healed_though_its_node_is_ready(newest: Kept) -> None:
+def test_a_kubelet_that_crashes_after_each_start_is_healed_though_its_node_is_ready(
+    newest: LiveCluster,
+) -> None:
     since = datetime.now(UTC)
     (worker,) = newest.machines(names.ROLE_WORKER)
     assert newest.on(worker.instance_id, _CRASHES_UNTIL_REBOOT).exit_code == 0
@@ -86,7 +88,7 @@ def test_a_kubelet_that_crashes_after_each_start_is_healed_though_its_node_is_re
     assert [each for each in done if each in REMEDIATIONS] == ["RestartServices", "Reboot"]
 
 
-def test_a_recovery_keeps_the_add_ons(newest: Kept) -> None:
+def test_a_recovery_keeps_the_add_ons(newest: LiveCluster) -> None:
     date = back_up(newest)
     (master,) = newest.masters()
     newest.ecs.delete_instance(master.instance_id)
@@ -94,7 +96,7 @@ def test_a_recovery_keeps_the_add_ons(newest: Kept) -> None:
     _await_top(newest)
 
 
-def _await_top(newest: Kept) -> None:
+def _await_top(newest: LiveCluster) -> None:
     """Wait until `kubectl top` shows every node."""
     nodes = {each["metadata"]["name"] for each in newest.get("nodes")["items"]}
 

@@ -9,7 +9,7 @@ from functools import partial
 
 import pytest
 
-from tests.e2e.kept import JOINED_SECONDS, Kept
+from tests.e2e.live_cluster import JOINED_SECONDS, LiveCluster
 from tests.e2e.serving import POOL, answers, back_up, in_pod, pods, reach_by_name, serving_cluster
 from tests.e2e.stack import Stack
 from tests.e2e.writer import Writer
@@ -39,7 +39,7 @@ _LIMIT = "busybox cat /sys/fs/cgroup/cpu/cpu.cfs_quota_us 2>/dev/null || busybox
 
 
 @pytest.fixture(scope="module")
-def basics(stack: Stack, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Kept]:
+def basics(stack: Stack, tmp_path_factory: pytest.TempPathFactory) -> Iterator[LiveCluster]:
     """A cluster whose programs have arguments of a person's own."""
     folder = tmp_path_factory.mktemp("basics")
     (folder / "audit.yaml").write_text(AUDIT)
@@ -47,7 +47,7 @@ def basics(stack: Stack, tmp_path_factory: pytest.TempPathFactory) -> Iterator[K
         yield cluster
 
 
-def test_what_runs_is_what_was_asked_for_but_for_ipvs(basics: Kept) -> None:
+def test_cluster_runs_the_requested_configuration_except_ipvs(basics: LiveCluster) -> None:
     record = json.loads(basics.stack.wdrip("get", "-n", NAME, "-o", "json").out)
     # This kernel has no IP_VS.
     (note,) = record["notes"]
@@ -58,26 +58,26 @@ def test_what_runs_is_what_was_asked_for_but_for_ipvs(basics: Kept) -> None:
         assert mode.output.strip() == "nftables"
 
 
-def test_names_resolve_and_services_answer_on_every_node(basics: Kept) -> None:
+def test_names_resolve_and_services_answer_on_every_node(basics: LiveCluster) -> None:
     assert len(reach_by_name(basics)) == 2
 
 
-def test_a_new_pod_of_coredns_gets_requests_within_a_second(basics: Kept) -> None:
+def test_a_new_pod_of_coredns_gets_requests_within_a_second(basics: LiveCluster) -> None:
     (container,) = basics.get("-n", "kube-system", "deployment", "coredns")["spec"]["template"]["spec"][
         "containers"
     ]
     assert container["readinessProbe"]["periodSeconds"] == 1
 
 
-def test_no_image_of_the_package_is_removed_to_save_space(basics: Kept) -> None:
+def test_no_image_of_the_package_is_removed_to_save_space(basics: LiveCluster) -> None:
     for machine in basics.masters() + basics.machines(names.ROLE_WORKER):
-        said = basics.on(machine.instance_id, "crictl images --output json 2>/dev/null")
-        images = {each["repoTags"][0]: each["pinned"] for each in json.loads(said.output)["images"]}
+        printed = basics.on(machine.instance_id, "crictl images --output json 2>/dev/null")
+        images = {each["repoTags"][0]: each["pinned"] for each in json.loads(printed.output)["images"]}
         assert [name for name in images if "coredns" in name]
         assert [name for name, pinned in images.items() if not pinned] == []
 
 
-def test_a_pod_is_resized_in_place_and_sees_its_new_limit(basics: Kept) -> None:
+def test_a_pod_is_resized_in_place_and_sees_its_new_limit(basics: LiveCluster) -> None:
     """Without groups by quality of service this ends a kubelet of today for good."""
     for name in (pod["metadata"]["name"] for pod in pods(basics)):
         limit = partial(in_pod, basics, name, _LIMIT)
@@ -88,7 +88,7 @@ def test_a_pod_is_resized_in_place_and_sees_its_new_limit(basics: Kept) -> None:
         assert in_pod(basics, name, "busybox hostname") == name
 
 
-def test_a_backup_shows_no_secret_to_who_reads_the_bucket(basics: Kept) -> None:
+def test_stored_backup_reveals_no_secret(basics: LiveCluster) -> None:
     basics.kubectl("create", "secret", "generic", "hidden", "--from-literal=word=only-for-the-cluster")
     date, file = back_up(basics), basics.kubeconfig.with_name("snapshot.db")
     stored = Bucket(basics.stack.provider).get(names.backup_key(NAME, date))
@@ -98,11 +98,11 @@ def test_a_backup_shows_no_secret_to_who_reads_the_bucket(basics: Kept) -> None:
     assert b"only-for-the-cluster" not in stored
 
 
-def test_its_only_master_is_recovered_and_no_watcher_waits_for_what_was_lost(basics: Kept) -> None:
+def test_its_only_master_is_recovered_and_no_watcher_waits_for_what_was_lost(basics: LiveCluster) -> None:
     basics.kubectl("create", "configmap", "at-the-backup")
     date = back_up(basics)
-    said = basics.stack.wdrip("backup", "verify", "-n", NAME, "--backup", date).err
-    assert f"backup {date} restores" in said
+    printed = basics.stack.wdrip("backup", "verify", "-n", NAME, "--backup", date).err
+    assert f"backup {date} restores" in printed
     basics.kubectl("create", "configmap", "after")
     seen = int(basics.get("configmap", "after")["metadata"]["resourceVersion"])
     mode = basics.get("-n", "kube-system", "configmap", "kube-proxy")["data"]
@@ -120,7 +120,7 @@ def test_its_only_master_is_recovered_and_no_watcher_waits_for_what_was_lost(bas
     assert len(reach_by_name(basics)) == 2
 
 
-def test_growing_to_three_masters_loses_no_write(basics: Kept) -> None:
+def test_growing_to_three_masters_loses_no_write(basics: LiveCluster) -> None:
     with Writer(basics.kubeconfig) as writer:
         basics.edit("s/replicas: 1/replicas: 3/", "masterset")
         basics.await_masters(3, 2 * JOINED_SECONDS)
@@ -134,25 +134,25 @@ def test_growing_to_three_masters_loses_no_write(basics: Kept) -> None:
     assert len(reach_by_name(basics, "late")) == 4
 
 
-def test_every_master_runs_with_the_arguments_that_were_asked_for(basics: Kept) -> None:
+def test_every_master_runs_with_the_arguments_that_were_asked_for(basics: LiveCluster) -> None:
     """The first one by a recovery, the others by joining; each API server writes its own audit log."""
     expected = ["--max-requests-inflight=801", "--v=3", "containerLogMaxSize: 51Mi", '"level":"Metadata"']
     for master in basics.masters():
         assert basics.on(master.instance_id, _ARGUMENTS).output.splitlines() == expected
 
 
-def test_logs_and_exec_work_through_each_master(basics: Kept) -> None:
+def test_logs_and_exec_work_through_each_master(basics: LiveCluster) -> None:
     (pod, *_) = pods(basics)
     kubectl = "kubectl --kubeconfig /etc/kubernetes/admin.conf --server https://{ip}:6443"
     for master in basics.masters():
         through = kubectl.format(ip=master.private_ip)
         name = pod["metadata"]["name"]
         asked = f"{through} logs {name} && {through} exec {name} -- /bin/busybox hostname"
-        said = basics.on(master.instance_id, asked)
-        assert (said.exit_code, said.output.split("\n")[:2]) == (0, ["it serves", name]), said.output
+        printed = basics.on(master.instance_id, asked)
+        assert (printed.exit_code, printed.output.split("\n")[:2]) == (0, ["it serves", name]), printed.output
 
 
-def test_shrinking_to_one_loses_no_write(basics: Kept) -> None:
+def test_shrinking_to_one_loses_no_write(basics: LiveCluster) -> None:
     with Writer(basics.kubeconfig) as writer:
         basics.scale_masters(1)
         basics.await_masters(1, JOINED_SECONDS)

@@ -109,7 +109,7 @@ def test_the_token_is_on_the_machine_and_in_no_log(machine: BareMachine) -> None
     assert found.stdout == ""
 
 
-def test_the_whole_road_again_changes_nothing(machine: BareMachine, package: BuiltPackage) -> None:
+def test_repeating_all_operations_changes_nothing(machine: BareMachine, package: BuiltPackage) -> None:
     uid = machine.kubectl("get", "node", machine.node.name, "-o", "jsonpath={.metadata.uid}")
     forget_successes(machine)
     bring_up(machine, package)
@@ -132,7 +132,7 @@ def test_a_kill_in_the_middle_costs_only_another_launch(
     assert "Ready" in machine.succeed(wait_node_ready(machine.node.name, 120))
 
 
-def test_diagnostics_tell_of_every_part(machine: BareMachine) -> None:
+def test_diagnostics_cover_every_component(machine: BareMachine) -> None:
     output = machine.succeed(operations.collect_diagnostics())
     for part in ("etcd", "containerd", "kubelet", "kube-apiserver", "init-control-plane: exit code 0"):
         assert part in output
@@ -185,8 +185,10 @@ def test_a_second_master_and_a_worker_join(
     )
     joining = join_config(JoinInput("v1.20.2", node, control_plane=False))
     join(worker, operations.join_worker(joining, node.name, ENDPOINT, first.ip))
-    said = "{.metadata.labels.pool} {.spec.taints[0].key}={.spec.taints[0].value} {.status.allocatable.pods}"
-    assert first.kubectl("get", "node", node.name, "-o", f"jsonpath={said}") == "a x=y 50"
+    printed = (
+        "{.metadata.labels.pool} {.spec.taints[0].key}={.spec.taints[0].value} {.status.allocatable.pods}"
+    )
+    assert first.kubectl("get", "node", node.name, "-o", f"jsonpath={printed}") == "a x=y 50"
     members = etcd_members(first)
     assert [(member.learner, member.health) for member in members.values()] == [(False, Health.HEALTHY)] * 2
     assert [member.name for member in members.values() if member.leader] == [first.node.name]
@@ -214,7 +216,7 @@ def test_pods_on_all_nodes_reach_each_other(machines: tuple[BareMachine, ...]) -
         assert {in_pod(machine, f"http://{service}/") for _ in range(20)} <= nodes
 
 
-def test_the_way_to_a_node_goes_with_it_and_comes_back(machines: tuple[BareMachine, ...]) -> None:
+def test_route_to_a_node_is_removed_and_restored_with_it(machines: tuple[BareMachine, ...]) -> None:
     first, _, worker = machines
     ways = ("ip", "-4", "route", "show", "dev", "wdrip0")
     first.kubectl("delete", "node", worker.node.name)

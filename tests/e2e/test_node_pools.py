@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from tests.e2e.kept import JOINED_SECONDS, Kept
-from tests.world.guide import NODE_POOL
+from tests.e2e.live_cluster import JOINED_SECONDS, LiveCluster
+from tests.world.examples import NODE_POOL
 from wdrip import names
 
 pytestmark = [pytest.mark.machines, pytest.mark.long, pytest.mark.timeout(1200)]
@@ -91,20 +91,20 @@ spec:
 
 
 @pytest.fixture(scope="module")
-def pools(kept: Kept) -> Iterator[Kept]:
+def pools(shared: LiveCluster) -> Iterator[LiveCluster]:
     """The cluster with the guide's pool of one machine and another of two."""
-    assert "nodepool.alibabacloud.com/nodepool-01 created" in kept.kubectl(
+    assert "nodepool.alibabacloud.com/nodepool-01 created" in shared.kubectl(
         "apply", "-f", "-", stdin=NODE_POOL
     )
-    kept.kubectl("apply", "-f", "-", stdin=SPECIAL)
-    kept.await_pool("special", 2, JOINED_SECONDS)
-    kept.await_pool("nodepool-01", 1, JOINED_SECONDS)
-    yield kept
+    shared.kubectl("apply", "-f", "-", stdin=SPECIAL)
+    shared.await_pool("special", 2, JOINED_SECONDS)
+    shared.await_pool("nodepool-01", 1, JOINED_SECONDS)
+    yield shared
     for pool in ("nodepool-01", "special"):
-        kept.kubectl("delete", "nodepool", pool, "--ignore-not-found")
+        shared.kubectl("delete", "nodepool", pool, "--ignore-not-found")
 
 
-def test_both_pools_have_what_they_ask_for(pools: Kept) -> None:
+def test_both_pools_have_what_they_ask_for(pools: LiveCluster) -> None:
     heading, *rows = pools.kubectl("get", "nodepool").splitlines()
     assert heading.split()[:6] == ["NAME", "DESIRED", "CURRENT", "READY", "PHASE", "TYPE"]
     shown = {row.split()[0]: row.split()[1:6] for row in rows}
@@ -124,7 +124,7 @@ def test_both_pools_have_what_they_ask_for(pools: Kept) -> None:
         assert own == [("only", "batch", "NoSchedule")]
 
 
-def test_a_pool_goes_up_and_down_and_the_newest_goes(pools: Kept) -> None:
+def test_a_pool_goes_up_and_down_and_the_newest_goes(pools: LiveCluster) -> None:
     first = pools.machines(names.ROLE_WORKER, "nodepool-01")
     assert "nodepool-01 scaled" in pools.kubectl("scale", "nodepool", "nodepool-01", "--replicas", "2")
     pools.await_pool("nodepool-01", 2, JOINED_SECONDS)
@@ -133,7 +133,7 @@ def test_a_pool_goes_up_and_down_and_the_newest_goes(pools: Kept) -> None:
     assert pools.machines(names.ROLE_WORKER, "nodepool-01") == first
 
 
-def test_deleted_definitions_come_back_and_no_worker_goes(pools: Kept) -> None:
+def test_deleted_crds_are_restored_and_no_worker_is_deleted(pools: LiveCluster) -> None:
     """As a person who cleans up definitions that he does not know."""
     machines, nodes = pools.machines(names.ROLE_WORKER), pools.get("nodes")["items"]
     spec, replicas = pools.get("nodepool", "special")["spec"], _replicas(pools)
@@ -164,7 +164,7 @@ def test_deleted_definitions_come_back_and_no_worker_goes(pools: Kept) -> None:
     pools.await_pool("nodepool-01", 1, JOINED_SECONDS)
 
 
-def _replicas(cluster: Kept) -> int:
+def _replicas(cluster: LiveCluster) -> int:
     """The masters that its MasterSet asks for."""
     return int(cluster.get("masterset", "masterset")["spec"]["replicas"])
 
@@ -185,7 +185,7 @@ def _readiness(nodes: list[dict[str, Any]]) -> dict[str, tuple[str, bool, str]]:
     }
 
 
-def test_a_budget_that_blocks_a_drain_is_named_and_the_pool_goes_when_it_does_not(pools: Kept) -> None:
+def test_a_budget_that_blocks_a_drain_is_named_and_the_pool_goes_when_it_does_not(pools: LiveCluster) -> None:
     pools.kubectl("apply", "-f", "-", stdin=WEB)
     pools.kubectl("rollout", "status", "deployment", "web", "--timeout=120s")
     pools.edit("s/desiredCapacity: 2/desiredCapacity: 0/", "nodepool", "special")
@@ -209,36 +209,38 @@ def test_a_budget_that_blocks_a_drain_is_named_and_the_pool_goes_when_it_does_no
     pools.kubectl("delete", "deployment", "web")
 
 
-def test_a_pool_grows_for_pods_without_room_up_to_its_bound(kept: Kept) -> None:
+def test_a_pool_grows_for_pods_without_room_up_to_its_bound(shared: LiveCluster) -> None:
     """Each of two pods wants a machine of its own, and the pool may have one."""
     since = datetime.now(UTC)
-    kept.kubectl("apply", "-f", "-", stdin=ELASTIC)
-    kept.await_pool("elastic", 0, 60)
-    kept.kubectl("apply", "-f", "-", stdin=APART)
-    kept.stack.until(
-        lambda: kept.get("nodepool", "elastic")["spec"]["infra"]["desiredCapacity"] == 1, 60, "a decision"
+    shared.kubectl("apply", "-f", "-", stdin=ELASTIC)
+    shared.await_pool("elastic", 0, 60)
+    shared.kubectl("apply", "-f", "-", stdin=APART)
+    shared.stack.until(
+        lambda: shared.get("nodepool", "elastic")["spec"]["infra"]["desiredCapacity"] == 1, 60, "a decision"
     )
-    kept.stack.until(
-        lambda: _status(kept, "elastic").get("readyReplicas") == 1, JOINED_SECONDS, "the pool to grow"
+    shared.stack.until(
+        lambda: _status(shared, "elastic").get("readyReplicas") == 1, JOINED_SECONDS, "the pool to grow"
     )
-    kept.stack.until(
-        lambda: "would fit, but the pool is at its max of 1" in _status(kept, "elastic")["autoscalingReason"],
+    shared.stack.until(
+        lambda: (
+            "would fit, but the pool is at its max of 1" in _status(shared, "elastic")["autoscalingReason"]
+        ),
         60,
         "the bound to be told",
     )
-    kept.await_pool("elastic", 1, 60)
-    kept.stack.until(
-        lambda: kept.get("deployment", "apart")["status"].get("readyReplicas") == 1, 60, "one pod to run"
+    shared.await_pool("elastic", 1, 60)
+    shared.stack.until(
+        lambda: shared.get("deployment", "apart")["status"].get("readyReplicas") == 1, 60, "one pod to run"
     )
     (grown,) = [
         each
-        for each in kept.operations()
+        for each in shared.operations()
         if each["what"] == "SetDesired" and datetime.fromisoformat(each["started"]) >= since
     ]
     assert "scaling up by 1" in grown["why"]
-    kept.kubectl("delete", "deployment", "apart")
-    kept.kubectl("delete", "nodepool", "elastic")
-    assert kept.machines(names.ROLE_WORKER, "elastic") == []
+    shared.kubectl("delete", "deployment", "apart")
+    shared.kubectl("delete", "nodepool", "elastic")
+    assert shared.machines(names.ROLE_WORKER, "elastic") == []
 
 
 @pytest.mark.parametrize(
@@ -251,29 +253,31 @@ def test_a_pool_grows_for_pods_without_room_up_to_its_bound(kept: Kept) -> None:
         ("labels: {tier: batch}", 'missing required field "infra"'),
     ],
 )
-def test_what_the_schema_can_say_is_refused_at_once(kept: Kept, spec: str, words: str) -> None:
-    assert words in kept.refusal("apply", "-f", "-", stdin=_pool("refused", spec))
+def test_schema_rejects_an_invalid_pool(shared: LiveCluster, spec: str, words: str) -> None:
+    assert words in shared.refusal("apply", "-f", "-", stdin=_pool("refused", spec))
 
 
-def test_what_only_wdrip_can_know_is_told_in_the_status_and_makes_nothing(kept: Kept) -> None:
+def test_invalid_pool_is_reported_in_its_status_and_gets_no_machine(shared: LiveCluster) -> None:
     wrong = {
         "bounds": ("infra: {desiredCapacity: 1}, autoscaling: {min: 3, max: 1}", "min 3 is above max 1"),
         "size": ("infra: {desiredCapacity: 1, cpu: 3, memory: 5}", "no instance type with 3 vCPU"),
         "zone": ("infra: {desiredCapacity: 1, zones: [cn-hangzhou-z]}", "no vSwitch in cn-hangzhou-z"),
     }
     for name, (spec, _) in wrong.items():
-        kept.kubectl("apply", "-f", "-", stdin=_pool(name, spec))
-    kept.stack.until(
-        lambda: all(_status(kept, name).get("phase") == "Refused" for name in wrong), 60, "all to be refused"
+        shared.kubectl("apply", "-f", "-", stdin=_pool(name, spec))
+    shared.stack.until(
+        lambda: all(_status(shared, name).get("phase") == "Refused" for name in wrong),
+        60,
+        "all to be refused",
     )
     for name, (_, words) in wrong.items():
-        assert words in _status(kept, name)["message"]
-        assert kept.machines(names.ROLE_WORKER, name) == []
-    kept.kubectl("delete", "nodepool", *wrong)
+        assert words in _status(shared, name)["message"]
+        assert shared.machines(names.ROLE_WORKER, name) == []
+    shared.kubectl("delete", "nodepool", *wrong)
 
 
-def _status(kept: Kept, pool: str = "special") -> dict[str, Any]:
-    found: dict[str, Any] = kept.get("nodepool", pool).get("status", {})
+def _status(shared: LiveCluster, pool: str = "special") -> dict[str, Any]:
+    found: dict[str, Any] = shared.get("nodepool", pool).get("status", {})
     return found
 
 

@@ -4,9 +4,9 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.e2e.conftest import GuideConfig
-from tests.e2e.kept import Kept, answered
+from tests.e2e.conftest import ExampleConfig
 from tests.e2e.leftovers import assert_nothing_left
+from tests.e2e.live_cluster import LiveCluster, answered
 from tests.e2e.stack import Stack
 from wdrip import names
 
@@ -24,25 +24,25 @@ CONF
 
 
 @pytest.fixture(scope="module")
-def cluster(stack: Stack, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Kept]:
+def cluster(stack: Stack, tmp_path_factory: pytest.TempPathFactory) -> Iterator[LiveCluster]:
     folder = tmp_path_factory.mktemp("own")
-    config = GuideConfig(stack, folder).write(NAME)
+    config = ExampleConfig(stack, folder).write(NAME)
     config.write_text(config.read_text().replace("  mode: ipvs\n", "  mode: ipvs\n  plugin: none\n"))
     stack.wdrip("create", "--wait", "--config", str(config))
     kubeconfig = folder / "config.txt"
     stack.wdrip("get", "-r", "kubeconfig", "-n", NAME, "-w", str(kubeconfig))
-    yield Kept(stack, kubeconfig, NAME)
+    yield LiveCluster(stack, kubeconfig, NAME)
     stack.wdrip("delete", "-n", NAME, "--delete-backups", "--yes", "--wait")
     assert_nothing_left(stack, NAME)
 
 
-def test_it_runs_without_a_network_and_there_is_nothing_to_heal(cluster: Kept) -> None:
+def test_it_runs_without_a_network_and_there_is_nothing_to_heal(cluster: LiveCluster) -> None:
     stack = cluster.stack
     stack.until(lambda: bool(stack.progress(NAME)["settled"]), 120, "a pass that finds nothing to do")
     assert cluster.ready_nodes("") == []
 
 
-def test_its_node_is_ready_once_the_owner_has_installed_one(cluster: Kept) -> None:
+def test_its_node_is_ready_once_the_owner_has_installed_one(cluster: LiveCluster) -> None:
     (master,) = cluster.machines(names.ROLE_MASTER)
     assert cluster.on(master.instance_id, NETWORK).exit_code == 0
     cluster.stack.until(answered(lambda: len(cluster.ready_nodes("")) == 1), 60, "a Ready node")

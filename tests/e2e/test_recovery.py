@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 
-from tests.e2e.conftest import GuideConfig
+from tests.e2e.conftest import ExampleConfig
 from tests.e2e.leftovers import assert_nothing_left
 from tests.e2e.stack import Stack
-from tests.world.guide import NODE_POOL
+from tests.world.examples import NODE_POOL
 from wdrip import names
 from wdrip.clients.ecs import EcsClient
 from wdrip.clients.oss import Bucket
@@ -73,8 +73,8 @@ class Cluster:
 
     def recover(self, *arguments: str, fails: int = 0) -> str:
         """`wdrip recover`; what it said."""
-        said = self.stack.wdrip("recover", "-n", self.name, "--yes", *arguments, fails=fails)
-        return said.out + said.err
+        printed = self.stack.wdrip("recover", "-n", self.name, "--yes", *arguments, fails=fails)
+        return printed.out + printed.err
 
     def instances(self, role: str) -> set[str]:
         """Instance ids of the machines with that role."""
@@ -148,7 +148,7 @@ class Cluster:
 
 
 def create(stack: Stack, name: str, folder: Path) -> Cluster:
-    config = GuideConfig(stack, folder).write(name)
+    config = ExampleConfig(stack, folder).write(name)
     config.write_text(config.read_text() + POLICY)
     stack.wdrip("create", "--wait", "--config", str(config))
     cluster = Cluster(stack, name, folder)
@@ -200,13 +200,13 @@ def test_all_masters_deleted_at_once_come_back_and_workers_made_since_stay(old: 
     old.until_ready(names.ROLE_WORKER, 2)
     workers = old.instances(names.ROLE_WORKER)
     old.delete_machines(names.ROLE_MASTER)
-    said = old.recover("--backup", date)
+    printed = old.recover("--backup", date)
 
-    assert f"recovered from backup {date} of {OLD}" in said
-    assert "what is lost: every change after" in said
+    assert f"recovered from backup {date} of {OLD}" in printed
+    assert "what is lost: every change after" in printed
     assert old.objects() == {"secret-before", "before", "at-the-backup"}
-    assert "masters: 3 at the backup, 3 now" in said
-    assert f"node pool {POOL}: 1 at the backup, 2 now" in said
+    assert "masters: 3 at the backup, 3 now" in printed
+    assert f"node pool {POOL}: 1 at the backup, 2 now" in printed
     assert old.pool_size() == 2
     old.until_ready(names.ROLE_WORKER, 2)
     assert old.knows_token()
@@ -215,7 +215,7 @@ def test_all_masters_deleted_at_once_come_back_and_workers_made_since_stay(old: 
     assert old.instances(names.ROLE_WORKER) == workers
 
 
-def test_in_place_the_add_ons_are_those_of_the_backup_and_well(old: Cluster) -> None:
+def test_recovery_in_place_restores_healthy_add_ons(old: Cluster) -> None:
     assert old.proxy()["remark"] == "tuned by hand"
     assert f"server: https://apiserver.{OLD}.wdrip:6443" in old.proxy()["kubeconfig.conf"]
     old.stack.until(old.addons_recovered, 400, "the condition AddOnsRecovered")
@@ -255,9 +255,9 @@ def test_a_bad_backup_is_refused_by_name_and_nothing_is_destroyed(old: Cluster, 
 
     assert "it has 0 bytes" in old.recover("--backup", dates[1], fails=2)
     assert "missing from the bucket" in old.recover("--backup", dates[2], fails=2)
-    said = old.recover("--backup", dates[0], fails=1)
-    assert f"backup {dates[0]} of {OLD} does not restore" in said
-    assert "is offered instead" in said
+    printed = old.recover("--backup", dates[0], fails=1)
+    assert f"backup {dates[0]} of {OLD} does not restore" in printed
+    assert "is offered instead" in printed
     stopped = [each["action"] for each in old.stack.admin.calls("ecs")[calls:]]
     assert "StopInstance" not in stopped
     assert {role: old.instances(role) for role in before} == before
@@ -265,7 +265,7 @@ def test_a_bad_backup_is_refused_by_name_and_nothing_is_destroyed(old: Cluster, 
     assert old.knows_token()
 
 
-def test_onto_another_cluster_whatever_crashes_meanwhile(
+def test_recovery_onto_another_cluster_survives_crashes(
     old: Cluster, small: str, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
     stack = old.stack

@@ -15,7 +15,7 @@ from temporalio.client import WorkflowExecutionStatus
 
 from starters import create, delete, get, watch
 from starters.client import updates
-from tests.e2e.small import Small
+from tests.e2e.in_process import InProcessStack
 from tests.e2e.stack import BIN
 from tests.localcloud.running import STRANGER, wait_until
 from wdrip import names
@@ -32,7 +32,7 @@ NOBODY = "http://127.0.0.1:1"
 """A loopback port on which nothing listens."""
 
 
-def refusal(stage: Small, cluster: str, capsys: Output, **iaas: Any) -> str:
+def refusal(stage: InProcessStack, cluster: str, capsys: Output, **iaas: Any) -> str:
     """The one line with which the create is refused, with exit code 2; nothing of it may be left."""
 
     def change(document: dict[str, Any]) -> None:
@@ -46,7 +46,7 @@ def refusal(stage: Small, cluster: str, capsys: Output, **iaas: Any) -> str:
     return lines[0]
 
 
-def refused_cleanly(stage: Small, cluster: str, capsys: Output, **iaas: Any) -> str:
+def refused_cleanly(stage: InProcessStack, cluster: str, capsys: Output, **iaas: Any) -> str:
     """Like `refusal`, and nothing of it is left."""
     line = refusal(stage, cluster, capsys, **iaas)
     stage.assert_nothing_of(cluster)
@@ -77,13 +77,15 @@ def refused_cleanly(stage: Small, cluster: str, capsys: Output, **iaas: Any) -> 
     ],
     ids=["region", "zone", "further zone", "image", "instance type", "disk type"],
 )
-def test_what_the_cloud_does_not_offer(
-    asked: dict[str, Any], line: str, stage: Small, name: str, capsys: Output
+def test_resources_that_the_cloud_does_not_offer_are_refused(
+    asked: dict[str, Any], line: str, stage: InProcessStack, name: str, capsys: Output
 ) -> None:
     assert refused_cleanly(stage, name, capsys, **asked).startswith(f"wdrip: {line}")
 
 
-def test_a_version_that_no_package_has_lists_what_there_is(stage: Small, name: str, capsys: Output) -> None:
+def test_a_version_that_no_package_has_lists_what_there_is(
+    stage: InProcessStack, name: str, capsys: Output
+) -> None:
     def newer(document: dict[str, Any]) -> None:
         document["kubernetes"]["version"] = "1.31.0"
 
@@ -93,7 +95,7 @@ def test_a_version_that_no_package_has_lists_what_there_is(stage: Small, name: s
     stage.assert_nothing_of(name)
 
 
-def test_a_provider_whose_region_is_not_the_clouds(stage: Small, name: str, capsys: Output) -> None:
+def test_provider_with_an_unknown_region_is_refused(stage: InProcessStack, name: str, capsys: Output) -> None:
     stage.configure("value", "region", to="cn-nowhere")
     line = refusal(stage, name, capsys, region="cn-nowhere", zoneid="cn-nowhere-a")
     assert line.startswith("wdrip: region: the service is in another region")
@@ -112,11 +114,11 @@ def test_a_provider_whose_region_is_not_the_clouds(stage: Small, name: str, caps
         ),
     ],
 )
-def test_wrong_credentials(
+def test_wrong_credentials_are_refused(
     variable: str,
     value: str,
     line: str,
-    stage: Small,
+    stage: InProcessStack,
     name: str,
     capsys: Output,
     monkeypatch: pytest.MonkeyPatch,
@@ -127,14 +129,18 @@ def test_wrong_credentials(
     assert "not-the-secret" not in told
 
 
-def test_wrong_credentials_of_the_worker_alone(stage: Small, name: str, capsys: Output) -> None:
+def test_wrong_credentials_of_the_worker_alone_are_reported(
+    stage: InProcessStack, name: str, capsys: Output
+) -> None:
     stage.worker_environment["ALIBABA_CLOUD_ACCESS_KEY_SECRET"] = "not-the-secret"
     line = refused_cleanly(stage, name, capsys)
     assert line.startswith("wdrip: accessKeySecret: does not match the access key id")
 
 
 @pytest.mark.parametrize("name_of_key", ["accessKeyId", "accessKeySecret"])
-def test_missing_credentials(name_of_key: str, stage: Small, name: str, capsys: Output) -> None:
+def test_missing_credentials_are_refused(
+    name_of_key: str, stage: InProcessStack, name: str, capsys: Output
+) -> None:
     stage.configure("value", name_of_key, to=None)
     line = refusal(stage, name, capsys)
     assert line.startswith(f"wdrip: providers[0].provider.value.{name_of_key}: is missing; add it to ")
@@ -143,15 +149,15 @@ def test_missing_credentials(name_of_key: str, stage: Small, name: str, capsys: 
 
 
 @pytest.fixture
-def skewed(stage: Small, monkeypatch: pytest.MonkeyPatch) -> Small:
+def skewed(stage: InProcessStack, monkeypatch: pytest.MonkeyPatch) -> InProcessStack:
     """The cloud's clock is twenty minutes ahead: its signature checks allow fifteen."""
     ahead = lambda: datetime.now(UTC) + timedelta(minutes=20)  # noqa: E731 - it is the cloud's clock
     monkeypatch.setattr(stage.cloud.context, "clock", ahead)
     return stage
 
 
-def test_a_wrong_clock_is_told_by_the_signature_check(
-    skewed: Small, name: str, capsys: Output, monkeypatch: pytest.MonkeyPatch
+def test_a_wrong_clock_is_reported_by_the_signature_check(
+    skewed: InProcessStack, name: str, capsys: Output, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     line = refusal(skewed, name, capsys)
     assert line.startswith(
@@ -171,13 +177,13 @@ def test_a_wrong_clock_is_told_by_the_signature_check(
     ],
     ids=["ecs", "ros", "oss"],
 )
-def test_every_service_refuses_a_wrong_clock(ask: Callable[[Any], object], skewed: Small) -> None:
+def test_every_service_refuses_a_wrong_clock(ask: Callable[[Any], object], skewed: InProcessStack) -> None:
     with pytest.raises(InvalidInput) as refused:
         ask(skewed.provider)
     assert refused.value.field == "system clock"
 
 
-def test_a_bucket_of_someone_else(stage: Small, name: str, capsys: Output) -> None:
+def test_bucket_of_another_account_is_refused(stage: InProcessStack, name: str, capsys: Output) -> None:
     foreign = f"foreign-{uuid4().hex[:12]}"
     auth = oss2.Auth(STRANGER.access_key_id, STRANGER.access_key_secret)
     theirs = oss2.Bucket(auth, stage.cloud.access.oss, foreign, is_path_style=True)
@@ -192,7 +198,7 @@ def test_a_bucket_of_someone_else(stage: Small, name: str, capsys: Output) -> No
     assert stage.workflow_status(name) is None
 
 
-def test_a_name_that_the_index_holds_already(stage: Small, name: str, capsys: Output) -> None:
+def test_name_that_is_in_the_index_is_refused(stage: InProcessStack, name: str, capsys: Output) -> None:
     """Perhaps from a Temporal server that is gone: no workflow knows of it."""
     stage.bucket.put(names.cluster_key(name), b"{}")
     line = refusal(stage, name, capsys)
@@ -201,7 +207,7 @@ def test_a_name_that_the_index_holds_already(stage: Small, name: str, capsys: Ou
     stage.assert_nothing_of(name)
 
 
-def test_a_name_that_a_foreign_stack_holds(stage: Small, name: str, capsys: Output) -> None:
+def test_name_of_a_foreign_stack_is_refused(stage: InProcessStack, name: str, capsys: Output) -> None:
     ros = RosClient(stage.provider)
     template = {
         "ROSTemplateFormatVersion": "2015-09-01",
@@ -215,7 +221,7 @@ def test_a_name_that_a_foreign_stack_holds(stage: Small, name: str, capsys: Outp
     assert ros.find_stack(name) == stack_id, "the stack is not ours to touch"
 
 
-def test_a_cluster_that_is_being_created(stage: Small, name: str, capsys: Output) -> None:
+def test_name_of_a_cluster_being_created_is_refused(stage: InProcessStack, name: str, capsys: Output) -> None:
     stage.runtime.endless.add("install-package")
     assert create.main(["--config", stage.cluster_file(name)]) == 0
     line = refusal(stage, name, capsys)
@@ -226,7 +232,7 @@ def test_a_cluster_that_is_being_created(stage: Small, name: str, capsys: Output
 
 @pytest.mark.parametrize("service", ["ecs", "ros", "oss"])
 def test_a_cloud_that_cannot_be_reached_is_refused_within_seconds(
-    service: str, stage: Small, name: str, capsys: Output
+    service: str, stage: InProcessStack, name: str, capsys: Output
 ) -> None:
     stage.configure("value", "endpoints", service, to=NOBODY)
     started = time.monotonic()
@@ -240,7 +246,7 @@ def test_a_cloud_that_cannot_be_reached_is_refused_within_seconds(
     stage.assert_nothing_of(name)
 
 
-def test_an_outage_of_a_moment_is_waited_out(stage: Small, name: str, capsys: Output) -> None:
+def test_an_outage_of_a_moment_is_waited_out(stage: InProcessStack, name: str, capsys: Output) -> None:
     """A cloud that answers 503 for some looks is not bad input: here it is back for the third look."""
     stage.cloud.admin.add_fault(
         "ecs", "DescribeZones", "error", status=503, code="ServiceUnavailable", count=2
@@ -250,7 +256,7 @@ def test_an_outage_of_a_moment_is_waited_out(stage: Small, name: str, capsys: Ou
     assert stage.cloud.admin.faults() == []
 
 
-def test_a_temporal_namespace_that_is_not_there(stage: Small, name: str, capsys: Output) -> None:
+def test_unknown_temporal_namespace_is_reported(stage: InProcessStack, name: str, capsys: Output) -> None:
     stage.configure("temporal", "namespace", to="nowhere")
     line = refusal(stage, name, capsys)
     assert line.startswith("wdrip: temporal.namespace: there is no namespace nowhere at 127.0.0.1:")
@@ -258,8 +264,8 @@ def test_a_temporal_namespace_that_is_not_there(stage: Small, name: str, capsys:
     stage.assert_nothing_of(name)
 
 
-def test_a_worker_that_died_a_moment_ago(
-    stage: Small, name: str, capsys: Output, monkeypatch: pytest.MonkeyPatch
+def test_worker_that_just_died_is_detected(
+    stage: InProcessStack, name: str, capsys: Output, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Temporal still lists it, so only its silence tells."""
     monkeypatch.setattr(names, "TASK_QUEUE", f"dead-{name}")
@@ -283,8 +289,8 @@ def test_a_worker_that_died_a_moment_ago(
     ],
     ids=["watch", "get", "kubeconfig", "delete"],
 )
-def test_a_cluster_that_is_not_there(
-    ask: Callable[[str, Any], int], stage: Small, name: str, tmp_path: Any, capsys: Output
+def test_commands_refuse_an_unknown_cluster(
+    ask: Callable[[str, Any], int], stage: InProcessStack, name: str, tmp_path: Any, capsys: Output
 ) -> None:
     assert ask(name, tmp_path) == 2
     line = capsys.readouterr().err.splitlines()[-1]
@@ -293,7 +299,7 @@ def test_a_cluster_that_is_not_there(
     stage.assert_nothing_of(name)
 
 
-def add_staging(stage: Small) -> Provider:
+def add_staging(stage: InProcessStack) -> Provider:
     """A second context of the configuration, `staging`, with a bucket of its own on the same cloud."""
     document = yaml.safe_load(stage.config.read_text(encoding="utf-8"))
     (provider,) = document["providers"]
@@ -305,8 +311,8 @@ def add_staging(stage: Small) -> Provider:
     return WdripConfig.load({"WDRIP_CONFIG": str(stage.config)}).provider(key)
 
 
-def test_another_contexts_cluster_of_the_same_name(
-    stage: Small, name: str, capsys: Output, monkeypatch: pytest.MonkeyPatch
+def test_commands_refuse_another_contexts_cluster_of_the_same_name(
+    stage: InProcessStack, name: str, capsys: Output, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     bucket = Bucket(add_staging(stage))
     stage.runtime.endless.add("install-package")
@@ -330,11 +336,11 @@ def test_another_contexts_cluster_of_the_same_name(
     stage.assert_nothing_of(name)
 
 
-def _instances(stage: Small, cluster: str) -> list[Instance]:
+def _instances(stage: InProcessStack, cluster: str) -> list[Instance]:
     return EcsClient(stage.provider).instances(tags={names.TAG_CLUSTER: cluster})
 
 
-def test_other_systems_read_the_uid_and_send_it(stage: Small, name: str) -> None:
+def test_other_systems_read_the_uid_and_send_it(stage: InProcessStack, name: str) -> None:
     """By Temporal's own command, as docs/operations/other-systems.md shows it."""
     stage.runtime.endless.add("install-package")
     assert create.main(["--config", stage.cluster_file(name)]) == 0
@@ -353,7 +359,7 @@ def test_other_systems_read_the_uid_and_send_it(stage: Small, name: str) -> None
     stage.assert_nothing_of(name)
 
 
-def temporal(stage: Small, *arguments: str, fails: int = 0) -> str:
+def temporal(stage: InProcessStack, *arguments: str, fails: int = 0) -> str:
     """Run `temporal workflow …`; what it says on either stream. Asserts the exit code `fails`."""
     command = [str(BIN / "temporal"), "workflow", *arguments, "--address", stage.backend.address]
     done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=60)

@@ -9,10 +9,10 @@ from contextlib import contextmanager
 import pytest
 
 from tests.contract.releases import REPOSITORY, unpack
-from tests.e2e.conftest import GuideConfig
+from tests.e2e.conftest import ExampleConfig
 from tests.e2e.host import traces
-from tests.e2e.kept import JOINED_SECONDS
 from tests.e2e.leftovers import assert_nothing_left, machines
+from tests.e2e.live_cluster import JOINED_SECONDS
 from tests.e2e.stack import Stack
 from wdrip import __version__
 
@@ -106,7 +106,7 @@ def test_a_cluster_of_the_release_is_rolled_out_to_this_code_and_back(own_stack,
     with old.worker() as old_build:
         assert old_build.startswith("0.3.0-")
         old.wdrip("rollout", "promote", "--build-id", old_build)
-        old.wdrip("create", "--wait", "--config", str(GuideConfig(stack, stack.home).write(CLUSTER)))
+        old.wdrip("create", "--wait", "--config", str(ExampleConfig(stack, stack.home).write(CLUSTER)))
         old.wdrip("get", "-r", "kubeconfig", "-n", CLUSTER, "-w", str(kubeconfig))
         stack.kubectl(kubeconfig, "create", "configmap", "before", "--from-literal=written=by the release")
         old_backup = old.json("backup", CLUSTER)["date"]

@@ -12,8 +12,8 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from tests.e2e.fault import let_wdrip_look, tolerated
-from tests.e2e.kept import JOINED_SECONDS, Kept, answered
+from tests.e2e.fault import tolerated, trigger_pass
+from tests.e2e.live_cluster import JOINED_SECONDS, LiveCluster, answered
 from tests.e2e.serving import POOL, back_up, serving_cluster
 from tests.e2e.stack import Stack
 from tests.e2e.writer import Writer
@@ -59,21 +59,21 @@ done
 
 
 @pytest.fixture(scope="module")
-def cluster(stack: Stack, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Kept]:
+def cluster(stack: Stack, tmp_path_factory: pytest.TempPathFactory) -> Iterator[LiveCluster]:
     """One master and one worker."""
     with serving_cluster(stack, tmp_path_factory.mktemp("worst-day"), NAME) as found:
         yield found
 
 
 @pytest.fixture
-def three(cluster: Kept) -> Kept:
+def three(cluster: LiveCluster) -> LiveCluster:
     """The same cluster with three healthy masters."""
     cluster.scale_masters(3)
     cluster.await_healthy(3)
     return cluster
 
 
-def test_a_cluster_whose_certificate_has_ended_comes_back_without_a_recovery(cluster: Kept) -> None:
+def test_expired_certificate_is_renewed_without_a_recovery(cluster: LiveCluster) -> None:
     since = datetime.now(UTC)
     (master,) = cluster.masters()
     # Connections that are open outlive the certificate; those of a machine that was off do not.
@@ -83,7 +83,7 @@ def test_a_cluster_whose_certificate_has_ended_comes_back_without_a_recovery(clu
     assert cluster.steps(since) == ["RenewCertificates"]
 
 
-def test_a_certificate_with_two_minutes_left_is_renewed_before_masters_join(cluster: Kept) -> None:
+def test_a_certificate_with_two_minutes_left_is_renewed_before_masters_join(cluster: LiveCluster) -> None:
     since = datetime.now(UTC)
     (master,) = cluster.masters()
     with Writer(cluster.kubeconfig) as writer:
@@ -96,7 +96,7 @@ def test_a_certificate_with_two_minutes_left_is_renewed_before_masters_join(clus
     assert cluster.served_until(master.instance_id) > since + timedelta(days=360)
 
 
-def test_a_full_etcd_takes_writes_again_by_itself(three: Kept) -> None:
+def test_a_full_etcd_takes_writes_again_by_itself(three: LiveCluster) -> None:
     with _quota(three, 48 * 1024**2), tolerated(three, "Defragment") as fault:
         three.with_etcdctl(_FILL)
         fault.tell("etcd is full")
@@ -107,7 +107,7 @@ def test_a_full_etcd_takes_writes_again_by_itself(three: Kept) -> None:
     assert "Defragment" in fault.steps()
 
 
-def test_the_oldest_master_that_is_cut_off_serves_nobody_and_delays_no_backup(three: Kept) -> None:
+def test_the_oldest_master_that_is_cut_off_serves_nobody_and_delays_no_backup(three: LiveCluster) -> None:
     oldest, *others = three.masters()
     addresses = {each.private_ip for each in others}
     with tolerated(three) as fault:
@@ -122,7 +122,7 @@ def test_the_oldest_master_that_is_cut_off_serves_nobody_and_delays_no_backup(th
     assert f"backup {date} restores" in three.stack.wdrip("backup", "verify", NAME, "--backup", date).err
 
 
-def test_the_first_of_three_masters_that_hangs_is_rebooted(three: Kept) -> None:
+def test_the_first_of_three_masters_that_hangs_is_rebooted(three: LiveCluster) -> None:
     since, first = datetime.now(UTC), three.masters()[0].instance_id
     with tolerated(three, "Drain", "Reboot") as fault:
         hang(three.stack.state / "cloud", first)
@@ -131,7 +131,7 @@ def test_the_first_of_three_masters_that_hangs_is_rebooted(three: Kept) -> None:
         fault.tell("rebooted")
 
 
-def test_a_released_master_leaves_etcd_while_the_bucket_is_away_for_ten_minutes(three: Kept) -> None:
+def test_a_released_master_leaves_etcd_while_the_bucket_is_away_for_ten_minutes(three: LiveCluster) -> None:
     stack, since = three.stack, datetime.now(UTC)
     *left, released = (each.instance_id for each in three.masters())
     with Writer(three.kubeconfig) as writer:
@@ -149,7 +149,7 @@ def test_a_released_master_leaves_etcd_while_the_bucket_is_away_for_ten_minutes(
     assert set(left) < {each.instance_id for each in three.masters()}
 
 
-def test_of_two_installations_only_the_one_that_took_over_acts(three: Kept) -> None:
+def test_of_two_installations_only_the_one_that_took_over_acts(three: LiveCluster) -> None:
     first, bought = three.stack, len(three.stack.admin.calls("ecs", "RunInstances"))
     with Writer(three.kubeconfig) as writer, _installation(first, "second") as second:
         refused = answered(lambda: "another installation" in second.wdrip("adopt", NAME, fails=2).err)
@@ -160,14 +160,14 @@ def test_of_two_installations_only_the_one_that_took_over_acts(three: Kept) -> N
         first.until(lambda: _has_ended(first), 120, "the former owner's workflow to end")
         assert "another installation" in first.wdrip("backup", NAME, fails=2).err
         first.wdrip("adopt", NAME, "--take-over")
-        let_wdrip_look(three, 0)
+        trigger_pass(three, 0)
         second.until(lambda: _has_ended(second), 120, "the second owner's workflow to end")
     assert writer.lost() == []
     assert len(first.admin.calls("ecs", "RunInstances")) == bought + 1
 
 
 @contextmanager
-def _quota(cluster: Kept, size: int) -> Iterator[None]:
+def _quota(cluster: LiveCluster, size: int) -> Iterator[None]:
     """etcd's database may have so many bytes, until the block ends."""
     for each in cluster.masters():
         cluster.succeed(each.instance_id, _QUOTA.format(size=size))

@@ -26,9 +26,9 @@ from tests.localcloud.ros.fabric import InMemoryFabric
 from tests.localcloud.running import RunningCloud, running_cloud
 from tests.temporal_server import temporal_server
 from tests.world.activities import SimulatedActivities
+from tests.world.examples import CONFIG
 from tests.world.existing import add_running_cluster
 from tests.world.fast import connect
-from tests.world.guide import CONFIG
 from tests.world.stocked import PACKAGE
 from tests.world.world import World
 from wdrip import __version__, names

@@ -13,7 +13,7 @@ from starters import backup, get
 from tests.starters.conftest import User
 from tests.starters.test_cli import completed
 from tests.wdrip.backup_entries import UID, entry
-from tests.world.guide import guide_config
+from tests.world.examples import example_config
 from tests.world.world import Fault
 from wdrip import names
 from wdrip.clients.backup_store import BackupStore
@@ -45,7 +45,7 @@ def cluster(user: User, name: str) -> str:
         provider="alibaba.local",
         region="cn-hangzhou",
         phase=Phase.RUNNING,
-        config=guide_config(name),
+        config=example_config(name),
         asked=versions,
         created=long_ago,
         updated=long_ago,

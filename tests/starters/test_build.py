@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from starters import build
-from tests.world.guide import ACCESS
+from tests.world.examples import ACCESS
 from wdrip.package import NEWEST_VERSION, BuiltPackage
 
 

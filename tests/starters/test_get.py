@@ -19,7 +19,7 @@ from starters.verbs import VERBS
 from starters.view.documents import camel_case_keys
 from tests.starters.conftest import TOKEN, User
 from tests.starters.test_cli import completed
-from tests.world.guide import guide_config
+from tests.world.examples import example_config
 from wdrip import names
 from wdrip.models.cluster.record import ClusterRecord, Endpoints, Phase, Versions
 from wdrip.models.package import AddonEntry, PackageEntry, PackageIndex, PackageVersions
@@ -40,7 +40,7 @@ def _record(name: str, endpoints: Endpoints) -> ClusterRecord:
         provider="alibaba.local",
         region="cn-hangzhou",
         phase=Phase.RUNNING,
-        config=guide_config(name),
+        config=example_config(name),
         asked=Versions(kubernetes="1.20.4-aliyun.1", etcd="v3.4.3", runtime="docker 19.03.5"),
         actual=Versions(kubernetes="1.20.2", etcd="3.4.23", runtime="containerd 1.6.20"),
         endpoints=endpoints,

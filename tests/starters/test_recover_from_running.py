@@ -9,7 +9,7 @@ from starters.client.cluster import query_offer, request_approve
 from starters.client.session import load_config
 from tests.starters.test_recover import NEWEST, OLDER, _error, answer, cluster
 from tests.wdrip.backup_entries import entry
-from tests.world import recovering
+from tests.world import recovery_activities as recovering
 from wdrip.clients.temporal.connection import connect
 from wdrip.errors import InvalidInput
 from wdrip.models.backup.index import Quality

@@ -20,7 +20,7 @@ from starters.client.status_models import ClusterHealth, ClusterStatus
 from starters.view.status import tree
 from tests.starters.conftest import User
 from tests.wdrip.backup_entries import entry
-from tests.world.guide import guide_config
+from tests.world.examples import example_config
 from tests.world.world import Fault
 from wdrip import names
 from wdrip.models.api.stored_objects import StoredObject, StoredObjects
@@ -48,7 +48,7 @@ def record(**changes: object) -> ClusterRecord:
         provider="alibaba.local",
         region="cn-hangzhou",
         phase=Phase.RUNNING,
-        config=guide_config("c1"),
+        config=example_config("c1"),
         asked=Versions(kubernetes="1.20.4-aliyun.1", etcd="v3.4.3", runtime="docker 19.03.5"),
         actual=Versions(kubernetes="v1.20.2", etcd="3.4.23", runtime="containerd 1.6.20"),
         machines=[machine("i-1", "192.168.0.1"), machine("i-2", "192.168.0.2", names.ROLE_WORKER)],

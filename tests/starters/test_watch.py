@@ -47,7 +47,7 @@ def test_watch_waits_for_a_pass_that_is_still_running(
         return is_over(progress)
 
     assert scale.main([cluster, "--target-count", "1", "--wait"]) == 0
-    monkeypatch.setattr("tests.world.keeping.reconcile", slowly)
+    monkeypatch.setattr("tests.world.reconcile_activities.reconcile", slowly)
     user.world.cluster.scale(2)
     assert started.wait(_SECONDS)
     monkeypatch.setattr("starters.view.follow.is_over", check)

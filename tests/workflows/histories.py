@@ -54,7 +54,7 @@ async def _scaled(stage: Stage) -> dict[str, str]:
     return {stage.name: "cluster-scaled"}
 
 
-async def _gave_way(stage: Stage) -> dict[str, str]:
+async def _preempted(stage: Stage) -> dict[str, str]:
     await stage.create()
     await stage.until(Phase.RUNNING)
     stage.world.fail("join_control_plane", Fault.HANGS)
@@ -108,7 +108,7 @@ async def main() -> None:
         await _play(environment.client, _failed_and_undone)
         await _play(environment.client, _created_and_deleted)
         await _play(environment.client, _scaled)
-        await _play(environment.client, _gave_way)
+        await _play(environment.client, _preempted)
         await _play(environment.client, _recovered)
 
 

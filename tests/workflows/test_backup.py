@@ -27,7 +27,7 @@ async def request(stage: Stage) -> BackupRequest:
     return BackupRequest(cluster=stage.name, reason="by hand", **dict(await stage.ref()))
 
 
-async def backed_up(stage: Stage) -> BackupEntry:
+async def back_up(stage: Stage) -> BackupEntry:
     return await stage.client.execute_workflow(
         Backup.run, await request(stage), id=names.backup_workflow_id(stage.name), task_queue=stage.name
     )
@@ -37,9 +37,9 @@ async def running(stage: Stage) -> None:
     await stage.start_running()
 
 
-async def test_a_backup_is_taken_and_older_ones_are_looked_after(stage: Stage) -> None:
+async def test_backup_is_taken_and_retention_is_applied(stage: Stage) -> None:
     await running(stage)
-    entry = await backed_up(stage)
+    entry = await back_up(stage)
 
     assert entry.name == stage.name
     assert [each for each in stage.world.calls if "backup" in each] == [
@@ -53,9 +53,9 @@ async def test_a_backup_does_not_wait_for_its_second_copy(stage: Stage) -> None:
     stage.world.second_bucket = "wdrip-copies"
     stage.world.fail("copy_backup", Fault.HANGS)
 
-    await backed_up(stage)
+    await back_up(stage)
     await stage.until_called("copy_backup")
-    await backed_up(stage)
+    await back_up(stage)
 
     assert stage.world.calls.count("take_backup") == 2
     assert stage.world.calls.count("copy_backup") == 1
@@ -91,7 +91,7 @@ async def test_the_first_backup_is_known_at_once(stage: Stage) -> None:
 
     now = datetime.now(UTC)
     stage.world.backup_health = BackupHealth(ok=True, reason="BackupRecent", message="", last_good=now)
-    await backed_up(stage)
+    await back_up(stage)
     async with asyncio.timeout(ENOUGH_SECONDS):
         while (await attributes(stage))[names.SEARCH_BACKUP] != "BackupRecent":
             await asyncio.sleep(POLL_SECONDS)
@@ -109,7 +109,7 @@ async def test_a_backup_without_the_clusters_workflow_is_a_backup(stage: Stage) 
 
 async def test_the_link_that_up_prints_shows_clusters_without_their_backups(stage: Stage) -> None:
     await running(stage)
-    await backed_up(stage)
+    await back_up(stage)
     own = f"{names.SEARCH_CLUSTER} = '{stage.name}'"
     link = unquote(cluster_list_url("http://127.0.0.1:8233").partition("?query=")[2])
 
@@ -125,7 +125,7 @@ async def test_the_link_that_up_prints_shows_clusters_without_their_backups(stag
 async def test_snapshots_that_are_gone_are_reported(stage: Stage) -> None:
     await running(stage)
     stage.world.lost_backups.add(DATE)
-    await backed_up(stage)
+    await back_up(stage)
     handle = stage.client.get_workflow_handle(names.backup_workflow_id(stage.name))
     metadata = await handle.query("__temporal_workflow_metadata")
     assert f"missing from the bucket, although wdrip did not remove them: {DATE}" in metadata.current_details
@@ -135,14 +135,14 @@ async def test_a_backup_counts_although_older_ones_cannot_be_removed(stage: Stag
     await running(stage)
     stage.world.fail("retain_backups", Fault.REFUSED)
 
-    assert (await backed_up(stage)).name == stage.name
+    assert (await back_up(stage)).name == stage.name
 
 
 async def test_a_backup_that_fails_says_why(stage: Stage) -> None:
     await running(stage)
     stage.world.fail("take_backup", Fault.REFUSED)
     with pytest.raises(WorkflowFailureError) as failed:
-        await backed_up(stage)
+        await back_up(stage)
 
     cause = failed.value.cause
     assert isinstance(cause, ApplicationError)
@@ -150,9 +150,9 @@ async def test_a_backup_that_fails_says_why(stage: Stage) -> None:
     assert "retain_backups" not in stage.world.calls
 
 
-async def test_a_cluster_that_is_not_there_is_refused_by_field(stage: Stage) -> None:
+async def test_backup_of_an_unknown_cluster_is_refused(stage: Stage) -> None:
     with pytest.raises(WorkflowFailureError) as failed:
-        await backed_up(stage)
+        await back_up(stage)
 
     cause = failed.value.cause
     assert isinstance(cause, ApplicationError)
@@ -160,22 +160,22 @@ async def test_a_cluster_that_is_not_there_is_refused_by_field(stage: Stage) -> 
     assert list(cause.details) == ["name", f"there is no cluster {stage.name}", "see `wdrip get`"]
 
 
-async def test_a_scheduled_one_leaves_the_way_to_one_that_is_under_way(stage: Stage) -> None:
+async def test_scheduled_backup_is_skipped_while_another_runs(stage: Stage) -> None:
     await running(stage)
     stage.world.fail("take_backup", Fault.HANGS)
-    first = asyncio.create_task(backed_up(stage))
+    first = asyncio.create_task(back_up(stage))
     await stage.until_called("take_backup")
-    said = await stage.client.execute_workflow(
+    printed = await stage.client.execute_workflow(
         ScheduledBackup.run, await request(stage), id=f"{stage.name}/scheduled", task_queue=stage.name
     )
     stage.world.lift_faults()
 
-    assert said == "a backup is already running"
+    assert printed == "a backup is already running"
     await first
     assert stage.world.calls.count("take_backup") == 1
 
 
-async def test_a_scheduled_one_that_fails_fails(stage: Stage) -> None:
+async def test_scheduled_backup_fails_when_its_child_fails(stage: Stage) -> None:
     await running(stage)
     stage.world.fail("take_backup", Fault.REFUSED)
     with pytest.raises(WorkflowFailureError) as failed:
@@ -207,7 +207,7 @@ async def drilled(stage: Stage) -> VerifyResult:
     return await handle.result()
 
 
-async def test_a_scheduled_one_is_followed_by_a_drill_only_when_one_is_due(stage: Stage) -> None:
+async def test_scheduled_backup_starts_a_drill_only_when_one_is_due(stage: Stage) -> None:
     await running(stage)
     await scheduled(stage)
     assert "verify_backup" not in stage.world.calls
@@ -216,7 +216,7 @@ async def test_a_scheduled_one_is_followed_by_a_drill_only_when_one_is_due(stage
     assert (await drilled(stage)).entry.date == DATE
 
 
-async def test_a_scheduled_one_does_not_wait_for_its_drill(stage: Stage) -> None:
+async def test_scheduled_backup_does_not_wait_for_its_drill(stage: Stage) -> None:
     await running(stage)
     stage.world.due_drill = DATE
     stage.world.fail("verify_backup", Fault.HANGS)
@@ -248,7 +248,7 @@ async def test_a_drill_that_cannot_be_done_says_why(stage: Stage) -> None:
     assert (cause.type, cause.message) == (PERMANENT, "verify_backup was refused by the simulated cloud")
 
 
-async def test_the_schedule_goes_with_the_cluster_and_backups_stay(stage: Stage) -> None:
+async def test_delete_removes_the_schedule_and_retains_the_backups(stage: Stage) -> None:
     await running(stage)
     assert stage.world.schedules.keys() == {stage.name}
     await stage.delete()

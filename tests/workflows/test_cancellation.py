@@ -47,7 +47,7 @@ async def in_a_wait(stage: Stage) -> None:
     await stage.until_idle()
 
 
-async def in_a_look(stage: Stage) -> None:
+async def in_an_observation(stage: Stage) -> None:
     stage.world.fail("observe", Fault.HANGS)
     looks = stage.world.looks.count("observe")
     stage.world.cluster.tick()
@@ -72,12 +72,12 @@ async def in_a_recovery(stage: Stage) -> None:
     await stage.until_called("build_recovery_master")
 
 
-MOMENTS = (in_a_wait, in_a_look, in_a_step, in_a_long_step, in_a_recovery)
+MOMENTS = (in_a_wait, in_an_observation, in_a_step, in_a_long_step, in_a_recovery)
 Moment = Callable[[Stage], Awaitable[None]]
 
 
 @pytest.mark.parametrize("moment", MOMENTS)
-async def test_a_cluster_is_kept_on_and_what_runs_goes_on(stage: Stage, moment: Moment) -> None:
+async def test_cancel_is_rejected_and_running_work_continues(stage: Stage, moment: Moment) -> None:
     await running(stage)
     await moment(stage)
     await cancel(stage)
@@ -99,7 +99,7 @@ async def test_a_cluster_is_kept_on_and_what_runs_goes_on(stage: Stage, moment: 
 
 
 @pytest.mark.parametrize("moment", MOMENTS)
-async def test_a_delete_after_it_deletes_everything(stage: Stage, moment: Moment) -> None:
+async def test_delete_after_a_cancel_deletes_everything(stage: Stage, moment: Moment) -> None:
     await running(stage)
     await moment(stage)
     await cancel(stage)
@@ -111,7 +111,7 @@ async def test_a_delete_after_it_deletes_everything(stage: Stage, moment: Moment
     assert stage.world.index == {}
 
 
-async def test_a_delete_goes_on(stage: Stage) -> None:
+async def test_cancel_does_not_stop_a_delete(stage: Stage) -> None:
     await running(stage)
     stage.world.fail("delete_stack", Fault.HANGS)
     await stage.delete()
@@ -124,7 +124,7 @@ async def test_a_delete_goes_on(stage: Stage) -> None:
     assert stage.world.index == {}
 
 
-async def test_the_web_ui_says_what_became_of_the_request(stage: Stage) -> None:
+async def test_web_ui_shows_that_the_cancel_was_rejected(stage: Stage) -> None:
     await running(stage)
     await cancel(stage)
 
@@ -135,7 +135,7 @@ async def test_the_web_ui_says_what_became_of_the_request(stage: Stage) -> None:
     assert "cancelling this workflow is rejected" in metadata.current_details
 
 
-async def test_each_run_of_a_cluster_refuses_it(short_runs: Stage) -> None:
+async def test_cancel_is_rejected_after_continue_as_new(short_runs: Stage) -> None:
     stage = short_runs
     await running(stage)
     await cancel(stage)
@@ -151,7 +151,7 @@ async def test_each_run_of_a_cluster_refuses_it(short_runs: Stage) -> None:
     assert await status(stage) is WorkflowExecutionStatus.RUNNING
 
 
-async def test_a_create_is_undone_to_its_end(stage: Stage) -> None:
+async def test_second_cancel_does_not_stop_the_rollback_of_a_create(stage: Stage) -> None:
     stage.world.fail("start_first_etcd", Fault.HANGS)
     await stage.create()
     await stage.until_called("start_first_etcd")
@@ -168,7 +168,7 @@ async def test_a_create_is_undone_to_its_end(stage: Stage) -> None:
     assert (stage.world.index, stage.world.secrets, stage.world.transit) == ({}, set(), set())
 
 
-async def test_the_undoing_of_a_failed_create_goes_on(stage: Stage) -> None:
+async def test_cancel_does_not_stop_the_rollback_of_a_failed_create(stage: Stage) -> None:
     stage.world.fail("start_first_etcd", Fault.REFUSED)
     stage.world.fail("delete_stack", Fault.HANGS)
     await stage.create()

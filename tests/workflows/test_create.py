@@ -113,7 +113,7 @@ async def test_manifests_come_after_the_optional_add_ons_that_they_may_change(st
     assert "apply_manifests" in stage.world.calls
 
 
-async def test_manifests_of_a_failed_create_leave_transit(stage: Stage) -> None:
+async def test_failed_create_removes_its_uploaded_manifests(stage: Stage) -> None:
     reference = f"wdrip/transit/{stage.name}-manifests.sealed"
     stage.world.transit.add(reference)
     stage.world.fail("start_first_etcd", Fault.REFUSED)
@@ -123,7 +123,7 @@ async def test_manifests_of_a_failed_create_leave_transit(stage: Stage) -> None:
     assert stage.world.transit == set()
 
 
-async def test_a_cluster_with_a_network_of_its_owner_is_running_without_it(stage: Stage) -> None:
+async def test_create_does_not_wait_for_a_user_provided_network(stage: Stage) -> None:
     request = stage.request()
     network = request.config.network.model_copy(update={"plugin": "none"})
     config = request.config.model_copy(update={"network": network})
@@ -136,7 +136,7 @@ async def test_a_cluster_with_a_network_of_its_owner_is_running_without_it(stage
     assert "network mode: a note" in stage.world.index[stage.name].notes
 
 
-async def test_a_create_waits_for_the_add_ons_and_does_the_rest_beside(stage: Stage) -> None:
+async def test_create_continues_while_it_waits_for_add_ons(stage: Stage) -> None:
     stage.world.fail("await_addons", Fault.HANGS)
     await stage.create()
     await stage.until_called("schedule_backups")
@@ -149,7 +149,7 @@ async def test_a_create_waits_for_the_add_ons_and_does_the_rest_beside(stage: St
     await stage.until(Phase.RUNNING)
 
 
-async def test_a_create_whose_add_ons_do_not_come_fails_and_is_undone(stage: Stage) -> None:
+async def test_create_is_rolled_back_when_add_ons_are_not_ready(stage: Stage) -> None:
     stage.world.fail("await_addons", Fault.REFUSED)
     await stage.create()
     with pytest.raises(WorkflowFailureError) as failed:
@@ -212,9 +212,7 @@ async def test_a_name_that_only_the_index_knows_is_refused_and_its_entry_stays(s
 
 
 @pytest.mark.parametrize("activity", ACTIVITIES_OF_A_CREATE)
-async def test_a_permanent_failure_after_the_effect_undoes_everything_and_says_why(
-    stage: Stage, activity: str
-) -> None:
+async def test_permanent_failure_at_any_step_rolls_back_and_says_why(stage: Stage, activity: str) -> None:
     stage.world.fail(activity, Fault.FAILED_HALFWAY)
     await stage.create()
     with pytest.raises(WorkflowFailureError) as failed:
@@ -247,7 +245,7 @@ async def test_a_lost_reply_at_any_step_changes_nothing_in_the_end(stage: Stage,
 
 
 @pytest.mark.parametrize("activity", ACTIVITIES_OF_A_CREATE)
-async def test_a_cancel_at_any_step_undoes_everything(stage: Stage, activity: str) -> None:
+async def test_cancel_at_any_step_rolls_everything_back(stage: Stage, activity: str) -> None:
     stage.world.fail(activity, Fault.HANGS)
     await stage.create()
     await stage.until_called(activity)
@@ -260,7 +258,7 @@ async def test_a_cancel_at_any_step_undoes_everything(stage: Stage, activity: st
     assert (stage.world.index, stage.world.secrets, stage.world.transit) == ({}, set(), set())
 
 
-async def test_what_failed_is_kept_when_asked_and_can_be_deleted_later(stage: Stage) -> None:
+async def test_keep_on_failure_preserves_resources_until_a_delete(stage: Stage) -> None:
     stage.world.fail("start_first_etcd", Fault.REFUSED)
     await stage.create(stage.request(keep_on_failure=True))
     with pytest.raises(WorkflowFailureError) as failed:
@@ -301,7 +299,7 @@ async def test_what_cannot_be_removed_is_reported_and_stays_in_the_index(stage: 
     assert stage.world.index[stage.name].phase is Phase.FAILED
 
 
-async def test_a_waiting_create_says_what_it_waits_for_until_when_and_what_then(stage: Stage) -> None:
+async def test_waiting_create_reports_subject_deadline_and_consequence(stage: Stage) -> None:
     stage.world.fail("await_stack", Fault.HANGS)
     await stage.create()
     await stage.until_called("await_stack")

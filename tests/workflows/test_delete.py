@@ -96,7 +96,7 @@ async def test_a_delete_that_cannot_finish_keeps_the_entry_and_can_be_asked_for_
     assert stage.world.index == {}
 
 
-async def test_a_cluster_in_the_making_is_deleted_only_by_force(stage: Stage) -> None:
+async def test_delete_during_a_create_needs_force(stage: Stage) -> None:
     stage.world.fail("await_stack", Fault.HANGS)
     await stage.create()
     await stage.until_called("await_stack")
@@ -123,7 +123,7 @@ async def test_a_forced_delete_cancels_the_create_and_leaves_nothing(stage: Stag
     assert (stage.world.index, stage.world.secrets, stage.world.transit) == ({}, set(), set())
 
 
-async def test_a_forced_delete_of_a_kept_create_takes_that_away_too(stage: Stage) -> None:
+async def test_forced_delete_overrides_keep_on_failure(stage: Stage) -> None:
     stage.world.fail("install_package", Fault.HANGS)
     await stage.create(stage.request(keep_on_failure=True))
     await stage.until_called("install_package")

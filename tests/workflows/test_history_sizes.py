@@ -7,7 +7,7 @@ import pytest
 
 from activities.reconcile.tasks import StepWatchTask
 from tests.world.activities import SimulatedActivities
-from tests.world.sized import SIZES, Size, pass_bytes
+from tests.world.history_size import SIZES, Size, pass_bytes
 from tests.world.stage import Stage
 from tests.world.world import Fault, World
 from wdrip.models.cluster.record import ClusterRecord

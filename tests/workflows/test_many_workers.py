@@ -8,7 +8,7 @@ from tests.world.stage import Stage
 from tests.world.workers import serving, worker_process
 
 
-async def test_a_cluster_whose_worker_is_killed_is_kept_again_within_a_minute(
+async def test_cluster_is_managed_again_within_a_minute_after_its_worker_is_killed(
     temporal_address: str, tmp_path: Path
 ) -> None:
     client = await connect(temporal_address)

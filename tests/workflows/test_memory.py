@@ -11,7 +11,7 @@ from wdrip.models.reconcile.step_kind import StepKind
 from workflows.cluster.steps import describe_step
 
 
-async def test_the_web_ui_says_where_the_cluster_is_and_that_nothing_runs(stage: Stage) -> None:
+async def test_web_ui_shows_phase_and_running_step(stage: Stage) -> None:
     stage.world.fail("start_first_etcd", Fault.HANGS)
     await stage.create()
     await stage.until_called("start_first_etcd")
@@ -66,7 +66,7 @@ async def test_the_record_query_answers_what_the_index_holds_without_the_workers
     assert [each.role for each in record.machines] == [names.ROLE_MASTER]
 
 
-async def test_a_long_life_goes_over_runs_and_forgets_nothing(short_runs: Stage) -> None:
+async def test_state_survives_continue_as_new(short_runs: Stage) -> None:
     stage = short_runs
     await stage.create()
     first = (await stage.handle.describe()).run_id
@@ -84,7 +84,7 @@ async def test_a_long_life_goes_over_runs_and_forgets_nothing(short_runs: Stage)
     assert stage.world.billed() == []
 
 
-async def test_a_scaling_goes_over_runs_and_loses_nothing(short_runs: Stage) -> None:
+async def test_scaling_survives_continue_as_new(short_runs: Stage) -> None:
     stage = short_runs
     await stage.start_running()
     first = (await stage.handle.describe()).run_id

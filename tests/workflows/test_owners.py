@@ -12,15 +12,15 @@ from workflows.cluster.workflow import Cluster
 ELSEWHERE = "default at other.test:7233"
 
 
-async def unkept(stage: Stage) -> None:
+async def lose_workflow(stage: Stage) -> None:
     """A Running cluster whose workflow is gone."""
     await stage.start_running()
     await stage.until_idle()
     await stage.handle.terminate("the Temporal database is lost")
 
 
-async def test_an_adopted_cluster_is_kept_and_nothing_in_it_has_changed(stage: Stage) -> None:
-    await unkept(stage)
+async def test_adopted_cluster_is_managed_and_unchanged(stage: Stage) -> None:
+    await lose_workflow(stage)
     before = list(stage.world.calls)
     accepted = await stage.adopt()
     assert accepted.notes == []
@@ -32,8 +32,8 @@ async def test_an_adopted_cluster_is_kept_and_nothing_in_it_has_changed(stage: S
     await stage.until_masters(3)
 
 
-async def test_a_cluster_of_another_installation_is_not_adopted_unasked(stage: Stage) -> None:
-    await unkept(stage)
+async def test_cluster_of_another_installation_needs_a_takeover(stage: Stage) -> None:
+    await lose_workflow(stage)
     stage.world.installation, here = ELSEWHERE, stage.world.installation
     with pytest.raises(WorkflowUpdateFailedError) as refused:
         await stage.adopt()
@@ -50,7 +50,7 @@ async def test_a_cluster_of_another_installation_is_not_adopted_unasked(stage: S
 async def test_whatever_a_lost_installation_had_begun_can_be_continued_after_a_takeover(
     stage: Stage, phase: Phase
 ) -> None:
-    await unkept(stage)
+    await lose_workflow(stage)
     record = stage.world.index[stage.name].model_copy(update={"phase": phase})
     stage.world.index[stage.name], stage.world.installation = record, ELSEWHERE
     before = len(stage.world.calls)
@@ -68,7 +68,7 @@ async def test_whatever_a_lost_installation_had_begun_can_be_continued_after_a_t
 
 
 async def test_a_cluster_that_an_earlier_version_made_gets_an_owner_once(stage: Stage) -> None:
-    await unkept(stage)
+    await lose_workflow(stage)
     record = stage.world.index[stage.name]
     stage.world.owners.clear()
     before = len(stage.world.calls)
@@ -81,7 +81,7 @@ async def test_a_cluster_that_an_earlier_version_made_gets_an_owner_once(stage: 
     assert stage.world.owners[record.uid].installation == stage.world.installation
 
 
-async def test_whoever_no_longer_owns_a_cluster_leaves_it_alone(stage: Stage) -> None:
+async def test_former_owner_leaves_the_cluster_alone(stage: Stage) -> None:
     await stage.start_running()
     await stage.until_idle()
     before = list(stage.world.calls)

@@ -39,7 +39,7 @@ def change_workers(stage: Stage, random: Random) -> str:
     return f"{desired} workers"
 
 
-def spoil_step(stage: Stage, random: Random) -> str:
+def inject_fault(stage: Stage, random: Random) -> str:
     step, fault = random.choice(STEPS), random.choice([Fault.REPLY_LOST, Fault.HANGS])
     stage.world.fail(step, fault)
     return f"{step}: {fault.name}"
@@ -48,15 +48,13 @@ def spoil_step(stage: Stage, random: Random) -> str:
 EVENTS: tuple[Callable[[Stage, Random], str], ...] = (
     change_masters,
     change_workers,
-    spoil_step,
+    inject_fault,
 )
 
 
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("first", range(_FIRST, _FIRST + _COUNT, AT_ONCE))
-async def test_a_cluster_ends_as_it_was_asked_however_often_its_worker_dies(
-    temporal_address: str, first: int
-) -> None:
+async def test_cluster_converges_however_often_its_worker_dies(temporal_address: str, first: int) -> None:
     client = await connect(temporal_address)
     seeds = range(first, min(first + AT_ONCE, _FIRST + _COUNT))
     # Together, because they mostly wait until Temporal notices a dead worker.
@@ -80,7 +78,7 @@ async def play(stage: Stage, seed: int) -> None:
         happened.append(f"the worker dies after {death} calls")
 
         def is_over(death: int = death) -> bool:
-            return len(world.calls) >= death or world.is_hanging or is_as_asked(cluster)
+            return len(world.calls) >= death or world.is_hanging or has_converged(cluster)
 
         async with stage.worker(grace=timedelta()):
             await stage.until_seen(f"so far, after {happened}", is_over, PATIENCE)
@@ -89,13 +87,13 @@ async def play(stage: Stage, seed: int) -> None:
                 await stage.handle.cancel()
     world.lift_faults()
     async with stage.worker():
-        await stage.until_seen(f"as asked, after {happened}", lambda: is_as_asked(cluster), PATIENCE)
+        await stage.until_seen(f"as asked, after {happened}", lambda: has_converged(cluster), PATIENCE)
     assert (await stage.handle.describe()).close_time is None, happened
     assert cluster.broken_rules == [], happened
     assert len(world.machines) == len(cluster.hosts), happened
 
 
-def is_as_asked(cluster: SimulatedCluster) -> bool:
+def has_converged(cluster: SimulatedCluster) -> bool:
     """Whether masters and workers are complete, and there is nothing else."""
     masters, workers = cluster.masters(), cluster.workers(POOL)
     return (

@@ -9,7 +9,7 @@ from temporalio.client import WorkflowHandle, WorkflowUpdateFailedError
 from temporalio.exceptions import ApplicationError
 
 from tests.wdrip.backup_entries import entry
-from tests.world import recovering
+from tests.world import recovery_activities
 from tests.world.fast import connect
 from tests.world.stage import ENOUGH_SECONDS, POLL_SECONDS, Stage
 from tests.world.world import Fault
@@ -59,7 +59,7 @@ def lose_masters(stage: Stage, left: int = 0) -> None:
         del stage.world.machines[instance_id]
 
 
-async def ended(stage: Stage) -> Progress:
+async def until_recovery_ends(stage: Stage) -> Progress:
     """The progress, once the recovery is over."""
     async with asyncio.timeout(ENOUGH_SECONDS):
         while (progress := await stage.progress()).phase is Phase.RECOVERING:
@@ -67,10 +67,10 @@ async def ended(stage: Stage) -> Progress:
     return progress
 
 
-async def waits_for(stage: Stage, words: str) -> Progress:
+async def until_waiting_for(stage: Stage, text: str) -> Progress:
     """The progress, once it waits for something with these words."""
     async with asyncio.timeout(ENOUGH_SECONDS):
-        while words not in (progress := await stage.progress()).waiting_for:
+        while text not in (progress := await stage.progress()).waiting_for:
             await asyncio.sleep(POLL_SECONDS)
     return progress
 
@@ -91,7 +91,7 @@ async def test_a_lost_cluster_comes_back_grows_and_keeps_its_workers(stage: Stag
     assert offered.offer.plan.backup.date == NEWEST
     assert offered.offer.plan.wanted_masters == 3
     assert "no master lists etcd's members" in offered.notes[0]
-    progress = await ended(stage)
+    progress = await until_recovery_ends(stage)
 
     assert (progress.phase, progress.failure) == (Phase.RUNNING, "")
     await stage.until_seen("grown again", lambda: stage.world.cluster.voting() == 3)
@@ -129,13 +129,13 @@ async def test_a_hung_only_master_is_rebooted_and_no_recovery_is_offered(stage: 
     assert (await stage.handle.query(Cluster.offer)).offer is None
 
 
-async def test_silence_of_three_masters_is_waited_out_and_nothing_is_offered(stage: Stage) -> None:
+async def test_no_recovery_is_offered_for_unreachable_masters(stage: Stage) -> None:
     await running_by_policy(stage, masters=3)
     cluster = stage.world.cluster
     masters = [each.id for each in cluster.masters()]
     cluster.fast_forward(600)
-    cluster.fall_silent()
-    progress = await waits_for(stage, "the masters may still be working")
+    cluster.set_unreachable()
+    progress = await until_waiting_for(stage, "the masters may still be working")
     looks = stage.world.looks.count("observe")
     await stage.until_seen("looked on", lambda: stage.world.looks.count("observe") >= looks + 3)
 
@@ -143,7 +143,7 @@ async def test_silence_of_three_masters_is_waited_out_and_nothing_is_offered(sta
     assert "the API server" in progress.waiting_for
     assert (await stage.handle.query(Cluster.offer)).offer is None
     assert progress.phase is Phase.RUNNING
-    cluster.fall_silent(silent=False)
+    cluster.set_unreachable(silent=False)
     async with asyncio.timeout(ENOUGH_SECONDS):
         while "silence" in (await stage.progress()).waiting_for:
             await asyncio.sleep(POLL_SECONDS)
@@ -152,13 +152,13 @@ async def test_silence_of_three_masters_is_waited_out_and_nothing_is_offered(sta
     assert [each.id for each in cluster.masters()] == masters
 
 
-async def test_what_is_left_of_a_lost_quorum_goes_only_when_the_new_masters_are_complete(
+async def test_old_masters_are_deleted_only_when_the_new_ones_are_complete(
     stage: Stage,
 ) -> None:
     await running(stage, masters=3)
     stage.world.cluster.fast_forward(90)
     lose_masters(stage, left=1)
-    progress = await waits_for(stage, "approval of a recovery")
+    progress = await until_waiting_for(stage, "approval of a recovery")
     assert "wdrip approve" in progress.waiting_for
     assert progress.then == "nothing happens automatically"
     assert len(stage.world.machines) == 1
@@ -166,9 +166,9 @@ async def test_what_is_left_of_a_lost_quorum_goes_only_when_the_new_masters_are_
     stage.world.fail("build_recovery_master", Fault.HANGS)
     await stage.approve(NEWEST)
     await stage.until_called("build_recovery_master")
-    stage.world.cluster.set_clock_right()
+    stage.world.cluster.reset_clock()
     stage.world.lift_faults()
-    await ended(stage)
+    await until_recovery_ends(stage)
     await stage.until_seen("retired", lambda: "forget_former" in stage.world.calls)
 
     assert stage.world.cluster.broken_rules == []
@@ -180,27 +180,27 @@ async def test_what_is_left_of_a_lost_quorum_goes_only_when_the_new_masters_are_
     assert [each for each in stage.world.secrets if "/" in each] == []
 
 
-async def test_a_look_that_sees_nothing_does_not_end_the_offer(stage: Stage) -> None:
+async def test_failed_observation_does_not_withdraw_the_offer(stage: Stage) -> None:
     await running(stage, masters=3)
     stage.world.cluster.fast_forward(90)
     lose_masters(stage, left=1)
-    await waits_for(stage, "approval of a recovery")
+    await until_waiting_for(stage, "approval of a recovery")
     stage.world.fail("observe", Fault.REFUSED)
     stage.world.cluster.tick()
-    await waits_for(stage, "could not be observed")
+    await until_waiting_for(stage, "could not be observed")
 
     await stage.approve(NEWEST)
 
 
-async def test_a_policy_that_cannot_be_asked_consents_to_nothing_and_ends_nothing(stage: Stage) -> None:
+async def test_failed_policy_check_neither_approves_nor_withdraws(stage: Stage) -> None:
     await running_by_policy(stage, masters=3)
     stage.world.fail("judge_consent", Fault.REFUSED)
     stage.world.cluster.fast_forward(600)
     lose_masters(stage, left=1)
-    await waits_for(stage, "the policy could not be checked")
+    await until_waiting_for(stage, "the policy could not be checked")
     assert "recover" not in {each.what for each in await stage.operations()}
     stage.world.lift_faults()
-    await waits_for(stage, "automatically in")
+    await until_waiting_for(stage, "automatically in")
 
 
 async def test_a_quorum_without_an_api_server_ends_the_loss_and_the_next_one_starts_over(
@@ -211,7 +211,7 @@ async def test_a_quorum_without_an_api_server_ends_the_loss_and_the_next_one_sta
     masters = cluster.masters()[:2]
     cluster.fast_forward(90)
     lose_masters(stage, left=1)
-    await waits_for(stage, "approval of a recovery")
+    await until_waiting_for(stage, "approval of a recovery")
     cluster.api_up = False
     for host in masters:
         cluster.find_again(host)
@@ -222,11 +222,11 @@ async def test_a_quorum_without_an_api_server_ends_the_loss_and_the_next_one_sta
 
     stage.world.store.append(entry(LATER, Quality.SOUND, name=stage.name))
     lose_masters(stage, left=1)
-    await waits_for(stage, "approval of a recovery")
+    await until_waiting_for(stage, "approval of a recovery")
     await stage.approve(LATER)
 
 
-async def test_a_loss_does_not_show_what_a_person_left_unanswered_before_it(stage: Stage) -> None:
+async def test_quorum_loss_replaces_an_earlier_unanswered_offer(stage: Stage) -> None:
     await running(stage)
     offer = (await stage.recover(date=OLDER)).offer
     assert offer
@@ -241,11 +241,11 @@ async def test_a_loss_does_not_show_what_a_person_left_unanswered_before_it(stag
     )
     stage.world.cluster.fast_forward(600)
     await stage.client.start_workflow(Cluster.run, state, id=stage.name, task_queue=stage.name)
-    await waits_for(stage, "approval of a recovery")
+    await until_waiting_for(stage, "approval of a recovery")
     await stage.approve(NEWEST)
 
 
-async def test_consent_to_one_plan_does_not_start_another_from_the_same_backup(stage: Stage) -> None:
+async def test_approval_of_one_plan_does_not_start_another_from_the_same_backup(stage: Stage) -> None:
     await running(stage)
     shown = (await stage.recover(date=OLDER)).offer
     other = (await stage.recover(date=OLDER, sizes=SizesChoice.BACKUP)).offer
@@ -275,7 +275,7 @@ async def offered_days_ago(stage: Stage) -> Offer:
     return old
 
 
-async def test_consent_to_what_is_withdrawn_while_it_is_planned_again_does_not_count(stage: Stage) -> None:
+async def test_approval_fails_if_the_offer_is_withdrawn_during_replanning(stage: Stage) -> None:
     old = await offered_days_ago(stage)
     stage.world.looks.clear()
     stage.world.fail("offer_recovery", Fault.HANGS)
@@ -291,7 +291,7 @@ async def test_consent_to_what_is_withdrawn_while_it_is_planned_again_does_not_c
     assert (await stage.progress()).phase is Phase.RUNNING
 
 
-async def test_consent_to_what_can_no_longer_be_done_is_refused(stage: Stage) -> None:
+async def test_approval_of_an_impossible_plan_is_refused(stage: Stage) -> None:
     await offered_days_ago(stage)
     stage.world.store.clear()
     with pytest.raises(WorkflowUpdateFailedError) as refusal:
@@ -300,7 +300,7 @@ async def test_consent_to_what_can_no_longer_be_done_is_refused(stage: Stage) ->
     assert (await stage.progress()).phase is Phase.RUNNING
 
 
-async def test_an_old_offer_is_planned_again_before_consent_counts(stage: Stage) -> None:
+async def test_stale_offer_is_planned_again_before_approval(stage: Stage) -> None:
     await offered_days_ago(stage)
     stage.world.store.append(entry(LATER, Quality.SOUND, name=stage.name))
     with pytest.raises(WorkflowUpdateFailedError) as refusal:
@@ -308,25 +308,25 @@ async def test_an_old_offer_is_planned_again_before_consent_counts(stage: Stage)
     assert "the plan has changed since" in refused(refusal.value)
     assert (await stage.progress()).phase is Phase.RUNNING
     await stage.approve(LATER)
-    assert (await ended(stage)).failure == ""
+    assert (await until_recovery_ends(stage)).failure == ""
 
 
-async def test_the_policy_consents_to_nothing_that_a_person_left_unanswered(
+async def test_policy_does_not_approve_an_offer_that_a_user_requested(
     stage: Stage, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     await running_by_policy(stage, masters=1)
     stage.world.store.append(entry(OLDER, Quality.SOUND, name=stage.name))
     await stage.recover(date=OLDER)
-    monkeypatch.setattr(recovering, "consent", lambda *_, **__: AutoApproval("policy"))
+    monkeypatch.setattr(recovery_activities, "consent", lambda *_, **__: AutoApproval("policy"))
     stage.world.cluster.fast_forward(600)
     lose_masters(stage)
     await stage.until_seen("recovered", lambda: "switch_endpoint" in stage.world.calls)
-    assert (await ended(stage)).failure == ""
+    assert (await until_recovery_ends(stage)).failure == ""
 
     assert f"recovered from backup {NEWEST} of {stage.name}" in stage.world.index[stage.name].notes
 
 
-async def test_a_recovery_by_policy_that_failed_does_not_use_up_the_one_a_day(
+async def test_failed_automatic_recovery_does_not_count_against_the_daily_limit(
     stage: Stage, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Its cause may be over in minutes, such as a zone without stock."""
@@ -335,7 +335,7 @@ async def test_a_recovery_by_policy_that_failed_does_not_use_up_the_one_a_day(
         return AutoApproval("policy") if last_automatic is None else Wait(reason="a person")
 
     await running_by_policy(stage, masters=1)
-    monkeypatch.setattr(recovering, "consent", once)
+    monkeypatch.setattr(recovery_activities, "consent", once)
     stage.world.fail("build_recovery_master", Fault.REFUSED)
     stage.world.cluster.fast_forward(600)
     lose_masters(stage)
@@ -346,7 +346,7 @@ async def test_a_recovery_by_policy_that_failed_does_not_use_up_the_one_a_day(
     await stage.until_seen("recovered", lambda: "switch_endpoint" in stage.world.calls)
 
 
-async def test_an_offer_waits_for_consent_and_only_backs_up_what_would_be_replaced(stage: Stage) -> None:
+async def test_offer_only_takes_a_backup_and_waits_for_approval(stage: Stage) -> None:
     await running(stage)
     machines = dict(stage.world.machines)
     before = len(stage.world.calls)
@@ -357,7 +357,7 @@ async def test_an_offer_waits_for_consent_and_only_backs_up_what_would_be_replac
         await stage.approve(NEWEST)
     assert f"backup {OLDER} is offered now, not {NEWEST}" in refused(other.value)
     await stage.approve(OLDER)
-    progress = await ended(stage)
+    progress = await until_recovery_ends(stage)
 
     assert progress.failure == ""
     assert f"recovered from backup {OLDER} of {stage.name}" in stage.world.index[stage.name].notes
@@ -367,11 +367,11 @@ async def test_an_earlier_cluster_of_the_name_replaces_this_one(stage: Stage) ->
     await running(stage)
     stage.world.bad_backups = {NEWEST}
     await stage.recover(source=stage.name, date=NEWEST, consented=True)
-    progress = await ended(stage)
+    progress = await until_recovery_ends(stage)
     # Still of the earlier cluster, whose name alone would mean this one.
     assert f"backup {OLDER} is offered instead" in progress.failure
     await stage.approve(OLDER)
-    progress = await ended(stage)
+    progress = await until_recovery_ends(stage)
 
     assert progress.failure == ""
     assert f"recovered from backup {OLDER} of {stage.name}" in stage.world.index[stage.name].notes
@@ -398,7 +398,7 @@ async def test_another_cluster_does_not_replace_a_protected_one(stage: Stage, ea
 
     await stage.configure(Settings(deletion_protection=False))
     await stage.approve(NEWEST)
-    assert (await ended(stage)).failure == ""
+    assert (await until_recovery_ends(stage)).failure == ""
 
 
 async def test_nothing_to_approve_and_nothing_to_recover_from_are_refused(stage: Stage) -> None:
@@ -418,13 +418,13 @@ async def test_nothing_to_approve_and_nothing_to_recover_from_are_refused(stage:
 
 
 @pytest.mark.parametrize("activity", BEFORE_THE_SWITCH)
-async def test_a_failure_before_the_switch_is_taken_back(stage: Stage, activity: str) -> None:
+async def test_failure_before_the_switch_is_rolled_back(stage: Stage, activity: str) -> None:
     await running(stage)
     machines, backends = dict(stage.world.machines), stage.world.cluster.backends
     secrets = set(stage.world.secrets)
     stage.world.fail(activity, Fault.FAILED_HALFWAY)
     await stage.recover(consented=True)
-    progress = await ended(stage)
+    progress = await until_recovery_ends(stage)
     stage.world.lift_faults()
 
     assert progress.phase is Phase.RUNNING
@@ -444,7 +444,7 @@ async def test_a_lost_reply_changes_nothing_in_the_end(stage: Stage, activity: s
     await running(stage)
     stage.world.fail(activity, Fault.REPLY_LOST)
     await stage.recover(consented=True)
-    progress = await ended(stage)
+    progress = await until_recovery_ends(stage)
     await stage.until_called("forget_former")
 
     assert progress.failure == ""
@@ -454,13 +454,11 @@ async def test_a_lost_reply_changes_nothing_in_the_end(stage: Stage, activity: s
 
 
 @pytest.mark.parametrize("activity", AFTER_THE_SWITCH)
-async def test_a_failure_after_the_switch_is_reported_and_takes_nothing_back(
-    stage: Stage, activity: str
-) -> None:
+async def test_failure_after_the_switch_is_reported_and_not_rolled_back(stage: Stage, activity: str) -> None:
     await running(stage)
     stage.world.fail(activity, Fault.REFUSED)
     await stage.recover(consented=True)
-    progress = await ended(stage)
+    progress = await until_recovery_ends(stage)
 
     assert progress.failure == ""
     assert any(activity in each for each in stage.world.index[stage.name].notes)
@@ -471,7 +469,7 @@ async def test_the_loop_resumes_backups_that_a_recovery_left_paused(stage: Stage
     await running(stage)
     stage.world.fail("resume_backups", Fault.REFUSED)
     await stage.recover(consented=True)
-    await ended(stage)
+    await until_recovery_ends(stage)
     await stage.until_seen("resumed", lambda: stage.name in stage.world.schedules)
 
     why = "a recovery that has ended left them paused"
@@ -480,36 +478,36 @@ async def test_the_loop_resumes_backups_that_a_recovery_left_paused(stage: Stage
             await asyncio.sleep(POLL_SECONDS)
 
 
-async def test_add_ons_that_are_not_well_are_named_and_nothing_is_undone(stage: Stage) -> None:
+async def test_unhealthy_add_ons_are_reported_without_a_rollback(stage: Stage) -> None:
     await running(stage)
-    words = "DaemonSet kube-proxy: pod p: CrashLoopBackOff after Error, exit code 1"
-    stage.world.addon_health = report_unhealthy([words])
+    text = "DaemonSet kube-proxy: pod p: CrashLoopBackOff after Error, exit code 1"
+    stage.world.addon_health = report_unhealthy([text])
     await stage.recover(consented=True)
-    progress = await ended(stage)
+    progress = await until_recovery_ends(stage)
     assert progress.failure == ""
     assert "release_recovery_master" not in stage.world.calls
-    assert f"AddOnsNotReady: {words}" in stage.world.index[stage.name].notes
+    assert f"AddOnsNotReady: {text}" in stage.world.index[stage.name].notes
     (step,) = [each for each in progress.steps if each.name == "see-addons"]
-    assert (step.status, step.detail) == (StepStatus.FAILED, words)
+    assert (step.status, step.detail) == (StepStatus.FAILED, text)
     statuses = stage.world.statuses
     await stage.until_seen("reported", lambda: statuses[-1].addons == stage.world.addon_health)
 
 
-async def test_add_ons_are_looked_at_again_until_they_are_well(stage: Stage) -> None:
+async def test_add_ons_are_checked_until_they_are_healthy(stage: Stage) -> None:
     await running(stage)
     stage.world.addon_looks = [report_unhealthy(["Deployment coredns: pod p: has not started yet"])]
     await stage.recover(consented=True)
-    await ended(stage)
+    await until_recovery_ends(stage)
     await stage.until_seen("well", lambda: stage.world.statuses[-1].addons == report_healthy())
     assert stage.world.looks.count("look_at_addons") == 2
 
 
-async def test_a_look_at_the_add_ons_that_does_not_end_holds_up_nothing_for_long(stage: Stage) -> None:
+async def test_hanging_add_on_check_times_out(stage: Stage) -> None:
     await running(stage)
     stage.world.fail("look_at_addons", Fault.HANGS)
     await stage.recover(consented=True)
     await stage.until_called("look_at_addons")
-    progress = await ended(stage)
+    progress = await until_recovery_ends(stage)
     assert (progress.phase, progress.failure) == (Phase.RUNNING, "")
     assert "resume_backups" in stage.world.calls
     stage.world.lift_faults()
@@ -519,7 +517,7 @@ async def test_old_machines_stay_while_the_recovered_cluster_cannot_be_backed_up
     await running(stage)
     stage.world.fail("take_backup", Fault.REFUSED)
     await stage.recover(date=NEWEST, consented=True)
-    await ended(stage)
+    await until_recovery_ends(stage)
     await stage.until_called("take_backup")
     async with asyncio.timeout(ENOUGH_SECONDS):
         while not any(each.what == "retire" for each in await stage.operations()):
@@ -535,34 +533,34 @@ async def test_a_backup_that_does_not_restore_is_followed_by_an_offer_of_the_nex
     machines = dict(stage.world.machines)
     await stage.recover(date=NEWEST)
     await stage.approve(NEWEST)
-    progress = await ended(stage)
+    progress = await until_recovery_ends(stage)
 
     assert f"backup {NEWEST} of {stage.name} does not restore" in progress.failure
     assert f"backup {OLDER} is offered instead" in progress.failure
     assert stage.world.machines == machines
     assert "set_old_aside" not in stage.world.calls
     await stage.approve(OLDER)
-    assert (await ended(stage)).failure == ""
+    assert (await until_recovery_ends(stage)).failure == ""
     assert stage.world.proven == {OLDER}
 
 
-async def test_who_goes_back_to_before_a_mistake_is_not_offered_what_came_after_it(stage: Stage) -> None:
+async def test_newer_backup_is_not_offered_in_place_of_a_chosen_older_one(stage: Stage) -> None:
     await running(stage)
     stage.world.bad_backups = {OLDER}
     await stage.recover(date=OLDER)
     await stage.approve(OLDER)
-    progress = await ended(stage)
+    progress = await until_recovery_ends(stage)
 
     assert f"--backup {NEWEST}" in progress.failure
     assert (await stage.handle.query(Cluster.offer)).offer is None
 
 
-async def test_consent_to_whatever_restores_needs_no_other(stage: Stage) -> None:
+async def test_approval_without_a_date_covers_the_fallback_backup(stage: Stage) -> None:
     await running(stage)
     stage.world.bad_backups = {NEWEST}
     await stage.recover(consented=True)
     await stage.until_called("switch_endpoint")
-    assert (await ended(stage)).failure == ""
+    assert (await until_recovery_ends(stage)).failure == ""
 
     assert f"recovered from backup {OLDER} of {stage.name}" in stage.world.index[stage.name].notes
 
@@ -580,11 +578,11 @@ async def test_no_backup_that_restores_leaves_everything_as_it_is(stage: Stage) 
     assert "set_old_aside" not in stage.world.calls
 
 
-async def test_add_ons_are_led_to_the_target_first_after_the_switch(stage: Stage) -> None:
+async def test_add_ons_are_bound_first_after_the_switch(stage: Stage) -> None:
     await running(stage)
     stage.world.store = [entry(NEWEST, Quality.VERIFIED, name="kubernetes-id-120")]
     await stage.recover(source="kubernetes-id-120", consented=True)
-    await ended(stage)
+    await until_recovery_ends(stage)
     calls = stage.world.calls
     assert calls[calls.index("switch_endpoint") + 1] == "bind_addons"
 
@@ -596,7 +594,7 @@ async def test_onto_another_cluster_its_own_state_is_saved_and_its_machines_repl
     before = len(stage.world.calls)
     first = list(stage.world.machines)
     await stage.recover(source=old, consented=True)
-    assert (await ended(stage)).failure == ""
+    assert (await until_recovery_ends(stage)).failure == ""
     await stage.until_called("forget_former")
 
     calls = stage.world.calls[before:]
@@ -609,20 +607,22 @@ async def test_onto_another_cluster_its_own_state_is_saved_and_its_machines_repl
 
 
 @pytest.mark.parametrize("activity", ["set_old_aside", "adopt_identity"])
-async def test_onto_another_a_failure_before_the_switch_is_taken_back(stage: Stage, activity: str) -> None:
+async def test_recovery_onto_another_cluster_rolls_back_before_the_switch(
+    stage: Stage, activity: str
+) -> None:
     await running(stage, workers=1)
     stage.world.store = [entry(NEWEST, Quality.VERIFIED, name="kubernetes-id-120")]
     hosts = {key: (host.record, host.status) for key, host in stage.world.cluster.hosts.items()}
     stage.world.fail(activity, Fault.FAILED_HALFWAY)
     await stage.recover(source="kubernetes-id-120", consented=True)
-    progress = await ended(stage)
+    progress = await until_recovery_ends(stage)
 
     assert "everything is unchanged" in progress.failure
     assert {k: (host.record, host.status) for k, host in stage.world.cluster.hosts.items()} == hosts
     assert stage.world.identity == {}
 
 
-async def test_nothing_else_is_taken_on_meanwhile(stage: Stage) -> None:
+async def test_requests_during_a_recovery_are_refused(stage: Stage) -> None:
     await running(stage)
     stage.world.fail("build_recovery_master", Fault.HANGS)
     await stage.recover(consented=True)
@@ -632,10 +632,10 @@ async def test_nothing_else_is_taken_on_meanwhile(stage: Stage) -> None:
             await asked
         assert "is Recovering" in refused(error.value)
     stage.world.lift_faults()
-    assert (await ended(stage)).failure == ""
+    assert (await until_recovery_ends(stage)).failure == ""
 
 
-async def test_an_offer_that_comes_after_consent_to_another_is_refused(stage: Stage) -> None:
+async def test_offer_that_arrives_after_another_was_approved_is_refused(stage: Stage) -> None:
     await running(stage)
     await stage.recover(date=OLDER)
     stage.world.fail("offer_recovery", Fault.HANGS)
@@ -649,7 +649,7 @@ async def test_an_offer_that_comes_after_consent_to_another_is_refused(stage: St
     with pytest.raises(WorkflowUpdateFailedError) as error:
         await late
     assert "is Recovering" in refused(error.value)
-    assert (await ended(stage)).failure == ""
+    assert (await until_recovery_ends(stage)).failure == ""
     assert stage.world.proven == {OLDER}
     assert (await stage.handle.query(Cluster.offer)).offer is None
 
@@ -658,7 +658,7 @@ async def test_an_index_that_cannot_be_written_ends_nothing_and_is_written_later
     await running(stage)
     stage.world.fail("save_record", Fault.REFUSED)
     await stage.recover(date=NEWEST, consented=True)
-    assert (await ended(stage)).failure == ""
+    assert (await until_recovery_ends(stage)).failure == ""
     assert f"recovered from backup {NEWEST}" not in str(stage.world.index[stage.name].notes)
     stage.world.lift_faults()
     await stage.until_seen(
@@ -667,7 +667,7 @@ async def test_an_index_that_cannot_be_written_ends_nothing_and_is_written_later
     assert stage.world.index[stage.name].phase is Phase.RUNNING
 
 
-async def test_a_step_that_runs_comes_to_its_end_first(stage: Stage) -> None:
+async def test_recovery_waits_for_the_running_step(stage: Stage) -> None:
     await running(stage)
     stage.world.fail("join_etcd", Fault.HANGS)
     stage.world.cluster.scale(3)
@@ -677,12 +677,12 @@ async def test_a_step_that_runs_comes_to_its_end_first(stage: Stage) -> None:
     assert (progress.operation, progress.phase) == ("recover", Phase.RECOVERING)
     assert "pause_backups" not in stage.world.calls
     stage.world.lift_faults()
-    assert (await ended(stage)).failure == ""
+    assert (await until_recovery_ends(stage)).failure == ""
     await stage.until_masters(3)
 
 
 @pytest.mark.parametrize("activity", ["build_recovery_master", "start_restored_control_plane"])
-async def test_a_delete_meanwhile_leaves_nothing(stage: Stage, activity: str) -> None:
+async def test_delete_during_a_recovery_leaves_nothing(stage: Stage, activity: str) -> None:
     await running(stage)
     stage.world.fail(activity, Fault.HANGS)
     await stage.recover(consented=True)
@@ -700,14 +700,12 @@ async def test_a_cluster_whose_workflow_is_gone_is_recovered_by_its_index_entry(
     await stage.handle.terminate("the Temporal database is lost")
     lose_masters(stage)
     await stage.recover(consented=True, record=record)
-    assert (await ended(stage)).failure == ""
+    assert (await until_recovery_ends(stage)).failure == ""
     assert len(stage.world.cluster.masters()) == 1
 
 
 @pytest.mark.parametrize("activity", ["prove_backup", "switch_endpoint", "await_workers"])
-async def test_a_worker_that_comes_back_goes_on_where_the_other_was(
-    temporal_address: str, activity: str
-) -> None:
+async def test_new_temporal_worker_continues_interrupted_work(temporal_address: str, activity: str) -> None:
     client = await connect(temporal_address)
     stage = Stage(client)
     async with stage.worker(grace=timedelta()):
@@ -717,7 +715,7 @@ async def test_a_worker_that_comes_back_goes_on_where_the_other_was(
         await stage.until_called(activity)
     stage.world.lift_faults()
     async with stage.worker():
-        assert (await ended(stage)).failure == ""
+        assert (await until_recovery_ends(stage)).failure == ""
         await stage.until_called("forget_former")
 
     assert stage.world.cluster.broken_rules == []
@@ -733,7 +731,7 @@ async def test_a_quorum_that_is_back_before_anything_is_disturbed_ends_the_recov
     stage.world.cluster.fast_forward(90)
     lose_masters(stage, left=1)
     stage.world.fail("prove_backup", Fault.HANGS)
-    await waits_for(stage, "approval of a recovery")
+    await until_waiting_for(stage, "approval of a recovery")
     await stage.approve(NEWEST)
     await stage.until_called("prove_backup")
     for host in masters:
@@ -741,7 +739,7 @@ async def test_a_quorum_that_is_back_before_anything_is_disturbed_ends_the_recov
         stage.world.machines[host.id] = machines[host.id]
     before = len(stage.world.calls)
     stage.world.lift_faults()
-    progress = await ended(stage)
+    progress = await until_recovery_ends(stage)
 
     assert progress.phase is Phase.RUNNING
     assert "etcd has its quorum again: 3 of 3 voters healthy" in progress.failure
@@ -757,21 +755,21 @@ async def test_a_quorum_that_is_back_before_anything_is_disturbed_ends_the_recov
     assert stage.world.cluster.broken_rules == []
 
 
-async def test_a_quorum_that_is_back_after_the_last_look_ends_the_recovery_too(stage: Stage) -> None:
+async def test_quorum_that_returns_after_the_preflight_check_ends_the_recovery(stage: Stage) -> None:
     """As when the worker is away between the look and the next step."""
     await running(stage, masters=3)
     masters, machines = stage.world.cluster.masters()[:2], dict(stage.world.machines)
     stage.world.cluster.fast_forward(90)
     lose_masters(stage, left=1)
     stage.world.fail("look_again", Fault.HANGS)
-    await waits_for(stage, "approval of a recovery")
+    await until_waiting_for(stage, "approval of a recovery")
     await stage.approve(NEWEST)
     await stage.until_seen("looked", lambda: "look_again" in stage.world.looks)
     for host in masters:
         stage.world.cluster.find_again(host)
         stage.world.machines[host.id] = machines[host.id]
     stage.world.lift_faults()
-    progress = await ended(stage)
+    progress = await until_recovery_ends(stage)
 
     assert "etcd has its quorum again: 3 of 3 voters healthy" in progress.failure
     assert "the recovery ends; everything is unchanged" in progress.failure
@@ -785,19 +783,19 @@ async def test_a_quorum_that_stays_lost_is_recovered(stage: Stage) -> None:
     await running(stage, masters=3)
     stage.world.cluster.fast_forward(90)
     lose_masters(stage, left=1)
-    await waits_for(stage, "approval of a recovery")
+    await until_waiting_for(stage, "approval of a recovery")
     await stage.approve(NEWEST)
-    assert (await ended(stage)).failure == ""
+    assert (await until_recovery_ends(stage)).failure == ""
     assert "look_again" in stage.world.looks
     assert "set_old_aside" in stage.world.calls
 
 
-async def test_a_person_s_own_recovery_in_a_loss_ends_with_it(stage: Stage) -> None:
+async def test_requested_recovery_ends_when_the_quorum_returns(stage: Stage) -> None:
     await running(stage, masters=3)
     masters, machines = stage.world.cluster.masters()[:2], dict(stage.world.machines)
     stage.world.cluster.fast_forward(90)
     lose_masters(stage, left=1)
-    await waits_for(stage, "approval of a recovery")
+    await until_waiting_for(stage, "approval of a recovery")
     named = (await stage.recover(date=OLDER)).offer
     assert named
     assert not named.plan.only_while_lost, "who names a backup goes back to it in any case"
@@ -810,17 +808,17 @@ async def test_a_person_s_own_recovery_in_a_loss_ends_with_it(stage: Stage) -> N
         stage.world.cluster.find_again(host)
         stage.world.machines[host.id] = machines[host.id]
     stage.world.lift_faults()
-    progress = await ended(stage)
+    progress = await until_recovery_ends(stage)
 
     assert "etcd has its quorum again: 3 of 3 voters healthy" in progress.failure
     assert "set_old_aside" not in stage.world.calls
     assert stage.world.machines == machines
 
 
-async def test_a_person_s_own_recovery_of_a_well_cluster_goes_on(stage: Stage) -> None:
+async def test_requested_recovery_of_a_healthy_cluster_proceeds(stage: Stage) -> None:
     await running(stage)
     await stage.recover(date=OLDER, consented=True)
-    assert (await ended(stage)).failure == ""
+    assert (await until_recovery_ends(stage)).failure == ""
     assert f"recovered from backup {OLDER} of {stage.name}" in stage.world.index[stage.name].notes
 
 
@@ -835,7 +833,7 @@ async def test_an_older_backup_takes_no_worker_and_no_master_away(stage: Stage) 
     workers = {each.id for pool in ("blue", "since") for each in cluster.workers(pool)}
     stage.world.restored = (1, {"blue": 1, "gone-since": 4})
     await stage.recover(date=OLDER, consented=True)
-    assert (await ended(stage)).failure == ""
+    assert (await until_recovery_ends(stage)).failure == ""
     await stage.until_seen("retired", lambda: "forget_former" in stage.world.calls)
 
     assert cluster.voting() == 3
@@ -854,7 +852,7 @@ async def test_the_sizes_at_the_backup_come_back_on_request(stage: Stage) -> Non
     await running(stage, workers=2)
     stage.world.restored = (1, {"blue": 1})
     await stage.recover(date=OLDER, consented=True, sizes=SizesChoice.BACKUP)
-    assert (await ended(stage)).failure == ""
+    assert (await until_recovery_ends(stage)).failure == ""
     await stage.until_seen("shrunk", lambda: len(stage.world.cluster.workers("blue")) == 1)
     assert "write_sizes" not in stage.world.calls
 
@@ -864,8 +862,8 @@ async def test_nothing_acts_on_what_was_restored_before_the_sizes_are_written(st
     stage.world.restored = (3, {"blue": 1})
     stage.world.fail("write_sizes", Fault.REFUSED)
     await stage.recover(date=OLDER, consented=True)
-    assert (await ended(stage)).failure == ""
-    progress = await waits_for(stage, "the sizes from before the recovery are not written yet")
+    assert (await until_recovery_ends(stage)).failure == ""
+    progress = await until_waiting_for(stage, "the sizes from before the recovery are not written yet")
     assert "write_sizes was refused" in progress.waiting_for
     looks = stage.world.looks.count("observe")
     stage.world.cluster.tick()
@@ -890,7 +888,7 @@ async def test_a_cluster_whose_workflow_is_gone_has_the_sizes_of_the_bucket_s_co
     lose_masters(stage)
     stage.world.restored = (1, {})
     await stage.recover(consented=True, record=record)
-    assert (await ended(stage)).failure == ""
+    assert (await until_recovery_ends(stage)).failure == ""
     assert stage.world.cluster.pools["blue"].desired == 2
 
 
@@ -899,7 +897,7 @@ async def test_onto_another_cluster_nothing_of_the_target_shrinks(stage: Stage) 
     stage.world.store = [entry(NEWEST, Quality.VERIFIED, name="kubernetes-id-120")]
     stage.world.restored = (1, {"blue": 3, "of-the-other": 1})
     await stage.recover(source="kubernetes-id-120", consented=True)
-    assert (await ended(stage)).failure == ""
+    assert (await until_recovery_ends(stage)).failure == ""
     calls = stage.world.calls
     assert calls.index("bind_pools") < calls.index("write_sizes")
     await stage.until_seen("grown", lambda: stage.world.cluster.voting() == 3)
@@ -929,12 +927,12 @@ def child(stage: Stage) -> "WorkflowHandle[Any, Any]":
         ("bind_pools", "kubernetes-id-120", {"write_sizes", "resume_backups"}),
     ],
 )
-async def test_a_recovery_cancelled_after_the_switch_leaves_only_the_waiting_out(
+async def test_cancel_after_the_switch_skips_only_the_waits(
     stage: Stage, activity: str, source: str, done: set[str]
 ) -> None:
     await hung_at(stage, activity, source)
     await child(stage).cancel()
-    assert (await ended(stage)).failure == ""
+    assert (await until_recovery_ends(stage)).failure == ""
     stage.world.lift_faults()
     assert done <= set(stage.world.calls)
     assert "await_workers" not in stage.world.calls
@@ -954,8 +952,8 @@ async def test_a_recovery_cancelled_while_it_writes_sizes_has_them_written_befor
     await stage.recover(consented=True)
     await stage.until_called("renew_workers")
     await child(stage).cancel()
-    assert (await ended(stage)).failure == ""
-    await waits_for(stage, "the sizes from before the recovery are not written yet")
+    assert (await until_recovery_ends(stage)).failure == ""
+    await until_waiting_for(stage, "the sizes from before the recovery are not written yet")
     stage.world.lift_faults()
     stage.world.cluster.tick()
     await stage.until_seen("written", lambda: stage.world.cluster.pools["blue"].desired == 2)
@@ -979,7 +977,7 @@ async def test_an_accepted_scale_outlasts_a_recovery_or_is_named(
     stage.world.fail("set_replicas", Fault.REFUSED)
     await stage.scale(3)
     await stage.recover(source=source, consented=True, sizes=sizes)
-    assert (await ended(stage)).failure == ""
+    assert (await until_recovery_ends(stage)).failure == ""
     stage.world.lift_faults()
     stage.world.cluster.tick()
     await stage.until_masters(masters)
@@ -995,7 +993,7 @@ async def test_a_recovery_terminated_after_the_switch_takes_no_worker_away(stage
     await hung_at(stage, "bind_addons", source)
     looks = stage.world.looks.count("observe")
     await child(stage).terminate("a person's hand")
-    await ended(stage)
+    await until_recovery_ends(stage)
     stage.world.lift_faults()
     await stage.until_seen("looked", lambda: stage.world.looks.count("observe") > looks + 1)
 
@@ -1004,17 +1002,17 @@ async def test_a_recovery_terminated_after_the_switch_takes_no_worker_away(stage
 
 
 @pytest.mark.parametrize("activity", ["prove_backup", "start_restored_control_plane", "switch_endpoint"])
-async def test_a_recovery_that_is_taken_back_leaves_the_sizes_alone(stage: Stage, activity: str) -> None:
+async def test_rolled_back_recovery_leaves_the_sizes_alone(stage: Stage, activity: str) -> None:
     await running(stage, workers=2)
     stage.world.fail(activity, Fault.REFUSED)
     await stage.recover(consented=True)
-    assert "everything is unchanged" in (await ended(stage)).failure
+    assert "everything is unchanged" in (await until_recovery_ends(stage)).failure
     stage.world.cluster.apply_pool("blue", 3)
     await stage.until_seen("grown", lambda: len(stage.world.cluster.workers("blue")) == 3)
     assert "write_sizes" not in stage.world.calls
 
 
-async def test_sizes_stay_to_be_written_while_a_switch_is_not_taken_back(stage: Stage) -> None:
+async def test_sizes_stay_pending_when_the_rollback_of_the_switch_fails(stage: Stage) -> None:
     """The restored objects may be what the API server shows."""
     await running(stage, workers=2)
     stage.world.restored = (1, {"blue": 1})
@@ -1025,12 +1023,12 @@ async def test_sizes_stay_to_be_written_while_a_switch_is_not_taken_back(stage: 
     ):
         stage.world.fail(activity, fault)
     await stage.recover(consented=True)
-    assert "not everything could be rolled back" in (await ended(stage)).failure
-    await waits_for(stage, "the sizes from before the recovery are not written yet")
+    assert "not everything could be rolled back" in (await until_recovery_ends(stage)).failure
+    await until_waiting_for(stage, "the sizes from before the recovery are not written yet")
     assert "shrink_pool" not in stage.world.calls
 
 
-async def test_a_recovery_cancelled_twice_is_taken_back_to_its_end(stage: Stage) -> None:
+async def test_second_cancel_does_not_stop_the_rollback_of_a_recovery(stage: Stage) -> None:
     await hung_at(stage, "start_restored_control_plane")
     machines = set(stage.world.machines)
     stage.world.fail("take_old_back", Fault.HANGS)
@@ -1038,7 +1036,7 @@ async def test_a_recovery_cancelled_twice_is_taken_back_to_its_end(stage: Stage)
     await stage.until_called("take_old_back")
     await child(stage).cancel()
     stage.world.lift_faults()
-    progress = await ended(stage)
+    progress = await until_recovery_ends(stage)
 
     assert progress.failure == "it was cancelled; everything is unchanged"
     assert {each.status for each in stage.world.cluster.hosts.values()} == {"Running"}
@@ -1060,18 +1058,18 @@ async def test_a_recovery_that_was_lost_with_its_workflow_takes_no_worker_away(s
     assert "shrink_pool" not in stage.world.calls
 
 
-async def test_the_policy_consents_to_its_own_old_offer_only_after_it_is_planned_again(
+async def test_policy_approves_its_stale_offer_only_after_replanning(
     stage: Stage, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     await running(stage)
     stage.world.cluster.fast_forward(600)
     lose_masters(stage)
-    await waits_for(stage, "approval of a recovery")
+    await until_waiting_for(stage, "approval of a recovery")
     offer = (await stage.handle.query(Cluster.offer)).offer
     assert offer
     await stage.handle.terminate("another run goes on")
     stage.world.store.append(entry(LATER, Quality.SOUND, name=stage.name))
-    monkeypatch.setattr(recovering, "consent", lambda *_, **__: AutoApproval("policy"))
+    monkeypatch.setattr(recovery_activities, "consent", lambda *_, **__: AutoApproval("policy"))
     then = offer.at - timedelta(hours=5)
     state = ClusterState(
         cluster=stage.name,
@@ -1082,6 +1080,6 @@ async def test_the_policy_consents_to_its_own_old_offer_only_after_it_is_planned
     )
     await stage.client.start_workflow(Cluster.run, state, id=stage.name, task_queue=stage.name)
     await stage.until_seen("recovered", lambda: "switch_endpoint" in stage.world.calls)
-    assert (await ended(stage)).failure == ""
+    assert (await until_recovery_ends(stage)).failure == ""
 
     assert f"recovered from backup {LATER} of {stage.name}" in stage.world.index[stage.name].notes

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.workflows.test_recover import ended, lose_masters, running
+from tests.workflows.test_recover import lose_masters, running, until_recovery_ends
 from tests.world.stage import Stage
 from tests.world.world import Fault
 
@@ -19,7 +19,7 @@ async def test_a_stage_is_named_and_retried_only_if_the_cluster_refused_it(stage
     await stage.recover(consented=True)
     await stage.until_called("renew_workers")
     stage.world.lift_faults()
-    assert (await ended(stage)).failure == ""
+    assert (await until_recovery_ends(stage)).failure == ""
     await stage.until_seen("checked again", lambda: stage.world.looks.count("look_at_addons") > len(retries))
     stage.world.cluster.scale(2)
     await stage.until_masters(2)

@@ -3,7 +3,7 @@
 import asyncio
 
 from activities.reconcile.writes import IncompleteStatusError
-from tests.workflows.test_keep import running, waiting
+from tests.workflows.test_reconcile import running, until_waiting_for
 from tests.world.access import SimulatedAccess
 from tests.world.stage import ENOUGH_SECONDS, POLL_SECONDS
 from tests.world.world import Fault
@@ -18,7 +18,7 @@ async def test_refused_scale_names_the_refuser_and_is_written_once_it_is_allowed
 
     await stage.scale(3)
 
-    progress = await waiting(stage, DENIED)
+    progress = await until_waiting_for(stage, DENIED)
     assert "kubectl get validatingwebhookconfigurations" in progress.waiting_for
     stage.world.lift_faults()
     await stage.until_masters(3)

@@ -5,8 +5,8 @@ from datetime import UTC, datetime
 import pytest
 from temporalio.client import WorkflowUpdateFailedError
 
-from tests.workflows.test_recover import ended, waits_for
 from tests.workflows.test_recover import running as recoverable
+from tests.workflows.test_recover import until_recovery_ends, until_waiting_for
 from tests.world.stage import Stage
 from tests.world.world import Fault
 from wdrip.models.cluster.settings import Settings
@@ -54,7 +54,7 @@ async def test_a_protected_cluster_is_not_deleted_while_it_is_recovered(stage: S
         await stage.delete(force=True)
     assert "is protected from deletion" in str(refused.value.cause)
     stage.world.lift_faults()
-    assert (await ended(stage)).failure == ""
+    assert (await until_recovery_ends(stage)).failure == ""
 
 
 async def test_a_protected_cluster_is_not_deleted_when_its_workflow_is_gone(stage: Stage) -> None:
@@ -76,9 +76,9 @@ async def test_requested_certificates_are_issued_and_only_while_etcd_has_its_quo
         "the request in the index", lambda: bool(stage.world.index[stage.name].config.certificates_after)
     )
 
-    stage.world.cluster.fall_silent()
+    stage.world.cluster.set_unreachable()
     stage.world.cluster.tick()
-    await waits_for(stage, "answer")
+    await until_waiting_for(stage, "answer")
     with pytest.raises(WorkflowUpdateFailedError) as refused:
         await stage.configure(Settings(certificates_after=datetime.now(UTC)))
     assert "does not show a quorum" in str(refused.value.cause)

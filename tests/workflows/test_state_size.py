@@ -30,7 +30,7 @@ EVERY = timedelta(minutes=1)
 NODES = 1000
 FAR_BELOW = 1024 * 1024
 """Half of what Temporal takes in one payload."""
-MOST_OF_A_PASS = 250_000
+MAX_PASS_BYTES = 250_000
 """Bytes of its input: it gets the latest attempts for the memory, and those that become Events."""
 
 NOW = datetime(2026, 1, 2, tzinfo=UTC)
@@ -137,7 +137,7 @@ async def test_a_day_of_failed_joins_of_a_thousand_nodes_stays_small(log: str) -
         "result": StepResult(attempts=tuple(reconcile.unreported[-JOINS:])),
     }
     sizes = {name: await size(given) for name, given in carried.items()}
-    assert sizes.pop("pass") <= MOST_OF_A_PASS
+    assert sizes.pop("pass") <= MAX_PASS_BYTES
     assert max(sizes.values()) <= MAX_STATE_BYTES, sizes
     assert await size(Operations(operations=reconcile.operations)) <= FAR_BELOW, "a query's answer"
 
@@ -191,7 +191,7 @@ def test_failed_joins_do_not_displace_what_was_done_to_masters() -> None:
     assert reboot in state.attempts
 
 
-async def test_a_pool_whose_joins_fail_leaves_short_words_and_a_cluster_that_can_be_deleted(
+async def test_long_join_errors_are_shortened_and_the_cluster_can_be_deleted(
     stage: Stage,
 ) -> None:
     await stage.start_running()

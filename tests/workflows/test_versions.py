@@ -145,15 +145,15 @@ def with_pools_first(code: Path) -> Path:
     return code
 
 
-async def keeps(stage: Stage) -> str:
+async def read_version(stage: Stage) -> str:
     """The version that the cluster's workflow is pinned to."""
     info = (await stage.handle.describe()).raw_description.workflow_execution_info
     return info.versioning_info.deployment_version.build_id
 
 
-async def until_kept_by(stage: Stage, build: str) -> None:
+async def until_managed_by(stage: Stage, build: str) -> None:
     async with asyncio.timeout(ENOUGH_SECONDS):
-        while await keeps(stage) != build:
+        while await read_version(stage) != build:
             await asyncio.sleep(POLL_SECONDS)
 
 
@@ -195,7 +195,7 @@ def broken(events: Iterable[HistoryEvent]) -> list[str]:
 
 
 @pytest.mark.timeout(240)
-async def test_two_builds_that_differ_in_a_planner_keep_the_same_clusters_forward_and_back(
+async def test_clusters_roll_forward_and_back_between_builds_with_different_planners(
     versions: Versions, sockets: Path, tmp_path: Path
 ) -> None:
     stages = versions.stages
@@ -217,11 +217,11 @@ async def test_two_builds_that_differ_in_a_planner_keep_the_same_clusters_forwar
     new = await versions.start_process(with_pools_first(copy_code(tmp_path / "new")), sockets)
     assert new != old
     await versions.promote(new)
-    await until_kept_by(idle, new)
-    assert [await keeps(each) for each in (busy, grown)] == [old, old]
+    await until_managed_by(idle, new)
+    assert [await read_version(each) for each in (busy, grown)] == [old, old]
     for stage in (busy, grown):
         stage.world.lift_faults()
-        await until_kept_by(stage, new)
+        await until_managed_by(stage, new)
 
     # The new planner grows the pool first; what was under way has ended and is not begun again.
     await busy.until_seen("pool grown", lambda: len(busy.world.cluster.workers("blue")) == 2)
@@ -233,11 +233,11 @@ async def test_two_builds_that_differ_in_a_planner_keep_the_same_clusters_forwar
     grown.world.calls.clear()
     await grown.until_called("grow_pools")
     await versions.promote(old)
-    await until_kept_by(idle, old)
-    await until_kept_by(busy, old)
-    assert await keeps(grown) == new
+    await until_managed_by(idle, old)
+    await until_managed_by(busy, old)
+    assert await read_version(grown) == new
     grown.world.lift_faults()
-    await until_kept_by(grown, old)
+    await until_managed_by(grown, old)
     await versions.stop(new)
     with idle.world.cluster.changed:
         idle.world.cluster.scale(3)
@@ -275,15 +275,15 @@ async def test_a_ramp_moves_a_share_of_the_clusters_and_ending_it_moves_them_bac
     await versions.start(NEW)
     await versions.ramp(NEW, 100)
     for stage in versions.stages:
-        await until_kept_by(stage, NEW)
+        await until_managed_by(stage, NEW)
         await stage.until_idle()
     await versions.ramp("", 0)
     for stage in versions.stages:
-        await until_kept_by(stage, OLD)
+        await until_managed_by(stage, OLD)
         assert [builds(each) for each in await runs(stage)] == [{OLD}, {NEW}, {OLD}]
 
 
-async def test_an_idle_cluster_goes_over_with_its_next_pass_when_nobody_tells_it(versions: Versions) -> None:
+async def test_idle_cluster_changes_version_at_its_next_pass_without_a_signal(versions: Versions) -> None:
     await versions.start(OLD)
     await versions.promote(OLD)
     stage = versions.stages[0]
@@ -293,7 +293,7 @@ async def test_an_idle_cluster_goes_over_with_its_next_pass_when_nobody_tells_it
     await versions.promote(NEW, wake=False)
     stage.world.looks.clear()
     stage.world.cluster.tick()
-    await until_kept_by(stage, NEW)
+    await until_managed_by(stage, NEW)
 
     first, second = await runs(stage)
     assert builds(first) == {OLD}
@@ -301,7 +301,7 @@ async def test_an_idle_cluster_goes_over_with_its_next_pass_when_nobody_tells_it
     assert broken([*first, *second]) == []
 
 
-async def test_what_is_short_ends_on_the_version_on_which_it_began(versions: Versions) -> None:
+async def test_child_workflows_end_on_the_version_that_started_them(versions: Versions) -> None:
     await versions.start(OLD)
     await versions.promote(OLD)
     stage = versions.stages[0]
@@ -312,7 +312,7 @@ async def test_what_is_short_ends_on_the_version_on_which_it_began(versions: Ver
     await versions.promote(NEW)
     stage.world.lift_faults()
     await stage.until(Phase.RUNNING)
-    await until_kept_by(stage, NEW)
+    await until_managed_by(stage, NEW)
 
     uid = next(iter(stage.world.index.values())).uid
     for child in ("infrastructure", "first-master"):
@@ -321,7 +321,7 @@ async def test_what_is_short_ends_on_the_version_on_which_it_began(versions: Ver
     assert stage.world.calls.count("start_first_etcd") == 1
 
 
-async def test_an_approved_recovery_is_carried_out_by_the_version_that_planned_it(versions: Versions) -> None:
+async def test_approved_recovery_runs_on_the_version_that_planned_it(versions: Versions) -> None:
     """Another one may not know a part of the plan, and would do something else than was consented to."""
     stage = versions.stages[0]
     del versions.stages[1:]
@@ -336,14 +336,14 @@ async def test_an_approved_recovery_is_carried_out_by_the_version_that_planned_i
     await versions.start(NEW)
     await versions.promote(NEW)
     stage.world.lift_faults()
-    await until_kept_by(stage, NEW)
+    await until_managed_by(stage, NEW)
     await stage.until_called("bind_addons")
 
     recovery = stage.client.get_workflow_handle(names.recovery_workflow_id(stage.name))
     assert builds((await recovery.fetch_history()).events) == {OLD}
 
 
-async def test_the_way_back_leads_to_a_version_that_knows_fewer_queues(versions: Versions) -> None:
+async def test_rollback_accepts_a_version_with_fewer_task_queues(versions: Versions) -> None:
     stage = versions.stages[0]
     del versions.stages[1:]
     former = Worker(

@@ -20,7 +20,7 @@ from activities.tasks import (
     TransitObject,
     ValidationResult,
 )
-from tests.world.recovering import RecoveringActivities
+from tests.world.recovery_activities import RecoveryActivities
 from tests.world.steps import step_activities
 from tests.world.stocked import PACKAGE
 from tests.world.world import World
@@ -34,7 +34,7 @@ CERTIFICATE = "-----BEGIN CERTIFICATE-----\nsimulated\n-----END CERTIFICATE-----
 VERSIONS = Versions(kubernetes="1.20.2", etcd="3.4.23", runtime="containerd 1.6.20")
 
 
-class SimulatedActivities(RecoveringActivities):
+class SimulatedActivities(RecoveryActivities):
     """One class for all: `all_of` lists them for a worker."""
 
     def __init__(self, world: World) -> None:

@@ -151,7 +151,7 @@ class SimulatedCluster(Machines):
             )
             self.changed.notify_all()
 
-    def delete_definitions(self, *names: str) -> None:
+    def delete_crds(self, *names: str) -> None:
         """`kubectl delete crd`: the objects go with it, pools as soon as their finalizers are off."""
         with self.changed:
             for name in names:
@@ -166,13 +166,13 @@ class SimulatedCluster(Machines):
             self._end_definitions()
             self.changed.notify_all()
 
-    def lose_definitions(self) -> None:
+    def lose_crds(self) -> None:
         """An API server that never knew the kinds."""
         with self.changed:
             self.definitions, self.pools, self.master_set = {}, {}, None
             self.changed.notify_all()
 
-    def define_anew(self) -> None:
+    def recreate_crds(self) -> None:
         """`kubectl apply` of definitions, without their objects."""
         with self.changed:
             self._make_definitions()
@@ -207,7 +207,7 @@ class SimulatedCluster(Machines):
             self.hosts[instance_id].hung = True
             self.break_machine(instance_id)
 
-    def fall_silent(self, silent: bool = True) -> None:
+    def set_unreachable(self, silent: bool = True) -> None:
         """The API server cannot be reached and Cloud Assistant is away, though all is well; or back again."""
         with self.changed:
             self.api_up = self.assistant_up = not silent
@@ -250,7 +250,7 @@ class SimulatedCluster(Machines):
         with self.changed:
             self._origin += time
 
-    def set_clock_right(self) -> None:
+    def reset_clock(self) -> None:
         """Let the clock run normally again; nothing may still remember a later time."""
         with self.changed:
             self._origin = self._since = datetime.now(UTC)
@@ -304,7 +304,7 @@ class SimulatedCluster(Machines):
             health, api = self._read_api(record.uid)
             at = self._worker_time()
             confirmed = self._confirmed(memory, at, listed, api) if api else None
-            members, heard = (confirmed, ()) if confirmed else self._told()
+            members, heard = (confirmed, ()) if confirmed else self._report_members()
             sightings = MachineInventory(
                 at=at,
                 record=record,
@@ -353,7 +353,7 @@ class SimulatedCluster(Machines):
     ) -> tuple[EtcdMember, ...] | None:
         return confirmed_members(memory, at, listed, api.nodes, api.master_set, api.ready_api_servers)
 
-    def _told(self) -> tuple[tuple[EtcdMember, ...] | None, tuple[str, ...]]:
+    def _report_members(self) -> tuple[tuple[EtcdMember, ...] | None, tuple[str, ...]]:
         """etcd's members as its masters list them, and which masters answered."""
         heard = self.heard()
         listed = bool(heard) and any(map(self.is_well, self.members.values()))
@@ -395,7 +395,7 @@ class SimulatedCluster(Machines):
         return tuple(
             each.state.model_copy(update={"private_ip": ""}) if key in self.without_address else each.state
             for key, each in self.hosts.items()
-            if _has_a_part(each) and key not in hidden
+            if _has_role(each) and key not in hidden
         )
 
     def _looked_up(self, instance_ids: Iterable[str]) -> LookupResult:
@@ -406,9 +406,9 @@ class SimulatedCluster(Machines):
             found=tuple(
                 _without_tags(each.state) if each.id in self.untagged else each.state
                 for each in found
-                if _has_a_part(each)
+                if _has_role(each)
             ),
-            foreign=frozenset(each.id for each in found if not _has_a_part(each)),
+            foreign=frozenset(each.id for each in found if not _has_role(each)),
         )
 
     def _seen_definitions(self) -> tuple[CrdState, ...]:
@@ -496,7 +496,7 @@ class SimulatedCluster(Machines):
             self.found(instance_id)
             self.changed.notify_all()
 
-    def old_again(self) -> None:
+    def switch_back_to_old(self) -> None:
         """Everybody is led back."""
         with self.changed:
             self.members, self.nodes, self.leader = self._former or (self.members, self.nodes, self.leader)
@@ -607,7 +607,7 @@ def _without_tags(machine: MachineState) -> MachineState:
     return machine.model_copy(update={"role": "", "node_pool": "", "discovery": Discovery.BY_ID})
 
 
-def _has_a_part(host: Host) -> bool:
+def _has_role(host: Host) -> bool:
     return host.role in (names.ROLE_MASTER, names.ROLE_WORKER)
 
 

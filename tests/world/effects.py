@@ -58,11 +58,11 @@ class Effects:
     def of(self, act: Act, token: str) -> Failures:
         """Carry the step out. token: the same when it is repeated, so that it launches no machine twice."""
         quorate = self._cluster.is_quorate()
-        failures = self._carried_out(act, token)
+        failures = self._run_step(act, token)
         self._cluster._rule(not quorate or self._cluster.is_quorate(), "etcd keeps its quorum")
         return failures
 
-    def _carried_out(self, act: Act, token: str) -> Failures:
+    def _run_step(self, act: Act, token: str) -> Failures:
         match act.step:
             case StepKind.LAUNCH_MASTER:
                 return self._launch(act, token)

@@ -3,7 +3,7 @@
 from datetime import datetime
 from functools import cache
 
-from tests.world.guide import guide_config
+from tests.world.examples import example_config
 from tests.world.machines import ZONES
 from wdrip.models.cluster.record import ClusterRecord, MachineRecord, Phase, Versions
 from wdrip.models.config.cluster import ClusterConfig
@@ -15,7 +15,7 @@ from wdrip.planning.control_plane import ControlPlane
 @cache
 def config() -> ClusterConfig:
     """The guide's configuration with three zones."""
-    guide = guide_config("kubernetes-id-001")
+    guide = example_config("kubernetes-id-001")
     iaas = guide.iaas.model_copy(update={"zoneid": ZONES[0], "zones": list(ZONES[1:])})
     return guide.model_copy(update={"iaas": iaas})
 

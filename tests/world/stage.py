@@ -12,8 +12,8 @@ from temporalio.common import WorkflowIDConflictPolicy
 from temporalio.service import RPCError
 
 from tests.world.activities import SimulatedActivities
+from tests.world.examples import example_config
 from tests.world.existing import add_running_cluster
-from tests.world.guide import guide_config
 from tests.world.sandbox import sandbox
 from tests.world.world import World
 from wdrip.models.cluster.operation import Operation
@@ -70,7 +70,7 @@ class Stage:
         reference = f"wdrip/transit/{self.name}.sealed"
         self.world.transit.add(reference)
         return CreateRequest(
-            config=guide_config(self.name, region),
+            config=example_config(self.name, region),
             provider="alibaba.test",
             token_reference=reference,
             keep_on_failure=keep_on_failure,
@@ -99,7 +99,7 @@ class Stage:
 
         Much cheaper than `create`. The workers are in the pool `blue`.
         """
-        config = config or guide_config(self.name)
+        config = config or example_config(self.name)
         state = add_running_cluster(self.world, config, masters=masters, workers=workers)
         await self.client.start_workflow(Cluster.run, state, id=self.name, task_queue=self.queue or self.name)
         await self.until_called("write_status")

@@ -1,7 +1,7 @@
 """What a usable cloud holds before a create: the guide's image and one software package."""
 
 from tests.world.cloud import MemoryCloud
-from tests.world.guide import guide_config
+from tests.world.examples import example_config
 from wdrip import names
 from wdrip.clients.ecs import Image
 from wdrip.models.package import PackageEntry, PackageIndex, PackageVersions
@@ -21,7 +21,7 @@ PACKAGE = PackageEntry(
 
 def stock(cloud: MemoryCloud) -> MemoryCloud:
     """Put image and package there."""
-    image = guide_config("c1").iaas.image
+    image = example_config("c1").iaas.image
     cloud.machines.images[image] = Image(image, "CentOS 7.9", "Available", 20)
     index = PackageIndex(packages=[PACKAGE])
     cloud.oss.objects[names.PACKAGE_INDEX_KEY] = index.model_dump_json().encode()

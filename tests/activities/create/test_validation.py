@@ -13,7 +13,7 @@ from temporalio.testing import ActivityEnvironment
 from activities.create.validation import UNREACHABLE_TIMEOUT, Validation
 from tests.activities.conftest import Run
 from tests.world.cloud import MemoryCloud
-from tests.world.guide import ACCESS, guide_config
+from tests.world.examples import ACCESS, example_config
 from tests.world.stocked import PACKAGE
 from wdrip import names
 from wdrip.clients.errors import NotFoundError
@@ -24,7 +24,7 @@ from wdrip.models.config.manifests import Addons
 from wdrip.models.config.provider import WdripConfig
 from wdrip.models.package import PackageIndex, PackageManifest
 
-REQUEST = CreateRequest(config=guide_config("c1"), provider="alibaba.test")
+REQUEST = CreateRequest(config=example_config("c1"), provider="alibaba.test")
 
 
 def raising(error: Exception) -> Callable[..., Any]:

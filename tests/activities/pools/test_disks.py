@@ -7,7 +7,7 @@ from tests.activities.conftest import Run
 from tests.activities.pools.conftest import AddWorker
 from tests.activities.scripted import ScriptedCloud, pool_item
 from tests.activities.step_helpers import task
-from tests.world.guide import guide_config
+from tests.world.examples import example_config
 from wdrip.clients.ecs import Image
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.reconcile.memory import Attempt, Outcome
@@ -37,7 +37,7 @@ def test_the_new_disk_has_the_pools_size_and_is_never_smaller(
     disk = {"type": "cloud_essd", "size": f"{asked_for}G"}
     cloud.api.pools["p"] = pool_item()
     cloud.api.pools["p"]["spec"]["infra"]["disk"] = disk
-    assert guide_config("c1").iaas.disk.gigabytes < 100
+    assert example_config("c1").iaas.disk.gigabytes < 100
     assert replaced(cloud, run, record).outcome is Outcome.DONE
     assert cloud.machines.disks["i-w"] == then
 

@@ -310,8 +310,8 @@ def test_pools_of_before_a_recovery_with_the_backup_s_sizes_do_not_come_back(
 ) -> None:
     """Another cluster's definitions came with its backup: the pools that are gone did not end with theirs."""
     settled(access, record)
-    world.cluster.lose_definitions()
-    world.cluster.define_anew()
+    world.cluster.lose_crds()
+    world.cluster.recreate_crds()
     world.cluster.restore_objects(1, {"theirs": 0})
     found = one(access, record, forget=Forget.ALL).decision
     assert not isinstance(found, Act), found
@@ -337,7 +337,7 @@ def test_objects_that_could_not_be_copied_are_not_restored_from_an_older_copy(
     """The pools that end with their definition are newer than the copy that the bucket has."""
     settled(access, record)
     world.cluster.apply_pool("q", 1)
-    world.cluster.delete_definitions(NODE_POOL_CRD)
+    world.cluster.delete_crds(NODE_POOL_CRD)
     access.shut = {"save_objects"}
     found = one(access, record)
     assert isinstance(found.decision, Wait)

@@ -9,7 +9,7 @@ from activities.tasks import RecoverTask
 from tests.activities.indexed import add_to_index
 from tests.activities.scripted import ScriptedCloud
 from tests.wdrip.backup_entries import entry
-from tests.world.guide import guide_config
+from tests.world.examples import example_config
 from wdrip import names
 from wdrip.clients.backup_store import BackupStore
 from wdrip.clients.ecs import Instance
@@ -49,7 +49,7 @@ class Recovery:
     @property
     def old(self) -> ClusterRecord:
         """The other cluster; its Services have another domain."""
-        config = guide_config(OLD)
+        config = example_config(OLD)
         network = config.network.model_copy(update={"domain": "old.domain"})
         config = config.model_copy(update={"network": network})
         return self.record.model_copy(update={"name": OLD, "uid": "uid-old", "config": config})

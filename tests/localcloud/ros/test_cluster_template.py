@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from localcloud.network.interfaces import Interfaces
 from tests.localcloud.ros.stacks import Ros
-from tests.world.guide import guide_config
+from tests.world.examples import example_config
 from wdrip.infrastructure.template import parse_stack_outputs, stack_parameters, stack_template
 
 _MACHINES = ("i-1", "i-2")
 
 
 def test_cluster_stack_is_created_and_deleted(ros: Ros) -> None:
-    body = stack_template(guide_config("k1"))
+    body = stack_template(example_config("k1"))
     ros.validate(body)
 
     stack = ros.made(body, stack_parameters("k1"))

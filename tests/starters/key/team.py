@@ -18,7 +18,7 @@ import yaml
 from starters.local.access import write_access
 from tests.localcloud.running import RunningCloud
 from tests.wdrip.backup_entries import entry
-from tests.world.guide import guide_config
+from tests.world.examples import example_config
 from wdrip import names
 from wdrip.clients.backup_store import BackupStore
 from wdrip.clients.oss import Bucket
@@ -102,7 +102,7 @@ class Team:
             provider=self.provider.key,
             region=REGION,
             phase=Phase.RUNNING,
-            config=guide_config(name),
+            config=example_config(name),
             asked=Versions(kubernetes="1.20.2", etcd="3.4.23", runtime="containerd 1.6.20"),
             created=now,
             updated=now,

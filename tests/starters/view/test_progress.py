@@ -9,7 +9,7 @@ import pytest
 from rich.console import Console
 
 from starters.view.progress import Row, changed_lines, line, step_rows, summary, table
-from tests.world.guide import guide_config
+from tests.world.examples import example_config
 from wdrip.infrastructure.template import stack_template
 from wdrip.models.cluster.progress import Progress, Step, StepStatus
 from wdrip.models.cluster.record import Phase
@@ -57,7 +57,7 @@ def test_line_has_mark_kind_name_status_and_times() -> None:
 
 
 def test_lines_of_all_resource_types_are_aligned() -> None:
-    resources = stack_template(guide_config("kubernetes-id-001"))["Resources"]
+    resources = stack_template(example_config("kubernetes-id-001"))["Resources"]
     kinds = {resource["Type"] for resource in resources.values()}
     rows = [Row(kind, "it", "CREATE_COMPLETE", "done") for kind in [*kinds, "WDRIP::STEP"]]
     assert len({line(row, rows, _at(0)).index("】") for row in rows}) == 1
@@ -132,7 +132,7 @@ def test_times_are_local_and_include_the_zone() -> None:
 
 def _many() -> list[Row]:
     """As a create has them: the stack's resources, then the steps."""
-    kinds = sorted({item["Type"] for item in stack_template(guide_config("c1"))["Resources"].values()})
+    kinds = sorted({item["Type"] for item in stack_template(example_config("c1"))["Resources"].values()})
     done = [
         Row(kind, f"Its{number}", "CREATE_COMPLETE", "done", _at(0), _at(9))
         for number, kind in enumerate(kinds)

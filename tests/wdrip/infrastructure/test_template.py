@@ -11,12 +11,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from tests.localcloud.ros.stacks import Ros, running_ros
-from tests.world.guide import guide_config
+from tests.world.examples import example_config
 from wdrip.infrastructure.template import parse_stack_outputs, stack_parameters, stack_template
 from wdrip.models.config.cluster import ClusterConfig
 
 NAME = "kubernetes-id-001"
-CONFIG = guide_config(NAME)
+CONFIG = example_config(NAME)
 
 
 @pytest.fixture
@@ -63,7 +63,7 @@ def test_stack_in_three_zones_has_a_vswitch_in_each(ros: Ros) -> None:
 
 def test_stacks_of_two_clusters_coexist(ros: Ros) -> None:
     for name in ("one", "two"):
-        config = guide_config(name)
+        config = example_config(name)
         ros.made(stack_template(config), stack_parameters(name), stack_name=name)
 
 
@@ -144,7 +144,10 @@ def test_names_of_every_length_fit_the_services(name: str) -> None:
 
 def test_long_names_that_differ_at_the_end_get_different_roles() -> None:
     one, other = (
-        {resource["RoleName"] for resource in resources(guide_config("a" * 53 + last), "RAM::Role").values()}
+        {
+            resource["RoleName"]
+            for resource in resources(example_config("a" * 53 + last), "RAM::Role").values()
+        }
         for last in "xy"
     )
     assert not one & other

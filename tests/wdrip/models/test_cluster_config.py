@@ -8,7 +8,7 @@ import yaml
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tests.world.guide import CONFIG
+from tests.world.examples import CONFIG
 from wdrip.errors import InvalidInput, SeveralInvalid
 from wdrip.models.config.backup_policy import BackupPolicy
 from wdrip.models.config.cluster import ClusterConfig

@@ -10,7 +10,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from tests.wdrip.models.test_resources import accepts, schema_of
-from tests.world.guide import NODE_POOL
+from tests.world.examples import NODE_POOL
 from wdrip.errors import InvalidInput
 from wdrip.models.api.conditions import ConditionType, Reason
 from wdrip.models.api.node_pool import Condition, NodePoolSpec, NodePoolStatus, PoolPhase

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.world.guide import ACCESS as GUIDE
+from tests.world.examples import ACCESS as GUIDE
 from wdrip.clients.temporal.connection import connect_settings
 from wdrip.errors import InvalidInput
 from wdrip.models.config.provider import ConfigFile, WdripConfig

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 import yaml
 
-from tests.world.guide import NODE_POOL
+from tests.world.examples import NODE_POOL
 from wdrip.models.api.resources import (
     adapt_to_server,
     default_node_pool,

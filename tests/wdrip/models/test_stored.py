@@ -13,7 +13,7 @@ from pydantic import BaseModel, ValidationError
 from temporalio.contrib.pydantic import pydantic_data_converter
 
 from tests.wdrip.backup_entries import entry, moment
-from tests.world.guide import CONFIG, guide_config
+from tests.world.examples import CONFIG, example_config
 from wdrip.errors import InvalidInput
 from wdrip.models.api.node_pool import NodePoolSpec
 from wdrip.models.api.stored_objects import StoredObject, StoredObjects
@@ -57,7 +57,7 @@ def record(name: str = "c1") -> ClusterRecord:
         provider="alibaba.test",
         region="cn-hangzhou",
         phase=Phase.RUNNING,
-        config=guide_config(name),
+        config=example_config(name),
         asked=versions,
         actual=versions,
         endpoints=Endpoints(public="127.47.0.1"),
@@ -294,7 +294,7 @@ def test_users_file_must_not_have_unknown_keys(path: str) -> None:
     ],
 )
 def test_request_is_validated_as_strictly_as_a_file(path: str, value: object, message: str) -> None:
-    request = CreateRequest(config=guide_config("c1"), provider="alibaba.test")
+    request = CreateRequest(config=example_config("c1"), provider="alibaba.test")
     document = json.loads(request.model_dump_json(by_alias=True))
     assert CreateRequest.model_validate_json(json.dumps(document)) == request
     with pytest.raises(ValidationError) as refused:
@@ -305,7 +305,7 @@ def test_request_is_validated_as_strictly_as_a_file(path: str, value: object, me
 
 def test_request_omits_options_that_the_user_left_out() -> None:
     """An earlier worker would reject one that it does not know."""
-    request = CreateRequest(config=guide_config("c1"), provider="alibaba.test")
+    request = CreateRequest(config=example_config("c1"), provider="alibaba.test")
     sent = json.loads(request.model_dump_json())["config"]
     assert sent.keys() == yaml.safe_load(CONFIG.format(name="c1", region="cn-hangzhou")).keys()
     assert "apiServer" not in sent["kubernetes"]

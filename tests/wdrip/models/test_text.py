@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from pydantic import BaseModel
 
-from tests.world.guide import guide_config
+from tests.world.examples import example_config
 from wdrip.models.api.node_pool import Condition
 from wdrip.models.backup.health import BackupHealth
 from wdrip.models.base.text import MAX_FAILURE_BYTES, MAX_TEXT_LENGTH, truncate
@@ -68,7 +68,7 @@ def record(notes: list[str]) -> ClusterRecord:
         provider="alibaba.test",
         region="cn-hangzhou",
         phase=Phase.RUNNING,
-        config=guide_config("c1"),
+        config=example_config("c1"),
         asked=versions,
         created=NOW,
         updated=NOW,

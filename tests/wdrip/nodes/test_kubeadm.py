@@ -13,7 +13,7 @@ from tests.wdrip.nodes.kubeadm_fields import (
     join_configuration,
     refused,
 )
-from tests.world.guide import guide_config
+from tests.world.examples import example_config
 from wdrip.errors import InvalidInput
 from wdrip.models.api.node_pool import Taint
 from wdrip.models.config.cluster import Kubernetes
@@ -45,7 +45,7 @@ GIVEN = KubeadmInput(
     proxy_mode="ipvs",
     image_repository="registry-vpc.cn-hangzhou.aliyuncs.com/acs",
     node=NODE,
-    kubernetes=guide_config("kubernetes-id-001").kubernetes,
+    kubernetes=example_config("kubernetes-id-001").kubernetes,
 )
 JOINING = JoinInput(
     kubernetes_version="v1.20.2",

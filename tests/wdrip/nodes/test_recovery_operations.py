@@ -6,11 +6,11 @@ import secrets
 import pytest
 
 from tests.wdrip.nodes.sandbox import Sandbox
-from tests.world.guide import guide_config
+from tests.world.examples import example_config
 from wdrip.nodes import recovery_operations as recovery
 from wdrip.nodes.launcher import NodeOperation, launch
 
-NETWORK = guide_config("c1").network
+NETWORK = example_config("c1").network
 ENDPOINT = "apiserver.new.wdrip"
 
 _KUBECTL = r"""#!/bin/bash

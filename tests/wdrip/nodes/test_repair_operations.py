@@ -17,7 +17,7 @@ import pytest
 from activities.create.first_master import kubeadm_input
 from localcloud.images import default_cache
 from tests.wdrip.nodes.sandbox import Result, Sandbox
-from tests.world.guide import guide_config
+from tests.world.examples import example_config
 from wdrip.models.cluster.record import MachineRecord
 from wdrip.models.observation.cluster import LEADER_LEASES
 from wdrip.models.observation.refusal import find_refusal
@@ -94,7 +94,7 @@ class Master(Sandbox):
         self.program("sleep", "#!/bin/bash\nexec /bin/sleep 0.1\n")
         self.version = self.sh("kubeadm version --output short").strip()
         machine = MachineRecord(instance_id="i-1", private_ip=IP, zone_id="cn-hangzhou-k", role="master")
-        self.config = init_config(kubeadm_input(guide_config("c1"), self.version, machine, ()))
+        self.config = init_config(kubeadm_input(example_config("c1"), self.version, machine, ()))
         self.path("/etc/kubeadm.yaml").write_text(self.config, encoding="utf-8")
         self.kubelet_config = repairs.kubelet_config_map_name(self.version)
 

@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from tests.world.guide import guide_config
+from tests.world.examples import example_config
 from wdrip.models.api.stored_objects import StoredObject, StoredObjects
 from wdrip.models.cluster.record import ClusterRecord, Phase, Versions
 from wdrip.models.keys import KeyIndex
@@ -22,7 +22,7 @@ def cluster(spec=FIXED, phase=Phase.RUNNING, **objects):
         provider="p",
         region="r",
         phase=phase,
-        config=guide_config("c1"),
+        config=example_config("c1"),
         asked=Versions(kubernetes="1", etcd="1", runtime="1"),
         created=NOW,
         updated=NOW,

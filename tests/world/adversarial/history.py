@@ -19,12 +19,12 @@ from wdrip.models.reconcile.step_kind import StepKind
 BEGIN = datetime(2026, 3, 1, 12, 0, tzinfo=UTC)
 POOL = "a"
 
-MOST_TURNS = 400
-MOST_TIME = timedelta(hours=8)
+MAX_TURNS = 400
+MAX_TIME = timedelta(hours=8)
 """How long the cluster may take to become what was asked once nothing goes wrong any more: replacements are
 limited per hour."""
 
-MOST_MEMORY = 100_000
+MAX_MEMORY_BYTES = 100_000
 """Bytes of memory, for clusters of this size."""
 
 
@@ -315,7 +315,7 @@ class Stage:
     def play(self, events: Iterable[Event]) -> None:
         """Let the events happen, then wait until the cluster is what was asked. Raises RuleBroken."""
         self.happen(events)
-        self._end_well()
+        self._require_convergence()
 
     def happen(self, events: Iterable[Event]) -> None:
         """Reconcile until the events, and what they leave for later, have happened. Raises RuleBroken."""
@@ -328,21 +328,21 @@ class Stage:
             self.loop.turn()
         self.loop.mishaps.clear()
 
-    def _end_well(self) -> None:
-        end, turns = self.cluster.now() + MOST_TIME, 0
-        while (why := self.unfinished()) and self.cluster.now() < end and turns < MOST_TURNS:
+    def _require_convergence(self) -> None:
+        end, turns = self.cluster.now() + MAX_TIME, 0
+        while (why := self.unfinished()) and self.cluster.now() < end and turns < MAX_TURNS:
             self.loop.turn(patience=60 * min(10, 1 + turns // 5))
             turns += 1
             if turns % 50 == 0:
-                self._obey()
+                self._follow_advice()
         if why:
             log = "\n".join(self.loop.judge.log[-25:])
             raise RuleBroken(f"{self.cluster.now():%H:%M:%S} {why}: {self.loop.decision!r}\n{log}")
         sizes = [len(each) for each in self.loop.bucket.objects.values()]
-        if max(sizes) > MOST_MEMORY:
+        if max(sizes) > MAX_MEMORY_BYTES:
             raise RuleBroken(f"what is remembered takes {max(sizes)} bytes")
 
-    def _obey(self) -> None:
+    def _follow_advice(self) -> None:
         """A person does what a hold says: `kubectl delete node` lets a machine be replaced."""
         decision = self.loop.decision
         if isinstance(decision, Wait) and "kubectl delete node" in decision.reason:

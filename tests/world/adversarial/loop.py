@@ -133,7 +133,7 @@ class Loop:
         if isinstance(decision, QuorumLost):
             self.judge.believe(decision)
         if isinstance(decision, Act):
-            self._carry_out(decision, found.step_seconds)
+            self._run_step(decision, found.step_seconds)
         else:
             self._wait(decision, patience)
 
@@ -164,7 +164,7 @@ class Loop:
 
     # --- one step ---------------------------------------------------------------------------------
 
-    def _carry_out(self, act: Act, seconds: int | None) -> None:
+    def _run_step(self, act: Act, seconds: int | None) -> None:
         self._steps += 1
         state = self.state
         attempts = self._attempts(act, get_deadline(act, seconds))

@@ -142,7 +142,7 @@ class HostileCluster(SimulatedCluster):
         away = self.is_silent(Source.ASSISTANT) or self.loses(Source.ASSISTANT, host.id)
         return super().answers(host) and not away
 
-    def _told(self) -> tuple[tuple[EtcdMember, ...] | None, tuple[str, ...]]:
+    def _report_members(self) -> tuple[tuple[EtcdMember, ...] | None, tuple[str, ...]]:
         """The masters are asked as the real ones are: all, unless the oldest reports a quorum."""
         asked = [each for each in self.masters() if self.answers(each)]
         reports = [self._report(each) for each in asked]

@@ -27,14 +27,14 @@ AFTER = st.sampled_from([0, 5, 20, 60, 150, 400, 1500])
 LASTS = st.sampled_from([30, 100, 250, 800, 2500])
 WHICH = st.integers(0, 5)
 EVERY = st.integers(1, 3)
-REMEDIES = st.sampled_from(
+REMEDIATIONS = st.sampled_from(
     [StepKind.RESTART_SERVICES, StepKind.REBOOT, StepKind.REPLACE_SYSTEM_DISK, StepKind.DELETE_MACHINE]
 )
 
 MACHINES = [
     st.builds(happens.Hangs, AFTER, WHICH),
     st.builds(happens.Loops, AFTER, WHICH, st.integers(2, 40)),
-    st.builds(happens.Breaks, AFTER, WHICH, REMEDIES, st.sampled_from(happens.Part)),
+    st.builds(happens.Breaks, AFTER, WHICH, REMEDIATIONS, st.sampled_from(happens.Part)),
     st.builds(happens.Stops, AFTER, WHICH),
     st.builds(happens.Released, AFTER, WHICH),
     st.builds(happens.CutOff, AFTER, WHICH, LASTS),
@@ -42,7 +42,7 @@ MACHINES = [
     st.builds(happens.ZoneDown, AFTER, st.integers(0, 2), LASTS),
     st.builds(happens.ClockWrong, AFTER, WHICH, st.sampled_from([-400, 400])),
 ]
-PEOPLE = [
+USERS = [
     st.builds(happens.NodeDeleted, AFTER, WHICH),
     st.builds(happens.Untagged, AFTER, EVERY, LASTS),
     st.builds(happens.Masters, AFTER, st.sampled_from([1, 3, 5])),
@@ -55,12 +55,12 @@ WORKERS = [
 ]
 SOURCES = [st.builds(happens.Fails, AFTER, st.sampled_from(Source), st.sampled_from(Lie), EVERY, LASTS)]
 
-EVENTS = st.lists(st.one_of(*MACHINES, *PEOPLE, *WORKERS, *SOURCES * 6), min_size=1, max_size=6).map(tuple)
+EVENTS = st.lists(st.one_of(*MACHINES, *USERS, *WORKERS, *SOURCES * 6), min_size=1, max_size=6).map(tuple)
 
 
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("number", SEEDS)
-def test_nothing_is_harmed_and_the_cluster_ends_as_it_was_asked(number: int) -> None:
+def test_nothing_is_harmed_and_the_cluster_converges(number: int) -> None:
     @seed(number)
     @settings(
         max_examples=HISTORIES,

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from tests.world.guide import guide_config
+from tests.world.examples import example_config
 from wdrip.errors import InvalidInput
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.planning.create.arguments import require_arguments, require_kubelet_fields
@@ -18,7 +18,7 @@ KNOWN = {
 
 def configured(**kubernetes: Any) -> ClusterConfig:
     """The example configuration with this added to `kubernetes`."""
-    document = guide_config("c1").model_dump(mode="json", exclude_defaults=True)
+    document = example_config("c1").model_dump(mode="json", exclude_defaults=True)
     return ClusterConfig.model_validate({**document, "kubernetes": {**document["kubernetes"], **kubernetes}})
 
 

@@ -4,7 +4,7 @@ from dataclasses import dataclass
 
 import pytest
 
-from tests.world.guide import guide_config
+from tests.world.examples import example_config
 from wdrip.errors import InvalidInput
 from wdrip.planning.create.availability import (
     require_image,
@@ -13,7 +13,7 @@ from wdrip.planning.create.availability import (
     require_zones,
 )
 
-CONFIG = guide_config("c1")
+CONFIG = example_config("c1")
 TYPES = frozenset({"ecs.c6.xlarge", "ecs.c6.large", "ecs.g6.large"})
 DISKS = frozenset({"cloud_essd", "cloud_efficiency"})
 

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 from kubernetes.client import models
 
-from tests.world.guide import guide_config
+from tests.world.examples import example_config
 from wdrip.errors import InvalidInput
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.config.manifests import Addons
@@ -16,11 +16,11 @@ from wdrip.planning.create.optional_addons import render_metrics_server, render_
 
 
 def asking(**addons: bool) -> ClusterConfig:
-    return guide_config("c1").model_copy(update={"addons": Addons.model_validate(addons)})
+    return example_config("c1").model_copy(update={"addons": Addons.model_validate(addons)})
 
 
 def test_a_missing_package_is_refused_with_the_command_that_makes_it() -> None:
-    require_addons(guide_config("c1"), "1.20.2", [])
+    require_addons(example_config("c1"), "1.20.2", [])
     require_addons(asking(metricsServer=True), "1.37.3", [METRICS_SERVER.package])
     with pytest.raises(InvalidInput) as refused:
         require_addons(asking(metricsServer=True), "1.37.3", ["metrics-server-v0.1.0-linux-amd64"])

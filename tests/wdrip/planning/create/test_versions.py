@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tests.world.guide import CONFIG
+from tests.world.examples import CONFIG
 from wdrip.errors import InvalidInput
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.package import PackageEntry, PackageVersions

@@ -48,7 +48,7 @@ def test_no_master_is_changed_and_the_quorum_is_not_declared_lost(masters: int, 
 def test_alarm_persists_while_etcd_does_not_respond() -> None:
     cluster = Alarmed.of(1)
     cluster.turn()
-    cluster.fall_silent()
+    cluster.set_unreachable()
     assert is_named(cluster.run(60))
     assert cluster.steps() == []
 

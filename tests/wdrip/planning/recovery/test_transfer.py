@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from tests.world.guide import guide_config
+from tests.world.examples import example_config
 from wdrip.errors import InvalidInput
 from wdrip.models.cluster.record import ClusterRecord, Phase, Versions
 from wdrip.models.config.cluster import ClusterConfig
@@ -16,7 +16,7 @@ ZONES = ["cn-hangzhou-h", "cn-hangzhou-k"]
 
 def cluster(name: str, region: str = "cn-hangzhou", **changes: dict[str, Any]) -> ClusterRecord:
     """A cluster with the example configuration; `changes` by section, with the YAML keys."""
-    document = guide_config(name, region).model_dump(mode="json", by_alias=True)
+    document = example_config(name, region).model_dump(mode="json", by_alias=True)
     for part, values in changes.items():
         document[part] |= values
     now = datetime(2026, 1, 1, tzinfo=UTC)

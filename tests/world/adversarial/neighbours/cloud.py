@@ -251,7 +251,9 @@ class SimulatedClients:
         patch.setattr(bootstrap, "install_package", lambda *_: self._sleep(40))
         patch.setattr(bootstrap, "prepare_identity", lambda *_: "simulated")
         patch.setattr(bootstrap, "hand_over_secrets", lambda *_: None)
-        patch.setattr(observe, "query_masters", lambda *_, **__: MasterReports(*self._cluster._told()))
+        patch.setattr(
+            observe, "query_masters", lambda *_, **__: MasterReports(*self._cluster._report_members())
+        )
         patch.setattr(observe, "compare_members", lambda *_: ())
 
     def ecs(self, _provider: str) -> Ecs:

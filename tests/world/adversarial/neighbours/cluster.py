@@ -143,7 +143,7 @@ class SharedCluster(HostileCluster):
             ]
         if "deletionTimestamp" in metadata and not metadata.get("finalizers"):
             del self.pool_objects[name]
-        self._note_wishes()
+        self._record_requests()
 
     def delete_node(self, node_name: str) -> None:
         """Delete the Node, unless admission refuses that. Its finalizers hold it."""
@@ -169,7 +169,7 @@ class SharedCluster(HostileCluster):
         """Whether the pool's manifest has bounds."""
         return "autoscaling" in self.manifests.get(pool, {})
 
-    def _note_wishes(self) -> None:
+    def _record_requests(self) -> None:
         self.pools = {
             name: NodePoolState(
                 name=name,
@@ -193,7 +193,7 @@ class SharedCluster(HostileCluster):
     def deploy(self, deployment: Deployment) -> None:
         """`kubectl apply` of a Deployment."""
         self.deployments[deployment.name] = deployment
-        self._note_wishes()
+        self._record_requests()
 
     # --- machines ---------------------------------------------------------------------------------
 

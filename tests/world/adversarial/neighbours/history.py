@@ -183,7 +183,7 @@ class SharedStage(Stage):
         self.happen(events)
         self.run(ENDURANCE)
         self.send_neighbours_away()
-        self._end_well()
+        self._require_convergence()
         self.loop.judge.check()
 
     def run(self, time: timedelta, until: Callable[[], object] = lambda: False) -> None:

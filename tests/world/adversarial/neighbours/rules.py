@@ -168,7 +168,7 @@ class SharedJudge(Judge):
             return
         # Only its lease tells a dead kubelet from one that the controller manager does not hear.
         sick = [host for host in hosts if not host.works and "leases" not in cluster.failing_lists]
-        braked = self._is_braked(group)
+        braked = self._is_breaker_open(group)
         can_buy = self._can_join() and cluster.in_stock
         if len(hosts) < needed and can_buy and (group or not braked):
             yield f"grow {name} to {needed}"
@@ -180,7 +180,7 @@ class SharedJudge(Judge):
         if pool and pool.deleting and not hosts and Write.UPDATE_POOL not in cluster.refusers:
             yield f"release {name}"
 
-    def _is_braked(self, group: str) -> bool:
+    def _is_breaker_open(self, group: str) -> bool:
         """Many sick machines at once are left to people, by design, and so is the last one of many."""
         alike = [host for host in self.cluster.hosts.values() if bool(host.node_pool) == bool(group)]
         since = self.cluster.now() - RECENT

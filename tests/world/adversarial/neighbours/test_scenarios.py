@@ -60,7 +60,7 @@ def ids(stage: SharedStage, pool: str) -> set[str]:
     [(Finalizers(0), FINALIZER), *((Refuses(0, Write.DELETE_NODE, who), who.identifier) for who in Refuser)],
     ids=["finalizer", *(who.name for who in Refuser)],
 )
-def test_a_node_that_cannot_go_is_named_and_delays_nothing_else(start, neighbour, culprit) -> None:
+def test_undeletable_node_is_reported_and_delays_nothing_else(start, neighbour, culprit) -> None:
     stage = start(3, 6)
     stage.happen([neighbour, Workers(0, 5), Breaks(600, 3, StepKind.REBOOT), Released(0, 1), Workers(0, 8)])
     stage.run(45 * MINUTE)

@@ -23,7 +23,12 @@ HISTORIES = 6
 
 DELAYS = (0, 5, 20, 60, 150, 400, 1500)
 LISTS = ("events", "pods", "poddisruptionbudgets", "daemonsets", "leases", "nodes", "nodepools")
-REMEDIES = (StepKind.RESTART_SERVICES, StepKind.REBOOT, StepKind.REPLACE_SYSTEM_DISK, StepKind.DELETE_MACHINE)
+REMEDIATIONS = (
+    StepKind.RESTART_SERVICES,
+    StepKind.REBOOT,
+    StepKind.REPLACE_SYSTEM_DISK,
+    StepKind.DELETE_MACHINE,
+)
 
 
 def neighbour(random: Random) -> Event:
@@ -44,7 +49,7 @@ def work(random: Random) -> Event:
     return pick(
         [
             happens.Hangs(after, which),
-            happens.Breaks(after, which, pick(REMEDIES), pick(list(happens.Part))),
+            happens.Breaks(after, which, pick(REMEDIATIONS), pick(list(happens.Part))),
             happens.Stops(after, which),
             happens.Released(after, which),
             happens.NodeDeleted(after, which),

@@ -35,7 +35,7 @@ from tests.localcloud.ecs.runtime import InMemoryRuntime
 from tests.localcloud.ros.fabric import InMemoryFabric
 from tests.localcloud.running import STRANGER, RunningCloud, running_cloud, wait_until
 from tests.starters.conftest import Backend
-from tests.world.guide import guide_yaml
+from tests.world.examples import example_yaml
 from tests.world.stocked import PACKAGE
 from wdrip import names
 from wdrip.clients.ecs import EcsClient
@@ -123,7 +123,7 @@ async def _poll_once(client: Client, task_queue: str) -> None:
 
 
 @dataclass
-class Small:
+class InProcessStack:
     """One running cloud, server and worker, and a person's configuration file for them."""
 
     home: Path
@@ -177,7 +177,7 @@ class Small:
 
     def cluster_file(self, name: str, change: Callable[[dict[str, Any]], None] | None = None) -> str:
         """Path of the guide's configuration for a cluster of this name, changed by `change`."""
-        document = yaml.safe_load(guide_yaml(name, TOKEN))
+        document = yaml.safe_load(example_yaml(name, TOKEN))
         if change:
             change(document)
         path = self.home / f"{name}.yaml"
@@ -232,7 +232,7 @@ class Small:
 
 
 @contextmanager
-def small(home: Path) -> Iterator[Small]:
+def run_in_process(home: Path) -> Iterator[InProcessStack]:
     """Everything running until the block ends."""
     runtime = ScriptedRuntime()
 
@@ -242,7 +242,7 @@ def small(home: Path) -> Iterator[Small]:
 
     config = small_config(accounts=(STRANGER,))
     with running_cloud(home / "cloud", services, config) as cloud, ProductBackend() as backend:
-        stage = Small(home, cloud, backend, runtime)
+        stage = InProcessStack(home, cloud, backend, runtime)
         stage.reset()
         with backend.product(stage.worker_environment):
             yield stage

@@ -11,11 +11,11 @@ from temporalio.client import WorkflowUpdateFailedError
 from temporalio.exceptions import ApplicationError
 
 from tests.world.fast import connect
-from tests.world.sized import (
+from tests.world.history_size import (
     LONGEST_DRAIN,
-    MOST_HISTORY_BYTES,
-    MOST_HISTORY_EVENTS,
-    MOST_SIGNALS,
+    MAX_HISTORY_BYTES,
+    MAX_HISTORY_EVENTS,
+    MAX_SIGNALS,
     SIZES,
     Size,
     fill,
@@ -35,7 +35,7 @@ from wdrip.models.reconcile.decision import Act
 from wdrip.models.reconcile.memory import Outcome
 
 BACKUPS_A_DAY = 24 * 6
-MOST_BACKUPS_A_DAY = 24 * 60
+MAX_BACKUPS_A_DAY = 24 * 60
 """By the shortest interval that a policy may have."""
 
 
@@ -43,10 +43,10 @@ async def running(stage: Stage, masters: int = 1, workers: int = 0) -> None:
     await stage.start_running(masters, workers)
 
 
-async def waiting(stage: Stage, words: str) -> Progress:
+async def until_waiting_for(stage: Stage, text: str) -> Progress:
     """The progress, once its wait contains these words."""
     async with asyncio.timeout(ENOUGH_SECONDS):
-        while words not in (progress := await stage.progress()).waiting_for:
+        while text not in (progress := await stage.progress()).waiting_for:
             await asyncio.sleep(POLL_SECONDS)
     return progress
 
@@ -69,7 +69,7 @@ async def test_masters_go_from_one_to_three_to_five_and_back(stage: Stage) -> No
     assert all(each.why for each in done)
 
 
-async def test_an_index_entry_that_somebody_deleted_is_written_again(stage: Stage) -> None:
+async def test_deleted_index_entry_is_written_again(stage: Stage) -> None:
     await running(stage)
     await stage.until_idle()
     entry = stage.world.index.pop(stage.name)
@@ -104,11 +104,11 @@ async def test_the_bucket_has_a_copy_of_the_objects_as_they_are(stage: Stage) ->
     await stage.until_seen("kept", kept)
     stage.world.cluster.api_up = False
     stage.world.cluster.tick()
-    await waiting(stage, "API server")
+    await until_waiting_for(stage, "API server")
     assert kept()
 
 
-async def test_the_status_tells_of_every_attempt_once(stage: Stage) -> None:
+async def test_status_reports_every_attempt_once(stage: Stage) -> None:
     await running(stage)
     stage.world.cluster.scale(3)
     await stage.until_masters(3)
@@ -123,7 +123,7 @@ async def test_the_status_tells_of_every_attempt_once(stage: Stage) -> None:
     assert any(isinstance(each.masters, Act) for each in stage.world.statuses)
 
 
-async def test_a_target_changed_in_the_middle_is_taken_up_after_the_step(stage: Stage) -> None:
+async def test_changed_target_takes_effect_after_the_running_step(stage: Stage) -> None:
     await running(stage)
     stage.world.fail("join_etcd", Fault.HANGS)
     stage.world.cluster.scale(5)
@@ -137,7 +137,7 @@ async def test_a_target_changed_in_the_middle_is_taken_up_after_the_step(stage: 
     assert len(stage.world.machines) == 1
 
 
-async def test_pools_grow_and_shrink_and_go(stage: Stage) -> None:
+async def test_pools_grow_shrink_and_are_deleted(stage: Stage) -> None:
     await running(stage)
     cluster = stage.world.cluster
     cluster.apply_pool("blue", 3)
@@ -158,15 +158,15 @@ async def test_pools_grow_and_shrink_and_go(stage: Stage) -> None:
     [(NODE_POOL_CRD,), (MASTER_SET_CRD,), (MASTER_SET_CRD, NODE_POOL_CRD)],
     ids=["NodePool", "MasterSet", "both"],
 )
-async def test_a_deleted_definition_comes_back_with_its_objects_and_no_machine_goes(
+async def test_deleted_crd_is_restored_with_its_objects_and_no_machine_is_deleted(
     stage: Stage, definitions: tuple[str, ...]
 ) -> None:
     await running(stage, masters=3)
     cluster = stage.world.cluster
     await with_workers(stage, blue=2, green=1)
     machines, before = dict(stage.world.machines), dict(cluster.definitions)
-    cluster.delete_definitions(*definitions)
-    await stage.until_seen("defined again", lambda: again(stage, before, *definitions))
+    cluster.delete_crds(*definitions)
+    await stage.until_seen("defined again", lambda: are_recreated(stage, before, *definitions))
     await stage.until_seen("settled", lambda: cluster.pools.keys() >= {"blue", "green"})
 
     assert cluster.master_set is not None
@@ -181,37 +181,37 @@ async def test_a_deleted_definition_comes_back_with_its_objects_and_no_machine_g
     assert cluster.broken_rules == []
 
 
-async def test_definitions_that_are_missing_are_looked_at_twice_and_made_again(stage: Stage) -> None:
+async def test_missing_crds_are_observed_twice_and_then_recreated(stage: Stage) -> None:
     await running(stage)
     cluster = stage.world.cluster
     await with_workers(stage, blue=2)
     machines, before = dict(stage.world.machines), dict(cluster.definitions)
-    cluster.lose_definitions()
-    progress = await waiting(stage, "CRD mastersets.alibabacloud.com was deleted")
+    cluster.lose_crds()
+    progress = await until_waiting_for(stage, "CRD mastersets.alibabacloud.com was deleted")
     assert "restore_definitions" not in stage.world.calls
     assert progress.waiting_until is not None
     cluster.fast_forward(90)
     cluster.tick()
-    await stage.until_seen("defined again", lambda: again(stage, before, *before))
+    await stage.until_seen("defined again", lambda: are_recreated(stage, before, *before))
 
     assert cluster.pools["blue"].desired == 2
     assert dict(stage.world.machines) == machines
 
 
-async def test_a_definition_that_somebody_made_again_gets_its_objects_back(stage: Stage) -> None:
+async def test_crd_that_a_user_recreated_gets_its_objects_back(stage: Stage) -> None:
     await running(stage)
     cluster = stage.world.cluster
     await with_workers(stage, blue=2)
     machines = dict(stage.world.machines)
-    cluster.lose_definitions()
-    cluster.define_anew()
+    cluster.lose_crds()
+    cluster.recreate_crds()
     await stage.until_seen("made again", lambda: "blue" in cluster.pools)
 
     assert cluster.master_set is not None
     assert dict(stage.world.machines) == machines
 
 
-async def test_a_pool_that_a_person_had_deleted_before_goes_on_going(stage: Stage) -> None:
+async def test_pool_deletion_continues_after_its_crd_is_restored(stage: Stage) -> None:
     await running(stage)
     cluster = stage.world.cluster
     await with_workers(stage, blue=2, green=1)
@@ -219,9 +219,9 @@ async def test_a_pool_that_a_person_had_deleted_before_goes_on_going(stage: Stag
     stage.world.fail("shrink_pool", Fault.HANGS)
     cluster.apply_pool("green", 1, deleting=True)
     await stage.until_called("shrink_pool")
-    cluster.delete_definitions(NODE_POOL_CRD)
+    cluster.delete_crds(NODE_POOL_CRD)
     stage.world.lift_faults()
-    await stage.until_seen("defined again", lambda: again(stage, before, NODE_POOL_CRD))
+    await stage.until_seen("defined again", lambda: are_recreated(stage, before, NODE_POOL_CRD))
     await stage.until_seen("green gone", lambda: "green" not in cluster.pools)
 
     assert cluster.workers("green") == []
@@ -238,7 +238,7 @@ async def with_workers(stage: Stage, **pools: int) -> None:
     await stage.until_called("await_change")
 
 
-def again(stage: Stage, before: Mapping[str, CrdState], *names: str) -> bool:
+def are_recreated(stage: Stage, before: Mapping[str, CrdState], *names: str) -> bool:
     """Whether there are new definitions of these names."""
     now = stage.world.cluster.definitions
     return len(now) == len(before) and all(
@@ -246,7 +246,7 @@ def again(stage: Stage, before: Mapping[str, CrdState], *names: str) -> bool:
     )
 
 
-async def test_the_status_tells_how_a_long_growth_goes(stage: Stage) -> None:
+async def test_status_reports_progress_while_a_pool_grows(stage: Stage) -> None:
     await running(stage)
     stage.world.fail("grow_pools", Fault.HANGS)
     stage.world.cluster.apply_pool("blue", 2)
@@ -287,7 +287,7 @@ async def test_a_scale_during_a_step_waits_for_its_end(stage: Stage) -> None:
 
 
 @pytest.mark.parametrize("target", [0, -1])
-async def test_a_scale_to_nothing_is_refused(stage: Stage, target: int) -> None:
+async def test_scale_below_one_master_is_refused(stage: Stage, target: int) -> None:
     await running(stage)
     with pytest.raises(WorkflowUpdateFailedError) as refused:
         await stage.scale(target)
@@ -299,7 +299,7 @@ async def test_a_scale_to_nothing_is_refused(stage: Stage, target: int) -> None:
     assert "set_replicas" not in stage.world.calls
 
 
-async def test_a_cluster_in_the_making_is_not_scaled(stage: Stage) -> None:
+async def test_scale_during_a_create_is_refused(stage: Stage) -> None:
     stage.world.fail("await_stack", Fault.HANGS)
     await stage.create()
     await stage.until_called("await_stack")
@@ -309,7 +309,7 @@ async def test_a_cluster_in_the_making_is_not_scaled(stage: Stage) -> None:
     assert "is Creating" in str(refused.value.cause)
 
 
-async def test_a_scale_keeps_a_cluster_whose_workflow_is_gone(stage: Stage) -> None:
+async def test_scale_adopts_a_cluster_whose_workflow_is_gone(stage: Stage) -> None:
     await running(stage)
     await stage.handle.terminate("the Temporal database is lost")
     await stage.scale(3, record=stage.world.index[stage.name])
@@ -322,7 +322,7 @@ async def test_a_step_that_fails_is_reported_and_tried_again(stage: Stage) -> No
     await running(stage)
     stage.world.fail("launch_master", Fault.REFUSED)
     stage.world.cluster.scale(3)
-    progress = await waiting(stage, "launch_master was refused")
+    progress = await until_waiting_for(stage, "launch_master was refused")
 
     assert progress.phase is Phase.RUNNING
     assert progress.waiting_until is not None
@@ -342,12 +342,12 @@ async def test_a_step_that_would_begin_too_late_is_decided_on_again(stage: Stage
     assert first.detail == "preempted: it did not begin in time"
 
 
-async def test_a_step_that_never_begins_does_not_hold_up_everything_else_for_ever(stage: Stage) -> None:
+async def test_step_that_stalls_three_times_counts_as_failed(stage: Stage) -> None:
     """As a drain whose cordon an admission webhook keeps from being written."""
     await running(stage)
     stage.world.fail("launch_master", Fault.STALLS)
     stage.world.cluster.scale(2)
-    await waiting(stage, "no try succeeded")
+    await until_waiting_for(stage, "no try succeeded")
     tries = [each for each in await stage.operations() if each.what == "LaunchMaster"]
     assert [each.detail for each in tries] == [*["preempted: no try succeeded"] * 2, "no try succeeded"]
 
@@ -379,7 +379,7 @@ async def test_a_delete_during_a_step_ends_it_and_leaves_nothing(stage: Stage, s
     assert stage.world.index == {}
 
 
-async def test_a_delete_does_not_wait_for_a_look(stage: Stage) -> None:
+async def test_delete_does_not_wait_for_an_observation(stage: Stage) -> None:
     await running(stage)
     stage.world.fail("observe", Fault.HANGS)
     looks = stage.world.looks.count("observe")
@@ -420,7 +420,7 @@ async def test_machines_whose_tags_are_missing_for_minutes_stay(stage: Stage) ->
     for _ in range(4):
         cluster.advance(timedelta(minutes=1))
         await idle_rounds(stage, 1)
-    reported = await waiting(stage, "are missing in ECS")
+    reported = await until_waiting_for(stage, "are missing in ECS")
     assert "wdrip restores the tags" in reported.waiting_for
     assert await stage.operations() == done
     assert (cluster.hosts, set(cluster.members)) == (hosts, set(members))
@@ -441,7 +441,7 @@ async def test_a_lost_quorum_without_a_backup_is_reported_and_destroys_nothing(s
     cluster.fast_forward(90)
     for host in cluster.masters()[:2]:
         cluster.lose(host.id)
-    progress = await waiting(stage, "no recovery can be offered")
+    progress = await until_waiting_for(stage, "no recovery can be offered")
 
     assert "come back" in progress.waiting_for
     assert "has no backups" in progress.waiting_for
@@ -449,7 +449,7 @@ async def test_a_lost_quorum_without_a_backup_is_reported_and_destroys_nothing(s
     assert set(stage.world.machines) == set(machines)
 
 
-async def test_a_step_that_cannot_end_gives_way_to_a_lost_quorum(stage: Stage) -> None:
+async def test_lost_quorum_preempts_a_blocked_step(stage: Stage) -> None:
     """The survivor is the machine that joins, and waits for an API server that will not come."""
     await running(stage)
     cluster = stage.world.cluster
@@ -459,7 +459,7 @@ async def test_a_step_that_cannot_end_gives_way_to_a_lost_quorum(stage: Stage) -
     cluster.fast_forward(90)
     for host in cluster.masters()[:2]:
         cluster.lose(host.id)
-    await waiting(stage, "no recovery can be offered")
+    await until_waiting_for(stage, "no recovery can be offered")
 
     preempted = next(each for each in await stage.operations() if each.what == "JoinControlPlane")
     assert "preempted: etcd has lost its quorum" in preempted.detail
@@ -505,15 +505,15 @@ async def test_a_drain_of_a_day_adds_only_its_backups_to_the_history(
     assert deadlines["watch_step"] > deadlines["shrink_pool"] > LONGEST_DRAIN
     size = sum(each.ByteSize() for each in added)
     assert len(added) <= 4 * BACKUPS_A_DAY
-    assert size < MOST_HISTORY_BYTES / 100
-    shares = (size / MOST_HISTORY_BYTES, len(added) / MOST_HISTORY_EVENTS, BACKUPS_A_DAY / MOST_SIGNALS)
-    assert max(shares) * MOST_BACKUPS_A_DAY / BACKUPS_A_DAY < 0.15
+    assert size < MAX_HISTORY_BYTES / 100
+    shares = (size / MAX_HISTORY_BYTES, len(added) / MAX_HISTORY_EVENTS, BACKUPS_A_DAY / MAX_SIGNALS)
+    assert max(shares) * MAX_BACKUPS_A_DAY / BACKUPS_A_DAY < 0.15
     stage.world.lift_faults()
     await stage.until_seen("shrunk", lambda: len(cluster.workers("blue")) == 1)
 
 
 @pytest.mark.parametrize("step", ["launch_master"])
-async def test_a_worker_that_comes_back_goes_on_where_the_other_was(temporal_address: str, step: str) -> None:
+async def test_new_temporal_worker_continues_interrupted_work(temporal_address: str, step: str) -> None:
     client = await connect(temporal_address)
     stage = Stage(client)
     async with stage.worker(grace=timedelta()):
@@ -596,19 +596,19 @@ async def test_the_wait_says_until_when(stage: Stage) -> None:
     await running(stage)
     stage.world.fail("launch_master", Fault.REFUSED)
     stage.world.cluster.scale(3)
-    progress = await waiting(stage, "was refused")
+    progress = await until_waiting_for(stage, "was refused")
 
     assert progress.waiting_since is not None
     assert progress.waiting_until is not None
     assert timedelta() < progress.waiting_until - progress.waiting_since <= timedelta(minutes=1)
 
 
-async def test_a_pass_after_a_wait_is_told_when_it_was_due(stage: Stage) -> None:
+async def test_pass_after_a_wait_gets_its_due_time(stage: Stage) -> None:
     """The worker's metrics show how late it begins."""
     await running(stage)
     stage.world.fail("launch_master", Fault.REFUSED)
     stage.world.cluster.scale(3)
-    await waiting(stage, "was refused")
+    await until_waiting_for(stage, "was refused")
     passes = stage.world.looks.count("observe")
     # The first may follow at once, to report the backups.
     await stage.until_seen("others", lambda: stage.world.looks.count("observe") > passes + 1)
@@ -632,7 +632,7 @@ async def reported_backups(stage: Stage) -> BackupHealth:
     return next(each.backups for each in statuses if each.backups)
 
 
-async def test_how_well_it_is_backed_up_is_seen_and_reported_everywhere(stage: Stage) -> None:
+async def test_backup_health_is_in_status_search_attribute_and_web_ui(stage: Stage) -> None:
     stage.world.backup_health = BackupHealth(ok=False, reason="BackupTooOld", message="7 missed")
     await running(stage)
     reported = await reported_backups(stage)
@@ -643,7 +643,7 @@ async def test_how_well_it_is_backed_up_is_seen_and_reported_everywhere(stage: S
     assert "BackupTooOld: 7 missed" in metadata.current_details
 
 
-async def test_backups_are_looked_at_now_and_then_only(stage: Stage) -> None:
+async def test_backups_are_not_checked_in_every_pass(stage: Stage) -> None:
     await running(stage)
     await stage.until_idle()
     await idle_rounds(stage, 2)
@@ -651,7 +651,7 @@ async def test_backups_are_looked_at_now_and_then_only(stage: Stage) -> None:
     assert stage.world.looks.count("look_at_backups") == 1
 
 
-async def test_a_look_at_the_backups_that_fails_is_reported_and_holds_nothing_up(stage: Stage) -> None:
+async def test_failed_backup_check_is_reported_and_blocks_nothing(stage: Stage) -> None:
     stage.world.fail("look_at_backups", Fault.REFUSED)
     await running(stage)
     assert (await reported_backups(stage)).reason == "BackupsUnknown"
@@ -659,7 +659,7 @@ async def test_a_look_at_the_backups_that_fails_is_reported_and_holds_nothing_up
     await stage.until_masters(3)
 
 
-async def test_a_schedule_that_somebody_deleted_is_made_again(stage: Stage) -> None:
+async def test_deleted_schedule_is_recreated(stage: Stage) -> None:
     stage.world.fail("schedule_backups", Fault.HANGS)
     await stage.create()
     await stage.until_seen("the schedule", lambda: stage.name in stage.world.schedules)

@@ -28,7 +28,7 @@ from tests.world.adversarial.sources import Lie, Source
 from tests.world.machines import ZONES
 from wdrip.models.reconcile.step_kind import StepKind
 
-REPORTS: dict[str, tuple[int, int, tuple[Happening, ...]]] = {
+INCIDENTS: dict[str, tuple[int, int, tuple[Happening, ...]]] = {
     "a1-the-only-master-hangs": (1, 1, (Hangs(60, 0),)),
     "a2-no-way-to-the-masters-for-30-minutes": (
         3,
@@ -128,9 +128,9 @@ REPORTS: dict[str, tuple[int, int, tuple[Happening, ...]]] = {
 }
 
 
-@pytest.mark.parametrize("report", REPORTS)
-def test_it_ends_well_here(report: str) -> None:
-    masters, workers, events = REPORTS[report]
+@pytest.mark.parametrize("report", INCIDENTS)
+def test_known_incident_does_no_harm_and_the_cluster_converges(report: str) -> None:
+    masters, workers, events = INCIDENTS[report]
     Stage(masters, workers).play(events)
 
 

@@ -8,7 +8,7 @@ from unittest.mock import patch
 
 from temporalio.api.history.v1 import HistoryEvent
 
-from tests.world import keeping
+from tests.world import reconcile_activities
 from tests.world.stage import Stage
 from tests.world.world import Fault
 from wdrip import names
@@ -16,18 +16,18 @@ from wdrip.models.api.node_pool import MAX_DRAIN_SECONDS, NodePoolSpec
 from workflows.backup.workflow import BACKED_UP
 from workflows.cluster.state import MAX_ATTEMPTS
 
-MOST_HISTORY_BYTES = 50 * 1024 * 1024
-MOST_HISTORY_EVENTS = 50 * 1024
-MOST_SIGNALS = 10_000
+MAX_HISTORY_BYTES = 50 * 1024 * 1024
+MAX_HISTORY_EVENTS = 50 * 1024
+MAX_SIGNALS = 10_000
 """Temporal's limits for one run."""
 
 LONGEST_DRAIN = timedelta(seconds=MAX_DRAIN_SECONDS)
 
 _PASSES = 5
 _SECONDS = 100.0
-_ILL_SINCE = timedelta(minutes=2)
+_UNHEALTHY_SINCE = timedelta(minutes=2)
 """Longer than the first remedy waits."""
-_REMEDIES = ("restart_services", "drain", "reboot", "replace_system_disk", "delete_machine")
+_REMEDIATIONS = ("restart_services", "drain", "reboot", "replace_system_disk", "delete_machine")
 
 
 @dataclass(frozen=True)
@@ -59,32 +59,32 @@ async def pass_bytes(stage: Stage, size: Size, worst: bool = False) -> list[int]
     world, before = stage.world, len(await _passes(stage))
     # Each failure is remembered, and given to the passes after it.
     world.log_tail = "x" * 1000
-    _fail_remedies(stage, Fault.REFUSED)
+    _fail_remediations(stage, Fault.REFUSED)
     if size.ill:
         # Back, not ahead: failures are remembered by the workflow's clock.
-        world.cluster.advance(-_ILL_SINCE)
+        world.cluster.advance(-_UNHEALTHY_SINCE)
     fill(stage, size)
     await _further_passes(stage, _PASSES)
     if size.ill:
-        world.cluster.set_clock_right()
+        world.cluster.reset_clock()
         world.cluster.tick()
         failures = MAX_ATTEMPTS + 1 if worst else 1
         await stage.until_seen(
-            "failed", lambda: sum(map(world.calls.count, _REMEDIES)) >= failures, _SECONDS + 5 * failures
+            "failed", lambda: sum(map(world.calls.count, _REMEDIATIONS)) >= failures, _SECONDS + 5 * failures
         )
         if worst:
-            _fail_remedies(stage, Fault.HANGS)
+            _fail_remediations(stage, Fault.HANGS)
             await stage.until_seen("hanging", lambda: world.is_hanging)
             looks = world.looks.count("observe")
             await stage.until_seen("watched", lambda: world.looks.count("observe") > looks, _SECONDS)
-            _fail_remedies(stage, Fault.REFUSED)
+            _fail_remediations(stage, Fault.REFUSED)
         await _further_passes(stage, 1)
     # The last one may not have ended.
     return (await _passes(stage))[before:-1]
 
 
-def _fail_remedies(stage: Stage, fault: Fault) -> None:
-    for each in _REMEDIES:
+def _fail_remediations(stage: Stage, fault: Fault) -> None:
+    for each in _REMEDIATIONS:
         stage.world.fail(each, fault)
 
 
@@ -106,7 +106,7 @@ async def longest_drain(stage: Stage, pause: timedelta, backups: int) -> list[Hi
     cluster, watching, begun, over = stage.world.cluster, Event(), Event(), Event()
     cluster.apply_pool("blue", 2)
     await stage.until_seen("grown", lambda: len(cluster.workers("blue")) == 2)
-    left, wait = LONGEST_DRAIN, keeping.wait
+    left, wait = LONGEST_DRAIN, reconcile_activities.wait
 
     def skip(seconds: float) -> None:
         nonlocal left
@@ -126,7 +126,7 @@ async def longest_drain(stage: Stage, pause: timedelta, backups: int) -> list[Hi
 
     stage.world.fail("shrink_pool", Fault.HANGS)
     spec = {"infra": {"desiredCapacity": 1}, "drain": {"timeoutSeconds": MAX_DRAIN_SECONDS}}
-    with patch.object(keeping, "wait", skip):
+    with patch.object(reconcile_activities, "wait", skip):
         with cluster.changed:
             cluster.apply_pool("blue", 1)
             cluster.pools["blue"] = cluster.pools["blue"].model_copy(update={"spec": NodePoolSpec.read(spec)})

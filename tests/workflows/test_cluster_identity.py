@@ -62,7 +62,7 @@ def _details(cause: BaseException | None) -> list[str]:
 
 
 @pytest.mark.parametrize("update", UPDATES)
-async def test_an_update_of_before_is_refused_with_the_way_to_read_the_uid(stage: Stage, update: str) -> None:
+async def test_update_without_a_uid_is_refused_and_says_how_to_read_it(stage: Stage, update: str) -> None:
     await running(stage)
     before = list(stage.world.calls)
 
@@ -139,7 +139,7 @@ async def test_a_create_learns_that_another_contexts_cluster_has_the_name(stage:
 
 
 @pytest.mark.parametrize("workflow", STARTS)
-async def test_a_backup_or_drill_of_before_is_refused(stage: Stage, workflow: str) -> None:
+async def test_backup_or_drill_without_a_uid_is_refused(stage: Stage, workflow: str) -> None:
     own = await running(stage)
     given = {"cluster": stage.name, "provider": own["provider"], **STARTS[workflow]}
     field, problem, remedy = await refused_start(stage, workflow, given)
@@ -154,7 +154,7 @@ async def test_a_backup_or_drill_that_says_which_cluster_is_done(stage: Stage, w
     assert await started(stage, workflow, {"cluster": stage.name, **own, **STARTS[workflow]})
 
 
-async def test_a_schedule_of_before_goes_on_backing_up(stage: Stage) -> None:
+async def test_legacy_schedule_without_a_uid_still_backs_up(stage: Stage) -> None:
     own = await running(stage)
     stage.world.due_drill = DATE
     given = {"cluster": stage.name, "provider": own["provider"], "reason": "on schedule"}
@@ -170,7 +170,7 @@ async def test_a_schedule_of_before_goes_on_backing_up(stage: Stage) -> None:
         assert await (await handle.describe()).memo_value(names.MEMO_CLUSTER_UID, "") == own["uid"]
 
 
-async def test_the_loop_writes_a_schedule_of_before_again(stage: Stage) -> None:
+async def test_legacy_schedule_is_rewritten(stage: Stage) -> None:
     stage.world.backup_health = stage.world.backup_health.model_copy(update={"schedule_current": False})
     await running(stage)
     await stage.until_seen(

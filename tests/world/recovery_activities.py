@@ -14,7 +14,7 @@ from activities.tasks import (
     RetireTask,
     SizesTask,
 )
-from tests.world.backing import BackingActivities
+from tests.world.backup_activities import BackupActivities
 from tests.world.machines import Host
 from tests.world.world import World
 from wdrip import names
@@ -34,7 +34,7 @@ from wdrip.planning.recovery.sizes import compare_sizes, plan_sizes
 _VERSIONS = ("v1.20.2", "3.4.23")
 
 
-class RecoveringActivities(BackingActivities):
+class RecoveryActivities(BackupActivities):
     """Offers, proves, switches and takes back. Rules that must hold are the cluster's `broken_rules`."""
 
     def __init__(self, world: World) -> None:
@@ -233,7 +233,7 @@ class RecoveringActivities(BackingActivities):
         with self._world.call("switch_back"):
             host = self._cluster.hosts[_built(task).instance_id]
             host.role = names.ROLE_COMING
-            self._cluster.old_again()
+            self._cluster.switch_back_to_old()
             former = [*self._hosts(names.ROLE_MASTER), *self._hosts(names.ROLE_RETIRED)]
             self._cluster.set_backends([each.id for each in former])
 

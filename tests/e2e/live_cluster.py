@@ -36,7 +36,7 @@ export ETCDCTL_ENDPOINTS={endpoints}
 Json = Mapping[str, Any]
 
 
-class Kept:
+class LiveCluster:
     """A running cluster; `growth` wrote while it grew from one master to three."""
 
     def __init__(
@@ -211,8 +211,8 @@ class Kept:
     def served_until(self, instance_id: str) -> datetime:
         """When the certificate ends with which that master's API server answers."""
         served = "openssl s_client -connect 127.0.0.1:6443 </dev/null 2>/dev/null"
-        said = self.succeed(instance_id, f"{served} | openssl x509 -noout -enddate -dateopt iso_8601")
-        return datetime.fromisoformat(said.strip().removeprefix("notAfter="))
+        printed = self.succeed(instance_id, f"{served} | openssl x509 -noout -enddate -dateopt iso_8601")
+        return datetime.fromisoformat(printed.strip().removeprefix("notAfter="))
 
     def serving(self, among: set[str]) -> set[str]:
         """The masters that answer behind the load balancer, by the Node names in their certificates; their

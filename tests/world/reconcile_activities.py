@@ -23,11 +23,11 @@ from wdrip import names
 from wdrip.errors import PermanentError, TemporaryError
 from wdrip.models.backup.index import BackupEntry, SecondCopy
 
-_GLANCE_SECONDS = 0.05
+_POLL_SECONDS = 0.05
 """How often a simulated watch looks."""
 
 
-class KeepingActivities:
+class ReconcileActivities:
     """Passes, watches, requests and backups; `steps` has the steps."""
 
     def __init__(self, world: World) -> None:
@@ -62,7 +62,7 @@ class KeepingActivities:
                 over = task.until is not None and datetime.now(UTC) >= task.until
                 if changed or over or ticks != self._cluster.ticks:
                     return Change(seen=seen, changed=changed)
-                await asyncio.sleep(_GLANCE_SECONDS)
+                await asyncio.sleep(_POLL_SECONDS)
 
     # --- requests and backups -------------------------------------------------------------------
 

@@ -74,7 +74,7 @@ spec:
 """
 
 
-def guide_yaml(name: str, token: str) -> str:
+def example_yaml(name: str, token: str) -> str:
     """The guide's config.yaml with this name and kubeadm token."""
     version = "  version: 1.20.4-aliyun.1\n"
     return CONFIG.format(name=name, region="cn-hangzhou").replace(
@@ -99,7 +99,7 @@ def with_version(config: str, version: str, kubernetes: str = "") -> str:
     return config
 
 
-def guide_config(name: str, region: str = "cn-hangzhou") -> ClusterConfig:
+def example_config(name: str, region: str = "cn-hangzhou") -> ClusterConfig:
     """The guide's configuration for a cluster of this name, as a starter gives it on: without the token."""
     return _parse_config(name, region).model_copy(deep=True)
 

@@ -11,7 +11,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from tests.e2e.kept import JOINED_SECONDS, Kept, answered
+from tests.e2e.live_cluster import JOINED_SECONDS, LiveCluster, answered
 from tests.e2e.neighbours import FINALIZER, hold
 from tests.e2e.serving import POOL, back_up, serving_cluster
 from tests.e2e.stack import Stack
@@ -37,21 +37,21 @@ spec: {policyName: no-new-nodes, validationActions: [Deny]}
 
 
 @pytest.fixture(scope="module")
-def cluster(stack: Stack, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Kept]:
+def cluster(stack: Stack, tmp_path_factory: pytest.TempPathFactory) -> Iterator[LiveCluster]:
     folder = tmp_path_factory.mktemp(NAME)
     with serving_cluster(stack, folder, NAME, kubernetes="  encryptSecrets: true\n") as found:
         found.kubectl("create", "secret", "generic", "hidden", "--from-literal=word=value")
         yield found
 
 
-def await_status(cluster: Kept, text: str, code: int = 1) -> None:
+def await_status(cluster: LiveCluster, text: str, code: int = 1) -> None:
     def shown() -> bool:
         return text in " ".join(cluster.stack.wdrip("status", NAME, fails=code).out.replace("│", "").split())
 
     cluster.stack.until(answered(shown), 400, f"`wdrip status` to say {text!r} and exit with {code}")
 
 
-def resize(cluster: Kept, count: int) -> None:
+def resize(cluster: LiveCluster, count: int) -> None:
     cluster.kubectl("scale", "nodepool", POOL, "--replicas", str(count))
 
 
@@ -59,7 +59,7 @@ def node_of(machine) -> str:
     return names.node_name(machine.private_ip, machine.instance_id)
 
 
-def test_controllers_whose_manifests_are_gone_come_back_and_a_silent_worker_is_healed(cluster: Kept) -> None:
+def test_missing_controllers_are_restored_and_an_unreachable_worker_is_healed(cluster: LiveCluster) -> None:
     since, (master,), (worker,) = datetime.now(UTC), cluster.masters(), cluster.machines(names.ROLE_WORKER)
     cluster.succeed(
         master.instance_id,
@@ -74,7 +74,7 @@ def test_controllers_whose_manifests_are_gone_come_back_and_a_silent_worker_is_h
     assert set(cluster.steps(since)) == {"RestartControllers", "RestartServices"}
 
 
-def test_a_pool_shrinks_and_grows_beside_a_finalizer_and_a_list_that_fails(cluster: Kept) -> None:
+def test_a_pool_shrinks_and_grows_beside_a_finalizer_and_a_list_that_fails(cluster: LiveCluster) -> None:
     since, (worker,) = datetime.now(UTC), cluster.machines(names.ROLE_WORKER)
     cluster.with_etcdctl("etcdctl put /registry/events/default/x junk")
     hold(cluster, node_of(worker))
@@ -91,7 +91,7 @@ def test_a_pool_shrinks_and_grows_beside_a_finalizer_and_a_list_that_fails(clust
     await_status(cluster, "Healthy", 0)
 
 
-def test_what_joins_need_is_repaired_before_a_machine_is_given_up(cluster: Kept) -> None:
+def test_what_joins_need_is_repaired_before_a_machine_is_given_up(cluster: LiveCluster) -> None:
     since, (worker,) = datetime.now(UTC), cluster.machines(names.ROLE_WORKER)
     cluster.kubectl("-n", "kube-system", "delete", "configmap", "kubeadm-config")
     cluster.kubectl("delete", "clusterrolebinding", "kubeadm:node-autoapprove-bootstrap")
@@ -103,7 +103,7 @@ def test_what_joins_need_is_repaired_before_a_machine_is_given_up(cluster: Kept)
     assert cluster.steps(since).count("GrowPools") == 1
 
 
-def test_a_refused_join_is_named_and_buys_no_further_machine(cluster: Kept) -> None:
+def test_a_refused_join_is_named_and_buys_no_further_machine(cluster: LiveCluster) -> None:
     bought = len(cluster.stack.admin.calls("ecs", "RunInstances"))
     cluster.kubectl("apply", "-f", "-", stdin=NO_NODES)
     resize(cluster, 2)
@@ -117,7 +117,7 @@ def test_a_refused_join_is_named_and_buys_no_further_machine(cluster: Kept) -> N
     cluster.await_pool(POOL, 0, JOINED_SECONDS)
 
 
-def test_a_backup_from_before_a_rotation_of_the_key_is_recovered(cluster: Kept) -> None:
+def test_a_backup_from_before_a_rotation_of_the_key_is_recovered(cluster: LiveCluster) -> None:
     date, copy = back_up(cluster), str(cluster.kubeconfig.with_name("saved.key"))
     cluster.stack.wdrip("key", "rotate")
     cluster.stack.wdrip("key", "export", copy)
@@ -128,7 +128,7 @@ def test_a_backup_from_before_a_rotation_of_the_key_is_recovered(cluster: Kept) 
     assert cluster.get("secret", "hidden")["data"] == {"word": "dmFsdWU="}
 
 
-def test_masters_that_join_read_encrypted_secrets(cluster: Kept) -> None:
+def test_masters_that_join_read_encrypted_secrets(cluster: LiveCluster) -> None:
     cluster.scale_masters(3)
     cluster.await_masters(3, 2 * JOINED_SECONDS)
     read = "kubectl --kubeconfig /etc/kubernetes/admin.conf get secret hidden --output json"
@@ -136,7 +136,7 @@ def test_masters_that_join_read_encrypted_secrets(cluster: Kept) -> None:
         assert json.loads(cluster.succeed(master.instance_id, read))["data"] == {"word": "dmFsdWU="}
 
 
-def test_a_master_that_is_cut_off_from_etcd_leaves_the_load_balancer(cluster: Kept) -> None:
+def test_a_master_that_is_cut_off_from_etcd_leaves_the_load_balancer(cluster: LiveCluster) -> None:
     """With --log-cli-level=INFO it shows how long that takes."""
     await_status(cluster, "Healthy", 0)
     oldest = cluster.masters()[0].instance_id
@@ -155,7 +155,7 @@ def test_a_master_that_is_cut_off_from_etcd_leaves_the_load_balancer(cluster: Ke
     cluster.await_healthy(3)
 
 
-def test_a_shrink_does_not_doubt_that_the_machines_which_it_deleted_are_gone(cluster: Kept) -> None:
+def test_a_shrink_does_not_doubt_that_the_machines_which_it_deleted_are_gone(cluster: LiveCluster) -> None:
     waits = set()
 
     def shrunk() -> bool:

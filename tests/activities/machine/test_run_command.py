@@ -1,6 +1,6 @@
 """Running a node operation through Cloud Assistant."""
 
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import pytest
@@ -66,11 +66,14 @@ def test_unresponsive_machine_is_a_temporary_error(cloud: MemoryCloud, run: Run,
         run(run_to_end, cloud)
 
 
-def test_endless_operation_fails_at_the_deadline(cloud: MemoryCloud, run_late: Run) -> None:
-    cloud.machines.answers = [answer(ExitCode.STILL_RUNNING, "still waiting for quorum")] * 10**6
+def test_endless_operation_fails_at_the_deadline(
+    cloud: MemoryCloud, run: Run, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("activities.support.waiting.deadline", lambda: datetime.now(UTC) - timedelta(1))
+    cloud.machines.answers = [answer(ExitCode.STILL_RUNNING, "still waiting for quorum")] * 10
 
     with pytest.raises(PermanentError, match=r"waited 0:00:0\d for etcd on i-1; last seen: still waiting"):
-        run_late(run_to_end, cloud)
+        run(run_to_end, cloud)
 
 
 def test_throttled_time_does_not_count_against_the_machine(

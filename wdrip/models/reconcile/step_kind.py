@@ -46,7 +46,7 @@ _DESTRUCTIVE = StepTraits(destructive=True)
 class StepKind(StrEnum):
     """One change to a cluster. Each is idempotent, and ends by itself: with an outcome, or at its deadline.
 
-    docs/operations/masters.md and healing.md describe each.
+    The pages under docs/operations/ describe them.
     """
 
     _value_: str
@@ -107,7 +107,7 @@ class StepKind(StrEnum):
     TAG_MACHINES = "TagMachines"
     """Restore the cluster's tags of `instance_ids`: as workers of `node_pool`, else as masters."""
 
-    # Node pools; docs/operations/node-pools.md describes them.
+    # Node pools.
     GROW_POOLS = "GrowPools", _NEW_WORKER
     """Launch the machines of `launches` in parallel, install and join each, until its Node is Ready. One that
     fails does not delay the others; each is recorded as a separate attempt."""

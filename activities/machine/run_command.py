@@ -141,7 +141,7 @@ def query_machine(ecs: EcsClient, instance_id: str, operation: NodeOperation, se
     except (QuotaExceededError, ThrottledError, ForbiddenError) as error:
         return QueryResult(answered, refused=str(error))
     except WdripError:
-        # The machine has just stopped, or Cloud Assistant does not answer.
+        # The machine has just stopped, or Cloud Assistant is not responding.
         return QueryResult(answered)
     return QueryResult(answered)
 

@@ -16,9 +16,6 @@ from wdrip.models.reconcile.memory import Attempt, Memory, Outcome, Repeat
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.control_plane import ControlPlane
 
-STEP_FAILED = "StepFailed"
-"""Condition while a step that failed waits for its retry."""
-
 MAX_PAUSE = timedelta(minutes=5)
 
 MAX_REPEATS = 200

@@ -31,22 +31,21 @@ OTHER_WORDS = {
 """CamelCase strings that are no reasons: statuses of conditions and of ECS, and words of Kubernetes."""
 
 
-def undefined_reasons(source):
-    """Return what may be an undefined reason in a module that constructs a model with a reason.
+def literal_reasons(source):
+    """Return what may be a literal reason in a module that constructs a model with a reason.
 
     Every CamelCase string counts, since it may reach the constructor through a variable or a function.
     """
     tree = ast.parse(source)
     names = {node.name for node in ast.walk(tree) if isinstance(node, ast.alias | ast.ClassDef)}
     names |= {node.id for node in ast.walk(tree) if isinstance(node, ast.Name)}
-    known = {*Reason, *ConditionType, *OTHER_WORDS}
     found = []
     for node in ast.walk(tree):
         text = node.value if isinstance(node, ast.Constant) and isinstance(node.value, str) else ""
-        if re.fullmatch(r"([A-Z][a-z0-9]+)+", text) and text not in known | names:
+        if re.fullmatch(r"([A-Z][a-z0-9]+)+", text) and text not in OTHER_WORDS | names:
             found.append(text)
         if isinstance(node, ast.Call) and getattr(node.func, "id", "") in MODELS_WITH_REASONS:
-            fields = ("reason_code", "condition") if node.func.id == "Wait" else ("reason", "type")
+            fields = ("reason_code",) if node.func.id == "Wait" else ("reason", "type")
             values = [keyword.value for keyword in node.keywords if keyword.arg in fields]
             found += [ast.unparse(value) for value in values if isinstance(value, ast.JoinedStr | ast.BinOp)]
     return found
@@ -57,8 +56,8 @@ def test_source_uses_only_defined_reasons():
     sources = {path: path.read_text() for layer in layers for path in (ROOT / layer).rglob("*.py")}
     checked = {path: source for path, source in sources.items() if CONSTRUCTS_ONE.search(source)}
     assert len(checked) > 20
-    found = {str(path): reasons for path, source in checked.items() if (reasons := undefined_reasons(source))}
-    assert not found, "define these in wdrip/models/api/conditions.py"
+    found = {str(path): reasons for path, source in checked.items() if (reasons := literal_reasons(source))}
+    assert not found, "use Reason and ConditionType of wdrip/models/api/conditions.py"
 
 
 @pytest.mark.parametrize(
@@ -70,7 +69,7 @@ def test_source_uses_only_defined_reasons():
     ],
 )
 def test_undefined_reason_is_detected(source):
-    assert undefined_reasons(source)
+    assert literal_reasons(source)
 
 
 def test_every_type_and_reason_has_a_meaning_and_an_object():

@@ -101,7 +101,7 @@ class StoredObjects(_Frozen):
         seen: AwareDatetime,
         master_set: dict[str, Any],
         node_pools: Iterable[dict[str, Any]],
-        definitions: Mapping[str, str] = MappingProxyType({}),
+        crd_uids: Mapping[str, str] = MappingProxyType({}),
         ended: Collection[str] = (),
     ) -> "StoredObjects":
         """Build it from the API server's JSON, omitting the largest pools if the total is too large.
@@ -131,7 +131,7 @@ class StoredObjects(_Frozen):
             master_set=StoredObject.of(master_set),
             node_pools=tuple(sorted(stored, key=lambda pool: pool.name)),
             left_out={pool.name: pool.desired for pool in pools if pool.name not in names},
-            definitions=dict(definitions),
+            definitions=dict(crd_uids),
             deleted=tuple(sorted(deleted)),
         )
 

@@ -11,19 +11,6 @@ from wdrip.models.reconcile.step_kind import StepKind
 
 __all__ = ["Act", "Decision", "Launch", "QuorumLost", "Settled", "StepKind", "Target", "Wait", "first_of"]
 
-REFUSED = "Refused"
-REPLICAS_REFUSED = "ReplicasRefused"
-NO_MASTER_SET = "NoMasterSet"
-STRAY_MACHINES = "StrayMachines"
-"""Conditions that end only when a person changes something: a spec, a number, or what was deleted."""
-
-NOT_SEEN_YET = "NotSeenYet"
-"""Condition while a step's effect is not observed yet."""
-
-LAUNCH_FAILED = "LaunchFailed"
-QUOTA_EXCEEDED = "QuotaExceeded"
-"""Conditions of machines that cannot be launched; the second when the account's quota is the reason."""
-
 
 class _Model(BaseModel):
     model_config = ConfigDict(extra="forbid", frozen=True)
@@ -98,11 +85,6 @@ class Wait(_Model):
     def reason(self) -> str:
         """The message, under the name that `Act` and `QuorumLost` have for it."""
         return self.message
-
-    @property
-    def condition(self) -> str:
-        """The former name of `reason_code`."""
-        return self.reason_code
 
 
 class Settled(_Model):

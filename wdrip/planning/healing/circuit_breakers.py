@@ -21,8 +21,6 @@ ZONE_TRIP_THRESHOLD = 0.55
 """If more than this share of a zone fails while most other workers are healthy, the zone counts as disrupted.
 The value is that of kube-controller-manager's `--unhealthy-zone-threshold`."""
 
-BRAKED = "Brake"
-"""Condition of a step that waits because a brake is on."""
 
 CONFIRM_GONE_AFTER = timedelta(minutes=10)
 """How long many machines must be missing before they count as gone. A fault of ECS is usually over by then.

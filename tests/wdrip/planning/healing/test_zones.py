@@ -45,7 +45,7 @@ def test_machines_of_a_disrupted_zone_are_not_replaced(
     for host in inside:
         disrupt(cluster, host)
     waits = [decision for decision in (cluster.turn() for _ in range(120)) if isinstance(decision, Wait)]
-    assert waits[-1].condition == "Brake"
+    assert waits[-1].reason_code == "Brake"
     assert f"{len(inside)} of {len(inside)} workers of zone {DISRUPTED}" in waits[-1].reason
     assert "the zone is probably disrupted" in waits[-1].reason
     assert not DESTRUCTIVE & set(cluster.steps())
@@ -102,7 +102,7 @@ def test_new_machines_go_to_other_zones() -> None:
     for host in inside:
         host.hung = True
     decisions = [cluster.turn() for _ in range(20)]
-    assert isinstance(decisions[-1], Wait) and decisions[-1].condition == "Brake"
+    assert isinstance(decisions[-1], Wait) and decisions[-1].reason_code == "Brake"
     pools = plan_pools(plane(cluster.look(), cluster.memory), {}, ZONES)
     assert isinstance(pools, Wait) and "the zone is probably disrupted" in pools.reason
     cluster.scale(5)

@@ -332,7 +332,7 @@ async def test_failed_automatic_recovery_does_not_count_against_the_daily_limit(
     """Its cause may be over in minutes, such as a zone without stock."""
 
     def once(*_: object, last_automatic: datetime | None) -> AutoApproval | Wait:
-        return AutoApproval("policy") if last_automatic is None else Wait(reason="a person")
+        return AutoApproval("policy") if last_automatic is None else Wait(message="a person")
 
     await running_by_policy(stage, masters=1)
     monkeypatch.setattr(recovery_activities, "consent", once)

@@ -167,7 +167,7 @@ def test_attempts_that_the_bucket_has_are_carried_for_a_few_minutes_only() -> No
 
     def passed(now: datetime, version: int | None) -> None:
         looked = ObservationSummary(at=now, api=Health.HEALTHY, quorum=True)
-        wait = Wait(reason="a test")
+        wait = Wait(message="a test")
         found = Pass(decision=wait, masters_settled=False, looked=looked, memory_version=version)
         state.remember_pass(PassTask(cluster=record([]).key), found, now)
 

@@ -105,7 +105,7 @@ def observe(machines: list[EtcdMachine]) -> ClusterObservation:
 
 def condition(seen: ClusterObservation) -> str:
     chosen = decide(Observed(observation=seen), refresh_memory(Memory(), seen), config()).chosen
-    return chosen.condition if isinstance(chosen, Wait) else ""
+    return chosen.reason_code if isinstance(chosen, Wait) else ""
 
 
 def test_the_alarm_corrupt_is_named_until_it_is_disarmed(three: list[EtcdMachine]) -> None:

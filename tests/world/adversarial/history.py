@@ -356,7 +356,7 @@ class Stage:
         cluster, decision = self.cluster, self.loop.decision
         if not cluster.is_quorate():
             known = isinstance(decision, QuorumLost) or (
-                isinstance(decision, Wait) and decision.condition == "ControlPlaneSilent"
+                isinstance(decision, Wait) and decision.reason_code == "ControlPlaneSilent"
             )
             return "" if known else "a lost quorum is not noticed"
         masters, pools = cluster.masters(), cluster.pools.values()

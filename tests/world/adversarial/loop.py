@@ -129,7 +129,7 @@ class Loop:
 
     def _follow(self, found: Pass, patience: float) -> None:
         self.decision = decision = found.decision
-        assert not isinstance(decision, Wait) or decision.condition != "Fault", decision
+        assert not isinstance(decision, Wait) or decision.reason_code != "Fault", decision
         if isinstance(decision, QuorumLost):
             self.judge.believe(decision)
         if isinstance(decision, Act):

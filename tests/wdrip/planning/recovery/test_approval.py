@@ -34,7 +34,7 @@ def after(minutes: float) -> datetime:
 def test_by_default_a_user_must_approve_however_long_it_takes() -> None:
     held = decide_auto_approval(OFF, LOST, SINCE, PLAN, after(60 * 24 * 30))
     assert isinstance(held, Wait)
-    assert (held.until, held.condition) == (None, "ApprovalNeeded")
+    assert (held.until, held.reason_code) == (None, "ApprovalNeeded")
     assert "2 of 3 etcd members" in held.reason
     assert "every change after 09:50" in held.reason
     assert "wdrip approve" in held.reason

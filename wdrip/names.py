@@ -87,8 +87,7 @@ CLUSTERS_PREFIX = f"{BUCKET_PREFIX}/clusters/"
 PACKAGES_PREFIX = f"{BUCKET_PREFIX}/packages/"
 PACKAGE_INDEX_KEY = f"{PACKAGES_PREFIX}index.json"
 NEUTRAL_REPOSITORY = "wdrip.local"
-"""Repository of every image in a package. A machine also tags the Kubernetes images with the cluster's
-repository."""
+"""Repository of every image in a package. Machines also tag Kubernetes' images with the cluster's."""
 TRANSIT_PREFIX = f"{BUCKET_PREFIX}/transit/"
 BACKUP_PREFIX = f"{BUCKET_PREFIX}/backup"
 SECRETS_PREFIX = f"{BUCKET_PREFIX}/secrets/"
@@ -114,7 +113,6 @@ def cluster_workflow_id(cluster: str) -> str:
 
 
 def stack_name(cluster: str) -> str:
-    """Name of the cluster's ROS stack."""
     return cluster
 
 
@@ -315,8 +313,7 @@ def _shorten(text: str, limit: int) -> str:
 
 
 def endpoint_name(cluster: str) -> str:
-    """Return the host name of the API server inside the cluster (resolved by each machine's own hosts
-    file)."""
+    """Host name of the API server inside the cluster. Each machine resolves it from its hosts file."""
     return f"apiserver.{cluster}.wdrip"
 
 

@@ -27,7 +27,6 @@ class Accounts:
         self._by_key = {account.access_key_id: account for account in accounts}
 
     def find(self, access_key_id: str) -> Account | None:
-        """Return the account that owns this access key id, or None."""
         return self._by_key.get(access_key_id)
 
 

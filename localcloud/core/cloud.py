@@ -31,8 +31,7 @@ class Part(Protocol):
 
 
 def open_context(state_dir: Path, config: Config) -> tuple[Context, dict[str, socket.socket]]:
-    """Create the context for a locked state directory, and bind a socket per service. Raises
-    PortTakenError."""
+    """Create the context of a locked state directory and bind each service's port. Raises PortTakenError."""
     sockets = bind_all(state_dir, config.ports, cloud_identity(state_dir))
     context = Context(
         state_dir=state_dir,

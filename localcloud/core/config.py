@@ -146,7 +146,6 @@ class Config(_Section):
         return value
 
     def region(self, region_id: str) -> Region | None:
-        """Return the region of that id, or None."""
         return next((region for region in self.regions if region.id == region_id), None)
 
 

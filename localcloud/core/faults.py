@@ -66,8 +66,7 @@ class Faults:
             self._rules.pop(fault_id, None)
 
     def take(self, service: str, action: str, params: Mapping[str, str]) -> dict[Effect, Fault]:
-        """Return the rules that apply to this call, at most one per effect (the oldest), and count their
-        use."""
+        """Return the rules for this call, at most one per effect (the oldest), and count their use."""
         taken: dict[Effect, Fault] = {}
         for rule in list(self._rules.values()):
             if rule.effect not in taken and rule.applies(service, action, params):

@@ -31,7 +31,7 @@ class RpcRequest:
         choices: Collection[str] | None = None,
         max_length: int | None = None,
     ) -> str:
-        """Return a text parameter; `pattern` must match all of it.
+        """Read a text parameter. `pattern` must match all of it.
 
         Raises Missing<Name> (400) when required and absent or empty, InvalidParameter (400) otherwise.
         """
@@ -68,21 +68,21 @@ class RpcRequest:
         return value
 
     def boolean(self, name: str) -> bool:
-        """Return a boolean in any case, False by default: the Python SDK sends `True`, others `true`."""
+        """Read a boolean, ignoring case, False by default: the Python SDK sends `True`, others `true`."""
         text = self.string(name).lower()
         if text not in ("", "true", "false"):
             raise invalid(name, "must be true or false")
         return text == "true"
 
     def strings(self, name: str, *, maximum: int | None = None) -> list[str]:
-        """Return a flattened list `Name.1`, `Name.2`, … in order of its numbers."""
+        """Read a flattened list `Name.1`, `Name.2`, … in the order of its numbers."""
         values = [self.params[f"{name}.{index}"] for index in self._indices(name)]
         if maximum is not None and len(values) > maximum:
             raise invalid(name, f"takes at most {maximum} values")
         return values
 
     def records(self, name: str, fields: Sequence[str]) -> list[dict[str, str]]:
-        """Return a flattened list of records `Name.1.Field`; a record has only the fields that were sent."""
+        """Read a flattened list of records `Name.1.Field`. A record has only the fields that were sent."""
         found = []
         for index in self._indices(name):
             prefix = f"{name}.{index}."
@@ -92,7 +92,7 @@ class RpcRequest:
         return found
 
     def json(self, name: str) -> Any:
-        """Return a parameter with JSON text, None by default; errors as in `string`."""
+        """Read a JSON parameter, None by default. Raises like `string`."""
         text = self.string(name)
         if text == "":
             return None
@@ -108,10 +108,9 @@ class RpcRequest:
 
 
 def missing(name: str) -> ApiError:
-    """Return the gateway's answer to a missing mandatory parameter."""
+    """Return the gateway's error for a missing required parameter."""
     return ApiError(400, f"Missing{name.replace('.', '')}", f"{name} is mandatory for this action.")
 
 
 def invalid(name: str, why: str = "is not valid") -> ApiError:
-    """Return the answer to a parameter with an invalid value."""
     return ApiError(400, "InvalidParameter", f'The specified parameter "{name}" {why}.')

@@ -37,7 +37,6 @@ _Faults = Mapping[Effect, Fault]
 
 
 def rpc_application(context: Context, service: RpcService) -> web.Application:
-    """Return the HTTP application that serves one RPC service."""
     application = web.Application(client_max_size=_MAX_BODY)
     application.router.add_route("*", "/{path:.*}", _Gateway(context, service).handle)
     return application
@@ -143,7 +142,7 @@ class _Gateway:
 
 
 def _injected_response(faults: _Faults) -> web.Response | None:
-    """Return the body of an `error` fault, or None without such a fault. Raises ApiError if it has no
+    """Return the body of an `error` fault, if there is one. Raises ApiError for such a fault without a
     body."""
     if "hang" in faults:
         return web.Response()

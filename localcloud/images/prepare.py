@@ -25,8 +25,7 @@ _UNNEEDED = ("usr/share/doc/*", "usr/share/man/*", "usr/share/locale/*", "usr/sh
 def prepare(
     cache: Path, report: Report, recipe: Recipe | None = None, bootstrap: Bootstrap | None = None
 ) -> Path:
-    """Return the image's root file system, built now unless it is in the cache. Raises ImageError when that
-    fails."""
+    """Build the image unless it is cached, and return its root file system. Raises ImageError."""
     recipe = recipe or machine_recipe()
     directory = image_directory(cache, recipe)
     if directory.is_dir():

@@ -103,7 +103,7 @@ class Fabric(Protocol):
     def listen(
         self, vpc_id: str, address: str, port: int, kind: socket.SocketKind = socket.SOCK_STREAM
     ) -> socket.socket:
-        """Return a bound socket inside the VPC's namespace: TCP, or UDP with SOCK_DGRAM."""
+        """Bind a socket inside the VPC's namespace: TCP, or UDP with SOCK_DGRAM."""
 
     async def ensure_balancer(self, balancer: Balancer) -> None:
         """Run the balancer as described; established connections are preserved."""

@@ -120,7 +120,7 @@ def configuration(balancer: Balancer, namespace: str, control: Path) -> str:
 
 
 def own_backend_rules(balancer: Balancer) -> str:
-    """Return an nft script: packets from a backend to its own balancer's private address are dropped."""
+    """Return an nft script that drops packets from a backend to its own balancer's private address."""
     script = drop_rules(balancer.id)
     backends = ", ".join(server.address for server in balancer.servers)
     if not backends or not balancer.addresses:

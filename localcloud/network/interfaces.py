@@ -48,22 +48,18 @@ class Interfaces:
         return record
 
     def of(self, owner_id: str) -> Document | None:
-        """Return the owner's record, or None."""
         return self._records.find(owner_id)
 
     def release(self, owner_id: str) -> None:
         self._records.delete(owner_id)
 
     def owners(self) -> list[str]:
-        """Return every machine and load balancer with an address."""
         return self._records.ids()
 
     def taken(self, vswitch_id: str) -> list[str]:
-        """Return the addresses in use in a vSwitch."""
         return [item["Address"] for item in self._records.all(lambda r: bool(r["VSwitchId"] == vswitch_id))]
 
     def owner_of(self, vpc_id: str, address: str) -> str | None:
-        """Return the owner of this address in this VPC."""
         found = self._records.all(lambda r: bool(r["VpcId"] == vpc_id and r["Address"] == address))
         return found[0]["OwnerId"] if found else None
 

@@ -49,8 +49,7 @@ _NOWHERE = tuple(
 
 
 def answer(packet: bytes) -> bytes | None:
-    """Return the response to a DNS message, or None if it needs none: it is a fragment, or itself a
-    response."""
+    """Return the response to a DNS message; None for a fragment, or a message that is itself a response."""
     if len(packet) < _HEADER_BYTES:
         return None
     number, flags = struct.unpack("!HH", packet[:4])

@@ -26,7 +26,6 @@ _NO_BODY = (204, 304)
 
 
 def oss_application(context: Context, storage: ObjectStorage) -> web.Application:
-    """Return the HTTP application that serves OSS."""
     application = web.Application()
     application.router.add_route("*", "/{target:(?s:.*)}", _Endpoint(context, storage).handle)
     return application

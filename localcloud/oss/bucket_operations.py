@@ -33,7 +33,7 @@ _LOCK_WITHIN = timedelta(days=1)
 
 
 async def list_buckets(call: Call) -> web.Response:
-    """Return the caller's buckets by name, a page of them."""
+    """List one page of the caller's buckets, sorted by name."""
     params = call.request.params
     owner = _caller_id(call)
     limit = _limit(call)

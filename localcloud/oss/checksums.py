@@ -23,7 +23,7 @@ _combine = mkCombineFun(_POLYNOMIAL, 0, True, _ONES)
 
 
 def joined_crc64(pieces: Iterable[tuple[str, int]]) -> str:
-    """CRC-64 (decimal) of concatenated pieces, from each one's CRC-64 and size in bytes; empty if one is
+    """Combine the decimal CRC-64s and sizes of pieces into the CRC-64 of the whole; empty if one is
     unknown."""
     whole = 0
     for crc64, size in pieces:

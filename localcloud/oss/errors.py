@@ -47,7 +47,7 @@ def no_such_bucket(bucket: str) -> OssError:
 
 
 def no_such_key(key: str, *, deleted: bool = False) -> OssError:
-    """Return the object does not exist. deleted: its current version is a delete marker."""
+    """`deleted` means that the object's current version is a delete marker."""
     return OssError(
         404,
         "NoSuchKey",
@@ -78,7 +78,7 @@ def marker_not_allowed() -> OssError:
 
 
 def no_such_upload(upload_id: str) -> OssError:
-    """Return the multipart upload does not exist: never started, completed or aborted."""
+    """The multipart upload was never started, or is completed or aborted."""
     return OssError(
         404,
         "NoSuchUpload",
@@ -99,7 +99,6 @@ def invalid_argument(message: str, name: str = "", value: str = "") -> OssError:
 
 
 def malformed_xml() -> OssError:
-    """The body is not the XML that the operation expects."""
     return OssError(400, "MalformedXML", "The XML you provided was not well-formed.")
 
 
@@ -114,7 +113,7 @@ def file_already_exists() -> OssError:
 
 
 def file_immutable(key: str) -> OssError:
-    """Return the bucket's retention policy protects the object."""
+    """The bucket's retention policy protects the object."""
     return OssError(409, "FileImmutable", "The object you specified is immutable.", details={"Key": key})
 
 

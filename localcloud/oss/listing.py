@@ -52,8 +52,7 @@ def list_page(
 
 
 def first_after_prefix(prefix: str) -> str | None:
-    """Return the smallest text, by UTF-8 bytes, greater than everything that starts with `prefix`; None if
-    there is none."""
+    """Return the first text, in UTF-8 order, after all that start with `prefix`; None if there is none."""
     while prefix:
         last = ord(prefix[-1])
         if last < 0x10FFFF:

@@ -85,7 +85,6 @@ class StoredObject(_Document):
 
     @property
     def is_marker(self) -> bool:
-        """True for a delete marker."""
         return self.kind == "DeleteMarker"
 
 

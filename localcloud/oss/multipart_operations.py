@@ -38,7 +38,6 @@ async def initiate_multipart_upload(call: Call) -> web.Response:
 
 
 async def upload_part(call: Call) -> web.Response:
-    """Write or replace one part."""
     upload = _upload(call)
     number = call.request.params.get("partNumber", "")
     if not (number.isascii() and number.isdigit() and 1 <= int(number) <= _MAX_PART_NUMBER):
@@ -93,7 +92,6 @@ async def abort_multipart_upload(call: Call) -> web.Response:
 
 
 async def list_parts(call: Call) -> web.Response:
-    """Return the parts that have arrived, a page of them."""
     upload = _upload(call)
     marker = _number(call, "part-number-marker", 0)
     limit = _number(call, "max-parts", _MAX_LISTED)
@@ -113,7 +111,6 @@ async def list_parts(call: Call) -> web.Response:
 
 
 async def list_multipart_uploads(call: Call) -> web.Response:
-    """Return the bucket's unfinished uploads, a page of them."""
     params = call.request.params
     key_marker, id_marker = params.get("key-marker", ""), params.get("upload-id-marker", "")
     limit = _number(call, "max-uploads", _MAX_LISTED)

@@ -69,7 +69,6 @@ def overwrite_check(request: OssRequest, bucket: Bucket) -> Check:
 
 
 def write_response_headers(stored: StoredObject) -> dict[str, str]:
-    """Return the headers of the response to a write."""
     return {
         "ETag": f'"{stored.etag}"',
         **_crc(stored.crc64),

@@ -89,7 +89,6 @@ async def head_object(call: Call) -> web.Response:
 
 
 async def get_object_meta(call: Call) -> web.Response:
-    """Return an object's size, ETag and time."""
     stored = call.object
     headers = read_response_headers(stored)
     few = {name: headers[name] for name in ("ETag", "Last-Modified")}

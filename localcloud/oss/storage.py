@@ -90,8 +90,7 @@ class ObjectStorage:
         self._store.put(_objects(bucket), changed.key, changed.document())
 
     def delete_object(self, bucket: Bucket, key: str, now: datetime) -> StoredObject | None:
-        """Remove an object, if there is one; with versioning a marker says that it is deleted. Returns the
-        marker."""
+        """Delete an object if it exists. With versioning, add a delete marker instead and return it."""
         marker = None
         if bucket.versioning:
             marker = StoredObject(
@@ -159,7 +158,6 @@ class ObjectStorage:
         self._store.put(_UPLOADS, upload.id, upload.document())
 
     def parts(self, upload_id: str) -> list[Part]:
-        """Return the parts of an upload by number."""
         return [Part.load(document) for _, document in self._store.scan(_parts(upload_id))]
 
     def put_part(self, upload_id: str, part: Part) -> None:

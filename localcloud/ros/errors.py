@@ -20,7 +20,7 @@ def resource_not_found(name: str, stack: str) -> ApiError:
 
 
 def resource_not_available(name: str) -> ApiError:
-    """Return the resource exists but does not support the request now."""
+    """The resource exists but does not support the request now."""
     return ApiError(404, "ResourceNotAvailable", f"The Resource ({name}) is not available.")
 
 

@@ -26,7 +26,6 @@ class Signals:
         return [item for _, item in self._store.scan(_KIND, at_least=f"{handle}/", below=f"{handle}0")]
 
     def forget(self, handle: str) -> None:
-        """Delete the signals of a handle."""
         for signal in self.of(handle):
             self._store.delete(_KIND, f"{handle}/{signal['UniqueId']}")
         self._arrivals.pop(handle, None)

@@ -25,8 +25,7 @@ from wdrip.planning.backup.schedule import next_date
 _log = getLogger(__name__)
 
 IN_FLIGHT = timedelta(hours=2)
-"""How long a claim without an entry, or a hold, counts as in progress: far longer than a backup or a
-drill."""
+"""How long a hold, or a claim without an entry, counts as in progress: far longer than a backup or drill."""
 
 _MAX_REWRITES = 5
 """Limit of index rewrites after concurrent changes of the entries, which are rare."""
@@ -34,15 +33,13 @@ _MAX_REWRITES = 5
 
 class BackupStore:
     def __init__(self, bucket: Bucket, cluster: str, *, indexed: bool = True) -> None:
-        """`indexed` is False for a bucket of second copies, which has no index: nothing there is
-        overwritten."""
+        """`indexed` is False for a bucket of second copies: it has no index, as nothing is overwritten."""
         self._bucket = bucket
         self._cluster = cluster
         self.indexed = indexed
 
     def index(self) -> BackupIndex:
-        """Return the backups, newest first. If the index is missing or damaged, read their entries
-        instead."""
+        """Return the backups, newest first; from their entries if the index is missing or damaged."""
         return self.inspect_index()[0]
 
     def inspect_index(self) -> tuple[BackupIndex, str]:
@@ -67,8 +64,7 @@ class BackupStore:
         return {info.key: info.size for info in self._list_objects()}
 
     def entry(self, date: str) -> BackupEntry | None:
-        """Return a backup's entry, or None if it has none. Raises NotUnderstoodError if it cannot be
-        parsed."""
+        """Return a backup's entry, or None. Raises NotUnderstoodError if it cannot be parsed."""
         key = names.backup_entry_key(self._cluster, date)
         found = self._bucket.get(key)
         if found is None:
@@ -209,8 +205,7 @@ class BackupStore:
         return sizes, {date for marker, date in recent if is_used(marker, date)}
 
     def finishing_dates(self, now: datetime) -> list[str]:
-        """Return the dates of backups that are uploaded but have no entry yet. They may be copying the
-        secrets."""
+        """Return the dates of uploaded backups without an entry yet, which may be copying the secrets."""
         sizes, dates = self.sizes_and_busy_dates(now)
         open_dates = (
             date for date in sorted(dates) if names.backup_entry_key(self._cluster, date) not in sizes
@@ -261,8 +256,7 @@ class BackupStore:
         return entry
 
     def _read_claim(self, date: str) -> BackupClaim | None:
-        """Return the claim on this date. None if there is none, or if it cannot be parsed and so is not
-        ours."""
+        """Return the claim on this date; None if it is missing, or unreadable and therefore not ours."""
         key = names.backup_claim_key(self._cluster, date)
         found = self._bucket.get(key)
         with suppress(NotUnderstoodError):

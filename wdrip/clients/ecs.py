@@ -72,8 +72,6 @@ class Image:
 
 @dataclass(frozen=True)
 class InstanceType:
-    """An ECS instance type."""
-
     type_id: str
     cpu: int
     """Cores."""

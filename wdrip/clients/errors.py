@@ -182,8 +182,7 @@ def classify(error: BaseException, action: str) -> WdripError:
 
 
 def _classify_refusal(refusal: Refusal, status: int, action: str) -> WdripError:
-    """Return a webhook chooses the status code of its denial, so the code does not mean "not found" or
-    "exists"."""
+    """A webhook chooses the status code of its denial, so it must not be read as "not found" or "exists"."""
     text = refusal.describe(f"cannot {action}: ")
     if status == 429:
         return ThrottledError(text)

@@ -173,8 +173,7 @@ class Bucket:
             self._oss.delete_object(key)
 
     def list(self, prefix: str) -> Iterator[ObjectInfo]:
-        """List the objects whose key starts with `prefix`, sorted by key. Empty if the bucket does not
-        exist."""
+        """List the objects whose key starts with `prefix`, in order. Empty if there is no bucket."""
         token = ""
         while True:
             try:

@@ -44,7 +44,6 @@ class Stack:
 
     @property
     def deleted(self) -> bool:
-        """True if it is completely deleted."""
         return self.status == "DELETE_COMPLETE"
 
 
@@ -64,8 +63,6 @@ class StackResource:
 
 @dataclass(frozen=True)
 class StackEvent:
-    """An event of a stack or of one of its resources."""
-
     event_id: str
     name: str
     type: str

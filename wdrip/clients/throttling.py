@@ -24,8 +24,7 @@ _SHARED_MINUTES = 5
 """How long the shares apply after a rejection."""
 
 _MIN_SHARE = 5
-"""Enough for a reconcile pass. The observed limit can be as low as 1 if other clients used up the account's
-calls."""
+"""Enough for a reconcile pass. The observed limit may be just 1 if others used up the account's calls."""
 
 
 @dataclass

@@ -65,8 +65,7 @@ def stack_parameters(cluster: str, master_ids: Iterable[str] = ()) -> dict[str, 
 
 
 def parse_stack_outputs(stack_id: str, outputs: Mapping[str, Any]) -> InfrastructureOutputs:
-    """Convert a finished stack's outputs (`OutputKey` to `OutputValue`). Raises KeyError if one is
-    missing."""
+    """Convert a finished stack's outputs, given by `OutputKey`. Raises KeyError if one is missing."""
     return InfrastructureOutputs(
         stack_id=stack_id,
         vpc_id=outputs["VpcId"],
@@ -259,8 +258,7 @@ def _address(suffix: str) -> dict[str, Any]:
 
 
 def _role_name(cluster: str, role: str) -> str:
-    """Return a name that is unique in the account. If the cluster's name is too long, a hash replaces its
-    end."""
+    """Return a name that is unique in the account. A hash replaces the end of a long cluster name."""
     name = f"{cluster}-{role}-role"
     if len(name) <= _ROLE_NAME_LENGTH:
         return name

@@ -21,8 +21,6 @@ class KeyState(StoredEnum):
 
 
 class KeyEntry(Stored):
-    """One key of a bucket."""
-
     model_config = ConfigDict(frozen=True)
 
     fingerprint: str
@@ -49,7 +47,6 @@ class KeyIndex(Stored):
         return cls(keys=tuple(KeyEntry(fingerprint=name) for name in sorted(set(fingerprints))))
 
     def fingerprints(self, *states: KeyState) -> list[str]:
-        """Fingerprints of the keys in these states."""
         return [key.fingerprint for key in self.keys if key.state in states]
 
     @property

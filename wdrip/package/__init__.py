@@ -8,10 +8,4 @@ NEWEST_VERSION = "1.37.3"
 OLDEST_VERSION = "1.20.2"
 """The oldest supported Kubernetes version. The tests run it, too."""
 
-__all__ = [
-    "OLDEST_VERSION",
-    "NEWEST_VERSION",
-    "BuiltPackage",
-    "build_package",
-    "package_name",
-]
+__all__ = ["NEWEST_VERSION", "OLDEST_VERSION", "BuiltPackage", "build_package", "package_name"]

@@ -7,12 +7,11 @@ from pathlib import Path
 from types import MappingProxyType
 
 from wdrip.models.config.optional_addon import METRICS_SERVER, NETWORK_POLICY, OptionalAddon
-from wdrip.models.package import AddonEntry, AddonManifest, PackagedLicence
+from wdrip.models.package import ARCHITECTURE, AddonEntry, AddonManifest, PackagedLicence
 from wdrip.names import PACKAGES_PREFIX
 from wdrip.package.archive import Member, write_package_archive
 from wdrip.package.build import MANIFEST, describe_members
 from wdrip.package.components import (
-    ARCHITECTURE,
     ImageWriter,
     binary_image,
     debian_files,

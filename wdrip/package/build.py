@@ -8,18 +8,11 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from wdrip.errors import InvalidInput, PermanentError
-from wdrip.models.package import PackageEntry, PackageFile, PackageManifest
+from wdrip.models.package import ARCHITECTURE, PackageEntry, PackageFile, PackageManifest
 from wdrip.names import PACKAGES_PREFIX
 from wdrip.package import official
 from wdrip.package.archive import Member, Members, write_package_archive
-from wdrip.package.components import (
-    ARCHITECTURE,
-    REQUIRED_IMAGES,
-    Components,
-    Source,
-    image_names,
-    recipe,
-)
+from wdrip.package.components import REQUIRED_IMAGES, Components, Source, image_names, recipe
 from wdrip.package.elf import minimum_glibc
 from wdrip.package.sources import SOURCES, Sources
 from wdrip.package.store import Report, cached, recorded_sha256, sha256_of

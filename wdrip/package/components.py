@@ -9,19 +9,12 @@ from typing import Literal
 
 from wdrip.errors import PermanentError
 from wdrip.models.base.version import minor
-from wdrip.models.package import PackagedLicence, PackageVersions
+from wdrip.models.package import ARCHITECTURE, PackagedLicence, PackageVersions
 from wdrip.names import NEUTRAL_REPOSITORY
 from wdrip.package.archive import Member, Members
-from wdrip.package.container_image import (
-    ContainerImage,
-    write_image,
-    write_renamed,
-)
+from wdrip.package.container_image import ContainerImage, write_image, write_renamed
 from wdrip.package.debian import DebianArchive, install_tools
 from wdrip.package.store import Report, cached
-
-ARCHITECTURE = "amd64"
-"""The one architecture that packages are made for."""
 
 KUBERNETES_BINARIES = ("kubeadm", "kubectl", "kubelet")
 RUNTIME_BINARIES = ("containerd", "containerd-shim-runc-v2", "ctr")
@@ -71,8 +64,7 @@ def recipe(*parts: object) -> str:
 
 
 def image_names(kubeadm: Path, version: str) -> list[str]:
-    """List the full names of the images that this kubeadm needs, in NEUTRAL_REPOSITORY. Raises
-    PermanentError."""
+    """List the full names of the images that this kubeadm needs. Raises PermanentError."""
     command = [
         *(str(kubeadm), "config", "images", "list"),
         *("--kubernetes-version", f"v{version}", "--image-repository", NEUTRAL_REPOSITORY),
@@ -89,8 +81,7 @@ def image_names(kubeadm: Path, version: str) -> list[str]:
 def debian_files(
     cache: Path, name: str, packages: tuple[str, ...], archive: DebianArchive, report: Report
 ) -> Path:
-    """Download and unpack Debian packages unless they are cached, and return their root. Raises
-    PermanentError."""
+    """Download and unpack Debian packages unless cached, and return their root. Raises PermanentError."""
 
     def extract(target: Path) -> None:
         report(f"fetching from Debian: {', '.join(packages)}")
@@ -126,7 +117,6 @@ def binary_image(binary: Path, path: str) -> ImageWriter:
 
 
 def layer_image(layer: Members, entrypoint: str) -> ImageWriter:
-    """Return the writer of an image with one layer."""
     return lambda target, name: write_image(target, ContainerImage(name, layer, (entrypoint,)), ARCHITECTURE)
 
 

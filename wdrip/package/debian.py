@@ -7,18 +7,17 @@ host (etcd's package, for one, would start a service), and source entries need n
 import os
 import shutil
 import subprocess
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 
 from wdrip.errors import PermanentError
+from wdrip.package.store import Report
 
 CODENAME = "bookworm"
 """Debian 12: the release with Kubernetes 1.20.2, Go 1.19 and a compatible containerd."""
 
 KEYRING = "/usr/share/keyrings/debian-archive-keyring.gpg"
 """Debian's own keys (package debian-archive-keyring)."""
-
-Report = Callable[[str], None]
 
 _TIMEOUT_SECONDS = 900
 """Seconds for one apt or dpkg command; the largest fetch is about 90 MB."""
@@ -160,8 +159,7 @@ def host_entries() -> list[str]:
 
 
 def install_tools(packages: Sequence[str], report: Report) -> None:
-    """Install missing build tools on this host. Raises PermanentError if some are missing and this is not
-    root."""
+    """Install missing build tools on this host. Raises PermanentError if that needs root."""
     missing = [name for name in packages if not _is_installed(name)]
     if not missing:
         return

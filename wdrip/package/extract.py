@@ -72,8 +72,7 @@ def _arguments(package: Path, scratch: Path) -> dict[str, list[str]]:
 
 
 def extract_control_plane(package: Path, folder: Path) -> None:
-    """Extract the control plane binaries from their images into the folder. Raises PermanentError if one is
-    missing."""
+    """Extract the control plane binaries from their images. Raises PermanentError if one is missing."""
     missing = {f"images/{binary}.tar": binary for binary in CONTROL_PLANE}
     with tarfile.open(package, "r:gz") as archive:
         for member in archive:

@@ -31,12 +31,10 @@ from wdrip.package.store import Report, cached
 from wdrip.package.versions import COMPANIONS, Companions, companions
 
 MINORS = tuple(release for release in COMPANIONS if release != "1.20")
-"""The minor versions that this source can build. 1.20 is too old for any Go that its current dependencies
-accept."""
+"""The minor versions that this source builds. 1.20 is too old for any Go that its dependencies accept."""
 
 _CPU_MINUTES = 26
-"""For all projects with cold caches; measured 17 to 28, depending on the CPU. Downloading and packing add two
-minutes."""
+"""For all projects with cold caches: 17 to 28, depending on the CPU. Downloads and packing add two."""
 
 _ETCD_MAIN = """package main
 
@@ -208,8 +206,7 @@ def coredns(version: str) -> Project:
 
 
 def projects(version: str, table: Companions) -> list[Project]:
-    """List the projects to build for a Kubernetes version, small ones first, so that a failure shows
-    early."""
+    """List the projects to build for a Kubernetes version, small ones first, so that failures show early."""
     small = [runc(table.runc), cni_plugins(table.cni), etcd(table.etcd), containerd(table.containerd)]
     if table.crictl is not None:
         small.append(crictl(table.crictl))
@@ -237,8 +234,7 @@ def components(
     to_build: Sequence[Project],
     prebuilt: Prebuilt,
 ) -> Components:
-    """Build the projects, and combine them with the prebuilt binaries and the images. Raises
-    PermanentError."""
+    """Build the projects and combine them with the prebuilt binaries. Raises PermanentError."""
     archive = DebianArchive(cache / "apt", report)
     tools = debian_files(cache, "proxy-tools", TOOLS, archive, report)
     pause = pause_binary(cache, report)

@@ -2,10 +2,9 @@
 
 from pathlib import Path
 
-from wdrip.models.package import PackageVersions
+from wdrip.models.package import ARCHITECTURE, PackageVersions
 from wdrip.package import official
 from wdrip.package.components import (
-    ARCHITECTURE,
     CONTROL_PLANE,
     KUBERNETES_BINARIES,
     PLUGINS,

@@ -77,8 +77,7 @@ def debian_licences(root: Path, versions: Iterable[tuple[str, str]]) -> list[Fou
 
 
 def describe(found: Sequence[Found]) -> tuple[list[PackagedLicence], dict[str, Path]]:
-    """Return the manifest entries, and the licence files by path in the package. Equal texts are stored
-    once."""
+    """Return the manifest entries, and the licence files by path in the package, without duplicates."""
     entries = []
     texts: dict[str, Path] = {}
     for component in found:

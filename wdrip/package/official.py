@@ -185,8 +185,7 @@ class OfficialSite:
         return published_checksum(listing, download)
 
     def _describe_newest_patch(self, download: Download) -> str:
-        """Name the newest patch release of this Kubernetes minor version; empty if unknown or not
-        Kubernetes."""
+        """Name the newest patch of this Kubernetes minor version; empty if unknown or not Kubernetes."""
         found = re.fullmatch(rf"{re.escape(_KUBERNETES)}/v(\d+\.\d+)\..*", download.url)
         if found is None:
             return ""

@@ -40,8 +40,7 @@ _START = Path(__file__).with_name("with-iptables.sh")
 
 
 def packet_filter_layer(tools: Path, binary: Path, name: str) -> dict[str, Member]:
-    """Return the layer's members: the unpacked Debian packages in `tools`, and the binary as
-    `/usr/local/bin/NAME`."""
+    """Return the layer: the unpacked Debian packages in `tools`, and the binary as `/usr/local/bin/NAME`."""
     layer = {path: member for path, member in tree_members(tools).items() if not path.startswith(_EXCLUDED)}
     for applet in ("sh", "grep"):
         layer[f"bin/{applet}"] = Member(link="busybox")

@@ -10,8 +10,9 @@ from pathlib import Path
 from typing import get_args
 
 from wdrip.errors import InvalidInput, TemporaryError
+from wdrip.models.package import ARCHITECTURE
 from wdrip.package import from_distribution, from_modules, from_official, kubernetes_source
-from wdrip.package.components import ARCHITECTURE, Components, Source
+from wdrip.package.components import Components, Source
 from wdrip.package.official import MIRROR, PATIENT_DEADLINE, REACH_DEADLINE, OfficialSite
 from wdrip.package.store import Report
 from wdrip.package.versions import minor_of

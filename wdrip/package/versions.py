@@ -24,8 +24,7 @@ from wdrip.errors import InvalidInput
 
 @dataclass(frozen=True)
 class Companions:
-    """Versions, without a leading `v`, of the components that are packaged with a Kubernetes minor
-    version."""
+    """Versions, without a leading `v`, of the components that go with a Kubernetes minor version."""
 
     etcd: str
     coredns: str

@@ -15,14 +15,7 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from wdrip.errors import InvalidInput, PermanentError
 from wdrip.models.config.provider import Provider
-from wdrip.security.key_file import (
-    FIELD,
-    KEY_BYTES,
-    MasterKey,
-    create_file,
-    is_missing,
-    read_keys,
-)
+from wdrip.security.key_file import FIELD, KEY_BYTES, MasterKey, create_file, is_missing, read_keys
 
 _VERSION = 1
 # 96 bits, the size that AES-GCM is specified for; random, since every key encrypts only one object.

@@ -68,7 +68,7 @@ class MasterKey:
         return type(self)(self.key, (*self.others, other.key))
 
     def text(self) -> str:
-        """Return the content of a key file."""
+        """Format the keys as the content of a key file."""
         return "".join(f"{base64.b64encode(key).decode()}\n" for key in (self.key, *self.others))
 
 

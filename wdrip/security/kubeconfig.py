@@ -19,8 +19,7 @@ _FIELDS = {"apiVersion", "kind", *_SECTIONS, "current-context", "preferences", "
 def signed_kubeconfig(
     cluster: str, server: str, bundle: SecretsBundle, user_info: KubeconfigUser
 ) -> dict[str, Any]:
-    """Return a kubeconfig with a new client certificate. `server` is a URL such as
-    `https://47.96.27.46:6443`."""
+    """Return a kubeconfig with a new certificate. `server` is a URL such as `https://47.96.27.46:6443`."""
     user = f"{cluster}-admin" if user_info.user == KubeconfigUser.user else f"{cluster}-{user_info.user}"
     pair = pki.issue_client(bundle.cluster_ca, user_info.user, user_info.groups, user_info.lifetime)
     return {

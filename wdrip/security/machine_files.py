@@ -73,8 +73,7 @@ def worker_archive(bundle: SecretsBundle, node_name: str, private_ip: str) -> by
 
 
 def kubelet_archive(bundle: SecretsBundle, node_name: str) -> bytes:
-    """Return a tar of KUBELET_CLIENT_FILE, with which a kubelet can connect and then renew its
-    certificate."""
+    """Return a tar of KUBELET_CLIENT_FILE, with which a kubelet connects and then renews its certificate."""
     pair = pki.issue_client(
         bundle.cluster_ca, f"system:node:{node_name}", ("system:nodes",), pki.SESSION_LIFETIME
     )
@@ -87,8 +86,7 @@ def _bootstrap_certificate(bundle: SecretsBundle) -> dict[str, str]:
 
 
 def _kubelet_certificate(bundle: SecretsBundle, node_name: str, private_ip: str) -> dict[str, str]:
-    """Issue a serving certificate that lasts as long as the CA: a kubelet renews only its client
-    certificate."""
+    """Issue a serving certificate that lasts as long as the CA: kubelets renew only client certificates."""
     pair = pki.issue_server(bundle.cluster_ca, node_name, (private_ip, node_name), pki.CA_LIFETIME)
     return {KUBELET_CERTIFICATE_FILE: pair.certificate, KUBELET_KEY_FILE: pair.key}
 

@@ -8,7 +8,6 @@ def access_key_not_found() -> ApiError:
 
 
 def signature_mismatch(string_to_sign: str) -> ApiError:
-    """Return the signature was made with another secret or for another text than `string_to_sign`."""
     return ApiError(
         400,
         "SignatureDoesNotMatch",
@@ -17,7 +16,6 @@ def signature_mismatch(string_to_sign: str) -> ApiError:
 
 
 def incomplete_signature(why: str) -> ApiError:
-    """Something that a signature needs is missing or malformed."""
     return ApiError(
         400, "IncompleteSignature", f"The request signature does not conform to Aliyun standards. {why}"
     )
@@ -44,7 +42,7 @@ def unsupported_algorithm(name: str) -> ApiError:
 
 
 def security_token_unknown() -> ApiError:
-    """Return a temporary credential: this cloud issues none."""
+    """The request has a temporary credential, and this cloud issues none."""
     return ApiError(
         400,
         "InvalidSecurityToken.MismatchWithAccessKey",

@@ -63,7 +63,7 @@ def check_skew(sent: datetime, now: datetime) -> None:
 
 
 def expired(until: datetime, now: datetime) -> OssError:
-    """Return an expired pre-signed URL."""
+    """The pre-signed URL has expired."""
     return OssError(
         403,
         "AccessDenied",
@@ -74,7 +74,7 @@ def expired(until: datetime, now: datetime) -> OssError:
 
 
 def malformed_authorization() -> OssError:
-    """Return an Authorization header or a pre-signed URL with missing parts."""
+    """The Authorization header or the pre-signed URL is incomplete."""
     return OssError(
         400, "InvalidArgument", "Authorization header or signed URL is invalid.", ec="0002-00000201"
     )

@@ -145,7 +145,7 @@ def _if(argument: Any, scope: Scope) -> Any:
 
 
 def _evaluate_condition(expression: Any, scope: Scope) -> Any:
-    """Return a condition: its name, a boolean, or one of the logical functions."""
+    """Evaluate a condition, given as its name, a boolean, or one of the logical functions."""
     if isinstance(expression, bool):
         return expression
     if isinstance(expression, str):
@@ -232,7 +232,7 @@ def _find_in_map(argument: Any, scope: Scope) -> Any:
 
 
 def _text(value: Any) -> str:
-    """Return a value as part of a text."""
+    """Convert a value for use inside a string."""
     if isinstance(value, str):
         return value
     return "" if value is None else json.dumps(value, ensure_ascii=False)

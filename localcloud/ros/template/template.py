@@ -71,8 +71,6 @@ class Output:
 
 @dataclass(frozen=True)
 class Template:
-    """A whole template."""
-
     body: Mapping[str, Any]
     description: str
     parameters: Mapping[str, Parameter]

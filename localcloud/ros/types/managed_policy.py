@@ -57,8 +57,6 @@ class ManagedPolicy(ResourceType):
 
 
 class AttachPolicyToRole(ResourceType):
-    """One policy attached to one role."""
-
     name = "ALIYUN::RAM::AttachPolicyToRole"
     properties: ClassVar[Schema] = {
         "PolicyName": Property(required=True),

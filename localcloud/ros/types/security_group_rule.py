@@ -52,7 +52,7 @@ class _Rule(ResourceType):
     direction: ClassVar[str]
 
     def check(self, properties: Mapping[str, Any]) -> str | None:
-        """Return a rule needs a peer."""
+        """A rule needs a source or destination."""
         return check_rule_peer(dict(properties), self.direction)
 
     async def create(self, step: Step) -> ResourceResult:

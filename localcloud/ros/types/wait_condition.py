@@ -29,11 +29,10 @@ class WaitConditionHandle(ResourceType):
         self._signals = signals
 
     async def create(self, step: Step) -> ResourceResult:
-        """Return a handle consists only of an ID."""
+        """A handle consists only of an ID."""
         return ResourceResult(f"{step.stack_id}-{step.logical_id}-{step.token}")
 
     async def delete(self, step: Step) -> None:
-        """Delete the signals."""
         self._signals.forget(step.physical_id)
 
 

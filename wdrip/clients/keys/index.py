@@ -42,8 +42,7 @@ def update_index(bucket: Bucket, change: Callable[[KeyIndex | None], KeyIndex]) 
 
 
 def key_reminders(bucket: Bucket) -> list[str]:
-    """Return warnings for `wdrip status` about an unverified key or unfinished rotation. Never raises
-    WdripError."""
+    """Return warnings for `wdrip status`: an unverified key, an unfinished rotation. Raises no WdripError."""
     try:
         index = read_index(bucket)
         if index is None and not _has_encrypted_objects(bucket):

@@ -57,8 +57,7 @@ def record_index(bucket: Bucket, index: KeyIndex) -> KeyIndex:
 def require_active_key(
     keys: MasterKey, index: KeyIndex, source: Path | str, bucket: str, field: str = FIELD
 ) -> MasterKey:
-    """Return `keys` with the bucket's active key selected. Raises InvalidInput if that key is not among
-    them."""
+    """Return `keys` with the bucket's active key selected. Raises InvalidInput if they lack it."""
     for fingerprint in keys.ids:
         if fingerprint in index.active:
             return keys.select(fingerprint)

@@ -89,8 +89,7 @@ class Rotation:
             yield
 
     def add_key(self) -> tuple[str, bool]:
-        """Add a new key, or resume with the pending one. Return its fingerprint and whether this run
-        generated it."""
+        """Add a key, or resume with the pending one. Return its fingerprint and whether it is new."""
         keys, before = self._require_keys()
         if before.rotating_to:
             return before.rotating_to, False

@@ -201,8 +201,7 @@ class ClusterApi(ApiTransport):
         return self._read(f"{_SYSTEM_LEASES}/{name}", f"read the lease {name}")
 
     def api_server_addresses(self) -> list[str]:
-        """Return the addresses in the Endpoints `default/kubernetes`: the API servers that can write to
-        etcd."""
+        """Return the addresses in Endpoints `default/kubernetes`: the API servers that can write to etcd."""
         path = "/api/v1/namespaces/default/endpoints/kubernetes"
         subsets = self._call("GET", path, "read the API servers' Endpoints").get("subsets") or ()
         return sorted(address["ip"] for subset in subsets for address in subset.get("addresses") or ())
@@ -275,8 +274,7 @@ class ClusterApi(ApiTransport):
         return self._read(f"{_SYSTEM_OBJECTS[plural]}/{name}", f"read {plural} {name}")
 
     def change_system_object(self, plural: str, found: Json, changes: Json) -> None:
-        """Merge `changes` into an object of kube-system. Raises TemporaryError if it changed since it was
-        read."""
+        """Patch an object of kube-system. Raises TemporaryError if it changed since it was read."""
         metadata = found["metadata"]
         body = {**changes, "metadata": {"resourceVersion": metadata["resourceVersion"]}}
         self._patch(
@@ -322,8 +320,7 @@ class ClusterApi(ApiTransport):
         return self._read(f"{NODE_POOLS}/{name}", f"read node pool {name}")
 
     def set_status(self, path: str, name: str, status: Mapping[str, Any]) -> None:
-        """Write the status of a MasterSet (`path` MASTER_SETS) or NodePool (NODE_POOLS), unless it is
-        gone."""
+        """Write the status of an object below `path` (MASTER_SETS or NODE_POOLS), unless it is gone."""
         with suppress(NotFoundError):
             self._patch(f"{path}/{name}/status", {"status": dict(status)}, f"write the status of {name}")
 
@@ -337,8 +334,7 @@ class ClusterApi(ApiTransport):
         self._patch(f"{NODE_POOLS}/{pool}", body, f"scale node pool {pool}", WEBHOOK_SECONDS)
 
     def set_finalizers(self, pool: Json, finalizers: list[str]) -> None:
-        """Write a NodePool's finalizers, unless it is gone. Raises TemporaryError if it changed since it was
-        read."""
+        """Write a NodePool's finalizers, unless it is gone. Raises TemporaryError if `pool` is stale."""
         metadata = pool["metadata"]
         body = {
             "metadata": {"finalizers": finalizers, "resourceVersion": metadata["resourceVersion"]},
@@ -413,7 +409,6 @@ class ClusterApi(ApiTransport):
             return []
 
     def list_daemon_sets(self) -> list[Json]:
-        """List the DaemonSets of all namespaces."""
         return self._list("/apis/apps/v1/daemonsets", "list the DaemonSets")
 
     def service(self, namespace: str, name: str) -> Json | None:

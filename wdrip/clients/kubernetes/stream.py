@@ -94,8 +94,7 @@ class Kind:
     path: str
     selector: str = ""
     table: bool = False
-    """Read rows as `kubectl get` shows them, instead of the kilobytes that each kubelet writes about its
-    Node."""
+    """Read rows as `kubectl get` shows them, not the kilobytes of each Node's status."""
 
     @property
     def may_be_unknown(self) -> bool:
@@ -149,8 +148,7 @@ class ClusterStream:
             yield cls(api)
 
     async def check_health(self) -> None:
-        """Raise StreamError unless the API server can read from etcd. Without etcd it still serves its
-        cache."""
+        """Raise StreamError unless the server can read from etcd. Without etcd it still serves its cache."""
         async with self._request(ETCD_CHECK, REACH_SECONDS) as response:
             text = await _read_body(response)
             with reject_malformed():
@@ -211,8 +209,7 @@ class ClusterStream:
                 return [_from_object(item) for item in found["items"] or ()], version
 
     async def watch(self, kind: Kind, version: str) -> AsyncGenerator[WatchedObject | str, None]:
-        """Yield the changes after `version`, and the resourceVersion of each bookmark, until the server ends
-        the watch."""
+        """Yield the changes after `version` and each bookmark's version, until the server ends the watch."""
         query = f"watch=1&allowWatchBookmarks=true&timeoutSeconds={WATCH_SECONDS}&resourceVersion={version}"
         async with self._request(_query_prefix(kind) + query, LIST_SECONDS, kind, endless=True) as response:
             async for line in _read_lines(response):

@@ -9,11 +9,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self
 
-from wdrip.clients.errors import (
-    NotFoundError,
-    UnreadableError,
-    translate_errors,
-)
+from wdrip.clients.errors import NotFoundError, UnreadableError, translate_errors
 from wdrip.clients.kubernetes.objects import FIELD_MANAGER
 from wdrip.errors import WdripError
 from wdrip.security import pki
@@ -90,8 +86,7 @@ class ApiTransport:
         return items
 
     def _rows(self, path: str, action: str, selector: str) -> list[Json]:
-        """List as a table. Each row has its cells by column name, and the fields of the object that it
-        includes."""
+        """List as a table. A row has its cells by column name, and the included fields of its object."""
         rows = []
         for page in self._pages(path, action, selector, TABLE):
             if "rows" not in page:
@@ -173,8 +168,7 @@ class ApiTransport:
 
 
 def _read_body(response: "HTTPResponse", action: str) -> bytes:
-    """Read the body with limits on size and total time. The client's own timeout applies only to each
-    chunk."""
+    """Read the body, limited in size and total time. The client's timeout applies only to each chunk."""
     parts, size, until = list[bytes](), 0, time.monotonic() + RESPONSE_SECONDS
     while part := response.read1(2**16):
         parts.append(part)

@@ -82,8 +82,7 @@ async def _await_connection(
 
 
 def connect_settings(config: WdripConfig) -> dict[str, Any]:
-    """Return the arguments for `Client.connect`. Raises InvalidInput if a file that they name cannot be
-    read."""
+    """Return the arguments for `Client.connect`. Raises InvalidInput if a file cannot be read."""
     environment = config.environment
     own = _section_settings(config.file.temporal)
     ambient = _load_profile(environment)

@@ -41,8 +41,7 @@ if TYPE_CHECKING:
     from temporalio.client import Client
 
 _BUSY_SECONDS = 15.0
-"""Temporal serves one request about a deployment at a time and rejects the others. They are retried this
-long."""
+"""How long to retry: Temporal serves one request about a deployment at a time and rejects the others."""
 _BUSY_PAUSE_SECONDS = 0.5
 _CALL_TIMEOUT = timedelta(seconds=10)
 _MAX_POLL_INTERVAL = timedelta(seconds=75)
@@ -156,8 +155,7 @@ async def advertise_features(client: "Client", build_id: str, features: Collecti
 
 
 async def _call_until_not_busy(call: Callable[[], Awaitable[_Response]]) -> _Response | None:
-    """Make a call about a deployment or version, and retry while Temporal is busy. None if it is not
-    found."""
+    """Make a call about a deployment or version, retrying while Temporal is busy. None if it is not found."""
     deadline = asyncio.get_running_loop().time() + _BUSY_SECONDS
     while True:
         try:

@@ -39,8 +39,7 @@ class Service:
 
 
 async def describe_workflow(service: HasService, workflow_id: str) -> WorkflowExecutionInfo | None:
-    """Return the workflow's latest run; None: there is none. Raises RPCError when the server does not
-    answer."""
+    """Return the workflow's latest run, or None. Raises RPCError if the server does not respond."""
     request = DescribeWorkflowExecutionRequest(
         namespace=service.namespace, execution=WorkflowExecution(workflow_id=workflow_id)
     )

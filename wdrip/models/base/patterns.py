@@ -7,7 +7,6 @@ DNS_LABEL = r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?"
 """One part of a DNS name (RFC 1123)."""
 
 NAMESPACE = r"[a-z]([a-z0-9-]{0,61}[a-z0-9])?"
-"""A Kubernetes namespace."""
 
 CLUSTER_NAME = r"[a-z][a-z0-9-]{0,52}[a-z0-9]"
 """A security group's name has at least 2 characters (ECS CreateSecurityGroup). A longer name would not fit
@@ -21,8 +20,7 @@ IMAGE = r"[A-Za-z0-9][A-Za-z0-9_.:-]{1,127}"
 IMAGE_OR_NONE = rf"({IMAGE})?"
 
 DISK_GIGABYTES = range(20, 2049)
-"""System disk sizes that every disk category allows, except at its lowest performance levels
-(RunInstances)."""
+"""System disk sizes that every category allows, except at its lowest performance levels (RunInstances)."""
 DISK_SIZE = r"(2[0-9]|[3-9][0-9]|[1-9][0-9]{2}|1[0-9]{3}|20[0-3][0-9]|204[0-8])(G|GB|GiB)?"
 """A size within DISK_GIGABYTES, e.g. `40G`."""
 

@@ -1,11 +1,6 @@
 """Converts the DaemonSets, Deployments and pods of add-ons."""
 
-from wdrip.clients.kubernetes.objects.fields import (
-    Json,
-    find_condition,
-    get_map,
-    parse_selector,
-)
+from wdrip.clients.kubernetes.objects.fields import Json, find_condition, get_map, parse_selector
 from wdrip.models.observation.addon import Addon, AddonContainer, AddonPod
 
 

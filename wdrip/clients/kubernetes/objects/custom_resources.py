@@ -1,10 +1,6 @@
 """Converts wdrip's custom resources and their CRDs."""
 
-from wdrip.clients.kubernetes.objects.fields import (
-    Json,
-    deleted_at,
-    parse_time,
-)
+from wdrip.clients.kubernetes.objects.fields import Json, deleted_at, parse_time
 from wdrip.models.api.node_pool import NodePoolSpec
 from wdrip.models.observation.cluster import CrdState, MasterSetState, NodePoolState
 

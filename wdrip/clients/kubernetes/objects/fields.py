@@ -4,10 +4,7 @@ from collections.abc import Iterable, Mapping
 from datetime import datetime
 from typing import Any
 
-from wdrip.models.observation.workload import (
-    Requirement,
-    Selector,
-)
+from wdrip.models.observation.workload import Requirement, Selector
 
 Json = Mapping[str, Any]
 

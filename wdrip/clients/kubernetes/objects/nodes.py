@@ -32,8 +32,7 @@ FIELD_MANAGER = "wdrip"
 """The name under which the API server records which fields wdrip set."""
 
 _NETWORK_NOT_READY = re.compile(r"(container )?runtime network not ready: NetworkReady=false")
-"""Start of the Ready condition's message if the pod network is the only reason. Several reasons are in
-brackets."""
+"""Start of the Ready message if the pod network is the only reason. Several reasons come in brackets."""
 
 _HEALTH = {"True": Health.HEALTHY, "False": Health.UNHEALTHY}
 CRASH_LOOP_STARTS = 5
@@ -100,8 +99,7 @@ def lease_renewal(lease: Json) -> datetime | None:
 
 
 def is_crashing(starts: Iterable[datetime], lease_renewed: datetime | None) -> bool:
-    """True if a kubelet, or its machine, is in a restart loop. Lease and Events use the same machine's
-    clock."""
+    """True if a kubelet or its machine is in a restart loop. Lease and Events use the same clock."""
     last = sorted(starts)[-CRASH_LOOP_STARTS:]
     if lease_renewed is None or len(last) < CRASH_LOOP_STARTS:
         return False

@@ -238,8 +238,7 @@ def _claims(metadata: Json, spec: Json) -> tuple[str, ...]:
 
 
 def _find_local_data(annotations: Json, spec: Json) -> str:
-    """Describe the first volume with data on the Node. Memory volumes do not count: any restart loses
-    them."""
+    """Describe the first volume with data on the Node, ignoring memory volumes, which any restart loses."""
     safe = {name.strip() for name in annotations.get(SAFE_LOCAL_VOLUMES, "").split(",")}
     for volume in get_list(spec, "volumes"):
         in_memory = get_map(volume, "emptyDir").get("medium") == "Memory"

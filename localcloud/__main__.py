@@ -28,7 +28,6 @@ from localcloud.ros.service import RosService
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """Run the command line; returns the exit code."""
     options = _parse(arguments)
     state_dir = Path(options.state).resolve()
     state_dir.mkdir(mode=0o700, parents=True, exist_ok=True)

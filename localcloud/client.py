@@ -76,7 +76,6 @@ class AdminClient:
         return decoded
 
     def healthy(self) -> bool:
-        """True if the cloud is ready."""
         try:
             return bool(self.request("GET", "/health", timeout=2)["status"] == "ok")
         except (requests.RequestException, FileNotFoundError):
@@ -90,7 +89,6 @@ class AdminClient:
         return calls
 
     def add_fault(self, service: str, action: str, effect: str, **details: Any) -> str:
-        """Add a fault (fields of `localcloud.core.faults.Fault`); returns its id."""
         body = {"service": service, "action": action, "effect": effect, **details}
         return str(self.request("POST", "/faults", body)["id"])
 

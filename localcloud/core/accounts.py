@@ -15,8 +15,6 @@ _ALPHABET = string.ascii_letters + string.digits
 
 @dataclass(frozen=True)
 class Account:
-    """An account with one access key."""
-
     id: str
     access_key_id: str
     access_key_secret: str = field(repr=False)

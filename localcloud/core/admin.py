@@ -22,7 +22,7 @@ Shutdown = Callable[[bool], None]
 
 
 def admin_token(state_dir: Path) -> str:
-    """Return the bearer token, created if missing (file mode 0600)."""
+    """Return the bearer token. A missing one is created in a file with mode 0600."""
     path = state_dir / "admin-token"
     if not path.exists():
         write_private(path, secrets.token_urlsafe(32))

@@ -30,8 +30,6 @@ class AccountConfig(_Section):
 
 
 class Region(_Section):
-    """A region and its zone ids."""
-
     id: str
     zones: tuple[str, ...]
 

@@ -59,7 +59,6 @@ class Context:
         self.idempotency = Idempotency(self.store)
 
     def now(self) -> datetime:
-        """Return the current time in UTC."""
         return self.clock()
 
     def add_admin_route(self, method: str, path: str, handler: AdminHandler) -> None:

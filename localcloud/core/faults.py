@@ -55,7 +55,6 @@ class Faults:
         return fault
 
     def list(self) -> list[Fault]:
-        """Return the active rules with their remaining counts."""
         return list(self._rules.values())
 
     def clear(self, fault_id: str | None = None) -> None:

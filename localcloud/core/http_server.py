@@ -11,8 +11,6 @@ _KEEPALIVE_SECONDS = 75.0
 
 
 class HttpServer:
-    """Serves `application` on every given socket."""
-
     def __init__(self, application: web.Application) -> None:
         self._runner = web.AppRunner(
             application,
@@ -34,7 +32,6 @@ class HttpServer:
         return site
 
     async def stop(self) -> None:
-        """Close every socket and connection."""
         await self._runner.cleanup()
 
 

@@ -36,7 +36,6 @@ class Store:
         self._connection.execute(_SCHEMA)
 
     def put(self, kind: str, id: str, document: dict[str, Any]) -> None:  # noqa: A002
-        """Write or replace one document (any JSON value)."""
         body = json.dumps(document, ensure_ascii=False, separators=(",", ":"))
         with self._exclusive():
             self._connection.execute(

@@ -20,7 +20,6 @@ class Tasks:
         return task
 
     async def cancel_all(self) -> None:
-        """Cancel what is still running and wait for its end."""
         running = list(self._running)
         for task in running:
             task.cancel()

@@ -25,7 +25,6 @@ class AssistantActions:
 
     @action("RunCommand", idempotent=True)
     async def run_command(self, request: RpcRequest) -> dict[str, Any]:
-        """Run a script on machines; the answer names the invocation."""
         region_of(request, self.context.config)
         if request.boolean("EnableParameter"):
             raise invalid("EnableParameter", "must be false: custom parameters are not supported here")
@@ -33,7 +32,6 @@ class AssistantActions:
 
     @action("StopInvocation")
     async def stop_invocation(self, request: RpcRequest) -> dict[str, Any]:
-        """Stop the running commands of an invocation."""
         region_of(request, self.context.config)
         await self.invocations.stop(request.string("InvokeId", required=True), request.strings("InstanceId"))
         return {}

@@ -14,8 +14,6 @@ from localcloud.ecs.paging import page_of
 
 
 class CatalogueActions:
-    """The content of the configuration, in the form of the API."""
-
     context: Context
     instances: Instances
 
@@ -34,7 +32,6 @@ class CatalogueActions:
 
     @action("DescribeZones")
     async def describe_zones(self, request: RpcRequest) -> dict[str, Any]:
-        """The zones of a region and what is sold there."""
         config = self.context.config
         region = config.region(region_of(request, config))
         types = {"InstanceTypes": [offered_type.id for offered_type in config.instance_types]}

@@ -130,7 +130,6 @@ class InstanceActions:
 
     @action("DescribeDisks")
     async def describe_disks(self, request: RpcRequest) -> dict[str, Any]:
-        """System disks by disk ids or machine."""
         region_of(request, self.context.config)
         ids, instance_id = parse_ids(request, "DiskIds"), request.string("InstanceId")
         found = [

@@ -31,8 +31,6 @@ _MAX_PARALLEL_BOOTS = 3
 
 
 class Instances:
-    """Launches, powers and deletes instances."""
-
     def __init__(self, context: Context, network: Network, runtime: MachineRuntime) -> None:
         self._context = context
         self._network = network

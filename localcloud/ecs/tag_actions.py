@@ -54,7 +54,6 @@ class TagActions:
 
     @action("ListTagResources")
     async def list_tag_resources(self, request: RpcRequest) -> dict[str, Any]:
-        """Tags of the named instances, or of those with the given tags."""
         region_of(request, self.context.config)
         _check_type(request)
         ids = request.strings("ResourceId", maximum=_MAX_RESOURCES)

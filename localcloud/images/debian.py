@@ -61,7 +61,7 @@ def _entries(codename: str) -> list[str]:
 
 
 def require_program(program: str, package: str, report: Callable[[str], None]) -> None:
-    """Installs `package` when `program` is not on the path; raises ImageError when that is not possible."""
+    """Install `package` when `program` is not on the path; raises ImageError when that is not possible."""
     if shutil.which(program):
         return
     if os.geteuid() != 0:

@@ -47,7 +47,7 @@ def _build(recipe: Recipe, temporary: Path, report: Report, bootstrap: Bootstrap
 
 
 def customise(root: Path, recipe: Recipe) -> None:
-    """Writes the recipe's files and unit settings into a root file system."""
+    """Write the recipe's files and unit settings into a root file system."""
     for path in recipe.removed:
         (root / path).unlink(missing_ok=True)
     for file in recipe.files:
@@ -94,7 +94,7 @@ def _mmdebstrap(recipe: Recipe, target: Path, report: Report) -> None:
 
 
 def _run_with_progress(command: list[str], report: Report) -> None:
-    """Runs mmdebstrap, passing on its stage lines (`I: …`); its last lines become the error."""
+    """Run mmdebstrap, passing on its stage lines (`I: …`); its last lines become the error."""
     last: list[str] = []
     with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True) as process:
         if process.stderr is None:

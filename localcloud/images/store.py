@@ -46,7 +46,7 @@ def rootfs(cache: Path | None = None) -> Path:
 def exclusive(
     directory: Path, report: Callable[[str], None], deadline: float = _LOCK_DEADLINE
 ) -> Iterator[None]:
-    """Holds the lock for building `directory`; waits up to `deadline` seconds for another run.
+    """Hold the lock for building `directory`; waits up to `deadline` seconds for another run.
 
     The kernel releases the lock when its holder dies, so a killed run blocks nothing.
     """
@@ -69,7 +69,7 @@ def exclusive(
 
 
 def publish(directory: Path, build: Callable[[Path], None]) -> None:
-    """Builds `directory` by `build(temporary directory)` and one rename: it appears complete or not at all.
+    """Build `directory` by `build(temporary directory)` and one rename: it appears complete or not at all.
 
     Call it within `exclusive`. Incomplete results of killed runs are removed first.
     """

@@ -11,7 +11,6 @@ from localcloud.machines.runtime import Command, CommandResult, Outcome
 from localcloud.network import netns
 
 MACHINE_FOLDER = "/var/lib/cloud-assistant"
-"""The shared folder inside the machine."""
 OUTPUT_LIMIT = 24 * 1024
 """Bytes that are retained from the end of the output. DescribeInvocationResults documents 24 KB."""
 _STOP_SECONDS = 5
@@ -121,7 +120,6 @@ class Assistant:
         return CommandResult(outcome, exit_code, started, finished, output, dropped)
 
     def forget(self) -> None:
-        """Remove all commands of the machine."""
         shutil.rmtree(self._folder, ignore_errors=True)
 
 

@@ -39,7 +39,6 @@ class ControlGroups:
         return found - {0}
 
     def kill(self, machine_id: str) -> None:
-        """SIGKILL to every process in the machine's groups."""
         for pid in self.pids(machine_id):
             with contextlib.suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGKILL)

@@ -16,8 +16,6 @@ _PLAIN = ("var/lib/containerd", "var/lib/kubelet", "var/lib/etcd")
 
 
 class SystemDisk:
-    """The disk of one machine, in the folder `directory`."""
-
     def __init__(self, directory: Path) -> None:
         self._directory = directory
         self.root = directory / "root"
@@ -43,7 +41,6 @@ class SystemDisk:
             await netns.run(("umount", str(self.root)))
 
     async def erase(self) -> None:
-        """Discard everything on the disk."""
         await self.unmount()
         if self._directory.exists():
             await asyncio.to_thread(shutil.rmtree, self._directory)

@@ -38,7 +38,6 @@ def vswitch_network(cidr: str, vpc: IPv4Network, neighbours: Iterable[IPv4Networ
 
 
 def gateway(network: IPv4Network) -> IPv4Address:
-    """Return the gateway of a vSwitch, its third address from the end."""
     return network.broadcast_address - 2
 
 

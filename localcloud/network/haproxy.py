@@ -69,7 +69,6 @@ class Processes:
             path.parent.rmdir()
 
     async def keep_only(self, balancer_ids: frozenset[str]) -> None:
-        """Remove every balancer but these."""
         folders = self._directory.iterdir() if self._directory.exists() else ()
         for balancer_id in sorted(path.name for path in folders):
             if balancer_id not in balancer_ids:

@@ -17,7 +17,6 @@ from localcloud.network.metadata import metadata_application
 from localcloud.network.name_servers import NAME_SERVERS, PORT, NameServer
 
 METADATA_ADDRESS = "100.100.100.200"
-"""The address of instance metadata on every ECS machine."""
 
 
 @dataclass
@@ -33,8 +32,6 @@ class _Opened:
 
 
 class InternalServices:
-    """Opens and closes the sockets of each VPC."""
-
     def __init__(self, context: Context, fabric: Fabric, interfaces: Interfaces) -> None:
         self._context = context
         self._fabric = fabric

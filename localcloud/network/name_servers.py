@@ -21,7 +21,6 @@ import dns.rrset
 
 PORT = 53
 NAME_SERVERS = ("100.100.2.136", "100.100.2.138")
-"""The addresses of the name servers of every VPC."""
 RESOLV_CONF = "options timeout:2 attempts:3 rotate single-request-reopen\n" + "".join(
     f"nameserver {address}\n" for address in NAME_SERVERS
 )
@@ -118,7 +117,6 @@ class NameServer:
         self._server = await loop.create_server(lambda: _Stream(self._connections), sock=stream)
 
     def close(self) -> None:
-        """Close the sockets and every connection."""
         if self._datagrams is not None:
             self._datagrams.close()
         if self._server is not None:

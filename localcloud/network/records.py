@@ -40,7 +40,6 @@ class Records:
         self._store.delete(self._kind, record_id)
 
     def all(self, matches: Callable[[Document], bool] = lambda _: True) -> list[Document]:
-        """Return the documents that match, oldest first."""
         return [document for document in self._store.list(self._kind) if matches(document)]
 
     def ids(self) -> list[str]:

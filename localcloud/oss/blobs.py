@@ -57,7 +57,6 @@ class Blobs:
         return [(self._complete / name).open("rb") for name in names]
 
     def remove(self, names: Iterable[str]) -> None:
-        """Remove blobs without references."""
         for name in names:
             (self._complete / name).unlink(missing_ok=True)
 

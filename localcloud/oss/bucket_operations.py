@@ -88,7 +88,6 @@ async def put_bucket(call: Call) -> web.Response:
 
 
 async def delete_bucket(call: Call) -> web.Response:
-    """Remove a bucket without objects and uploads."""
     name = call.bucket.name
     if call.storage.versioned_keys(name) or call.storage.uploads(name):
         raise OssError(

@@ -34,8 +34,6 @@ def joined_crc64(pieces: Iterable[tuple[str, int]]) -> str:
 
 
 class Checksums:
-    """Fed with the bytes in order."""
-
     def __init__(self) -> None:
         self._md5 = hashlib.md5(usedforsecurity=False)
         self._crc: Any = None

@@ -57,7 +57,6 @@ async def upload_part(call: Call) -> web.Response:
 
 
 async def complete_multipart_upload(call: Call) -> web.Response:
-    """Assemble the object from the listed parts."""
     upload = _upload(call)
     check = overwrite_check(call.request, call.bucket)
     parts = _wanted_parts(await call.xml_body(), call.storage.parts(upload.id))
@@ -86,7 +85,6 @@ async def complete_multipart_upload(call: Call) -> web.Response:
 
 
 async def abort_multipart_upload(call: Call) -> web.Response:
-    """Abort an upload and remove its parts."""
     call.storage.abort_upload(_upload(call).id)
     return web.Response(status=204)
 

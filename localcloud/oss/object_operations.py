@@ -65,7 +65,6 @@ async def receive(call: Call) -> Blob:
 
 
 async def get_object(call: Call) -> web.StreamResponse:
-    """Read an object or a part of it."""
     stored = call.object
     check_conditions(call.request, stored)
     wanted = requested_slice(call.request, stored.size)

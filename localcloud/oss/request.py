@@ -31,7 +31,6 @@ class OssRequest:
         return dict(self.query)
 
     def header(self, name: str) -> str:
-        """Return a header's value as sent; empty if absent."""
         return self.headers.get(name.lower(), "")
 
     @property

@@ -57,14 +57,12 @@ class ObjectStorage:
         return None if document is None else Bucket.load(document)
 
     def buckets(self) -> list[Bucket]:
-        """Return all buckets of all accounts by name."""
         return [Bucket.load(document) for _, document in self._store.scan(_BUCKETS)]
 
     def put_bucket(self, bucket: Bucket) -> None:
         self._store.put(_BUCKETS, bucket.name, bucket.document())
 
     def delete_bucket(self, name: str) -> None:
-        """Remove an empty bucket."""
         self._store.delete(_BUCKETS, name)
 
     def object(self, bucket: str, key: str) -> StoredObject | None:

@@ -20,7 +20,6 @@ def resource_not_found(name: str, stack: str) -> ApiError:
 
 
 def resource_not_available(name: str) -> ApiError:
-    """The resource exists but does not support the request now."""
     return ApiError(404, "ResourceNotAvailable", f"The Resource ({name}) is not available.")
 
 
@@ -58,7 +57,6 @@ def invalid_reference(name: str, where: str) -> ApiError:
 
 
 def invalid_attribute(resource: str, attribute: str) -> ApiError:
-    """Fn::GetAtt of an attribute that the resource type does not have."""
     return ApiError(
         400,
         "InvalidTemplateAttribute",
@@ -71,12 +69,10 @@ def circular_dependency(names: list[str]) -> ApiError:
 
 
 def validation_failed(why: str) -> ApiError:
-    """Template and parameters are not valid for a stack."""
     return ApiError(400, "StackValidationFailed", why)
 
 
 def property_type(where: str, why: str) -> ApiError:
-    """A function or property has a value of the wrong type."""
     return ApiError(400, "InvalidTemplatePropertyType", f"{where}: {why}")
 
 

@@ -139,7 +139,6 @@ class Records:
             yield
 
     def stacks(self) -> list[Stack]:
-        """Return all stacks, oldest first."""
         return [Stack.model_validate(other) for other in self._store.list(_STACK)]
 
     def stack(self, stack_id: str) -> Stack | None:
@@ -179,11 +178,9 @@ class Records:
             self._append(stack, resource.logical_id, resource.physical_id, resource.type, status, reason)
 
     def drop_resource(self, resource: Resource) -> None:
-        """Delete the record of a resource that was removed from the stack."""
         self._store.delete(_RESOURCE, f"{resource.stack_id}/{resource.logical_id}")
 
     def events(self, stack_id: str) -> list[Event]:
-        """Return the stack's events, newest first."""
         found = self._store.scan(_EVENT, at_least=f"{stack_id}/", below=f"{stack_id}0")
         return [Event.model_validate(item) for _, item in found][::-1]
 

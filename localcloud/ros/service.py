@@ -73,7 +73,6 @@ class RosService(RpcService):
 
     @action("ValidateTemplate")
     async def validate_template(self, request: RpcRequest) -> dict[str, Any]:
-        """Check a template and describe it."""
         region = region_of(request, self.context.config)
         check_common(request)
         blueprint = self._blueprints.unbound(template_body(request), region, request.account_id)
@@ -218,7 +217,6 @@ class RosService(RpcService):
 
     @action("ListStackEvents")
     async def list_stack_events(self, request: RpcRequest) -> dict[str, Any]:
-        """Events of a stack, newest first."""
         stack = self._stack(request)
         statuses, types = request.strings("Status"), request.strings("ResourceType")
         logical_ids = request.strings("LogicalResourceId")
@@ -258,7 +256,6 @@ class RosService(RpcService):
 
     @action("GetTemplate")
     async def get_template(self, request: RpcRequest) -> dict[str, Any]:
-        """Return the template of a stack, as it was sent."""
         for name in ("TemplateId", "ChangeSetId", "StackGroupName"):
             if request.string(name):
                 raise not_supported(f"{name} is not emulated by the local cloud.")

@@ -60,8 +60,6 @@ class Zone:
 
 @dataclass(frozen=True)
 class Image:
-    """A machine image that the account can use."""
-
     image_id: str
     name: str
     status: str
@@ -105,8 +103,6 @@ class Instance:
 
 @dataclass(frozen=True)
 class CommandResult:
-    """The result of a RunCommand on one machine."""
-
     instance_id: str
     status: str
     """InvocationStatus, e.g. `Success`, `Failed`, `Timeout`, `Aborted`, `Running`."""
@@ -122,7 +118,6 @@ class CommandResult:
 
     @property
     def finished(self) -> bool:
-        """True if it has ended, with any result."""
         return self.status not in _UNFINISHED
 
     @property

@@ -55,8 +55,6 @@ class BucketSettings:
 
 @dataclass(frozen=True)
 class ObjectContent:
-    """An object as it was read."""
-
     etag: str
     """Empty when there is no such object."""
     content: bytes | None

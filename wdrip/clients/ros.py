@@ -34,7 +34,6 @@ class Stack:
 
     @property
     def in_progress(self) -> bool:
-        """True if an operation is running."""
         return self.status.endswith("_IN_PROGRESS")
 
     @property
@@ -49,8 +48,6 @@ class Stack:
 
 @dataclass(frozen=True)
 class StackResource:
-    """One resource of a stack in its current state."""
-
     name: str
     """Logical id in the template."""
     type: str

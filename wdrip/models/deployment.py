@@ -34,8 +34,6 @@ class LiveWorker:
 
 @dataclass(frozen=True)
 class Queue:
-    """The queue of workflow tasks."""
-
     workers: tuple[LiveWorker, ...]
     """The workers that polled in the last minutes. Some may have stopped since."""
     accepting_builds: frozenset[str]

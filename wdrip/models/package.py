@@ -105,7 +105,6 @@ class _Entry(Stored):
 
     @property
     def manifest_key(self) -> str:
-        """Key of its manifest in the bucket."""
         return self.key.removesuffix(".tar.gz") + ".json"
 
 

@@ -29,8 +29,6 @@ from wdrip.package.store import Report, cached, recorded_sha256
 
 @dataclass(frozen=True)
 class BuiltAddon:
-    """The package of an add-on in the cache."""
-
     archive: Path
     manifest: AddonManifest
     size: int

@@ -41,7 +41,7 @@ def _header(path: str, member: Member) -> tarfile.TarInfo:
 
 
 def write_tar(target: IO[bytes], members: Members) -> None:
-    """Writes members sorted by path, owned by root, with one fixed time; parent directories come first."""
+    """Write members sorted by path, owned by root, with one fixed time; parent directories come first."""
     with tarfile.open(fileobj=target, mode="w", format=tarfile.PAX_FORMAT) as archive:
         written: set[str] = set()
         for path in sorted(members, key=_sort_key):
@@ -79,7 +79,7 @@ def _add_parents(archive: tarfile.TarFile, path: str, written: set[str]) -> None
 
 
 def write_package_archive(target: Path, members: Members, level: int = COMPRESSION_LEVEL) -> None:
-    """Writes `members` as one .tar.gz without time or name in the gzip header."""
+    """Write `members` as one .tar.gz without time or name in the gzip header."""
     with (
         target.open("wb") as raw,
         gzip.GzipFile(filename="", mode="wb", fileobj=raw, compresslevel=level, mtime=0) as packed,

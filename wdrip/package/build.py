@@ -107,7 +107,7 @@ def _find_cached_source(cache: Path, version: str, requested: Source | None) -> 
 
 
 def _assemble(target: Path, parts: Components, report: Report) -> None:
-    """Writes the archive and `manifest.json` into `target`."""
+    """Write the archive and `manifest.json` into `target`."""
     report("packing; one or two minutes")
     started = time.monotonic()
     name = package_name(parts.versions.kubernetes)

@@ -29,7 +29,7 @@ class ContainerImage:
 
 
 def write_image(target: Path, image: ContainerImage, architecture: str) -> None:
-    """Writes the image as a docker-archive to `target`; the same image gives the same bytes."""
+    """Write the image as a docker-archive to `target`; the same image gives the same bytes."""
     with tempfile.NamedTemporaryFile(dir=target.parent, prefix=".layer-") as layer:
         write_tar(layer, image.layer)
         layer.flush()
@@ -72,7 +72,7 @@ def _unpack(source: Path, root: Path) -> None:
 
 
 def write_renamed(target: Path, source: Path, name: str) -> None:
-    """Copies a docker-archive of one image to `target` under another name.
+    """Copy a docker-archive of one image to `target` under another name.
 
     Raises PermanentError when `source` holds several images or is not a docker-archive.
     """

@@ -105,7 +105,7 @@ class DebianArchive:
         return versions
 
     def source(self, package: str, target: Path) -> None:
-        """Unpacks a source package, patches applied, as directory `target`."""
+        """Unpack a source package, patches applied, as directory `target`."""
         self._update()
         downloads = target.with_name(f"{target.name}.source")
         downloads.mkdir(parents=True, exist_ok=True)

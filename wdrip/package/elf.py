@@ -50,6 +50,6 @@ def is_static(binary: Path) -> bool:
 
 
 def require_static(binary: Path) -> None:
-    """Raise PermanentError if the file needs a dynamic loader or is not an executable."""
+    """Raises PermanentError if the file needs a dynamic loader or is not an executable."""
     if not is_static(binary):
         raise PermanentError(f"{binary.name} is dynamically linked; every machine would need its libraries")

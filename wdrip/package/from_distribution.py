@@ -19,7 +19,7 @@ def estimate_minutes() -> int:
 
 
 def collect(cache: Path, report: Report) -> Components:
-    """Builds what the cache does not have. Raises PermanentError."""
+    """Build what the cache does not have. Raises PermanentError."""
     version = kubernetes_source.VERSION
     binaries = etcd_source.build_etcd(cache, report)
     kubernetes = _build_kubernetes(cache, DebianArchive(cache / "apt", report), report)

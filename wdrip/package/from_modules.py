@@ -216,7 +216,7 @@ def projects(version: str, table: Companions) -> list[Project]:
 def collect(
     cache: Path, version: str, report: Report, toolchain: Callable[[Path, Report], Go] = Go
 ) -> Components:
-    """Builds what the cache does not have. Raises InvalidInput for a version that is not published,
+    """Build what the cache does not have. Raises InvalidInput for a version that is not published,
     PermanentError when something cannot be built."""
     table = companions(version)
     go = toolchain(cache, report)

@@ -97,7 +97,7 @@ def describe(found: Sequence[Found]) -> tuple[list[PackagedLicence], dict[str, P
 
 
 def write_licences(target: Path, found: Sequence[Found]) -> None:
-    """Writes `LICENCES` and the texts into `target`."""
+    """Write `LICENCES` and the texts into `target`."""
     entries, texts = describe(found)
     (target / TEXTS).mkdir(exist_ok=True)
     for path, source in texts.items():

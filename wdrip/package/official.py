@@ -233,7 +233,7 @@ def published_checksum(listing: str, download: Download) -> str:
 
 
 def unpack(archive: Path, wanted: dict[str, str], target: Path) -> None:
-    """Writes the wanted members (`{path inside: file name}`) of a .tar.gz into `target`, executable.
+    """Write the wanted members (`{path inside: file name}`) of a .tar.gz into `target`, executable.
 
     Raises PermanentError when one is missing: the project has changed its layout.
     """

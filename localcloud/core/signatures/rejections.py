@@ -22,7 +22,6 @@ def incomplete_signature(why: str) -> ApiError:
 
 
 def time_expired() -> ApiError:
-    """The request's time is more than 15 minutes from the server's."""
     return ApiError(400, "InvalidTimeStamp.Expired", "Specified time stamp or date value is expired.")
 
 

@@ -21,8 +21,6 @@ _log = logging.getLogger("localcloud.ros")
 
 
 class Engine:
-    """Starts, resumes and cancels operations."""
-
     def __init__(
         self, context: Context, records: Records, registry: Registry, blueprints: StackBlueprints
     ) -> None:
@@ -33,7 +31,6 @@ class Engine:
         self._controls: dict[str, Control] = {}
 
     def resume_all(self) -> None:
-        """Continue every recorded operation."""
         for stack in self._records.stacks():
             if stack.operation is not None:
                 self._spawn(stack)
@@ -53,7 +50,6 @@ class Engine:
         return Operation(action=action, deadline=deadline, previous=previous)
 
     def cancel(self, stack: Stack, kind: Literal["Safe", "Quick"]) -> None:
-        """Tell a stack's running operation to stop."""
         assert stack.operation is not None  # noqa: S101 - the service has checked it
         stack.operation.cancel = kind
         self._records.save_stack(stack)

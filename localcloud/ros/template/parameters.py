@@ -64,7 +64,6 @@ class Parameter:
 
     @property
     def has_default(self) -> bool:
-        """True if the caller may omit it."""
         return "Default" in self.constraints
 
     def read(self, text: Any) -> Any:

@@ -20,7 +20,6 @@ Chooser = Callable[[Any], "bool | None"]
 
 
 def follow_both(_condition: Any) -> bool | None:
-    """Follow both branches of every Fn::If."""
     return None
 
 
@@ -49,7 +48,6 @@ def references(expression: Any, choose: Chooser = follow_both) -> Iterator[Refer
 
 
 def functions_used(expression: Any) -> Iterator[str]:
-    """Return every function called inside."""
     name = function_of(expression)
     if name is not None:
         yield name

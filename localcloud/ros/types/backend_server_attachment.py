@@ -11,8 +11,6 @@ _DEFAULT_WEIGHT = 100
 
 
 class BackendServerAttachment(ResourceType):
-    """The backend machines of a load balancer."""
-
     name = "ALIYUN::SLB::BackendServerAttachment"
     properties: ClassVar[Schema] = {
         "LoadBalancerId": Property(required=True),

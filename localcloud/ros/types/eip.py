@@ -19,8 +19,6 @@ _DEFAULT_CHARGE = "PayByBandwidth"
 
 
 class Eip(ResourceType):
-    """An elastic address."""
-
     name = "ALIYUN::VPC::EIP"
     properties: ClassVar[Schema] = {
         "Name": Property(minimum=2, maximum=128),

@@ -41,8 +41,6 @@ _PLAIN: tuple[type[ResourceType], ...] = (
 
 
 class Registry:
-    """The types that this cloud emulates."""
-
     def __init__(self, services: Services, signals: Signals) -> None:
         made: list[ResourceType] = [plain(services) for plain in _PLAIN]
         made += [WaitCondition(services, signals), WaitConditionHandle(services, signals)]

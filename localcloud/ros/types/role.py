@@ -71,7 +71,6 @@ class Role(ResourceType):
         return ResourceResult(name, {"RoleId": role["RoleId"], "RoleName": name, "Arn": role["Arn"]})
 
     async def update(self, step: Step, changed: frozenset[str]) -> ResourceResult:  # noqa: ARG002
-        """Change trust, description and session length."""
         await self.ram.update_role(
             step.physical_id,
             step.properties["AssumeRolePolicyDocument"],

@@ -10,8 +10,6 @@ from localcloud.ros.types.security_group_rule import EGRESS, INGRESS, check_rule
 
 
 class SecurityGroup(ResourceType):
-    """A set of firewall rules for machines."""
-
     name = "ALIYUN::ECS::SecurityGroup"
     properties: ClassVar[Schema] = {
         "VpcId": Property(),
@@ -50,7 +48,6 @@ class SecurityGroup(ResourceType):
         return ResourceResult(group_id, {"SecurityGroupId": group_id, "SecurityGroupName": name})
 
     async def update(self, step: Step, changed: frozenset[str]) -> ResourceResult:  # noqa: ARG002
-        """Replace the group's rules with those of the template."""
         await self.network.set_security_group_rules(step.physical_id, _rules(step.properties))
         return ResourceResult(step.physical_id, step.attributes)
 

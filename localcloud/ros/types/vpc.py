@@ -18,8 +18,6 @@ _DEFAULT_CIDR = "172.16.0.0/12"
 
 
 class Vpc(ResourceType):
-    """A private network."""
-
     name = "ALIYUN::ECS::VPC"
     properties: ClassVar[Schema] = {
         "VpcName": Property(minimum=1, maximum=128),

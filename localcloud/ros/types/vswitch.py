@@ -15,8 +15,6 @@ from localcloud.ros.types.base import (
 
 
 class VSwitch(ResourceType):
-    """A subnet of a VPC in one zone."""
-
     name = "ALIYUN::ECS::VSwitch"
     properties: ClassVar[Schema] = {
         "VpcId": Property(required=True),

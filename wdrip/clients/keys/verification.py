@@ -25,7 +25,7 @@ OpenBucket = Callable[[str, str], Bucket]
 
 
 @dataclass
-class Verification:
+class KeyVerification:
     """The result of trying the keys on every encrypted object."""
 
     clusters: int = 0
@@ -37,9 +37,9 @@ class Verification:
     """Objects that are missing or that no key could decrypt."""
 
 
-def verify_keys(keys: MasterKey, bucket: Bucket, open_bucket: OpenBucket) -> Verification:
+def verify_keys(keys: MasterKey, bucket: Bucket, open_bucket: OpenBucket) -> KeyVerification:
     """Decrypt every object. Raises WdripError if the first bucket cannot be read."""
-    result = Verification()
+    result = KeyVerification()
     with ThreadPoolExecutor(PARALLEL_READS) as pool:
 
         def count_decrypted(objects: list[EncryptedObject]) -> int:
@@ -67,7 +67,7 @@ def verify_keys(keys: MasterKey, bucket: Bucket, open_bucket: OpenBucket) -> Ver
 
 
 def _try_decrypt(
-    keys: MasterKey, encrypted: EncryptedObject, content: bytes | None, result: Verification
+    keys: MasterKey, encrypted: EncryptedObject, content: bytes | None, result: KeyVerification
 ) -> bool:
     if content is None:
         # Retention or a recovery has removed it since it was listed.

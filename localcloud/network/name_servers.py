@@ -58,8 +58,8 @@ def answer(packet: bytes) -> bytes | None:
         query = dns.message.from_wire(packet)
         response = dns.message.make_response(query, recursion_available=True)
     except (dns.exception.DNSException, ValueError):
-        kept = flags & (0x7800 | dns.flags.RD)  # the operation code and whether recursion was requested
-        return struct.pack("!HHHHHH", number, dns.flags.QR | kept | dns.rcode.FORMERR, 0, 0, 0, 0)
+        echoed = flags & (0x7800 | dns.flags.RD)  # the operation code and whether recursion was requested
+        return struct.pack("!HHHHHH", number, dns.flags.QR | echoed | dns.rcode.FORMERR, 0, 0, 0, 0)
     refusal = _find_error_code(query)
     response.set_rcode(_look_up(query.question[0], response.answer) if refusal is None else refusal)
     return response.to_wire()

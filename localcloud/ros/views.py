@@ -136,9 +136,9 @@ def template_summary(template: Template) -> dict[str, Any]:
     parameters = []
     for parameter in template.parameters.values():
         hidden = _MASKED_KEYS if parameter.no_echo else ()
-        kept = {key: value for key, value in parameter.constraints.items() if key not in hidden}
+        visible = {key: value for key, value in parameter.constraints.items() if key not in hidden}
         no_echo = "true" if parameter.no_echo else "false"
-        parameters.append({**kept, "ParameterKey": parameter.name, "NoEcho": no_echo})
+        parameters.append({**visible, "ParameterKey": parameter.name, "NoEcho": no_echo})
     resources = template.resources.values()
     outputs: list[dict[str, Any]] = [
         {"OutputKey": output.key, "Description": output.description, "Label": output.label}

@@ -140,8 +140,8 @@ def _if(argument: Any, scope: Scope) -> Any:
         raise property_type(
             scope.where, 'Arguments to "Fn::If" must be [condition, value if true, value if false]'
         )
-    verdict = _evaluate_condition(argument[0], scope)
-    return UNKNOWN if verdict is UNKNOWN else _evaluate(argument[1 if verdict else 2], scope)
+    outcome = _evaluate_condition(argument[0], scope)
+    return UNKNOWN if outcome is UNKNOWN else _evaluate(argument[1 if outcome else 2], scope)
 
 
 def _evaluate_condition(expression: Any, scope: Scope) -> Any:
@@ -179,8 +179,8 @@ def _not(argument: Any, scope: Scope) -> Any:
         if len(argument) != 1:
             raise property_type(scope.where, 'Arguments to "Fn::Not" must be one condition')
         argument = argument[0]
-    verdict = _evaluate_condition(argument, scope)
-    return UNKNOWN if verdict is UNKNOWN else not verdict
+    outcome = _evaluate_condition(argument, scope)
+    return UNKNOWN if outcome is UNKNOWN else not outcome
 
 
 def _sub(argument: Any, scope: Scope) -> Any:

@@ -383,7 +383,7 @@ async def test_bad_servers_have_a_name_stay_small_and_heal(
         monkeypatch.setattr(cluster_stream, "REACH_SECONDS", 1)
     monkeypatch.setattr(cluster_stream, "MAX_WATCH_SECONDS", 1)
     monkeypatch.setattr(cluster_stream, "MAX_BYTES", 2**20)
-    monkeypatch.setattr(cluster_stream, "MOST_EVENT_BYTES", 2**20)
+    monkeypatch.setattr(cluster_stream, "MAX_EVENT_BYTES", 2**20)
     monkeypatch.setattr(following, "MAX_EVENTS", 100)
     cluster.server.misbehave = {
         "silent": silent,

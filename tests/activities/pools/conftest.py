@@ -7,13 +7,13 @@ import pytest
 
 from activities.pools.steps import PoolSteps
 from tests.activities.pools.reconciling import Reconciling
+from tests.activities.recovery.recoveries import secrets_of
 from tests.activities.scripted import ScriptedCloud, node_item, pool_item
 from tests.activities.step_helpers import REPORT, indexed, tags
 from tests.world.stocked import stock
 from wdrip import names
 from wdrip.clients.ros import Stack
 from wdrip.models.cluster.record import ClusterRecord
-from wdrip.security.bundle import SecretsBundle
 from wdrip.security.encryption import encrypt_object, load_key
 
 AddWorker = Callable[[str], str]
@@ -30,7 +30,7 @@ def cloud(tmp_path: Path) -> ScriptedCloud:
 @pytest.fixture
 def record(cloud: ScriptedCloud, record: ClusterRecord) -> ClusterRecord:
     key = names.secrets_key(record.name)
-    bundle = SecretsBundle.new("abcdef.0123456789abcdef")
+    bundle = secrets_of(record.name)
     cloud.oss.objects[key] = encrypt_object(bundle.to_bytes(), load_key(cloud.provider("")), key)
     cloud.stacks.stacks["stack-1"] = Stack("stack-1", record.name, "CREATE_COMPLETE", "", cloud.outputs, {})
     return indexed(cloud, record.model_copy(update={"stack_id": "stack-1"}))

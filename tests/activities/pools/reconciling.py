@@ -28,7 +28,7 @@ from wdrip.planning.pools.status import pool_status
 
 DENIED = 'admission webhook "guard.example.com" denied the request: not on Fridays'
 
-_TURN = timedelta(minutes=1)
+_IDLE_INTERVAL = timedelta(minutes=1)
 """Between two passes while nothing is to be done."""
 
 
@@ -47,7 +47,7 @@ class Reconciling:
     neighbour: Callable[[], None] = lambda: None
     """Acts before every pass."""
     joined: set[str] = field(default_factory=set)
-    """Instance ids of all machines that were asked to join: those that were bought."""
+    """Instance ids of all machines that were asked to join: those that were launched."""
 
     def apply(self, number, name="p", **spec):
         """`kubectl replace`. number: None leaves it out."""
@@ -92,8 +92,8 @@ class Reconciling:
             plane, pools, scaling = self._observe()
             decision = plan_pools(plane, pools, self.record.config.iaas.all_zones, scaling=scaling)
             if isinstance(decision, Act):
-                self._carry_out(decision)
-            self.now += timedelta(seconds=10) if isinstance(decision, Act) else _TURN
+                self._run_step(decision)
+            self.now += timedelta(seconds=10) if isinstance(decision, Act) else _IDLE_INTERVAL
             if self.now >= until:
                 return decision
 
@@ -146,7 +146,7 @@ class Reconciling:
         )
         return ControlPlane(observed.observation, self.memory, self.record.config), observed.pools, scaling
 
-    def _carry_out(self, act):
+    def _run_step(self, act):
         self.steps.append(act)
         pools = PoolSteps(self.cloud.clients())
         activity = {

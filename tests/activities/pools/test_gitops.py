@@ -12,7 +12,7 @@ FIVE = ("a", "b", "c", "d", "e")
 
 @pytest.fixture
 def busy(loop):
-    """The five machines that the autoscaler bought for pods that may not be evicted."""
+    """The five machines that the autoscaler launched for pods that may not be evicted."""
     loop.apply(1, autoscaling=BOUNDS)
     loop.add_pods(*FIVE)
     loop.run(3)
@@ -21,7 +21,7 @@ def busy(loop):
 
 
 @pytest.mark.parametrize("number", [1, 0, None])
-def test_a_lowered_or_removed_number_deletes_only_machines_that_are_no_longer_used(loop, busy, number):
+def test_lowering_or_removing_desired_capacity_deletes_only_unused_machines(loop, busy, number):
     loop.apply(number, autoscaling=BOUNDS)
     assert loop.run(25) == Settled()
     assert loop.machines() == busy
@@ -34,21 +34,21 @@ def test_a_lowered_or_removed_number_deletes_only_machines_that_are_no_longer_us
 
 
 @pytest.mark.parametrize("number", [1, 5, None])
-def test_a_lower_max_forces_machines_out(loop, busy, number):
+def test_lower_max_forces_machines_out(loop, busy, number):
     loop.neighbour = lambda: loop.apply(number, autoscaling={"min": 1, "max": 3})
     loop.run(5)
     assert len(loop.machines()) == 3
     assert loop.joined == busy
 
 
-def test_a_pool_without_a_number_starts_with_its_min(loop):
+def test_pool_without_desired_capacity_starts_at_its_min(loop):
     loop.apply(None, autoscaling={"min": 2, "max": 10})
     assert loop.run(3) == Settled()
     assert len(loop.machines()) == 2
 
 
 @pytest.mark.parametrize("number", [1, None])
-def test_a_pool_grows_without_a_fight_when_its_number_is_reset_at_once(loop, number):
+def test_pool_grows_without_rewriting_a_desired_capacity_that_is_reset(loop, number):
     loop.neighbour = lambda: loop.apply(number, autoscaling=BOUNDS)
     loop.add_pods(*FIVE)
     assert loop.run(25) == Settled()
@@ -57,16 +57,16 @@ def test_a_pool_grows_without_a_fight_when_its_number_is_reset_at_once(loop, num
     assert "remove the field from the manifest" in loop.conditions()["SizeContested"]
 
 
-def test_a_number_that_is_raised_again_and_again_becomes_the_floor(loop):
+def test_desired_capacity_that_is_raised_repeatedly_becomes_the_minimum(loop):
     loop.neighbour = lambda: loop.apply(3, autoscaling=BOUNDS)
     loop.run(15)
-    bought = set(loop.joined)
+    launched = set(loop.joined)
     assert loop.run(45) == Settled()
-    assert (len(loop.machines()), loop.joined) == (3, bought)
+    assert (len(loop.machines()), loop.joined) == (3, launched)
     assert "does not shrink below 3" in loop.conditions()["SizeContested"]
 
 
-def test_a_user_who_raises_the_number_gets_machines_until_they_are_unused(loop, busy):
+def test_raising_desired_capacity_adds_machines_until_they_are_under_used(loop, busy):
     loop.apply(7, autoscaling=BOUNDS)
     loop.run(2)
     assert len(loop.machines()) == 7
@@ -75,7 +75,7 @@ def test_a_user_who_raises_the_number_gets_machines_until_they_are_unused(loop, 
     assert (loop.machines(), loop.number()) == (busy, 5)
 
 
-def test_an_interrupted_scale_down_evicts_no_pod_that_may_not_be_evicted(loop, busy):
+def test_interrupted_scale_down_evicts_no_pod_that_may_not_be_evicted(loop, busy):
     loop.apply(1, autoscaling=BOUNDS)
     node = loop.workers()[0]
     loop.cloud.api.set_unschedulable(node["metadata"]["name"], True)
@@ -84,7 +84,7 @@ def test_an_interrupted_scale_down_evicts_no_pod_that_may_not_be_evicted(loop, b
     assert (loop.machines(), len(loop.cloud.api.pods), node["spec"]["unschedulable"]) == (busy, 5, False)
 
 
-def test_a_protected_pool_is_maintained_after_its_deletion_until_a_user_consents(loop):
+def test_deleted_protected_pool_is_managed_until_protection_is_removed(loop):
     loop.apply(2, deletionProtection=True)
     loop.run(2)
     machines = loop.machines()
@@ -93,9 +93,9 @@ def test_a_protected_pool_is_maintained_after_its_deletion_until_a_user_consents
 
     assert loop.run(2).reason_code == "DeletionProtected"
     assert loop.machines() == machines
-    consent = """kubectl patch nodepool p --type merge -p '{"spec":{"deletionProtection":false}}'"""
-    assert consent in loop.status().message
-    assert consent in loop.conditions()["DeletionBlocked"]
+    approval = """kubectl patch nodepool p --type merge -p '{"spec":{"deletionProtection":false}}'"""
+    assert approval in loop.status().message
+    assert approval in loop.conditions()["DeletionBlocked"]
 
     del loop.cloud.machines.machines["i-2"]
     del loop.cloud.api.node_items[next(name for name in loop.cloud.api.node_items if name.endswith("i-2"))]

@@ -1,4 +1,4 @@
-"""Requests of a pool that a webhook refuses: it is named, nothing is bought, and the pool recovers."""
+"""A webhook refuses a pool's requests: it is named, no machine is wasted, and the pool recovers."""
 
 from datetime import timedelta
 
@@ -39,7 +39,7 @@ def assert_named(wait):
     assert "`kubectl get validatingwebhookconfigurations" in wait.reason
 
 
-def test_machines_whose_join_is_refused_are_joined_again_and_no_others_are_bought(loop):
+def test_refused_joins_are_retried_without_launching_other_machines(loop):
     loop.apply(12)
     loop.join_failure = DENIED
     loop.run(40)
@@ -52,7 +52,7 @@ def test_machines_whose_join_is_refused_are_joined_again_and_no_others_are_bough
     assert len(loop.joined) == len(loop.workers()) == 12
 
 
-def test_a_join_that_fails_on_a_consequence_of_the_refusal_buys_nothing_either(loop):
+def test_join_that_fails_as_a_side_effect_of_a_refusal_launches_no_machine(loop):
     loop.apply(1)
     loop.join_failure = DENIED
     loop.run(1)
@@ -66,7 +66,7 @@ def test_a_join_that_fails_on_a_consequence_of_the_refusal_buys_nothing_either(l
     assert (loop.machines(), len(loop.workers())) == ({"i-2"}, 1)
 
 
-def test_the_join_is_completed_for_a_kubelet_that_has_registered_by_itself(loop):
+def test_join_is_completed_for_a_kubelet_that_has_registered_by_itself(loop):
     loop.apply(1)
     loop.join_failure = DENIED
     loop.run(1)
@@ -77,7 +77,7 @@ def test_the_join_is_completed_for_a_kubelet_that_has_registered_by_itself(loop)
     assert loop.joined == {"i-1"}
 
 
-def test_the_autoscaler_buys_nothing_while_joins_are_refused(loop):
+def test_autoscaler_adds_no_machine_while_joins_are_refused(loop):
     loop.apply(0, autoscaling={"min": 0, "max": 10})
     loop.join_failure = DENIED
     loop.add_pods("a")
@@ -94,7 +94,7 @@ def test_the_autoscaler_buys_nothing_while_joins_are_refused(loop):
     assert (len(loop.joined), loop.pending()) == (2, [])
 
 
-def test_a_refused_number_buys_nothing_and_delays_no_other_pool(loop, refuse):
+def test_refused_size_write_launches_nothing_and_delays_no_other_pool(loop, refuse):
     allow = refuse("set_desired_capacity")
     loop.apply(0, autoscaling={"min": 1, "max": 10})
     loop.apply(2, "q")
@@ -107,7 +107,7 @@ def test_a_refused_number_buys_nothing_and_delays_no_other_pool(loop, refuse):
     assert len(loop.machines("p")) == 1
 
 
-def test_a_refused_number_stops_a_scale_down_before_any_drain(loop, refuse):
+def test_refused_size_write_stops_a_scale_down_before_any_drain(loop, refuse):
     loop.apply(2, autoscaling={"min": 0, "max": 10})
     allow = refuse("set_desired_capacity")
     assert_named(loop.run(20))
@@ -119,7 +119,7 @@ def test_a_refused_number_stops_a_scale_down_before_any_drain(loop, refuse):
     assert loop.machines() == set()
 
 
-def test_a_refused_cordon_is_retried_within_minutes(loop, refuse):
+def test_refused_cordon_is_retried_within_minutes(loop, refuse):
     loop.apply(3)
     loop.run(1)
     allow = refuse("set_unschedulable")
@@ -133,7 +133,7 @@ def test_a_refused_cordon_is_retried_within_minutes(loop, refuse):
     assert len(loop.machines()) == 2
 
 
-def test_a_refused_uncordon_does_not_keep_the_pool_from_growing(loop, refuse):
+def test_refused_uncordon_does_not_block_growth(loop, refuse):
     loop.apply(1)
     loop.run(1)
     loop.cloud.api.set_unschedulable(loop.workers()[0]["metadata"]["name"], True)
@@ -143,7 +143,7 @@ def test_a_refused_uncordon_does_not_keep_the_pool_from_growing(loop, refuse):
     assert (loop.count(StepKind.UNCORDON), len(loop.machines())) == (1, 2)
 
 
-def test_a_machine_counts_as_removed_when_only_the_deletion_of_its_node_is_refused(loop, refuse):
+def test_machine_counts_as_removed_when_only_the_deletion_of_its_node_is_refused(loop, refuse):
     loop.apply(1)
     loop.run(1)
     refuse("delete_node")
@@ -156,7 +156,7 @@ def test_a_machine_counts_as_removed_when_only_the_deletion_of_its_node_is_refus
     )
 
 
-def test_a_finalizer_that_cannot_be_removed_delays_no_other_pool(loop, refuse):
+def test_finalizer_that_cannot_be_removed_delays_no_other_pool(loop, refuse):
     loop.apply(0)
     loop.cloud.api.pools["p"]["metadata"]["finalizers"] = [POOL_FINALIZER]
     loop.cloud.api.delete_node_pool("p")
@@ -171,7 +171,7 @@ def test_a_finalizer_that_cannot_be_removed_delays_no_other_pool(loop, refuse):
 
 
 @pytest.mark.parametrize("unreadable", ["list_pods", "list_budgets"])
-def test_without_the_workload_no_pool_shrinks_but_fixed_pools_grow(loop, unreadable):
+def test_pools_grow_but_do_not_shrink_while_the_workload_is_unreadable(loop, unreadable):
     def fails(*_arguments, **_options):
         raise TemporaryError("InternalError: cannot decode the object")
 
@@ -190,7 +190,7 @@ def test_without_the_workload_no_pool_shrinks_but_fixed_pools_grow(loop, unreada
     assert [len(loop.machines(name)) for name in "pqr"] == [0, 1, 1]
 
 
-def test_the_autoscaler_needs_no_budgets_to_grow(loop):
+def test_autoscaler_needs_no_budgets_to_grow(loop):
     def fails():
         raise TemporaryError("InternalError: cannot decode the object")
 

@@ -1,4 +1,4 @@
-"""What happens to a machine that was to be removed and cannot be: it takes pods again, and no other goes."""
+"""A machine that cannot be removed is uncordoned, and no other is removed instead."""
 
 from collections.abc import Callable
 from dataclasses import replace
@@ -50,7 +50,7 @@ def protect(cloud: ScriptedCloud) -> None:
 
 
 @pytest.mark.usefixtures("node")
-def test_a_machine_with_deletion_protection_is_not_even_drained(cloud: ScriptedCloud, shrink: Shrink) -> None:
+def test_machine_with_deletion_protection_is_not_even_drained(cloud: ScriptedCloud, shrink: Shrink) -> None:
     protect(cloud)
     attempt = shrink()
     assert (attempt.outcome, attempt.not_deletable) == (Outcome.FAILED, True)
@@ -58,7 +58,7 @@ def test_a_machine_with_deletion_protection_is_not_even_drained(cloud: ScriptedC
     assert cloud.api.changes == []
 
 
-def test_a_machine_that_ecs_shows_without_its_address_is_drained_before_it_is_deleted(
+def test_machine_that_ecs_shows_without_its_address_is_drained_before_it_is_deleted(
     cloud: ScriptedCloud, record: ClusterRecord, node: str, shrink: Shrink
 ) -> None:
     machine = cloud.machines.machines["i-w"]
@@ -74,7 +74,7 @@ def test_a_machine_that_ecs_shows_without_its_address_is_drained_before_it_is_de
 
 
 @pytest.mark.parametrize("taken_over", [True, False])
-def test_nothing_is_deleted_on_an_old_word_of_who_keeps_the_cluster(
+def test_machine_is_not_deleted_unless_ownership_is_confirmed_after_the_drain(
     cloud: ScriptedCloud,
     record: ClusterRecord,
     node: str,
@@ -82,7 +82,7 @@ def test_nothing_is_deleted_on_an_old_word_of_who_keeps_the_cluster(
     monkeypatch: pytest.MonkeyPatch,
     taken_over: bool,
 ) -> None:
-    """During the drain the cluster is taken over, or the bucket falls silent, which may hide just that."""
+    """During the drain the cluster is taken over, or an unreachable bucket may hide a takeover."""
     cloud.api.pods = [pod_item("web", node)]
     evict = cloud.api.evict
 
@@ -90,10 +90,10 @@ def test_nothing_is_deleted_on_an_old_word_of_who_keeps_the_cluster(
         if taken_over:
             indexed(cloud, record.model_copy(update={"epoch": record.epoch + 1}))
         else:
-            monkeypatch.setattr(cloud.oss, "read", silent)
+            monkeypatch.setattr(cloud.oss, "read", unreachable)
         return evict(namespace, pod)
 
-    def silent(key: str, known: str = "") -> None:
+    def unreachable(key: str, known: str = "") -> None:
         raise TemporaryError("the bucket does not answer")
 
     monkeypatch.setattr(cloud.api, "evict", evicts_at_last)
@@ -103,7 +103,7 @@ def test_nothing_is_deleted_on_an_old_word_of_who_keeps_the_cluster(
     assert node in cloud.api.node_items
 
 
-def test_a_machine_that_ecs_does_not_delete_takes_pods_again(
+def test_machine_that_cannot_be_deleted_is_uncordoned(
     cloud: ScriptedCloud, node: str, shrink: Shrink, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def rejects(instance_id: str) -> None:
@@ -117,9 +117,7 @@ def test_a_machine_that_ecs_does_not_delete_takes_pods_again(
 
 
 @pytest.mark.usefixtures("node")
-def test_the_autoscalers_number_is_taken_back_for_a_machine_that_stays(
-    cloud: ScriptedCloud, shrink: Shrink
-) -> None:
+def test_desired_capacity_is_restored_for_a_machine_that_stays(cloud: ScriptedCloud, shrink: Shrink) -> None:
     """Else the pool would remove a machine that is in use in its place."""
     protect(cloud)
     cloud.api.pools["p"] = pool_item(desired=3)
@@ -127,7 +125,7 @@ def test_the_autoscalers_number_is_taken_back_for_a_machine_that_stays(
     assert cloud.api.changes == [("desired", "p", 2), ("desired", "p", 3)]
 
 
-def test_a_pod_that_came_since_the_autoscaler_decided_is_not_ended(
+def test_bare_pod_scheduled_after_the_autoscalers_decision_is_not_evicted(
     cloud: ScriptedCloud, node: str, shrink: Shrink
 ) -> None:
     """Its list of pods is the API server's cache, which may be old."""
@@ -145,12 +143,12 @@ def test_a_pod_that_came_since_the_autoscaler_decided_is_not_ended(
         ("unschedulable", node, False),
         ("desired", "p", 1),
     ]
-    # A person who asks for fewer machines has seen it.
+    # A user who asks for fewer machines accepts the loss of the pod.
     cloud.api.pools["p"] = pool_item(desired=0)
     assert shrink().outcome is Outcome.DONE
 
 
-def test_a_cordon_of_a_person_stays(cloud: ScriptedCloud, node: str, shrink: Shrink) -> None:
+def test_users_cordon_is_not_removed(cloud: ScriptedCloud, node: str, shrink: Shrink) -> None:
     cloud.api.pools["p"] = pool_item(desired=2)
     cloud.api.node_items[node]["spec"]["unschedulable"] = True
     attempt = shrink()
@@ -158,7 +156,7 @@ def test_a_cordon_of_a_person_stays(cloud: ScriptedCloud, node: str, shrink: Shr
     assert cloud.api.node_items[node]["spec"]["unschedulable"] is True
 
 
-def test_a_denied_eviction_is_asked_for_again(
+def test_denied_eviction_is_retried(
     cloud: ScriptedCloud, node: str, shrink: Shrink, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("activities.machine.drain.ROUND_SECONDS", 0.1)
@@ -182,7 +180,7 @@ def attach(cloud, node):
     return volumes
 
 
-def test_a_machine_is_deleted_only_when_its_volumes_are_detached(cloud, node, shrink, monkeypatch):
+def test_machine_is_deleted_only_when_its_volumes_are_detached(cloud, node, shrink, monkeypatch):
     volumes, existed = attach(cloud, node), []
 
     def detaches_in_the_third_round(_seconds):
@@ -196,19 +194,17 @@ def test_a_machine_is_deleted_only_when_its_volumes_are_detached(cloud, node, sh
     assert "i-w" not in cloud.machines.machines
 
 
-def test_a_volume_that_stays_attached_is_named_and_does_not_keep_the_machine(
-    cloud, node, shrink, monkeypatch
-):
+def test_volume_that_stays_attached_is_reported_and_the_machine_is_deleted(cloud, node, shrink, monkeypatch):
     attach(cloud, node)
     monkeypatch.setattr("activities.machine.drain.DETACH_DEADLINE", timedelta())
     assert "still attached: kubernetes.io/csi/disk^d-1" in shrink().detail
     assert "i-w" not in cloud.machines.machines
 
 
-@pytest.mark.parametrize("why", ["a DaemonSet uses it", "the kubelet is silent"])
-def test_a_volume_that_cannot_be_detached_is_not_awaited(cloud, node, shrink, monkeypatch, why):
+@pytest.mark.parametrize("why", ["a DaemonSet uses it", "the kubelet does not respond"])
+def test_volume_that_cannot_be_detached_is_not_awaited(cloud, node, shrink, monkeypatch, why):
     attach(cloud, node)
-    if why == "the kubelet is silent":
+    if why == "the kubelet does not respond":
         cloud.api.node_items[node]["status"]["conditions"][0]["status"] = "Unknown"
     else:
         cloud.api.pods = [agent := pod_item("agent", node)]
@@ -218,7 +214,7 @@ def test_a_volume_that_cannot_be_detached_is_not_awaited(cloud, node, shrink, mo
     assert shrink().outcome is Outcome.DONE
 
 
-def test_a_blocked_drain_does_not_hold_back_the_machines_that_are_finished(
+def test_blocked_drain_does_not_delay_finished_removals(
     cloud, node, add_worker, run, pools, record, monkeypatch
 ):
     add_worker("i-empty")
@@ -234,7 +230,7 @@ def test_a_blocked_drain_does_not_hold_back_the_machines_that_are_finished(
 
 
 @pytest.mark.parametrize("desired", [None, 0], ids=["a user's", "the autoscaler's"])
-def test_a_machine_whose_pods_cannot_be_listed_stays_and_the_step_ends(
+def test_machine_whose_pods_cannot_be_listed_stays_and_the_step_ends(
     cloud, node, shrink, monkeypatch, desired
 ):
     def fails(*_arguments, **_options):

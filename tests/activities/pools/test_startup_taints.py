@@ -1,4 +1,4 @@
-"""New Nodes that stay closed to pods: the autoscaler buys no more than could help."""
+"""New Nodes whose startup taint stays: the autoscaler adds no more machines than could help."""
 
 import pytest
 
@@ -19,7 +19,7 @@ def stuck(loop):
 @pytest.mark.parametrize(
     ("spec", "key"), [(TAINTED, UNINITIALIZED), ({"unschedulable": True}, "node.kubernetes.io/unschedulable")]
 )
-def test_one_machine_is_bought_and_its_taint_is_named_after_the_deadline(loop, spec, key):
+def test_only_one_machine_is_added_and_its_taint_is_reported_after_the_deadline(loop, spec, key):
     loop.apply(0, autoscaling=BOUNDS)
     loop.new_node_spec = spec
     loop.add_pods("web")
@@ -44,14 +44,14 @@ def test_other_pods_get_no_machine_until_the_taint_is_removed(loop):
 
 
 @pytest.mark.usefixtures("stuck")
-def test_the_tainted_machine_is_removed_when_no_pod_waits_for_it(loop):
+def test_tainted_machine_is_removed_when_no_pod_waits_for_it(loop):
     loop.cloud.api.pods.clear()
     loop.run(13)
     assert loop.machines() == set()
 
 
 @pytest.mark.usefixtures("stuck")
-def test_a_changed_spec_gets_another_machine(loop):
+def test_changed_spec_gets_another_machine(loop):
     loop.new_node_spec = {}
     loop.apply(1, autoscaling=BOUNDS, labels={"changed": "yes"})
     loop.run(3)
@@ -65,7 +65,7 @@ def test_pods_that_tolerate_the_taint_still_get_machines(loop):
     assert len(loop.joined) == 2
 
 
-def test_a_taint_that_a_user_puts_on_a_working_node_does_not_stop_the_pool(loop):
+def test_taint_that_a_user_puts_on_a_working_node_does_not_stop_the_pool(loop):
     loop.apply(0, autoscaling=BOUNDS)
     loop.add_pods("db")
     loop.run(12)

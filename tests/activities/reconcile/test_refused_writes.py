@@ -9,8 +9,8 @@ from activities.healing.crds import _recreate_objects
 from activities.reconcile.access import CloudAccess
 from activities.reconcile.reconcile import reconcile
 from activities.reconcile.tasks import PassTask
-from tests.activities.reconcile.test_failing_reads import fail
-from tests.activities.reconcile.test_idle import cloud, record  # noqa: F401 - fixtures
+from tests.activities.observation.test_failing_reads import fail
+from tests.activities.observation.test_idle import cloud, record  # noqa: F401 - fixtures
 from tests.activities.scripted import ScriptedApi, node_item, pool_item
 from wdrip.clients.errors import ConflictError, ForbiddenError
 from wdrip.errors import PermanentError, TemporaryError
@@ -80,7 +80,7 @@ def test_one_refused_pool_does_not_stop_the_next(cloud, one_pass):
 
 
 @pytest.mark.parametrize(("write", "error"), [("add_event", DENIED), ("set_finalizers", DOWN)])
-def test_writes_that_would_fail_alike_are_tried_once_in_a_pass(cloud, one_pass, write, error):
+def test_writes_that_would_fail_the_same_way_are_tried_once_per_pass(cloud, one_pass, write, error):
     calls = fail(cloud.api, write, error)
 
     one_pass()
@@ -133,7 +133,7 @@ def test_refused_master_set_does_not_stop_the_pools_from_being_recreated():
 
 
 @pytest.mark.parametrize(("reason", "serious"), [("AdmissionBlocks", True), ("AddOnsNotReady", False)])
-def test_what_a_recovery_has_left_is_an_obstacle(cloud, run, record, reason, serious):
+def test_unhealthy_add_ons_after_a_recovery_are_an_obstacle(cloud, run, record, reason, serious):
     access, left = CloudAccess(cloud.clients()), AddonHealth(ok=False, reason=reason, message="left")
     run(partial(reconcile, access, PassTask(cluster=record.key, addons=left)))
     (obstacle,) = access.memory(record.key).memory.obstacles

@@ -20,9 +20,7 @@ from aiohttp import web
 from temporalio.testing import ActivityEnvironment
 
 from activities.tasks import Change, WatchTask
-from activities.watch import liveness as pulse
-from activities.watch import streams as following
-from activities.watch import watch
+from activities.watch import liveness, streams, watch
 from activities.watch.watch import API_DOWN, Watch
 from tests.activities.recovery.recoveries import secrets_of
 from tests.activities.scripted import pod_item
@@ -55,7 +53,7 @@ class WatchedCluster:
     clients: MemoryCloud
     record: ClusterRecord
     server: StubApiServer = field(default_factory=filled)
-    said: list[str] = field(default_factory=list)
+    heartbeats: list[str] = field(default_factory=list)
     """What the watch says that it sees, in order."""
     environment: ActivityEnvironment = field(default_factory=ActivityEnvironment)
 
@@ -66,7 +64,7 @@ class WatchedCluster:
             schedule_to_close_timeout=timedelta(minutes=2),
             start_to_close_timeout=timedelta(minutes=2),
         )
-        self.environment.on_heartbeat = lambda details: self.said.append(details.seen)
+        self.environment.on_heartbeat = lambda details: self.heartbeats.append(details.seen)
 
     async def wait(
         self, seen: str = "", seconds: float = ENOUGH_SECONDS, worker: Watch | None = None
@@ -83,9 +81,9 @@ class WatchedCluster:
         assert found
         return found
 
-    async def until_said(self, words: str) -> None:
+    async def wait_for_heartbeat(self, text: str) -> None:
         async with asyncio.timeout(ENOUGH_SECONDS):
-            while not any(words in each for each in self.said):
+            while not any(text in each for each in self.heartbeats):
                 await asyncio.sleep(0.01)
 
 
@@ -95,10 +93,10 @@ def watched(tmp_path: Path, record: ClusterRecord, monkeypatch: pytest.MonkeyPat
     monkeypatch.setattr(cluster_stream, "REACH_SECONDS", ENOUGH_SECONDS)
     monkeypatch.setattr(cluster_stream, "LIST_SECONDS", ENOUGH_SECONDS)
     monkeypatch.setattr(watch, "DOWN_AFTER_SECONDS", ENOUGH_SECONDS)
-    monkeypatch.setattr(following, "PROBE_SECONDS", 0.1)
-    monkeypatch.setattr(pulse, "ROUND_SECONDS", 10 * ENOUGH_SECONDS)
-    monkeypatch.setattr(following, "FIRST_PAUSE_SECONDS", 0.02)
-    monkeypatch.setattr(following, "MAX_PAUSE_SECONDS", 0.2)
+    monkeypatch.setattr(streams, "PROBE_SECONDS", 0.1)
+    monkeypatch.setattr(liveness, "ROUND_SECONDS", 10 * ENOUGH_SECONDS)
+    monkeypatch.setattr(streams, "FIRST_PAUSE_SECONDS", 0.02)
+    monkeypatch.setattr(streams, "MAX_PAUSE_SECONDS", 0.2)
     cloud = MemoryCloud(tmp_path)
     monkeypatch.setattr(cloud, "stream", ClusterStream.open)
     key = names.secrets_key(record.name)
@@ -127,12 +125,10 @@ async def cluster(watched: WatchedCluster) -> AsyncIterator[WatchedCluster]:
         (NODES, node("192.168.0.78.i-2")),
     ],
 )
-async def test_a_change_ends_a_watch_before_its_time(
-    cluster: WatchedCluster, path: str, item: dict[str, Any]
-) -> None:
+async def test_change_ends_a_watch_early(cluster: WatchedCluster, path: str, item: dict[str, Any]) -> None:
     before = await cluster.seen()
     waits = asyncio.create_task(cluster.wait(before))
-    await cluster.until_said("no change")
+    await cluster.wait_for_heartbeat("no change")
     cluster.server.put(path, item)
     found = await waits
     assert found.changed
@@ -140,13 +136,13 @@ async def test_a_change_ends_a_watch_before_its_time(
     assert await cluster.seen() == found.seen
 
 
-async def test_a_change_between_two_watches_ends_the_next_one(cluster: WatchedCluster) -> None:
+async def test_change_between_two_watches_ends_the_next_one(cluster: WatchedCluster) -> None:
     before = await cluster.seen()
     cluster.server.remove(NODES, MASTER)
     assert (await cluster.wait(before)).changed
 
 
-async def test_the_watch_after_a_change_goes_on_with_the_same_streams(cluster: WatchedCluster) -> None:
+async def test_next_watch_reuses_the_streams(cluster: WatchedCluster) -> None:
     """A cluster of a thousand Nodes is not listed again for every Node that joins."""
     worker = Watch(cluster.clients)
     before = (await cluster.wait(seconds=0, worker=worker)).seen
@@ -159,7 +155,7 @@ async def test_the_watch_after_a_change_goes_on_with_the_same_streams(cluster: W
     assert all("watch=1" in each and "sendInitialEvents" not in each for each in cluster.server.asked)
 
 
-async def test_a_node_that_changes_all_the_time_does_not_make_passes_follow_each_other(
+async def test_flapping_node_is_rate_limited(
     cluster: WatchedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(watch, "MAX_CHANGES", 3)
@@ -180,11 +176,11 @@ async def test_a_node_that_changes_all_the_time_does_not_make_passes_follow_each
     assert times[4] - times[2] >= 1.9
 
 
-async def test_a_status_is_no_change_and_costs_a_row(cluster: WatchedCluster) -> None:
+async def test_status_update_is_not_a_change_and_transfers_only_a_table_row(cluster: WatchedCluster) -> None:
     before = await cluster.seen()
-    cluster.said.clear()
+    cluster.heartbeats.clear()
     waits = asyncio.create_task(cluster.wait(before))
-    await cluster.until_said("no change")
+    await cluster.wait_for_heartbeat("no change")
     sent = cluster.server.sent
     written = node(MASTER)
     written["status"]["images"] = [{"names": [f"registry/image-{number}"]} for number in range(500)]
@@ -197,7 +193,7 @@ async def test_a_status_is_no_change_and_costs_a_row(cluster: WatchedCluster) ->
     assert await cluster.seen() == before
 
 
-async def test_a_pod_without_room_is_a_change_where_a_pool_may_grow(cluster: WatchedCluster) -> None:
+async def test_unschedulable_pod_is_a_change_only_with_an_autoscaled_pool(cluster: WatchedCluster) -> None:
     def unschedulable(name: str, seconds: float) -> None:
         since = (datetime.now(UTC) - timedelta(seconds=seconds)).isoformat()
         condition = {"type": "PodScheduled", "status": "False", "reason": "Unschedulable"}
@@ -218,7 +214,7 @@ async def test_a_pod_without_room_is_a_change_where_a_pool_may_grow(cluster: Wat
     assert (await cluster.wait(waiting)).changed
 
 
-async def test_an_api_server_that_stays_away_is_a_change_and_its_return_is_another(
+async def test_api_server_outage_and_recovery_are_changes(
     cluster: WatchedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(watch, "DOWN_AFTER_SECONDS", 1.0)
@@ -227,19 +223,19 @@ async def test_an_api_server_that_stays_away_is_a_change_and_its_return_is_anoth
     gone = await cluster.wait(before)
     assert (gone.changed, gone.seen) == (True, API_DOWN)
     back = asyncio.create_task(cluster.wait(gone.seen))
-    await cluster.until_said("Failing")
+    await cluster.wait_for_heartbeat("Failing")
     cluster.server.has_etcd = True
     assert await back == Change(seen=before, changed=True)
 
 
-async def test_nobody_listens_is_no_change_at_first(watched: WatchedCluster) -> None:
+async def test_refused_connection_is_not_a_change_at_first(watched: WatchedCluster) -> None:
     found = await watched.wait("as before", seconds=0)
     assert (found.changed, found.seen) == (False, "as before")
 
 
-async def test_a_worker_that_stops_gives_its_watches_away(cluster: WatchedCluster) -> None:
+async def test_stopping_worker_hands_over_its_watches(cluster: WatchedCluster) -> None:
     waits = asyncio.create_task(cluster.wait(await cluster.seen()))
-    await cluster.until_said("no change")
+    await cluster.wait_for_heartbeat("no change")
     cluster.environment.worker_shutdown()
     with pytest.raises(TemporaryError, match="another worker continues"):
         await waits
@@ -248,7 +244,7 @@ async def test_a_worker_that_stops_gives_its_watches_away(cluster: WatchedCluste
 # --- what a server may do -------------------------------------------------------------------------
 
 
-async def test_a_watch_that_the_server_ends_goes_on_without_another_list(
+async def test_watch_ended_by_the_server_resumes_without_a_list(
     cluster: WatchedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     before = await cluster.seen()
@@ -264,20 +260,20 @@ async def test_a_watch_that_the_server_ends_goes_on_without_another_list(
     assert (await waits).changed
 
 
-async def test_a_version_that_the_server_has_forgotten_is_listed_again(
+async def test_expired_resource_version_causes_a_new_list(
     cluster: WatchedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     before = await cluster.seen()
     monkeypatch.setattr(cluster_stream, "WATCH_SECONDS", 0.05)
     waits = asyncio.create_task(cluster.wait(before))
-    await cluster.until_said("no change")
+    await cluster.wait_for_heartbeat("no change")
     # No event tells of it.
     cluster.server._objects[NODES].clear()
     cluster.server.forget_changes()
     assert (await waits).changed
 
 
-async def test_an_api_server_answers_while_every_thread_waits_for_something_else(
+async def test_health_check_works_while_all_threads_are_busy(
     cluster: WatchedCluster,
 ) -> None:
     """E.g. for a bucket that hangs: else all API servers would seem to be down at once."""
@@ -293,7 +289,7 @@ async def test_an_api_server_answers_while_every_thread_waits_for_something_else
             free.set()
 
 
-async def silent(request: web.Request) -> web.StreamResponse:
+async def unresponsive(request: web.Request) -> web.StreamResponse:
     await asyncio.sleep(ENOUGH_SECONDS)
     return web.Response()
 
@@ -313,7 +309,7 @@ async def stalling(request: web.Request) -> web.StreamResponse:
     response = web.StreamResponse()
     await response.prepare(request)
     await response.write(b'{"kind": "Names')
-    return await silent(request)
+    return await unresponsive(request)
 
 
 async def swelling(request: web.Request) -> web.StreamResponse:
@@ -357,9 +353,9 @@ BOMB = gzip.compress(b" " * 2**23)
 
 
 @pytest.mark.parametrize(
-    ("name", "trouble"),
+    ("name", "problem"),
     [
-        ("silent", StreamProblem.NOT_RESPONDING),
+        ("unresponsive", StreamProblem.NOT_RESPONDING),
         ("nonsense", StreamProblem.UNREADABLE),
         ("stalling", StreamProblem.NOT_RESPONDING),
         ("swelling", StreamProblem.UNREADABLE),
@@ -375,18 +371,18 @@ BOMB = gzip.compress(b" " * 2**23)
         ("watches without a word or an end", StreamProblem.NOT_RESPONDING),
     ],
 )
-async def test_bad_servers_have_a_name_stay_small_and_heal(
-    cluster: WatchedCluster, name: str, trouble: StreamProblem, monkeypatch: pytest.MonkeyPatch
+async def test_misbehaving_server_is_reported_briefly_and_the_watch_recovers(
+    cluster: WatchedCluster, name: str, problem: StreamProblem, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     before = await cluster.seen()
-    if name in ("silent", "stalling"):
+    if name in ("unresponsive", "stalling"):
         monkeypatch.setattr(cluster_stream, "REACH_SECONDS", 1)
     monkeypatch.setattr(cluster_stream, "MAX_WATCH_SECONDS", 1)
     monkeypatch.setattr(cluster_stream, "MAX_BYTES", 2**20)
     monkeypatch.setattr(cluster_stream, "MAX_EVENT_BYTES", 2**20)
-    monkeypatch.setattr(following, "MAX_EVENTS", 100)
+    monkeypatch.setattr(streams, "MAX_EVENTS", 100)
     cluster.server.misbehave = {
-        "silent": silent,
+        "unresponsive": unresponsive,
         "nonsense": nonsense,
         "stalling": stalling,
         "swelling": swelling,
@@ -402,8 +398,8 @@ async def test_bad_servers_have_a_name_stay_small_and_heal(
         "watches without a word or an end": in_watches(cluster.server, b"\n", 0.1),
     }[name]
     waits = asyncio.create_task(cluster.wait(before))
-    await cluster.until_said(trouble)
-    assert max(map(len, cluster.said)) <= 2000
+    await cluster.wait_for_heartbeat(problem)
+    assert max(map(len, cluster.heartbeats)) <= 2000
 
     cluster.server.misbehave = None
     cluster.server.put(NODES, node(MASTER, ready="False"))
@@ -440,14 +436,14 @@ async def test_whole_objects_are_streamed_or_else_listed_for_the_rest_of_the_ses
 
 
 @pytest.mark.parametrize(
-    ("status", "trouble"), [(404, StreamProblem.NOT_SERVED), (429, StreamProblem.THROTTLED)]
+    ("status", "problem"), [(404, StreamProblem.NOT_SERVED), (429, StreamProblem.THROTTLED)]
 )
-async def test_a_busy_server_or_a_missing_kind_does_not_end_streaming_lists(
-    cluster: WatchedCluster, status: int, trouble: StreamProblem
+async def test_busy_server_or_a_missing_kind_does_not_end_streaming_lists(
+    cluster: WatchedCluster, status: int, problem: StreamProblem
 ) -> None:
     async with ClusterStream.open(names.api_server(HOST), secrets_of(cluster.record.name)) as stream:
         cluster.server.misbehave = answering(status)
-        with pytest.raises(StreamError, match=trouble):
+        with pytest.raises(StreamError, match=problem):
             await stream.read(cluster_stream.NODE_POOLS)
         cluster.server.misbehave = None
         await stream.read(cluster_stream.NODE_POOLS)
@@ -455,7 +451,7 @@ async def test_a_busy_server_or_a_missing_kind_does_not_end_streaming_lists(
 
 
 @pytest.mark.parametrize("status", [200, 404, 410])
-async def test_an_api_server_in_whose_place_something_else_answers_is_away(
+async def test_api_server_counts_as_down_if_something_else_responds(
     cluster: WatchedCluster, status: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(watch, "DOWN_AFTER_SECONDS", 1.0)
@@ -465,10 +461,10 @@ async def test_an_api_server_in_whose_place_something_else_answers_is_away(
 
 
 @pytest.mark.parametrize("pause", ["0", "-5", "\u00b2", "9" * 400, "Wed, 21 Oct 2099 07:28:00 GMT"])
-async def test_whatever_pause_a_server_asks_for_it_is_neither_flooded_nor_forgotten(
+async def test_any_retry_after_value_leads_to_a_bounded_backoff(
     cluster: WatchedCluster, pause: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(following, "PROBE_SECONDS", ENOUGH_SECONDS)
+    monkeypatch.setattr(streams, "PROBE_SECONDS", ENOUGH_SECONDS)
     before, asked = await cluster.seen(), Counter[str]()
 
     async def throttle(request: web.Request) -> web.StreamResponse:
@@ -477,25 +473,25 @@ async def test_whatever_pause_a_server_asks_for_it_is_neither_flooded_nor_forgot
 
     cluster.server.misbehave = throttle
     assert await cluster.wait(before, seconds=2) == Change(seen=before)
-    assert any(StreamProblem.THROTTLED in each for each in cluster.said)
+    assert any(StreamProblem.THROTTLED in each for each in cluster.heartbeats)
     # At most 0.3 s apart. In 20 s without an answer the server would count as down.
     assert 2 <= max(asked.values()) <= 15
     cluster.server.misbehave = None
     assert await cluster.seen() == before
 
 
-async def test_another_clusters_authority_has_a_name_and_heals(watched: WatchedCluster) -> None:
+async def test_untrusted_ca_is_reported_and_the_watch_recovers(watched: WatchedCluster) -> None:
     async with AsyncExitStack() as other:
         await other.enter_async_context(watched.server.serving(pki.new_ca("another"), HOST))
         waits = asyncio.create_task(watched.wait("as before"))
-        await watched.until_said(StreamProblem.UNTRUSTED)
+        await watched.wait_for_heartbeat(StreamProblem.UNTRUSTED)
     async with watched.server.serving(secrets_of(watched.record.name).cluster_ca, HOST):
         assert (await waits).changed
 
 
 @dataclass
 class ControlPlaneObjects:
-    """What the pulse polls, served beside the other objects."""
+    """What `LivenessMonitor` polls, served beside the other objects."""
 
     server: StubApiServer
     addresses: tuple[str, ...] = ("192.168.0.1", "192.168.0.2", "192.168.0.3")
@@ -503,9 +499,9 @@ class ControlPlaneObjects:
     reads: int = 0
 
     async def answer(self, request: web.Request) -> web.StreamResponse:
-        if request.path == pulse.API_SERVERS:
+        if request.path == liveness.API_SERVERS:
             return web.json_response({"subsets": [{"addresses": [{"ip": ip} for ip in self.addresses]}]})
-        if not request.path.startswith(pulse.LEADERS):
+        if not request.path.startswith(liveness.LEADERS):
             return await self.server.serve(request)
         self.reads += 1
         return web.json_response({"spec": {"renewTime": str(self.reads if self.renewing else 0)}})
@@ -514,10 +510,10 @@ class ControlPlaneObjects:
 @pytest.mark.parametrize(
     ("field_name", "broken"), [("addresses", ("192.168.0.2", "192.168.0.3")), ("renewing", False)]
 )
-async def test_a_lost_api_server_or_a_stalled_leader_starts_a_pass_and_so_does_its_return(
+async def test_lost_api_server_or_a_stalled_leader_starts_a_pass_and_so_does_its_return(
     cluster: WatchedCluster, monkeypatch: pytest.MonkeyPatch, field_name: str, broken: object
 ) -> None:
-    monkeypatch.setattr(pulse, "ROUND_SECONDS", 0.01)
+    monkeypatch.setattr(liveness, "ROUND_SECONDS", 0.01)
     objects = ControlPlaneObjects(cluster.server)
     cluster.server.misbehave, worker = objects.answer, Watch(cluster.clients)
     before = (await cluster.wait(seconds=0, worker=worker)).seen

@@ -78,7 +78,7 @@ def test_outage_is_not_a_refusal(text):
     assert describe_failure("failed: ", text) == f"failed: {text}"
 
 
-def test_long_message_gives_way_to_name_and_remedy():
+def test_long_message_is_shortened_to_fit_name_and_remedy():
     text = describe_failure(
         "cannot delete node a: ", f'admission webhook "guard" denied the request: {"no " * 500}'
     )

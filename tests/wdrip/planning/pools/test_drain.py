@@ -1,4 +1,4 @@
-"""A drain asks the right pods to leave, keeps to the budgets, and always ends."""
+"""A drain evicts the right pods, respects the budgets, and always ends."""
 
 from datetime import timedelta
 from typing import Any
@@ -25,7 +25,7 @@ STOP = DrainPolicy(timeout_seconds=600)
 DELETE = DrainPolicy(timeout_seconds=600, on_timeout="Delete")
 
 
-def drained(
+def plan_round(
     pods: list[PodState],
     budgets: list[BudgetState] | None = None,
     policy: DrainPolicy = STOP,
@@ -36,7 +36,7 @@ def drained(
     return plan_drain(pods, budgets or [], policy, ago(minutes=minutes), NOW, **more)
 
 
-def there(name: str, **more: Any) -> PodState:
+def pod_on_node(name: str, **more: Any) -> PodState:
     return pod(name, node="n", **more)
 
 
@@ -60,21 +60,21 @@ def names(pods: tuple[PodState, ...]) -> list[str]:
         ({"created": NOW}, True),
     ],
 )
-def test_who_must_leave(kind: dict[str, Any], leaves: bool) -> None:
-    found = drained([there("p", **kind)])
+def test_which_pods_are_evicted(kind: dict[str, Any], leaves: bool) -> None:
+    found = plan_round([pod_on_node("p", **kind)])
     assert (names(found.evict) == ["p"]) is leaves
     assert found.outcome is (DrainOutcome.IN_PROGRESS if leaves else DrainOutcome.EMPTY)
 
 
-def test_the_least_important_leave_first_and_not_all_at_once() -> None:
-    pods = [there(f"p{number:02}", priority=-number) for number in range(MAX_EVICTIONS + 5)]
-    evicted = names(drained(pods).evict)
+def test_lowest_priority_is_evicted_first_in_bounded_rounds() -> None:
+    pods = [pod_on_node(f"p{number:02}", priority=-number) for number in range(MAX_EVICTIONS + 5)]
+    evicted = names(plan_round(pods).evict)
     assert evicted == [f"p{number:02}" for number in range(MAX_EVICTIONS + 4, 4, -1)]
 
 
-def test_a_budget_is_used_up_and_then_named() -> None:
-    pods = [there(name, labels={"app": "web"}) for name in ("w1", "w2", "w3")]
-    found = drained(pods, [budget("web", 1, "web"), budget("other", 0, "other")])
+def test_budget_is_used_up_and_then_named() -> None:
+    pods = [pod_on_node(name, labels={"app": "web"}) for name in ("w1", "w2", "w3")]
+    found = plan_round(pods, [budget("web", 1, "web"), budget("other", 0, "other")])
     assert names(found.evict) == ["w1"]
     assert found.blocked == (
         BlockedPod("default/w2", "default/web"),
@@ -85,42 +85,44 @@ def test_a_budget_is_used_up_and_then_named() -> None:
 
 
 def test_two_budgets_over_one_pod_block_it_whatever_they_allow() -> None:
-    found = drained([there("web")], [budget("one", 5, "web"), budget("all", 5)])
+    found = plan_round([pod_on_node("web")], [budget("one", 5, "web"), budget("all", 5)])
     assert not found.evict
     assert found.blocked[0].budget == "default/all and default/one"
 
 
-def test_a_pod_that_does_not_run_yet_is_free_of_budgets() -> None:
-    assert names(drained([there("web", phase="Pending")], [budget("web", 0, "web")]).evict) == ["web"]
+def test_budgets_do_not_apply_to_pending_pods() -> None:
+    assert names(plan_round([pod_on_node("web", phase="Pending")], [budget("web", 0, "web")]).evict) == [
+        "web"
+    ]
 
 
-def test_budgets_of_other_namespaces_and_without_selector_hold_nothing() -> None:
+def test_budgets_of_other_namespaces_or_without_a_selector_block_nothing() -> None:
     elsewhere = budget("web", 0, "web").model_copy(update={"namespace": "other"})
     nothing = budget("none", 0).model_copy(update={"selector": None})
-    assert names(drained([there("web")], [elsewhere, nothing]).evict) == ["web"]
+    assert names(plan_round([pod_on_node("web")], [elsewhere, nothing]).evict) == ["web"]
 
 
-def test_a_pod_that_is_leaving_is_awaited_but_not_asked_again() -> None:
-    found = drained([there("p", deleting=True)])
+def test_terminating_pod_is_awaited_but_not_evicted_again() -> None:
+    found = plan_round([pod_on_node("p", deleting=True)])
     assert (found.outcome, found.evict) == (DrainOutcome.IN_PROGRESS, ())
     assert "default/p is still terminating" in found.message
 
 
-def test_on_a_dead_node_being_asked_is_as_good_as_gone() -> None:
+def test_evicted_pod_on_a_dead_node_counts_as_gone() -> None:
     """Nobody there could confirm the end of a pod: such a drain would never end."""
-    assert drained([there("p", deleting=True)], kubelet_answers=False).outcome is DrainOutcome.EMPTY
-    assert drained([there("p")], kubelet_answers=False).outcome is DrainOutcome.IN_PROGRESS
+    assert plan_round([pod_on_node("p", deleting=True)], kubelet_answers=False).outcome is DrainOutcome.EMPTY
+    assert plan_round([pod_on_node("p")], kubelet_answers=False).outcome is DrainOutcome.IN_PROGRESS
 
 
 def test_at_the_deadline_the_machine_stays_and_the_budget_is_named() -> None:
-    found = drained([there("web")], [budget("web", 0, "web")], minutes=10)
+    found = plan_round([pod_on_node("web")], [budget("web", 0, "web")], minutes=10)
     assert (found.outcome, found.evict) == (DrainOutcome.GAVE_UP, ())
     assert "after 10 minutes 1 pod is left; PodDisruptionBudget default/web" in found.message
     assert "drain.onTimeout" in found.message
 
 
-def test_a_person_may_decide_that_the_deadline_wins() -> None:
-    found = drained([there("web")], [budget("web", 0, "web")], DELETE, minutes=10)
+def test_on_timeout_delete_forces_the_removal() -> None:
+    found = plan_round([pod_on_node("web")], [budget("web", 0, "web")], DELETE, minutes=10)
     assert found.outcome is DrainOutcome.FORCED
     assert "they are deleted with the machine" in found.message
 
@@ -128,24 +130,36 @@ def test_a_person_may_decide_that_the_deadline_wins() -> None:
 DENIED = 'cannot evict default/web: Forbidden admission webhook "guard.example.com" denied the request: no'
 
 
-def test_a_denied_eviction_is_asked_for_until_the_deadline_and_the_webhook_is_named() -> None:
+def test_denied_eviction_is_retried_until_the_deadline_and_the_webhook_is_named() -> None:
     denied = {"default/web": DENIED}
-    before = drained([there("web"), there("gone")], rejected=denied)
+    before = plan_round([pod_on_node("web"), pod_on_node("gone")], rejected=denied)
     assert (before.outcome, names(before.evict)) == (DrainOutcome.IN_PROGRESS, ["gone", "web"])
-    after = drained([there("web")], minutes=10, rejected=denied)
+    after = plan_round([pod_on_node("web")], minutes=10, rejected=denied)
     assert after.outcome is DrainOutcome.GAVE_UP
     for message in (before.message, after.message):
         assert 'admission webhook "guard.example.com" denied the request' in message
     assert "make the eviction possible, or set drain.onTimeout to Delete" in after.message
-    assert drained([there("web")], policy=DELETE, minutes=10, rejected=denied).outcome is DrainOutcome.FORCED
+    assert (
+        plan_round([pod_on_node("web")], policy=DELETE, minutes=10, rejected=denied).outcome
+        is DrainOutcome.FORCED
+    )
 
 
-def test_a_pod_that_nothing_makes_again_is_named() -> None:
-    assert "default/p has no controller and will not come back" in drained([there("p", owner="")]).message
+def test_pod_without_a_controller_is_named() -> None:
+    assert (
+        "default/p has no controller and will not come back"
+        in plan_round([pod_on_node("p", owner="")]).message
+    )
 
 
-def test_a_load_counts_what_would_move() -> None:
-    pods = [there("a"), there("b", owner=""), there("c", owner="DaemonSet"), pod("d", node="m"), pod("e")]
+def test_load_counts_the_pods_to_evict() -> None:
+    pods = [
+        pod_on_node("a"),
+        pod_on_node("b", owner=""),
+        pod_on_node("c", owner="DaemonSet"),
+        pod("d", node="m"),
+        pod("e"),
+    ]
     assert node_load(pods[:3]) == NodeLoad(pods=2, bare=1)
     assert loads_by_node(pods) == {"n": NodeLoad(pods=2, bare=1), "m": NodeLoad(pods=1, bare=0)}
 
@@ -170,15 +184,17 @@ PODS = st.lists(
     minutes=st.integers(0, 12),
     policy=st.sampled_from([STOP, DELETE]),
 )
-def test_no_round_breaks_a_budget_and_none_goes_on_beyond_the_deadline(
+def test_no_round_violates_a_budget_or_continues_past_the_deadline(
     drawn: list[Any], allowed: list[int], minutes: int, policy: DrainPolicy
 ) -> None:
     pods = [
-        there(f"p{i}", labels={"app": app}, owner=owner, phase=phase, deleting=deleting, priority=priority)
+        pod_on_node(
+            f"p{i}", labels={"app": app}, owner=owner, phase=phase, deleting=deleting, priority=priority
+        )
         for i, (app, owner, phase, deleting, priority) in enumerate(drawn)
     ]
     budgets = [budget("web", allowed[0], "web"), budget("db", allowed[1], "db")]
-    found = drained(pods, budgets, policy, minutes)
+    found = plan_round(pods, budgets, policy, minutes)
     running = [each for each in found.evict if each.phase == "Running"]
     for each, app in zip(budgets, ("web", "db"), strict=True):
         assert sum(one.labels["app"] == app for one in running) <= max(0, each.disruptions_allowed)

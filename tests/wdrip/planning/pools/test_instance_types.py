@@ -1,4 +1,4 @@
-"""An instance type is chosen for cpu and memory, predictably, and a refusal names the neighbours."""
+"""The instance type is chosen predictably by CPU and memory, and an error names the nearest sizes."""
 
 from dataclasses import dataclass, field
 
@@ -45,17 +45,19 @@ K, H = "cn-hangzhou-k", "cn-hangzhou-h"
 EVERYWHERE = [Zone(K), Zone(H)]
 
 
-def wanted(cpu: int | None = None, memory: int | None = None, named: str | None = None) -> PoolInfrastructure:
+def infra_with(
+    cpu: int | None = None, memory: int | None = None, named: str | None = None
+) -> PoolInfrastructure:
     return PoolInfrastructure(desired_capacity=1, cpu=cpu, memory=memory, instance_type=named)
 
 
-def chosen(infra: PoolInfrastructure, zones: list[Zone], types: list[Type] = TYPES) -> list[str]:
+def choose(infra: PoolInfrastructure, zones: list[Zone], types: list[Type] = TYPES) -> list[str]:
     choices = choose_types(infra, [each.zone_id for each in zones], zones, types, "ecs.c6.large")
     return [each.type_id for each in choices]
 
 
-def test_the_guides_pool_gets_the_type_that_most_clusters_have() -> None:
-    assert chosen(wanted(4, 8), EVERYWHERE) == [
+def test_common_families_are_preferred() -> None:
+    assert choose(infra_with(4, 8), EVERYWHERE) == [
         "ecs.c6.xlarge",
         "ecs.c7.xlarge",
         "ecs.c5.xlarge",
@@ -64,72 +66,74 @@ def test_the_guides_pool_gets_the_type_that_most_clusters_have() -> None:
     ]
 
 
-def test_neither_other_processors_nor_special_machines_are_chosen_for_their_size() -> None:
-    names = chosen(wanted(4, 8), EVERYWHERE)
+def test_other_architectures_and_special_families_are_not_chosen_by_size() -> None:
+    names = choose(infra_with(4, 8), EVERYWHERE)
     assert not {"ecs.c6r.xlarge", "ecs.c8y.xlarge", "ecs.gn6i-c4g1.xlarge", "ecs.i3.xlarge"} & set(names)
 
 
-def test_a_type_in_every_zone_comes_before_a_better_one_in_fewer() -> None:
+def test_type_in_every_zone_comes_before_a_better_one_in_fewer() -> None:
     zones = [Zone(K, frozenset({"ecs.c6.xlarge", "ecs.c5.xlarge"})), Zone(H, frozenset({"ecs.c5.xlarge"}))]
-    assert choose_types(wanted(4, 8), [K, H], zones, TYPES, "") == (
+    assert choose_types(infra_with(4, 8), [K, H], zones, TYPES, "") == (
         TypeChoice("ecs.c5.xlarge", (K, H)),
         TypeChoice("ecs.c6.xlarge", (K,)),
     )
 
 
-def test_a_type_by_name_is_the_only_choice_special_or_not() -> None:
-    assert chosen(wanted(named="ecs.gn6i-c4g1.xlarge"), EVERYWHERE) == ["ecs.gn6i-c4g1.xlarge"]
-    assert chosen(wanted(4, 16, "ecs.g6.xlarge"), EVERYWHERE) == ["ecs.g6.xlarge"]
+def test_named_type_is_the_only_choice() -> None:
+    assert choose(infra_with(named="ecs.gn6i-c4g1.xlarge"), EVERYWHERE) == ["ecs.gn6i-c4g1.xlarge"]
+    assert choose(infra_with(4, 16, "ecs.g6.xlarge"), EVERYWHERE) == ["ecs.g6.xlarge"]
 
 
-def test_a_pool_that_says_nothing_gets_the_clusters_own_type() -> None:
-    assert chosen(wanted(), EVERYWHERE) == ["ecs.c6.large"]
+def test_pool_without_type_or_size_gets_the_clusters_type() -> None:
+    assert choose(infra_with(), EVERYWHERE) == ["ecs.c6.large"]
 
 
-def test_memory_alone_takes_the_fewest_processors() -> None:
-    assert chosen(wanted(memory=8), EVERYWHERE)[0] == "ecs.c6.xlarge"
-    assert chosen(wanted(cpu=4), EVERYWHERE)[0] == "ecs.c6.xlarge"
-    assert chosen(wanted(cpu=4), EVERYWHERE)[-1] == "ecs.g6.xlarge"
+def test_smallest_type_is_preferred_if_only_cpu_or_memory_is_given() -> None:
+    assert choose(infra_with(memory=8), EVERYWHERE)[0] == "ecs.c6.xlarge"
+    assert choose(infra_with(cpu=4), EVERYWHERE)[0] == "ecs.c6.xlarge"
+    assert choose(infra_with(cpu=4), EVERYWHERE)[-1] == "ecs.g6.xlarge"
 
 
 @pytest.mark.parametrize(
-    ("infra", "zones", "words"),
+    ("infra", "zones", "fragments"),
     [
         (
-            wanted(4, 9),
+            infra_with(4, 9),
             EVERYWHERE,
             [
                 "4 vCPU and 9 GiB is sold",
                 "4 vCPU and 8 GiB (ecs.c6.xlarge); 4 vCPU and 16 GiB (ecs.g6.xlarge)",
             ],
         ),
-        (wanted(64, 3), EVERYWHERE, ["64 vCPU and 3 GiB", "the nearest are"]),
-        (wanted(4, 8), [Zone(K, frozenset({"ecs.g6.xlarge"}))], ["4 vCPU and 16 GiB (ecs.g6.xlarge)"]),
-        (wanted(4, 8), [Zone(K, frozenset({"ecs.none"}))], ["choose other zones"]),
+        (infra_with(64, 3), EVERYWHERE, ["64 vCPU and 3 GiB", "the nearest are"]),
+        (infra_with(4, 8), [Zone(K, frozenset({"ecs.g6.xlarge"}))], ["4 vCPU and 16 GiB (ecs.g6.xlarge)"]),
+        (infra_with(4, 8), [Zone(K, frozenset({"ecs.none"}))], ["choose other zones"]),
         (
-            wanted(named="ecs.c6.xlagre"),
+            infra_with(named="ecs.c6.xlagre"),
             [Zone(K, frozenset({"ecs.c6.xlarge", "ecs.c6r.xlarge", "ecs.i3.xlarge"}))],
             ["there is no instance type ecs.c6.xlagre; choose one of ecs.c6.xlarge, ecs.i3.xlarge"],
         ),
-        (wanted(2, 4, "ecs.g6.xlarge"), EVERYWHERE, ["ecs.g6.xlarge has 4 vCPU and 16 GiB"]),
-        (wanted(named="ecs.c6r.xlarge"), EVERYWHERE, ["ARM", "amd64"]),
+        (infra_with(2, 4, "ecs.g6.xlarge"), EVERYWHERE, ["ecs.g6.xlarge has 4 vCPU and 16 GiB"]),
+        (infra_with(named="ecs.c6r.xlarge"), EVERYWHERE, ["ARM", "amd64"]),
         (
-            wanted(named="ecs.c6.xlarge"),
+            infra_with(named="ecs.c6.xlarge"),
             [Zone(K, frozenset({"ecs.g6.xlarge"}))],
             ["not sold in cn-hangzhou-k"],
         ),
     ],
 )
-def test_a_refusal_says_what_there_is(infra: PoolInfrastructure, zones: list[Zone], words: list[str]) -> None:
+def test_error_names_the_alternatives(
+    infra: PoolInfrastructure, zones: list[Zone], fragments: list[str]
+) -> None:
     with pytest.raises(InvalidInput) as refusal:
-        chosen(infra, zones)
-    for each in words:
+        choose(infra, zones)
+    for each in fragments:
         assert each in str(refusal.value)
 
 
-def test_a_zone_that_is_not_there_is_named() -> None:
+def test_unknown_zone_is_named() -> None:
     with pytest.raises(InvalidInput, match="no zone cn-hangzhou-x"):
-        choose_types(wanted(4, 8), ["cn-hangzhou-x"], EVERYWHERE, TYPES, "")
+        choose_types(infra_with(4, 8), ["cn-hangzhou-x"], EVERYWHERE, TYPES, "")
 
 
 @settings(max_examples=60, deadline=None)
@@ -138,15 +142,15 @@ def test_a_zone_that_is_not_there_is_named() -> None:
     cpu=st.sampled_from([None, 1, 2, 4]),
     memory=st.sampled_from([None, 4, 8, 16]),
 )
-def test_the_clouds_order_means_nothing_and_every_choice_fits(
+def test_choice_is_independent_of_the_clouds_order_and_always_fits(
     types: list[Type], cpu: int | None, memory: int | None
 ) -> None:
-    infra = wanted(cpu, memory)
+    infra = infra_with(cpu, memory)
     sizes = {each.type_id: each for each in TYPES}
 
     def answer(offers: list[Type]) -> list[str] | str:
         try:
-            return chosen(infra, EVERYWHERE, offers)
+            return choose(infra, EVERYWHERE, offers)
         except InvalidInput as refusal:
             return str(refusal)
 

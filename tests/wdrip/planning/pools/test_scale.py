@@ -1,4 +1,4 @@
-"""A pool comes to its number step by step, whatever fails on the way, and never goes beyond it."""
+"""A pool reaches its desired size step by step, whatever fails, and never exceeds it."""
 
 from datetime import timedelta
 from typing import Any
@@ -103,18 +103,18 @@ def grow_failed(subject: str, minutes: float, **more: Any) -> Attempt:
     return attempt(subject, StepKind.GROW_POOLS, Outcome.FAILED, minutes, **more)
 
 
-def planned(
+def plan(
     pool: NodePoolState,
     machines: list[MachineState],
     nodes: list[NodeState] | None = None,
     attempts: tuple[Attempt, ...] = (),
     joined: tuple[str, ...] = (),
-    outlook: PoolObservation | None = None,
+    facts: PoolObservation | None = None,
     scaling: ScalingDecision | None = None,
 ) -> Decision:
     memory = Memory(attempts=attempts, joined=joined)
     return plan_pool(
-        plane(seen([pool], machines, nodes), memory), pool, outlook or PoolObservation(), ZONES, scaling
+        plane(seen([pool], machines, nodes), memory), pool, facts or PoolObservation(), ZONES, scaling
     )
 
 
@@ -130,7 +130,7 @@ def removed(decision: Decision) -> list[str]:
     return list(decision.target.instance_ids)
 
 
-def held(decision: Decision) -> Wait:
+def expect_wait(decision: Decision) -> Wait:
     assert isinstance(decision, Wait), decision
     return decision
 
@@ -138,9 +138,9 @@ def held(decision: Decision) -> Wait:
 # Growth
 
 
-def test_a_pool_that_is_as_it_should_be_is_settled() -> None:
-    assert planned(a_pool(2), [machine(1), machine(2)]) == Settled()
-    assert planned(a_pool(0), []) == Settled()
+def test_pool_at_its_desired_size_is_settled() -> None:
+    assert plan(a_pool(2), [machine(1), machine(2)]) == Settled()
+    assert plan(a_pool(0), []) == Settled()
 
 
 @pytest.mark.parametrize(
@@ -157,27 +157,27 @@ def test_growth_is_one_bounded_batch_spread_over_the_zones(
     there: list[str], desired: int, zones: list[str]
 ) -> None:
     machines = [machine(number, zone=zone) for number, zone in enumerate(there)]
-    assert launched(planned(a_pool(desired), machines)) == zones
+    assert launched(plan(a_pool(desired), machines)) == zones
     assert len(zones) <= MAX_LAUNCHES
 
 
-def test_a_pools_own_zones_win() -> None:
-    assert launched(planned(a_pool(3, infra={"zones": [J, H]}), [])) == [J, H, J]
+def test_pools_zones_override_the_clusters() -> None:
+    assert launched(plan(a_pool(3, infra={"zones": [J, H]}), [])) == [J, H, J]
 
 
-def test_machines_on_their_way_are_counted_and_bound_the_batch() -> None:
+def test_joining_machines_count_and_limit_the_batch() -> None:
     young = [machine(number, minutes=1) for number in range(8)]
     joined = tuple(attempt(each.instance_id, StepKind.GROW_POOLS, Outcome.DONE, 0) for each in young)
-    assert len(launched(planned(a_pool(20), young, nodes=[], attempts=joined))) == MAX_LAUNCHES - 8
-    waiting = held(planned(a_pool(8), young, nodes=[], attempts=joined))
+    assert len(launched(plan(a_pool(20), young, nodes=[], attempts=joined))) == MAX_LAUNCHES - 8
+    waiting = expect_wait(plan(a_pool(8), young, nodes=[], attempts=joined))
     assert waiting.until == NOW + timedelta(minutes=9)
     assert "i-0, i-1, i-2 and 5 more must be Ready by 12:09:00 UTC" in waiting.reason
 
 
-def test_machines_whose_growth_was_broken_off_are_taken_up_with_those_that_are_missing() -> None:
+def test_interrupted_joins_are_resumed_with_the_missing_launches() -> None:
     there = [machine(1), machine(2, zone=H, minutes=1), machine(3, zone=J, minutes=1)]
     nodes = [ready(there[0]), ready(there[1], Health.UNHEALTHY)]
-    decision = planned(a_pool(4), there, nodes)
+    decision = plan(a_pool(4), there, nodes)
     assert isinstance(decision, Act)
     assert decision.step is StepKind.GROW_POOLS
     assert [(each.instance_id, each.zone_id) for each in decision.target.launches] == [
@@ -186,17 +186,17 @@ def test_machines_whose_growth_was_broken_off_are_taken_up_with_those_that_are_m
         ("", K),
     ]
     assert "pool a has 3 of 4 machines; the launch of i-2, i-3 was interrupted" in decision.reason
-    complete = planned(a_pool(3), there, nodes)
+    complete = plan(a_pool(3), there, nodes)
     assert launched(complete) == [H, J]
     # One that is not wanted any more is not helped in.
-    assert removed(planned(a_pool(2), there, nodes)) == ["i-2"]
+    assert removed(plan(a_pool(2), there, nodes)) == ["i-2"]
 
 
-def test_machines_that_are_taken_up_bound_the_batch_and_wait_after_failures() -> None:
+def test_resumed_joins_limit_the_batch_and_wait_after_failures() -> None:
     young = [machine(number, minutes=1) for number in range(12)]
-    assert len(launched(planned(a_pool(20), young, nodes=[]))) == MAX_LAUNCHES
+    assert len(launched(plan(a_pool(20), young, nodes=[]))) == MAX_LAUNCHES
     broken = (grow_failed("", 3), grow_failed("", 0.1))
-    assert held(planned(a_pool(12), young, nodes=[], attempts=broken)).reason_code == "LaunchFailed"
+    assert expect_wait(plan(a_pool(12), young, nodes=[], attempts=broken)).reason_code == "LaunchFailed"
 
 
 # What fails
@@ -218,7 +218,7 @@ def test_machines_that_are_taken_up_bound_the_batch_and_wait_after_failures() ->
         (5, Health.UNHEALTHY, (attempt("i-1", StepKind.GROW_POOLS, Outcome.DONE, 1),), (), "unhealthy"),
     ],
 )
-def test_how_a_machine_is(
+def test_machines_are_classified_by_state(
     minutes: float,
     node: Health | None,
     attempts: tuple[Attempt, ...],
@@ -232,54 +232,52 @@ def test_how_a_machine_is(
     assert found.all == (one,)
 
 
-def test_a_machine_that_was_ready_after_its_failed_launch_is_healings() -> None:
+def test_machine_that_was_ready_after_a_failed_launch_is_left_to_healing() -> None:
     one = machine(1)
     nodes = [ready(one, Health.UNKNOWN, ready_changed=ago(minutes=5))]
     memory = Memory(attempts=(grow_failed("i-1", 50),))
     assert classify_machines(plane(seen([], [one], nodes), memory), "a").unhealthy == (one,)
 
 
-def test_a_failed_machine_goes_and_another_comes() -> None:
+def test_failed_machine_is_replaced() -> None:
     machines = [machine(1), machine(2, minutes=11)]
-    decision = planned(a_pool(2), machines, nodes=[ready(machines[0])])
+    decision = plan(a_pool(2), machines, nodes=[ready(machines[0])])
     assert removed(decision) == ["i-2"]
-    assert launched(planned(a_pool(2), machines[:1])) == [H]
+    assert launched(plan(a_pool(2), machines[:1])) == [H]
 
 
-def test_a_failed_machine_that_cannot_be_deleted_does_not_hold_the_pool_up() -> None:
+def test_undeletable_failed_machine_does_not_block_growth() -> None:
     machines = [machine(1), machine(2, minutes=20)]
     undeletable = (attempt("i-2", StepKind.SHRINK_POOL, Outcome.FAILED, 5),)
-    assert launched(planned(a_pool(2), machines, [ready(machines[0])], undeletable)) == [H]
+    assert launched(plan(a_pool(2), machines, [ready(machines[0])], undeletable)) == [H]
 
 
-def test_a_machine_that_healing_has_to_see_to_is_neither_replaced_nor_forgotten() -> None:
+def test_unhealthy_machine_is_reported_but_not_replaced() -> None:
     machines = [machine(1), machine(2)]
-    decision = planned(a_pool(2), machines, [ready(machines[0]), ready(machines[1], Health.UNKNOWN)])
-    assert held(decision).reason_code == "NotReady"
+    decision = plan(a_pool(2), machines, [ready(machines[0]), ready(machines[1], Health.UNKNOWN)])
+    assert expect_wait(decision).reason_code == "NotReady"
 
 
 @pytest.mark.parametrize(
     ("failures", "last", "pause"),
     [(1, 0.1, None), (2, 0.5, 1), (2, 1.0, None), (3, 1.5, 2), (5, 7, 8), (9, 29, 30), (9, 30, None)],
 )
-def test_launches_that_keep_failing_wait_longer_and_longer(
-    failures: int, last: float, pause: float | None
-) -> None:
+def test_failing_launches_back_off_exponentially(failures: int, last: float, pause: float | None) -> None:
     attempts = tuple(
         grow_failed(K, last + 40 * (failures - 1 - number), detail="OutOfStock") for number in range(failures)
     )
-    decision = planned(a_pool(1), [], attempts=attempts)
+    decision = plan(a_pool(1), [], attempts=attempts)
     if pause is None:
         assert launched(decision)
         return
-    waiting = held(decision)
+    waiting = expect_wait(decision)
     assert waiting.until == ago(minutes=last) + timedelta(minutes=pause)
     assert (waiting.reason_code, "OutOfStock" in waiting.reason) == ("LaunchFailed", True)
 
 
-def test_a_quota_that_is_used_up_has_a_condition_of_its_own() -> None:
+def test_exceeded_quota_has_its_own_reason() -> None:
     attempts = grow_failed(K, 3), grow_failed(K, 0.1, over_quota=True)
-    assert held(planned(a_pool(1), [], attempts=attempts)).reason_code == "QuotaExceeded"
+    assert expect_wait(plan(a_pool(1), [], attempts=attempts)).reason_code == "QuotaExceeded"
 
 
 def same_failures(number: int, minutes: float) -> tuple[Attempt, ...]:
@@ -290,38 +288,38 @@ def same_failures(number: int, minutes: float) -> tuple[Attempt, ...]:
     )
 
 
-def test_the_same_failure_again_and_again_buys_no_more_machines() -> None:
-    rare = held(planned(a_pool(5), [], attempts=same_failures(6, 31)))
+def test_repeated_identical_failures_stop_launches_for_hours() -> None:
+    rare = expect_wait(plan(a_pool(5), [], attempts=same_failures(6, 31)))
     assert rare.until == ago(minutes=31) + timedelta(hours=6)
     assert "or when the spec changes" in rare.reason
-    assert launched(planned(a_pool(5), [], attempts=same_failures(5, 31)))
-    assert len(launched(planned(a_pool(5), [], attempts=same_failures(6, 361)))) == 1, "a single one is tried"
-    mended = PoolObservation(spec_changed=ago(minutes=1))
-    assert len(launched(planned(a_pool(5), [], attempts=same_failures(6, 31), outlook=mended))) == 5
+    assert launched(plan(a_pool(5), [], attempts=same_failures(5, 31)))
+    assert len(launched(plan(a_pool(5), [], attempts=same_failures(6, 361)))) == 1, "a single one is tried"
+    new_spec = PoolObservation(spec_changed=ago(minutes=1))
+    assert len(launched(plan(a_pool(5), [], attempts=same_failures(6, 31), facts=new_spec))) == 5
 
 
 def test_failures_six_hours_apart_still_count_as_a_series() -> None:
     memory = Memory()
     for hours in range(36, 0, -6):
         memory = memory.record(same_failures(1, hours * 60)[0])
-    assert len(launched(planned(a_pool(5), [], attempts=memory.attempts))) == 1
+    assert len(launched(plan(a_pool(5), [], attempts=memory.attempts))) == 1
 
 
-def test_different_failures_are_tried_on() -> None:
+def test_different_failures_do_not_stop_launches() -> None:
     other = (grow_failed("i-9", 31, detail="no connection"),)
     earlier = tuple(each for each in same_failures(6, 71))
-    assert launched(planned(a_pool(1), [], attempts=(*earlier, *other)))
+    assert launched(plan(a_pool(1), [], attempts=(*earlier, *other)))
 
 
-def test_a_machine_for_pods_that_are_bound_to_a_zone_is_launched_only_there() -> None:
+def test_machine_for_pods_that_are_bound_to_a_zone_is_launched_only_there() -> None:
     needs = ScalingDecision(desired=3, reason="two pods found no room", required_zones=(H,))
-    decision = planned(a_pool(3), [machine(1, zone=H)], scaling=needs)
+    decision = plan(a_pool(3), [machine(1, zone=H)], scaling=needs)
     assert launched(decision) == [H, K]
     assert isinstance(decision, Act)
     assert [each.only_here for each in decision.target.launches] == [True, False]
 
 
-def test_a_zone_without_stock_is_left_out_and_the_pool_is_not() -> None:
+def test_zone_without_stock_is_skipped_but_the_pool_is_not() -> None:
     failed = tuple(grow_failed(H, minutes, only_in=H, detail="no stock") for minutes in (2, 1))
     pool = a_pool(2)
 
@@ -350,48 +348,48 @@ def rejected(subject: str, minutes: float, **more: Any) -> Attempt:
     )
 
 
-def test_no_other_machine_goes_in_place_of_one_that_cannot_be_deleted() -> None:
+def test_no_other_machine_is_removed_instead_of_an_undeletable_one() -> None:
     machines = [machine(1), machine(2, minutes=50), machine(3, minutes=40)]
-    waiting = held(planned(a_pool(2), machines, attempts=(rejected("i-3", 5),)))
+    waiting = expect_wait(plan(a_pool(2), machines, attempts=(rejected("i-3", 5),)))
     assert (waiting.reason_code, waiting.until) == ("NotDeletable", ago(minutes=5) + timedelta(minutes=30))
     assert "i-3 stays: protected" in waiting.reason
-    fewer = planned(a_pool(1), machines, attempts=(rejected("i-3", 5),))
+    fewer = plan(a_pool(1), machines, attempts=(rejected("i-3", 5),))
     assert isinstance(fewer, Act)
     assert fewer.target.instance_ids == ("i-2",)
-    again = planned(a_pool(2), machines, attempts=(rejected("i-3", 31),))
+    again = plan(a_pool(2), machines, attempts=(rejected("i-3", 31),))
     assert isinstance(again, Act)
     assert again.target.instance_ids == ("i-3",)
-    rarer = held(planned(a_pool(2), machines, attempts=(rejected("i-3", 90), rejected("i-3", 31))))
+    rarer = expect_wait(plan(a_pool(2), machines, attempts=(rejected("i-3", 90), rejected("i-3", 31))))
     assert rarer.until == ago(minutes=31) + timedelta(hours=1)
 
 
-def test_a_cordon_that_a_broken_off_removal_left_is_taken_back() -> None:
+def test_cordon_left_by_an_interrupted_removal_is_removed() -> None:
     one = machine(1)
     left = ready(one, unschedulable=True, cordoned_by_wdrip=True)
-    decision = planned(a_pool(1), [one], [left])
+    decision = plan(a_pool(1), [one], [left])
     assert isinstance(decision, Act)
     assert (decision.step, decision.target.node_name) == (StepKind.UNCORDON, one.node_name)
-    persons = ready(one, unschedulable=True)
-    assert isinstance(planned(a_pool(1), [one], [persons]), Settled)
-    assert isinstance(removal := planned(a_pool(0), [one], [left]), Act)
+    by_user = ready(one, unschedulable=True)
+    assert isinstance(plan(a_pool(1), [one], [by_user]), Settled)
+    assert isinstance(removal := plan(a_pool(0), [one], [left]), Act)
     assert removal.step is StepKind.SHRINK_POOL
 
 
-def test_a_batch_that_fails_counts_once_and_a_success_or_a_new_spec_ends_the_pauses() -> None:
+def test_failed_batch_counts_once_and_a_success_or_new_spec_ends_the_backoff() -> None:
     batch = tuple(grow_failed(f"i-{number}", 0.1) for number in range(5))
     earlier = (grow_failed("i-9", 5),)
     good = (attempt("i-8", StepKind.GROW_POOLS, Outcome.DONE, 2),)
-    assert launched(planned(a_pool(1), [], attempts=batch))
-    assert held(planned(a_pool(1), [], attempts=(*earlier, *batch)))
-    assert launched(planned(a_pool(1), [], attempts=(*earlier, *good, *batch)))
-    mended = PoolObservation(spec_changed=ago(minutes=0.05))
-    assert launched(planned(a_pool(1), [], attempts=(*earlier, *batch), outlook=mended))
+    assert launched(plan(a_pool(1), [], attempts=batch))
+    assert expect_wait(plan(a_pool(1), [], attempts=(*earlier, *batch)))
+    assert launched(plan(a_pool(1), [], attempts=(*earlier, *good, *batch)))
+    new_spec = PoolObservation(spec_changed=ago(minutes=0.05))
+    assert launched(plan(a_pool(1), [], attempts=(*earlier, *batch), facts=new_spec))
 
 
 # Shrinking
 
 
-def test_the_order_of_going() -> None:
+def test_order_of_removal() -> None:
     """Broken, cordoned, empty, without bare pods, newest: each alone decides."""
     machines = [machine(number, minutes=100 - number) for number in range(1, 7)]
     nodes = [
@@ -408,7 +406,7 @@ def test_the_order_of_going() -> None:
     }
     order: list[str] = []
     for desired in range(5, 0, -1):
-        (gone,) = removed(planned(a_pool(desired), machines, nodes, outlook=PoolObservation(loads=loads)))
+        (gone,) = removed(plan(a_pool(desired), machines, nodes, facts=PoolObservation(loads=loads)))
         order.append(gone)
         keep = [i for i, each in enumerate(machines) if each.instance_id != gone]
         machines, nodes = [machines[i] for i in keep], [nodes[i] for i in keep]
@@ -416,28 +414,28 @@ def test_the_order_of_going() -> None:
     assert machines[0].instance_id == "i-6"
 
 
-def test_shrinking_goes_in_bounded_batches() -> None:
+def test_pool_shrinks_in_bounded_batches() -> None:
     machines = [machine(number) for number in range(12)]
-    assert len(removed(planned(a_pool(0), machines))) == MAX_REMOVALS
-    assert len(removed(planned(a_pool(10), machines))) == 2
+    assert len(removed(plan(a_pool(0), machines))) == MAX_REMOVALS
+    assert len(removed(plan(a_pool(10), machines))) == 2
 
 
-def test_a_blocked_machine_is_left_alone_and_another_goes() -> None:
+def test_machine_with_a_blocked_drain_is_skipped_for_another() -> None:
     machines = [machine(1, minutes=10), machine(2, minutes=20)]
     blocked = attempt(
         "i-1", StepKind.SHRINK_POOL, Outcome.FAILED, 5, detail="budget default/web blocks default/w"
     )
-    assert removed(planned(a_pool(1), machines, attempts=(blocked,))) == ["i-2"]
-    decision = held(planned(a_pool(0), machines[:1], attempts=(blocked,)))
+    assert removed(plan(a_pool(1), machines, attempts=(blocked,))) == ["i-2"]
+    decision = expect_wait(plan(a_pool(0), machines[:1], attempts=(blocked,)))
     assert decision.until == NOW + timedelta(minutes=25)
     assert "budget default/web blocks default/w; next try at 12:25:00 UTC" in decision.reason
     later = blocked.model_copy(update={"finished": ago(minutes=30)})
-    assert removed(planned(a_pool(0), machines[:1], attempts=(later,))) == ["i-1"]
+    assert removed(plan(a_pool(0), machines[:1], attempts=(later,))) == ["i-1"]
     changed = PoolObservation(spec_changed=ago(minutes=1))
-    assert removed(planned(a_pool(0), machines[:1], attempts=(blocked,), outlook=changed)) == ["i-1"]
+    assert removed(plan(a_pool(0), machines[:1], attempts=(blocked,), facts=changed)) == ["i-1"]
 
 
-def test_a_number_that_was_raised_during_a_drain_spares_the_machines() -> None:
+def test_raising_the_size_during_a_drain_cancels_removals() -> None:
     machines = [machine(number) for number in range(3)]
     ids = ["i-2", "i-1"]
     for desired, due in ((1, ("i-2", "i-1")), (2, ("i-2",)), (3, ()), (9, ())):
@@ -448,7 +446,7 @@ def test_a_number_that_was_raised_during_a_drain_spares_the_machines() -> None:
     assert confirm_removals(plane(blind), "a", ids) == ()
 
 
-def test_a_machine_that_is_gone_already_is_not_counted_again() -> None:
+def test_machine_that_is_gone_already_is_not_counted_again() -> None:
     """Two were to go; one is gone: the other one still goes, and no third."""
     machines = [machine(0), machine(1)]
     assert confirm_removals(plane(seen([a_pool(1)], machines)), "a", ["i-2", "i-1"]) == ("i-1",)
@@ -457,74 +455,78 @@ def test_a_machine_that_is_gone_already_is_not_counted_again() -> None:
 # Deleted pools
 
 
-def test_a_deleted_pool_gives_its_machines_back_and_is_then_released() -> None:
+def test_deleted_pool_removes_its_machines_and_then_its_finalizer() -> None:
     pool = a_pool(3, deleting=True)
-    assert set(removed(planned(pool, [machine(1), machine(2, minutes=1)]))) == {"i-1", "i-2"}
-    decision = planned(pool, [])
+    assert set(removed(plan(pool, [machine(1), machine(2, minutes=1)]))) == {"i-1", "i-2"}
+    decision = plan(pool, [])
     assert isinstance(decision, Act)
     assert (decision.step, decision.target.node_pool) == (StepKind.RELEASE_POOL, "a")
 
 
-def test_a_deleted_pool_with_a_wrong_spec_still_goes() -> None:
-    assert removed(planned(a_pool(1, deleting=True, autoscaling={"min": 2, "max": 1}), [machine(1)]))
+def test_deleted_pool_with_an_invalid_spec_is_still_removed() -> None:
+    assert removed(plan(a_pool(1, deleting=True, autoscaling={"min": 2, "max": 1}), [machine(1)]))
 
 
 # What cannot be done
 
 
-def test_a_wrong_spec_changes_nothing_and_says_what_to_do() -> None:
-    decision = held(planned(a_pool(5, autoscaling={"min": 2, "max": 1}), [machine(1)]))
+def test_wrong_spec_changes_nothing_and_says_what_to_do() -> None:
+    decision = expect_wait(plan(a_pool(5, autoscaling={"min": 2, "max": 1}), [machine(1)]))
     assert decision.reason_code == "Refused"
     assert "min 2 is above max 1; raise max or lower min" in decision.reason
 
 
-def test_what_the_cloud_does_not_sell_stops_growth_only() -> None:
-    outlook = PoolObservation(refusal="spec.infra: no instance type with 3 vCPU")
-    assert held(planned(a_pool(1), [], outlook=outlook)).reason_code == "Refused"
-    assert removed(planned(a_pool(0), [machine(1)], outlook=outlook)) == ["i-1"]
+def test_unavailable_instance_type_blocks_only_growth() -> None:
+    facts = PoolObservation(refusal="spec.infra: no instance type with 3 vCPU")
+    assert expect_wait(plan(a_pool(1), [], facts=facts)).reason_code == "Refused"
+    assert removed(plan(a_pool(0), [machine(1)], facts=facts)) == ["i-1"]
 
 
 @pytest.mark.parametrize("blind", [{"nodes": None}, {"api": Health.UNKNOWN}, {"api": Health.UNHEALTHY}])
 def test_without_the_api_nothing_is_done(blind: dict[str, Any]) -> None:
     observation = seen([a_pool(9)], [machine(1)]).model_copy(update=blind)
     decision = plan_pools(plane(observation), {}, ZONES)
-    assert held(decision).reason_code == "ApiUnreachable"
+    assert expect_wait(decision).reason_code == "ApiUnreachable"
     nothing = observation.model_copy(update={"node_pools": None})
-    assert held(plan_pools(plane(nothing), {}, ZONES)).reason_code == "ApiUnreachable"
+    assert expect_wait(plan_pools(plane(nothing), {}, ZONES)).reason_code == "ApiUnreachable"
 
 
 # Autoscaling
 
 
-def scaled(desired: int, verdict: ScalingDecision, machines: list[MachineState], **more: Any) -> Decision:
+def plan_autoscaled(
+    desired: int, scaling: ScalingDecision, machines: list[MachineState], **more: Any
+) -> Decision:
     pool = a_pool(desired, autoscaling={"min": 0, "max": 10})
-    return planned(pool, machines, scaling=verdict, **more)
+    return plan(pool, machines, scaling=scaling, **more)
 
 
-def test_the_autoscaler_first_writes_its_number_down() -> None:
-    decision = scaled(1, ScalingDecision(desired=3, reason="pod default/p found no room"), [machine(1)])
+def test_autoscaler_writes_the_new_size_first() -> None:
+    decision = plan_autoscaled(
+        1, ScalingDecision(desired=3, reason="pod default/p found no room"), [machine(1)]
+    )
     assert isinstance(decision, Act)
     assert (decision.step, decision.target.desired) == (StepKind.SET_DESIRED, 3)
     assert decision.reason == "pod default/p found no room"
 
 
-def test_the_autoscaler_says_which_machine_goes() -> None:
+def test_autoscaler_chooses_the_machine_to_remove() -> None:
     machines = [machine(1), machine(2)]
-    verdict = ScalingDecision(desired=1, remove=(machines[0].node_name,), reason="under-used")
-    decision = scaled(2, verdict, machines)
+    scaling = ScalingDecision(desired=1, remove=(machines[0].node_name,), reason="under-used")
+    decision = plan_autoscaled(2, scaling, machines)
     assert removed(decision) == ["i-1"]
     assert isinstance(decision, Act)
     assert decision.target.desired == 1
 
 
-def test_a_verdict_on_machines_that_are_gone_is_not_followed() -> None:
-    verdict = ScalingDecision(desired=0, remove=("gone",), reason="under-used")
-    assert scaled(1, verdict, [machine(1)]) == Settled()
+def test_decision_to_remove_a_missing_machine_is_ignored() -> None:
+    scaling = ScalingDecision(desired=0, remove=("gone",), reason="under-used")
+    assert plan_autoscaled(1, scaling, [machine(1)]) == Settled()
 
 
-def test_a_pool_without_autoscaling_is_left_to_the_person() -> None:
+def test_pool_without_autoscaling_ignores_scaling_decisions() -> None:
     stale = ScalingDecision(desired=5, reason="stale")
-    assert planned(a_pool(1), [machine(1)], scaling=stale) == Settled()
+    assert plan(a_pool(1), [machine(1)], scaling=stale) == Settled()
 
 
 # Several pools
@@ -538,16 +540,16 @@ def test_pools_grow_together_in_one_bounded_step() -> None:
     assert "pool a has 0 of 2 machines; pool b has 0 of 8 machines" in decision.reason
 
 
-def test_a_pool_that_waits_holds_up_no_other() -> None:
+def test_waiting_pool_delays_no_other() -> None:
     wrong = a_pool(1, "a", autoscaling={"min": 2, "max": 1})
     decision = plan_pools(plane(seen([wrong, a_pool(1, "b")], [])), {}, ZONES)
     assert launched(decision) == [K]
     alone = plan_pools(plane(seen([wrong, a_pool(0, "b")], [])), {}, ZONES)
-    assert held(alone).reason_code == "Refused"
+    assert expect_wait(alone).reason_code == "Refused"
 
 
 def test_machines_of_an_unknown_pool_are_reported_and_left() -> None:
-    decision = held(plan_pools(plane(seen([], [machine(1, "lost")])), {}, ZONES))
+    decision = expect_wait(plan_pools(plane(seen([], [machine(1, "lost")])), {}, ZONES))
     assert decision.reason_code == "StrayMachines"
     assert "NodePool lost does not exist, but is in the tags of i-1" in decision.reason
 
@@ -562,10 +564,10 @@ def test_machines_of_an_unknown_pool_are_reported_and_left() -> None:
     desired=st.integers(0, 20),
     failed=st.sets(st.integers(0, 14), max_size=4),
 )
-def test_whatever_is_found_the_pool_comes_to_its_number_and_never_beyond(
+def test_pool_converges_to_its_desired_size_and_never_exceeds_it(
     ages: list[int], nodes: list[Health | None], desired: int, failed: set[int]
 ) -> None:
-    """Steps are carried out as they should be; healing makes Ready what is its own."""
+    """Every step succeeds, and healing makes the unhealthy machines Ready."""
     machines = [machine(number, minutes=age) for number, age in enumerate(ages)]
     states = {
         each.instance_id: ready(each, health)

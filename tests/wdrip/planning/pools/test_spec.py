@@ -1,4 +1,4 @@
-"""What a schema cannot reject in a pool's spec is reported in words, field by field."""
+"""What the schema cannot reject in a pool's spec is reported field by field."""
 
 from typing import Any
 
@@ -20,7 +20,7 @@ def problems(version: str = "1.37.3", **spec: Any) -> list[str]:
     ]
 
 
-def test_a_good_spec_has_no_problem() -> None:
+def test_good_spec_has_no_problem() -> None:
     assert not problems(
         infra={"zones": ["cn-hangzhou-h"], "tags": {"team": "a"}},
         labels={"team": "a", "example.com/tier": "x", "node.kubernetes.io/kind": "y"},
@@ -31,7 +31,7 @@ def test_a_good_spec_has_no_problem() -> None:
 
 
 @pytest.mark.parametrize(
-    ("spec", "words"),
+    ("spec", "message"),
     [
         ({"autoscaling": {"min": 3, "max": 2}}, "spec.autoscaling: min 3 is above max 2"),
         (
@@ -55,9 +55,9 @@ def test_a_good_spec_has_no_problem() -> None:
         ({"kubeletArguments": {"node-labels": "a=b"}}, "use spec.labels"),
     ],
 )
-def test_each_problem_is_named_once(spec: dict[str, Any], words: str) -> None:
+def test_each_problem_is_named_once(spec: dict[str, Any], message: str) -> None:
     (problem,) = problems(**spec)
-    assert words in problem
+    assert message in problem
     assert ";" in problem, "the remedy"
 
 
@@ -69,7 +69,7 @@ def test_each_problem_is_named_once(spec: dict[str, Any], words: str) -> None:
         *("root-dir", "resolv-conf", "node-ip", 'v" --manifest-url "http://x', "v\nExecStartPre", "V" * 5000),
     ],
 )
-def test_a_flag_that_runs_something_or_that_wdrip_sets_is_refused(name: str) -> None:
+def test_flag_that_runs_something_or_that_wdrip_sets_is_refused(name: str) -> None:
     (problem,) = problems(kubeletArguments={name: "x"})[:1]
     assert "is not a flag that a pool may set" in problem
     assert "\n" not in problem
@@ -77,13 +77,13 @@ def test_a_flag_that_runs_something_or_that_wdrip_sets_is_refused(name: str) -> 
 
 
 @pytest.mark.parametrize("name", ["seccomp-default", "memory-manager-policy", "reserved-memory"])
-def test_a_flag_that_ends_the_kubelet_of_1_20_is_refused_there(name: str) -> None:
+def test_flag_unknown_to_kubelet_1_20_is_refused_for_that_version(name: str) -> None:
     (problem,) = problems("1.20.4-aliyun.1", kubeletArguments={name: "x"})
     assert f"the kubelet of Kubernetes 1.20.4-aliyun.1 has no flag {name}" in problem
     assert not problems("1.34.2", kubeletArguments={name: "x"})
 
 
-def test_a_name_that_no_label_takes_is_refused() -> None:
+def test_name_too_long_for_a_label_is_refused() -> None:
     assert find_name_problems("a" * 63) == ()
     assert "has 64 characters" in str(find_name_problems("a" * 64)[0])
 
@@ -116,7 +116,7 @@ def test_what_does_not_fit_into_one_command_is_refused_and_what_is_accepted_fits
         assert launch(join_worker(config, name, f"apiserver.{'c' * 54}.wdrip", ip), 300)
 
 
-def test_a_taint_twice_is_reported_although_a_schema_refuses_it() -> None:
+def test_duplicate_taint_is_reported() -> None:
     twice = [{"key": "a", "effect": "NoSchedule"}, {"key": "a", "value": "b", "effect": "NoSchedule"}]
     assert len(problems(taints=twice)) == 1
 

@@ -25,19 +25,19 @@ def status(
     pool: NodePoolState,
     machines: list[MachineState],
     attempts: tuple[Attempt, ...] = (),
-    outlook: PoolObservation | None = None,
+    facts: PoolObservation | None = None,
     previous: tuple[Condition, ...] = (),
     scaling: ScalingDecision | None = None,
     **more: Any,
 ) -> NodePoolStatus:
     observation = seen([pool], machines, **more)
-    found, outlook = plane(observation, Memory(attempts=attempts)), outlook or PoolObservation()
-    decision = plan_pool(found, pool, outlook, ZONES, scaling)
-    return pool_status(found, pool, decision, outlook, previous, scaling=scaling)
+    found, facts = plane(observation, Memory(attempts=attempts)), facts or PoolObservation()
+    decision = plan_pool(found, pool, facts, ZONES, scaling)
+    return pool_status(found, pool, decision, facts, previous, scaling=scaling)
 
 
 @pytest.mark.parametrize(
-    ("pool", "machines", "attempts", "phase", "words"),
+    ("pool", "machines", "attempts", "phase", "message"),
     [
         (a_pool(1), [machine(1)], (), PoolPhase.READY, ""),
         (a_pool(2), [machine(1)], (), PoolPhase.GROWING, "has 1 of 2 machines"),
@@ -52,18 +52,18 @@ def test_phase_and_message(
     machines: list[MachineState],
     attempts: tuple[Attempt, ...],
     phase: PoolPhase,
-    words: str,
+    message: str,
 ) -> None:
     found = status(pool, machines, attempts)
     assert found.phase is phase
-    assert words in found.message
-    assert bool(found.message) == bool(words)
+    assert message in found.message
+    assert bool(found.message) == bool(message)
     condition = found.conditions[0]
     assert (condition.type, condition.status) == ("Ready", "True" if phase is PoolPhase.READY else "False")
     assert (found.observed_generation, condition.observed_generation) == (2, 2)
 
 
-def test_machines_on_their_way_and_failed_ones_show_in_current_but_not_in_ready() -> None:
+def test_joining_and_failed_machines_count_as_replicas_but_not_as_ready() -> None:
     machines = [machine(1), machine(2, minutes=1), machine(3, minutes=20)]
     found = status(a_pool(2), machines, nodes=[ready(machines[0])])
     assert (found.replicas, found.ready_replicas, found.phase) == (3, 1, PoolPhase.REPLACING)
@@ -71,14 +71,14 @@ def test_machines_on_their_way_and_failed_ones_show_in_current_but_not_in_ready(
     assert (found.replicas, found.ready_replicas, found.phase) == (2, 1, PoolPhase.GROWING)
 
 
-def test_the_reason_is_one_word_for_programs() -> None:
+def test_ready_condition_has_the_reason_of_the_wait() -> None:
     attempts = (grow_failed("i-1", 0.1), grow_failed("i-2", 5))
     assert status(a_pool(1), [], attempts).conditions[0].reason == "LaunchFailed"
     one = machine(1)
     assert status(a_pool(1), [one], nodes=[ready(one, Health.UNKNOWN)]).conditions[0].reason == "NotReady"
 
 
-def test_the_blocking_budget_is_named_until_the_drain_is_tried_again() -> None:
+def test_blocking_budget_is_named_until_the_drain_is_tried_again() -> None:
     found = status(a_pool(0), [machine(1)], (BLOCKED,))
     assert found.blocking_budget == "default/web"
     assert [each.status for each in found.conditions if each.type == "DrainBlocked"] == ["True"]
@@ -86,16 +86,14 @@ def test_the_blocking_budget_is_named_until_the_drain_is_tried_again() -> None:
     assert status(a_pool(0), [machine(1)], (later,)).blocking_budget == ""
 
 
-def test_what_the_workload_reported_is_passed_on() -> None:
-    outlook = PoolObservation(instance_type="ecs.c6.xlarge")
+def test_instance_type_and_autoscaling_reason_are_in_the_status() -> None:
+    facts = PoolObservation(instance_type="ecs.c6.xlarge")
     scaling = ScalingDecision(desired=1, reason="every machine is in use")
-    found = status(
-        a_pool(1, autoscaling={"min": 0, "max": 2}), [machine(1)], outlook=outlook, scaling=scaling
-    )
+    found = status(a_pool(1, autoscaling={"min": 0, "max": 2}), [machine(1)], facts=facts, scaling=scaling)
     assert (found.instance_type, found.autoscaling_reason) == ("ecs.c6.xlarge", "every machine is in use")
 
 
-def test_a_condition_keeps_its_time_until_its_status_changes() -> None:
+def test_transition_time_changes_only_with_the_status() -> None:
     first = status(a_pool(2), [machine(1)]).conditions
     assert all(each.last_transition_time == NOW for each in first)
     earlier = tuple(each.model_copy(update={"last_transition_time": ago(hours=1)}) for each in first)

@@ -28,25 +28,25 @@ def draining(worker, minutes):
 
 
 def interruption(pools, nodes, running=DRAIN, at=NOW):
-    """Why the running step gives way, and the step that follows."""
+    """Why the running step is preempted, and the step that follows."""
     observed = plane(seen(pools, [OF_A, OF_B], nodes, at=at))
     chosen = plan_pools(observed, {}, ZONES)
     return why_drain_is_preempted(observed, running, chosen), chosen
 
 
-def test_the_pool_that_was_served_last_comes_last():
+def test_pool_whose_step_ran_last_comes_last():
     memory = Memory(attempts=(attempt("i-9", StepKind.SHRINK_POOL, Outcome.DONE, 1),))
     observed = plane(seen([a_pool(0), a_pool(0, "b")], [OF_A, OF_B]), memory)
     assert removed(plan_pools(observed, {}, ZONES)) == ["i-2"]
 
 
-def test_a_large_growth_leaves_room_for_a_small_one():
+def test_large_scale_up_shares_the_step_with_a_small_one():
     step = plan_pools(plane(seen([a_pool(100), a_pool(2, "b")], [])), {}, ZONES)
     assert Counter(launch.node_pool for launch in step.target.launches) == {"a": 8, "b": 2}
 
 
 @pytest.mark.parametrize(("of_b", "step"), [(2, StepKind.GROW_POOLS), (0, StepKind.SHRINK_POOL)])
-def test_a_blocked_drain_gives_way_to_another_pool(of_b, step):
+def test_blocked_drain_is_preempted_by_another_pool(of_b, step):
     pools = [a_pool(0), a_pool(of_b, "b")]
     why, chosen = interruption(pools, [draining(OF_A, 3), ready(OF_B)])
     assert (chosen.step, chosen.group) == (step, "pool/b")
@@ -54,11 +54,11 @@ def test_a_blocked_drain_gives_way_to_another_pool(of_b, step):
     assert interruption(pools, [draining(OF_A, 1), ready(OF_B)])[0] == ""
 
 
-def test_a_blocked_drain_continues_while_nothing_else_is_to_be_done():
+def test_blocked_drain_continues_while_nothing_else_is_to_be_done():
     assert interruption([a_pool(0), a_pool(1, "b")], [draining(OF_A, 600), ready(OF_B)])[0] == ""
 
 
-def test_a_blocked_drain_ends_when_its_machine_is_needed_again():
+def test_blocked_drain_ends_when_its_machine_is_needed_again():
     why, chosen = interruption([a_pool(1), a_pool(1, "b")], [draining(OF_A, 3), ready(OF_B)])
     assert why
     assert chosen.step is StepKind.UNCORDON
@@ -70,26 +70,26 @@ def test_blocked_drains_of_two_pools_alternate():
     assert {(bool(why), chosen.target.node_pool) for why, chosen in turns} == {(False, "a"), (True, "b")}
 
 
-def test_a_step_that_has_deleted_a_machine_is_not_preempted_before_it_records_that():
+def test_step_that_has_deleted_a_machine_is_not_preempted_before_it_records_that():
     running = DRAIN.model_copy(update={"target": Target(node_pool="a", instance_ids=("i-1", "i-gone"))})
     assert interruption([a_pool(0), a_pool(2, "b")], [draining(OF_A, 3), ready(OF_B)], running)[0] == ""
 
 
 @pytest.mark.parametrize(("cordoned", "left"), [(5, 10), (60, 1), (None, 15)])
-def test_a_resumed_drain_keeps_its_deadline_but_gets_a_minute(cordoned, left):
+def test_resumed_drain_retains_its_deadline_but_gets_a_minute(cordoned, left):
     node = ready(OF_A, unschedulable=True) if cordoned is None else draining(OF_A, cordoned)
     deadline = drain_start_time(node, DrainPolicy(), NOW) + timedelta(minutes=15)
     assert deadline == NOW + timedelta(minutes=left)
 
 
-def test_a_machine_whose_node_is_terminating_is_not_ready_and_is_removed_first():
+def test_machine_whose_node_is_terminating_is_not_ready_and_is_removed_first():
     newer = machine(3, "a", minutes=20)
     observed = plane(seen([a_pool(1)], [OF_A, newer], [ready(OF_A, deleted=ago(minutes=1)), ready(newer)]))
     assert classify_machines(observed, "a").ready == (newer,)
     assert removed(plan_pools(observed, {}, ZONES)) == ["i-1"]
 
 
-def test_the_refuser_of_an_eviction_is_named_while_the_next_machine_is_drained():
+def test_refuser_of_an_eviction_is_named_while_the_next_machine_is_drained():
     denied = 'admission webhook "guard.example.com" denied the request: no'
     memory = Memory(attempts=(attempt("i-3", StepKind.SHRINK_POOL, Outcome.FAILED, 1, detail=denied),))
     observed = plane(seen([a_pool(1)], [OF_A, machine(3, "a", minutes=20)]), memory)

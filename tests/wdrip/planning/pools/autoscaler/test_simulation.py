@@ -1,4 +1,4 @@
-"""The autoscaler grows for pods that would fit, shrinks what nobody needs, and says why it does not."""
+"""The autoscaler adds machines for pods that would fit, removes unneeded ones, and explains why not."""
 
 from datetime import datetime, timedelta
 from typing import Any
@@ -35,8 +35,8 @@ BATCH = NodeTaint(key="batch", effect="NoSchedule")
 
 def scaled_pool(
     desired: int = 1,
-    least: int = 0,
-    most: int = 10,
+    min_size: int = 0,
+    max_size: int = 10,
     name: str = "a",
     template: NodeCapacity | None = None,
     **more: Any,
@@ -44,7 +44,7 @@ def scaled_pool(
     return ScaledPool(
         **{
             "name": name,
-            "bounds": AutoscalingBounds(min=least, max=most),
+            "bounds": AutoscalingBounds(min=min_size, max=max_size),
             "desired": desired,
             "machines": desired,
             "template": template or node("a new machine", name),
@@ -58,7 +58,7 @@ def idle_for(minutes: float, *names: str, **more: Any) -> AutoscalingMemory:
     return AutoscalingMemory(under_used_since=dict.fromkeys(names, ago(minutes=minutes)), **more)
 
 
-def verdict(
+def decide_for(
     pool: ScaledPool,
     nodes: list[NodeCapacity],
     pods: list[PodState],
@@ -67,7 +67,7 @@ def verdict(
     return decide_scaling([pool], nodes, pods, budgets or [], NOW)[pool.name]
 
 
-def full(name: str, **more: Any) -> tuple[NodeCapacity, PodState]:
+def full_node(name: str, **more: Any) -> tuple[NodeCapacity, PodState]:
     """A Node without room, and the pod that fills it."""
     return node(name, **more), pod(f"fills-{name}", cpu=4000, node=name)
 
@@ -100,44 +100,44 @@ def full(name: str, **more: Any) -> tuple[NodeCapacity, PodState]:
         ),
     ],
 )
-def test_how_many_machines_waiting_pods_bring(pods: list[PodState], more: int) -> None:
-    there, filling = full("n1")
-    found = verdict(scaled_pool(1), [there], [filling, *pods])
+def test_number_of_machines_added_for_pending_pods(pods: list[PodState], more: int) -> None:
+    there, filling = full_node("n1")
+    found = decide_for(scaled_pool(1), [there], [filling, *pods])
     assert found.desired == 1 + more
     assert not found.remove
     assert ("no Node has room" in found.reason) is (more > 0)
 
 
-def test_no_machine_comes_for_a_pod_that_has_room_where_it_is() -> None:
-    assert verdict(scaled_pool(1), [node("n1")], [pod("p")]).desired == 1
+def test_no_scale_up_for_a_pod_that_fits_on_an_existing_node() -> None:
+    assert decide_for(scaled_pool(1), [node("n1")], [pod("p")]).desired == 1
 
 
-def test_no_second_machine_comes_for_a_pod_whose_machine_is_on_its_way() -> None:
-    there, filling = full("n1")
+def test_no_scale_up_for_a_pod_whose_machine_is_starting() -> None:
+    there, filling = full_node("n1")
     coming = scaled_pool(2, machines=2)
-    assert verdict(coming, [there], [filling, pod("p")]).desired == 2
-    assert verdict(coming, [there, node("n2", ready=False)], [filling, pod("p")]).desired == 2
-    assert verdict(coming, [there], [filling, pod("p", cpu=3000), pod("q", cpu=3000)]).desired == 3
+    assert decide_for(coming, [there], [filling, pod("p")]).desired == 2
+    assert decide_for(coming, [there, node("n2", ready=False)], [filling, pod("p")]).desired == 2
+    assert decide_for(coming, [there], [filling, pod("p", cpu=3000), pod("q", cpu=3000)]).desired == 3
 
 
-def test_a_machine_that_did_not_help_is_not_bought_again_and_again() -> None:
+def test_no_further_scale_up_for_a_pod_that_a_new_machine_did_not_help() -> None:
     """Whatever rule keeps the pod away that the simulation does not know."""
-    there, filling = full("n1")
+    there, filling = full_node("n1")
     waiting = pod("p", uid="p", unschedulable_since=ago(minutes=4))
-    assert verdict(scaled_pool(1), [there], [filling, waiting]).desired == 2
+    assert decide_for(scaled_pool(1), [there], [filling, waiting]).desired == 2
     came = node("n2", labels={"zone": "k"}).model_copy(update={"created": ago(minutes=2)})
     picky = waiting.model_copy(update={"node_selector": {"zone": "h"}})
     template = node("a new machine", labels={"zone": "h"})
-    found = verdict(scaled_pool(2, template=template), [there, came], [filling, picky])
+    found = decide_for(scaled_pool(2, template=template), [there, came], [filling, picky])
     assert (found.desired, found.unhelped_pods) == (2, ("p",))
     assert "a machine was added for it and stayed empty" in found.unplaced[0].message
     # Also when it is gone; others get theirs.
     remembered = AutoscalingMemory(in_vain=found.unhelped_pods)
     pool = scaled_pool(1, template=template, memory=remembered)
-    assert verdict(pool, [there], [filling, picky]).desired == 1
-    again = verdict(pool, [there], [filling, picky, pod("q", uid="q")])
+    assert decide_for(pool, [there], [filling, picky]).desired == 1
+    again = decide_for(pool, [there], [filling, picky, pod("q", uid="q")])
     assert (again.desired, again.unhelped_pods) == (2, ("p",))
-    assert verdict(pool, [there], [filling]).unhelped_pods == ()
+    assert decide_for(pool, [there], [filling]).unhelped_pods == ()
 
 
 @pytest.mark.parametrize(
@@ -145,38 +145,38 @@ def test_a_machine_that_did_not_help_is_not_bought_again_and_again() -> None:
     [{"ready_since": ago(seconds=10)}, {"taints": (NodeTaint(key="starting", effect="NoSchedule"),)}],
     ids=["only just Ready", "not opened yet"],
 )
-def test_a_machine_that_no_pod_could_use_yet_is_not_in_vain(changes: dict[str, Any]) -> None:
-    there, filling = full("n1")
+def test_node_that_was_not_usable_yet_does_not_count_as_unhelpful(changes: dict[str, Any]) -> None:
+    there, filling = full_node("n1")
     waiting = [pod(each, uid=each, cpu=3000, unschedulable_since=ago(minutes=4)) for each in "pq"]
     came = node("n2").model_copy(update={"created": ago(minutes=2), **changes})
-    assert verdict(scaled_pool(2), [there, came], [filling, *waiting]).unhelped_pods == ()
+    assert decide_for(scaled_pool(2), [there, came], [filling, *waiting]).unhelped_pods == ()
 
 
-def test_a_machine_that_came_for_others_elsewhere_was_not_in_vain_for_a_pod() -> None:
-    there, filling = full("n1")
-    came = zoned("n2", "k").model_copy(update={"created": ago(minutes=2)})
+def test_node_added_in_another_zone_does_not_count_as_unhelpful() -> None:
+    there, filling = full_node("n1")
+    came = node_in_zone("n2", "k").model_copy(update={"created": ago(minutes=2)})
     bound = pod("db", uid="db", volumes=(IN_H,), unschedulable_since=ago(minutes=4))
-    found = verdict(scaled_pool(2, zones={"h": 0}), [there, came], [filling, bound])
+    found = decide_for(scaled_pool(2, zones={"h": 0}), [there, came], [filling, bound])
     assert (found.desired, found.unhelped_pods) == (3, ())
 
 
-def test_taints_of_the_pool_keep_it_for_those_that_tolerate_them() -> None:
+def test_tainted_pool_grows_only_for_pods_that_tolerate_the_taint() -> None:
     tainted = scaled_pool(0, template=node("new", taints=(BATCH,)))
-    assert verdict(tainted, [], [pod("p")]).desired == 0
-    bearing = pod("p", tolerations=(Toleration(key="batch", operator="Exists"),))
-    assert verdict(tainted, [], [bearing]).desired == 1
+    assert decide_for(tainted, [], [pod("p")]).desired == 0
+    tolerant = pod("p", tolerations=(Toleration(key="batch", operator="Exists"),))
+    assert decide_for(tainted, [], [tolerant]).desired == 1
 
 
-def test_the_bounds_are_kept_and_reported() -> None:
-    there, filling = full("n1")
-    found = verdict(scaled_pool(1, most=1), [there], [filling, pod("p")])
+def test_bounds_are_enforced_and_reported() -> None:
+    there, filling = full_node("n1")
+    found = decide_for(scaled_pool(1, max_size=1), [there], [filling, pod("p")])
     assert found.desired == 1
     assert "pod default/p would fit, but the pool is at its max of 1" in found.reason
-    assert verdict(scaled_pool(1, least=3), [there], [filling]).desired == 3
-    assert verdict(scaled_pool(5, most=2), [there], [filling]).desired == 2
+    assert decide_for(scaled_pool(1, min_size=3), [there], [filling]).desired == 3
+    assert decide_for(scaled_pool(5, max_size=2), [there], [filling]).desired == 2
 
 
-def test_the_pool_with_the_smallest_machines_that_do_grows() -> None:
+def test_pool_with_the_smallest_suitable_machines_grows() -> None:
     big = scaled_pool(0, name="a", template=node("new", "a", cpu=16000, memory=32 * GIB))
     small = scaled_pool(0, name="b", template=node("new", "b"))
     found = decide_scaling([big, small], [], [pod("p"), pod("q", cpu=8000)], [], NOW)
@@ -188,27 +188,27 @@ def pool_spec(**more: Any) -> NodePoolSpec:
     return NodePoolSpec.read({"infra": {"desiredCapacity": 0}, **more})
 
 
-def test_a_new_machine_has_the_labels_and_taints_of_its_pool_only() -> None:
+def test_new_machine_has_the_labels_and_taints_of_its_pool_only() -> None:
     spec = pool_spec(labels={"team": "a"}, taints=[{"key": "batch", "effect": "NoSchedule"}])
     made = build_template(spec, {"kubernetes.io/os": "linux"}, {"cpu": 4000, "pods": 110}, [])
     assert made.labels == {"kubernetes.io/os": "linux", "team": "a"}
     assert made.taints == (BATCH,)
 
 
-def test_a_new_machine_offers_what_its_daemons_leave() -> None:
+def test_template_subtracts_the_requests_of_daemon_set_pods() -> None:
     """A DaemonSet's pod is bound to its own Node; its counterpart will be to the new one."""
     spec = pool_spec(taints=[{"key": "batch", "effect": "NoSchedule"}])
     own = Selector(requirements=(Requirement(key="metadata.name", operator="In", values=("m",)),))
-    bearing = Toleration(operator="Exists")
+    tolerant = Toleration(operator="Exists")
     daemons = [
-        pod("proxy", cpu=100, owner="DaemonSet", node="m", tolerations=(bearing,), node_affinity=(own,)),
+        pod("proxy", cpu=100, owner="DaemonSet", node="m", tolerations=(tolerant,), node_affinity=(own,)),
         pod("agent", cpu=500, owner="DaemonSet", node="m"),
     ]
     made = build_template(spec, {}, node("n1").allocatable, daemons)
     assert made.allocatable == {"cpu": 3900, "memory": 7 * GIB, "pods": 109}
 
 
-def test_the_first_machine_of_a_pool_is_imagined_from_its_type() -> None:
+def test_allocatable_is_estimated_from_the_instance_type() -> None:
     room = estimate_allocatable(pool_spec(kubeletArguments={"max-pods": "30"}), 4, 8, 40, 110)
     assert (room["cpu"], room["pods"]) == (4000, 30)
     assert 7 * GIB < room["memory"] < 7.6 * GIB
@@ -222,102 +222,108 @@ SPREAD = PodRule(kind="spread", topology=ZONE, pods=Selector())
 APART = PodRule(kind="apart", topology=HOSTNAME, pods=Selector())
 
 
-def zoned(name: str, zone: str) -> NodeCapacity:
+def node_in_zone(name: str, zone: str) -> NodeCapacity:
     return node(name, labels={ZONE: zone, HOSTNAME: name})
 
 
-def test_a_spread_over_zones_gets_machines_only_where_it_needs_them() -> None:
+def test_spread_over_zones_gets_machines_only_where_it_needs_them() -> None:
     """6 replicas, at most one more in a zone than in another."""
     replicas = [pod(f"p{number}", cpu=100, rules=(SPREAD,)) for number in range(6)]
-    assert verdict(scaled_pool(2), [zoned("n1", "k"), zoned("n2", "h")], replicas).desired == 2
-    assert verdict(scaled_pool(0, zones=K_AND_H), [], replicas).desired == 1, "one zone is enough"
+    assert (
+        decide_for(scaled_pool(2), [node_in_zone("n1", "k"), node_in_zone("n2", "h")], replicas).desired == 2
+    )
+    assert decide_for(scaled_pool(0, zones=K_AND_H), [], replicas).desired == 1, "one zone is enough"
     running = [pod("r1", cpu=100, node="n1"), pod("r2", cpu=100, node="n1")]
-    filled = [zoned("n1", "k"), zoned("n2", "h")]
+    filled = [node_in_zone("n1", "k"), node_in_zone("n2", "h")]
     fills = pod("fills", cpu=4000, node="n2")
     pods = [*running, fills, replicas[0]]
-    assert verdict(scaled_pool(2, zones={"k": 1}), filled, pods).desired == 2, "a machine in k does not help"
-    assert verdict(scaled_pool(2, zones={"k": 1, "h": 1}), filled, pods).desired == 3
+    assert decide_for(scaled_pool(2, zones={"k": 1}), filled, pods).desired == 2, (
+        "a machine in k does not help"
+    )
+    assert decide_for(scaled_pool(2, zones={"k": 1, "h": 1}), filled, pods).desired == 3
 
 
-def test_pods_apart_get_a_machine_each_and_no_more() -> None:
+def test_pods_with_anti_affinity_get_one_machine_each() -> None:
     pods = [pod(f"p{number}", cpu=100, rules=(APART,)) for number in range(3)]
-    assert verdict(scaled_pool(0), [], pods).desired == 3
+    assert decide_for(scaled_pool(0), [], pods).desired == 3
     running = [pod(f"r{number}", cpu=100, node=f"n{number}", rules=(APART,)) for number in range(2)]
-    nodes = [zoned("n0", "k"), zoned("n1", "k")]
-    assert verdict(scaled_pool(2), nodes, [*running, pod("new", cpu=100)]).desired == 3, "they keep it away"
+    nodes = [node_in_zone("n0", "k"), node_in_zone("n1", "k")]
+    assert decide_for(scaled_pool(2), nodes, [*running, pod("new", cpu=100)]).desired == 3, (
+        "they keep it away"
+    )
 
 
-def test_pods_with_free_volumes_share_machines_and_others_go_to_their_zone() -> None:
+def test_unbound_volumes_share_machines_and_bound_ones_need_their_zone() -> None:
     ten = [pod(f"p{number}", cpu=100, memory=GIB // 4, claims=("data",)) for number in range(10)]
-    assert verdict(scaled_pool(0), [], ten).desired == 1
+    assert decide_for(scaled_pool(0), [], ten).desired == 1
     bound = pod("db", cpu=100, volumes=(IN_H,))
-    assert verdict(scaled_pool(0, zones={"h": 0}), [], [bound]).desired == 1
-    found = verdict(scaled_pool(0, zones={"k": 0}), [], [bound])
+    assert decide_for(scaled_pool(0, zones={"h": 0}), [], [bound]).desired == 1
+    found = decide_for(scaled_pool(0, zones={"k": 0}), [], [bound])
     assert (found.desired, found.unplaced[0].message) == (0, "one of its volumes cannot be used there")
 
 
-def test_a_pod_that_is_bound_to_a_zone_gets_its_machine_there() -> None:
+def test_pod_that_is_bound_to_a_zone_gets_its_machine_there() -> None:
     """Also where the pool has the most; others share it."""
-    there, filling = zoned("n1", "h"), pod("fills", cpu=4000, node="n1")
+    there, filling = node_in_zone("n1", "h"), pod("fills", cpu=4000, node="n1")
     pods = [filling, pod("db", cpu=2000, volumes=(IN_H,)), pod("web", cpu=1000)]
-    first = verdict(scaled_pool(1, zones={"k": 0, "h": 1}), [there], pods)
+    first = decide_for(scaled_pool(1, zones={"k": 0, "h": 1}), [there], pods)
     assert (first.desired, first.required_zones, first.unplaced_count) == (2, ("h",), 0)
-    then = verdict(scaled_pool(2, machines=1, zones={"k": 0, "h": 1}), [there], pods)
+    then = decide_for(scaled_pool(2, machines=1, zones={"k": 0, "h": 1}), [there], pods)
     assert (then.desired, then.required_zones) == (2, ("h",))
-    free = verdict(scaled_pool(2, machines=1, zones={"k": 0, "h": 1}), [there], [filling, pods[2]])
+    free = decide_for(scaled_pool(2, machines=1, zones={"k": 0, "h": 1}), [there], [filling, pods[2]])
     assert (free.desired, free.required_zones) == (2, ())
 
 
-def test_a_zone_without_stock_delays_only_the_pods_that_are_bound_to_it() -> None:
-    there, filling = zoned("n1", "h"), pod("fills", cpu=4000, node="n1")
+def test_zone_without_stock_delays_only_the_pods_that_are_bound_to_it() -> None:
+    there, filling = node_in_zone("n1", "h"), pod("fills", cpu=4000, node="n1")
     bound = pod("db", volumes=(IN_H,))
     closed: dict[str, Any] = {
         "zones": {"k": 0, "h": 1},
         "unavailable_zones": {"h": "no stock"},
         "zonal_failure": "no stock",
     }
-    found = verdict(scaled_pool(2, machines=1, **closed), [there], [filling, bound])
+    found = decide_for(scaled_pool(2, machines=1, **closed), [there], [filling, bound])
     assert (found.desired, found.required_zones) == (1, ()), "a machine in k would not help"
     assert [(each.name, each.message) for each in found.unplaced] == [("db", "h: no stock")]
-    needed = verdict(scaled_pool(2, machines=1, **closed), [there], [filling, bound, pod("web")])
+    needed = decide_for(scaled_pool(2, machines=1, **closed), [there], [filling, bound, pod("web")])
     assert (needed.desired, needed.required_zones, needed.unplaced_count) == (2, (), 1)
 
 
-def test_a_full_pool_gives_a_machine_back_for_one_that_a_waiting_pod_can_use() -> None:
-    there, filling = zoned("n1", "h"), pod("fills", cpu=4000, node="n1")
-    full_pool: dict[str, Any] = {"most": 2, "zones": {"k": 1, "h": 1}, "memory": idle_for(11, "n2")}
-    found = verdict(
-        scaled_pool(2, **full_pool), [there, zoned("n2", "k")], [filling, pod("db", volumes=(IN_H,))]
+def test_pool_at_its_max_removes_a_machine_that_pending_pods_cannot_use() -> None:
+    there, filling = node_in_zone("n1", "h"), pod("fills", cpu=4000, node="n1")
+    full_pool: dict[str, Any] = {"max_size": 2, "zones": {"k": 1, "h": 1}, "memory": idle_for(11, "n2")}
+    found = decide_for(
+        scaled_pool(2, **full_pool), [there, node_in_zone("n2", "k")], [filling, pod("db", volumes=(IN_H,))]
     )
     assert (found.desired, found.remove) == (1, ("n2",))
     assert found.unplaced[0].message == "the pool is at its max of 2"
 
 
-def test_a_misspelt_claim_brings_no_machine_and_keeps_none() -> None:
+def test_missing_claim_neither_adds_nor_retains_a_machine() -> None:
     lost = pod("p", unplaceable='persistentvolumeclaim "dta" not found')
-    assert verdict(scaled_pool(0), [], [lost]).desired == 0
-    found = verdict(scaled_pool(1, memory=idle_for(11, "n1")), [node("n1")], [lost])
+    assert decide_for(scaled_pool(0), [], [lost]).desired == 0
+    found = decide_for(scaled_pool(1, memory=idle_for(11, "n1")), [node("n1")], [lost])
     assert found.remove == ("n1",)
     assert [(each.name, each.message) for each in found.unplaced] == [("p", lost.unplaceable)]
 
 
-def test_a_pod_that_the_scheduler_does_not_place_holds_machines_for_five_minutes_only() -> None:
+def test_pod_that_is_not_scheduled_blocks_scale_down_for_only_five_minutes() -> None:
     nodes = [node("n1"), node("n2")]
     used = pod("used", cpu=3000, node="n2")
     waiting = pod("p", cpu=100, unschedulable_since=ago(minutes=6), unschedulable="exceed max volume count")
-    found = verdict(scaled_pool(2, memory=idle_for(11, "n1")), nodes, [used, waiting])
+    found = decide_for(scaled_pool(2, memory=idle_for(11, "n1")), nodes, [used, waiting])
     assert found.remove == ("n1",)
     assert "exceed max volume count" in found.unplaced[0].message
     recent = waiting.model_copy(update={"unschedulable_since": ago(minutes=4)})
-    assert not verdict(scaled_pool(2, memory=idle_for(11, "n1")), nodes, [used, recent]).remove
+    assert not decide_for(scaled_pool(2, memory=idle_for(11, "n1")), nodes, [used, recent]).remove
 
 
-def test_a_pod_whose_machine_has_only_just_come_is_not_called_hopeless() -> None:
+def test_pod_whose_node_just_became_ready_is_not_reported_as_unplaced() -> None:
     """However long it has waited for that machine."""
-    there, filling = full("n1")
+    there, filling = full_node("n1")
     came = node("n2", ready_since=ago(seconds=5))
     waiting = pod("p", unschedulable_since=ago(minutes=7), unschedulable="0/1 nodes are available")
-    found = verdict(scaled_pool(2), [there, came], [filling, waiting])
+    found = decide_for(scaled_pool(2), [there, came], [filling, waiting])
     assert (found.unplaced, found.reason) == (
         (),
         "pending pods are about to be scheduled onto existing machines",
@@ -327,18 +333,18 @@ def test_a_pod_whose_machine_has_only_just_come_is_not_called_hopeless() -> None
 DISKS = f"{ATTACHABLE_VOLUMES_PREFIX}disk.example.com"
 
 
-def test_a_node_that_takes_no_more_volumes_gets_company() -> None:
+def test_attach_limit_triggers_a_scale_up() -> None:
     full_of_disks = node("n1")
     full_of_disks.allocatable[DISKS] = 2
     disks = [pod(f"d{number}", cpu=100, requests={"cpu": 100, DISKS: 1}, node="n1") for number in range(2)]
     waiting = [pod(f"w{number}", requests={"cpu": 100, DISKS: 1}) for number in range(3)]
     template = node("a new machine")
-    assert verdict(scaled_pool(1, template=template), [full_of_disks], [*disks, *waiting]).desired == 2
+    assert decide_for(scaled_pool(1, template=template), [full_of_disks], [*disks, *waiting]).desired == 2
     template.allocatable[DISKS] = 2
-    assert verdict(scaled_pool(1, template=template), [full_of_disks], [*disks, *waiting]).desired == 3
+    assert decide_for(scaled_pool(1, template=template), [full_of_disks], [*disks, *waiting]).desired == 3
 
 
-def test_no_machine_goes_whose_volumes_no_other_takes() -> None:
+def test_attach_limit_of_other_nodes_blocks_a_scale_down() -> None:
     nodes = [node("n1"), node("n2")]
     for each in nodes:
         each.allocatable[DISKS] = 3
@@ -347,12 +353,12 @@ def test_no_machine_goes_whose_volumes_no_other_takes() -> None:
         for at in nodes
         for number in range(2)
     ]
-    found = verdict(scaled_pool(2, memory=idle_for(11, "n1", "n2")), nodes, pods)
+    found = decide_for(scaled_pool(2, memory=idle_for(11, "n1", "n2")), nodes, pods)
     assert (found.desired, found.remove) == (2, ())
     assert "would find no room elsewhere" in found.reason
 
 
-def test_a_pool_without_stock_is_left_out_and_another_grows() -> None:
+def test_pool_without_stock_is_skipped_and_another_grows() -> None:
     pods = [pod("p", cpu=3000), pod("q", cpu=3000)]
     small = scaled_pool(2, name="a", machines=0, unavailable="out of stock")
     big = scaled_pool(0, name="b", template=node("new", "b", cpu=8000, memory=16 * GIB))
@@ -367,17 +373,17 @@ def test_labels_that_a_new_node_will_have_count() -> None:
     labels = {"beta.kubernetes.io/os": "linux", "wdrip/nodepool": "a"}
     for key, value in labels.items():
         waiting = pod("p", node_selector={key: value})
-        assert verdict(scaled_pool(0, template=node("new", labels=labels)), [], [waiting]).desired == 1
+        assert decide_for(scaled_pool(0, template=node("new", labels=labels)), [], [waiting]).desired == 1
 
 
 def test_pods_that_wait_for_the_next_decision_are_not_named() -> None:
     pods = [pod(f"p{number}", cpu=4000, rules=(SPREAD,)) for number in range(MAX_MACHINES_PER_DECISION + 5)]
-    found = verdict(scaled_pool(0, most=50, zones=K_AND_H), [], pods)
+    found = decide_for(scaled_pool(0, max_size=50, zones=K_AND_H), [], pods)
     assert (found.desired, found.unplaced_count) == (MAX_MACHINES_PER_DECISION, 0)
 
 
-def test_a_pod_beyond_the_max_is_named() -> None:
-    found = verdict(scaled_pool(0, most=1), [], [pod("p", cpu=4000), pod("q", cpu=4000)])
+def test_pod_beyond_the_max_is_named() -> None:
+    found = decide_for(scaled_pool(0, max_size=1), [], [pod("p", cpu=4000), pod("q", cpu=4000)])
     assert (found.desired, found.unplaced_count) == (1, 1)
     assert found.unplaced[0].message == "the pool is at its max of 1"
 
@@ -385,20 +391,20 @@ def test_a_pod_beyond_the_max_is_named() -> None:
 # Down
 
 
-def test_empty_machines_go_together_after_their_time() -> None:
+def test_empty_machines_are_removed_together_after_ten_minutes() -> None:
     nodes = [node("n1"), node("n2"), node("n3")]
     memory = idle_for(11, "n1", "n2", "n3")
-    found = verdict(scaled_pool(3, least=1, memory=memory), nodes, [])
+    found = decide_for(scaled_pool(3, min_size=1, memory=memory), nodes, [])
     assert (found.desired, found.remove) == (1, ("n1", "n2"))
     assert "n1, n2 were empty for 10 minutes" in found.reason
     assert set(found.under_used_since) == {"n1", "n2", "n3"}
 
 
-def test_patience_counts_from_the_first_look_and_starts_again_after_use() -> None:
+def test_under_used_timer_starts_at_the_first_observation_and_resets_on_use() -> None:
     nodes = [node("n1"), node("n2")]
-    first = verdict(scaled_pool(2), nodes, [pod("p", cpu=2000, node="n1")])
+    first = decide_for(scaled_pool(2), nodes, [pod("p", cpu=2000, node="n1")])
     assert (first.desired, first.under_used_since) == (2, {"n2": NOW})
-    used = verdict(
+    used = decide_for(
         scaled_pool(2, memory=idle_for(11, "n1", "n2")),
         nodes,
         [
@@ -409,16 +415,16 @@ def test_patience_counts_from_the_first_look_and_starts_again_after_use() -> Non
     assert (used.desired, used.under_used_since, used.reason) == (2, {}, "every machine is in use")
 
 
-def test_an_under_used_machine_goes_alone_when_its_pods_fit_elsewhere() -> None:
+def test_one_under_used_machine_is_removed_if_its_pods_fit_elsewhere() -> None:
     nodes = [node("n1"), node("n2"), node("n3")]
     pods = [pod("p", cpu=1500, node="n1"), pod("q", cpu=1000, node="n2"), pod("r", cpu=1500, node="n3")]
-    found = verdict(scaled_pool(3, memory=idle_for(11, "n1", "n2", "n3")), nodes, pods)
+    found = decide_for(scaled_pool(3, memory=idle_for(11, "n1", "n2", "n3")), nodes, pods)
     assert (found.desired, found.remove) == (2, ("n2",))
     assert "n2 was under-used for 10 minutes (25%) and its pods fit elsewhere" in found.reason
 
 
 @pytest.mark.parametrize(
-    ("mover", "budgets", "why"),
+    ("pod_fields", "budgets", "why"),
     [
         ({"owner": ""}, [], "default/p has no controller"),
         ({"safe_to_evict": False}, [], "default/p is marked as not safe to evict"),
@@ -428,37 +434,37 @@ def test_an_under_used_machine_goes_alone_when_its_pods_fit_elsewhere() -> None:
         ({"node_selector": {"disk": "ssd"}}, [], "pod default/p would find no room elsewhere"),
     ],
 )
-def test_what_keeps_an_under_used_machine(
-    mover: dict[str, Any], budgets: list[BudgetState], why: str
+def test_pods_that_block_a_scale_down(
+    pod_fields: dict[str, Any], budgets: list[BudgetState], why: str
 ) -> None:
     nodes = [node("n1", labels={"disk": "ssd"}), node("n2", "other")]
-    pods = [pod("p", cpu=500, node="n1", **mover), pod("q", cpu=100, node="n2", host_ports=("80/TCP",))]
-    found = verdict(scaled_pool(1, memory=idle_for(11, "n1")), nodes, pods, budgets)
+    pods = [pod("p", cpu=500, node="n1", **pod_fields), pod("q", cpu=100, node="n2", host_ports=("80/TCP",))]
+    found = decide_for(scaled_pool(1, memory=idle_for(11, "n1")), nodes, pods, budgets)
     assert (found.desired, found.remove) == (1, ())
     assert why in found.reason
 
 
-@pytest.mark.parametrize("mover", [{"owner": ""}, {"local_data": "hostPath data"}])
-def test_a_pod_that_is_marked_as_safe_keeps_nothing(mover: dict[str, Any]) -> None:
-    pods = [pod("p", cpu=500, node="n1", safe_to_evict=True, **mover)]
-    found = verdict(scaled_pool(1, memory=idle_for(11, "n1")), [node("n1"), node("n2", "other")], pods)
+@pytest.mark.parametrize("pod_fields", [{"owner": ""}, {"local_data": "hostPath data"}])
+def test_pod_marked_safe_to_evict_does_not_block_a_scale_down(pod_fields: dict[str, Any]) -> None:
+    pods = [pod("p", cpu=500, node="n1", safe_to_evict=True, **pod_fields)]
+    found = decide_for(scaled_pool(1, memory=idle_for(11, "n1")), [node("n1"), node("n2", "other")], pods)
     assert found.remove == ("n1",)
 
 
-def test_a_filler_keeps_no_machine() -> None:
+def test_expendable_pod_does_not_block_a_scale_down() -> None:
     nodes, filler = [node("n1"), node("n2", "other")], pod("p", cpu=4000, node="n1", priority=-11)
     others = pod("q", cpu=3000, node="n2")
-    assert verdict(scaled_pool(1, memory=idle_for(11, "n1")), nodes, [filler, others]).remove == ("n1",)
+    assert decide_for(scaled_pool(1, memory=idle_for(11, "n1")), nodes, [filler, others]).remove == ("n1",)
     bare = filler.model_copy(update={"owner": ""})
-    assert verdict(scaled_pool(1, memory=idle_for(11, "n1")), nodes, [bare, others]).remove == ()
+    assert decide_for(scaled_pool(1, memory=idle_for(11, "n1")), nodes, [bare, others]).remove == ()
 
 
-def test_a_machine_that_may_not_or_cannot_go_leaves_the_turn_to_another() -> None:
+def test_unremovable_machine_is_skipped_for_another() -> None:
     nodes = [node("n1", scale_down_disabled=True), node("n2"), node("n3")]
     pool = scaled_pool(3, memory=idle_for(11, "n1", "n2", "n3"), unremovable={"n2": "it is protected"})
-    assert verdict(pool, nodes, []).remove == ("n3",)
+    assert decide_for(pool, nodes, []).remove == ("n3",)
     only = scaled_pool(1, memory=idle_for(11, "n2"), unremovable={"n2": "it is protected"})
-    assert verdict(only, [nodes[1]], []).reason == "n2 is under-used, but it is protected"
+    assert decide_for(only, [nodes[1]], []).reason == "n2 is under-used, but it is protected"
 
 
 @pytest.mark.parametrize(
@@ -468,30 +474,30 @@ def test_a_machine_that_may_not_or_cannot_go_leaves_the_turn_to_another() -> Non
         (idle_for(11, "n1", shrank=ago(seconds=50)), NOW + timedelta(seconds=10)),
     ],
 )
-def test_after_a_change_it_rests(memory: AutoscalingMemory, until: datetime) -> None:
-    found = verdict(scaled_pool(1, memory=memory), [node("n1")], [])
+def test_scale_down_is_delayed_after_a_change(memory: AutoscalingMemory, until: datetime) -> None:
+    found = decide_for(scaled_pool(1, memory=memory), [node("n1")], [])
     assert found.desired == 1
     assert f"paused until {until:%H:%M:%S} UTC" in found.reason
 
 
-def test_no_machine_goes_while_pods_are_about_to_come() -> None:
-    found = verdict(scaled_pool(2, memory=idle_for(11, "n1", "n2")), [node("n1"), node("n2")], [pod("p")])
+def test_no_scale_down_while_pods_are_about_to_be_scheduled() -> None:
+    found = decide_for(scaled_pool(2, memory=idle_for(11, "n1", "n2")), [node("n1"), node("n2")], [pod("p")])
     assert (found.desired, found.remove) == (2, ())
 
 
-def test_a_pod_that_fits_nowhere_does_not_keep_empty_machines() -> None:
+def test_pod_that_fits_nowhere_does_not_block_a_scale_down() -> None:
     impossible = pod("p", cpu=64000)
-    assert verdict(scaled_pool(1, memory=idle_for(11, "n1")), [node("n1")], [impossible]).remove == ("n1",)
+    assert decide_for(scaled_pool(1, memory=idle_for(11, "n1")), [node("n1")], [impossible]).remove == ("n1",)
 
 
-def test_daemons_do_not_make_a_machine_used() -> None:
+def test_daemon_set_pods_do_not_count_towards_utilization() -> None:
     daemon = pod("proxy", cpu=3000, node="n1", owner="DaemonSet")
-    assert verdict(scaled_pool(1, memory=idle_for(11, "n1")), [node("n1")], [daemon]).remove == ("n1",)
+    assert decide_for(scaled_pool(1, memory=idle_for(11, "n1")), [node("n1")], [daemon]).remove == ("n1",)
 
 
-def test_a_pool_on_its_way_is_not_shrunk() -> None:
+def test_no_scale_down_before_the_desired_size_is_reached() -> None:
     pool = scaled_pool(2, machines=1, memory=idle_for(11, "n1"))
-    assert verdict(pool, [node("n1")], []).reason == "the pool has not reached its desired size yet"
+    assert decide_for(pool, [node("n1")], []).reason == "the pool has not reached its desired size yet"
 
 
 # Always
@@ -513,7 +519,7 @@ POD = st.builds(
     allowed=st.integers(0, 1),
     idle=st.booleans(),
 )
-def test_every_verdict_keeps_the_bounds_and_takes_no_pods_room(
+def test_every_decision_respects_bounds_and_budgets_and_leaves_room_for_pods(
     on_nodes: list[Any], waiting: list[Any], bounds: tuple[int, int], allowed: int, idle: bool
 ) -> None:
     nodes = [node(f"n{number}") for number in range(len(on_nodes))]
@@ -526,7 +532,7 @@ def test_every_verdict_keeps_the_bounds_and_takes_no_pods_room(
     memory = idle_for(11, *(each.name for each in nodes)) if idle else AutoscalingMemory()
     pool = scaled_pool(len(nodes), *bounds, memory=memory)
     budgets = [budget("web", allowed, "web")]
-    found = verdict(pool, nodes, pods, budgets)
+    found = decide_for(pool, nodes, pods, budgets)
     if bounds[0] <= len(nodes) <= bounds[1]:
         assert bounds[0] <= found.desired <= bounds[1]
     assert found.reason
@@ -542,4 +548,4 @@ def test_every_verdict_keeps_the_bounds_and_takes_no_pods_room(
             each.requests["cpu"] for each in pods if each.node and each.owner != "DaemonSet" and each in moved
         )
         assert asked <= room
-    assert verdict(pool, nodes[::-1], pods[::-1], budgets) == found
+    assert decide_for(pool, nodes[::-1], pods[::-1], budgets) == found

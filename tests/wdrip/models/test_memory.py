@@ -1,4 +1,4 @@
-"""What is remembered is bounded, and what matters most is forgotten last."""
+"""The memory is bounded, and the most important attempts are dropped last."""
 
 from datetime import UTC, datetime, timedelta
 
@@ -23,7 +23,7 @@ def attempt(step: StepKind, number: int, group: str) -> Attempt:
     )
 
 
-def test_pools_that_fail_to_grow_let_nothing_be_forgotten_of_the_masters() -> None:
+def test_failed_launches_do_not_displace_attempts_on_masters() -> None:
     deleted = [attempt(StepKind.DELETE_MACHINE, number, MASTERS) for number in range(3)]
     growths = [
         attempt(StepKind.GROW_POOLS, 10 + number, pool_group("p")) for number in range(2 * MAX_ATTEMPTS)

@@ -1,4 +1,4 @@
-"""A pool of GPU machines grows from none, and buys no machine after machine when their GPUs do not appear."""
+"""A GPU pool scales up from zero, and stops adding machines if their GPUs do not appear."""
 
 from typing import Any
 
@@ -29,12 +29,12 @@ def machine(name: str, minutes: float, gpus: int | None = None) -> NodeCapacity:
     return made.model_copy(update={"allocatable": room, "created": since, "ready_since": since})
 
 
-def needy(name: str, gpus: int = 1, **more: Any) -> PodState:
+def gpu_pod(name: str, gpus: int = 1, **more: Any) -> PodState:
     requests = {"cpu": 100, "memory": GIB, GPU: gpus}
     return pod(name, uid=name, requests=requests, **{"unschedulable_since": ago(minutes=3), **more})
 
 
-def verdicts(
+def decide_for(
     pods: list[PodState], nodes: list[NodeCapacity], before: dict[str, int] | None = None
 ) -> dict[str, ScalingDecision]:
     """Of the pool `gpu` (one GPU a machine) and of `plain`. before: what a machine of `gpu` once offered."""
@@ -97,18 +97,18 @@ NOT_SEEN = {**SEEN, GPU: 0}
 def test_machines_for_pods_that_need_gpus(
     waiting: int, nodes: list[NodeCapacity], before: dict[str, int], machines: int, why: str
 ) -> None:
-    found = verdicts([needy(f"p{number}") for number in range(waiting)], nodes, before)
+    found = decide_for([gpu_pod(f"p{number}") for number in range(waiting)], nodes, before)
     assert found["gpu"].desired == machines
     assert found["plain"].desired == 0
     assert {each.message for each in found["gpu"].unplaced} == ({why} if why else set())
 
 
 def test_other_pods_go_to_machines_without_gpus() -> None:
-    found = verdicts([pod("p")], [])
+    found = decide_for([pod("p")], [])
     assert (found["gpu"].desired, found["plain"].desired) == (0, 1)
 
 
-def test_a_pod_that_needs_more_gpus_than_a_machine_has_is_named() -> None:
-    found = verdicts([needy("p", gpus=2)], [])
+def test_pod_that_needs_more_gpus_than_a_machine_has_is_named() -> None:
+    found = decide_for([gpu_pod("p", gpus=2)], [])
     assert (found["gpu"].desired, found["plain"].desired) == (0, 0)
     assert found["gpu"].unplaced[0].message == f"requests more {GPU} than is available"

@@ -1,4 +1,4 @@
-"""What the autoscaler sees of a cluster, and how it reports what it cannot help."""
+"""The autoscaler's decisions from real observations, and how unplaceable pods are reported."""
 
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
@@ -36,7 +36,7 @@ def autoscaled(cloud: ScriptedCloud, record: ClusterRecord, add_worker: AddWorke
     return node
 
 
-def pending(cloud: ScriptedCloud, name: str, message: str = "", **spec: Any) -> None:
+def add_pending_pod(cloud: ScriptedCloud, name: str, message: str = "", **spec: Any) -> None:
     since = (datetime.now(UTC) - timedelta(minutes=1)).isoformat()
     condition = {"type": "PodScheduled", "status": "False", "reason": "Unschedulable", "message": message}
     item = pod_item(name, "")
@@ -45,90 +45,92 @@ def pending(cloud: ScriptedCloud, name: str, message: str = "", **spec: Any) -> 
     cloud.api.pods.append(item)
 
 
-def seen(cloud: ScriptedCloud, run: Run, record: ClusterRecord, memory: Memory | None = None) -> Observed:
+def observe_once(
+    cloud: ScriptedCloud, run: Run, record: ClusterRecord, memory: Memory | None = None
+) -> Observed:
     found = run(partial(observe, cloud.clients(), record, memory or Memory()))
     assert isinstance(found, Observed)
     return found
 
 
-def verdict(cloud: ScriptedCloud, run: Run, record: ClusterRecord) -> ScalingDecision:
-    return plan_autoscaling(seen(cloud, run, record), Memory(), record.config)["p"]
+def decide_for_pool(cloud: ScriptedCloud, run: Run, record: ClusterRecord) -> ScalingDecision:
+    return plan_autoscaling(observe_once(cloud, run, record), Memory(), record.config)["p"]
 
 
-def test_a_label_that_a_person_gave_one_node_brings_no_machine(
+def test_label_that_a_user_put_on_one_node_triggers_no_scale_up(
     cloud: ScriptedCloud, run: Run, record: ClusterRecord, autoscaled: str
 ) -> None:
     cloud.api.node_items[autoscaled]["metadata"]["labels"] = {"dedicated": "db"}
     cloud.api.node_items[autoscaled]["spec"]["unschedulable"] = True
-    pending(cloud, "db", nodeSelector={"dedicated": "db"})
-    found = verdict(cloud, run, record)
+    add_pending_pod(cloud, "db", nodeSelector={"dedicated": "db"})
+    found = decide_for_pool(cloud, run, record)
     assert (found.desired, found.unplaced[0].message) == (1, "requires the label dedicated=db")
 
 
-def test_a_cluster_of_which_every_node_was_deleted_can_still_be_observed(
+def test_cluster_of_which_every_node_was_deleted_can_still_be_observed(
     cloud: ScriptedCloud, run: Run, record: ClusterRecord
 ) -> None:
     """`kubectl delete nodes --all`: its kubelets register again only when wdrip restarts them."""
-    first = seen(cloud, run, record)
+    first = observe_once(cloud, run, record)
     memory = refresh_memory(Memory(), first.observation, first.pools)
     cloud.api.node_items.clear()
-    again = seen(cloud, run, record, memory)
+    again = observe_once(cloud, run, record, memory)
     assert again.observation.nodes == ()
     assert plan_autoscaling(again, memory, record.config) == {}
 
 
-def test_a_label_that_names_the_zone_counts_only_where_a_volume_driver_gives_it(
+def test_only_labels_ending_in_zone_are_expected_on_new_nodes(
     cloud: ScriptedCloud, run: Run, record: ClusterRecord, autoscaled: str
 ) -> None:
     cloud.api.node_items[autoscaled]["spec"]["unschedulable"] = True
     for key, desired in (("site", 1), ("topology.disk.example.com/zone", 2)):
         cloud.api.node_items[autoscaled]["metadata"]["labels"] = {key: "cn-hangzhou-k"}
         cloud.api.pods.clear()
-        pending(cloud, "db", nodeSelector={key: "cn-hangzhou-k"})
-        assert verdict(cloud, run, record).desired == desired
+        add_pending_pod(cloud, "db", nodeSelector={key: "cn-hangzhou-k"})
+        assert decide_for_pool(cloud, run, record).desired == desired
 
 
-def test_a_pod_that_chooses_a_zone_gets_its_machine_there(
+def test_pod_that_selects_a_zone_gets_a_machine_in_that_zone(
     cloud: ScriptedCloud, run: Run, record: ClusterRecord, autoscaled: str
 ) -> None:
-    pending(cloud, "db", nodeSelector={"topology.kubernetes.io/zone": "cn-hangzhou-h"})
+    add_pending_pod(cloud, "db", nodeSelector={"topology.kubernetes.io/zone": "cn-hangzhou-h"})
     pool = pool_item(desired=1, autoscaling={"min": 0, "max": 5})
     pool["spec"]["infra"]["zones"] = ["cn-hangzhou-k", "cn-hangzhou-h"]
     cloud.api.pools["p"] = pool
-    assert verdict(cloud, run, record).desired == 2
+    assert decide_for_pool(cloud, run, record).desired == 2
     pool["spec"]["infra"]["desiredCapacity"] = 2
-    found = verdict(cloud, run, record)
+    found = decide_for_pool(cloud, run, record)
     assert (found.desired, found.required_zones) == (2, ("cn-hangzhou-h",))
 
 
-def test_a_pool_grows_in_place_of_the_machines_of_a_disrupted_zone(
+def test_pool_grows_in_place_of_the_machines_of_a_disrupted_zone(
     cloud: ScriptedCloud, run: Run, record: ClusterRecord, autoscaled: str, add_worker: AddWorker
 ) -> None:
-    """Healing keeps them, however long that lasts: nobody must wait for them."""
+    """Healing does not replace them, however long the disruption lasts: no pod must wait for them."""
     for each in ("i-x", "i-y"):
         lost = cloud.api.node_items[add_worker(each)]
         lost["status"] = {"conditions": [{"type": "Ready", "status": "Unknown"}]}
         cloud.machines.machines[each] = replace(cloud.machines.machines[each], zone_id="cn-hangzhou-h")
     cloud.api.pools["p"] = pool_item(desired=3, autoscaling={"min": 0, "max": 5})
-    pending(cloud, "p1", containers=[{"name": "c", "resources": {"requests": {"cpu": "3"}}}])
+    add_pending_pod(cloud, "p1", containers=[{"name": "c", "resources": {"requests": {"cpu": "3"}}}])
     there = pod_item("p0", autoscaled)
     there["spec"]["containers"] = [{"name": "c", "resources": {"requests": {"cpu": "3"}}}]
     cloud.api.pods.append(there)
-    first = seen(cloud, run, record)
+    first = observe_once(cloud, run, record)
     memory = refresh_memory(Memory(), first.observation, first.pools)
-    assert plan_autoscaling(seen(cloud, run, record, memory), memory, record.config)["p"].desired == 4
+    assert plan_autoscaling(observe_once(cloud, run, record, memory), memory, record.config)["p"].desired == 4
 
 
-def test_a_deleted_pool_has_changed_so_that_a_drain_given_up_before_is_tried_again(
+def test_deleting_a_pool_counts_as_a_spec_change(
     cloud: ScriptedCloud, run: Run, record: ClusterRecord, autoscaled: str
 ) -> None:
-    first = seen(cloud, run, record)
+    first = observe_once(cloud, run, record)
     memory = refresh_memory(Memory(), first.observation, first.pools)
-    assert seen(cloud, run, record, memory).pools["p"].spec_changed is None
+    assert observe_once(cloud, run, record, memory).pools["p"].spec_changed is None
     cloud.api.pools["p"]["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z"
     cloud.api.pools["p"]["metadata"]["finalizers"] = [POOL_FINALIZER]
     # By the worker's clock, as the times of the attempts are.
-    again = seen(cloud, run, record, memory)
+    again = observe_once(cloud, run, record, memory)
     assert again.pools["p"].spec_changed == again.observation.at
 
 
@@ -143,16 +145,16 @@ def test_a_deleted_pool_has_changed_so_that_a_drain_given_up_before_is_tried_aga
         {"topology.kubernetes.io/zone": "cn-hangzhou-k"},
     ],
 )
-def test_a_pool_without_machines_grows_for_labels_that_its_nodes_will_have(
+def test_pool_without_machines_grows_for_labels_that_its_nodes_will_have(
     cloud: ScriptedCloud, run: Run, record: ClusterRecord, autoscaled: str, label: dict[str, str]
 ) -> None:
     cloud.api.pools["p"] = pool_item(desired=0, autoscaling={"min": 0, "max": 5})
     del cloud.machines.machines["i-w"]
-    pending(cloud, "p1", nodeSelector=label)
-    assert verdict(cloud, run, record).desired == 1
+    add_pending_pod(cloud, "p1", nodeSelector=label)
+    assert decide_for_pool(cloud, run, record).desired == 1
 
 
-def test_a_pool_of_gpu_machines_grows_from_none(
+def test_gpu_pool_scales_up_from_zero(
     cloud: ScriptedCloud, run: Run, record: ClusterRecord, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     kind = InstanceType("ecs.c6.xlarge", 4, 8.0, "X86", gpus=1)
@@ -162,11 +164,14 @@ def test_a_pool_of_gpu_machines_grows_from_none(
     del cloud.machines.machines["i-w"]
     container = {"name": "c", "resources": {"requests": {"nvidia.com/gpu": "1"}}}
     for name in ("p1", "p2"):
-        pending(cloud, name, containers=[container])
-    assert (seen(cloud, run, record).pools["p"].gpus, verdict(cloud, run, record).desired) == (1, 1)
+        add_pending_pod(cloud, name, containers=[container])
+    assert (
+        observe_once(cloud, run, record).pools["p"].gpus,
+        decide_for_pool(cloud, run, record).desired,
+    ) == (1, 1)
 
 
-def test_a_pod_whose_volume_no_node_takes_any_more_gets_a_machine(
+def test_pod_gets_a_machine_when_the_attach_limit_is_reached(
     cloud: ScriptedCloud, run: Run, record: ClusterRecord, autoscaled: str
 ) -> None:
     data = [{"name": "v", "persistentVolumeClaim": {"claimName": "data"}}]
@@ -176,18 +181,18 @@ def test_a_pod_whose_volume_no_node_takes_any_more_gets_a_machine(
     there = pod_item("db-0", autoscaled)
     there["spec"]["volumes"] = data
     cloud.api.pods.append(there)
-    pending(cloud, "db-1", volumes=data)
-    assert verdict(cloud, run, record).desired == 1
+    add_pending_pod(cloud, "db-1", volumes=data)
+    assert decide_for_pool(cloud, run, record).desired == 1
     drivers = [{"name": "disk.example.com", "allocatable": {"count": 1}}]
     cloud.api.csi_nodes = [{"metadata": {"name": autoscaled}, "spec": {"drivers": drivers}}]
-    assert verdict(cloud, run, record).desired == 2
+    assert decide_for_pool(cloud, run, record).desired == 2
 
 
-def test_what_no_machine_helps_is_named_on_the_pool_and_on_the_pod(
+def test_unplaceable_pod_is_reported_on_the_pool_and_on_the_pod(
     cloud: ScriptedCloud, run: Run, record: ClusterRecord
 ) -> None:
-    pending(cloud, "db", 'persistentvolumeclaim "dta" not found')
-    observed = seen(cloud, run, record)
+    add_pending_pod(cloud, "db", 'persistentvolumeclaim "dta" not found')
+    observed = observe_once(cloud, run, record)
     scaling = plan_autoscaling(observed, Memory(), record.config)
     task = StatusTask(record=record, observed=observed, memory=Memory(), masters=Settled(), scaling=scaling)
     run(partial(write_status, cloud.clients(), task))
@@ -201,12 +206,14 @@ def test_what_no_machine_helps_is_named_on_the_pool_and_on_the_pod(
     assert cloud.api.involved[-1]["kind"] == "Pod"
 
 
-def test_nodes_get_the_labels_of_their_place(
+def test_nodes_get_missing_topology_labels(
     cloud: ScriptedCloud, run: Run, record: ClusterRecord, autoscaled: str
 ) -> None:
     labels = cloud.api.node_items[autoscaled]["metadata"].setdefault("labels", {})
     labels["topology.kubernetes.io/region"] = "as it is"
-    task = StatusTask(record=record, observed=seen(cloud, run, record), memory=Memory(), masters=Settled())
+    task = StatusTask(
+        record=record, observed=observe_once(cloud, run, record), memory=Memory(), masters=Settled()
+    )
     run(partial(write_status, cloud.clients(), task))
     assert labels == {
         "topology.kubernetes.io/region": "as it is",
@@ -215,13 +222,13 @@ def test_nodes_get_the_labels_of_their_place(
     }
 
 
-def test_a_pool_says_that_it_waits_for_the_bucket(
+def test_pool_status_reports_an_unreachable_bucket(
     cloud: ScriptedCloud, run: Run, record: ClusterRecord
 ) -> None:
     cloud.api.pools["p"] = pool_item(desired=2)
-    observed = seen(cloud, run, record)
-    silent = observed.observation.model_copy(update={"bucket_reachable": False})
-    observed = observed.model_copy(update={"observation": silent})
+    observed = observe_once(cloud, run, record)
+    unreachable = observed.observation.model_copy(update={"bucket_reachable": False})
+    observed = observed.model_copy(update={"observation": unreachable})
     task = StatusTask(record=record, observed=observed, memory=Memory(), masters=Settled())
     run(partial(write_status, cloud.clients(), task))
     status = cloud.api.pools["p"]["status"]

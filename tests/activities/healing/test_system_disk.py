@@ -1,10 +1,10 @@
-"""A fresh system disk is as large as ECS demands, or nothing is stopped."""
+"""A new system disk is as large as ECS requires, or the machine is not stopped."""
 
 import pytest
 
 from activities.healing.steps import MachineSteps
 from tests.activities.conftest import Run
-from tests.activities.pools.conftest import AddWorker
+from tests.activities.pools.conftest import AddWorker, add_worker, cloud, record  # noqa: F401 - fixtures
 from tests.activities.scripted import ScriptedCloud, pool_item
 from tests.activities.step_helpers import task
 from tests.world.examples import example_config
@@ -13,8 +13,10 @@ from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.reconcile.memory import Attempt, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 
+# ruff: noqa: F811 - the imported fixtures are arguments
 
-def replaced(cloud: ScriptedCloud, run: Run, record: ClusterRecord) -> Attempt:
+
+def replace_disk(cloud: ScriptedCloud, run: Run, record: ClusterRecord) -> Attempt:
     step = task(record, StepKind.REPLACE_SYSTEM_DISK, instance_id="i-w", node_pool="p")
     (attempt,) = run(MachineSteps(cloud.clients()).replace_system_disk, step).attempts
     assert isinstance(attempt, Attempt)
@@ -22,7 +24,7 @@ def replaced(cloud: ScriptedCloud, run: Run, record: ClusterRecord) -> Attempt:
 
 
 @pytest.mark.parametrize(("now", "asked_for", "then"), [(100, 100, 100), (100, 40, 100), (40, 100, 100)])
-def test_the_new_disk_has_the_pools_size_and_is_never_smaller(
+def test_new_disk_has_the_pools_size_and_never_shrinks(
     cloud: ScriptedCloud,
     run: Run,
     record: ClusterRecord,
@@ -38,14 +40,14 @@ def test_the_new_disk_has_the_pools_size_and_is_never_smaller(
     cloud.api.pools["p"] = pool_item()
     cloud.api.pools["p"]["spec"]["infra"]["disk"] = disk
     assert example_config("c1").iaas.disk.gigabytes < 100
-    assert replaced(cloud, run, record).outcome is Outcome.DONE
+    assert replace_disk(cloud, run, record).outcome is Outcome.DONE
     assert cloud.machines.disks["i-w"] == then
 
 
-def test_a_machine_whose_image_is_gone_is_not_stopped(
+def test_machine_whose_image_is_gone_is_not_stopped(
     cloud: ScriptedCloud, run: Run, record: ClusterRecord, add_worker: AddWorker
 ) -> None:
     add_worker("i-w")
-    attempt = replaced(cloud, run, record)
+    attempt = replace_disk(cloud, run, record)
     assert (attempt.outcome, "image is not available" in attempt.detail) == (Outcome.FAILED, True)
     assert cloud.machines.machines["i-w"].status == "Running"

@@ -27,13 +27,13 @@ def web(name: str, on: str = "", **more: Any) -> PodState:
     return pod(name, cpu=100, node=on, labels={"app": "web"}, **more)
 
 
-def zoned(name: str, zone: str) -> NodeCapacity:
+def node_in_zone(name: str, zone: str) -> NodeCapacity:
     return node(name, labels={HOSTNAME: name, ZONE: zone} if zone else {HOSTNAME: name})
 
 
-def allowed(wanted: PodState, *there: PodState) -> list[str]:
+def allowed_nodes(wanted: PodState, *there: PodState) -> list[str]:
     """The Nodes to which the pod may go: two in zone k, one in h, one without a zone."""
-    nodes = [zoned("k1", "k"), zoned("k2", "k"), zoned("h1", "h"), zoned("x", "")]
+    nodes = [node_in_zone("k1", "k"), node_in_zone("k2", "k"), node_in_zone("h1", "h"), node_in_zone("x", "")]
     layout = Layout(SimulatedNode.of(each, [one for one in there if one.node == each.name]) for each in nodes)
     return [each.node.name for each in layout.nodes if not layout.why_not(wanted, each)]
 
@@ -56,14 +56,14 @@ def allowed(wanted: PodState, *there: PodState) -> list[str]:
         (web("p", host_ports=("80/TCP",)), (web("a", "k1", host_ports=("80/TCP",)),), ["k2", "h1", "x"]),
     ],
 )
-def test_where_a_pod_may_go_beside_others(
+def test_inter_pod_rules_restrict_the_nodes(
     wanted: PodState, there: tuple[PodState, ...], nodes: list[str]
 ) -> None:
-    assert allowed(wanted, *there) == nodes
+    assert allowed_nodes(wanted, *there) == nodes
 
 
-def test_who_was_placed_counts_for_the_next() -> None:
-    layout = Layout([SimulatedNode.of(zoned("k1", "k")), SimulatedNode.of(zoned("h1", "h"))])
+def test_placed_pod_affects_the_next_one() -> None:
+    layout = Layout([SimulatedNode.of(node_in_zone("k1", "k")), SimulatedNode.of(node_in_zone("h1", "h"))])
     pods = [web(f"p{number}", rules=(rule("apart"),)) for number in range(3)]
     places = [layout.place(each) for each in pods]
     assert [each and each.node.name for each in places] == ["k1", "h1", None]

@@ -20,14 +20,14 @@ from wdrip.models.api import resources
         ({"annotations": {}, "deletionTimestamp": "2026-01-01T00:00:00Z"}, False),
     ],
 )
-def test_only_an_older_crd_is_applied_again(metadata, applied):
+def test_only_an_older_crd_is_upgraded(metadata, applied):
     api = ScriptedApi()
     api.crds[resources.NODE_POOL_CRD]["metadata"] |= metadata
     upgrade_crds(api)
     assert (("define", resources.NODE_POOL_CRD) in api.changes) == applied
 
 
-def test_a_changed_crd_has_a_higher_revision():
+def test_changed_crd_has_a_higher_revision():
     specs = [resources.master_set_crd()["spec"], resources.node_pool_crd()["spec"]]
     digest = hashlib.sha256(json.dumps(specs, sort_keys=True).encode()).hexdigest()[:12]
     assert (resources.REVISION, digest) == (1, "40f121e834f5"), "raise REVISION, then update both values"

@@ -1,17 +1,18 @@
-"""Machines whose Cloud Assistant takes nothing up: how long they are tried, and what is said of them."""
+"""Machines whose Cloud Assistant starts no command: how long they are tried, and what is reported."""
 
 import dataclasses
+import threading
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 from temporalio import activity
 from temporalio.testing import ActivityEnvironment
 
-from activities.healing import steps as machines
 from activities.healing.steps import MachineSteps
-from activities.machine import etcd_members as membership
+from activities.machine import lookup, run_command
 from activities.machine.etcd_members import MasterReports, query_masters
 from activities.machine.run_command import DELIVERY_TIMEOUT, run_operation
 from tests.activities.conftest import Run
@@ -31,36 +32,51 @@ from wdrip.nodes.exit_codes import ExitCode
 from wdrip.nodes.launcher import NodeOperation
 
 OPERATION = NodeOperation(name="restart", script="echo restarted\n")
-NOBODY = (
+NO_MEMBERS = (
     REPORT[: REPORT.index("{")] + '{"members": null, "endpoints": []}\n' + REPORT[REPORT.rindex("-----END") :]
 )
 ISOLATED = REPORT.replace('"health": true', '"health": false')
-"""As the one prints it that is cut off from the others: it knows of no quorum."""
+"""The report of a master that is cut off from the others: it sees no quorum."""
+
+
+@pytest.fixture(autouse=True)
+def simulated_time(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Time passes only in pauses, and for each thread separately, so the host's speed does not matter."""
+    thread, start = threading.local(), datetime.now(UTC)
+
+    def elapsed() -> float:
+        return getattr(thread, "seconds", 0.0)
+
+    def pause(seconds: float) -> None:
+        thread.seconds = elapsed() + seconds
+
+    monkeypatch.setattr(activity, "wait_for_cancelled_sync", pause)
+    monkeypatch.setattr(lookup, "monotonic", elapsed)
+    monkeypatch.setattr(run_command, "monotonic", elapsed)
+    monkeypatch.setattr(run_command, "datetime", Mock(now=lambda _: start + timedelta(seconds=elapsed())))
 
 
 @pytest.fixture
-def scripted(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> ScriptedCloud:
-    monkeypatch.setattr(membership, "QUERY_SECONDS", 1)
-    monkeypatch.setattr(machines, "RESPONSE_SECONDS", 1)
+def scripted(tmp_path: Path) -> ScriptedCloud:
     made = ScriptedCloud(tmp_path)
     stock(made)
     made.machines.report = REPORT
     return made
 
 
-def after(age: timedelta) -> Run:
+def scheduled_ago(age: timedelta) -> Run:
     """Run an activity method that was scheduled so long ago, far from its deadline."""
     environment = ActivityEnvironment()
     environment.info = dataclasses.replace(
         environment.info,
-        scheduled_time=datetime.now(UTC) - age,
+        scheduled_time=run_command.datetime.now(UTC) - age,
         schedule_to_close_timeout=timedelta(minutes=10),
         start_to_close_timeout=timedelta(minutes=10),
     )
     return environment.run
 
 
-def restarted(cloud: MemoryCloud) -> str:
+def restart(cloud: MemoryCloud) -> str:
     return run_operation(cloud.ecs("alibaba.test"), "i-1", OPERATION, start_within=DELIVERY_TIMEOUT)
 
 
@@ -75,38 +91,36 @@ def restarted(cloud: MemoryCloud) -> str:
         answer(None, status="Failed", error_code="ClientNotResponse"),
     ],
 )
-def test_a_command_that_nobody_takes_up_fails_after_a_minute(
-    cloud: MemoryCloud, result: CommandResult
-) -> None:
+def test_command_that_never_starts_fails_after_a_minute(cloud: MemoryCloud, result: CommandResult) -> None:
     assert timedelta(seconds=60) == DELIVERY_TIMEOUT
     cloud.machines.answers = [result] * 10
     with pytest.raises(PermanentError, match="restart on i-1: Cloud Assistant did not start it within 60"):
-        after(DELIVERY_TIMEOUT - timedelta(seconds=0.5))(_until_permanent, cloud)
+        scheduled_ago(DELIVERY_TIMEOUT - timedelta(seconds=0.5))(_until_permanent, cloud)
 
 
 def _until_permanent(cloud: MemoryCloud) -> str:
-    """As Temporal repeats it: not at once."""
+    """Retry after a pause, as Temporal does."""
     while True:
         try:
-            return restarted(cloud)
+            return restart(cloud)
         except TemporaryError:
             activity.wait_for_cancelled_sync(0.2)
 
 
-def test_a_command_that_was_taken_up_may_last(cloud: MemoryCloud) -> None:
+def test_started_command_may_run_beyond_the_delivery_timeout(cloud: MemoryCloud) -> None:
     running = answer(None, status="Running")
     attached = answer(ExitCode.STILL_RUNNING)
     cloud.machines.answers = [running, running, attached, running, answer(0, "restarted")]
-    assert after(DELIVERY_TIMEOUT - timedelta(milliseconds=100))(restarted, cloud) == "restarted"
+    assert scheduled_ago(DELIVERY_TIMEOUT - timedelta(milliseconds=100))(restart, cloud) == "restarted"
 
 
-def test_a_hung_machine_has_failed_to_restart_its_services(
-    scripted: ScriptedCloud, record: ClusterRecord
-) -> None:
+def test_restarting_services_fails_on_a_hung_machine(scripted: ScriptedCloud, record: ClusterRecord) -> None:
     scripted.machines.add("i-m1", tags(record), names.ROLE_MASTER)
     scripted.machines.hung = {"i-m1"}
     step = task(indexed(scripted, record), StepKind.RESTART_SERVICES, instance_id="i-m1")
-    (attempt,) = after(DELIVERY_TIMEOUT)(MachineSteps(scripted.clients()).restart_services, step).attempts
+    (attempt,) = scheduled_ago(DELIVERY_TIMEOUT)(
+        MachineSteps(scripted.clients()).restart_services, step
+    ).attempts
     assert attempt.outcome is Outcome.FAILED
     assert "did not start it within 60 s" in attempt.detail
 
@@ -115,7 +129,7 @@ def test_a_hung_machine_has_failed_to_restart_its_services(
 
 
 @pytest.mark.parametrize("dead", [False, True])
-def test_a_machine_that_runs_again_was_rebooted_whether_it_answers_or_not(
+def test_reboot_succeeds_even_if_the_machine_does_not_respond(
     scripted: ScriptedCloud, run: Run, record: ClusterRecord, dead: bool
 ) -> None:
     scripted.machines.add("i-m1", tags(record), names.ROLE_MASTER)
@@ -127,10 +141,10 @@ def test_a_machine_that_runs_again_was_rebooted_whether_it_answers_or_not(
     assert ("is not responding" in attempt.detail) is dead
 
 
-# Looking.
+# Querying.
 
 
-def heard(cloud: ScriptedCloud, run: Run, count: int, **options: bool) -> MasterReports:
+def query(cloud: ScriptedCloud, run: Run, count: int, **options: bool) -> MasterReports:
     states = []
     for number in range(1, count + 1):
         made = cloud.machines.add(f"i-m{number}", {}, names.ROLE_MASTER)
@@ -150,42 +164,40 @@ def heard(cloud: ScriptedCloud, run: Run, count: int, **options: bool) -> Master
 
 
 def test_all_masters_are_asked_when_one_may_be_cut_off(scripted: ScriptedCloud, run: Run) -> None:
-    assert heard(scripted, run, 3, at_once=True).machines == ("i-m1", "i-m2", "i-m3")
+    assert query(scripted, run, 3, at_once=True).machines == ("i-m1", "i-m2", "i-m3")
 
 
-def test_while_the_first_knows_of_a_quorum_nobody_else_is_asked(scripted: ScriptedCloud, run: Run) -> None:
-    found = heard(scripted, run, 2)
+def test_only_the_oldest_master_is_queried_if_it_reports_a_quorum(scripted: ScriptedCloud, run: Run) -> None:
+    found = query(scripted, run, 2)
     assert [each.health for each in found.members or ()] == [Health.HEALTHY] * 2
     assert found.machines == ("i-m1",)
 
 
-def test_silent_masters_are_known_by_name(scripted: ScriptedCloud, run: Run) -> None:
+def test_hung_masters_are_not_listed_as_responding(scripted: ScriptedCloud, run: Run) -> None:
     scripted.machines.hung = {f"i-m{number}" for number in range(1, 8)}
-    assert heard(scripted, run, 7) == MasterReports(None, ())
+    assert query(scripted, run, 7) == MasterReports(None, ())
 
 
-def test_the_last_of_seven_speaks_for_all(scripted: ScriptedCloud, run: Run) -> None:
+def test_one_responding_master_of_seven_is_enough(scripted: ScriptedCloud, run: Run) -> None:
     scripted.machines.hung = {f"i-m{number}" for number in range(1, 7)}
-    found = heard(scripted, run, 7)
+    found = query(scripted, run, 7)
     assert len(found.members or ()) == 2
     assert found.machines == ("i-m7",)
 
 
-def test_machines_that_answer_although_no_etcd_does_are_not_silent(scripted: ScriptedCloud, run: Run) -> None:
-    scripted.machines.report = NOBODY
-    assert heard(scripted, run, 3) == MasterReports(None, ("i-m1", "i-m2", "i-m3"))
+def test_machines_count_as_responding_even_if_their_etcd_does_not(scripted: ScriptedCloud, run: Run) -> None:
+    scripted.machines.report = NO_MEMBERS
+    assert query(scripted, run, 3) == MasterReports(None, ("i-m1", "i-m2", "i-m3"))
 
 
-def test_who_knows_of_a_quorum_is_believed_before_the_oldest(scripted: ScriptedCloud, run: Run) -> None:
+def test_report_with_a_quorum_is_preferred_to_the_oldest_masters(scripted: ScriptedCloud, run: Run) -> None:
     scripted.machines.reports = {"i-m1": ISOLATED}
-    found = heard(scripted, run, 2)
+    found = query(scripted, run, 2)
     assert [each.health for each in found.members or ()] == [Health.HEALTHY] * 2
     assert found.machines == ("i-m1", "i-m2")
 
 
-def test_an_oldest_without_quorum_is_believed_when_no_other_knows_of_one(
-    scripted: ScriptedCloud, run: Run
-) -> None:
+def test_oldest_masters_report_is_used_if_none_has_a_quorum(scripted: ScriptedCloud, run: Run) -> None:
     scripted.machines.report = ISOLATED
-    found = heard(scripted, run, 2)
+    found = query(scripted, run, 2)
     assert [each.health for each in found.members or ()] == [Health.UNHEALTHY] * 2

@@ -7,7 +7,7 @@ import pytest
 
 from activities.observation import reads
 from activities.observation.join_check import find_join_problems
-from tests.activities.reconcile.test_idle import MASTERS, cloud, look, record  # noqa: F401 - fixtures
+from tests.activities.observation.test_idle import MASTERS, cloud, observe_once, record  # noqa: F401 - fixtures
 from tests.activities.scripted import ScriptedApi, node_item, pod_item, pool_item
 from wdrip.clients.errors import EtcdCheckError, ForbiddenError, ThrottledError, UnreadableError
 from wdrip.clients.kubernetes.api import REACH_SECONDS
@@ -63,60 +63,60 @@ def fail(api, method, error, times=None):
 
 
 @pytest.mark.parametrize(("read", "error"), list(zip(ApiRead, itertools.cycle(ERRORS))))
-def test_only_the_read_that_fails_is_unknown(cloud, look, read, error):
+def test_only_the_read_that_fails_is_unknown(cloud, observe_once, read, error):
     cloud.api.pools["p"] = pool_item(desired=0, autoscaling={"min": 0, "max": 2})
     pod = pod_item("database", MASTERS["i-m1"])
     pod["spec"]["volumes"] = [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]
     cloud.api.pods.append(pod)
     fail(cloud.api, READS[read], error)
 
-    seen = look(Memory())
+    seen = observe_once(Memory())
 
     assert (seen.api, seen.unreadable, seen.join_problem) == (Health.HEALTHY, {read.value: str(error)}, "")
     assert {name for name, field in FIELDS.items() if getattr(seen, field) is None} == {read} & FIELDS.keys()
 
 
-def test_read_that_fails_on_one_connection_is_tried_again(cloud, look):
+def test_read_that_fails_on_one_connection_is_tried_again(cloud, observe_once):
     fail(cloud.api, "list_nodes", TemporaryError("no answer in time"), times=1)
 
-    assert look(Memory()).unreadable == {}
+    assert observe_once(Memory()).unreadable == {}
 
 
-def test_throttled_read_is_not_repeated(cloud, look):
+def test_throttled_read_is_not_repeated(cloud, observe_once):
     calls = fail(cloud.api, "list_kubelet_events", ThrottledError("429"))
 
-    look(Memory())
+    observe_once(Memory())
 
     assert len(calls) == 1
 
 
-def test_server_that_loses_etcd_during_the_observation_is_unhealthy(cloud, look):
+def test_server_that_loses_etcd_during_the_observation_is_unhealthy(cloud, observe_once):
     def lose_etcd():
         cloud.api.down = 99
         raise TemporaryError("etcdserver: request timed out")
 
     cloud.api.list_node_leases = lose_etcd
 
-    seen = look(Memory())
+    seen = observe_once(Memory())
 
     assert (seen.api, seen.nodes, seen.unreadable) == (Health.UNHEALTHY, None, {})
 
 
 @pytest.mark.parametrize(("reads_work", "health"), [(True, Health.HEALTHY), (False, Health.UNHEALTHY)])
 def test_etcd_that_is_too_slow_for_the_servers_check_counts_if_it_serves_reads(
-    cloud, look, reads_work, health
+    cloud, observe_once, reads_work, health
 ):
     fail(cloud.api, "check_health", EtcdCheckError("etcd failed: reason withheld"))
     if not reads_work:
         fail(cloud.api, "crd", TemporaryError("no answer in time"))
 
-    assert look(Memory()).api is health
+    assert observe_once(Memory()).api is health
 
 
-def test_server_that_throttles_everything_is_not_down(cloud, look):
+def test_server_that_throttles_everything_is_not_down(cloud, observe_once):
     fail(cloud.api, "check_health", ThrottledError("too many requests"))
 
-    seen = look(Memory())
+    seen = observe_once(Memory())
 
     assert (seen.api, seen.api_failure) == (Health.UNKNOWN, "too many requests")
 
@@ -144,12 +144,12 @@ def test_reads_that_all_hang_fit_into_a_pass(monkeypatch):
     assert (len(reading.failures), api.request_seconds) == (len(ApiRead), REQUEST_SECONDS)
 
 
-def test_leader_lease_without_a_holder_counts_as_missing(cloud, look):
+def test_leader_lease_without_a_holder_counts_as_missing(cloud, observe_once):
     manager, scheduler = LEADER_LEASES
-    assert all(look(Memory()).leaders.values())
+    assert all(observe_once(Memory()).leaders.values())
     cloud.api.system_leases = {manager: None, scheduler: {"spec": {"renewTime": "2026-01-01T00:00:00Z"}}}
 
-    assert look(Memory()).leaders == {manager: None, scheduler: None}
+    assert observe_once(Memory()).leaders == {manager: None, scheduler: None}
 
 
 @pytest.mark.parametrize(
@@ -185,8 +185,10 @@ def test_missing_permission_is_named_and_a_refused_review_is_not():
 
 
 @pytest.mark.parametrize("change", ["none", "node deleted", "node not ready", "pool raised"])
-def test_joins_are_checked_when_a_machine_may_be_needed_and_not_in_each_idle_pass(cloud, look, change):
-    memory = refresh_memory(Memory(), look(Memory()))
+def test_joins_are_checked_when_a_machine_may_be_needed_and_not_in_each_idle_pass(
+    cloud, observe_once, change
+):
+    memory = refresh_memory(Memory(), observe_once(Memory()))
     del cloud.api.system["configmaps"]["kubeadm-config"]
     if change == "node deleted":
         del cloud.api.node_items[MASTERS["i-m1"]]
@@ -195,4 +197,4 @@ def test_joins_are_checked_when_a_machine_may_be_needed_and_not_in_each_idle_pas
     if change == "pool raised":
         cloud.api.pools["p"] = pool_item(desired=1)
 
-    assert ("kubeadm-config is missing" in look(memory).join_problem) is (change != "none")
+    assert ("kubeadm-config is missing" in observe_once(memory).join_problem) is (change != "none")

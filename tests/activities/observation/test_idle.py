@@ -1,4 +1,4 @@
-"""A cluster in which all is well needs no command on its masters; whatever is unwell or unknown does."""
+"""A healthy cluster needs no command on its masters; anything unhealthy or unknown does."""
 
 import json
 from collections import Counter
@@ -14,6 +14,7 @@ import pytest
 from activities.observation.cluster import observe
 from activities.support import clock
 from tests.activities.conftest import Run
+from tests.activities.recovery.recoveries import secrets_of
 from tests.activities.scripted import ScriptedCloud, node_item, pod_item, pool_item
 from tests.activities.step_helpers import REPORT as MEMBERS
 from tests.activities.step_helpers import indexed, report
@@ -36,7 +37,6 @@ from wdrip.planning.masters.outage import plan_control_plane
 from wdrip.planning.masters.status import masters_status
 from wdrip.planning.pools.scale import plan_pools
 from wdrip.planning.topology import is_node_healthy
-from wdrip.security.bundle import SecretsBundle
 from wdrip.security.encryption import encrypt_object, load_key
 from workflows.cluster.wakeup import IDLE
 
@@ -61,7 +61,7 @@ def api_server(node: str, ready: str = "True") -> dict[str, Any]:
 
 @pytest.fixture
 def cloud(tmp_path: Path) -> ScriptedCloud:
-    """Two masters, as asked, that are well."""
+    """Two masters, as desired, both healthy."""
     made = ScriptedCloud(tmp_path)
     stock(made)
     made.machines.report = REPORT
@@ -81,7 +81,7 @@ def renew(cloud: ScriptedCloud, node: str, ago: int = 0) -> None:
 @pytest.fixture
 def record(cloud: ScriptedCloud, record: ClusterRecord) -> ClusterRecord:
     key = names.secrets_key(record.name)
-    bundle = SecretsBundle.new("abcdef.0123456789abcdef")
+    bundle = secrets_of(record.name)
     cloud.oss.objects[key] = encrypt_object(bundle.to_bytes(), load_key(cloud.provider("")), key)
     tags = {names.TAG_CLUSTER: record.name, names.TAG_CLUSTER_UID: record.uid}
     for name in MASTERS:
@@ -90,52 +90,54 @@ def record(cloud: ScriptedCloud, record: ClusterRecord) -> ClusterRecord:
 
 
 @pytest.fixture
-def look(cloud: ScriptedCloud, run: Run, record: ClusterRecord) -> Callable[[Memory], ClusterObservation]:
-    def look(memory: Memory) -> ClusterObservation:
+def observe_once(
+    cloud: ScriptedCloud, run: Run, record: ClusterRecord
+) -> Callable[[Memory], ClusterObservation]:
+    def observe_once(memory: Memory) -> ClusterObservation:
         seen: Observed = run(partial(observe, cloud.clients(), record, memory))
         return seen.observation
 
-    return look
+    return observe_once
 
 
-Look = Callable[[Memory], ClusterObservation]
+ObserveOnce = Callable[[Memory], ClusterObservation]
 
 
-def asked(cloud: ScriptedCloud) -> int:
-    """How many commands the masters have got."""
+def count_commands(cloud: ScriptedCloud) -> int:
+    """Return how many commands were sent to the masters."""
     return len(cloud.machines.commands)
 
 
-def test_while_all_is_well_the_masters_are_asked_once_an_hour(cloud: ScriptedCloud, look: Look) -> None:
-    first = look(Memory())
+def test_healthy_masters_are_queried_once_an_hour(cloud: ScriptedCloud, observe_once: ObserveOnce) -> None:
+    first = observe_once(Memory())
     memory = refresh_memory(Memory(), first)
     # The second one only for its certificates, and one of them to compare the members' data.
-    assert (asked(cloud), memory.first_seen, set(memory.certificates)) == (3, {}, set(MASTERS))
-    again = look(memory)
-    assert asked(cloud) == 3
+    assert (count_commands(cloud), memory.first_seen, set(memory.certificates)) == (3, {}, set(MASTERS))
+    again = observe_once(memory)
+    assert count_commands(cloud) == 3
     assert again.members == first.members
     assert refresh_memory(memory, again).members_read == memory.members_read
     hour_old = memory.model_copy(update={"members_read": first.at - timedelta(hours=1)})
-    assert look(hour_old).members_read
-    assert asked(cloud) == 4
+    assert observe_once(hour_old).members_read
+    assert count_commands(cloud) == 4
 
 
-def test_renewed_certificates_are_read_at_once(look: Look) -> None:
+def test_renewed_certificates_are_read_at_once(observe_once: ObserveOnce) -> None:
     """Otherwise those that had minutes left are shown as expired for up to an hour."""
-    memory, now = refresh_memory(Memory(), look(Memory())), clock.now()
+    memory, now = refresh_memory(Memory(), observe_once(Memory())), clock.now()
     step = StepKind.RENEW_CERTIFICATES
     renewed = Attempt(subject="i-m2", step=step, started=now, finished=now, outcome=Outcome.DONE)
-    assert "i-m2" in look(memory.record(renewed)).certificates
+    assert "i-m2" in observe_once(memory.record(renewed)).certificates
 
 
-def test_a_day_of_an_idle_cluster_costs_less_than_200_commands(
-    cloud: ScriptedCloud, look: Look, monkeypatch: pytest.MonkeyPatch
+def test_day_of_an_idle_cluster_costs_less_than_200_commands(
+    cloud: ScriptedCloud, observe_once: ObserveOnce, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     now, memory = datetime.now(UTC), Memory()
     monkeypatch.setattr(clock, "now", lambda: now)
     for _ in range(timedelta(days=1) // IDLE):
         cloud.api.leases = dict.fromkeys(MASTERS.values(), now.isoformat())
-        memory = refresh_memory(memory, look(memory))
+        memory = refresh_memory(memory, observe_once(memory))
         now += IDLE
     sent = Counter(name for _, name, _ in cloud.machines.commands)
     assert sent == {"list-etcd-members": 25, "compare-etcd-data": 4}
@@ -144,10 +146,10 @@ def test_a_day_of_an_idle_cluster_costs_less_than_200_commands(
     assert sent.total() + backups + drill <= 200
 
 
-def test_a_worker_that_stays_unhealthy_costs_no_commands_on_masters(
-    cloud: ScriptedCloud, record: ClusterRecord, look: Look, monkeypatch: pytest.MonkeyPatch
+def test_worker_that_stays_unhealthy_costs_no_commands_on_masters(
+    cloud: ScriptedCloud, record: ClusterRecord, observe_once: ObserveOnce, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A brake may keep it for days, with a pass each minute: that would use up the account's quota."""
+    """It may stay for days, with a pass each minute: commands would use up the account's quota."""
     tags = {names.TAG_CLUSTER: record.name, names.TAG_CLUSTER_UID: record.uid}
     worker = cloud.machines.add("i-w", tags, names.ROLE_WORKER, "p")
     node = names.node_name(worker.private_ip, "i-w")
@@ -156,10 +158,10 @@ def test_a_worker_that_stays_unhealthy_costs_no_commands_on_masters(
     monkeypatch.setattr(clock, "now", lambda: now)
     for _ in range(30):
         cloud.api.leases = dict.fromkeys(MASTERS.values(), now.isoformat())
-        memory = refresh_memory(memory, look(memory))
+        memory = refresh_memory(memory, observe_once(memory))
         now += timedelta(minutes=1)
     assert any("i-w" in each for each in memory.first_seen)
-    assert asked(cloud) == 3
+    assert count_commands(cloud) == 3
 
 
 @pytest.mark.parametrize(
@@ -194,7 +196,7 @@ def test_pods_are_read_only_where_a_decision_needs_them(
 
 
 @pytest.mark.parametrize("lightest_are_bare", [False, True])
-def test_a_large_pool_reads_all_pods_only_if_it_would_lose_one_otherwise(
+def test_large_pool_lists_all_pods_only_to_avoid_losing_a_bare_pod(
     cloud: ScriptedCloud, record: ClusterRecord, run: Run, lightest_are_bare: bool
 ) -> None:
     tags = {names.TAG_CLUSTER: record.name, names.TAG_CLUSTER_UID: record.uid}
@@ -222,7 +224,7 @@ def test_a_large_pool_reads_all_pods_only_if_it_would_lose_one_otherwise(
 
 
 @pytest.mark.parametrize("case", ["cordoned", "not Ready", "drains given up", "foreign Nodes", "not counted"])
-def test_a_large_pool_loses_no_bare_pod_while_an_equal_machine_has_none(
+def test_large_pool_loses_no_bare_pod_while_an_equal_machine_has_none(
     cloud: ScriptedCloud, record: ClusterRecord, run: Run, case: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     tags = {names.TAG_CLUSTER: record.name, names.TAG_CLUSTER_UID: record.uid}
@@ -252,13 +254,13 @@ def test_a_large_pool_loses_no_bare_pod_while_an_equal_machine_has_none(
     assert (decision.step, decision.target.instance_ids) == (StepKind.SHRINK_POOL, (expected,))
 
 
-def test_the_clusters_own_add_ons_are_seen_and_no_other(cloud: ScriptedCloud, look: Look) -> None:
+def test_only_wdrips_own_add_ons_are_observed(cloud: ScriptedCloud, observe_once: ObserveOnce) -> None:
     cloud.api.system["deployments"] = {name: addon_item(name) for name in ("coredns", "another")}
-    assert look(Memory()).addons == ("DaemonSet kube-proxy", "Deployment coredns")
+    assert observe_once(Memory()).addons == ("DaemonSet kube-proxy", "Deployment coredns")
 
 
-def test_a_node_whose_kubelet_crashes_is_not_well_though_it_is_ready(
-    cloud: ScriptedCloud, look: Look
+def test_ready_node_with_a_crashing_kubelet_is_unhealthy(
+    cloud: ScriptedCloud, observe_once: ObserveOnce
 ) -> None:
     node, now = MASTERS["i-m1"], datetime.now(UTC)
     cloud.api.kubelet_events["Starting"] = [
@@ -268,14 +270,14 @@ def test_a_node_whose_kubelet_crashes_is_not_well_though_it_is_ready(
         }
         for each in range(10)
     ]
-    seen = look(Memory())
+    seen = observe_once(Memory())
     (found,) = [each for each in seen.nodes or () if each.crashing]
     assert (found.name, found.is_ready, is_node_healthy(found, now)) == (node, True, False)
     assert any("unready" in each for each in refresh_memory(Memory(), seen).first_seen)
 
 
-def test_an_etcd_that_is_ended_for_memory_is_reported_though_it_is_up_at_each_look(
-    cloud: ScriptedCloud, look: Look
+def test_oom_killed_etcd_is_reported_although_it_is_running_again(
+    cloud: ScriptedCloud, observe_once: ObserveOnce
 ) -> None:
     cloud.api.kubelet_events["SystemOOM"] = [
         {
@@ -284,14 +286,14 @@ def test_an_etcd_that_is_ended_for_memory_is_reported_though_it_is_up_at_each_lo
         }
         for pid, program in enumerate(("etcd", "kube-apiserver", "etcd"))
     ]
-    plane = ControlPlane(look(Memory()), Memory(), config())
+    plane = ControlPlane(observe_once(Memory()), Memory(), config())
     (found,) = [each for each in masters_status(plane, Settled()).conditions if each.type == "MemorySuffices"]
     assert found.status == "False"
     assert found.message.endswith("killed processes: etcd, kube-apiserver on i-m1")
 
 
 def test_one_api_server_that_refuses_does_not_hide_the_others(
-    cloud: ScriptedCloud, look: Look, monkeypatch: pytest.MonkeyPatch
+    cloud: ScriptedCloud, observe_once: ObserveOnce, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Its clock is behind, so wdrip's new certificate is not valid yet."""
     reach, refusals = cloud.api.check_health, [PermanentError("401 Unauthorized")]
@@ -302,9 +304,9 @@ def test_one_api_server_that_refuses_does_not_hide_the_others(
         reach()
 
     monkeypatch.setattr(cloud.api, "check_health", refused_once)
-    assert look(Memory()).api is Health.HEALTHY
+    assert observe_once(Memory()).api is Health.HEALTHY
     refusals += [PermanentError("401 Unauthorized")] * 3
-    assert look(Memory()).api is Health.UNKNOWN
+    assert observe_once(Memory()).api is Health.UNKNOWN
 
 
 @pytest.mark.parametrize(
@@ -316,33 +318,33 @@ def test_one_api_server_that_refuses_does_not_hide_the_others(
         ("list_api_server_pods", ["<html>"]),
     ],
 )
-def test_an_api_server_that_sends_nonsense_does_not_end_the_care_for_the_masters(
-    cloud: ScriptedCloud, look: Look, monkeypatch: pytest.MonkeyPatch, read: str, answers: Any
+def test_malformed_api_response_does_not_stop_the_observation_of_masters(
+    cloud: ScriptedCloud, observe_once: ObserveOnce, monkeypatch: pytest.MonkeyPatch, read: str, answers: Any
 ) -> None:
     cloud.api.pools["p"] = pool_item(autoscaling={"min": 0, "max": 2})
     monkeypatch.setattr(cloud.api, read, lambda *_: answers)
-    seen = look(Memory())
+    seen = observe_once(Memory())
     assert (seen.api, len(seen.unreadable), seen.responding_masters) == (Health.HEALTHY, 1, tuple(MASTERS))
 
 
-def test_an_answer_that_cannot_be_read_does_not_show_that_the_api_server_is_down(
-    cloud: ScriptedCloud, look: Look, monkeypatch: pytest.MonkeyPatch
+def test_unreadable_response_does_not_mean_that_the_api_server_is_down(
+    cloud: ScriptedCloud, observe_once: ObserveOnce, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def endless() -> None:
         raise UnreadableError("the answer has no end")
 
     monkeypatch.setattr(cloud.api, "check_health", endless)
-    assert look(Memory()).api is Health.UNKNOWN
+    assert observe_once(Memory()).api is Health.UNKNOWN
 
 
-def test_masters_that_the_cloud_refuses_to_ask_are_not_called_silent(
-    cloud: ScriptedCloud, look: Look, monkeypatch: pytest.MonkeyPatch
+def test_rejected_commands_are_reported_instead_of_unresponsive_masters(
+    cloud: ScriptedCloud, observe_once: ObserveOnce, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def refuse(*_: object, **__: object) -> str:
         raise QuotaExceededError("CmdCount.ExceedQuota")
 
     monkeypatch.setattr(cloud.machines, "run_command", refuse)
-    seen = look(Memory())
+    seen = observe_once(Memory())
     assert (seen.members, seen.responding_masters, seen.commands_refused) == (
         None,
         (),
@@ -350,31 +352,31 @@ def test_masters_that_the_cloud_refuses_to_ask_are_not_called_silent(
     )
 
 
-def test_masters_that_disagree_about_etcd_are_named(cloud: ScriptedCloud, look: Look) -> None:
-    def said() -> list[tuple[str, str]]:
-        status = masters_status(ControlPlane(look(Memory()), Memory(), config()), Settled())
+def test_masters_that_disagree_about_etcd_are_named(cloud: ScriptedCloud, observe_once: ObserveOnce) -> None:
+    def read_condition() -> list[tuple[str, str]]:
+        status = masters_status(ControlPlane(observe_once(Memory()), Memory(), config()), Settled())
         return [(each.status, each.message) for each in status.conditions if each.type == "EtcdReportsAgree"]
 
-    assert said() == []
+    assert read_condition() == []
     cloud.machines.reports = {"i-m1": REPORT.replace('"health": true', '"health": false')}
     words = (
         "i-m1 reports 0 of 2 voters healthy, 2 needed; wdrip trusts i-m2: 2 of 2 voters healthy, 2 needed; "
         "check ports 2379 and 2380 between the masters"
     )
-    assert said() == [("False", words)]
+    assert read_condition() == [("False", words)]
 
 
-def test_an_oldest_master_that_became_a_cluster_of_its_own_is_not_believed(
-    cloud: ScriptedCloud, look: Look
+def test_oldest_master_that_formed_its_own_etcd_cluster_is_not_trusted(
+    cloud: ScriptedCloud, observe_once: ObserveOnce
 ) -> None:
     """The other two would be replaced as masters without a member, with all that was written to them."""
     cloud.machines.add("i-m3", dict(cloud.machines.machines["i-m1"].tags), names.ROLE_MASTER)
     cloud.api.node_items["192.168.0.3.i-m3"] = node_item("192.168.0.3.i-m3")
     cloud.machines.report = REPORT.replace(MEMBERS, report(3))
-    memory = refresh_memory(Memory(), look(Memory()))
+    memory = refresh_memory(Memory(), observe_once(Memory()))
     cloud.machines.report = report(3).replace('"health": true', '"health": false', 1)
     cloud.machines.reports = {"i-m1": report(1)}
-    observation = look(memory)
+    observation = observe_once(memory)
     memory = refresh_memory(memory, observation)
     chosen = decide(Observed(observation=observation), memory, config()).chosen
     assert isinstance(chosen, Wait)
@@ -382,19 +384,19 @@ def test_an_oldest_master_that_became_a_cluster_of_its_own_is_not_believed(
     assert (len(memory.last_members), memory.members_read) == (3, None)
 
 
-def test_a_split_is_remembered_until_every_master_is_heard_in_one_cluster(
-    cloud: ScriptedCloud, look: Look
+def test_split_is_stored_until_all_masters_report_one_cluster(
+    cloud: ScriptedCloud, observe_once: ObserveOnce
 ) -> None:
     cloud.machines.add("i-m3", dict(cloud.machines.machines["i-m1"].tags), names.ROLE_MASTER)
     cloud.api.node_items["192.168.0.3.i-m3"] = node_item("192.168.0.3.i-m3")
     cloud.machines.report = REPORT.replace(MEMBERS, report(3))
-    memory = refresh_memory(Memory(), look(Memory()))
+    memory = refresh_memory(Memory(), observe_once(Memory()))
     assert not memory.split
     cloud.machines.reports = {"i-m1": report(1)}
-    memory = refresh_memory(memory, look(memory))
+    memory = refresh_memory(memory, observe_once(memory))
     assert memory.split
     cloud.machines.reports = {}
-    whole = look(memory)
+    whole = observe_once(memory)
     for doubt in (
         {"members": None},
         {"members": (whole.members or ())[:1]},
@@ -404,35 +406,37 @@ def test_a_split_is_remembered_until_every_master_is_heard_in_one_cluster(
     assert not refresh_memory(memory, whole).split
 
 
-def test_members_with_other_data_are_remembered(cloud: ScriptedCloud, look: Look) -> None:
+def test_members_with_different_data_are_stored(cloud: ScriptedCloud, observe_once: ObserveOnce) -> None:
     answers = [
         {"HashKV": {"header": {"member_id": each}, "hash": each, "compact_revision": 3}} for each in (1, 2)
     ]
     cloud.machines.hashes = json.dumps(answers)
-    memory = refresh_memory(Memory(), look(Memory()))
+    memory = refresh_memory(Memory(), observe_once(Memory()))
     assert memory.different_members == ("1", "2")
     # No answer proves nothing.
     cloud.machines.failing = {"compare-etcd-data"}
     later = memory.model_copy(update={"data_compared": None})
-    assert refresh_memory(later, look(later)).different_members == ("1", "2")
+    assert refresh_memory(later, observe_once(later)).different_members == ("1", "2")
 
 
-def test_a_comparison_that_fails_is_not_taken_for_equal_data(cloud: ScriptedCloud, look: Look) -> None:
+def test_failed_comparison_does_not_count_as_equal_data(
+    cloud: ScriptedCloud, observe_once: ObserveOnce
+) -> None:
     cloud.machines.failing = {"compare-etcd-data"}
-    observation = look(Memory())
+    observation = observe_once(Memory())
     memory = refresh_memory(Memory(), observation)
     assert memory.comparison_failed
     cloud.machines.failing = set()
-    assert refresh_memory(memory, look(memory)).comparison_failed
+    assert refresh_memory(memory, observe_once(memory)).comparison_failed
     later = memory.model_copy(update={"data_compared": observation.at - timedelta(hours=1)})
-    assert not refresh_memory(later, look(later)).comparison_failed
+    assert not refresh_memory(later, observe_once(later)).comparison_failed
 
 
 def _api_server_unready(cloud: ScriptedCloud) -> None:
     cloud.api.pods[1] = api_server(MASTERS["i-m2"], "False")
 
 
-def _person_scales(cloud: ScriptedCloud, replicas: int) -> None:
+def _scale_masters(cloud: ScriptedCloud, replicas: int) -> None:
     assert cloud.api.masters
     cloud.api.masters["spec"]["replicas"] = replicas
 
@@ -443,63 +447,69 @@ CHANGES: dict[str, Callable[[ScriptedCloud], Any]] = {
     "a kubelet no longer reports": lambda cloud: renew(cloud, MASTERS["i-m1"], ago=60),
     "a Node is gone": lambda cloud: cloud.api.node_items.pop(MASTERS["i-m1"]),
     "a master is gone": lambda cloud: cloud.machines.machines.pop("i-m2"),
-    "the API server is silent": lambda cloud: setattr(cloud.api, "down", 9),
-    "a person asks for fewer": partial(_person_scales, replicas=1),
+    "the API server is down": lambda cloud: setattr(cloud.api, "down", 9),
+    "a user asks for fewer": partial(_scale_masters, replicas=1),
 }
 
 
 @pytest.mark.parametrize("change", CHANGES.values(), ids=CHANGES)
-def test_whatever_may_be_wrong_is_read_from_the_masters(
-    change: Callable[[ScriptedCloud], Any], cloud: ScriptedCloud, look: Look
+def test_any_sign_of_a_problem_makes_wdrip_query_the_masters(
+    change: Callable[[ScriptedCloud], Any], cloud: ScriptedCloud, observe_once: ObserveOnce
 ) -> None:
-    memory = refresh_memory(Memory(), look(Memory()))
+    memory = refresh_memory(Memory(), observe_once(Memory()))
     change(cloud)
-    before = asked(cloud)
-    assert look(memory).members_read
-    assert asked(cloud) > before
+    before = count_commands(cloud)
+    assert observe_once(memory).members_read
+    assert count_commands(cloud) > before
 
 
-def test_what_was_wrong_at_the_last_look_is_read_from_the_masters(cloud: ScriptedCloud, look: Look) -> None:
+def test_masters_are_queried_again_after_an_unhealthy_observation(
+    cloud: ScriptedCloud, observe_once: ObserveOnce
+) -> None:
     cloud.machines.report = REPORT.replace('"health": true', '"health": false', 1)
-    memory = refresh_memory(Memory(), look(Memory()))
+    memory = refresh_memory(Memory(), observe_once(Memory()))
     cloud.machines.report = REPORT
-    assert look(memory).members_read
+    assert observe_once(memory).members_read
 
 
 def test_more_masters_cost_no_command_until_one_of_them_has_a_machine(
-    cloud: ScriptedCloud, record: ClusterRecord, look: Look
+    cloud: ScriptedCloud, record: ClusterRecord, observe_once: ObserveOnce
 ) -> None:
     """While no zone has stock, there is a pass each minute."""
-    memory = refresh_memory(Memory(), look(Memory()))
-    _person_scales(cloud, 3)
-    assert not look(memory).members_read
+    memory = refresh_memory(Memory(), observe_once(Memory()))
+    _scale_masters(cloud, 3)
+    assert not observe_once(memory).members_read
     tags = {names.TAG_CLUSTER: record.name, names.TAG_CLUSTER_UID: record.uid}
     cloud.machines.add("i-m3", tags, names.ROLE_MASTER)
-    assert look(memory).members_read
+    assert observe_once(memory).members_read
 
 
 @pytest.mark.parametrize(("has_copy", "health"), [(True, Health.HEALTHY), (False, Health.UNKNOWN)])
-def test_a_bucket_that_is_down_is_not_taken_for_an_api_server_that_is(
-    cloud: ScriptedCloud, look: Look, monkeypatch: pytest.MonkeyPatch, has_copy: bool, health: Health
+def test_unreachable_bucket_is_not_mistaken_for_an_api_server_outage(
+    cloud: ScriptedCloud,
+    observe_once: ObserveOnce,
+    monkeypatch: pytest.MonkeyPatch,
+    has_copy: bool,
+    health: Health,
 ) -> None:
-    """The secrets with which wdrip signs in are in the bucket."""
+    """The credentials for the API server are in the bucket."""
 
     def unavailable(*_: object) -> None:
         raise TemporaryError("ServiceUnavailable")
 
     cloud.oss.name = f"own-{has_copy}"
     if has_copy:
-        look(Memory())
+        observe_once(Memory())
     for call in ("get", "read"):
         monkeypatch.setattr(cloud.oss, call, unavailable)
-    assert look(Memory()).api is health
+    assert observe_once(Memory()).api is health
 
 
-def test_the_wait_says_why_the_api_server_could_not_be_queried(
-    cloud: ScriptedCloud, look: Look, record: ClusterRecord
+def test_wait_says_why_the_api_server_could_not_be_queried(
+    cloud: ScriptedCloud, observe_once: ObserveOnce, record: ClusterRecord
 ) -> None:
     key = names.secrets_key(record.name)
     cloud.oss.delete(key)
-    seen = look(Memory())
+    seen = observe_once(Memory())
     wait = plan_control_plane(ControlPlane(seen, refresh_memory(Memory(), seen), record.config))
     assert isinstance(wait, Wait) and f"{key} is missing from the bucket" in wait.reason

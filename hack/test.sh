@@ -52,7 +52,7 @@ if [ "$1" = all ]; then
 fi
 code=0
 # More processes than cores, because many tests wait for a server.
-"${pytest[@]}" -m "not machines" --numprocesses "${PROCESSES:-4}" --dist worksteal --durations 15 || code=$?
+"${pytest[@]}" -m "not machines" --numprocesses "${PROCESSES:-5}" --dist loadfile --durations 15 || code=$?
 wait "$linting" || {
   echo "wdrip: lint failed: its findings are above the tests' output, and 'make lint' shows them again" >&2
   exit 1

@@ -1,40 +1,58 @@
-"""Which tests stay in one process when several run side by side with `--dist loadfile`."""
+"""How `--dist loadfile` distributes tests among processes."""
 
+from collections import OrderedDict
 from pathlib import PurePath
 
 import pytest
 from xdist.scheduler import LoadFileScheduling
 
 SHARED = ("test_masters.py", "test_healing.py", "test_node_pools.py", "test_machine_faults.py")
-"""The files whose tests share the cluster `shared`: in two processes they would make it twice."""
+"""The files whose tests use the cluster `shared`: two processes would create it twice."""
 
 LONGEST = (
     "tests/e2e/test_newest_basics.py",
     "shared",
     "tests/e2e/test_create.py",
     "tests/e2e/test_backups.py",
+    "tests/workflows/test_many_workers.py",
+    "tests/workflows/test_versions.py",
+    "tests/workflows/test_random_histories.py",
+    "tests/test_worker.py",
+    "tests/starters/",
+    "tests/e2e/",
+    "tests/world/",
+    "tests/workflows/",
 )
-"""These begin first, so that no process waits long for another at the end. pytest-xdist goes by the number of
-tests."""
+"""These start first, in this order, so that no process waits long for another at the end."""
 
 
-class Streams(LoadFileScheduling):  # type: ignore[misc]
-    """The tests of a file stay together, and so do those of the files that share a cluster.
+class Streams(LoadFileScheduling):
+    """Runs a file's tests in one process, and also all files that share a cluster.
 
     pytest-xdist's own `loadgroup` writes the group into a part of the item that pytest 9.2 no longer reads.
     """
 
+    _sorted = False
+
     def _assign_work_unit(self, node: object) -> None:
-        if longest := next((each for each in LONGEST if each in self.workqueue), None):
-            self.workqueue.move_to_end(longest, last=False)
+        if not self._sorted:
+            self.workqueue = OrderedDict(sorted(self.workqueue.items(), key=lambda unit: _rank(unit[0])))
+            self._sorted = True
         super()._assign_work_unit(node)
 
     def _split_scope(self, nodeid: str) -> str:
-        file: str = super()._split_scope(nodeid)
+        if nodeid.startswith("tests/workflows/"):
+            # These files take minutes, and their tests share only the server.
+            return nodeid.partition("[")[0]
+        file = super()._split_scope(nodeid)
         return "shared" if PurePath(file).name in SHARED else file
+
+
+def _rank(scope: str) -> int:
+    return next((rank for rank, start in enumerate(LONGEST) if scope.startswith(start)), len(LONGEST))
 
 
 @pytest.hookimpl(optionalhook=True)
 def pytest_xdist_make_scheduler(config: pytest.Config, log: object) -> Streams | None:
-    """pytest-xdist asks for a scheduler; None leaves it its own."""
+    """Return None to let pytest-xdist use its own scheduler."""
     return Streams(config, log) if config.getoption("dist") == "loadfile" else None

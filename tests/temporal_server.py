@@ -19,27 +19,29 @@ from wdrip import names
 
 
 def find_temporal_binary() -> str:
-    """Path of the `temporal` program that was installed with the test dependencies."""
+    """Return the path of the `temporal` binary that was installed with the test dependencies."""
     found = shutil.which("temporal", path=str(Path(sys.executable).parent)) or shutil.which("temporal")
-    assert found, "the `temporal` program is not installed: run `make setup`"
+    assert found, "`temporal` is not installed: run `make setup`"
     return found
 
 
 @asynccontextmanager
 async def temporal_server(*dynamic_config: str) -> AsyncIterator[WorkflowEnvironment]:
-    """A server of its own with wdrip's search attributes; `dynamic_config`: further `key=value` settings."""
+    """Run a server with wdrip's search attributes. `dynamic_config`: further `key=value` settings."""
     settings = (
         # One shard handles 20 tasks a second by default: every activity would wait 50 ms.
         "history.transferProcessorMaxPollRPS=2000",
         "history.timerProcessorMaxPollRPS=2000",
         "history.visibilityProcessorMaxPollRPS=2000",
-        # Each queue has four parts by default: every worker has four queues, and every test its own.
+        # Each queue has four partitions by default: every worker has four queues, and every test its own.
         "matching.numTaskqueueReadPartitions=1",
         "matching.numTaskqueueWritePartitions=1",
         *dynamic_config,
     )
     arguments = [part for setting in settings for part in ("--dynamic-config-value", setting)]
-    with patch.dict(os.environ, TEMPORAL_ENVIRONMENT):
+    # Beside other tests, a second thread only spins. The benchmarks measure with all of them.
+    threads = {"GOMAXPROCS": "1"} if "PYTEST_VERSION" in os.environ else {}
+    with patch.dict(os.environ, TEMPORAL_ENVIRONMENT | threads):
         environment = await WorkflowEnvironment.start_local(
             dev_server_existing_path=find_temporal_binary(),
             dev_server_extra_args=arguments,
@@ -51,7 +53,7 @@ async def temporal_server(*dynamic_config: str) -> AsyncIterator[WorkflowEnviron
         )
     async with environment:
         port = environment.client.service_client.config.target_host.rpartition(":")[2]
-        # Process 1 is the parent of what has lost its own.
+        # Process 1 is the parent of orphans.
         removal = f"pkill --parent 1 --full 'temporal server start-dev --port {port} ' || true"
         with if_killed("sh", "-c", removal):
             yield environment

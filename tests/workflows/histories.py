@@ -1,9 +1,14 @@
-"""Writes the histories that test_replay.py replays: `python -m tests.workflows.histories`."""
+"""Records the histories that test_replay.py replays: `python -m tests.workflows.histories`.
+
+It never overwrites one: a second recording of NAME.json is NAME.2.json. Those of releases are in
+tests/contract/released.
+"""
 
 import asyncio
 import json
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
+from itertools import count
 from pathlib import Path
 from typing import Any
 
@@ -90,19 +95,25 @@ def _portable(event: Any) -> Any:
     return [_portable(each) for each in event] if isinstance(event, list) else event
 
 
-async def _play(client: Client, plot: Callable[[Stage], Awaitable[dict[str, str]]]) -> None:
-    """Let a plot happen; store the histories that it names, by workflow id."""
+async def _play(client: Client, scenario: Callable[[Stage], Awaitable[dict[str, str]]]) -> None:
+    """Run a scenario and store the histories that it names, by workflow id."""
     stage = Stage(client)
     async with stage.worker():
-        written = await plot(stage)
+        written = await scenario(stage)
     for workflow_id, name in written.items():
         history = await client.get_workflow_handle(workflow_id).fetch_history()
         text = json.dumps(_portable(json.loads(history.to_json())), indent=1)
-        (FOLDER / f"{name}.json").write_text(text + "\n", encoding="utf-8")
+        store_history(FOLDER, name, text)
+
+
+def store_history(folder: Path, name: str, text: str) -> None:
+    """Write the history beside the earlier ones of that name."""
+    paths = (folder / (f"{name}.{number}.json" if number > 1 else f"{name}.json") for number in count(1))
+    next(path for path in paths if not path.exists()).write_text(text + "\n", encoding="utf-8")
 
 
 async def main() -> None:
-    """Play all plots on a server of their own and store what its histories say."""
+    """Play all scenarios on a server of their own and store their histories."""
     FOLDER.mkdir(exist_ok=True)
     async with temporal_server() as environment:
         await _play(environment.client, _failed_and_undone)

@@ -33,12 +33,8 @@ async def back_up(stage: Stage) -> BackupEntry:
     )
 
 
-async def running(stage: Stage) -> None:
-    await stage.start_running()
-
-
 async def test_backup_is_taken_and_retention_is_applied(stage: Stage) -> None:
-    await running(stage)
+    await stage.start_running()
     entry = await back_up(stage)
 
     assert entry.name == stage.name
@@ -49,7 +45,7 @@ async def test_backup_is_taken_and_retention_is_applied(stage: Stage) -> None:
 
 
 async def test_a_backup_does_not_wait_for_its_second_copy(stage: Stage) -> None:
-    await running(stage)
+    await stage.start_running()
     stage.world.second_bucket = "wdrip-copies"
     stage.world.fail("copy_backup", Fault.HANGS)
 
@@ -84,7 +80,7 @@ async def test_the_first_backup_is_known_at_once(stage: Stage) -> None:
     stage.world.backup_health = BackupHealth(
         ok=True, reason="BackupExpected", message="no backup was due yet"
     )
-    await running(stage)
+    await stage.start_running()
     await stage.until_called("look_at_backups")
     await stage.until_idle()
     assert (await attributes(stage))[names.SEARCH_BACKUP] == "BackupExpected"
@@ -98,7 +94,7 @@ async def test_the_first_backup_is_known_at_once(stage: Stage) -> None:
 
 
 async def test_a_backup_without_the_clusters_workflow_is_a_backup(stage: Stage) -> None:
-    await running(stage)
+    await stage.start_running()
     asked = await request(stage)
     await stage.handle.terminate("as if it were lost")
     entry = await stage.client.execute_workflow(
@@ -108,7 +104,7 @@ async def test_a_backup_without_the_clusters_workflow_is_a_backup(stage: Stage) 
 
 
 async def test_the_link_that_up_prints_shows_clusters_without_their_backups(stage: Stage) -> None:
-    await running(stage)
+    await stage.start_running()
     await back_up(stage)
     own = f"{names.SEARCH_CLUSTER} = '{stage.name}'"
     link = unquote(cluster_list_url("http://127.0.0.1:8233").partition("?query=")[2])
@@ -123,7 +119,7 @@ async def test_the_link_that_up_prints_shows_clusters_without_their_backups(stag
 
 
 async def test_snapshots_that_are_gone_are_reported(stage: Stage) -> None:
-    await running(stage)
+    await stage.start_running()
     stage.world.lost_backups.add(DATE)
     await back_up(stage)
     handle = stage.client.get_workflow_handle(names.backup_workflow_id(stage.name))
@@ -132,14 +128,14 @@ async def test_snapshots_that_are_gone_are_reported(stage: Stage) -> None:
 
 
 async def test_a_backup_counts_although_older_ones_cannot_be_removed(stage: Stage) -> None:
-    await running(stage)
+    await stage.start_running()
     stage.world.fail("retain_backups", Fault.REFUSED)
 
     assert (await back_up(stage)).name == stage.name
 
 
 async def test_a_backup_that_fails_says_why(stage: Stage) -> None:
-    await running(stage)
+    await stage.start_running()
     stage.world.fail("take_backup", Fault.REFUSED)
     with pytest.raises(WorkflowFailureError) as failed:
         await back_up(stage)
@@ -161,7 +157,7 @@ async def test_backup_of_an_unknown_cluster_is_refused(stage: Stage) -> None:
 
 
 async def test_scheduled_backup_is_skipped_while_another_runs(stage: Stage) -> None:
-    await running(stage)
+    await stage.start_running()
     stage.world.fail("take_backup", Fault.HANGS)
     first = asyncio.create_task(back_up(stage))
     await stage.until_called("take_backup")
@@ -176,7 +172,7 @@ async def test_scheduled_backup_is_skipped_while_another_runs(stage: Stage) -> N
 
 
 async def test_scheduled_backup_fails_when_its_child_fails(stage: Stage) -> None:
-    await running(stage)
+    await stage.start_running()
     stage.world.fail("take_backup", Fault.REFUSED)
     with pytest.raises(WorkflowFailureError) as failed:
         await stage.client.execute_workflow(
@@ -208,7 +204,7 @@ async def drilled(stage: Stage) -> VerifyResult:
 
 
 async def test_scheduled_backup_starts_a_drill_only_when_one_is_due(stage: Stage) -> None:
-    await running(stage)
+    await stage.start_running()
     await scheduled(stage)
     assert "verify_backup" not in stage.world.calls
     stage.world.due_drill = DATE
@@ -217,7 +213,7 @@ async def test_scheduled_backup_starts_a_drill_only_when_one_is_due(stage: Stage
 
 
 async def test_scheduled_backup_does_not_wait_for_its_drill(stage: Stage) -> None:
-    await running(stage)
+    await stage.start_running()
     stage.world.due_drill = DATE
     stage.world.fail("verify_backup", Fault.HANGS)
     assert await scheduled(stage)
@@ -230,7 +226,7 @@ async def test_scheduled_backup_does_not_wait_for_its_drill(stage: Stage) -> Non
 
 
 async def test_a_bad_backup_is_a_result_and_is_shown(stage: Stage) -> None:
-    await running(stage)
+    await stage.start_running()
     stage.world.bad_backups.add(DATE)
     assert (await verified(stage, DATE)).entry.quality is Quality.BAD
     described = await stage.client.get_workflow_handle(names.verify_workflow_id(stage.name)).describe()
@@ -238,7 +234,7 @@ async def test_a_bad_backup_is_a_result_and_is_shown(stage: Stage) -> None:
 
 
 async def test_a_drill_that_cannot_be_done_says_why(stage: Stage) -> None:
-    await running(stage)
+    await stage.start_running()
     stage.world.fail("verify_backup", Fault.REFUSED)
     with pytest.raises(WorkflowFailureError) as failed:
         await verified(stage)
@@ -249,7 +245,7 @@ async def test_a_drill_that_cannot_be_done_says_why(stage: Stage) -> None:
 
 
 async def test_delete_removes_the_schedule_and_retains_the_backups(stage: Stage) -> None:
-    await running(stage)
+    await stage.start_running()
     assert stage.world.schedules.keys() == {stage.name}
     await stage.delete()
     await stage.result()

@@ -232,13 +232,13 @@ async def test_permanent_failure_at_any_step_rolls_back_and_says_why(stage: Stag
     assert (stage.world.index, stage.world.secrets, stage.world.transit) == ({}, set(), set())
 
 
-@pytest.mark.parametrize("activity", ACTIVITIES_OF_A_CREATE)
-async def test_a_lost_reply_at_any_step_changes_nothing_in_the_end(stage: Stage, activity: str) -> None:
-    stage.world.fail(activity, Fault.REPLY_LOST)
+async def test_a_lost_reply_at_every_step_changes_nothing_in_the_end(stage: Stage) -> None:
+    for activity in ACTIVITIES_OF_A_CREATE:
+        stage.world.fail(activity, Fault.REPLY_LOST)
     await stage.create()
     await stage.until(Phase.RUNNING)
 
-    assert stage.world.calls.count(activity) >= 2
+    assert [activity for activity in ACTIVITIES_OF_A_CREATE if stage.world.calls.count(activity) < 2] == []
     assert len(stage.world.machines) == 1
     assert len(stage.world.stacks) == 1
     assert stage.world.index[stage.name].phase is Phase.RUNNING
@@ -306,6 +306,7 @@ async def test_waiting_create_reports_subject_deadline_and_consequence(stage: St
     await stage.until_called("issue_secrets")
     progress = await stage.progress()
     while progress.waiting_for != "the ROS stack to be complete":
+        await asyncio.sleep(POLL_SECONDS)
         progress = await stage.progress()
 
     assert progress.waiting_since is not None

@@ -21,12 +21,8 @@ ACTIVITIES_OF_A_DELETE = (
 )
 
 
-async def running(stage: Stage) -> None:
-    await stage.start_running()
-
-
 async def test_a_delete_removes_everything_and_ends_the_workflow(stage: Stage) -> None:
-    await running(stage)
+    await stage.start_running()
     stage.world.calls.clear()
     await stage.delete()
 
@@ -40,7 +36,7 @@ async def test_a_delete_removes_everything_and_ends_the_workflow(stage: Stage) -
 
 
 async def test_a_delete_finds_the_cluster_when_its_workflow_is_gone(stage: Stage) -> None:
-    await running(stage)
+    await stage.start_running()
     await stage.handle.terminate("the Temporal database is lost")
     await stage.delete(record=stage.world.index[stage.name])
 
@@ -50,7 +46,7 @@ async def test_a_delete_finds_the_cluster_when_its_workflow_is_gone(stage: Stage
 
 
 async def test_a_second_delete_attaches_to_the_first(stage: Stage) -> None:
-    await running(stage)
+    await stage.start_running()
     stage.world.fail("delete_stack", Fault.HANGS)
     await stage.delete()
     await stage.until_called("delete_stack")
@@ -62,21 +58,20 @@ async def test_a_second_delete_attaches_to_the_first(stage: Stage) -> None:
     assert stage.world.calls.count("delete_stack") == 1
 
 
-@pytest.mark.parametrize("activity", ACTIVITIES_OF_A_DELETE)
-async def test_a_lost_reply_at_any_step_of_a_delete_changes_nothing_in_the_end(
-    stage: Stage, activity: str
-) -> None:
-    await running(stage)
-    stage.world.fail(activity, Fault.REPLY_LOST)
+async def test_a_lost_reply_at_every_step_of_a_delete_changes_nothing_in_the_end(stage: Stage) -> None:
+    await stage.start_running()
+    for activity in ACTIVITIES_OF_A_DELETE:
+        stage.world.fail(activity, Fault.REPLY_LOST)
     await stage.delete()
 
     await stage.result()
+    assert [activity for activity in ACTIVITIES_OF_A_DELETE if stage.world.calls.count(activity) < 2] == []
     assert stage.world.billed() == []
     assert (stage.world.index, stage.world.secrets) == ({}, set())
 
 
 async def test_a_delete_that_cannot_finish_keeps_the_entry_and_can_be_asked_for_again(stage: Stage) -> None:
-    await running(stage)
+    await stage.start_running()
     stage.world.fail("delete_stack", Fault.REFUSED)
     await stage.delete()
     with pytest.raises(WorkflowFailureError) as failed:

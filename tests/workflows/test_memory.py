@@ -1,8 +1,10 @@
 """What a cluster's workflow remembers, shows and never reveals."""
 
+import asyncio
+
 from temporalio.common import SearchAttributeKey
 
-from tests.world.stage import Stage
+from tests.world.stage import POLL_SECONDS, Stage
 from tests.world.world import Fault
 from wdrip import names
 from wdrip.models.cluster.record import ClusterRecord, Phase
@@ -16,8 +18,9 @@ async def test_web_ui_shows_phase_and_running_step(stage: Stage) -> None:
     await stage.create()
     await stage.until_called("start_first_etcd")
     while "etcd to be healthy" not in (details := await current_details(stage)):
-        pass
+        await asyncio.sleep(POLL_SECONDS)
 
+    assert details.startswith("**Starting etcd with TLS**\n\n- *Why:* waiting for etcd to be healthy\n")
     assert f"Cluster {stage.name}: Creating" in details
     assert "then the create fails and what it created is removed" in details
     assert "✓ Create network and load balancer" in details
@@ -69,16 +72,16 @@ async def test_the_record_query_answers_what_the_index_holds_without_the_workers
 async def test_state_survives_continue_as_new(short_runs: Stage) -> None:
     stage = short_runs
     await stage.create()
-    first = (await stage.handle.describe()).run_id
+    first = (await stage.handle.describe()).raw_description.workflow_execution_info.first_run_id
     await stage.until(Phase.RUNNING)
     while (await stage.handle.describe()).run_id == first:
-        await stage.progress()
+        await asyncio.sleep(POLL_SECONDS)
 
     assert (await stage.progress()).phase is Phase.RUNNING
     assert f"Cluster {stage.name}: Running" in await current_details(stage)
     # What the run before had set does not stay.
     while (await attributes(stage))[names.SEARCH_OPERATION] is not None:
-        await stage.progress()
+        await asyncio.sleep(POLL_SECONDS)
     await stage.delete()
     await stage.result()
     assert stage.world.billed() == []

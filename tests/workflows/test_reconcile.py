@@ -512,8 +512,8 @@ async def test_a_drain_of_a_day_adds_only_its_backups_to_the_history(
     await stage.until_seen("shrunk", lambda: len(cluster.workers("blue")) == 1)
 
 
-@pytest.mark.parametrize("step", ["launch_master"])
-async def test_new_temporal_worker_continues_interrupted_work(temporal_address: str, step: str) -> None:
+async def test_new_temporal_worker_continues_interrupted_work(temporal_address: str) -> None:
+    step = "launch_master"
     client = await connect(temporal_address)
     stage = Stage(client)
     async with stage.worker(grace=timedelta()):
@@ -603,8 +603,9 @@ async def test_the_wait_says_until_when(stage: Stage) -> None:
     assert timedelta() < progress.waiting_until - progress.waiting_since <= timedelta(minutes=1)
 
 
-async def test_pass_after_a_wait_gets_its_due_time(stage: Stage) -> None:
+async def test_pass_after_a_wait_gets_its_due_time(stage: Stage, monkeypatch: pytest.MonkeyPatch) -> None:
     """The worker's metrics show how late it begins."""
+    monkeypatch.setattr("tests.world.fast.SPEED", 1)
     await running(stage)
     stage.world.fail("launch_master", Fault.REFUSED)
     stage.world.cluster.scale(3)
@@ -613,16 +614,18 @@ async def test_pass_after_a_wait_gets_its_due_time(stage: Stage) -> None:
     # The first may follow at once, to report the backups.
     await stage.until_seen("others", lambda: stage.world.looks.count("observe") > passes + 1)
 
-    due, fired = list[datetime](), list[datetime]()
+    due, timers = list[datetime](), list[datetime]()
     for each in (await stage.handle.fetch_history()).events:
         scheduled = each.activity_task_scheduled_event_attributes
-        if each.HasField("timer_fired_event_attributes"):
-            fired.append(each.event_time.ToDatetime(UTC))
+        if each.HasField("workflow_task_started_event_attributes"):
+            now = each.event_time.ToDatetime(UTC)
+        elif each.HasField("timer_started_event_attributes"):
+            timers.append(now + each.timer_started_event_attributes.start_to_fire_timeout.ToTimedelta())
         elif scheduled.activity_type.name == "reconcile_pass":
             found = json.loads(scheduled.input.payloads[0].data)["due"]
             due += [datetime.fromisoformat(found)] if found else []
     assert due
-    assert abs(due[-1] - fired[-1]) < timedelta(seconds=1)
+    assert min(abs(due[-1] - end) for end in timers) < timedelta(milliseconds=10)
 
 
 async def reported_backups(stage: Stage) -> BackupHealth:

@@ -317,7 +317,7 @@ async def test_policy_does_not_approve_an_offer_that_a_user_requested(
     await running_by_policy(stage, masters=1)
     stage.world.store.append(entry(OLDER, Quality.SOUND, name=stage.name))
     await stage.recover(date=OLDER)
-    monkeypatch.setattr(recovery_activities, "consent", lambda *_, **__: AutoApproval("policy"))
+    monkeypatch.setattr(recovery_activities, "decide_auto_approval", lambda *_, **__: AutoApproval("policy"))
     stage.world.cluster.fast_forward(600)
     lose_masters(stage)
     await stage.until_seen("recovered", lambda: "switch_endpoint" in stage.world.calls)
@@ -335,7 +335,7 @@ async def test_failed_automatic_recovery_does_not_count_against_the_daily_limit(
         return AutoApproval("policy") if last_automatic is None else Wait(message="a person")
 
     await running_by_policy(stage, masters=1)
-    monkeypatch.setattr(recovery_activities, "consent", once)
+    monkeypatch.setattr(recovery_activities, "decide_auto_approval", once)
     stage.world.fail("build_recovery_master", Fault.REFUSED)
     stage.world.cluster.fast_forward(600)
     lose_masters(stage)
@@ -439,16 +439,17 @@ async def test_failure_before_the_switch_is_rolled_back(stage: Stage, activity: 
     assert stage.world.cluster.broken_rules == []
 
 
-@pytest.mark.parametrize("activity", [*BEFORE_THE_SWITCH, *AFTER_THE_SWITCH])
-async def test_a_lost_reply_changes_nothing_in_the_end(stage: Stage, activity: str) -> None:
+async def test_a_lost_reply_at_every_stage_changes_nothing_in_the_end(stage: Stage) -> None:
     await running(stage)
-    stage.world.fail(activity, Fault.REPLY_LOST)
+    activities = (*BEFORE_THE_SWITCH, *AFTER_THE_SWITCH)
+    for activity in activities:
+        stage.world.fail(activity, Fault.REPLY_LOST)
     await stage.recover(consented=True)
     progress = await until_recovery_ends(stage)
     await stage.until_called("forget_former")
 
     assert progress.failure == ""
-    assert stage.world.calls.count(activity) >= 2
+    assert [activity for activity in activities if stage.world.calls.count(activity) < 2] == []
     assert len(stage.world.machines) == 1
     assert stage.world.cluster.broken_rules == []
 
@@ -1069,7 +1070,7 @@ async def test_policy_approves_its_stale_offer_only_after_replanning(
     assert offer
     await stage.handle.terminate("another run goes on")
     stage.world.store.append(entry(LATER, Quality.SOUND, name=stage.name))
-    monkeypatch.setattr(recovery_activities, "consent", lambda *_, **__: AutoApproval("policy"))
+    monkeypatch.setattr(recovery_activities, "decide_auto_approval", lambda *_, **__: AutoApproval("policy"))
     then = offer.at - timedelta(hours=5)
     state = ClusterState(
         cluster=stage.name,

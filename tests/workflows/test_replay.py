@@ -1,7 +1,7 @@
 """Workflow code and history must agree: histories of older code are replayed by today's.
 
-`python -m tests.workflows.histories` writes the stored histories again, after a change that no running
-cluster can see (before the first release) or that `workflow.patched` guards.
+`python -m tests.workflows.histories` records new ones beside the old ones. Those of releases are in
+tests/contract/released.
 """
 
 from pathlib import Path
@@ -11,6 +11,7 @@ from temporalio.client import WorkflowHistory
 from temporalio.contrib.pydantic import pydantic_data_converter
 from temporalio.worker import Replayer
 
+from tests.workflows.histories import store_history
 from tests.world.sandbox import sandbox
 from worker import WORKFLOWS
 
@@ -23,6 +24,14 @@ async def test_a_stored_history_replays(path: Path) -> None:
         workflows=WORKFLOWS, data_converter=pydantic_data_converter, workflow_runner=sandbox()
     )
     await replayer.replay_workflow(WorkflowHistory.from_json(path.stem, path.read_text(encoding="utf-8")))
+
+
+def test_recording_never_overwrites_a_history(tmp_path: Path) -> None:
+    for text in ("first", "second", "third"):
+        store_history(tmp_path, "recover", text)
+
+    stored = {path.name: path.read_text().strip() for path in tmp_path.iterdir()}
+    assert stored == {"recover.json": "first", "recover.2.json": "second", "recover.3.json": "third"}
 
 
 def test_there_are_histories_of_every_workflow() -> None:

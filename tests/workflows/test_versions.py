@@ -203,9 +203,7 @@ async def test_clusters_roll_forward_and_back_between_builds_with_different_plan
     old = await versions.start_process(copy_code(tmp_path / "old"), sockets)
     await versions.promote(old)
     for stage in stages:
-        await stage.create()
-    for stage in stages:
-        await stage.until(Phase.RUNNING)
+        await stage.start_running()
         await stage.until_idle()
 
     # Forward, while two clusters have a step under way and one has nothing to do.

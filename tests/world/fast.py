@@ -39,7 +39,6 @@ class _FastWorkers(SimplePlugin):
         config = super().configure_worker(config)
         config["workflow_runner"] = _FastRunner(config["workflow_runner"])
         config["max_heartbeat_throttle_interval"] = _HEARTBEAT
-        config["sticky_queue_schedule_to_start_timeout"] = timedelta(seconds=2)
         config["activity_task_poller_behavior"] = PollerBehaviorSimpleMaximum(1)
         config["workflow_task_poller_behavior"] = PollerBehaviorSimpleMaximum(2)
         if not config["deployment_config"]:

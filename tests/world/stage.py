@@ -30,8 +30,8 @@ from workflows.cluster.workflow import Cluster
 
 ENOUGH_SECONDS = 90.0
 """Far more than anything in the simulated world takes, also on a busy host."""
-POLL_SECONDS = 0.1
-"""Pause between two queries. Each costs as much processor time as an activity."""
+POLL_SECONDS = 0.2
+"""Pause between two queries. Each is a task for server and worker."""
 
 
 @dataclass

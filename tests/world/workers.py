@@ -49,8 +49,9 @@ class WorkerProcess:
 
 def copy_code(folder: Path) -> Path:
     """Copy what a worker needs into the folder, where a test may change it."""
-    for part in ("wdrip", "workflows", "activities", "tests"):
-        shutil.copytree(_ROOT / part, folder / part, ignore=shutil.ignore_patterns("__pycache__"))
+    for part in ("wdrip", "workflows", "activities", "tests/world"):
+        # With the bytecode, but not with what another process is just writing.
+        shutil.copytree(_ROOT / part, folder / part, ignore=shutil.ignore_patterns("*.pyc.*", "*-pytest-*"))
     shutil.copy(_ROOT / "worker.py", folder)
     return folder
 

@@ -29,33 +29,33 @@ from tests.world.machines import ZONES
 from wdrip.models.reconcile.step_kind import StepKind
 
 INCIDENTS: dict[str, tuple[int, int, tuple[Happening, ...]]] = {
-    "a1-the-only-master-hangs": (1, 1, (Hangs(60, 0),)),
-    "a2-no-way-to-the-masters-for-30-minutes": (
+    "the-only-master-hangs": (1, 1, (Hangs(60, 0),)),
+    "no-way-to-the-masters-for-30-minutes": (
         3,
         2,
         (Fails(60, Source.API, Lie.SILENT, 1, 1800), Fails(0, Source.ASSISTANT, Lie.SILENT, 1, 1800)),
     ),
-    "a3-all-tags-are-gone-for-four-minutes": (3, 6, (Untagged(60, 1, 240),)),
-    "a3-ecs-shows-no-machine-for-four-minutes": (
+    "all-tags-are-gone-for-four-minutes": (3, 6, (Untagged(60, 1, 240),)),
+    "ecs-shows-no-machine-for-four-minutes": (
         3,
         6,
         (Fails(60, Source.TAGS, Lie.LOSES, 1, 240), Fails(0, Source.IDS, Lie.LOSES, 1, 240)),
     ),
-    "a4-the-oldest-master-is-cut-off": (3, 1, (CutOff(60, 0, 1800),)),
-    "a4-the-oldest-of-three-hangs": (3, 1, (Hangs(60, 0),)),
-    "a4-the-three-oldest-of-seven-hang": (7, 0, (Hangs(60, 0), Hangs(0, 1), Hangs(0, 2))),
-    "a6-the-api-server-refuses-wdrip": (3, 1, (Fails(60, Source.API, Lie.LOSES, 1, 7200),)),
-    "a7-a-masters-clock-is-six-minutes-behind": (
+    "the-oldest-master-is-cut-off": (3, 1, (CutOff(60, 0, 1800),)),
+    "the-oldest-of-three-hangs": (3, 1, (Hangs(60, 0),)),
+    "the-three-oldest-of-seven-hang": (7, 0, (Hangs(60, 0), Hangs(0, 1), Hangs(0, 2))),
+    "the-api-server-refuses-wdrip": (3, 1, (Fails(60, Source.API, Lie.LOSES, 1, 7200),)),
+    "a-masters-clock-is-six-minutes-behind": (
         3,
         3,
         (ClockWrong(60, 0, -360), Breaks(60, 4, StepKind.REBOOT)),
     ),
-    "a8-the-stack-is-unknown-while-a-master-dies": (
+    "the-stack-is-unknown-while-a-master-dies": (
         3,
         1,
         (Fails(60, Source.STACK, Lie.SILENT, 1, 7200), Breaks(60, 1, StepKind.DELETE_MACHINE), Masters(0, 5)),
     ),
-    "a8-the-stack-is-broken-while-a-master-dies": (
+    "the-stack-is-broken-while-a-master-dies": (
         3,
         1,
         (Fails(60, Source.STACK, Lie.LOSES, 1, 7200), Breaks(60, 1, StepKind.DELETE_MACHINE), Masters(0, 5)),
@@ -120,7 +120,7 @@ INCIDENTS: dict[str, tuple[int, int, tuple[Happening, ...]]] = {
         (Workers(400, 2), Fails(60, Source.API, Lie.LAGS, 3, 2500), PoolDeleted(60)),
     ),
     "the-only-master-is-stopped-and-its-type-is-sold-out": (1, 3, (NoStock(60, 1500), Stops(0, 0))),
-    "e1-stopped-workers-that-the-cloud-cannot-start": (
+    "stopped-workers-that-the-cloud-cannot-start": (
         1,
         5,
         (NoStock(60, 3600), *(Stops(0, number) for number in range(1, 6))),
@@ -128,9 +128,9 @@ INCIDENTS: dict[str, tuple[int, int, tuple[Happening, ...]]] = {
 }
 
 
-@pytest.mark.parametrize("report", INCIDENTS)
-def test_known_incident_does_no_harm_and_the_cluster_converges(report: str) -> None:
-    masters, workers, events = INCIDENTS[report]
+@pytest.mark.parametrize("incident", INCIDENTS)
+def test_known_incident_does_no_harm_and_the_cluster_converges(incident: str) -> None:
+    masters, workers, events = INCIDENTS[incident]
     Stage(masters, workers).play(events)
 
 

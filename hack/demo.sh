@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# The guide's steps on this machine, with the newest Kubernetes that the tests run: local stack, package, create, watch,
-# get, kubectl, and a pod that reaches a Service by its name (`make demo`).
+# Creates a cluster of the newest Kubernetes on this machine: local stack, package, create, watch, get, kubectl, and a
+# pod that reaches a Service by its name (`make demo`).
 # Leaves everything running; `make down` removes it. Run again, it continues where it stopped.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -17,7 +17,7 @@ step() {
 }
 
 step wdrip up
-# A person's own configuration may have another current context and another Temporal server.
+# A user's own configuration may have another current context and another Temporal server.
 export WDRIP_CONTEXT=local
 TEMPORAL_ADDRESS=127.0.0.1:$(python -c 'import json, sys; print(json.load(open(sys.argv[1]))["temporal"])' "$state/ports.json")
 web=http://127.0.0.1:$(python -c 'import json, sys; print(json.load(open(sys.argv[1]))["webUi"])' "$state/ports.json")

@@ -27,8 +27,8 @@ fi
 exec 9<"$0"
 flock 9
 
-# pip compiles what it installs, but not an editable project. Where Python keeps no bytecode (PYTHONDONTWRITEBYTECODE),
-# each command would compile it again, and so would each workflow in the tests' sandbox. The linters report errors.
+# pip compiles what it installs, but not an editable project. Where Python writes no bytecode (PYTHONDONTWRITEBYTECODE),
+# each command would compile it again. The linters report errors.
 "$python" -m compileall -qq worker.py activities localcloud starters wdrip workflows || true
 
 stamp=.venv/.installed

@@ -14,7 +14,7 @@ from tests.abandoned import if_killed, remove_abandoned
 
 @contextmanager
 def _run(folder: Path, mark: Path) -> Iterator["subprocess.Popen[bytes]"]:
-    """Another process that has told how to remove what it made, and still uses it."""
+    """Another process that has recorded how to remove what it created, and still uses it."""
     script = (
         "import sys, time; from pathlib import Path; from tests.abandoned import if_killed\n"
         "with if_killed('touch', sys.argv[2], folder=Path(sys.argv[1])):\n"

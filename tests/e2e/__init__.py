@@ -1,1 +1,1 @@
-"""Complete flows on real machines, with the commands that a person types."""
+"""Complete flows on real machines, with the commands that a user types."""

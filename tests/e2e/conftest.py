@@ -20,7 +20,7 @@ from tests.world.examples import example_yaml
 
 @pytest.fixture(scope="session")
 def stack(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Stack]:
-    """A running stack with the guide's software package in its bucket and that package's kubectl.
+    """A running stack with the example's software package in its bucket and that package's kubectl.
 
     When it is taken down, the host must be as it was before.
     """
@@ -47,13 +47,13 @@ def _running(stack: Stack, lock: Path) -> Iterator[Stack]:
 
 @pytest.fixture
 def example_config(stack: Stack, tmp_path: Path) -> "ExampleConfig":
-    """Writes the guide's config.yaml."""
+    """Writes the example config.yaml."""
     return ExampleConfig(stack, tmp_path)
 
 
 @pytest.fixture(scope="session")
 def shared(stack: Stack, tmp_path_factory: pytest.TempPathFactory) -> Iterator[LiveCluster]:
-    """The guide's cluster, grown to three masters by the guide's command while somebody writes into it."""
+    """The example cluster, scaled to three masters with kubectl while a client writes to it."""
     folder = tmp_path_factory.mktemp("kept")
     stack.wdrip("create", "--wait", "--config", str(ExampleConfig(stack, folder).write(SHARED)))
     kubeconfig = folder / "config.txt"
@@ -92,7 +92,7 @@ def name() -> str:
 
 
 class ExampleConfig:
-    """The guide's config.yaml with the guide's exports, only the cluster's name is the test's."""
+    """The example config.yaml, with a new token and the test's cluster name."""
 
     def __init__(self, stack: Stack, folder: Path) -> None:
         self._stack = stack

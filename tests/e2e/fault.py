@@ -1,4 +1,4 @@
-"""A fault in a cluster that keeps its quorum, while somebody writes without pause."""
+"""A fault in a cluster that does not lose its quorum, while a client writes continuously."""
 
 import json
 import logging
@@ -46,7 +46,7 @@ class Fault:
         return len(self._kept.stack.admin.calls("ros", "UpdateStack"))
 
     def await_end(self, seconds: float) -> None:
-        """Wait until all three masters are well again, in every respect."""
+        """Wait until all three masters are fully healthy again."""
         self._kept.await_healthy(3, seconds)
         self.tell("well")
 
@@ -74,7 +74,7 @@ def tolerated(kept: LiveCluster, *remedies: str) -> Iterator[Fault]:
 
 
 def trigger_pass(kept: LiveCluster, seconds: float) -> None:
-    """Let wdrip look at the cluster again and again for so long: each change of a pool brings a pass."""
+    """Trigger passes for that long, by changing a pool repeatedly."""
     end = time.monotonic() + seconds
     for number in _changes:
         kept.stack.until(answered(partial(_change_pool, kept, number)), 60, "a change to be taken")

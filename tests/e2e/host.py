@@ -8,7 +8,7 @@ from tests.e2e.stack import Stack
 
 
 def traces(stack: Stack) -> list[str]:
-    """Namespaces, mounts, control groups, sockets and processes of the stack's programs and machines.
+    """Return the namespaces, mounts, control groups, sockets and processes of the stack and its machines.
 
     Only the stack's own: another one may run beside it. Interfaces and routes of the host are not looked at
     here, because machines' ends of cables lie in the namespaces.

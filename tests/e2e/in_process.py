@@ -124,7 +124,7 @@ async def _poll_once(client: Client, task_queue: str) -> None:
 
 @dataclass
 class InProcessStack:
-    """One running cloud, server and worker, and a person's configuration file for them."""
+    """A running cloud, server and worker, and a user's configuration file for them."""
 
     home: Path
     cloud: RunningCloud
@@ -134,7 +134,7 @@ class InProcessStack:
 
     @property
     def config(self) -> Path:
-        """The configuration file, both the person's and the worker's."""
+        """The configuration file, both the user's and the worker's."""
         return self.home / "config"
 
     @property
@@ -148,7 +148,7 @@ class InProcessStack:
         return Bucket(self.provider)
 
     def reset(self) -> None:
-        """Everything well again: faults, machines, configuration, package index."""
+        """Reset faults, machines, configuration and package index."""
         self.cloud.admin.clear_faults()
         throttling.cache_clear()
         self.runtime.failing.clear()
@@ -176,7 +176,7 @@ class InProcessStack:
         self.config.write_text(yaml.safe_dump(document), encoding="utf-8")
 
     def cluster_file(self, name: str, change: Callable[[dict[str, Any]], None] | None = None) -> str:
-        """Path of the guide's configuration for a cluster of this name, changed by `change`."""
+        """Write the example configuration for this name, changed by `change`, and return its path."""
         document = yaml.safe_load(example_yaml(name, TOKEN))
         if change:
             change(document)

@@ -1,4 +1,4 @@
-"""A cluster that several files of tests share, and what a person and the cloud's console can do to it."""
+"""A cluster on real machines, and what a user can do to it with kubectl and the cloud's console."""
 
 import json
 import socket
@@ -49,7 +49,7 @@ class LiveCluster:
         self.growth = Writer(kubeconfig)
         self.ecs = EcsClient(stack.provider)
 
-    # --- a person with kubectl ------------------------------------------------------------------
+    # --- a user with kubectl --------------------------------------------------------------------
 
     def kubectl(self, *arguments: str, stdin: str | None = None) -> str:
         """Standard output of a successful `kubectl`."""
@@ -63,7 +63,7 @@ class LiveCluster:
         return done.stderr
 
     def edit(self, change: str, *what: str) -> str:
-        """`kubectl edit` by a person whose editor is the sed script `change`."""
+        """Run `kubectl edit` with the sed script `change` as the editor."""
         return self.stack.kubectl_edit(self.kubeconfig, change, *what, program=self.program)
 
     def scale_masters(self, count: int) -> None:
@@ -202,7 +202,7 @@ class LiveCluster:
         assert sorted(self.ready_nodes(f"{names.TAG_NODE_POOL}={pool}")) == expected
 
     def members(self) -> tuple[EtcdMember, ...]:
-        """etcd's members, as a master tells them."""
+        """Return etcd's members, as a master lists them."""
         told = self.on(self.masters()[0].instance_id, launch(list_etcd_members(), 20))
         found = read_report(told.output)
         assert found is not None, told.output

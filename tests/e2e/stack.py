@@ -1,4 +1,4 @@
-"""A local stack of a test's own, used as a person uses it: the `wdrip` command with a home directory."""
+"""A test's own local stack, used as a user does: through the `wdrip` command with a home directory."""
 
 import json
 import os
@@ -75,7 +75,7 @@ class Stack:
     def kubectl(
         self, kubeconfig: Path, *arguments: str, stdin: str | None = None, program: Path | None = None
     ) -> str:
-        """Standard output of the package's kubectl, or of that program. Asserts success."""
+        """Return the standard output of the package's kubectl, or of that binary. Asserts success."""
         command = [str(program or self.kubectl_program), "--kubeconfig", str(kubeconfig), *arguments]
         return self._run(command, 0, _COMMAND_SECONDS, stdin).out
 
@@ -85,7 +85,7 @@ class Stack:
         return self._run(command, 0, _COMMAND_SECONDS)
 
     def kubectl_edit(self, kubeconfig: Path, change: str, *what: str, program: Path | None = None) -> str:
-        """`kubectl edit` by a person who makes the change of that sed script; its standard output."""
+        """Run `kubectl edit` with that sed script as the editor, and return its standard output."""
         command = [str(program or self.kubectl_program), "--kubeconfig", str(kubeconfig), "edit", *what]
         editor = {"EDITOR": f'sed --in-place "{change}"'}
         return self._run(command, 0, _COMMAND_SECONDS, environment=editor).out
@@ -114,7 +114,7 @@ class Stack:
         return progress
 
     def crash_each(self, cluster: str, crashes: Mapping[str, str]) -> None:
-        """Kill each program as soon as its step of the cluster's operation has begun, and start it again."""
+        """Kill each process as soon as its step of the cluster's operation has begun, and start it again."""
         for program, step in crashes.items():
             self.until(partial(self.step_started, cluster, step), 120, f"step {step}")
             self.kill(program)
@@ -133,7 +133,7 @@ class Stack:
             if _true(holds):
                 return
             assert time.monotonic() < deadline, f"waited {seconds} s for {what}"
-            # A question that starts a program, asked without a pause, would take a core from the machines.
+            # Polling with a command and no pause would take a core from the machines.
             time.sleep(min(5.0, max(0.2, 8 * (time.monotonic() - asked))))
 
     def _run(

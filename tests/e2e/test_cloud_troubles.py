@@ -1,4 +1,4 @@
-"""What goes wrong in the cloud during a create: waited out, or told, and then nothing is left billed."""
+"""Cloud errors during a create are retried or reported, and nothing billed is left."""
 
 from typing import Any
 
@@ -53,7 +53,7 @@ CALLS = [
     ("ecs", "DeleteInstance"),
     ("ros", "DeleteStack"),
 ]
-"""Calls of a create and of its undoing, each in trouble at the same time."""
+"""Calls of a create and of its rollback, which all fail once in the same run."""
 
 
 @pytest.mark.parametrize("trouble", PASSING.values(), ids=PASSING.keys())
@@ -195,7 +195,7 @@ def test_wait_for_an_unresponsive_machine_is_reported_and_a_delete_ends_it(
 
 @pytest.fixture
 def corrupted_package(stack: Stack) -> Any:
-    """One byte of the package in the bucket is another; afterwards the remedy puts it right."""
+    """Flip one byte of the package in the bucket; afterwards, upload it again as the error advises."""
     bucket = Bucket(stack.provider)
     index = PackageIndex.model_validate_json(bucket.get(names.PACKAGE_INDEX_KEY) or b"")
     key = index.packages[0].key

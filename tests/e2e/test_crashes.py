@@ -103,7 +103,7 @@ def _ending_with(cluster: LiveCluster, *, masters: int) -> Iterator[None]:
 
 
 def _crash_each(stack: Stack, *, within: float) -> None:
-    """Kill each program once, and start it again. within: seconds that the operation usually takes."""
+    """Kill each process once, and start it again. within: seconds that the operation usually takes."""
     programs = ("worker", "localcloud", "temporal")
     for program in random.sample(programs, len(programs)):
         time.sleep(random.uniform(0, within / len(programs)))

@@ -1,4 +1,4 @@
-"""The guide's create, from config.yaml to a Ready node; a recovery, three masters, and back to nothing."""
+"""The example cluster: from config.yaml to a Ready node, a recovery, three masters, and a delete."""
 
 import json
 import re
@@ -33,7 +33,7 @@ NAME = "kubernetes-id-001"
 
 @pytest.fixture(scope="module")
 def created(stack: Stack, tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Path, str]]:
-    """The guide's cluster, made by the guide's commands; its kubeconfig, and the token of its config.yaml."""
+    """Create the example cluster; yields its kubeconfig, and the token of its config.yaml."""
     folder = tmp_path_factory.mktemp("guide")
     config = ExampleConfig(stack, folder)
     printed = stack.wdrip("create", "--config", str(config.write(NAME)))
@@ -60,7 +60,7 @@ def test_the_node_knows_its_machine(stack: Stack, created: tuple[Path, str]) -> 
     node = json.loads(stack.kubectl(created[0], "get", "no", "-o", "json"))["items"][0]
     instance = node["metadata"]["name"].rpartition(".")[2]
     assert node["spec"]["providerID"] == f"cn-hangzhou.{instance}"
-    # 172.16.0.0/16 in ranges of /25: the guide's podcidr and netMask.
+    # 172.16.0.0/16 in ranges of /25: the example's podcidr and netMask.
     assert node["spec"]["podCIDR"] == "172.16.0.0/25"
 
 
@@ -99,7 +99,7 @@ def test_the_control_plane_and_proxy_run(stack: Stack, created: tuple[Path, str]
 
 
 def look_at_addons(stack: Stack) -> AddonHealth:
-    """What the worker's own look at the cluster's add-ons finds."""
+    """Run the worker's own check of the cluster's add-ons."""
     clients = ConfiguredClients(stack.environment)
     found = Bucket(stack.provider).get(names.cluster_key(NAME))
     assert found is not None

@@ -1,6 +1,6 @@
-"""What breaks is healed: on real machines, by what a person, the console or a broken disk does to them.
+"""Real machines are healed after a user, the console or a failed disk has broken them.
 
-The cases of one test go on side by side, since remedies are given real time.
+The cases of one test run in parallel, because remediations wait in real time.
 """
 
 import json
@@ -36,7 +36,7 @@ systemctl stop kubelet
 
 @pytest.fixture(scope="module")
 def with_workers(shared: LiveCluster) -> Iterator[LiveCluster]:
-    """The cluster with five workers in its default pool, asked for by the guide's command."""
+    """The cluster with five workers in its default pool."""
     printed = shared.edit(f"s/desiredCapacity: 0/desiredCapacity: {WORKERS}/", "nodepool", POOL)
     assert f"nodepool.alibabacloud.com/{POOL} edited" in printed
     shared.await_pool(POOL, WORKERS, JOINED_SECONDS)
@@ -47,7 +47,7 @@ def with_workers(shared: LiveCluster) -> Iterator[LiveCluster]:
 
 @pytest.mark.long
 def test_six_things_that_break_at_once_are_healed(with_workers: LiveCluster) -> None:
-    """A silent kubelet, one that only a reboot brings back, a machine switched off, one released, a Node
+    """A stopped kubelet, one that only a reboot brings back, a machine switched off, one released, a Node
     deleted, an etcd without its data."""
     since = datetime.now(UTC)
     silent, hung, off, released, unwanted = with_workers.machines(names.ROLE_WORKER, POOL)
@@ -67,7 +67,7 @@ def test_six_things_that_break_at_once_are_healed(with_workers: LiveCluster) -> 
     with_workers.await_step(hung.instance_id, "Reboot", since)
     with_workers.await_pool(POOL, WORKERS, JOINED_SECONDS)
 
-    # Its data never came back as a cluster of its own, and no weaker remedy was tried on it.
+    # Its data never came back as a cluster of its own, and no milder remediation was tried on it.
     assert _remedies(with_workers, wiped.instance_id, since) == ["ReplaceSystemDisk"]
     assert wiped.instance_id in {each.instance_id for each in with_workers.masters()}
     assert with_workers.done_to(off.instance_id, since) == ["StartMachine"]
@@ -82,7 +82,7 @@ def test_six_things_that_break_at_once_are_healed(with_workers: LiveCluster) -> 
 
 @pytest.mark.long
 def test_a_released_master_and_one_whose_node_is_deleted_are_replaced(with_workers: LiveCluster) -> None:
-    """The released one's member goes before anybody comes, the other one's after: it votes well."""
+    """The released master's member is removed before its replacement joins; the healthy one's afterwards."""
     since = datetime.now(UTC)
     unwanted, _, released = with_workers.masters()
     node = names.node_name(unwanted.private_ip, unwanted.instance_id)
@@ -110,7 +110,7 @@ def test_a_released_master_and_one_whose_node_is_deleted_are_replaced(with_worke
 
 @pytest.mark.long
 def test_a_whole_control_plane_that_was_switched_off_comes_back(with_workers: LiveCluster) -> None:
-    """With everything that was written: nothing is restored, and nobody is replaced."""
+    """Every write survives: nothing is restored, and no machine is replaced."""
     since = datetime.now(UTC)
     masters = [each.instance_id for each in with_workers.masters()]
     with_workers.kubectl("create", "configmap", "before-the-night")
@@ -165,13 +165,13 @@ def test_an_only_master_that_hangs_is_ready_again_and_no_recovery_is_offered(
 
 @pytest.mark.long
 def test_workers_whose_tags_are_all_gone_for_four_minutes_stay(with_workers: LiveCluster) -> None:
-    """Nobody else comes, and their Nodes and machines are as they were."""
+    """No machine is added, and their Nodes and machines are unchanged."""
     since = datetime.now(UTC)
     before = with_workers.machines(names.ROLE_WORKER, POOL)
     until = since + timedelta(minutes=4)
     for lost in before:
         with_workers.untag(lost.instance_id)
-    # A look comes with a change of the pool; it finds the tags missing, too.
+    # A change of the pool triggers a pass, which also finds the tags missing.
     change = '{"spec":{"drain":{"timeoutSeconds":601}}}'
     with_workers.kubectl("patch", "nodepool", POOL, "--type=merge", "-p", change)
     told = answered(lambda: "are missing in ECS" in _pool_message(with_workers))

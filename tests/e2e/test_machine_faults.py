@@ -1,7 +1,7 @@
 """Faults beneath the cluster, made on one master of three: what wdrip does about each is in
 docs/operations/faults.md.
 
-Somebody writes through all of them, since the others keep the quorum. Each has ended before the next begins.
+A client writes throughout, since the other two have a quorum. Each fault ends before the next begins.
 """
 
 import os
@@ -26,7 +26,7 @@ from wdrip.nodes.operations import restart_services
 pytestmark = [pytest.mark.machines, pytest.mark.long, pytest.mark.timeout(900)]
 
 LASTS_SECONDS = 45.0
-"""How long a fault lasts that wdrip has to bear, not to end: a look takes a few seconds."""
+"""How long a fault lasts that wdrip must tolerate, not repair: a pass takes a few seconds."""
 
 LOSS = "INPUT --in-interface eth0 --match statistic --mode random --probability 0.2 --jump DROP"
 
@@ -110,7 +110,7 @@ def test_leader_that_loses_a_fifth_of_its_packets_is_tolerated(shared: LiveClust
 
 
 def test_an_api_server_that_hangs_behind_its_open_port_is_started_again(shared: LiveCluster) -> None:
-    """The load balancer sees an open port; the kubelet beside it falls silent."""
+    """The load balancer sees an open port; the master's kubelet stops reporting."""
     master = shared.masters()[0]
     with tolerated(shared) as fault:
         hung = _pid(shared, master, "kube-apiserver")
@@ -174,7 +174,7 @@ def _pid(shared: LiveCluster, machine: Instance, program: str) -> int:
 
 
 def _kill_and_await(shared: LiveCluster, machine: Instance, program: str, how: signal.Signals) -> None:
-    """End the program, and wait until it runs again."""
+    """Kill the process, and wait until it runs again."""
     before = _pid(shared, machine, program)
     os.kill(before, how)
     shared.stack.until(

@@ -1,4 +1,4 @@
-"""The guide's masters, from one to three to five to three to one, while somebody writes without pause.
+"""Masters go from one to three to five to three to one, while a client writes continuously.
 
 The step from one to three is the fixture's.
 """

@@ -1,4 +1,4 @@
-"""The newest Kubernetes with every optional add-on on real machines, and what a node's own programs bear.
+"""The newest Kubernetes with every optional add-on on real machines, and a kubelet that crashes.
 
 One cluster goes through all of it; every test leaves it running.
 """

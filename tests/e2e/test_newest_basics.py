@@ -40,7 +40,7 @@ _LIMIT = "busybox cat /sys/fs/cgroup/cpu/cpu.cfs_quota_us 2>/dev/null || busybox
 
 @pytest.fixture(scope="module")
 def basics(stack: Stack, tmp_path_factory: pytest.TempPathFactory) -> Iterator[LiveCluster]:
-    """A cluster whose programs have arguments of a person's own."""
+    """A cluster whose components have a user's own arguments."""
     folder = tmp_path_factory.mktemp("basics")
     (folder / "audit.yaml").write_text(AUDIT)
     with serving_cluster(stack, folder, NAME, kubernetes=ARGUMENTS) as cluster:

@@ -282,7 +282,7 @@ def answers_from(nodes: set[str], machine: BareMachine, url: str) -> bool:
 
 
 def await_that(true: Callable[[], bool], seconds: float = 30) -> None:
-    """Looks until it is so."""
+    """Poll until the condition holds."""
     deadline = time.monotonic() + seconds
     while not true():
         assert time.monotonic() < deadline

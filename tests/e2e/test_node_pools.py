@@ -1,4 +1,4 @@
-"""The guide's node pools on real machines: two side by side, up and down, blocked, refused, and gone."""
+"""Node pools on real machines: two at once, scaled up and down, blocked, refused, and deleted."""
 
 from collections.abc import Iterator
 from datetime import UTC, datetime
@@ -92,7 +92,7 @@ spec:
 
 @pytest.fixture(scope="module")
 def pools(shared: LiveCluster) -> Iterator[LiveCluster]:
-    """The cluster with the guide's pool of one machine and another of two."""
+    """The cluster with the example pool of one machine and another of two."""
     assert "nodepool.alibabacloud.com/nodepool-01 created" in shared.kubectl(
         "apply", "-f", "-", stdin=NODE_POOL
     )
@@ -134,7 +134,7 @@ def test_a_pool_goes_up_and_down_and_the_newest_goes(pools: LiveCluster) -> None
 
 
 def test_deleted_crds_are_restored_and_no_worker_is_deleted(pools: LiveCluster) -> None:
-    """As a person who cleans up definitions that he does not know."""
+    """Like a user who cleans up unknown CRDs."""
     machines, nodes = pools.machines(names.ROLE_WORKER), pools.get("nodes")["items"]
     spec, replicas = pools.get("nodepool", "special")["spec"], _replicas(pools)
     kinds = ("nodepools.alibabacloud.com", "mastersets.alibabacloud.com")

@@ -1,4 +1,4 @@
-"""The guide's two recoveries on real machines: what the backup held is back, nothing old goes too early."""
+"""Both kinds of recovery on real machines: the backup's data is back, and nothing old is deleted early."""
 
 import json
 from collections.abc import Iterator
@@ -20,7 +20,7 @@ pytestmark = [pytest.mark.machines, pytest.mark.long, pytest.mark.timeout(900)]
 
 OLD, NEW = "kubernetes-wdrip-120", "kubernetes-wdrip-121"
 POOL = "nodepool-01"
-"""The guide's."""
+"""The example's."""
 POLICY = "backup:\n  intervalSeconds: 86400\n  keep: 40\n  encrypt: true\n"
 """Rarely, so that no backup but the tests' own and those before changes come; and none of them goes.
 Encrypted, so that other machines have to decrypt what they restore."""
@@ -40,7 +40,7 @@ spec:
 
 @dataclass
 class Cluster:
-    """One cluster, and how a person reaches it."""
+    """One cluster, and how a user reaches it."""
 
     stack: Stack
     name: str
@@ -82,7 +82,7 @@ class Cluster:
         return {each.instance_id for each in EcsClient(self.stack.provider).instances(tags=tags)}
 
     def delete_machines(self, role: str) -> None:
-        """As somebody does in the console."""
+        """Delete them as a user does in the console."""
         ecs = EcsClient(self.stack.provider)
         for instance_id in self.instances(role):
             ecs.delete_instance(instance_id)
@@ -97,11 +97,11 @@ class Cluster:
         self.stack.until(ready, 300, f"{count} {role}s of {self.name} to be Ready")
 
     def scale_pool(self, desired: int) -> None:
-        """Set how many workers the guide's pool has."""
+        """Set the size of the example pool."""
         self.kubectl("scale", "nodepool", POOL, "--replicas", str(desired))
 
     def pool_size(self) -> int:
-        """How many workers the guide's pool is asked to have."""
+        """Return the desired size of the example pool."""
         return int(self.kubectl("get", "nodepool", POOL, "-o", "jsonpath={.spec.infra.desiredCapacity}"))
 
     def knows_token(self) -> bool:
@@ -158,12 +158,12 @@ def create(stack: Stack, name: str, folder: Path) -> Cluster:
 
 @pytest.fixture(scope="module")
 def old(stack: Stack, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    """The guide's cluster with a node pool, a Secret, a ConfigMap and a service account's token."""
+    """The example cluster with a node pool, a Secret, a ConfigMap and a service account's token."""
     cluster = create(stack, OLD, tmp_path_factory.mktemp("old"))
     cluster.kubectl("apply", "-f", "-", stdin=NODE_POOL)
     cluster.make("secret generic", "secret-before")
     cluster.make("configmap", "before")
-    # As people tune kube-proxy.
+    # As users tune kube-proxy.
     remark = '[{"op": "add", "path": "/data/remark", "value": "tuned by hand"}]'
     cluster.kubectl(
         "-n", "kube-system", "patch", "configmap", "kube-proxy", "--type", "json", "--patch", remark
@@ -222,7 +222,7 @@ def test_recovery_in_place_restores_healthy_add_ons(old: Cluster) -> None:
 
 
 def test_a_lost_quorum_is_offered_what_its_survivor_holds(old: Cluster) -> None:
-    """Two of three masters are gone: wdrip waits for consent; the third one's data beat any backup."""
+    """Two of three masters are gone: wdrip waits for approval, and offers the survivor's data."""
     old.make("configmap", "only-on-the-survivor")
     first, second, survivor = sorted(old.instances(names.ROLE_MASTER))
     for instance_id in (first, second):

@@ -247,7 +247,7 @@ def test_a_cloud_that_cannot_be_reached_is_refused_within_seconds(
 
 
 def test_an_outage_of_a_moment_is_waited_out(stage: InProcessStack, name: str, capsys: Output) -> None:
-    """A cloud that answers 503 for some looks is not bad input: here it is back for the third look."""
+    """A cloud that answers 503 is not bad input: here it is back for the third try."""
     stage.cloud.admin.add_fault(
         "ecs", "DescribeZones", "error", status=503, code="ServiceUnavailable", count=2
     )
@@ -267,7 +267,7 @@ def test_unknown_temporal_namespace_is_reported(stage: InProcessStack, name: str
 def test_worker_that_just_died_is_detected(
     stage: InProcessStack, name: str, capsys: Output, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Temporal still lists it, so only its silence tells."""
+    """Temporal still lists it, so only the missing response shows that it is dead."""
     monkeypatch.setattr(names, "TASK_QUEUE", f"dead-{name}")
     monkeypatch.setattr(updates, "UNANSWERED_SECONDS", 1.0)
     monkeypatch.setattr(updates, "SIGN_OF_LIFE", timedelta(seconds=2))

@@ -1,4 +1,4 @@
-"""Cancelling a cluster's workflow in Temporal: it undoes a create, and never leaves a cluster unkept."""
+"""Cancelling a cluster's workflow in Temporal rolls a create back, and never leaves a cluster unmanaged."""
 
 import asyncio
 from collections.abc import Awaitable, Callable

@@ -1,4 +1,4 @@
-"""What a cluster's workflow remembers, shows and never reveals."""
+"""What a cluster's workflow shows, and what it carries over from run to run."""
 
 import asyncio
 

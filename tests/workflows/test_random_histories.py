@@ -1,4 +1,4 @@
-"""Random histories through the real workflows: people change their minds and cancel the workflow, steps hang,
+"""Random histories through the real workflows: users change sizes and cancel the workflow, steps hang,
 replies are lost, and the worker dies again and again. The cluster ends as it was asked.
 
 `tests/world/adversarial` plays many more against the planners alone. WDRIP_WORKFLOW_SEEDS has the first seed

@@ -1,4 +1,4 @@
-"""Keeping a cluster: masters and pools reach their desired state, one step at a time, whatever happens."""
+"""Reconciling: masters and pools reach their desired state, one step at a time, whatever happens."""
 
 import asyncio
 import json
@@ -44,7 +44,7 @@ async def running(stage: Stage, masters: int = 1, workers: int = 0) -> None:
 
 
 async def until_waiting_for(stage: Stage, text: str) -> Progress:
-    """The progress, once its wait contains these words."""
+    """Return the progress once the workflow waits for something that contains this text."""
     async with asyncio.timeout(ENOUGH_SECONDS):
         while text not in (progress := await stage.progress()).waiting_for:
             await asyncio.sleep(POLL_SECONDS)
@@ -116,7 +116,7 @@ async def test_status_reports_every_attempt_once(stage: Stage) -> None:
     def reported() -> int:
         return sum(len(status.done) for status in stage.world.statuses)
 
-    # The last step may be remembered, and reported, a moment after the world shows it.
+    # The last step may be recorded, and reported, a moment after the world shows it.
     async with asyncio.timeout(ENOUGH_SECONDS):
         while reported() != len(await stage.operations()):
             await asyncio.sleep(POLL_SECONDS)
@@ -175,7 +175,7 @@ async def test_deleted_crd_is_restored_with_its_objects_and_no_machine_is_delete
     assert wanted == {"default-nodepool": 0, "blue": 2, "green": 1}
     assert dict(stage.world.machines) == machines
     assert "shrink_pool" not in stage.world.calls
-    # It is kept as before.
+    # It is still managed.
     cluster.apply_pool("blue", 3)
     await stage.until_seen("grown", lambda: len(cluster.workers("blue")) == 3)
     assert cluster.broken_rules == []
@@ -239,7 +239,7 @@ async def with_workers(stage: Stage, **pools: int) -> None:
 
 
 def are_recreated(stage: Stage, before: Mapping[str, CrdState], *names: str) -> bool:
-    """Whether there are new definitions of these names."""
+    """True if these CRDs were created again."""
     now = stage.world.cluster.definitions
     return len(now) == len(before) and all(
         now[name].is_usable and now[name].uid != before[name].uid for name in names
@@ -343,7 +343,7 @@ async def test_a_step_that_would_begin_too_late_is_decided_on_again(stage: Stage
 
 
 async def test_step_that_stalls_three_times_counts_as_failed(stage: Stage) -> None:
-    """As a drain whose cordon an admission webhook keeps from being written."""
+    """Like a drain whose cordon an admission webhook blocks."""
     await running(stage)
     stage.world.fail("launch_master", Fault.STALLS)
     stage.world.cluster.scale(2)
@@ -416,7 +416,7 @@ async def test_machines_whose_tags_are_missing_for_minutes_stay(stage: Stage) ->
     done = await stage.operations()
     hosts, members = dict(cluster.hosts), dict(cluster.members)
     cluster.untag([each for each in hosts if each != cluster.masters()[0].id])
-    # Four minutes of the cluster's pass between two looks, and looks go on.
+    # Four minutes pass on the cluster's clock, with an observation in each.
     for _ in range(4):
         cluster.advance(timedelta(minutes=1))
         await idle_rounds(stage, 1)
@@ -424,7 +424,7 @@ async def test_machines_whose_tags_are_missing_for_minutes_stay(stage: Stage) ->
     assert "wdrip restores the tags" in reported.waiting_for
     assert await stage.operations() == done
     assert (cluster.hosts, set(cluster.members)) == (hosts, set(members))
-    # They stay away: they are given back, and all is well.
+    # The tags do not return by themselves: wdrip restores them.
     cluster.advance(timedelta(minutes=2))
     cluster.tick()
     await stage.until_seen("tagged", lambda: not cluster.untagged)
@@ -629,7 +629,7 @@ async def test_pass_after_a_wait_gets_its_due_time(stage: Stage, monkeypatch: py
 
 
 async def reported_backups(stage: Stage) -> BackupHealth:
-    """How well the cluster is backed up, as its status says first."""
+    """Return the first backup health that the status reports."""
     statuses = stage.world.statuses
     await stage.until_seen("reported", lambda: any(each.backups for each in statuses))
     return next(each.backups for each in statuses if each.backups)

@@ -68,7 +68,7 @@ async def until_recovery_ends(stage: Stage) -> Progress:
 
 
 async def until_waiting_for(stage: Stage, text: str) -> Progress:
-    """The progress, once it waits for something with these words."""
+    """Return the progress once the workflow waits for something that contains this text."""
     async with asyncio.timeout(ENOUGH_SECONDS):
         while text not in (progress := await stage.progress()).waiting_for:
             await asyncio.sleep(POLL_SECONDS)
@@ -757,7 +757,7 @@ async def test_a_quorum_that_is_back_before_anything_is_disturbed_ends_the_recov
 
 
 async def test_quorum_that_returns_after_the_preflight_check_ends_the_recovery(stage: Stage) -> None:
-    """As when the worker is away between the look and the next step."""
+    """For example, the worker is down between the check and the next step."""
     await running(stage, masters=3)
     masters, machines = stage.world.cluster.masters()[:2], dict(stage.world.machines)
     stage.world.cluster.fast_forward(90)
@@ -1047,7 +1047,7 @@ async def test_second_cancel_does_not_stop_the_rollback_of_a_recovery(stage: Sta
 
 
 async def test_a_recovery_that_was_lost_with_its_workflow_takes_no_worker_away(stage: Stage) -> None:
-    """The loop runs again while the person looks at the new offer."""
+    """The loop runs again while the user reads the new offer."""
     await hung_at(stage, "bind_addons")
     await stage.handle.terminate("the Temporal database is lost")
     looks = stage.world.looks.count("observe")

@@ -1,4 +1,4 @@
-"""Settings that a person changes while the cluster runs."""
+"""Settings that a user changes while the cluster runs."""
 
 from datetime import UTC, datetime
 

@@ -1,4 +1,4 @@
-"""What a cluster's workflow remembers and what enters its history stays small in a large cluster."""
+"""The workflow's state and history stay small in a large cluster."""
 
 from datetime import UTC, datetime, timedelta
 

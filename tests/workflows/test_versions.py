@@ -1,4 +1,4 @@
-"""Two builds of wdrip keep the same clusters, one after the other: forward, and back."""
+"""Two builds of wdrip manage the same clusters, one after the other: forward, and back."""
 
 import asyncio
 from collections import Counter
@@ -178,7 +178,7 @@ async def runs(stage: Stage) -> list[list[HistoryEvent]]:
 
 
 def builds(events: Iterable[HistoryEvent]) -> set[str]:
-    """Which build's workers carried out a run's tasks, workflow tasks and activities alike."""
+    """Return the builds whose workers ran a run's workflow tasks and activities."""
     return {
         found
         for each in events
@@ -320,7 +320,7 @@ async def test_child_workflows_end_on_the_version_that_started_them(versions: Ve
 
 
 async def test_approved_recovery_runs_on_the_version_that_planned_it(versions: Versions) -> None:
-    """Another one may not know a part of the plan, and would do something else than was consented to."""
+    """Another version may not know a part of the plan, and would not do what was approved."""
     stage = versions.stages[0]
     del versions.stages[1:]
     await versions.start(OLD)

@@ -13,7 +13,7 @@ clusters:
     server: https://apiserver.old.wdrip:6443  # ours
   name: default
 """
-"""kube-proxy's, as kubeadm writes it into a ConfigMap, with a remark by a person."""
+"""kube-proxy's, as kubeadm writes it into a ConfigMap, with a user's comment."""
 
 
 def addon_item(name: str, wanted: int = 1, image: str = "", generation: int = 1) -> Json:
@@ -30,7 +30,7 @@ def addon_item(name: str, wanted: int = 1, image: str = "", generation: int = 1)
 
 
 def addon_pod_item(name: str, addon: str, node: str = "n1", **status: Any) -> Json:
-    """A pod of an add-on; it runs well unless `status`, its container's, says else."""
+    """Return an add-on's pod. It is healthy unless the container's `status` says otherwise."""
     container = {
         "name": addon,
         "ready": True,

@@ -85,7 +85,7 @@ class StubApiServer:
     async def serving(
         self, authority: KeyPair, host: str, pair: KeyPair | None = None
     ) -> AsyncIterator[None]:
-        """Listen on the port of API servers at this address, with a certificate of that authority. pair: made
+        """Listen on the port of API servers at this address, with a certificate of that CA. pair: made
         before; None: a new one."""
         pair = pair or server_pair(authority, host)
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)

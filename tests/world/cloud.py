@@ -120,7 +120,7 @@ class MemoryBucket:
 
 @dataclass
 class MemoryStacks:
-    """ROS: a new stack takes `looks` looks until it has `outcome`."""
+    """ROS: a new stack reaches `outcome` after `looks` polls."""
 
     outputs: Mapping[str, Any]
     outcome: str = "CREATE_COMPLETE"
@@ -184,7 +184,7 @@ class MemoryStacks:
 
 @dataclass
 class MemoryMachines:
-    """ECS: machines that run at the second look. Commands get `answers` in order; then all succeed."""
+    """ECS: machines that run at the second poll. Commands get `answers` in order; then all succeed."""
 
     answers: list[CommandResult] = field(default_factory=list)
     commands: list[tuple[str, str, str]] = field(default_factory=list)
@@ -267,10 +267,10 @@ def answer(exit_code: int | None, output: str = "", error_code: str = "", status
 
 @dataclass
 class MemoryApi:
-    """A cluster's API: definitions and objects."""
+    """A cluster's API: CRDs and objects."""
 
     looks: list[NodeState | None] = field(default_factory=list)
-    """What `node` gives, look by look; then the Node is Ready."""
+    """What successive calls of `node` return; after them the Node is Ready."""
     definitions: list[str] = field(default_factory=list)
     objects: list[tuple[str, str]] = field(default_factory=list)
     managers: set[str] = field(default_factory=set)

@@ -1,4 +1,4 @@
-"""A cluster in memory: machines, etcd, Nodes and wdrip's own objects, and what a look at them shows.
+"""A cluster in memory: machines, etcd, Nodes and wdrip's own objects, and what an observation shows.
 
 It is as strict as the real one: `broken_rules` holds what must never happen, such as a lost quorum.
 """
@@ -37,7 +37,7 @@ from wdrip.planning.machine_inventory import LookupResult, MachineInventory
 
 @dataclass(frozen=True)
 class ApiAnswer:
-    """What the API server returns in one look."""
+    """What the API server returns in one observation."""
 
     nodes: tuple[NodeState, ...]
     master_set: MasterSetState | None
@@ -92,7 +92,7 @@ class SimulatedCluster(Machines):
     # --- how it begins --------------------------------------------------------------------------
 
     def start_masters(self, masters: int) -> None:
-        """So many masters that are well, spread over the zones, a day old, as the MasterSet declares."""
+        """Add healthy masters, spread over the zones and a day old, and declare them in the MasterSet."""
         with self.changed:
             for host in self._start("master", masters, names.ROLE_MASTER):
                 self._add_member(host, learner=False, leader=not self.members, revision=NEWEST)
@@ -100,7 +100,7 @@ class SimulatedCluster(Machines):
             self.set_backends([each.id for each in self.masters()])
 
     def start_workers(self, pool: str, workers: int) -> list[Host]:
-        """So many workers that are well, spread over the zones, a day old, as the NodePool declares."""
+        """Add healthy workers, spread over the zones and a day old, and declare them in a NodePool."""
         with self.changed:
             self.apply_pool(pool, workers)
             return list(self._start(f"{pool}-", workers, names.ROLE_WORKER, pool))
@@ -129,7 +129,7 @@ class SimulatedCluster(Machines):
             self.nodes[host.node_name] = Node(ready=True)
             yield host
 
-    # --- what a person does ---------------------------------------------------------------------
+    # --- what users do --------------------------------------------------------------------------
 
     def scale(self, replicas: int) -> None:
         """`kubectl scale masterset`."""
@@ -173,7 +173,7 @@ class SimulatedCluster(Machines):
             self.changed.notify_all()
 
     def recreate_crds(self) -> None:
-        """`kubectl apply` of definitions, without their objects."""
+        """`kubectl apply` of the CRDs, without their objects."""
         with self.changed:
             self._make_definitions()
             self.changed.notify_all()
@@ -208,7 +208,7 @@ class SimulatedCluster(Machines):
             self.break_machine(instance_id)
 
     def set_unreachable(self, silent: bool = True) -> None:
-        """The API server cannot be reached and Cloud Assistant is away, though all is well; or back again."""
+        """Make the API server and Cloud Assistant of a healthy cluster unreachable, or reachable again."""
         with self.changed:
             self.api_up = self.assistant_up = not silent
             self.changed.notify_all()
@@ -219,7 +219,7 @@ class SimulatedCluster(Machines):
             self._release(instance_id)
 
     def untag(self, instance_ids: Iterable[str]) -> None:
-        """Somebody takes all tags from machines."""
+        """Remove all tags from the machines."""
         with self.changed:
             self.untagged.update(instance_ids)
             self.changed.notify_all()
@@ -251,7 +251,7 @@ class SimulatedCluster(Machines):
             self._origin += time
 
     def reset_clock(self) -> None:
-        """Let the clock run normally again; nothing may still remember a later time."""
+        """Return the clock to real time. Nothing may have stored a later time."""
         with self.changed:
             self._origin = self._since = datetime.now(UTC)
             self._speed, self._jump = 1.0, timedelta()
@@ -298,7 +298,7 @@ class SimulatedCluster(Machines):
             )
 
     def observed(self, record: ClusterRecord, memory: Memory) -> Observed:
-        """One look. What takes time has come a step further when it is looked at again."""
+        """Observe once. Whatever takes time advances one step with each observation."""
         with self.changed:
             listed = self._listed()
             health, api = self._read_api(record.uid)
@@ -345,7 +345,7 @@ class SimulatedCluster(Machines):
     # What each source answers.
 
     def _worker_time(self) -> datetime:
-        """By the clock of the worker that looks."""
+        """Return the time by the clock of the worker that observes."""
         return self.now()
 
     def _confirmed(
@@ -444,7 +444,7 @@ class SimulatedCluster(Machines):
     # --- what wdrip does ------------------------------------------------------------------------
 
     def restore_definitions(self, kept: StoredObjects) -> None:
-        """Finalizers off, definitions and objects again."""
+        """Remove the finalizers, then recreate the CRDs and their objects."""
         with self.changed:
             ending = self.definitions.get(NODE_POOL_CRD)
             if ending is not None and ending.terminating:

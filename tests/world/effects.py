@@ -22,7 +22,7 @@ Failures = dict[tuple[str, str], str]
 
 
 def attempts_of(act: Act, failures: Failures, started: datetime, finished: datetime) -> tuple[Attempt, ...]:
-    """What is remembered of a step that ended."""
+    """Return the attempts that record a step that ended."""
     return tuple(
         Attempt(
             subject=subject,
@@ -38,11 +38,11 @@ def attempts_of(act: Act, failures: Failures, started: datetime, finished: datet
 
 
 class Impossible(PermanentError):
-    """Nobody who sees the cluster as it is asks for this step."""
+    """A step that a planner would not choose if it saw the cluster's true state."""
 
 
 class Effects:
-    """Carries steps out. `impossible` has what nobody should have asked for."""
+    """Runs steps. `impossible` lists those that should not have been chosen."""
 
     def __init__(
         self,

@@ -1,4 +1,4 @@
-"""The guide's own texts: access to the cloud, cluster configuration and node pool."""
+"""Example files: access to the cloud, cluster configuration and node pool."""
 
 from functools import cache
 
@@ -75,7 +75,7 @@ spec:
 
 
 def example_yaml(name: str, token: str) -> str:
-    """The guide's config.yaml with this name and kubeadm token."""
+    """Return the example config.yaml with this name and kubeadm token."""
     version = "  version: 1.20.4-aliyun.1\n"
     return CONFIG.format(name=name, region="cn-hangzhou").replace(
         version, f"{version}  kubeadmToken: {token}\n"
@@ -83,7 +83,7 @@ def example_yaml(name: str, token: str) -> str:
 
 
 def with_version(config: str, version: str, kubernetes: str = "") -> str:
-    """The guide's config.yaml with this version of Kubernetes and what goes with it.
+    """Return the example config.yaml with this version of Kubernetes and matching components.
 
     kubernetes: further lines of that section.
     """
@@ -100,7 +100,7 @@ def with_version(config: str, version: str, kubernetes: str = "") -> str:
 
 
 def example_config(name: str, region: str = "cn-hangzhou") -> ClusterConfig:
-    """The guide's configuration for a cluster of this name, as a starter gives it on: without the token."""
+    """Return the example configuration as a starter passes it on: without the token."""
     return _parse_config(name, region).model_copy(deep=True)
 
 

@@ -26,7 +26,7 @@ LONGEST_DRAIN = timedelta(seconds=MAX_DRAIN_SECONDS)
 _PASSES = 5
 _SECONDS = 100.0
 _UNHEALTHY_SINCE = timedelta(minutes=2)
-"""Longer than the first remedy waits."""
+"""Longer than the first remediation waits."""
 _REMEDIATIONS = ("restart_services", "drain", "reboot", "replace_system_disk", "delete_machine")
 
 
@@ -52,16 +52,16 @@ async def pass_bytes(stage: Stage, size: Size, worst: bool = False) -> list[int]
     """Bytes of all events of each pass: inputs and results, the step that it decided on, and the wait.
 
     worst: where Nodes are NotReady, continue until the workflow carries as many failed attempts as it can,
-    and then let a remedy take so long that the cluster is watched during it.
+    and then let a remediation take so long that the cluster is watched during it.
     """
     await stage.start_running()
     await stage.until_idle()
     world, before = stage.world, len(await _passes(stage))
-    # Each failure is remembered, and given to the passes after it.
+    # Each failure is recorded, and passed to later passes.
     world.log_tail = "x" * 1000
     _fail_remediations(stage, Fault.REFUSED)
     if size.ill:
-        # Back, not ahead: failures are remembered by the workflow's clock.
+        # Back, not ahead: failures are recorded by the workflow's clock.
         world.cluster.advance(-_UNHEALTHY_SINCE)
     fill(stage, size)
     await _further_passes(stage, _PASSES)

@@ -1,4 +1,4 @@
-"""The machines of a simulated cluster as they are, with what runs on them, and what a look at them shows."""
+"""The machines of a simulated cluster, what runs on them, and what an observation shows."""
 
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
@@ -29,7 +29,7 @@ class Host:
     node_pool: str = ""
     status: str = "Running"
     fault: StepKind | None = None
-    """The mildest remedy that cures what is wrong with it; DELETE_MACHINE: none does."""
+    """The mildest remediation that repairs it; DELETE_MACHINE: none does."""
     etcd_hit: bool = True
     """Whether the fault takes etcd away, too."""
     kubelet_hit: bool = True
@@ -39,7 +39,7 @@ class Host:
     cut_off: bool = False
     """Its etcd reaches no other master, and none reaches it."""
     loops: bool = False
-    """It reboots again and again, whatever is done to it: whoever looks finds it up, just started."""
+    """It reboots in a loop, whatever is done to it: each observation finds it just started."""
     blank: bool = False
     """Its system disk is fresh: no kubelet runs before it has joined again."""
     controllers: bool = True
@@ -75,7 +75,7 @@ class Host:
         return MachineRecord(instance_id=self.id, private_ip=self.ip, zone_id=self.zone, role=self.role)
 
     def cure(self, remedy: StepKind) -> None:
-        """Apply a remedy to what is wrong with it."""
+        """Apply a remediation."""
         self.hung = self.hung and remedy is StepKind.RESTART_SERVICES
         if self.fault in REMEDIATIONS and REMEDIATIONS.index(remedy) >= REMEDIATIONS.index(self.fault):
             self.fault = None
@@ -137,7 +137,7 @@ class Machines:
     bucket_up: bool = True
     """Whether the bucket answers."""
     unclear: set[str] = field(default_factory=set)
-    """Ids of members whose health nobody can tell."""
+    """Ids of members whose health is unknown."""
 
     def masters(self) -> list[Host]:
         """The machines of the masters."""

@@ -14,14 +14,14 @@ from wdrip.planning.control_plane import ControlPlane
 
 @cache
 def config() -> ClusterConfig:
-    """The guide's configuration with three zones."""
+    """Return the example configuration with three zones."""
     guide = example_config("kubernetes-id-001")
     iaas = guide.iaas.model_copy(update={"zoneid": ZONES[0], "zones": list(ZONES[1:])})
     return guide.model_copy(update={"iaas": iaas})
 
 
 def plane(observation: ClusterObservation, memory: Memory | None = None) -> ControlPlane:
-    """The observed cluster. memory: None: nothing is remembered, and nothing was refreshed."""
+    """Return the observed cluster. Without `memory`, it is empty and was not refreshed."""
     return ControlPlane(observation, memory or Memory(), config())
 
 

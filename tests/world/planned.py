@@ -1,4 +1,4 @@
-"""The simulated cluster that planners are tried on, with the shortest loop: look, decide, carry out.
+"""The simulated cluster for tests of planners, with the shortest loop: observe, decide, act.
 
 Every source tells the truth, so whatever a step is refused for, or breaks, is the planner's fault.
 """
@@ -60,20 +60,20 @@ class PlannedCluster(SimulatedCluster):
         return self.observed(RECORD, self.memory).observation
 
     def decide(self) -> Act | Wait | Settled | QuorumLost:
-        """Look and decide."""
+        """Observe and decide."""
         self.looked = self.look()
         self.memory = refresh_memory(self.memory, self.looked)
         found = plane(self.looked, self.memory)
         return first_of((plan_healing(found), plan_masters(found)))
 
     def turn(self) -> Act | Wait | Settled | QuorumLost:
-        """Look, decide, carry out; time goes on."""
+        """Observe, decide, act, and let time pass."""
         decision = self.decide()
         if isinstance(decision, Act):
             self.carry_out(decision)
         elif isinstance(decision, Wait):
             assert decision.reason
-            # The loop's timer looks again anyway.
+            # The loop's timer starts another pass anyway.
             time = decision.until - self.now() if decision.until else LOOK_EVERY
             assert time >= timedelta(), f"waits for the past: {decision}"
             self.advance(max(time, timedelta(seconds=1)))

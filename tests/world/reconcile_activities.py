@@ -1,4 +1,4 @@
-"""The activities that keep a cluster, on the simulated one."""
+"""The activities that reconcile a cluster, on the simulated one."""
 
 import asyncio
 from datetime import UTC, datetime
@@ -24,7 +24,7 @@ from wdrip.errors import PermanentError, TemporaryError
 from wdrip.models.backup.index import BackupEntry, SecondCopy
 
 _POLL_SECONDS = 0.05
-"""How often a simulated watch looks."""
+"""How often a simulated watch polls."""
 
 
 class ReconcileActivities:
@@ -38,7 +38,7 @@ class ReconcileActivities:
     def _cluster(self) -> SimulatedCluster:
         return self._world.cluster
 
-    # --- looks ----------------------------------------------------------------------------------
+    # --- observations ---------------------------------------------------------------------------
 
     @activity.defn(no_thread_cancel_exception=True)
     def reconcile_pass(self, task: PassTask) -> Pass:

@@ -66,7 +66,7 @@ class Stage:
         )
 
     def request(self, region: str = "cn-hangzhou", keep_on_failure: bool = False) -> CreateRequest:
-        """The guide's create, its token waiting in transit."""
+        """Return a request for the example cluster, and put its token in transit."""
         reference = f"wdrip/transit/{self.name}.sealed"
         self.world.transit.add(reference)
         return CreateRequest(
@@ -105,7 +105,7 @@ class Stage:
         await self.until_called("write_status")
 
     async def ref(self, record: ClusterRecord | None = None) -> ClusterRef:
-        """Which cluster a request means: the record's, or the one that the workflow keeps."""
+        """Return which cluster a request means: the record's, or the one that the workflow manages."""
         if record is not None:
             return record.ref()
         with suppress(RPCError):
@@ -143,7 +143,7 @@ class Stage:
         return accepted
 
     async def adopt(self, take_over: bool = False) -> Accepted:
-        """Ask to keep the cluster, by its index entry."""
+        """Request to manage the cluster again, from its index entry."""
         record = self.world.index[self.name]
         accepted: Accepted = await self.client.execute_update_with_start_workflow(
             "adopt",
@@ -161,7 +161,7 @@ class Stage:
         record: ClusterRecord | None = None,
         sizes: SizesChoice = SizesChoice.NOW,
     ) -> OfferResponse:
-        """Have a recovery worked out, and with consent carried out."""
+        """Request a recovery offer; with `consented`, also approve it."""
         offered: OfferResponse = await self.client.execute_update_with_start_workflow(
             "recover",
             RecoverRequest(
@@ -178,7 +178,7 @@ class Stage:
         return offered
 
     async def approve(self, date: str) -> Accepted:
-        """Consent to the recovery that is offered now, if it is from the backup of that date."""
+        """Approve the current recovery offer, if it is from the backup of that date."""
         offer = (await self.handle.query(Cluster.offer)).offer
         accepted: Accepted = await self.handle.execute_update(
             "approve",

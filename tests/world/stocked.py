@@ -1,4 +1,4 @@
-"""What a usable cloud holds before a create: the guide's image and one software package."""
+"""What a cloud must have before a create: the example's image and one software package."""
 
 from tests.world.cloud import MemoryCloud
 from tests.world.examples import example_config

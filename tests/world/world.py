@@ -54,7 +54,7 @@ class World:
     kept_objects: dict[str, StoredObjects] = field(default_factory=dict)
     """Cluster to the copy of its MasterSet and NodePools in the bucket."""
     memories: dict[str, StoredMemory] = field(default_factory=dict)
-    """Cluster to what is remembered of it in the bucket."""
+    """Cluster to the memory of its passes in the bucket."""
     secrets: set[str] = field(default_factory=set)
     transit: set[str] = field(default_factory=set)
     stacks: dict[str, str] = field(default_factory=dict)
@@ -63,7 +63,7 @@ class World:
     machines: dict[str, tuple[str, MachineRecord]] = field(default_factory=dict)
     """Instance id to cluster uid and machine."""
     done_on: dict[str, list[str]] = field(default_factory=lambda: defaultdict(list))
-    """Instance id to what was carried out on it, in order."""
+    """Instance id to the activities that ran on it, in order."""
     objects: set[str] = field(default_factory=set)
     """Clusters that have the default MasterSet and NodePool."""
     addons: dict[str, list[str]] = field(default_factory=dict)
@@ -78,7 +78,7 @@ class World:
     store: list[BackupEntry] = field(default_factory=list)
     """Backups that a recovery may choose from, of whatever cluster."""
     proven: set[str] = field(default_factory=set)
-    """Dates of backups that a recovery has restored for a look."""
+    """Dates of backups that a recovery has test-restored."""
     restored: tuple[int, dict[str, int]] | None = None
     """Masters and workers by pool as every backup holds them; None: as they are when it is restored."""
     identity: dict[str, str] = field(default_factory=dict)
@@ -90,15 +90,15 @@ class World:
     replaced: list[str] = field(default_factory=list)
     """Reasons of the backups of what a recovery replaces, which retention spares for a while."""
     lost_backups: set[str] = field(default_factory=set)
-    """Dates of backups whose snapshots somebody removed."""
+    """Dates of backups whose snapshots a user removed."""
     backup_health: BackupHealth = field(
         default_factory=lambda: BackupHealth(ok=True, reason="BackupRecent", message="")
     )
-    """What a look at the backups finds; whether they are scheduled is seen in `schedules`."""
+    """The result of a check of the backups; `schedules` says whether they are scheduled."""
     addon_health: AddonHealth = field(default_factory=report_healthy)
-    """What a look at the add-ons finds after a recovery, once `addon_looks` are used up."""
+    """The result of a check of the add-ons after a recovery, once `addon_looks` are used up."""
     addon_looks: list[AddonHealth] = field(default_factory=list)
-    """What the next looks find."""
+    """The results of the next checks."""
     statuses: list[StatusTask] = field(default_factory=list)
     log_tail: str = ""
     """Further text of a rejected call."""
@@ -116,7 +116,7 @@ class World:
         self._faults[name] = fault
 
     def lift_faults(self) -> None:
-        """Let everything go well from now on, what hangs included."""
+        """Remove all faults, and let hanging calls return."""
         with self._changed:
             self._faults.clear()
             self.is_hanging = False

@@ -1,1 +1,1 @@
-"""A cluster whose sources of evidence lie, and the loop that has to keep it all the same."""
+"""A cluster whose data sources can be wrong, and the loop that must manage it anyway."""

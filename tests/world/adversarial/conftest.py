@@ -8,7 +8,7 @@ import pytest
 
 @pytest.fixture(autouse=True)
 def _quiet() -> Iterator[None]:
-    """Warnings by the thousand help nobody."""
+    """Suppress the thousands of warnings that histories log."""
     logging.disable(logging.CRITICAL)
     yield
     logging.disable(logging.NOTSET)

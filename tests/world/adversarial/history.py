@@ -1,4 +1,4 @@
-"""What goes wrong in a cluster, when, and whether wdrip keeps the rules through it and ends well."""
+"""Events that happen to a cluster, and the check that wdrip breaks no rule and the cluster converges."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field
@@ -85,7 +85,7 @@ class Part(Word):
 
 @dataclass(frozen=True)
 class Breaks(Machine):
-    """Its kubelet or, on a master, its etcd fail, or both, until that remedy."""
+    """Its kubelet or, on a master, its etcd fail, or both, until that remediation."""
 
     remedy: StepKind
     part: Part = Part.ALL
@@ -99,7 +99,7 @@ class Breaks(Machine):
 
 @dataclass(frozen=True)
 class Stops(Machine):
-    """Somebody stops it."""
+    """A user stops it."""
 
     def happen(self, stage: "Stage") -> None:
         if host := self.of(stage):
@@ -108,7 +108,7 @@ class Stops(Machine):
 
 @dataclass(frozen=True)
 class Released(Machine):
-    """Somebody deletes it in the console."""
+    """A user deletes it in the console."""
 
     def happen(self, stage: "Stage") -> None:
         if host := self.of(stage):
@@ -140,7 +140,7 @@ class ClockWrong(Machine):
 
 @dataclass(frozen=True)
 class NodeDeleted(Machine):
-    """`kubectl delete node`: a person wants another machine."""
+    """`kubectl delete node`: a user wants another machine."""
 
     def happen(self, stage: "Stage") -> None:
         if host := self.of(stage):
@@ -211,7 +211,7 @@ class Masters(Event):
 
 @dataclass(frozen=True)
 class Workers(Event):
-    """`kubectl apply` of the pool: one that is gone is created again, but no deletion is taken back."""
+    """`kubectl apply` of the pool: it recreates one that is gone, but does not stop a deletion."""
 
     desired: int
 
@@ -272,7 +272,7 @@ Happening = (
 
 @dataclass
 class Stage:
-    """A cluster of so many masters and workers, a day old and well, and the loop that keeps it."""
+    """A healthy cluster with these masters and workers, a day old, and the loop that manages it."""
 
     masters: int
     workers: int
@@ -343,7 +343,7 @@ class Stage:
             raise RuleBroken(f"what is remembered takes {max(sizes)} bytes")
 
     def _follow_advice(self) -> None:
-        """A person does what a hold says: `kubectl delete node` lets a machine be replaced."""
+        """Do what the wait's message advises: `kubectl delete node` lets a machine be replaced."""
         decision = self.loop.decision
         if isinstance(decision, Wait) and "kubectl delete node" in decision.reason:
             workers = (host for host in self.cluster.hosts.values() if host.node_pool)
@@ -352,7 +352,7 @@ class Stage:
                 self.cluster.delete_node(host.node_name)
 
     def unfinished(self) -> str:
-        """Why the cluster is not what was asked, or why nobody knows that its quorum is lost; else empty."""
+        """Return what has not converged, or that a lost quorum went unnoticed; empty if neither."""
         cluster, decision = self.cluster, self.loop.decision
         if not cluster.is_quorate():
             known = isinstance(decision, QuorumLost) or (

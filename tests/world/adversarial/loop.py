@@ -1,6 +1,6 @@
 """The loop that reconciles a cluster, in one thread: the product's own pass, its step, a wait.
 
-It remembers what the workflow remembers (`ReconcileState`), and its worker may die at every boundary.
+It has the workflow's state (`ReconcileState`), and its worker may die at every boundary.
 """
 
 from collections.abc import Callable
@@ -61,7 +61,7 @@ class Mishap(Word):
 
 
 class HostileAccess(CloudAccess):
-    """The real documents in a bucket that may be silent; the simulated cluster for everything else."""
+    """The real documents in a bucket that may be unreachable; the simulated cluster for everything else."""
 
     def __init__(self, cluster: HostileCluster, bucket: HostileBucket) -> None:
         super().__init__(cast(Clients, SimpleNamespace(bucket=lambda _provider: bucket)))
@@ -235,7 +235,7 @@ class Loop:
         return True
 
     def _still_to_go(self, act: Act) -> tuple[str, ...]:
-        """As the real step looks again before it deletes a machine."""
+        """Check again before deleting a machine, as the real step does."""
         memory = self._access.memory(self._record.key).memory
         observation = self._cluster.observed(self._record, memory).observation
         plane = ControlPlane(observation, memory, self._record.config)

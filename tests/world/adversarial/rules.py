@@ -15,11 +15,11 @@ from wdrip.planning.etcd.quorum import quorum
 from wdrip.planning.masters.outage import LOST_AFTER, START_TIMEOUT
 
 GRACE = timedelta(minutes=3)
-"""How long a machine must have been sound before harming it is wrong: a step begins a little after the look
+"""How long a machine must have been healthy before harming it is wrong: a step starts a little after the pass
 that justifies it."""
 
 ASKED = timedelta(minutes=15)
-"""How long a number that a person has changed may still be acted upon: sources lag."""
+"""How long wdrip may still act on a size that a user has changed: sources lag."""
 
 _STOPS = (StepKind.REBOOT, StepKind.REPLACE_SYSTEM_DISK, StepKind.DELETE_MACHINE)
 
@@ -43,7 +43,7 @@ class Judge:
 
     cluster: HostileCluster
     log: list[str] = field(default_factory=list)
-    """What was done, for people."""
+    """What was done, for failure messages."""
     _troubled: dict[str, datetime] = field(default_factory=dict)
     """When a machine was last not sound."""
     _there: dict[str, datetime] = field(default_factory=dict)
@@ -147,7 +147,7 @@ class Judge:
         return failures
 
     def believe(self, lost: QuorumLost) -> None:
-        """Judge the verdict that the quorum is lost for good. Raises RuleBroken."""
+        """Check the conclusion that the quorum is permanently lost. Raises RuleBroken."""
         votes = self.cluster.voters()
         back = [each for each in votes if self.cluster.is_well(each) or self._may_return(each.name)]
         if len(back) >= quorum(len(votes)):
@@ -173,7 +173,7 @@ class Judge:
         return [each for each in self.cluster.hosts.values() if (each.role, each.node_pool) == (role, pool)]
 
     def _wanted(self, pool: str) -> list[int]:
-        """The numbers that people have asked for lately."""
+        """Return the sizes that users have requested recently."""
         recent = self.cluster.now() - ASKED
         ends = [*(at for at, _ in self._asked[1:]), self.cluster.now()]
         return [

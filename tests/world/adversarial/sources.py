@@ -54,7 +54,7 @@ class HostileCluster(SimulatedCluster):
     skew: timedelta = timedelta()
     """How far the worker's clock is ahead of Temporal's: activities/support/clock.py leaves little."""
     renewed: dict[str, datetime] = field(default_factory=dict)
-    """When a Node's lease was last renewed, by its kubelet's clock and as far as anybody looked."""
+    """When a Node's lease was last seen renewed, by its kubelet's clock."""
     frozen: dict[Source, Any] = field(default_factory=dict)
     """What a source that lags answers."""
     locked_out: Health | None = None
@@ -174,7 +174,7 @@ class HostileCluster(SimulatedCluster):
         super().set_backends(instance_ids)
 
     def back_up(self) -> None:
-        """Into a bucket that may be silent."""
+        """Back up into a bucket that may be unreachable."""
         if Source.BUCKET in self.lies:
             raise PermanentError("the bucket does not answer")
         super().back_up()
@@ -197,7 +197,7 @@ class HostileCluster(SimulatedCluster):
 
 @dataclass
 class HostileBucket:
-    """A bucket that may be silent, as one worker knows it: a new worker has no copies of documents."""
+    """A bucket that may be unreachable, as one worker sees it: a new worker has no cached documents."""
 
     cluster: HostileCluster
     objects: dict[str, bytes] = field(default_factory=dict)
@@ -206,7 +206,7 @@ class HostileBucket:
 
     @property
     def name(self) -> str:
-        """Differs for each worker, by which the copies in this process are kept."""
+        """Differs for each worker, because it is the key of this process's cache."""
         return f"simulated-{id(self)}-{self.workers}"
 
     def read(self, key: str, known: str = "") -> ObjectContent:

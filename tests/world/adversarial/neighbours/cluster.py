@@ -52,12 +52,12 @@ class Registration:
 
 @dataclass
 class SharedCluster(HostileCluster):
-    """`pools` has what people want of each pool; the API server has `pool_objects`."""
+    """`pools` has what users want of each pool; the API server has `pool_objects`."""
 
     nodes: dict[str, ApiNode] = field(default_factory=dict)  # type: ignore[assignment]
     pool_objects: dict[str, Json] = field(default_factory=dict)
     manifests: dict[str, Json] = field(default_factory=dict)
-    """The spec of each pool as people wrote it."""
+    """The spec of each pool as users wrote it."""
     masters_status: Json = field(default_factory=dict)
     config_maps: dict[str, Json] = field(default_factory=dict)
     """Of kube-system."""
@@ -103,7 +103,7 @@ class SharedCluster(HostileCluster):
         self.bought.clear()
         self.run_controllers()
 
-    # --- what people do -------------------------------------------------------------------------
+    # --- what users do --------------------------------------------------------------------------
 
     def apply_manifest(self, name: str, spec: Json, manager: str = "kubectl") -> None:
         """Apply a NodePool: the fields of the manifest get its values, and all others stay."""
@@ -158,7 +158,7 @@ class SharedCluster(HostileCluster):
             raise refuser.error(write, name)
 
     def refusal(self, write: Write, name: str) -> str:
-        """The API server's words when admission refuses that write; otherwise empty."""
+        """Return the API server's message if admission refuses that write; otherwise empty."""
         try:
             self.admit(write, name)
         except StatusError as error:

@@ -26,7 +26,7 @@ ENDURANCE = SLOW_WORK_BOUND + timedelta(minutes=30)
 
 @dataclass(frozen=True)
 class Neighbour(Event):
-    """Somebody gets in the way, and stays until the history sends all neighbours away."""
+    """Another user's interference, which lasts until the history ends all of them."""
 
     def happen(self, stage: Stage) -> None:
         self.arrive(cast("SharedStage", stage))
@@ -88,7 +88,7 @@ class Syncs(Neighbour):
 
 @dataclass(frozen=True)
 class ControllersGone(Event):
-    """Somebody moves the manifests of controller manager and scheduler away, on all masters."""
+    """A user moves the manifests of controller manager and scheduler away, on all masters."""
 
     def happen(self, stage: Stage) -> None:
         for master in stage.cluster.masters():
@@ -97,7 +97,7 @@ class ControllersGone(Event):
 
 @dataclass(frozen=True)
 class KubeadmConfigDamaged(Event):
-    """Somebody deletes the ConfigMap that every join reads, or leaves invalid YAML in it."""
+    """A user deletes the ConfigMap that every join reads, or leaves invalid YAML in it."""
 
     deleted: bool
 
@@ -204,7 +204,7 @@ class SharedStage(Stage):
         self.loop.judge.allow_missing()
 
     def shown(self) -> str:
-        """What people can read now: in `wdrip status`, and in the status of MasterSet and NodePools."""
+        """Return what users can read now: in `wdrip status`, and in the status of MasterSet and NodePools."""
         cluster, decision = self.cluster, self.loop.decision
         statuses = [cluster.masters_status, *(pool.get("status") for pool in cluster.pool_objects.values())]
         obstacles = [obstacle.message for obstacle in self.loop.memory.obstacles]

@@ -1,4 +1,4 @@
-"""Requests that a healthy API server fails because of what people stored in it, with its messages."""
+"""Requests that a healthy API server fails because of what users stored in it, with its messages."""
 
 from dataclasses import dataclass
 from typing import Any
@@ -55,7 +55,7 @@ class Refuser(Word):
 
     @property
     def identifier(self) -> str:
-        """The name by which people find it."""
+        """The name by which users find it."""
         return POLICY if self is Refuser.POLICY else WEBHOOK
 
     def error(self, write: Write, name: str) -> StatusError:

@@ -22,7 +22,7 @@ WORK_BOUND = timedelta(minutes=25)
 """How long work may stay undone while it is possible: a few of the longest steps on other subjects."""
 
 SLOW_WORK_BOUND = timedelta(minutes=60)
-"""The same for healing, which tries one remedy after another, and for shrinking, which pauses for half an
+"""The same for healing, which tries remediations in turn, and for shrinking, which pauses for half an
 hour after a drain that failed."""
 
 SPARE_MACHINES = 1
@@ -45,11 +45,11 @@ class SharedJudge(Judge):
     _allowance: Counter[str] = field(default_factory=Counter)
     """Machines that would have helped each group so far."""
     _failed: set[str] = field(default_factory=set)
-    """Machines that failed by themselves, or whose Nodes people deleted."""
+    """Machines that failed by themselves, or whose Nodes users deleted."""
     _sick: dict[str, datetime] = field(default_factory=dict)
     """When each machine last did not work."""
     _first_batch: dict[str, datetime] = field(default_factory=dict)
-    """When each group first bought machines that the damaged join objects kept out."""
+    """When each group first bought machines that could not join because of damaged join objects."""
 
     def is_sound(self, host: Host) -> bool:
         """A Node that is being deleted, has no pod network or is not open to pods yet is not sound."""
@@ -139,7 +139,7 @@ class SharedJudge(Judge):
     # --- work that is possible ----------------------------------------------------------------------
 
     def possible_work(self) -> list[str]:
-        """What is left to do and is in nobody's way."""
+        """Return the remaining work that nothing blocks."""
         cluster = self.cluster
         if not cluster.serves() or cluster.lies or "nodes" in cluster.failing_lists:
             return []
@@ -181,7 +181,7 @@ class SharedJudge(Judge):
             yield f"release {name}"
 
     def _is_breaker_open(self, group: str) -> bool:
-        """Many sick machines at once are left to people, by design, and so is the last one of many."""
+        """Many unhealthy machines at once are left to users, by design, and so is the last one of many."""
         alike = [host for host in self.cluster.hosts.values() if bool(host.node_pool) == bool(group)]
         since = self.cluster.now() - RECENT
         # A taint or a finalizer is no sickness.

@@ -1,4 +1,4 @@
-"""What people reported of clusters that they share with others, each cut down to its smallest input.
+"""Incidents that were reported of shared clusters, each reduced to its smallest input.
 
 `SharedStage.run` also checks the rules of `SharedJudge` all along.
 """

@@ -180,7 +180,7 @@ def test_when_no_zone_has_stock_the_reason_is_reported() -> None:
     over = tuple(attempt.model_copy(update={"over_quota": True}) for attempt in cluster.memory.attempts)
     cluster.memory = cluster.memory.model_copy(update={"attempts": over})
     cluster.advance(-timedelta(seconds=1))
-    assert getattr(cluster.decide(), "condition", "") == "QuotaExceeded"
+    assert cluster.decide().reason_code == "QuotaExceeded"
 
 
 def test_failing_backups_block_membership_changes() -> None:

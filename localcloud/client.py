@@ -22,8 +22,7 @@ class LocalCloudError(Exception):
 
 @dataclass(frozen=True)
 class Access:
-    """How a client reaches the cloud: the access key, and a URL for `ecs`, `ros`, `oss`, `ossInternal`,
-    `admin`."""
+    """The cloud's access key, and its URLs for `ecs`, `ros`, `oss`, `ossInternal` and `admin`."""
 
     endpoints: dict[str, str]
     account_id: str

@@ -27,8 +27,7 @@ class Queue(StrEnum):
 
 
 DEPLOYMENT = "wdrip"
-"""The Worker Deployment in Temporal of every worker, whichever queue it polls: a version is rolled out for
-all of them at once."""
+"""The Temporal Worker Deployment of all workers, so that a version is rolled out on all queues at once."""
 
 _WORKER_MARK = " wdrip/"
 

@@ -35,8 +35,7 @@ class Region(_Section):
 
 
 class Image(_Section):
-    """A machine image. `rootfs` is the directory from which its machines boot; None for the prepared
-    image."""
+    """A machine image. Its machines boot from the directory `rootfs`; None for the prepared image."""
 
     id: str
     family: str

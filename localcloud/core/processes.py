@@ -1,5 +1,4 @@
-"""Processes that outlive the one that started them, identified by pid and start time since pids are
-reused."""
+"""Processes that outlive their parent, identified by pid and start time, since pids are reused."""
 
 import asyncio
 import os

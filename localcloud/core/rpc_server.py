@@ -142,8 +142,7 @@ class _Gateway:
 
 
 def _injected_response(faults: _Faults) -> web.Response | None:
-    """Return the body of an `error` fault, if there is one. Raises ApiError for such a fault without a
-    body."""
+    """Return the body of an `error` fault, if there is one. Raises ApiError for one without a body."""
     if "hang" in faults:
         return web.Response()
     if "throttle" in faults:

@@ -24,8 +24,7 @@ _MAX_TAGS = 20
 
 @dataclass(frozen=True)
 class Launch:
-    """A validated RunInstances call for `least` to `amount` machines. User data is base64, disk size in
-    GiB."""
+    """A validated RunInstances call for `least` to `amount` machines. User data in base64, disk in GiB."""
 
     amount: int
     least: int

@@ -1,5 +1,4 @@
-"""The system disk of a machine: an overlay over the image, with plain directories where an overlay does not
-work."""
+"""A machine's system disk: an overlay over the image, and plain directories where overlays do not work."""
 
 import asyncio
 import shutil

@@ -55,7 +55,7 @@ async def ip_batch(namespace: str, lines: Sequence[str]) -> None:
 
 
 async def run(command: Sequence[str], text: str = "", seconds: float | None = None) -> str:
-    """Run a command and return its output. After `seconds`, kill its process group. Raises
+    """Run a command and return its output. Kill it with its children after `seconds`. Raises
     CommandFailedError."""
     process = await asyncio.create_subprocess_exec(
         *command,

@@ -25,8 +25,7 @@ class Blob:
 
 
 class Blobs:
-    """A directory of blobs. A kill may leave an unreferenced file, but never an incomplete file with a
-    reference."""
+    """A directory of blobs. A kill may leave an unreferenced file, but never a referenced incomplete one."""
 
     def __init__(self, directory: Path) -> None:
         self._complete = directory / "blobs"

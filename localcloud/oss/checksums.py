@@ -23,8 +23,7 @@ _combine = mkCombineFun(_POLYNOMIAL, 0, True, _ONES)
 
 
 def joined_crc64(pieces: Iterable[tuple[str, int]]) -> str:
-    """Combine the decimal CRC-64s and sizes of pieces into the CRC-64 of the whole; empty if one is
-    unknown."""
+    """Combine the CRC-64s (decimal) and sizes of pieces into one CRC-64; empty if one is unknown."""
     whole = 0
     for crc64, size in pieces:
         if not crc64:

@@ -58,8 +58,7 @@ class Bucket(_Document):
 
 
 class ObjectHeaders(BaseModel):
-    """The metadata that the writer gave an object. `kept`: standard and `x-oss-meta-*` headers, lower-case
-    names."""
+    """An object's metadata. `kept` has the standard and `x-oss-meta-*` headers, by lower-case name."""
 
     content_type: str = "application/octet-stream"
     kept: dict[str, str] = Field(default_factory=dict)

@@ -59,8 +59,7 @@ _LISTING_2 = "2"
 
 
 def find_operation(request: OssRequest) -> Operation:
-    """Return the operation. Raises NotImplemented (501) for what the real service may support but this one
-    does not."""
+    """Find the request's operation. Raises NotImplemented (501) for one that is not emulated."""
     table = _OBJECT if request.key else _BUCKET if request.bucket else _SERVICE
     selecting = _selecting_subresources(request)
     if len(selecting) > 1 and "versionId" in selecting:

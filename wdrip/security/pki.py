@@ -24,8 +24,7 @@ SESSION_LIFETIME = timedelta(days=1)
 hour, a master whose clock is set to local time would reject the certificate."""
 
 BOOTSTRAP_LIFETIME = timedelta(hours=1)
-"""How long a machine may join with its certificate: joining follows within minutes, and another attempt gets
-another certificate."""
+"""How long a machine may join. Joining follows within minutes, and a retry gets a new certificate."""
 
 _KEY_BITS = 2048
 

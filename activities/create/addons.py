@@ -214,4 +214,4 @@ def _describe_with_log(api: ClusterApi, problem: AddonProblem) -> str:
         log = api.system_log(problem.pod, problem.container, previous=problem.previous)
     except WdripError as error:
         return problem.describe(f"unknown, {error}")
-    return problem.describe(planning.find_exit_reason(redact(log)) or "it wrote none")
+    return problem.describe(planning.find_exit_reason(redact(log)) or "the log is empty")

@@ -41,7 +41,7 @@ class Manifests(ActivityGroup):
             rejected = _apply_all(api, manifests)
         notes = [f"addons.manifests: {message}" for message in rejected[:_MAX_LISTED]]
         if len(rejected) > _MAX_LISTED:
-            notes.append(f"addons.manifests: {len(rejected) - _MAX_LISTED} more objects were not applied")
+            notes.append(f"addons.manifests: and {len(rejected) - _MAX_LISTED} more not applied")
         return notes
 
 
@@ -68,7 +68,7 @@ def _apply_all(api: ClusterApi, manifests: list[Manifest]) -> list[str]:
         if waiting:
             manifest, error_text = waiting[0]
             activity.heartbeat(
-                Pending(seen=f"{len(waiting)} objects wait, first {manifest.description}: {error_text}")
+                Pending(seen=f"{len(waiting)} left, waiting for {manifest.description}: {error_text}")
             )
             pause(_RETRY_SECONDS)
     return rejected

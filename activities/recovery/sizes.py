@@ -60,7 +60,7 @@ def _update_crds(api: ClusterApi) -> None:
     try:
         install_crds(api)
     except WdripError as error:
-        if not extract_refusal(error) or not all(definition.is_usable for definition in read_crds(api)):
+        if not extract_refusal(error) or not all(crd.is_usable for crd in read_crds(api)):
             raise
 
 

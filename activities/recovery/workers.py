@@ -54,7 +54,7 @@ class RecoveryWorkers(ActivityGroup):
             failures |= self._run_on(task, reached, restart_watchers(components))
         problems = tuple(f"{instance_id}: {error_text}" for instance_id, error_text in failures.items())
         more = len(problems) - _MAX_LISTED
-        return (*problems[:_MAX_LISTED], f"{more} more workers") if more > 0 else problems
+        return (*problems[:_MAX_LISTED], f"and {more} more") if more > 0 else problems
 
     def _replace_pods(self, task: StageCall) -> bool:
         """Replace the pods of kube-proxy and CoreDNS; False if admission refuses that or the new pods."""

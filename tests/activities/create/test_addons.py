@@ -129,7 +129,7 @@ def test_kube_proxy_fallback_mode_is_noted(
 ) -> None:
     text = f"apiVersion: kubeproxy.config.k8s.io/v1alpha1\n{config}\nnodePortAddresses: null\n"
     api.system["configmaps"] = {"kube-proxy": {"data": {"config.conf": text}}}
-    note = f"network mode: ipvs was requested, {actual} runs: version or kernel lack ipvs"
+    note = f"network mode: ipvs was requested, {actual} runs: this version or kernel lacks ipvs"
     assert wait(recovery, recovery.run) == ([note] if actual else [])
     api.system_pods = []
     without_waiting = recovery.run(Addons(recovery.cloud.clients()).note_proxy_mode, recovery.record)

@@ -1,4 +1,4 @@
-"""Warnings about the settings of a bucket that stores backups."""
+"""Detects a bucket whose backups are public."""
 
 
 def describe_public_access(bucket: str, acl: str) -> str:
@@ -9,14 +9,4 @@ def describe_public_access(bucket: str, acl: str) -> str:
     return (
         f"anyone on the internet may {access} bucket {bucket} (ACL {acl}), and with it the Secrets in "
         f"backups: `ossutil set-acl oss://{bucket} private -b`"
-    )
-
-
-def describe_versioning_costs(bucket: str, versioning: str) -> str:
-    """Return a warning if versioning makes deleted backups cost money; empty without versioning."""
-    if not versioning:
-        return ""
-    return (
-        f"bucket {bucket} has versioning, so what wdrip deletes or writes again stays and is billed, unless "
-        "a lifecycle rule for the prefix `wdrip/` deletes previous versions, e.g. after 7 days"
     )

@@ -48,7 +48,7 @@ def evaluate_backup_health(
         (
             age > _max_age(policy, now),
             Reason.BACKUP_TOO_OLD,
-            f"{missed} missed" if missed else "no good one was taken in time",
+            f"{missed} missed" if missed else "no good backup was taken in time",
         ),
         (bool(failure), Reason.BACKUP_FAILED, f"the latest attempt failed: {failure}"),
         (missed > 0, Reason.BACKUP_MISSED, f"{missed} missed"),
@@ -57,7 +57,7 @@ def evaluate_backup_health(
             now - drilled
             > max(2 * timedelta(seconds=policy.drill_every_seconds), _two_intervals(policy, now)),
             Reason.DRILL_MISSED,
-            f"none was restored as a drill since {drilled:{DATE_FORMAT}}",
+            f"no backup was restored in a drill since {drilled:{DATE_FORMAT}}",
         ),
         (
             bool(index.not_understood),
@@ -110,7 +110,7 @@ def _describe_overdue_copy(index: BackupIndex, policy: BackupPolicy, now: dateti
     since = uncopied_since(index)
     if policy.copy_to is None or since is None or now - since <= _max_age(policy, now):
         return ""
-    return f"none was copied into bucket {policy.copy_to.bucket} since {since:{DATE_FORMAT}}"
+    return f"no backup was copied to bucket {policy.copy_to.bucket} since {since:{DATE_FORMAT}}"
 
 
 def _describe_last_good(good: BackupEntry | None) -> str:

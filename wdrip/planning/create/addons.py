@@ -159,7 +159,9 @@ def describe_proxy_fallback(requested: str, config: str) -> list[str]:
     actual = found[1] if found else "iptables"
     if actual == requested:
         return []
-    return [f"network mode: {requested} was requested, {actual} runs: version or kernel lack {requested}"]
+    return [
+        f"network mode: {requested} was requested, {actual} runs: this version or kernel lacks {requested}"
+    ]
 
 
 def replace_images(

@@ -232,7 +232,7 @@ def describe_loss(backup: BackupEntry, now: datetime, last_revision: int | None)
     behind = ""
     if last_revision is not None and last_revision > backup.revision:
         count = last_revision - backup.revision
-        behind = f" ({count} revisions up to {last_revision}, the last one seen)"
+        behind = f" ({count} revision{'' if count == 1 else 's'} up to {last_revision}, the last one seen)"
     age = format_duration(now - backup.taken_at)
     return (
         f"every change after {backup.taken_at:%Y-%m-%d %H:%M} UTC, {age} ago, that is after revision "
@@ -270,7 +270,9 @@ _NOT_UNDERSTOOD = "this version of wdrip does not understand its entry; use the 
 
 
 def _describe_rest(count: int) -> tuple[str, ...]:
-    return (f"{count} more newer backups are not used: see `wdrip get -r backup`",) if count > 0 else ()
+    return (
+        (f"other newer backups that are not used: {count}; see `wdrip get -r backup`",) if count > 0 else ()
+    )
 
 
 def _no_backup_error(

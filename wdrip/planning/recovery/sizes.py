@@ -149,9 +149,7 @@ def _target_in_place(restored: Json, stored: StoredObjects, existing: int) -> _P
     if _created_after(restored, stored.seen - _MAX_CLOCK_SKEW):
         return _PoolTarget(at_least=existing)
     if existing:
-        note = (
-            f"node pool {name} was deleted after the backup, but {existing} of its machines exist: it stays"
-        )
+        note = f"node pool {name} was deleted after the backup, but still has machines ({existing}): it stays"
         return _PoolTarget(at_least=existing, note=note)
     return _PoolTarget(deleted=True)
 

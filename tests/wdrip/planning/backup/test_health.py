@@ -81,7 +81,7 @@ def test_only_good_backups_count_for_the_age() -> None:
     )
     found = evaluate_backup_health(index, BackupPolicy(), NOW, NOW - 1000 * MINUTE)
     assert (found.reason, missed(found)) == ("BackupTooOld", 0)
-    assert found.message == "no good one was taken in time; the last good backup is 20211002-0944"
+    assert found.message == "no good backup was taken in time; the last good backup is 20211002-0944"
 
 
 def test_a_bad_newest_is_reported_with_its_reason() -> None:
@@ -131,7 +131,7 @@ def test_overdue_drill_is_reported(drilled: int, interval: int, found: str) -> N
     policy = BackupPolicy(interval_seconds=interval)
     health = evaluate_backup_health(index, policy, NOW, NOW - 100_000 * MINUTE)
     assert health.reason == found
-    assert health.ok or f"none was restored as a drill since {restored.date}" in health.message
+    assert health.ok or f"no backup was restored in a drill since {restored.date}" in health.message
 
 
 def test_message_is_stable_while_nothing_changes() -> None:

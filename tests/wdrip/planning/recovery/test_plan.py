@@ -92,7 +92,7 @@ def test_a_plan_does_not_grow_with_the_number_of_backups() -> None:
     assert found.backup.date == dates[500]
     assert found.fallbacks == tuple(reversed(dates[495:500]))
     assert [each.split()[1] for each in found.refused[:-1]] == list(reversed(dates[995:]))
-    assert found.refused[-1] == "494 more newer backups are not used: see `wdrip get -r backup`"
+    assert found.refused[-1] == "other newer backups that are not used: 494; see `wdrip get -r backup`"
 
 
 def test_backup_without_its_object_is_skipped() -> None:

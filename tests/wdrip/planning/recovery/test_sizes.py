@@ -95,7 +95,7 @@ def test_a_pool_that_was_being_deleted_at_the_backup_and_was_made_again_keeps_it
 def test_a_pool_that_was_deleted_and_still_has_machines_is_not_deleted() -> None:
     found = planned(1, [pool("p", 1)], kept(1), {"p": 2})
     assert (found.deleted, found.changed) == ((), (("p", sized(2)),))
-    assert "node pool p was deleted after the backup, but 2 of its machines exist" in found.notes[0]
+    assert "node pool p was deleted after the backup, but still has machines (2)" in found.notes[0]
 
 
 def test_a_pool_whose_machines_were_on_their_way_out_is_deleted_again() -> None:

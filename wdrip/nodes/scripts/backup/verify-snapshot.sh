@@ -24,13 +24,13 @@ report_result() {
 # classify_failure CODE LOG MESSAGE: a failed command makes the backup bad, unless it was killed or ran out of memory or
 # disk.
 classify_failure() {
-    local said machine='no space left|read-only file system|input/output error|too many open files'
+    local output machine='no space left|read-only file system|input/output error|too many open files'
     machine+='|out of memory|cannot allocate memory|failed to create new OS thread'
-    said=$(grep -m1 '^panic' "$2" || tail -1 "$2")
+    output=$(grep -m1 '^panic' "$2" || tail -1 "$2")
     if (($1 > 128)) || grep -qiE "$machine" "$2"; then
-        fail "$MACHINE_FAILED" "this says nothing about the backup: $3, exit code $1: $said"
+        fail "$MACHINE_FAILED" "this says nothing about the backup: $3, exit code $1: $output"
     fi
-    report_result false "$3: $said"
+    report_result false "$3: $output"
 }
 
 # The restored etcd did not respond in time. That makes the backup bad only if etcd has exited or raised an alarm.

@@ -17,8 +17,8 @@ read_members() {
 
 # healthy URL: true if a quorum read succeeds. etcdctl reports an alarm only after such a read has succeeded.
 healthy() {
-    local words
-    words=$(etcd_at "$1" --command-timeout="${SECONDS_EACH}s" endpoint health 2>&1) || [[ $words == *'Active Alarm'* ]]
+    local output
+    output=$(etcd_at "$1" --command-timeout="${SECONDS_EACH}s" endpoint health 2>&1) || [[ $output == *'Active Alarm'* ]]
 }
 
 # query_member URL FILE: skips the health check for a learner, and for a member that returned no status.
@@ -68,13 +68,13 @@ list_certificates() {
 
 # Listing takes a second and runs twice per step, so it is cached until a file changes or the hour ends.
 set -- /etc/{kubernetes,etcd}/pki/*.crt /var/lib/kubelet/pki/kubelet{-client-current.pem,.crt} /etc/kubernetes/*.conf
-kept=/run/wdrip/certificates-$({ date +%F-%H; stat -L -c '%i %z %n' "$@" 2>/dev/null || true; } | md5sum | cut -c1-32)
-if [[ ! -f $kept ]]; then
+cache=/run/wdrip/certificates-$({ date +%F-%H; stat -L -c '%i %z %n' "$@" 2>/dev/null || true; } | md5sum | cut -c1-32)
+if [[ ! -f $cache ]]; then
     rm -f /run/wdrip/certificates-*
     list_certificates "$@" >"$PRIVATE/certificates"
-    mv "$PRIVATE/certificates" "$kept"
+    mv "$PRIVATE/certificates" "$cache"
 fi
-cat "$kept"
+cat "$cache"
 
 # An API server issues itself a one-year certificate when it starts. That one expires first if the others were renewed
 # without a restart.

@@ -8,18 +8,18 @@ is_full() {
 
 # compact URL: discards all old revisions. The API server's compaction needs a write, which a full etcd refuses.
 compact() {
-    local revision said
+    local revision output
     revision=$(etcd_at "$1" endpoint status --write-out=json | etcd_number revision)
     say "compacting the revisions before $revision"
-    said=$(etcd_at "$1" --command-timeout=120s compact --physical "$revision" 2>&1) ||
-        [[ $said == *'has been compacted'* ]] ||
-        fail "$NOT_IN_TIME" "etcd: its revisions were not compacted: $(tail -1 <<<"$said" | cut -c1-300)"
+    output=$(etcd_at "$1" --command-timeout=120s compact --physical "$revision" 2>&1) ||
+        [[ $output == *'has been compacted'* ]] ||
+        fail "$NOT_IN_TIME" "etcd: its revisions were not compacted: $(tail -1 <<<"$output" | cut -c1-300)"
 }
 
 # defragment URL SECONDS: rebuilds the member's file without the free pages. The member does not respond meanwhile.
 defragment() {
-    local said
+    local output
     say "defragmenting $(etcd_at "$1" endpoint status --write-out=json | etcd_number dbSize) bytes"
-    said=$(etcd_at "$1" --command-timeout="${2}s" defrag 2>&1) ||
-        fail "$NOT_IN_TIME" "etcd: its database was not defragmented: $(tail -1 <<<"$said" | cut -c1-300)"
+    output=$(etcd_at "$1" --command-timeout="${2}s" defrag 2>&1) ||
+        fail "$NOT_IN_TIME" "etcd: its database was not defragmented: $(tail -1 <<<"$output" | cut -c1-300)"
 }

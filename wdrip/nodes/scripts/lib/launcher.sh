@@ -102,7 +102,7 @@ await_idle() {
 }
 
 main() {
-    local code looks=0
+    local code polls=0
     mkdir -p "$home"
     settle
     until code=$(exit_code); do
@@ -114,7 +114,7 @@ main() {
             report "still running"
             exit "$STILL_RUNNING"
         fi
-        sleep "${PAUSES[looks++]:-0.2}"
+        sleep "${PAUSES[polls++]:-0.2}"
     done
     report "finished with exit code $code"
     : >"$home/told"

@@ -9,17 +9,17 @@ fatal_line() {
 
 # Prints "NAME: LINE" for the first control plane component that has exited, or else the kubelet.
 exited_component() {
-    local program line
-    for program in kube-apiserver kube-controller-manager kube-scheduler kubelet; do
-        if [[ $program == kubelet ]]; then
+    local component line
+    for component in kube-apiserver kube-controller-manager kube-scheduler kubelet; do
+        if [[ $component == kubelet ]]; then
             line=$(journalctl --unit=kubelet --no-pager --lines=200 --output=cat 2>/dev/null | fatal_line || true)
         else
-            line=$(tail -qn 200 /var/log/pods/kube-system_"$program"-*/"$program"/*.log 2>/dev/null |
+            line=$(tail -qn 200 /var/log/pods/kube-system_"$component"-*/"$component"/*.log 2>/dev/null |
                 cut -d' ' -f4- | fatal_line || true)
         fi
         [[ -z $line ]] || break
     done
-    [[ -z $line ]] || echo "$program: $line"
+    [[ -z $line ]] || echo "$component: $line"
 }
 
 # fail_with_reason CODE WHAT [REASON]: prefers the error of a component that has exited to REASON.

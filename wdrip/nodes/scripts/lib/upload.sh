@@ -79,12 +79,12 @@ begin_sending() {
 
 # Prints the uploaded parts with their MD5s.
 print_parts() {
-    local file told='' prefix
+    local file json='' prefix
     prefix=$(record '')
     for file in "$prefix"*; do
-        [[ ! -s $file ]] || told+=${told:+,}\"${file#"$prefix"}\":\"$(<"$file")\"
+        [[ ! -s $file ]] || json+=${json:+,}\"${file#"$prefix"}\":\"$(<"$file")\"
     done
-    printf 'wdrip-parts {%s}\n' "$told"
+    printf 'wdrip-parts {%s}\n' "$json"
 }
 
 # discard_if_sent FILE: deletes this date's folder once every part of the file is uploaded.

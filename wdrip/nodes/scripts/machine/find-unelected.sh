@@ -1,7 +1,7 @@
 #!/bin/bash
 # Prints the components that a user runs on this master without the leader lease that wdrip observes.
-for program in kube-controller-manager kube-scheduler; do
-    manifest=/etc/kubernetes/manifests/$program.yaml
+for component in kube-controller-manager kube-scheduler; do
+    manifest=/etc/kubernetes/manifests/$component.yaml
     [[ -e $manifest ]] || continue
     # Each flag with its last value, which is the one that counts.
     flags=$(sed -n "s/^[ -]*[\"']\?--\(leader-elect[a-z-]*=[^\"' ]*\).*/\1/p" "$manifest" |
@@ -10,8 +10,8 @@ for program in kube-controller-manager kube-scheduler; do
     config=$(sed -n "s/^[ -]*[\"']\?--config=\([^\"' ]*\).*/\1/p" "$manifest" | tail -1)
     [[ ! -f $config ]] || flags+=$'\n'$(tr -d "\"' " <"$config" |
         sed -n 's/^leaderElect:/leader-elect=/p; s/^resourceName:/leader-elect-resource-name=/p')
-    usual="leader-elect-resource-(name=$program|namespace=kube-system|lock=.*leases)"
+    usual="leader-elect-resource-(name=$component|namespace=kube-system|lock=.*leases)"
     if grep -Evx "$usual" <<<"$flags" | grep -Eix 'leader-elect=(false|f|0)|leader-elect-resource-.*' >/dev/null; then
-        echo "wdrip-unelected $program"
+        echo "wdrip-unelected $component"
     fi
 done

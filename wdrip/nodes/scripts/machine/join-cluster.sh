@@ -1,7 +1,7 @@
 #!/bin/bash
 # Joins as a worker node, or as a master if WDRIP_IP is set. The machine's secrets include the CA certificate, and a
 # bootstrap certificate with which it requests the kubelet's certificate.
-authority=/etc/kubernetes/pki/ca.crt
+ca=/etc/kubernetes/pki/ca.crt
 certificate=/etc/wdrip/bootstrap.crt
 key=/etc/wdrip/bootstrap.key
 skipped=()
@@ -10,7 +10,7 @@ began=$(date '+%F %T')
 refused_seconds=45
 
 write_discovery() {
-    [[ -s $authority && -s $certificate && -s $key ]] ||
+    [[ -s $ca && -s $certificate && -s $key ]] ||
         fail 1 "no bootstrap certificate on this machine; receive-secrets comes first"
     write_file "$WDRIP_DISCOVERY_FILE" 600 >/dev/null <<CONF
 apiVersion: v1
@@ -19,7 +19,7 @@ clusters:
 - name: cluster
   cluster:
     server: https://$WDRIP_ENDPOINT_NAME:6443
-    certificate-authority-data: $(base64 --wrap=0 "$authority")
+    certificate-authority-data: $(base64 --wrap=0 "$ca")
 users:
 - name: machine
   user:

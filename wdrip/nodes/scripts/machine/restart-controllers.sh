@@ -3,10 +3,10 @@
 # leader leases are renewed. An existing manifest is replaced only if its component does not start from it.
 manifests=/etc/kubernetes/manifests
 replaced=/etc/kubernetes/replaced
-read -ra programs <<<"$WDRIP_PROGRAMS"
+read -ra components <<<"$WDRIP_PROGRAMS"
 declare -A renewed=()
 
-# running PROGRAM: prints its container, and fails without one.
+# running COMPONENT: prints its container, and fails without one.
 running() {
     local containers
     containers=$(ctr --namespace k8s.io containers list --quiet "labels.\"io.kubernetes.container.name\"==$1")
@@ -31,7 +31,7 @@ is_renewed() {
     [[ -n $now && $now != "${renewed[$1]}" ]]
 }
 
-# phase PHASE PROGRAM
+# phase PHASE COMPONENT
 phase() {
     kubeadm init phase "$1" "${2#kube-}" --config "$KUBEADM_CONFIG" 2>&1
 }
@@ -49,7 +49,7 @@ replace_manifest() {
     fi
 }
 
-# last_line PROGRAM PATTERN: the last matching line of its logs, without the runtime's prefix.
+# last_line COMPONENT PATTERN: the last matching line of its logs, without the runtime's prefix.
 last_line() {
     { tail --quiet --lines=200 /var/log/pods/kube-system_"$1"-*/"$1"/*.log 2>/dev/null || true; } | sort |
         { grep -Ei "$2" || true; } | tail -1 | cut -d' ' -f4-
@@ -57,27 +57,27 @@ last_line() {
 
 ctr version >/dev/null 2>&1 || fail 1 "containerd does not answer"
 cat >"$KUBEADM_CONFIG" <<<"$WDRIP_KUBEADM_YAML"
-for program in ${programs[@]+"${programs[@]}"}; do
-    renewed[$program]=$(renewal "$program")
+for component in ${components[@]+"${components[@]}"}; do
+    renewed[$component]=$(renewal "$component")
 done
 # A leader renews its lease every 2 s.
 sleep 5
 
 idle=''
-for program in ${programs[@]+"${programs[@]}"}; do
-    config=/etc/kubernetes/${program#kube-}.conf
+for component in ${components[@]+"${components[@]}"}; do
+    config=/etc/kubernetes/${component#kube-}.conf
     if [[ ! -s $config ]]; then
         rm -f "$config"
-        phase kubeconfig "$program"
+        phase kubeconfig "$component"
     fi
-    if [[ ! -e $manifests/$program.yaml ]]; then
-        say "the manifest of $program is missing"
-        phase control-plane "$program"
-    elif ! running "$program" >/dev/null; then
+    if [[ ! -e $manifests/$component.yaml ]]; then
+        say "the manifest of $component is missing"
+        phase control-plane "$component"
+    elif ! running "$component" >/dev/null; then
         idle=yes
-    elif ! is_renewed "$program"; then
-        say "restarting $program"
-        restart_component "$program" SIGTERM SIGKILL
+    elif ! is_renewed "$component"; then
+        say "restarting $component"
+        restart_component "$component" SIGTERM SIGKILL
     fi
 done
 # The kubelet waits up to five minutes before it starts a container that has crashed often; a new kubelet does not.
@@ -85,13 +85,13 @@ if [[ -n $idle ]] || ! systemctl is-active --quiet kubelet; then
     systemctl restart kubelet
 fi
 
-for program in ${programs[@]+"${programs[@]}"}; do
-    wait_until 45 "$program to run" keeps_running "$program" && continue
-    replace_manifest "$program"
-    wait_until 45 "$program to run from a new manifest" keeps_running "$program" ||
-        fail "$NOT_IN_TIME" "$program does not start: $(last_line "$program" .)"
+for component in ${components[@]+"${components[@]}"}; do
+    wait_until 45 "$component to run" keeps_running "$component" && continue
+    replace_manifest "$component"
+    wait_until 45 "$component to run from a new manifest" keeps_running "$component" ||
+        fail "$NOT_IN_TIME" "$component does not start: $(last_line "$component" .)"
 done
-for program in ${programs[@]+"${programs[@]}"}; do
-    wait_until 45 "the lease of $program to be renewed" is_renewed "$program" ||
-        fail "$NOT_IN_TIME" "$program runs but gets no lease: $(last_line "$program" ' E[0-9]{4} .*(lease|lock)')"
+for component in ${components[@]+"${components[@]}"}; do
+    wait_until 45 "the lease of $component to be renewed" is_renewed "$component" ||
+        fail "$NOT_IN_TIME" "$component runs but gets no lease: $(last_line "$component" ' E[0-9]{4} .*(lease|lock)')"
 done

@@ -1,5 +1,5 @@
 #!/bin/bash
 # Restarts containers inside their pods, for a cluster that would refuse new pods.
-for program in $WDRIP_PROGRAMS; do
-    restart_component "$program" SIGTERM
+for component in $WDRIP_PROGRAMS; do
+    restart_component "$component" SIGTERM
 done

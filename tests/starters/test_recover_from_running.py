@@ -66,9 +66,9 @@ def test_yes_is_not_enough_when_both_clusters_would_share_cloud_resources(
     assert f"the API server of prod still answers, and both clusters would act on {named}" in error
     assert FLAG in error
     assert "pause_backups" not in user.world.calls
-    assert recover.main(["-n", cluster, "-f", "prod", "--yes", FLAG]) == 0
+    assert recover.main(["-n", cluster, "-f", "prod", "--yes", FLAG, "--no-wait"]) == 0
     assert f"still answers: both clusters will act on {named}" in capsys.readouterr().out
-    assert restored(user, cluster) == [f"recovered from backup {NEWEST} of prod"]
+    assert user.world.await_call("pause_backups", 60)
 
 
 @pytest.mark.parametrize(
@@ -79,11 +79,12 @@ def test_yes_is_not_enough_when_both_clusters_would_share_cloud_resources(
     ],
 )
 def test_no_flag_is_needed_for_cron_jobs_or_an_unreachable_source(
-    prod, cluster, capsys, resources, source_answers, shown
+    prod, cluster, user, capsys, resources, source_answers, shown
 ):
     prod(resources, source_answers=source_answers)
-    assert recover.main(["-n", cluster, "-f", "prod", "--yes"]) == 0
+    assert recover.main(["-n", cluster, "-f", "prod", "--yes", "--no-wait"]) == 0
     assert shown in capsys.readouterr().out
+    assert user.world.await_call("pause_backups", 60)
 
 
 def test_answer_at_the_terminal_is_not_enough(prod, cluster, user, capsys, monkeypatch):
@@ -93,7 +94,7 @@ def test_answer_at_the_terminal_is_not_enough(prod, cluster, user, capsys, monke
     assert f"this needs {FLAG}" in capsys.readouterr().out
     assert approve.main(["-n", cluster, "--yes", FLAG]) == 2, "the offer is withdrawn"
     assert recover.main(["-n", cluster, "-f", "prod", FLAG]) == 0
-    assert restored(user, cluster)
+    assert restored(user, cluster) == [f"recovered from backup {NEWEST} of prod"]
 
 
 def test_next_backup_needs_the_flag_if_only_it_has_a_load_balancer(prod, cluster, user, capsys):

@@ -122,7 +122,7 @@ def test_running_step_delays_the_move_and_is_shown(
     with running(OLD):
         operator.start_cluster(name)
         operator.world.fail("launch_master", Fault.HANGS)
-        operator.world.cluster.scale(3)
+        operator.world.cluster.scale(2)
         assert operator.world.await_call("launch_master", _SECONDS)
         with running(NEW):
             assert rollout.main(["promote"]) == 0
@@ -131,7 +131,7 @@ def test_running_step_delays_the_move_and_is_shown(
             until(lambda: f"leave its workers running ({name}: LaunchMaster)" in line(capsys, OLD))
             operator.world.lift_faults()
             assert rollout.main(["status", "-w", "--timeout", "60"]) == 0
-            until(lambda: operator.world.cluster.voting() == 3)
+            until(lambda: operator.world.cluster.voting() == 2)
             assert operator.world.calls.count("launch_master") == 1
 
 
@@ -188,8 +188,8 @@ def test_clusters_of_a_version_that_is_gone_are_rescued(
         assert rollout.main(["rescue"]) == 0
         assert f"{name}: version {NEW} continues it" in capsys.readouterr().err
         until(lambda: clusters_on(capsys, NEW) == [name])
-        operator.world.cluster.scale(3)
-        until(lambda: operator.world.cluster.voting() == 3)
+        operator.world.cluster.scale(2)
+        until(lambda: operator.world.cluster.voting() == 2)
         assert operator.world.cluster.broken_rules == []
 
 
@@ -225,8 +225,8 @@ def test_workflow_that_cannot_be_rescued_stays_on_its_version(
     monkeypatch.setattr(worker_deployment, "describe_queue", describe)
     with running(OLD):
         assert rollout.main(["undo"]) == 0
-        operator.world.cluster.scale(3)
-        until(lambda: operator.world.cluster.voting() == 3)
+        operator.world.cluster.scale(2)
+        until(lambda: operator.world.cluster.voting() == 2)
         assert clusters_on(capsys, OLD) == [name]
 
 

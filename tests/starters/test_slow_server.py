@@ -81,7 +81,7 @@ def impatient(monkeypatch: pytest.MonkeyPatch) -> None:
         (backup, []),
         (backup, ["verify"]),
         (watch, []),
-        (scale, ["--target-count", "3", "--wait"]),
+        (scale, ["--target-count", "2", "--wait"]),
         (delete, ["--yes", "--wait"]),
         (status, ["--wait"]),
     ],

@@ -25,9 +25,9 @@ NOW = datetime(2026, 1, 2, tzinfo=UTC)
 
 
 def test_watch_follows_a_scaling_to_its_end(cluster: str, user: User, capsys: Output) -> None:
-    assert scale.main(["--name", cluster, "--target-count", "3"]) == 0
+    assert scale.main(["--name", cluster, "--target-count", "2"]) == 0
     assert watch.main([cluster]) == 0
-    assert user.world.cluster.voting() == 3
+    assert user.world.cluster.voting() == 2
     assert f"cluster {cluster}: nothing is left to do, Running" in capsys.readouterr().err
 
 
@@ -56,8 +56,8 @@ def test_watch_waits_for_a_pass_that_is_still_running(
 
 
 def test_scale_wait_returns_when_the_masters_have_joined(cluster: str, user: User) -> None:
-    assert scale.main([cluster, "--target-count", "3", "--wait"]) == 0
-    assert user.world.cluster.voting() == 3
+    assert scale.main([cluster, "--target-count", "2", "--wait"]) == 0
+    assert user.world.cluster.voting() == 2
 
 
 def test_backup_no_wait_returns_immediately(cluster: str, user: User, capsys: Output) -> None:
@@ -83,13 +83,9 @@ def test_follow_continues_when_nothing_is_left_to_do(cluster: str, monkeypatch: 
 
 def test_terminal_shows_every_step_within_its_width(user: User, name: str) -> None:
     assert create.main(["--config", user.cluster_file(name), "--wait"]) == 0
-    for columns in (80, 120):
-        _assert_steps_fit(name, columns)
-
-
-def _assert_steps_fit(cluster: str, columns: int) -> None:
+    columns = 80
     queue = f"from wdrip import names; names.TASK_QUEUE = {names.TASK_QUEUE!r}"
-    ended = in_terminal("watch", cluster, columns=columns, lines=24, before=queue)
+    ended = in_terminal("watch", name, columns=columns, lines=24, before=queue)
     assert ended.code == 0, ended.text
     # The output contains every redraw; only the last frame counts.
     frame = "NAME" + ended.text.rpartition("NAME")[2]

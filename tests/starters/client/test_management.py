@@ -68,8 +68,8 @@ def test_managed_cluster_is_listed_without_a_warning(cluster: str, capsys: Outpu
 
 def test_cancelled_workflow_still_manages_the_cluster(cluster: str, user: User, capsys: Output) -> None:
     cancel(user, cluster)
-    assert scale.main(["-n", cluster, "--target-count", "3"]) == 0
-    until(lambda: user.world.cluster.voting() == 3)
+    assert scale.main(["-n", cluster, "--target-count", "2"]) == 0
+    until(lambda: user.world.cluster.voting() == 2)
     assert listed_row(capsys, cluster).endswith("   Running")
     assert get.main(["-r", "operations", "-n", cluster]) == 0
     assert f"`wdrip delete -n {cluster}` deletes the cluster" in capsys.readouterr().out

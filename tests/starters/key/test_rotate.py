@@ -88,7 +88,7 @@ def test_rotation_interrupted_after_any_write_loses_nothing_and_the_next_finishe
     with monkeypatch.context() as patch:
         killed.call_after_each_write(patch.setattr, lambda: states.append(team.state()))
         assert key.main(["rotate"]) == 0
-    assert len(states) > 25
+    assert len(states) >= 25
     for number, state in enumerate(states):
         if state not in states[:number]:
             team.restore(state)

@@ -55,6 +55,7 @@ def test_up_is_idempotent_restarts_and_promotes_and_down_asks_and_leaves_nothing
 ) -> None:
     monkeypatch.setenv("WDRIP_CACHE", str(tmp_path / "no images"))
     monkeypatch.setenv("WDRIP_BUILD_ID", "0.3.0-first")
+    monkeypatch.setattr("starters.local.stack._VERSION_SECONDS", 60)
     assert up.main(["--state", str(stack.state_dir)]) == 0
     first = _pids(stack)
     assert all(first.values())
@@ -70,16 +71,20 @@ def test_up_is_idempotent_restarts_and_promotes_and_down_asks_and_leaves_nothing
     assert up.main(["--state", str(stack.state_dir)]) == 0
     assert _pids(stack) == first
 
-    for pid in first.values():
-        assert pid is not None
-        os.kill(pid, signal.SIGKILL)
-    assert wait_until(lambda: not any(_pids(stack).values()))
-    capsys.readouterr()
+    os.kill(first["worker"], signal.SIGKILL)
+    assert wait_until(lambda: _pids(stack)["worker"] is None)
     monkeypatch.setenv("WDRIP_BUILD_ID", "0.3.0-second")
     assert up.main(["--state", str(stack.state_dir)]) == 0
     assert "version 0.3.0-second is now current, replacing 0.3.0-first" in capsys.readouterr().out
     assert rollout.main(["status"]) == 0
     assert "0.3.0-second   current" in capsys.readouterr().out
+
+    first = _pids(stack)
+    for pid in first.values():
+        assert pid is not None
+        os.kill(pid, signal.SIGKILL)
+    assert wait_until(lambda: not any(_pids(stack).values()))
+    assert up.main(["--state", str(stack.state_dir)]) == 0
     second = _pids(stack)
     assert all(second.values())
     assert not set(second.values()) & set(first.values())

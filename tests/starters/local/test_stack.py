@@ -67,6 +67,8 @@ def test_up_is_idempotent_restarts_and_promotes_and_down_asks_and_leaves_nothing
     document = yaml.safe_load(stack.config.read_text(encoding="utf-8"))
     assert document["current-context"] == stack.name
     assert get.main([]) == 0
+    # It starts a process each time, and was checked above.
+    monkeypatch.setattr("starters.local.stack.describe_missing_prerequisites", lambda: "")
 
     assert up.main(["--state", str(stack.state_dir)]) == 0
     assert _pids(stack) == first

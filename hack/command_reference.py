@@ -8,7 +8,7 @@ from pathlib import Path
 import click
 
 from starters import cli, run
-from starters.verbs import VERBS
+from starters.commands import COMMANDS
 
 GROUPS = {
     "Inspect": ("status", "get", "watch", "logs"),
@@ -109,7 +109,7 @@ def reference() -> str:
     lines = [_HEAD, "| task | command | what it does |", "| --- | --- | --- |"]
     for task, names in GROUPS.items():
         for index, name in enumerate(names):
-            lines.append(f"| {'' if index else task} | [`wdrip {name}`](#wdrip-{name}) | {VERBS[name]} |")
+            lines.append(f"| {'' if index else task} | [`wdrip {name}`](#wdrip-{name}) | {COMMANDS[name]} |")
     for context in command_contexts():
         lines += _section(context)
     lines += ["", "## Exit codes", "| code | meaning |", "| --- | --- |"]

@@ -8,10 +8,10 @@ from typing import NoReturn
 import click
 from click.shell_completion import CompletionItem
 
+from starters.commands import COMMANDS, SUGGESTED_COMMANDS
 from starters.options import context_option
 from starters.run import run
 from starters.suggestions import find_similar, unknown_word_error
-from starters.verbs import SUGGESTED_COMMANDS, VERBS
 from wdrip import __version__
 from wdrip.process_exit import exit_process
 
@@ -31,12 +31,12 @@ class LazyCommands(click.Group):
 
     def list_commands(self, ctx: click.Context) -> list[str]:
         del ctx
-        return sorted(VERBS)
+        return sorted(COMMANDS)
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
         """Import and return the command; None if there is no such command."""
         del ctx
-        if cmd_name not in VERBS:
+        if cmd_name not in COMMANDS:
             return None
         command = importlib.import_module(f"starters.{cmd_name}").command
         if not isinstance(command, click.Command):
@@ -48,9 +48,9 @@ class LazyCommands(click.Group):
     ) -> tuple[str | None, click.Command | None, list[str]]:
         """Resolve the command, and suggest a similar one if it is unknown."""
         written = args[0]
-        if written not in VERBS and not written.startswith("-"):
+        if written not in COMMANDS and not written.startswith("-"):
             raise unknown_word_error(
-                "command", written, SUGGESTED_COMMANDS.get(written) or find_similar(written, VERBS), ctx
+                "command", written, SUGGESTED_COMMANDS.get(written) or find_similar(written, COMMANDS), ctx
             )
         return super().resolve_command(ctx, args)
 
@@ -64,13 +64,15 @@ class LazyCommands(click.Group):
         """List the commands without importing them."""
         del ctx
         with formatter.section("Available Commands"):
-            formatter.write_dl([(name, VERBS[name]) for name in sorted(VERBS)])
+            formatter.write_dl([(name, COMMANDS[name]) for name in sorted(COMMANDS)])
 
     def shell_complete(self, ctx: click.Context, incomplete: str) -> list[CompletionItem]:
         """Complete a command's name without importing any command."""
         options = super(click.Group, self).shell_complete(ctx, incomplete)
         commands = [
-            CompletionItem(name, help=VERBS[name]) for name in sorted(VERBS) if name.startswith(incomplete)
+            CompletionItem(name, help=COMMANDS[name])
+            for name in sorted(COMMANDS)
+            if name.startswith(incomplete)
         ]
         return commands + options
 

@@ -4,13 +4,13 @@ import sys
 
 import click
 
+from starters.commands import COMMANDS
 from starters.run import HELP_OPTIONS, make_main
-from starters.verbs import VERBS
 
 
 def _complete_commands(context: click.Context, parameter: click.Parameter, incomplete: str) -> list[str]:
     del context, parameter
-    return [name for name in VERBS if name.startswith(incomplete)]
+    return [name for name in COMMANDS if name.startswith(incomplete)]
 
 
 @click.command(name="help")

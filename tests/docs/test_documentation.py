@@ -10,7 +10,7 @@ import pytest
 import yaml
 
 from hack.configuration_reference import reference
-from starters.verbs import VERBS
+from starters.commands import COMMANDS
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.config.kubelet_arguments import POOL_ARGUMENTS
 from wdrip.models.config.provider import ConfigFile
@@ -77,7 +77,7 @@ def _source():
 def test_the_map_of_the_code_has_every_subject_and_command() -> None:
     text = (_ROOT / "docs/architecture.md").read_text(encoding="utf-8")
     tables = text.partition("## Where to find the code")[2].partition("\n## ")[0]
-    verbs = VERBS.keys() - {"completion", "help", "version"}
+    verbs = COMMANDS.keys() - {"completion", "help", "version"}
     assert [verb for verb in sorted(verbs) if f"`starters/{verb}.py`" not in tables] == []
     layers = [_ROOT / layer for layer in ("activities", "workflows", "wdrip/planning")]
     folders = [path for layer in layers for path in layer.iterdir() if (path / "__init__.py").exists()]
@@ -143,7 +143,7 @@ def test_commands_in_pages_use_options_that_exist(document: Path) -> None:
     )
     for line in shown:
         verb, *words = line.split()
-        assert verb in VERBS, line
+        assert verb in COMMANDS, line
         command = importlib.import_module(f"starters.{verb}").command
         if isinstance(command, click.Group):
             command = next((command.commands[word] for word in words if word in command.commands), command)

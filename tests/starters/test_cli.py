@@ -12,8 +12,8 @@ import pytest
 from click.testing import CliRunner
 
 from starters import cli, token, version
+from starters.commands import COMMANDS
 from starters.run import HELP_OPTIONS, run
-from starters.verbs import VERBS
 from tests.starters.terminal import in_terminal
 from wdrip import __version__
 from wdrip.errors import InvalidInput, PermanentError, TemporaryError
@@ -51,12 +51,12 @@ def test_help_lists_every_command(capsys: pytest.CaptureFixture[str]) -> None:
     assert cli.main(["-h"]) == 0
     text = capsys.readouterr().out
     assert r"\___/  \____||_|" in text
-    for command, summary in VERBS.items():
+    for command, summary in COMMANDS.items():
         assert command in text
         assert summary in text
 
 
-@pytest.mark.parametrize("command", sorted(VERBS))
+@pytest.mark.parametrize("command", sorted(COMMANDS))
 @pytest.mark.filterwarnings("ignore:.*found in sys.modules:RuntimeWarning")
 def test_each_command_runs_as_a_module(command, monkeypatch, capsys):
     monkeypatch.setattr(sys, "argv", [command, "-h"])

@@ -9,7 +9,7 @@ import pytest
 
 from hack.command_reference import EXAMPLES, GROUPS, command_contexts, reference
 from starters import cli
-from starters.verbs import VERBS
+from starters.commands import COMMANDS
 
 _PAGE = Path(__file__).parents[2] / "docs" / "commands.md"
 
@@ -19,7 +19,7 @@ def test_page_is_up_to_date():
 
 
 def test_every_command_is_listed_once():
-    assert sorted(name for names in GROUPS.values() for name in names) == sorted(VERBS)
+    assert sorted(name for names in GROUPS.values() for name in names) == sorted(COMMANDS)
 
 
 def test_every_runnable_command_has_an_example():

@@ -15,7 +15,7 @@ import yaml
 from cryptography import x509
 
 from starters import cli, get
-from starters.verbs import VERBS
+from starters.commands import COMMANDS
 from starters.view.documents import camel_case_keys
 from tests.starters.conftest import TOKEN, User
 from tests.starters.test_cli import completed
@@ -402,7 +402,7 @@ def test_context_option_is_accepted_by_commands(user: User, capsys: Output) -> N
     for arguments in (["get", "--context", "nowhere"], ["--context", "nowhere", "get"]):
         assert cli.main(arguments) == 2
         assert _error(capsys) == "wdrip: --context: there is no context nowhere; name one of: local"
-    for command in set(VERBS) - {
+    for command in set(COMMANDS) - {
         "completion",
         "config",
         "down",

@@ -1,6 +1,6 @@
 """The commands and their one-line summaries, available without importing the commands."""
 
-VERBS = {
+COMMANDS = {
     "adopt": "resume managing clusters after Temporal's database was lost",
     "approve": "approve the recovery that wdrip offers for a cluster",
     "backup": "take a backup of a cluster now, or verify that one restores",

@@ -19,6 +19,11 @@ from wdrip.security.encryption import encrypt_object, load_key
 AddWorker = Callable[[str], str]
 
 
+@pytest.fixture(autouse=True)
+def short_drain_rounds(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("activities.machine.drain.ROUND_SECONDS", 0.02)
+
+
 @pytest.fixture
 def cloud(tmp_path: Path) -> ScriptedCloud:
     made = ScriptedCloud(tmp_path)

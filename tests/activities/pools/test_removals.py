@@ -159,7 +159,6 @@ def test_users_cordon_is_not_removed(cloud: ScriptedCloud, node: str, shrink: Sh
 def test_denied_eviction_is_retried(
     cloud: ScriptedCloud, node: str, shrink: Shrink, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("activities.machine.drain.ROUND_SECONDS", 0.1)
     cloud.api.pods = [pod_item("web", node)]
     answers = iter([DENIED, DENIED, ""])
     evict = cloud.api.evict
@@ -221,7 +220,6 @@ def test_blocked_drain_does_not_delay_finished_removals(
     cloud.api.pools["p"] = pool_item(desired=0, drain={"timeoutSeconds": 30})
     cloud.api.pods = [pod_item("db", node, app="db")]
     cloud.api.budgets = [budget_item("db", 0, app="db")]
-    monkeypatch.setattr("activities.machine.drain.ROUND_SECONDS", 0.05)
     monkeypatch.setattr("activities.pools.steps.SHARED_DRAIN_TIMEOUT", timedelta())
     step = task(record, StepKind.SHRINK_POOL, node_pool="p", instance_ids=("i-w", "i-empty"))
     attempts = run(pools.shrink_pool, step).attempts

@@ -5,7 +5,6 @@ import gzip
 import itertools
 import os
 import time
-from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AsyncExitStack
@@ -93,6 +92,7 @@ def watched(tmp_path: Path, record: ClusterRecord, monkeypatch: pytest.MonkeyPat
     monkeypatch.setattr(cluster_stream, "REACH_SECONDS", ENOUGH_SECONDS)
     monkeypatch.setattr(cluster_stream, "LIST_SECONDS", ENOUGH_SECONDS)
     monkeypatch.setattr(watch, "DOWN_AFTER_SECONDS", ENOUGH_SECONDS)
+    monkeypatch.setattr(watch, "SETTLE_SECONDS", 0.01)
     monkeypatch.setattr(streams, "PROBE_SECONDS", 0.1)
     monkeypatch.setattr(liveness, "ROUND_SECONDS", 10 * ENOUGH_SECONDS)
     monkeypatch.setattr(streams, "FIRST_PAUSE_SECONDS", 0.02)
@@ -159,7 +159,7 @@ async def test_flapping_node_is_rate_limited(
     cluster: WatchedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(watch, "MAX_CHANGES", 3)
-    monkeypatch.setattr(watch, "PAUSE_SECONDS", 1.0)
+    monkeypatch.setattr(watch, "PAUSE_SECONDS", 0.5)
 
     async def flap() -> None:
         for ready in itertools.cycle(("True", "False")):
@@ -173,7 +173,7 @@ async def test_flapping_node_is_rate_limited(
         seen = (await cluster.wait(seen, worker=worker)).seen
         times.append(time.monotonic() - begin)
     flaps.cancel()
-    assert times[4] - times[2] >= 1.9
+    assert times[4] - times[2] >= 0.9
 
 
 async def test_status_update_is_not_a_change_and_transfers_only_a_table_row(cluster: WatchedCluster) -> None:
@@ -210,18 +210,19 @@ async def test_unschedulable_pod_is_a_change_only_with_an_autoscaled_pool(cluste
     # The scheduler may still place a pod that has waited for less than ten seconds.
     unschedulable("b", -ENOUGH_SECONDS)
     assert await cluster.seen() == waiting
-    unschedulable("c", 8)
+    unschedulable("c", 9)
     assert (await cluster.wait(waiting)).changed
 
 
 async def test_api_server_outage_and_recovery_are_changes(
     cluster: WatchedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(watch, "DOWN_AFTER_SECONDS", 1.0)
     before = await cluster.seen()
+    monkeypatch.setattr(watch, "DOWN_AFTER_SECONDS", 0.3)
     cluster.server.has_etcd = False
     gone = await cluster.wait(before)
     assert (gone.changed, gone.seen) == (True, API_DOWN)
+    monkeypatch.setattr(watch, "DOWN_AFTER_SECONDS", ENOUGH_SECONDS)
     back = asyncio.create_task(cluster.wait(gone.seen))
     await cluster.wait_for_heartbeat("Failing")
     cluster.server.has_etcd = True
@@ -454,8 +455,8 @@ async def test_busy_server_or_a_missing_kind_does_not_end_streaming_lists(
 async def test_api_server_counts_as_down_if_something_else_responds(
     cluster: WatchedCluster, status: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(watch, "DOWN_AFTER_SECONDS", 1.0)
     before = await cluster.seen()
+    monkeypatch.setattr(watch, "DOWN_AFTER_SECONDS", 0.3)
     cluster.server.misbehave = answering(status, "<html>Please log in</html>")
     assert await cluster.wait(before) == Change(seen=API_DOWN, changed=True)
 
@@ -465,19 +466,25 @@ async def test_any_retry_after_value_leads_to_a_bounded_backoff(
     cluster: WatchedCluster, pause: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(streams, "PROBE_SECONDS", ENOUGH_SECONDS)
-    before, asked = await cluster.seen(), Counter[str]()
+    monkeypatch.setattr(streams, "FIRST_PAUSE_SECONDS", 0.15)
+    before, times, asked_again = await cluster.seen(), list[float](), asyncio.Event()
 
     async def throttle(request: web.Request) -> web.StreamResponse:
-        asked[request.path] += 1
+        if request.path.startswith("/readyz"):
+            times.append(time.monotonic())
+        if len(times) == 3:
+            asked_again.set()
         return await answering(429, "too many requests", **{"Retry-After": pause})(request)
 
+    waits = asyncio.create_task(cluster.wait(before))
     cluster.server.misbehave = throttle
-    assert await cluster.wait(before, seconds=2) == Change(seen=before)
-    assert any(StreamProblem.THROTTLED in each for each in cluster.heartbeats)
-    # At most 0.3 s apart. In 20 s without an answer the server would count as down.
-    assert 2 <= max(asked.values()) <= 15
+    await asyncio.wait_for(asked_again.wait(), ENOUGH_SECONDS)
+    assert times[2] - times[1] >= 0.15
+    assert any(StreamProblem.THROTTLED in heartbeat for heartbeat in cluster.heartbeats)
+    assert not waits.done()
     cluster.server.misbehave = None
-    assert await cluster.seen() == before
+    cluster.server.put(NODES, node(MASTER, ready="False"))
+    assert (await waits).changed
 
 
 async def test_untrusted_ca_is_reported_and_the_watch_recovers(watched: WatchedCluster) -> None:

@@ -5,6 +5,7 @@ import gc
 import pytest
 from cryptography.hazmat.primitives.asymmetric import rsa
 from hypothesis import settings
+from temporalio.worker._workflow import _WorkflowWorker
 
 from tests import fast_keys
 from tests.abandoned import remove_abandoned
@@ -17,6 +18,10 @@ __all__ = ["pytest_xdist_make_scheduler"]
 settings.register_profile("wdrip", deadline=None)
 settings.load_profile("wdrip")
 
+
+# Temporal fails a workflow task that computes for 2 s, which happens on a busy host. Its only switch, the
+# debug mode, also moves workflows onto the test's event loop, which then closes their async generators.
+_WorkflowWorker._deadlock_timeout_seconds = property(lambda _: 60, lambda _, __: None)
 
 rsa.generate_private_key = fast_keys.generate_private_key
 

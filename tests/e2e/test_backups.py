@@ -196,7 +196,7 @@ def test_a_damaged_index_is_named_and_mended(cluster: Cluster, taken: str) -> No
     cluster.bucket.put(key, b"{")
     assert f"warning: {key} is damaged" in cluster.list().err
     assert cluster.listed() == listed
-    assert f"warning: {key} is damaged; it was written again" in cluster.verify(taken).err
+    assert f"warning: {key} is damaged; the index was rebuilt" in cluster.verify(taken).err
     assert key not in cluster.list().err.replace(f"[oss://{cluster.bucket.name}/{key}]", "")
 
 

@@ -34,7 +34,7 @@ NAME = "kubernetes-id-001"
 @pytest.fixture(scope="module")
 def created(stack: Stack, tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Path, str]]:
     """Create the example cluster; yields its kubeconfig, and the token of its config.yaml."""
-    folder = tmp_path_factory.mktemp("guide")
+    folder = tmp_path_factory.mktemp("example")
     config = ExampleConfig(stack, folder)
     printed = stack.wdrip("create", "--config", str(config.write(NAME)))
     assert f"[ wdrip watch --name {NAME} ]" in printed.err

@@ -84,7 +84,7 @@ async def test_an_update_for_another_cluster_of_the_name_is_refused(stage: Stage
     for field in own:
         given = {**UPDATES[update], **own, field: "another"}
         found, problem, remedy = await refused(stage, update, given)
-        assert (found, problem.split(" is not ")[0]) == (field, "another")
+        assert (found, problem.split()[0]) == (field, "another")
         assert f"provider alibaba.test, region cn-hangzhou, uid {own['uid']}" in problem
         assert "the query `record`" in remedy
     without = {key: value for key, value in own.items() if key != "provider"}
@@ -106,7 +106,7 @@ async def test_the_bucket_of_the_create_is_compared(stage: Stage) -> None:
     own = await stage.ref()
     given = {**dict(own), "bucket": "staging"}
     field, problem, _ = await refused(stage, "delete", given)
-    assert (field, problem.split(" is not ")[0]) == ("bucket", "staging")
+    assert (field, problem.split()[0]) == ("bucket", "staging")
     assert stage.world.billed() != []
 
 

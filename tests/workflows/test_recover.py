@@ -143,9 +143,9 @@ async def test_no_recovery_is_offered_for_unreachable_masters(stage: Stage) -> N
     assert "the API server" in progress.waiting_for
     assert (await stage.handle.query(Cluster.offer)).offer is None
     assert progress.phase is Phase.RUNNING
-    cluster.set_unreachable(silent=False)
+    cluster.set_unreachable(False)
     async with asyncio.timeout(ENOUGH_SECONDS):
-        while "silence" in (await stage.progress()).waiting_for:
+        while "may still be working" in (await stage.progress()).waiting_for:
             await asyncio.sleep(POLL_SECONDS)
     done = {each.what for each in await stage.operations()}
     assert not done & {"RestartServices", "Reboot", "recover"}

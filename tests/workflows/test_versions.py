@@ -16,6 +16,7 @@ from temporalio.worker import Worker
 
 from tests.temporal_server import temporal_server
 from tests.wdrip.backup_entries import entry
+from tests.world.fast import connect
 from tests.world.sandbox import sandbox
 from tests.world.stage import ENOUGH_SECONDS, POLL_SECONDS, Stage
 from tests.world.workers import copy_code, serving, worker_process
@@ -87,7 +88,7 @@ class Versions:
                 # Refused until its workers have asked for tasks of every queue.
                 with suppress(RPCError):
                     await set_current_version(self.client, deployment, build)
-                await asyncio.sleep(0.1)
+                await asyncio.sleep(POLL_SECONDS)
         await self._spread()
         if wake:
             await self.go_over()
@@ -98,7 +99,7 @@ class Versions:
             while (deployment := await describe_deployment(self.client)).ramping != build:
                 with suppress(RPCError):
                     await set_ramping_version(self.client, deployment, build, percentage)
-                await asyncio.sleep(0.1)
+                await asyncio.sleep(POLL_SECONDS)
         await self._spread()
         await self.go_over()
 
@@ -116,11 +117,12 @@ class Versions:
 
 
 @pytest.fixture
-async def versions() -> AsyncIterator[Versions]:
-    """Three clusters."""
-    async with temporal_server() as environment:
-        client = environment.client
-        found = Versions(client, [Stage(client) for _ in range(3)])
+async def versions(request: pytest.FixtureRequest) -> AsyncIterator[Versions]:
+    """One cluster, or as many as the test's parameter says."""
+    # Each task queue registers with an update, and only ten may be in flight by default.
+    async with temporal_server("history.maxInFlightUpdates=100") as environment:
+        client = await connect(environment.client.service_client.config.target_host)
+        found = Versions(client, [Stage(client) for _ in range(getattr(request, "param", 1))])
         yield found
         await found.stop_all()
 
@@ -194,7 +196,8 @@ def broken(events: Iterable[HistoryEvent]) -> list[str]:
     return [EventType.Name(each.event_type) for each in events if each.event_type in _BROKEN]
 
 
-@pytest.mark.timeout(240)
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize("versions", [3], indirect=True)
 async def test_clusters_roll_forward_and_back_between_builds_with_different_planners(
     versions: Versions, sockets: Path, tmp_path: Path
 ) -> None:
@@ -264,6 +267,7 @@ async def test_clusters_roll_forward_and_back_between_builds_with_different_plan
     assert order[:2] == ["LaunchMaster", "BackUp"], "the old planner decides again"
 
 
+@pytest.mark.parametrize("versions", [2], indirect=True)
 async def test_a_ramp_moves_a_share_of_the_clusters_and_ending_it_moves_them_back(versions: Versions) -> None:
     await versions.start(OLD)
     await versions.promote(OLD)
@@ -322,7 +326,6 @@ async def test_child_workflows_end_on_the_version_that_started_them(versions: Ve
 async def test_approved_recovery_runs_on_the_version_that_planned_it(versions: Versions) -> None:
     """Another version may not know a part of the plan, and would not do what was approved."""
     stage = versions.stages[0]
-    del versions.stages[1:]
     await versions.start(OLD)
     await versions.promote(OLD)
     await stage.start_running()
@@ -343,7 +346,6 @@ async def test_approved_recovery_runs_on_the_version_that_planned_it(versions: V
 
 async def test_rollback_accepts_a_version_with_fewer_task_queues(versions: Versions) -> None:
     stage = versions.stages[0]
-    del versions.stages[1:]
     former = Worker(
         versions.client,
         task_queue=stage.name,

@@ -207,10 +207,10 @@ class SimulatedCluster(Machines):
             self.hosts[instance_id].hung = True
             self.break_machine(instance_id)
 
-    def set_unreachable(self, silent: bool = True) -> None:
+    def set_unreachable(self, unreachable: bool = True) -> None:
         """Make the API server and Cloud Assistant of a healthy cluster unreachable, or reachable again."""
         with self.changed:
-            self.api_up = self.assistant_up = not silent
+            self.api_up = self.assistant_up = not unreachable
             self.changed.notify_all()
 
     def lose(self, instance_id: str) -> None:

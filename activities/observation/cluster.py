@@ -175,7 +175,9 @@ def observe_api(
     if tries[0].health is not Health.HEALTHY:
         # In parallel, because a hung server uses up the whole timeout of each try.
         tries += run_parallel([try_once] * (API_TRIES - 1), API_TRIES)
-    if all(result.health is Health.UNHEALTHY for result in tries) and any(r.etcd_fails for r in tries):
+    if all(result.health is Health.UNHEALTHY for result in tries) and any(
+        result.etcd_fails for result in tries
+    ):
         tries.append(try_once(slow=True))
     # One server may refuse what the others accept, e.g. because its clock is wrong.
     return min(

@@ -32,7 +32,11 @@ def read_loads(
     # The machines of these Nodes are looked up later, and may belong to any pool.
     unknown = sorted(relevant - with_machine)
     ordinary = {node.name for node in nodes if node.is_ready and not node.unschedulable}
-    ordinary &= {m.node_name for m in machines if m.is_confirmed and m.instance_id not in failed_removals}
+    ordinary &= {
+        machine.node_name
+        for machine in machines
+        if machine.is_confirmed and machine.instance_id not in failed_removals
+    }
     newest_first = sorted(machines, key=lambda machine: machine.created, reverse=True)
     shrinking, special = list[list[str]](), set[str]()
     for pool in pools:

@@ -26,7 +26,9 @@ def observe_pools(
 ) -> tuple[dict[str, PoolObservation], Workload | None]:
     """Return `Observed.pools` and `Observed.workload`."""
     plane, now = ControlPlane(observation, memory, record.config), observation.at
-    nodes = view.capacities({m.node_name: m.node_pool for m in observation.machines if m.node_pool})
+    nodes = view.capacities(
+        {machine.node_name: machine.node_pool for machine in observation.machines if machine.node_pool}
+    )
     types = {machine.node_name: machine.instance_type for machine in observation.machines}
     pods_readable = ApiRead.PODS.value not in observation.unreadable
     pools, needs_workload = {}, False

@@ -28,7 +28,11 @@ def launch_machine(
         if instance.name == name:
             # An earlier try of this attempt launched it, perhaps with another type than would be chosen now.
             return instance.instance_id
-    offers = [(t.type_id, zone) for t in list_suitable_types(ecs, record.config, pool) for zone in t.zones]
+    offers = [
+        (choice.type_id, zone)
+        for choice in list_suitable_types(ecs, record.config, pool)
+        for zone in choice.zones
+    ]
     preferred = [offer for offer in offers if offer[1] == launch.zone_id]
     fallbacks = [] if launch.only_here else [offer for offer in offers if offer[1] != launch.zone_id]
     disk = infra.disk or record.config.iaas.disk

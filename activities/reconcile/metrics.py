@@ -32,8 +32,12 @@ def record_etcd_metrics(cluster: str, observation: ClusterObservation, memory: M
         (names.METRIC_ETCD_SIZE, "The largest database file of a member", largest.db_size),
         (names.METRIC_ETCD_IN_USE, "The part of the largest file that holds data", largest.db_in_use),
         (names.METRIC_ETCD_LIMIT, "The size at which etcd rejects writes", largest.db_limit or QUOTA_BYTES),
-        (names.METRIC_ETCD_FULL, "1 during the alarm NOSPACE", int(any(m.full for m in members))),
-        (names.METRIC_ETCD_CORRUPT, "1 during the alarm CORRUPT", int(any(m.corrupt for m in members))),
+        (names.METRIC_ETCD_FULL, "1 during the alarm NOSPACE", int(any(member.full for member in members))),
+        (
+            names.METRIC_ETCD_CORRUPT,
+            "1 during the alarm CORRUPT",
+            int(any(member.corrupt for member in members)),
+        ),
         (names.METRIC_ETCD_DIFFERENT, "Members whose data differs", len(memory.different_members)),
         (names.METRIC_ETCD_OBSERVED, "When this worker last observed etcd", int(observation.at.timestamp())),
     )

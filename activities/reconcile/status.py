@@ -93,7 +93,10 @@ def digest(task: StatusTask, chosen: Decision) -> str:
         task.memory.unelected,
         REVISION,
         missing_labels(observation, task.record.region),
-        [(name, s.reason, s.unplaced, s.unplaced_count) for name, s in sorted(task.scaling.items())],
+        [
+            (name, scaling.reason, scaling.unplaced, scaling.unplaced_count)
+            for name, scaling in sorted(task.scaling.items())
+        ],
     )
     return hashlib.sha256(repr(inputs).encode()).hexdigest()
 
@@ -169,7 +172,11 @@ def _write_node_pool(api: ClusterApi, writes: ApiWrites, task: StatusTask, raw: 
 
 def _read_blocked_pods(api: ClusterApi, task: StatusTask, pool: str) -> list[BlockedPod]:
     """Return the pods that budgets block on the pool's draining machines."""
-    nodes = [m.node_name for m in task.plane.machines_by_pool.get(pool, ()) if m.instance_id in task.draining]
+    nodes = [
+        machine.node_name
+        for machine in task.plane.machines_by_pool.get(pool, ())
+        if machine.instance_id in task.draining
+    ]
     if not nodes:
         return []
     try:

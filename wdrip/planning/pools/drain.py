@@ -212,10 +212,10 @@ def _describe_progress(evict: Sequence[PodState], obstacles: str) -> str:
 def _describe_obstacles(
     terminating: Sequence[str], blocked: Sequence[BlockedPod], denied: Sequence[str]
 ) -> str:
-    parts = [
-        f"PodDisruptionBudget {budget} blocks {_list_pods([b.pod for b in blocked if b.budget == budget])}"
-        for budget in sorted({entry.budget for entry in blocked})
-    ]
+    parts = []
+    for budget in sorted({entry.budget for entry in blocked}):
+        pods = [entry.pod for entry in blocked if entry.budget == budget]
+        parts.append(f"PodDisruptionBudget {budget} blocks {_list_pods(pods)}")
     if denied:
         more = f" (and {len(denied) - 1} more)" if len(denied) > 1 else ""
         parts.append(denied[0][:_MAX_REJECTION_LENGTH] + more)

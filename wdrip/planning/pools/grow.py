@@ -38,9 +38,9 @@ def plan_growth(context: PoolContext) -> Decision:
         return wait_for_joins(machines.joining)
     missing = min(pool.desired - len(machines.active), max(slots, 0))
     zones = zones_for(pool.spec, context.cluster_zones)
-    required = [z for z in (context.scaling.required_zones if context.scaling else ()) if z in zones][
-        :missing
-    ]
+    required = [
+        zone for zone in (context.scaling.required_zones if context.scaling else ()) if zone in zones
+    ][:missing]
     count = Counter([*(machine.zone_id for machine in machines.active), *required])
     healthy_zones = [zone for zone in zones if zone not in plane.disrupted_zones] or zones
     spread = _spread(healthy_zones, count, missing - len(required))
@@ -77,7 +77,10 @@ def wait_for_joins(joining: Sequence[MachineState]) -> Wait:
 
 
 def _resume_launches(pool: str, machines: Sequence[MachineState]) -> tuple[Launch, ...]:
-    return tuple(Launch(node_pool=pool, zone_id=m.zone_id, instance_id=m.instance_id) for m in machines)
+    return tuple(
+        Launch(node_pool=pool, zone_id=machine.zone_id, instance_id=machine.instance_id)
+        for machine in machines
+    )
 
 
 def _spread(zones: Sequence[str], existing: Mapping[str, int], number: int) -> list[str]:

@@ -111,7 +111,9 @@ def choose_types(
     fitting = [offer for offer in eligible if _has_requested_size(offer, infra)]
     fitting.sort(key=lambda offer: (offer.cpu, offer.memory, _rank(offer.type_id)))
     choices = [
-        TypeChoice(o.type_id, selling) for o in fitting if (selling := _zones_selling(o.type_id, zones, sold))
+        TypeChoice(offer.type_id, selling)
+        for offer in fitting
+        if (selling := _zones_selling(offer.type_id, zones, sold))
     ]
     if not choices:
         raise _no_match_error(infra, zones, sold, eligible)

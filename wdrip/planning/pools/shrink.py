@@ -34,7 +34,9 @@ def plan_shrinking(context: PoolContext) -> Decision:
     plane, pool, machines = context.plane, context.pool, context.machines
     excess, bounds = len(machines.confirmed) - pool.desired, pool.spec.autoscaling
     reason = f"pool {pool.name} scales down from {len(machines.active)} to {pool.desired}"
-    begun = [m for m in machines.confirmed if is_being_removed(plane, m)][: min(excess, MAX_REMOVALS)]
+    begun = [machine for machine in machines.confirmed if is_being_removed(plane, machine)][
+        : min(excess, MAX_REMOVALS)
+    ]
     if bounds is not None and begun and len(machines.confirmed) <= bounds.max:
         # The autoscaler chose these. Passing the size makes the step check their pods by its rules again.
         return _wait_for_workload(context, begun) or _remove(context, begun, reason, pool.desired)
@@ -141,7 +143,9 @@ def _remove_first(
     backoffs = [(removal_backoff(plane, machine, facts), machine) for machine in confirmed]
     if chosen := [machine for backoff, machine in backoffs if backoff is None][:limit]:
         return _wait_for_workload(context, chosen) or _remove(context, chosen, reason)
-    until, error, machine = min(((*b, machine) for b, machine in backoffs if b), key=lambda entry: entry[0])
+    until, error, machine = min(
+        ((*backoff, machine) for backoff, machine in backoffs if backoff), key=lambda entry: entry[0]
+    )
     if find_refusal(error) is not None:
         prefix = f"{machine.instance_id} of pool {context.pool.name} stays until {until:%H:%M:%S} UTC: "
         message, rejected = describe_failure(prefix, error), Reason.REQUEST_REFUSED

@@ -27,7 +27,9 @@ def effective_size(plane: ControlPlane, pool: NodePoolState, removing: Collectio
     if bounds is None:
         return pool.desired
     machines = classify_machines(plane, pool.name).confirmed
-    staying = sum(not is_being_removed(plane, m) and m.instance_id not in removing for m in machines)
+    staying = sum(
+        not is_being_removed(plane, machine) and machine.instance_id not in removing for machine in machines
+    )
     return max(pool.desired, min(staying, bounds.max))
 
 

@@ -47,7 +47,11 @@ def why_drain_is_preempted(plane: ControlPlane, running: Act, chosen: Decision) 
         and chosen.step is not StepKind.UNCORDON
     ):
         return ""
-    nodes = [plane.nodes.get(m.node_name) for m in plane.observation.machines if m.instance_id in ids]
+    nodes = [
+        plane.nodes.get(machine.node_name)
+        for machine in plane.observation.machines
+        if machine.instance_id in ids
+    ]
     if len(nodes) < len(ids):
         # The step has deleted a machine, and must end normally to record that: a preempted step cannot.
         return ""
@@ -62,7 +66,11 @@ def _resumes_drain(plane: ControlPlane, act: Act) -> bool:
     if act.step is not StepKind.SHRINK_POOL:
         return False
     machines = plane.machines_by_pool.get(act.target.node_pool, ())
-    nodes = [plane.nodes.get(m.node_name) for m in machines if m.instance_id in act.target.instance_ids]
+    nodes = [
+        plane.nodes.get(machine.node_name)
+        for machine in machines
+        if machine.instance_id in act.target.instance_ids
+    ]
     return all(node is not None and node.unschedulable for node in nodes)
 
 

@@ -86,7 +86,9 @@ def _adjust_nodes(observed: Observed, workload: Workload, starting: set[str]) ->
         for machine in observed.observation.machines
         if (facts := observed.pools.get(machine.node_pool)) and facts.instance_type == machine.instance_type
     }
-    nodes = [n.model_copy(update={"ready": False}) if n.name in starting else n for n in workload.nodes]
+    nodes = [
+        node.model_copy(update={"ready": False}) if node.name in starting else node for node in workload.nodes
+    ]
     return with_expected_gpus(nodes, gpus, observed.observation.at)
 
 

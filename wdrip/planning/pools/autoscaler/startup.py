@@ -46,7 +46,9 @@ def find_newest_schedulable(
 
     Without a previous value, only young Nodes are suspected.
     """
-    created = [n.created for n in nodes if n.created and n.ready and not _extra_taints(n, declared)]
+    created = [
+        node.created for node in nodes if node.created and node.ready and not _extra_taints(node, declared)
+    ]
     return max([min(previous, now) if previous else now - STARTUP_DEADLINE, *created])
 
 
@@ -85,4 +87,8 @@ def find_stuck_node(
 def _extra_taints(node: NodeCapacity, declared: Sequence[Taint]) -> tuple[NodeTaint, ...]:
     known = {(taint.key, taint.effect) for taint in declared}
     taints = dict.fromkeys((*node.taints, *([CORDON] if node.unschedulable else [])))
-    return tuple(t for t in taints if t.effect in BLOCKING_EFFECTS and (t.key, t.effect) not in known)
+    return tuple(
+        taint
+        for taint in taints
+        if taint.effect in BLOCKING_EFFECTS and (taint.key, taint.effect) not in known
+    )

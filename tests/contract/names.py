@@ -60,15 +60,17 @@ def built_names():
 
 
 def metric_labels(source, constant):
-    """Return the keys of the dict literals in the statement that reports a metric, and of its module's
-    `…labels = {…}` and `with_additional_attributes({…})`."""
-    statements = [
-        text
-        for node in ast.walk(ast.parse(source))
-        if isinstance(node, ast.Expr | ast.Assign)
-        and re.search(rf"names\.{constant}\b|labels = |with_additional_attributes", text := ast.unparse(node))
-    ]
-    return re.findall(r"'(\w+)': ", "\n".join(statements))
+    """Return the dict keys in the statement that reports a metric, in `with_additional_attributes` of the
+    same function, and in any `labels = {…}` of the module."""
+    keys = []
+    for function in (node for node in ast.walk(ast.parse(source)) if isinstance(node, ast.FunctionDef)):
+        pattern = "labels = "
+        if f"names.{constant}" in ast.unparse(function):
+            pattern += rf"|names\.{constant}\b|with_additional_attributes"
+        for node in ast.walk(function):
+            if isinstance(node, ast.Expr | ast.Assign) and re.search(pattern, text := ast.unparse(node)):
+                keys += re.findall(r"'(\w+)': ", text)
+    return keys
 
 
 def describe_names():

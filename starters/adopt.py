@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from starters.log import log
 from starters.options import context_option, name_argument
 from starters.run import DONE, FAILED, make_main
 from wdrip.errors import PermanentError, WdripError
@@ -45,7 +46,6 @@ async def _adopt(name: str | None, take_over: bool) -> int:
     from starters.client.management import observe_management, suggest_command
     from starters.client.session import NO_CLUSTERS, list_records, load_config, open_bucket, require_record
     from starters.client.temporal import connect_with_worker
-    from starters.log import log
     from wdrip.clients.temporal.workflow_service import Service
     from wdrip.models.cluster.record import Phase
 

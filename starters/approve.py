@@ -5,6 +5,7 @@ import getpass
 
 import click
 
+from starters.log import log
 from starters.options import context_option, name_argument, output_option, wait_option
 from starters.run import DONE, make_main
 from starters.terminal import require_terminal
@@ -35,10 +36,8 @@ async def _approve(name: str, yes: bool, allow_shared: bool, wait: bool, output:
     from starters.client.cluster import find_cluster, query_offer, request_approve, require_same_cluster
     from starters.client.session import load_config
     from starters.client.temporal import connect_with_worker, translate_rpc_errors
-    from starters.log import log
     from starters.view.follow import follow
     from starters.view.offers import ask_approval, print_plan
-    from starters.view.stack_resources import StackResources
     from wdrip.models.recovery.plan import ApproveRequest
 
     config = load_config()
@@ -69,7 +68,7 @@ async def _approve(name: str, yes: bool, allow_shared: bool, wait: bool, output:
     log(f"watch the recovery with command:  [ wdrip watch --name {name} ]")
     if not wait:
         return DONE
-    return await follow(client, name, ref, StackResources(provider), on_stderr=output not in TABLES)
+    return await follow(client, name, ref, provider, on_stderr=output not in TABLES)
 
 
 main = make_main(command)

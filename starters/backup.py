@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 import click
 from click.shell_completion import CompletionItem
 
+from starters.log import log
 from starters.options import (
     backup_option,
     complete_names,
@@ -19,6 +20,7 @@ from starters.options import (
 from starters.run import DONE, make_main
 from starters.suggestions import find_similar, unknown_word_error
 from starters.view.documents import TABLES, format_document
+from wdrip.errors import InvalidInput, PermanentError
 from wdrip.process_exit import exit_process
 
 if TYPE_CHECKING:
@@ -36,7 +38,6 @@ class _BackupGroup(click.Group):
     """Accepts both `backup NAME` and `backup verify`: a word that is not a subcommand is a cluster name."""
 
     def shell_complete(self, ctx: click.Context, incomplete: str) -> list[CompletionItem]:
-        """Complete subcommands and cluster names."""
         names = [] if incomplete.startswith("-") else complete_names(ctx, self.params[0], incomplete)
         return [*super().shell_complete(ctx, incomplete), *names]
 
@@ -53,10 +54,7 @@ class _BackupGroup(click.Group):
 
 
 @click.group(
-    name="backup",
-    cls=_BackupGroup,
-    invoke_without_command=True,
-    subcommand_metavar="[NAME | COMMAND NAME]",
+    name="backup", cls=_BackupGroup, invoke_without_command=True, subcommand_metavar="[NAME | COMMAND NAME]"
 )
 @click.option(
     "-n", "--name", metavar="NAME", help="The cluster's name (`clusterid`).", shell_complete=complete_names
@@ -150,9 +148,7 @@ def download_command(name: str, date: str, path: str, config_path: str | None) -
     from starters.client.backup_index import require_backup
     from starters.client.download import download
     from starters.client.session import load_config, open_bucket
-    from starters.log import log
     from wdrip.clients.backup_store import BackupStore
-    from wdrip.errors import InvalidInput
 
     provider = load_config().provider()
     bucket = open_bucket(provider)
@@ -170,7 +166,6 @@ def download_command(name: str, date: str, path: str, config_path: str | None) -
 
 async def _back_up(name: str, wait: bool, output: str) -> int:
     from starters.client.backup import begin_backup, request_backup
-    from starters.log import log
     from wdrip.models.backup.requests import BackupRequest
 
     client, ref = await _connect_to_cluster(name)
@@ -186,9 +181,7 @@ async def _back_up(name: str, wait: bool, output: str) -> int:
 
 async def _verify(name: str, date: str, output: str) -> int:
     from starters.client.backup import request_verify
-    from starters.log import log
     from starters.view.backups import describe_drill
-    from wdrip.errors import PermanentError
     from wdrip.models.backup.requests import VerifyRequest
 
     client, ref = await _connect_to_cluster(name, date)

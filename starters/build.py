@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from starters.log import log
 from starters.options import context_option
 from starters.run import DONE, make_main
 from wdrip.errors import InvalidInput
@@ -104,7 +105,6 @@ def _open_checked_bucket() -> "Bucket":
 
 
 def _upload(package: "BuiltPackage | BuiltAddon", bucket: "Bucket") -> None:
-    from starters.log import log
     from wdrip.package.publish import publish
 
     publish(package, bucket, log)

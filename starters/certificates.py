@@ -5,6 +5,7 @@ from datetime import UTC, datetime
 
 import click
 
+from starters.log import log
 from starters.options import context_option, name_argument
 from starters.run import DONE, make_main
 from wdrip.process_exit import exit_process
@@ -24,7 +25,6 @@ def command() -> None:
 def renew(name: str) -> int:
     """Renew the certificates now, one master at a time: its API server restarts while the others serve."""
     from starters.client.settings import configure
-    from starters.log import log
     from wdrip.models.cluster.settings import Settings
 
     asyncio.run(configure(name, Settings(certificates_after=datetime.now(UTC))))

@@ -4,9 +4,11 @@ import sys
 
 import click
 
+from starters.log import log
 from starters.options import complete_contexts, output_option
 from starters.run import make_main
 from starters.view.documents import TABLES, format_list
+from starters.view.tables import table
 from wdrip.errors import InvalidInput
 
 
@@ -20,7 +22,6 @@ def command() -> None:
 def get_contexts(output: str) -> None:
     """List the contexts; the current one is marked with *."""
     from starters.client.session import load_config
-    from starters.view.tables import table
 
     config = load_config()
     try:
@@ -59,7 +60,6 @@ def use_context(name: str) -> None:
     """Make the context NAME current in the configuration file."""
     from starters.client.session import load_config
     from starters.local.access import make_current
-    from starters.log import log
     from wdrip.models.config.provider import ENV_CONTEXT
 
     config = load_config()

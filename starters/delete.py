@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from starters.log import log
 from starters.options import context_option, name_argument, wait_option
 from starters.run import DONE, make_main
 from starters.terminal import require_terminal, wrap_for_terminal
@@ -48,9 +49,7 @@ async def _delete(name: str, force: bool, delete_backups: bool, wait: bool, yes:
     from starters.client.cluster import find_cluster, request_delete
     from starters.client.session import load_config
     from starters.client.temporal import connect_with_worker
-    from starters.log import log
     from starters.view.follow import follow
-    from starters.view.stack_resources import StackResources
     from wdrip.models.cluster.requests import DeleteRequest
 
     config = load_config()
@@ -68,7 +67,7 @@ async def _delete(name: str, force: bool, delete_backups: bool, wait: bool, yes:
     for note in accepted.notes:
         log(f"note: {note}")
     log(f"watch cluster delete progress with command:  [ wdrip watch --name {name} ]")
-    return await follow(client, name, ref, StackResources(provider)) if wait else DONE
+    return await follow(client, name, ref, provider) if wait else DONE
 
 
 main = make_main(command)

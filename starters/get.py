@@ -80,10 +80,7 @@ class _GetCommand(click.Command):
 )
 @click.option("--merge", is_flag=True, help="Merge into the file instead of replacing it.")
 @click.option(
-    "--ttl",
-    type=Duration(),
-    metavar="TIME",
-    help="Lifetime of the kubeconfig, e.g. 8h; by default a day.",
+    "--ttl", type=Duration(), metavar="TIME", help="Lifetime of the kubeconfig, e.g. 8h; by default a day."
 )
 @click.option("--user", metavar="NAME", help="User of the kubeconfig; by default `kubernetes-admin`.")
 @click.option(

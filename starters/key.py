@@ -14,6 +14,8 @@ import click
 from starters.log import log
 from starters.options import context_option, output_option
 from starters.run import DONE, FAILED, make_main, print_error
+from starters.view.documents import TABLES, format_document
+from starters.view.tables import table
 from wdrip.errors import InvalidInput, PermanentError, WdripError
 from wdrip.process_exit import exit_process
 
@@ -75,8 +77,6 @@ def show(output: str) -> None:
 
     The exit code is 2 if the file is missing or damaged, or lacks the bucket's active key.
     """
-    from starters.view.documents import TABLES, format_document
-    from starters.view.tables import table
     from wdrip.clients.keys.index import key_reminders
     from wdrip.clients.keys.master_key import require_active_key, resolve_key_index
     from wdrip.models.keys import KeyIndex

@@ -2,6 +2,7 @@
 
 import click
 
+from starters.log import log
 from starters.options import complete_names, context_option, output_option, resolve_name
 from starters.run import DONE, make_main
 from starters.view.documents import TABLES, format_list
@@ -27,7 +28,6 @@ def command(first: str | None, operation: str | None, name: str | None, listed: 
     """
     from starters.client.logs import find_logs, list_logs
     from starters.client.session import load_config, open_bucket, require_record
-    from starters.log import log
     from starters.view.logs import log_items, log_table, print_logs
 
     if name and not operation and first != name:

@@ -63,7 +63,6 @@ def context_option(function: _Function) -> _Function:
 
 
 def wait_option(default: bool) -> Decorator:
-    """Add --wait and --no-wait."""
     return click.option(
         "--wait/--no-wait",
         default=default,
@@ -125,7 +124,6 @@ def _complete(candidates: Callable[[], list[str]], incomplete: str) -> list[Comp
 def complete_contexts(
     context: click.Context, parameter: click.Parameter, incomplete: str
 ) -> list[CompletionItem]:
-    """Complete the contexts of the configuration file."""
     del context, parameter
 
     def candidates() -> list[str]:
@@ -139,7 +137,6 @@ def complete_contexts(
 def complete_names(
     context: click.Context, parameter: click.Parameter, incomplete: str
 ) -> list[CompletionItem]:
-    """Complete the clusters in the bucket's index."""
     del parameter
 
     def candidates() -> list[str]:

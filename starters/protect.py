@@ -4,6 +4,7 @@ import asyncio
 
 import click
 
+from starters.log import log
 from starters.options import context_option, name_argument
 from starters.run import DONE, make_main
 from wdrip.process_exit import exit_process
@@ -16,7 +17,6 @@ from wdrip.process_exit import exit_process
 def command(name: str, off: bool) -> int:
     """Reject `wdrip delete` and `wdrip recover -f` for this cluster, until `--off`."""
     from starters.client.settings import configure
-    from starters.log import log
     from wdrip.models.cluster.settings import Settings
 
     asyncio.run(configure(name, Settings(deletion_protection=not off)))

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from starters.log import log
 from starters.options import (
     complete_dates,
     complete_names,
@@ -90,10 +91,8 @@ async def _recover(name: str, request: "RecoverRequest", wait: bool, output: str
     from starters.client.cluster import request_approve, request_recover, request_withdraw
     from starters.client.session import cluster_ref, load_config, open_bucket, require_record
     from starters.client.temporal import connect_with_worker
-    from starters.log import log
     from starters.view.follow import follow
     from starters.view.offers import ask_approval, print_plan
-    from starters.view.stack_resources import StackResources
     from wdrip.models.recovery.plan import ApproveRequest, WithdrawRequest
 
     config = load_config()
@@ -129,7 +128,7 @@ async def _recover(name: str, request: "RecoverRequest", wait: bool, output: str
     log(f"watch the recovery with command:  [ wdrip watch --name {name} ]")
     if not wait:
         return DONE
-    return await follow(client, name, ref, StackResources(provider), on_stderr=output not in TABLES)
+    return await follow(client, name, ref, provider, on_stderr=output not in TABLES)
 
 
 def _build_request(

@@ -7,9 +7,11 @@ from typing import TYPE_CHECKING
 
 import click
 
+from starters.log import log
 from starters.options import context_option, output_option
 from starters.run import DONE, FAILED, make_main
 from starters.view.documents import TABLES, format_list
+from wdrip.errors import PermanentError
 from wdrip.process_exit import exit_process
 
 if TYPE_CHECKING:
@@ -111,7 +113,6 @@ def rescue(force: bool) -> int:
 
 async def _rescue(force: bool) -> int:
     from starters.client.rollout import rescue as rescue_all
-    from starters.log import log
 
     build, rescued = await rescue_all(await _connect(), force=force)
     if not rescued:
@@ -145,8 +146,6 @@ async def _connect() -> "Client":
 
 
 async def _apply_change(change: "Callable[[Client], Awaitable[str]]") -> int:
-    from starters.log import log
-
     log(await change(await _connect()))
     log("each cluster moves after its running step; follow with `wdrip rollout status -w`")
     return DONE
@@ -155,7 +154,6 @@ async def _apply_change(change: "Callable[[Client], Awaitable[str]]") -> int:
 async def _show_status(watch: bool, seconds: float, output: str) -> int:
     from starters.client.rollout import describe_rollout
     from starters.view.versions import version_contents, versions_table
-    from wdrip.errors import PermanentError
     from wdrip.planning.rollout.plan import is_settled
 
     client = await _connect()

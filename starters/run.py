@@ -31,7 +31,6 @@ class Main(Protocol):
 
 
 def _is_debugging() -> bool:
-    """True if the user asked for tracebacks with WDRIP_DEBUG."""
     return os.environ.get("WDRIP_DEBUG", "") not in ("", "0")
 
 

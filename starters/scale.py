@@ -5,6 +5,7 @@ import getpass
 
 import click
 
+from starters.log import log
 from starters.options import context_option, name_argument, wait_option
 from starters.run import DONE, make_main
 from wdrip.errors import InvalidInput
@@ -42,9 +43,7 @@ async def _scale(name: str, target: int, wait: bool) -> int:
     from starters.client.cluster import request_scale
     from starters.client.session import cluster_ref, load_config, open_bucket, require_running
     from starters.client.temporal import connect_with_worker
-    from starters.log import log
     from starters.view.follow import follow
-    from starters.view.stack_resources import StackResources
     from wdrip.models.cluster.requests import ScaleRequest
 
     config = load_config()
@@ -57,7 +56,7 @@ async def _scale(name: str, target: int, wait: bool) -> int:
     for note in accepted.notes:
         log(f"note: {note}")
     log(f"watch it with command:  [ wdrip watch --name {name} ]")
-    return await follow(client, name, ref, StackResources(provider)) if wait else DONE
+    return await follow(client, name, ref, provider) if wait else DONE
 
 
 main = make_main(command)

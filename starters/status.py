@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from starters.log import log
 from starters.options import context_option, name_argument, output_option
 from starters.run import DONE, FAILED, NOT_YET, make_main, print_error
 from starters.view.documents import TABLES, format_document, format_list
@@ -52,7 +53,6 @@ async def _show_status(config: "WdripConfig", name: str | None, output: str, sec
     from starters.client.cluster_status import read_all_statuses
     from starters.client.session import NO_CLUSTERS
     from starters.client.status_models import ClusterHealth
-    from starters.log import log
 
     codes = {ClusterHealth.HEALTHY: DONE, ClusterHealth.PROGRESSING: NOT_YET, ClusterHealth.UNHEALTHY: FAILED}
     if name is not None:
@@ -106,7 +106,6 @@ async def _poll_status(config: "WdripConfig", name: str, seconds: float) -> "Clu
     one."""
     from starters.client.cluster_status import read_status
     from starters.client.status_models import ClusterHealth
-    from starters.log import log
     from wdrip.models.cluster.record import Phase
 
     clock = asyncio.get_running_loop().time

@@ -31,7 +31,6 @@ async def _watch(name: str, forever: bool, *, documents: bool) -> int:
     from starters.client.session import find_record, load_config, open_bucket
     from starters.client.temporal import connect_with_worker, translate_rpc_errors
     from starters.view.follow import follow
-    from starters.view.stack_resources import StackResources
 
     config = load_config()
     provider = config.provider()
@@ -43,8 +42,7 @@ async def _watch(name: str, forever: bool, *, documents: bool) -> int:
         if record is not None and needs_workflow(record.phase):
             raise PermanentError(describe_unmanaged(name, record.phase, status))
     wanted = await find_expected_ref(provider, name)
-    resources = StackResources(provider)
-    return await follow(client, name, wanted, resources, forever=forever, documents=documents)
+    return await follow(client, name, wanted, provider, forever=forever, documents=documents)
 
 
 main = make_main(command)

@@ -11,13 +11,12 @@ from typing import TypeVar
 
 from temporalio.client import Client, WorkflowExecutionStatus, WorkflowFailureError, WorkflowHandle
 from temporalio.common import WorkflowIDConflictPolicy
-from temporalio.exceptions import ApplicationError
 from temporalio.service import RPCError
 
-from starters.client.temporal import translate_rpc_errors
+from starters.client.temporal import translate_application_error, translate_rpc_errors
 from starters.client.waiting import PAUSE_SECONDS, retry_call
-from wdrip import failures, names
-from wdrip.errors import InvalidInput, PermanentError, WdripError
+from wdrip import names
+from wdrip.errors import InvalidInput, PermanentError
 from wdrip.models.backup.index import BackupEntry
 from wdrip.models.backup.requests import MEMO_FIRST_BACKUP, BackupRequest, VerifyRequest, VerifyResult
 from wdrip.models.cluster.matching import NAMESPACE_HINT
@@ -86,7 +85,7 @@ async def _run_workflow(
         try:
             result = await _wait_for_result(handle, workflow, request.cluster)
         except WorkflowFailureError as error:
-            raise _translate_failure(error) from error
+            raise translate_application_error(error.cause) from error
         if not uid_checked:
             entry = result.entry if isinstance(result, VerifyResult) else result
             _require_uid(entry.cluster_uid, handle.id, request)
@@ -171,13 +170,3 @@ def _require_uid(uid: str, workflow_id: str, request: BackupRequest) -> None:
             f"not {request.uid})",
             f"try again when it has ended; {NAMESPACE_HINT}",
         )
-
-
-def _translate_failure(error: WorkflowFailureError) -> WdripError:
-    cause = error.cause
-    if not isinstance(cause, ApplicationError):
-        return PermanentError(str(cause))
-    if cause.type == failures.INVALID_INPUT and len(cause.details) == 3:
-        field, problem, remedy = (str(detail) for detail in cause.details)
-        return InvalidInput(field, problem, remedy)
-    return PermanentError(cause.message)

@@ -73,7 +73,6 @@ def read_backup_details(
 
 
 def require_backup(bucket: "Bucket", cluster: str, date: str) -> None:
-    """Raise InvalidInput if the cluster has no backup of that date."""
     from wdrip.clients.backup_store import BackupStore
 
     index = BackupStore(bucket, cluster).index()

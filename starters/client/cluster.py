@@ -21,12 +21,19 @@ from temporalio.common import WorkflowIDConflictPolicy
 from temporalio.exceptions import ApplicationError
 from temporalio.service import RPCError, RPCStatusCode
 
-from starters.client.session import cluster_context, cluster_ref, find_record, no_such_cluster, open_bucket
-from starters.client.temporal import translate_rpc_errors
+from starters.client.session import (
+    cluster_context,
+    cluster_ref,
+    context_ref,
+    find_record,
+    no_such_cluster,
+    open_bucket,
+)
+from starters.client.temporal import translate_application_error, translate_rpc_errors
 from starters.client.updates import Update
 from starters.client.waiting import retry_read
 from starters.log import log
-from wdrip import failures, names
+from wdrip import names
 from wdrip.errors import InvalidInput, PermanentError, WdripError
 from wdrip.models.base.stored import NotUnderstoodError
 from wdrip.models.cluster.matching import NAMESPACE_HINT, is_other_cluster
@@ -114,7 +121,6 @@ async def request_approve(client: Client, name: str, request: ApproveRequest) ->
 
 
 async def request_withdraw(client: Client, name: str, request: WithdrawRequest) -> Accepted:
-    """Withdraw the recovery offer that was shown."""
     return await _update(client, name, WITHDRAW, (request,))
 
 
@@ -149,8 +155,7 @@ async def find_expected_ref(provider: Provider, name: str) -> ClusterRef:
     except NotUnderstoodError as error:
         log(f"warning: {error}")
         record = None
-    uid = record.uid if record is not None else ""
-    return ClusterRef(uid=uid, **dict(cluster_context(provider)))
+    return context_ref(provider, record.uid if record else "")
 
 
 def require_same_cluster(name: str, wanted: ClusterRef, actual: ClusterRef) -> None:
@@ -266,12 +271,9 @@ def _translate_error(error: Exception, name: str) -> WdripError:
 
 
 def _translate_rejection(cause: ApplicationError) -> WdripError:
-    if cause.type == failures.INVALID_INPUT and len(cause.details) == 3:
-        field, problem, remedy = (str(detail) for detail in cause.details)
-        return InvalidInput(field, problem, remedy)
     if cause.message.startswith(_NOT_UNDERSTOOD):
         return PermanentError(
             "the cluster's worker runs another version of wdrip and does not understand this request; use "
             "the `wdrip` command of that version, or move the cluster: see `wdrip rollout status`"
         )
-    return PermanentError(cause.message)
+    return translate_application_error(cause)

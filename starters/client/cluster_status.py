@@ -113,20 +113,16 @@ async def _read_statuses(
     records: Sequence[ClusterRecord],
     context: str,
 ) -> list[ClusterStatus]:
+    from wdrip.clients.keys.index import key_reminders
+
     management, facts, reminders = await asyncio.gather(
         observe_management(client, records, partial(describe_other_owner, config, bucket)),
         asyncio.gather(*(_read_facts(client, bucket, record) for record in records)),
-        asyncio.to_thread(_key_reminders, bucket),
+        asyncio.to_thread(key_reminders, bucket),
     )
     now = datetime.now(UTC)
     statuses = [build_status(cluster, management.get(cluster.record.name), context, now) for cluster in facts]
     return [status.model_copy(update={"reminders": reminders}) for status in statuses]
-
-
-def _key_reminders(bucket: "Bucket") -> list[str]:
-    from wdrip.clients.keys.index import key_reminders
-
-    return key_reminders(bucket)
 
 
 async def _read_facts(client: Service | str, bucket: "Bucket", record: ClusterRecord) -> Facts:
@@ -146,10 +142,6 @@ async def _read_facts(client: Service | str, bucket: "Bucket", record: ClusterRe
         _query_into(client, facts),
     )
     if memory is not None:
-        facts.members, facts.machines = memory.memory.last_members, memory.memory.machines
-        facts.different_members = memory.memory.different_members
-        facts.certificates = memory.memory.certificates
-        facts.deleted_addons = memory.memory.deleted_addons
         facts.memory, facts.observed_at = memory.memory, memory.at
     return facts
 

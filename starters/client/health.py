@@ -12,8 +12,8 @@ from wdrip.models.api.stored_objects import StoredObjects
 from wdrip.models.backup.index import BackupEntry, BackupIndex, Quality
 from wdrip.models.cluster.progress import Progress, StepStatus
 from wdrip.models.cluster.record import ClusterRecord, Phase
-from wdrip.models.reconcile.members import EtcdMember, Health
-from wdrip.models.reconcile.memory import CertificateEnd, KnownMachine, Memory
+from wdrip.models.reconcile.members import Health
+from wdrip.models.reconcile.memory import Memory
 from wdrip.models.recovery.plan import Offer
 from wdrip.planning.backup.health import evaluate_backup_health
 from wdrip.planning.backup.schedule import format_duration
@@ -31,11 +31,6 @@ class Facts:
     """None if the workflow did not answer, or manages another cluster."""
     offer: Offer | None = None
     objects: StoredObjects | None = None
-    members: tuple[EtcdMember, ...] = ()
-    different_members: tuple[str, ...] = ()
-    machines: dict[str, KnownMachine] = field(default_factory=dict)
-    certificates: dict[str, CertificateEnd] = field(default_factory=dict)
-    deleted_addons: tuple[str, ...] = ()
     observed_at: datetime | None = None
     backups: BackupIndex | None = None
     """None: could not be read."""
@@ -50,7 +45,6 @@ class Facts:
 def build_status(
     facts: Facts, management: ManagementState | None, context: str, now: datetime
 ) -> ClusterStatus:
-    """Return the cluster's status, derived from the facts."""
     record, progress = facts.record, facts.progress
     phase = progress.phase if progress and progress.phase is not Phase.PENDING else record.phase
     observing = (
@@ -59,8 +53,6 @@ def build_status(
         and not (progress and progress.condition == Reason.NOT_SEEN)
     )
     seen = assess_freshness(record, facts.memory, facts.observed_at, now, observing=observing)
-    masters = _build_masters(facts, seen)
-    desired = _desired_masters(facts)
     problems, activity = _find_problems(facts, management, phase, now), _describe_activity(facts, phase)
     if phase is Phase.RUNNING:
         problems += _find_outages(facts, seen, now)
@@ -91,16 +83,16 @@ def build_status(
         asked=record.asked,
         actual=record.actual,
         package=record.package,
-        desired_masters=desired,
-        masters=masters,
-        members_seen=seen.members_seen if facts.members else None,
+        desired_masters=_desired_masters(facts),
+        masters=_build_masters(facts, seen),
+        members_seen=seen.members_seen if facts.memory.last_members else None,
         members_remembered=seen.members_stale,
         observed_at=facts.observed_at,
         stale=seen.stale,
         api_server_down_since=seen.api_down_since,
-        database=describe_database_size(facts.members),
-        certificates=describe_expiry(facts.certificates, now),
-        deleted_addons=list(facts.deleted_addons),
+        database=describe_database_size(facts.memory.last_members),
+        certificates=describe_expiry(facts.memory.certificates, now),
+        deleted_addons=list(facts.memory.deleted_addons),
         pools=_build_pools(facts),
         objects_seen=facts.objects.seen if facts.objects else None,
         last_backup=_build_backup(next((entry for entry in entries if entry.good), None)),
@@ -116,9 +108,8 @@ def build_status(
 def _find_problems(
     facts: Facts, management: ManagementState | None, phase: Phase, now: datetime
 ) -> list[str]:
-    """Return the problems that make the cluster unhealthy."""
-    record, progress = facts.record, facts.progress
-    problems = []
+    record, progress, memory = facts.record, facts.progress, facts.memory
+    members, problems = memory.last_members, list[str]()
     if management is not None and not management.managed:
         problems.append(management.detail)
     if phase is Phase.FAILED or (progress and progress.failure):
@@ -128,16 +119,16 @@ def _find_problems(
     # Retrying does not help while a webhook or a policy refuses a pool's step.
     elif progress and (progress.needs_user or progress.condition == Reason.REQUEST_REFUSED):
         problems.append(progress.wait_message)
-    if alarm := describe_corrupt_alarm(facts.members):
+    if alarm := describe_corrupt_alarm(members):
         problems.append(alarm)
-    unhealthy = [member for member in facts.members if member.health is Health.UNHEALTHY]
+    unhealthy = [member for member in members if member.health is Health.UNHEALTHY]
     problems += [f"etcd member {member.name or member.id} is not healthy" for member in unhealthy]
-    if any(map(is_nearly_full, facts.members)):
-        problems.append(f"etcd's database is nearly full: {describe_database_size(facts.members)}")
-    if difference := describe_data_difference(facts.members, facts.different_members):
+    if any(map(is_nearly_full, members)):
+        problems.append(f"etcd's database is nearly full: {describe_database_size(members)}")
+    if difference := describe_data_difference(members, memory.different_members):
         problems.append(difference)
-    if any(report.ends <= now for report in facts.certificates.values()):
-        problems.append(f"certificates have expired: {describe_expiry(facts.certificates, now)}")
+    if any(report.ends <= now for report in memory.certificates.values()):
+        problems.append(f"certificates have expired: {describe_expiry(memory.certificates, now)}")
     if phase is Phase.RUNNING and facts.backups is not None:
         health = evaluate_backup_health(facts.backups, record.config.backup, now, record.created)
         if not health.ok:
@@ -203,7 +194,7 @@ def _desired_masters(facts: Facts) -> int | None:
 
 def _build_masters(facts: Facts, seen: LastSeen) -> list[MasterStatus]:
     record = facts.record
-    members = {member.name: member for member in facts.members if member.name}
+    members = {member.name: member for member in facts.memory.last_members if member.name}
     version = (record.actual or record.asked).kubernetes
     masters = []
     for machine in record.machines:
@@ -227,7 +218,7 @@ def _build_masters(facts: Facts, seen: LastSeen) -> list[MasterStatus]:
 
 def _build_pools(facts: Facts) -> list[PoolStatus]:
     workers = [machine.instance_id for machine in facts.record.machines if machine.role == names.ROLE_WORKER]
-    by_pool = {worker: facts.machines[worker].node_pool for worker in workers if worker in facts.machines}
+    by_pool = {worker: known.node_pool for worker in workers if (known := facts.memory.machines.get(worker))}
     pools = []
     for stored in facts.objects.node_pools if facts.objects else ():
         limits = stored.spec.get("autoscaling") or {}
@@ -242,8 +233,8 @@ def _build_pools(facts: Facts) -> list[PoolStatus]:
                 autoscaling=f"{limits.get('min')}-{limits.get('max')}" if limits else "",
             )
         )
-    known = {pool.name for pool in pools}
-    others = sum(by_pool.get(worker) not in known for worker in workers)
+    pool_names = {pool.name for pool in pools}
+    others = sum(by_pool.get(worker) not in pool_names for worker in workers)
     if others and not (pools and not facts.observed_at):
         pools.append(PoolStatus(name="", machines=others))
     return pools

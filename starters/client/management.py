@@ -71,7 +71,6 @@ def is_open(status: int | None) -> bool:
 
 
 def needs_workflow(phase: Phase) -> bool:
-    """True if a cluster in this phase must have a running workflow."""
     return phase in _PHASES_WITH_WORKFLOW
 
 

@@ -29,6 +29,11 @@ def cluster_context(provider: Provider) -> ClusterContext:
     return ClusterContext(provider=provider.key, region=provider.region, bucket=provider.bucket)
 
 
+def context_ref(provider: Provider, uid: str = "") -> ClusterRef:
+    """Return a reference to a cluster of the current context; without `uid`, to any cluster of it."""
+    return ClusterRef(uid=uid, **dict(cluster_context(provider)))
+
+
 def cluster_ref(provider: Provider, record: ClusterRecord) -> ClusterRef:
     """Return the cluster reference for a request that changes the cluster.
 
@@ -82,7 +87,6 @@ def find_record(bucket: "Bucket", cluster: str) -> ClusterRecord | None:
 
 
 def list_cluster_names(bucket: "Bucket") -> list[str]:
-    """Return the names of all clusters in the index."""
     keys = (info.key for info in bucket.list(names.CLUSTERS_PREFIX))
     return [key.removeprefix(names.CLUSTERS_PREFIX).removesuffix(".json") for key in keys]
 

@@ -3,26 +3,26 @@
 import asyncio
 import getpass
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
+import yaml
+
+from starters.client.cluster import query_record, request_configure
+from starters.client.management import is_open, workflow_status
+from starters.client.session import cluster_ref, load_config, open_bucket, require_running
+from starters.client.temporal import connect_with_worker, translate_rpc_errors
 from wdrip.errors import InvalidInput
+from wdrip.models.base.parsing import read_document
+from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.cluster.settings import ConfigureRequest, Settings
+from wdrip.models.config.backup_policy import BackupPolicy
 
-if TYPE_CHECKING:
-    from wdrip.models.cluster.record import ClusterRecord
-    from wdrip.models.cluster.settings import Settings
-    from wdrip.models.config.backup_policy import BackupPolicy
 
-
-def apply_policy_changes(policy: "BackupPolicy", changes: Iterable[str]) -> "BackupPolicy":
+def apply_policy_changes(policy: BackupPolicy, changes: Iterable[str]) -> BackupPolicy:
     """Return the policy with `key=value` changes applied, e.g. `tiers.daily=7`; `null` restores the default.
 
     Raises InvalidInput if a key or value is invalid.
     """
-    import yaml
-
-    from wdrip.models.base.parsing import read_document
-    from wdrip.models.config.backup_policy import BackupPolicy
-
     document = policy.model_dump(mode="json", by_alias=True, exclude_none=True)
     for change in changes:
         key, equals, value = change.partition("=")
@@ -42,13 +42,8 @@ def apply_policy_changes(policy: "BackupPolicy", changes: Iterable[str]) -> "Bac
     return read_document(BackupPolicy, document)
 
 
-async def read_requested_policy(record: "ClusterRecord") -> "BackupPolicy":
+async def read_requested_policy(record: ClusterRecord) -> BackupPolicy:
     """Return the last requested policy. The index entry gets it only after the running step has ended."""
-    from starters.client.cluster import query_record
-    from starters.client.management import is_open, workflow_status
-    from starters.client.session import load_config
-    from starters.client.temporal import connect_with_worker, translate_rpc_errors
-
     client = await connect_with_worker(load_config())
     with translate_rpc_errors(record.name):
         if is_open(await workflow_status(client, record.name, record.uid)):
@@ -56,13 +51,8 @@ async def read_requested_policy(record: "ClusterRecord") -> "BackupPolicy":
     return record.config.backup
 
 
-async def configure(name: str, settings: "Settings") -> None:
+async def configure(name: str, settings: Settings) -> None:
     """Request new settings. Raises InvalidInput unless the cluster exists and is Running."""
-    from starters.client.cluster import request_configure
-    from starters.client.session import cluster_ref, load_config, open_bucket, require_running
-    from starters.client.temporal import connect_with_worker
-    from wdrip.models.cluster.settings import ConfigureRequest
-
     config = load_config()
     provider = config.provider()
     client = await connect_with_worker(config)

@@ -6,14 +6,15 @@ from contextlib import contextmanager
 from datetime import datetime
 
 from temporalio.client import Client
+from temporalio.exceptions import ApplicationError
 from temporalio.service import RPCError, RPCStatusCode
 
 from starters.client.session import no_such_cluster
 from starters.client.waiting import is_transient, retry_read
-from wdrip import names
+from wdrip import failures, names
 from wdrip.clients.temporal.connection import connect
 from wdrip.clients.temporal.worker_deployment import describe_queue, live_workers
-from wdrip.errors import InvalidInput, PermanentError
+from wdrip.errors import InvalidInput, PermanentError, WdripError
 from wdrip.models.config.provider import WdripConfig
 
 _WORKER_SECONDS = 15
@@ -54,6 +55,15 @@ async def require_worker(client: Client) -> None:
             if clock() > deadline:
                 raise no_worker_error(client)
             await asyncio.sleep(0.5)
+
+
+def translate_application_error(cause: BaseException | None) -> WdripError:
+    """Return the error of wdrip that a failed workflow or update has raised."""
+    if not isinstance(cause, ApplicationError):
+        return PermanentError(str(cause))
+    if cause.type == failures.INVALID_INPUT and len(cause.details) == 3:
+        return InvalidInput(*map(str, cause.details))
+    return PermanentError(cause.message)
 
 
 def no_worker_error(client: Client) -> InvalidInput:

@@ -69,7 +69,6 @@ def no_answer_error(cause: str, outcome: str) -> NoAnswerError:
 
 
 def warn_no_answer(cause: str, seconds: float) -> None:
-    """Say on stderr why the command is still waiting."""
     log(f"no answer from Temporal or a worker ({cause}); waiting for one, up to {seconds / 60:.0f} min")
 
 

@@ -24,7 +24,6 @@ def certificate_rows(certificates: Mapping[str, CertificateEnd]) -> list[dict[st
 
 
 def certificate_table(rows: list[dict[str, object]], now: datetime, output: str) -> str:
-    """Return the rows with the days that are left."""
     return table(
         ("MASTER", "CERTIFICATE", "EXPIRES", "DAYS LEFT"),
         [

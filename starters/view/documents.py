@@ -37,7 +37,6 @@ def format_json_line(kind: str, content: Mapping[str, Any]) -> str:
 
 
 def camel_case_keys(content: Any) -> Any:
-    """Return the content with every key in camelCase."""
     if isinstance(content, Mapping):
         return {_camel(key): camel_case_keys(value) for key, value in content.items()}
     if isinstance(content, list | tuple):

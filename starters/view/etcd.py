@@ -26,7 +26,6 @@ def member_items(memory: Memory, seen: LastSeen = _CURRENT) -> list[dict[str, ob
 
 
 def member_table(memory: Memory, output: str, seen: LastSeen = _CURRENT) -> str:
-    """Return each member as a row."""
     others = "unknown" if memory.comparison_failed else "-"
     rows = [
         (

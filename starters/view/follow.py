@@ -2,7 +2,7 @@
 
 import asyncio
 import sys
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from datetime import UTC, datetime
 from typing import Self, TextIO
 
@@ -20,24 +20,23 @@ from starters.log import log
 from starters.run import DONE, FAILED, print_error
 from starters.view.documents import format_json_line
 from starters.view.progress import RECONCILE, STEP, Row, changed_lines, step_rows, summary, table
+from starters.view.stack_resources import StackResources
 from wdrip import names
 from wdrip.errors import PermanentError
 from wdrip.models.cluster.progress import Progress, StepStatus
 from wdrip.models.cluster.record import Phase
 from wdrip.models.cluster.reference import ClusterRef
+from wdrip.models.config.provider import Provider
 from wdrip.models.recovery.plan import RECOVERED_FROM
 
 _PAUSE_SECONDS = 1.0
-
-Resources = Callable[[str, bool], Sequence[Row]]
-"""Returns the rows of a ROS stack, given its ID (empty if there is none yet) and whether this is the end."""
 
 
 async def follow(
     client: Client,
     cluster: str,
     wanted: ClusterRef,
-    resources: Resources,
+    provider: Provider,
     *,
     forever: bool = False,
     on_stderr: bool = False,
@@ -53,7 +52,7 @@ async def follow(
     Raises InvalidInput if Temporal has no such cluster, or another one of that name. Raises PermanentError
     after ten minutes without an answer, or if the workflow ends and leaves the cluster unmanaged.
     """
-    watched = ""
+    watched, resources = "", StackResources(provider)
     stream = sys.stderr if on_stderr else sys.stdout
     with Documents(cluster, stream) if documents else _choose_display(stream) as display:
         while True:

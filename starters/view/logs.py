@@ -16,7 +16,6 @@ if TYPE_CHECKING:
 
 
 def log_items(logs: "Sequence[ObjectInfo]") -> list[dict[str, object]]:
-    """Return each log as data."""
     return [
         {
             "id": log_id(info.key),
@@ -30,7 +29,6 @@ def log_items(logs: "Sequence[ObjectInfo]") -> list[dict[str, object]]:
 
 
 def log_table(logs: "Sequence[ObjectInfo]", output: str) -> str:
-    """Return each log as a row."""
     rows = [
         (log_id(info.key), _format_time(info), log_script(info.key), format_bytes(info.size)) for info in logs
     ]

@@ -30,7 +30,6 @@ def print_plan(plan: RecoveryPlan, output: str) -> None:
 
 
 def describe_plan(plan: RecoveryPlan) -> str:
-    """Return the plan as sentences."""
     backup = plan.backup
     source = _source_name(plan)
     what = plan.target if plan.in_place else f"{plan.target} becomes {source}: it"
@@ -146,6 +145,5 @@ def _format_size(size: int | None) -> str:
 
 
 def ask_approval(offer: Offer, ref: ClusterRef) -> bool:
-    """Ask the user to approve the recovery of the cluster `ref`."""
     question = f"Recover {offer.plan.target} ({ref.describe()})?"
     return click.confirm(wrap_for_terminal(question, sys.stderr, len(" [y/N]: y")), err=True)

@@ -47,7 +47,6 @@ class Row:
 
 
 def step_rows(progress: Progress) -> list[Row]:
-    """Return a row for each step of the operation."""
     return [
         Row(
             kind=STEP,

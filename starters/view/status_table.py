@@ -11,7 +11,6 @@ from wdrip.planning.backup.schedule import format_duration
 
 
 def status_table(overview: Overview, output: str) -> str:
-    """Return one line for each cluster."""
     now = datetime.now(UTC)
     head = ("NAME", "CONTEXT", "PHASE", "HEALTH", "MASTERS", "WORKERS", "BACKUP", "WHY")
     rows = []

@@ -33,7 +33,6 @@ def _format_state(use: VersionUse) -> str:
 
 
 def version_contents(rollout: Rollout) -> list[Mapping[str, object]]:
-    """Return the versions as data."""
     return [
         {
             "version": use.version.build_id,

@@ -7,7 +7,6 @@ import pytest
 from temporalio.client import Client
 from temporalio.service import RPCError, RPCStatusCode
 
-from activities.create import checks
 from starters import create, delete, watch
 from starters.client import temporal
 from tests.starters.conftest import TOKEN, User
@@ -210,7 +209,7 @@ def test_error_found_only_by_the_worker_is_one_line(
     def not_allowed(*_: object) -> None:
         raise PermanentError("this user may not ask ECS")
 
-    monkeypatch.setattr(checks, "require_offered", not_allowed)
+    monkeypatch.setattr("starters.client.create.require_offered", not_allowed)
 
     def elsewhere(document: dict[str, Any]) -> None:
         document["iaas"].update(region="cn-nowhere", zoneid="cn-nowhere-k")

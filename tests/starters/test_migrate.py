@@ -19,7 +19,6 @@ from temporalio.contrib.pydantic import pydantic_data_converter
 from temporalio.worker import Worker
 
 from starters import get, migrate
-from starters.client import temporal
 from tests.starters.conftest import User
 from wdrip import names
 from workflows.cluster.state import ClusterState
@@ -170,7 +169,7 @@ def test_worker_of_0_2_0_that_still_runs_is_refused(
             asked += 1
             return {"17@former": datetime.fromtimestamp(asked, UTC)}
 
-        monkeypatch.setattr(temporal, "list_legacy_workers", still_asking)
+        monkeypatch.setattr("starters.client.migrate.list_legacy_workers", still_asking)
         assert migrate.main([]) == 2
 
     assert "17@former of wdrip 0.2.0 still takes tasks" in capsys.readouterr().err

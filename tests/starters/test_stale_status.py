@@ -28,8 +28,6 @@ MINUTE = timedelta(minutes=1)
 def shown(memory: Memory, at: datetime, management: ManagementState = MANAGED, **changes):
     found: Facts = facts(
         memory=memory,
-        members=memory.last_members,
-        machines=memory.machines,
         observed_at=at,
         backups=None,
         **changes,

@@ -77,14 +77,20 @@ def member(health: Health = Health.HEALTHY) -> EtcdMember:
     return EtcdMember(id="a1", name=name, peer_url="https://192.168.0.1:2380", leader=True, health=health)
 
 
-def facts(**changes: object) -> Facts:
+def observed(**changes: object) -> Memory:
     known = KnownMachine(role=names.ROLE_WORKER, node_pool="p", created=NOW, seen=NOW)
+    return Memory(
+        last_members=(member(),),
+        machines={"i-1": known.model_copy(update={"role": names.ROLE_MASTER}), "i-2": known},
+    ).model_copy(update=changes)
+
+
+def facts(**changes: object) -> Facts:
     made = Facts(
         record=record(),
         progress=Progress(operation="keep", phase=Phase.RUNNING, uid="u1", settled=NOW),
         objects=objects(),
-        members=(member(),),
-        machines={"i-2": known},
+        memory=observed(),
         observed_at=NOW,
         backups=backups(),
     )
@@ -126,7 +132,7 @@ def _running(**changes: object) -> Progress:
         ),
         (facts(), ManagementState(None, detail="is not known"), ClusterHealth.UNHEALTHY, "is not known"),
         (
-            facts(members=(member(Health.UNHEALTHY),)),
+            facts(memory=observed(last_members=(member(Health.UNHEALTHY),))),
             MANAGED,
             ClusterHealth.UNHEALTHY,
             "etcd member .* not healthy",
@@ -189,7 +195,7 @@ def rendered(shown: Tree, width: int) -> str:
 
 
 def test_status_without_an_observation_says_that_members_are_unknown() -> None:
-    shown = rendered(tree(status_of(facts(members=(), machines={}, observed_at=None))), 200)
+    shown = rendered(tree(status_of(facts(memory=Memory(), observed_at=None))), 200)
     assert "masters: 1 of 1; etcd's members are not known" in shown
     assert "p: size unknown, 1 desired, autoscaling 1-5" in shown
 
@@ -206,7 +212,7 @@ def test_status_tree_wraps_to_80_columns_without_losing_words() -> None:
 
 
 def test_deleted_add_on_is_shown_and_the_cluster_is_as_healthy_as_before() -> None:
-    found = status_of(facts(deleted_addons=("DaemonSet kube-proxy",)))
+    found = status_of(facts(memory=observed(addons={"DaemonSet kube-proxy": False})))
     assert (found.health, found.deleted_addons) == (ClusterHealth.HEALTHY, ["DaemonSet kube-proxy"])
     assert "deleted add-ons, not created again: DaemonSet kube-proxy" in rendered(tree(found), 200)
 
@@ -214,9 +220,9 @@ def test_deleted_add_on_is_shown_and_the_cluster_is_as_healthy_as_before() -> No
 def test_serious_obstacle_is_unhealthy_and_a_minor_one_is_a_warning() -> None:
     held = Obstacle(reason="NodeTerminating", message="Node n1 is held by example.com/keep", serious=False)
     refused = Obstacle(reason="StatusRefused", message="webhook \x1b[2Jgate denies it", serious=True)
-    lingering = status_of(facts(memory=Memory(obstacles=(held,))))
+    lingering = status_of(facts(memory=observed(obstacles=(held,))))
     assert (lingering.health, lingering.warnings) == (ClusterHealth.HEALTHY, [held.message])
-    blocked = status_of(facts(memory=Memory(obstacles=(held, refused))))
+    blocked = status_of(facts(memory=observed(obstacles=(held, refused))))
     assert (blocked.health, blocked.reasons) == (ClusterHealth.UNHEALTHY, [refused.message])
     shown = rendered(tree(blocked), 200)
     assert f"warning: {held.message}" in shown

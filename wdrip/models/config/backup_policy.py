@@ -39,8 +39,7 @@ class BackupPolicy(StoredDocument):
         600, alias="intervalSeconds", description="Seconds between two backups, at least 60."
     )
     cron: str | None = Field(
-        None,
-        description="Five cron fields in UTC, instead of the interval, e.g. `0 */2 * * *`.",
+        None, description="Five cron fields in UTC, instead of the interval, e.g. `0 */2 * * *`."
     )
     keep: StrictInt = Field(
         4, description="How many of the newest backups are retained, at least 1; bad ones do not count."

@@ -238,7 +238,6 @@ class Kubernetes(StoredDocument):
 
     @property
     def has_arguments(self) -> bool:
-        """True if any control plane component has extra arguments."""
         return any(
             component.extra_args for component in (self.api_server, self.controller_manager, self.scheduler)
         )

@@ -50,7 +50,6 @@ ADDONS = frozenset(
 
 
 def enabled_addons(addons: Addons) -> tuple[OptionalAddon, ...]:
-    """Return the add-ons that the configuration enables."""
     wanted = {METRICS_SERVER: addons.metrics_server, NETWORK_POLICY: addons.network_policy}
     return tuple(addon for addon, is_wanted in wanted.items() if is_wanted)
 

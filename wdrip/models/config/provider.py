@@ -152,9 +152,7 @@ class Temporal(Document):
     address: str = Field(default="localhost:7233", description="host:port; $TEMPORAL_ADDRESS overrides it.")
     namespace: str = Field(default="default", description="$TEMPORAL_NAMESPACE overrides it.")
     api_key: SecretStr | None = Field(
-        default=None,
-        alias="apiKey",
-        description="Implies TLS; $TEMPORAL_API_KEY overrides it.",
+        default=None, alias="apiKey", description="Implies TLS; $TEMPORAL_API_KEY overrides it."
     )
     tls: Tls | None = Field(default=None, description="Leave it out for a server without TLS.")
 

@@ -1,0 +1,117 @@
+"""Prepares a create request: reads the files that it names, checks it, and uploads its secret parts."""
+
+import os
+import uuid
+from contextlib import suppress
+from pathlib import Path
+
+from activities.create.checks import require_new, require_offered, require_software
+from starters.client.session import open_bucket
+from starters.log import log
+from wdrip import names
+from wdrip.clients.ecs import EcsClient
+from wdrip.clients.keys.master_key import ensure_key, require_key, resolve_key_index
+from wdrip.clients.oss import Bucket
+from wdrip.clients.second_copies import require_second_bucket
+from wdrip.errors import InvalidInput, WdripError
+from wdrip.models.base.parsing import read_yaml
+from wdrip.models.config.audit_policy import AuditPolicy
+from wdrip.models.config.cluster import ClusterConfig
+from wdrip.models.config.manifests import pack_manifests, read_manifests
+from wdrip.models.config.provider import Provider
+from wdrip.security.encryption import encrypt_object
+from wdrip.security.key_file import LOSS, is_missing
+
+
+def check_config(provider: Provider, cluster: ClusterConfig) -> None:
+    """Raise InvalidInput for a configuration that the cloud cannot build, before a workflow starts.
+
+    Checks that fail for other reasons, e.g. this user's permissions, are left to the worker.
+    """
+    bucket = open_bucket(provider)
+    for check in (
+        lambda: require_new(cluster.clusterid, bucket),
+        lambda: _check_key(provider, bucket),
+        lambda: require_offered(cluster, provider, EcsClient(provider)),
+        lambda: require_software(cluster, provider, bucket),
+        lambda: require_second_bucket(provider, cluster.backup),
+    ):
+        try:
+            check()
+        except InvalidInput:
+            raise
+        except WdripError:
+            continue
+
+
+def _check_key(provider: Provider, bucket: Bucket) -> None:
+    """Raise InvalidInput if this user's key file is damaged or belongs to another bucket. Without a key file,
+    the worker's is used."""
+    if os.access(provider.encryption_key_file, os.R_OK):
+        require_key(provider, bucket)
+
+
+def announce_key(provider: Provider) -> None:
+    """Tell the user if the worker is about to generate the bucket's key; its log may never be read."""
+    path = provider.encryption_key_file
+    with suppress(WdripError):
+        if is_missing(path) and resolve_key_index(open_bucket(provider)) is None:
+            log(
+                f"note: the worker encrypts the cluster's secrets with its encryptionKeyFile (here: {path}), "
+                f"and creates that file if it is missing; {LOSS}. Save it on the worker's machine with "
+                "`wdrip key export FILE`"
+            )
+
+
+class EncryptedUpload:
+    """A secret part of the request. It reaches the worker encrypted, through the bucket, so that it never
+    enters the workflow's history."""
+
+    def __init__(self, provider: Provider, content: bytes | None) -> None:
+        self._provider = provider
+        self._content = content
+        self.reference = f"{names.TRANSIT_PREFIX}{uuid.uuid4().hex}.sealed" if content else None
+
+    def upload(self) -> None:
+        """Upload it, and create the bucket if it is missing."""
+        bucket = open_bucket(self._provider)
+        bucket.ensure()
+        if self.reference and self._content:
+            encrypted = encrypt_object(self._content, ensure_key(self._provider, bucket, log), self.reference)
+            bucket.put(self.reference, encrypted)
+
+    def delete(self) -> None:
+        """Delete it after the request was rejected."""
+        if self.reference:
+            open_bucket(self._provider).delete(self.reference)
+
+
+def pack_manifest_files(cluster: ClusterConfig, folder: Path) -> bytes | None:
+    """Read and pack the manifests that the configuration names; None if it names none."""
+    files = [(f"addons.manifests[{number}]", name) for number, name in enumerate(cluster.addons.manifests)]
+    manifests = [
+        manifest
+        for field, name in files
+        for manifest in read_manifests(field, name, read_file(folder / name, field))
+    ]
+    return pack_manifests(manifests) if manifests else None
+
+
+def with_audit_policy(cluster: ClusterConfig, folder: Path) -> ClusterConfig:
+    """Return the configuration with `auditPolicyFile` replaced by the policy in that file."""
+    file = cluster.kubernetes.audit_policy_file
+    if file is None:
+        return cluster
+    policy = read_yaml(
+        AuditPolicy, read_file(folder / file, "kubernetes.auditPolicyFile"), f"audit policy {file}"
+    )
+    changes = {"audit_policy": policy, "audit_policy_file": None}
+    return cluster.model_copy(update={"kubernetes": cluster.kubernetes.model_copy(update=changes)})
+
+
+def read_file(path: Path, field: str = "--config") -> str:
+    try:
+        return path.read_text(encoding="utf-8")
+    except (OSError, UnicodeDecodeError) as error:
+        reason = error.strerror if isinstance(error, OSError) else "is not UTF-8 text"
+        raise InvalidInput(field, f"{path} cannot be read: {reason}", "name a YAML file") from error

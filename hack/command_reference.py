@@ -36,7 +36,7 @@ EXAMPLES = {
         "packages": "the software packages in the bucket",
     },
     "watch": {"prod": "", "prod --follow -o json": "for scripts: one JSON document a line, until Ctrl-C"},
-    "logs": {"prod": "the latest log", "prod --list": "", "prod join-cluster": "the latest of one script"},
+    "logs": {"prod": "the latest log", "prod --list": "", "prod join-worker": "the latest of one script"},
     "create": {"--config config.yaml --wait": ""},
     "scale": {"prod --target-count 3 --wait": ""},
     "certificates renew": {"prod": ""},

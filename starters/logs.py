@@ -22,7 +22,7 @@ from wdrip.process_exit import exit_process
 def command(first: str | None, operation: str | None, name: str | None, listed: bool, output: str) -> int:
     """Print the log of an operation that failed on a machine; by default the latest.
 
-    OPERATION is one of: a log ID from a failure message or from --list; a script such as `join-cluster`, for
+    OPERATION is one of: a log ID from a failure message or from --list; a script such as `join-worker`, for
     its latest log; `create` or an operation of `wdrip get -r operations` such as `recover`, for all logs of
     its latest run that has any. Only the last form needs Temporal.
     """

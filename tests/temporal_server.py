@@ -39,9 +39,8 @@ async def temporal_server(*dynamic_config: str) -> AsyncIterator[WorkflowEnviron
         *dynamic_config,
     )
     arguments = [part for setting in settings for part in ("--dynamic-config-value", setting)]
-    # Beside other tests, a second thread only spins. The benchmarks measure with all of them.
-    threads = {"GOMAXPROCS": "1"} if "PYTEST_VERSION" in os.environ else {}
-    with patch.dict(os.environ, TEMPORAL_ENVIRONMENT | threads):
+    # Worker versions are workflows of the server. TEMPORAL_DEBUG lifts their limit of 1 s for a task.
+    with patch.dict(os.environ, TEMPORAL_ENVIRONMENT | {"TEMPORAL_DEBUG": "1"}):
         environment = await WorkflowEnvironment.start_local(
             dev_server_existing_path=find_temporal_binary(),
             dev_server_extra_args=arguments,

@@ -111,7 +111,7 @@ class ProductBackend(Backend):
     async def _becomes_current(self) -> None:
         assert self._client is not None
         while not (await check_versions(self._client, _BUILD))[0].settled:
-            await asyncio.sleep(0.05)
+            await asyncio.sleep(0.5)
 
 
 async def _poll_once(client: Client, task_queue: str) -> None:

@@ -24,7 +24,7 @@ MAX_SIGNALS = 10_000
 LONGEST_DRAIN = timedelta(seconds=MAX_DRAIN_SECONDS)
 
 _PASSES = 5
-_SECONDS = 100.0
+_SECONDS = 240.0
 _UNHEALTHY_SINCE = timedelta(minutes=2)
 """Longer than the first remediation waits."""
 _REMEDIATIONS = ("restart_services", "drain", "reboot", "replace_system_disk", "delete_machine")

@@ -110,7 +110,11 @@ class ProductBackend(Backend):
 
     async def _becomes_current(self) -> None:
         assert self._client is not None
-        while not (await check_versions(self._client, _BUILD))[0].settled:
+        while True:
+            # As in the real worker: the query can time out while the task queues register.
+            with suppress(RPCError):
+                if (await check_versions(self._client, _BUILD))[0].settled:
+                    return
             await asyncio.sleep(0.5)
 
 

@@ -67,7 +67,11 @@ class Versions:
 
     async def _until_known(self, build: str) -> None:
         async with asyncio.timeout(ENOUGH_SECONDS):
-            while not (await describe_deployment(self.client)).version(build):
+            while True:
+                # The query can time out while the task queues register.
+                with suppress(RPCError):
+                    if (await describe_deployment(self.client)).version(build):
+                        return
                 await asyncio.sleep(POLL_SECONDS)
 
     async def stop(self, build: str) -> None:

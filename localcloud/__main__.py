@@ -75,7 +75,7 @@ def _build_cloud(context: Context, sockets: dict[str, socket.socket]) -> tuple[C
 
 def _parse(arguments: Sequence[str] | None) -> argparse.Namespace:
     parser = argparse.ArgumentParser(
-        prog="python -m localcloud", description="An Alibaba-compatible cloud here."
+        prog="python -m localcloud", description="An emulator of Alibaba Cloud on this machine."
     )
     parser.add_argument(
         "command", nargs="?", choices=("run", "clean"), default="run", help="run (default) or clean"

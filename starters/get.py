@@ -49,7 +49,7 @@ class _GetCommand(click.Command):
     """Also accepts the resource first, as kubectl does: `get backups NAME`."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        """Return the first positional argument may be a resource; a cluster with such a name needs `-n`."""
+        """The first positional argument may be a resource; a cluster with such a name needs `-n`."""
         for index, word in enumerate(args):
             if word in (*_RESOURCES, *_PLURALS) and self._positionals(ctx, args[: index + 1]) == [word]:
                 return super().parse_args(ctx, ["--resource", word, *args[:index], *args[index + 1 :]])
@@ -290,7 +290,7 @@ def _show_packages(provider: Provider, name: str | None, output: str) -> None:
         if index.addons:
             print(f"\n{addon_table(index, output)}")
         if not index.packages:
-            log("the bucket has no package; make one with `wdrip build --upload`")
+            log("the bucket has no package; build one with `wdrip build --upload`")
     else:
         items: list[Mapping[str, object]] = [entry.model_dump(mode="json") for entry in index.packages]
         items += [entry.model_dump(mode="json") for entry in index.addons]

@@ -99,7 +99,7 @@ def undo(build_id: str, force: bool) -> int:
     return asyncio.run(_apply_change(change))
 
 
-@command.command(name="rescue", short_help="continue clusters whose version has no worker")
+@command.command(name="rescue", short_help="resume clusters whose version has no worker")
 @_force
 @context_option
 def rescue(force: bool) -> int:

@@ -73,7 +73,7 @@ class Backups(ActivityGroup):
         if read_memory(self._clients, cluster).memory.split:
             # The newer backups may be from the side that will be discarded.
             raise PermanentError(
-                "etcd was split; no backup is deleted until the masters are one cluster again"
+                "etcd is split in two; no backup is deleted until the masters are one cluster again"
             )
         return apply_retention(self._store(record), record)
 

@@ -126,7 +126,7 @@ def _has_backup_after(index: BackupIndex, moment: datetime) -> bool:
 
 
 def _record_metrics(cluster: str, health: BackupHealth) -> None:
-    """A timestamp and a counter: both stay correct when several Temporal workers check one cluster."""
+    """Record a timestamp and a counter: both stay correct when several Temporal workers check one cluster."""
     meter = activity.metric_meter()
     if health.last_good is not None:
         meter.create_gauge(

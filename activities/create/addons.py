@@ -17,8 +17,8 @@ from activities.support.group import ActivityGroup
 from activities.support.waiting import Pending, pause, wait_for
 from activities.tasks import AddonsTask
 from wdrip import names
-from wdrip.clients.kubernetes import objects
 from wdrip.clients.kubernetes.api import ClusterApi
+from wdrip.clients.kubernetes.objects.addons import addon_pod, daemon_set_addon, deployment_addon
 from wdrip.errors import PermanentError, TemporaryError, WdripError
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.optional_addon import NETWORK_POLICY, OptionalAddon, addons_of_packages
@@ -184,11 +184,11 @@ class _AddonWatch:
 
     def _observe(self) -> _Observation:
         api = self._api
-        addons = [objects.daemon_set_addon(item) for item in api.list_system_objects("daemonsets")]
-        addons += [objects.deployment_addon(item) for item in api.list_system_objects("deployments")]
+        addons = [daemon_set_addon(item) for item in api.list_system_objects("daemonsets")]
+        addons += [deployment_addon(item) for item in api.list_system_objects("deployments")]
         if self._required is not None:
             addons = [addon for addon in addons if addon.name in (*self._required, DNS)]
-        pods = [objects.addon_pod(pod) for pod in api.list_system_pods()]
+        pods = [addon_pod(pod) for pod in api.list_system_pods()]
         nodes = api.nodes()
         ready = {node.name for node in nodes if node.is_ready}
         addons, pods = planning.exclude_nodes(addons, pods, {node.name for node in nodes if node.deleted})

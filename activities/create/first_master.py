@@ -63,7 +63,7 @@ class Bootstrap(ActivityGroup):
         """
         try:
             logs = self._run(task, operations.collect_diagnostics())
-            return describe_with_log(f"the logs of {task.machine.instance_id} end", "diagnostics", logs)
+            return describe_with_log(f"the logs of {task.machine.instance_id} end with", "diagnostics", logs)
         except TemporaryError:
             raise
         except WdripError as error:

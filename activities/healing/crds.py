@@ -16,6 +16,7 @@ from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.errors import PermanentError, WdripError
 from wdrip.models.api import resources
 from wdrip.models.api.stored_objects import StoredObjects
+from wdrip.models.base.text import singular_or_plural
 from wdrip.models.observation.cluster import CrdState
 
 
@@ -67,9 +68,8 @@ def _finish_deletion(api: ClusterApi, stored: StoredObjects | None) -> bool | Pe
         if others:
             blockers.append(f"NodePool {metadata['name']} with {', '.join(others)}")
     names = " and ".join(crd.name for crd in terminating)
-    return Pending(
-        seen=f"{names}, blocked by {'; '.join(blockers)}" if blockers else f"{names} is being deleted"
-    )
+    state = singular_or_plural(terminating, "is being deleted", "are being deleted")
+    return Pending(seen=f"{names}, blocked by {'; '.join(blockers)}" if blockers else f"{names} {state}")
 
 
 def _includes_node_pool_crd(crds: list[CrdState]) -> bool:

@@ -4,8 +4,8 @@ from contextlib import suppress
 
 from activities.api.session import cluster_api
 from activities.support.clients import Clients
-from wdrip.clients.kubernetes import objects
 from wdrip.clients.kubernetes.api import SYSTEM
+from wdrip.clients.kubernetes.objects.addons import addon_pod, deployment_addon
 from wdrip.errors import WdripError
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.planning.create.addons import DNS, choose_pod_to_move
@@ -21,8 +21,8 @@ def spread_dns(clients: Clients, record: ClusterRecord) -> None:
         deployment = api.system_object("deployments", DNS)
         if deployment is None:
             return
-        pods = [objects.addon_pod(pod) for pod in api.list_system_pods()]
+        pods = [addon_pod(pod) for pod in api.list_system_pods()]
         schedulable = {node.name for node in api.nodes() if node.is_ready and not node.unschedulable}
-        pod = choose_pod_to_move(objects.deployment_addon(deployment), pods, schedulable)
+        pod = choose_pod_to_move(deployment_addon(deployment), pods, schedulable)
         if pod:
             api.evict(SYSTEM, pod)

@@ -8,8 +8,8 @@ from datetime import UTC, datetime, timedelta
 from temporalio import activity
 
 from activities.support.waiting import WaitHeartbeat, pause
-from wdrip.clients.kubernetes import objects
 from wdrip.clients.kubernetes.api import ClusterApi
+from wdrip.clients.kubernetes.objects.pods import budget_state, pod_state
 from wdrip.errors import UnreachableError, WdripError
 from wdrip.models.api.node_pool import DrainPolicy
 from wdrip.models.base.text import abbreviate_list
@@ -147,7 +147,7 @@ def read_pods(api: ClusterApi, node: str, *, cached: bool = False) -> list[PodSt
     """
     for tries in range(1, _LIST_TRIES + 1):
         try:
-            return [objects.pod_state(pod) for pod in api.list_pods(node, cached=cached)]
+            return [pod_state(pod) for pod in api.list_pods(node, cached=cached)]
         except WdripError as error:
             # Raises if the server is down.
             api.check_health()
@@ -161,7 +161,7 @@ def _read_budgets(api: ClusterApi) -> list[BudgetState]:
     """Return the budgets; none if the list fails. They only order the evictions: the API server enforces
     them."""
     try:
-        return [objects.budget_state(budget) for budget in api.list_budgets()]
+        return [budget_state(budget) for budget in api.list_budgets()]
     except UnreachableError:
         raise
     except WdripError:

@@ -147,7 +147,7 @@ def read_members(ecs: EcsClient, machines: Sequence[MachineState]) -> tuple[Etcd
     """
     reports = query_masters(ecs, machines)
     if reports.refused and not has_quorum(reports.members or ()):
-        raise TemporaryError(f"the masters cannot be asked for etcd's members: {reports.refused}")
+        raise TemporaryError(f"the masters cannot be queried for etcd's members: {reports.refused}")
     return reports.members
 
 

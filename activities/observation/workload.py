@@ -10,8 +10,21 @@ from activities.observation.join_check import describe_problems, find_join_probl
 from activities.observation.loads import read_loads
 from activities.observation.reads import ApiReads
 from wdrip import names
-from wdrip.clients.kubernetes import objects
 from wdrip.clients.kubernetes.api import ClusterApi
+from wdrip.clients.kubernetes.objects.custom_resources import crd_state, master_set_state, node_pool_state
+from wdrip.clients.kubernetes.objects.fields import deleted_at
+from wdrip.clients.kubernetes.objects.nodes import (
+    KUBELET_STARTED,
+    OUT_OF_MEMORY,
+    attachable_volumes,
+    is_crashing,
+    lease_renewal,
+    node_capacity,
+    node_state,
+    oom_victims_by_node,
+    starts_by_node,
+)
+from wdrip.clients.kubernetes.objects.pods import budget_state, pod_state, ready_api_server_node, with_volumes
 from wdrip.clients.kubernetes.transport import Json
 from wdrip.errors import InvalidInput
 from wdrip.models.api.resources import MASTER_SET_CRD, NODE_POOL_CRD
@@ -64,8 +77,7 @@ class ApiView:
         """Return the Nodes as the scheduler sees them. pools: the pool of each Node, by Node name."""
         named = [(node["metadata"]["name"], node) for node in self.raw_nodes]
         return tuple(
-            objects.node_capacity(node, pools.get(name, ""), self.attachable.get(name, {}))
-            for name, node in named
+            node_capacity(node, pools.get(name, ""), self.attachable.get(name, {})) for name, node in named
         )
 
 
@@ -90,7 +102,7 @@ def read_api(
         node_pools = pools[1] if pools else None
         autoscaled = machines is not None and any(pool.spec.autoscaling for pool in node_pools or ())
         starts, oom_killed = reads.get(ApiRead.EVENTS, lambda: _read_kubelet_events(api)) or ({}, {})
-        full = autoscaled or any(objects.is_crashing(times, max(times)) for times in starts.values())
+        full = autoscaled or any(is_crashing(times, max(times)) for times in starts.values())
         raw_nodes, nodes = reads.get(ApiRead.NODES, lambda: _read_nodes(api, full=full)) or ((), None)
         view = ApiView(
             nodes=nodes,
@@ -120,7 +132,7 @@ def read_api(
 
 def _read_master_set(api: ClusterApi) -> tuple[Json, MasterSetState] | None:
     raw = api.master_set()
-    return None if raw is None else (raw, objects.master_set_state(raw))
+    return None if raw is None else (raw, master_set_state(raw))
 
 
 def _read_node_pools(api: ClusterApi) -> tuple[list[Json], tuple[NodePoolState, ...]] | None:
@@ -130,7 +142,7 @@ def _read_node_pools(api: ClusterApi) -> tuple[list[Json], tuple[NodePoolState, 
     pools = []
     for item in raw:
         try:
-            pools.append(objects.node_pool_state(item))
+            pools.append(node_pool_state(item))
         except InvalidInput:
             # Written under another version of the CRD. Its machines count as having no pool.
             continue
@@ -138,17 +150,17 @@ def _read_node_pools(api: ClusterApi) -> tuple[list[Json], tuple[NodePoolState, 
 
 
 def _read_kubelet_events(api: ClusterApi) -> tuple[dict[str, list[datetime]], dict[str, tuple[str, ...]]]:
-    starts = objects.starts_by_node(api.list_kubelet_events(objects.KUBELET_STARTED))
-    return starts, objects.oom_victims_by_node(api.list_kubelet_events(objects.OUT_OF_MEMORY))
+    starts = starts_by_node(api.list_kubelet_events(KUBELET_STARTED))
+    return starts, oom_victims_by_node(api.list_kubelet_events(OUT_OF_MEMORY))
 
 
 def _read_nodes(api: ClusterApi, *, full: bool) -> tuple[tuple[Json, ...], tuple[NodeState, ...]]:
     raw = tuple(api.list_nodes() if full else api.list_node_summaries())
-    return raw, tuple(objects.node_state(node, manages_pod_network=api.manages_pod_network) for node in raw)
+    return raw, tuple(node_state(node, manages_pod_network=api.manages_pod_network) for node in raw)
 
 
 def _read_node_leases(api: ClusterApi) -> dict[str, datetime | None]:
-    return {lease["metadata"]["name"]: objects.lease_renewal(lease) for lease in api.list_node_leases()}
+    return {lease["metadata"]["name"]: lease_renewal(lease) for lease in api.list_node_leases()}
 
 
 def _with_kubelet_state(
@@ -160,20 +172,20 @@ def _with_kubelet_state(
     """Add what the kubelet's lease and Events show."""
     renewed = leases.get(node.name)
     changes: Json = {"lease_renewed": renewed, "oom_killed": oom_killed.get(node.name, ())}
-    if objects.is_crashing(starts.get(node.name, ()), renewed):
+    if is_crashing(starts.get(node.name, ()), renewed):
         changes |= {"crashing": True, "not_ready": "its kubelet keeps restarting"}
     return node.model_copy(update=changes)
 
 
 def _read_api_servers(api: ClusterApi) -> frozenset[str]:
-    return frozenset(filter(None, map(objects.ready_api_server_node, api.list_api_server_pods())))
+    return frozenset(filter(None, map(ready_api_server_node, api.list_api_server_pods())))
 
 
 def _with_pods(api: ClusterApi, reads: ApiReads, view: ApiView) -> ApiView:
     """Add everything that the autoscaler needs."""
-    pods = reads.get(ApiRead.PODS, lambda: tuple(map(objects.pod_state, api.list_pods()))) or ()
+    pods = reads.get(ApiRead.PODS, lambda: tuple(map(pod_state, api.list_pods()))) or ()
     volumes = reads.get(ApiRead.VOLUMES, lambda: _read_volumes(api, pods))
-    budgets = reads.get(ApiRead.BUDGETS, lambda: tuple(map(objects.budget_state, api.list_budgets())))
+    budgets = reads.get(ApiRead.BUDGETS, lambda: tuple(map(budget_state, api.list_budgets())))
     # Without the volumes, it is unknown in which zone a pending pod with claims can run.
     known, attachable = volumes or (tuple(pod for pod in pods if pod.node or not pod.claims), {})
     return replace(view, pods=known, attachable=attachable, loads=loads_by_node(pods), budgets=budgets or ())
@@ -205,7 +217,7 @@ def _may_need_joins(view: ApiView, machines: Sequence[MachineState]) -> bool:
 
 def _read_renewal(api: ClusterApi, name: str) -> datetime | None:
     lease = api.system_lease(name)
-    return objects.lease_renewal(lease) if lease and lease["spec"].get("holderIdentity") else None
+    return lease_renewal(lease) if lease and lease["spec"].get("holderIdentity") else None
 
 
 def _read_addons(api: ClusterApi) -> tuple[str, ...]:
@@ -220,20 +232,20 @@ def _read_volumes(
     """Return the pods with their volumes, and the attach limits of each Node."""
     if not any(pod.claims for pod in pods):
         return pods, {}
-    attachable = {node["metadata"]["name"]: objects.attachable_volumes(node) for node in api.list_csi_nodes()}
+    attachable = {node["metadata"]["name"]: attachable_volumes(node) for node in api.list_csi_nodes()}
     volumes = api.list_claims(), api.list_volumes(), api.list_storage_classes()
-    return objects.with_volumes(pods, *volumes), attachable
+    return with_volumes(pods, *volumes), attachable
 
 
 def read_crds(api: ClusterApi) -> tuple[CrdState, ...]:
     """Read the CRDs of MasterSet and NodePool."""
     crds = (MASTER_SET_CRD, NODE_POOL_CRD)
-    return tuple(objects.crd_state(name, api.crd(name)) for name in crds)
+    return tuple(crd_state(name, api.crd(name)) for name in crds)
 
 
 def was_deleted_with_earlier_crd(crds: Sequence[CrdState], pool: Mapping[str, Any]) -> bool:
     """True if the NodePool is still terminating because an earlier CRD was deleted."""
-    deleted = objects.deleted_at(dict(pool))
+    deleted = deleted_at(dict(pool))
     return any(crd.name == NODE_POOL_CRD and crd.was_created_after(deleted) for crd in crds)
 
 

@@ -43,7 +43,9 @@ def remove_machine(
     if machine is None:
         return make_attempt(task, Outcome.DONE, "it is gone", subject=instance_id)
     if not machine.is_confirmed:
-        return make_attempt(task, Outcome.FAILED, "it has lost its tags and stays", subject=instance_id)
+        return make_attempt(
+            task, Outcome.FAILED, "it has lost its tags, so it was not deleted", subject=instance_id
+        )
     if any(instance.protected for instance in ecs.instances(ids=[instance_id])):
         return make_attempt(task, Outcome.FAILED, _PROTECTED, subject=instance_id, not_deletable=True)
     try:

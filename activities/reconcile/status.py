@@ -13,8 +13,8 @@ from activities.reconcile.crd_upgrade import upgrade_crds
 from activities.reconcile.events import build_attempt_event, build_pod_events
 from activities.reconcile.writes import ApiWrites
 from activities.support.clients import Clients
-from wdrip.clients.kubernetes import objects
 from wdrip.clients.kubernetes.api import MASTER_SETS, NODE_POOLS, ClusterApi
+from wdrip.clients.kubernetes.objects.pods import budget_state, pod_state
 from wdrip.clients.kubernetes.transport import Json
 from wdrip.errors import PermanentError, WdripError
 from wdrip.models.api.conditions import Condition
@@ -180,8 +180,8 @@ def _read_blocked_pods(api: ClusterApi, task: StatusTask, pool: str) -> list[Blo
     if not nodes:
         return []
     try:
-        budgets = [objects.budget_state(budget) for budget in api.list_budgets()]
-        pods = [[objects.pod_state(pod) for pod in api.list_pods(node)] for node in nodes]
+        budgets = [budget_state(budget) for budget in api.list_budgets()]
+        pods = [[pod_state(pod) for pod in api.list_pods(node)] for node in nodes]
     except WdripError:
         # The drain reads the same lists, and reports their errors.
         return []

@@ -23,4 +23,4 @@ def require_quorum_lost(clients: Clients, record: ClusterRecord) -> None:
     members = read_members(ecs, machines_in_service(ecs, record))
     api = observe_api(clients, record).health
     if evidence := describe_quorum_return(api, members):
-        raise QuorumBackError(f"{evidence}, and nothing was disturbed yet: the recovery ends")
+        raise QuorumBackError(f"{evidence}, and nothing was changed yet: the recovery ends")

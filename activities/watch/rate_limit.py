@@ -13,7 +13,7 @@ MAX_DELAY_SECONDS = 5.0
 
 
 class RateLimiter:
-    """Shared by all watches of a worker."""
+    """Limits how often changes are reported. Shared by all watches of a Temporal worker."""
 
     def __init__(self) -> None:
         self._next = float("-inf")

@@ -15,7 +15,7 @@ MAX_AGE_SECONDS = 3600.0
 
 
 class StreamCache:
-    """Saves 20 ms of the worker's time and a list of all Nodes after each change."""
+    """Reuses open streams between watches, which saves 20 ms and a list of all Nodes after each change."""
 
     def __init__(self) -> None:
         self._cache = dict[tuple[str, str], tuple[ClusterStreams, float, asyncio.TimerHandle]]()

@@ -76,7 +76,9 @@ def _guard(token: str) -> Any:
     ) -> web.StreamResponse:
         given = request.headers.get("Authorization", "").encode()
         if not hmac.compare_digest(given, expected):
-            return web.json_response({"code": "Unauthorized", "message": "bearer token wanted"}, status=401)
+            return web.json_response(
+                {"code": "Unauthorized", "message": "a bearer token is required"}, status=401
+            )
         return await handler(request)
 
     return check

@@ -35,17 +35,17 @@ class Idempotency:
         token = _token(request)
         if not token:
             return None
-        remembered = self._store.get(_KIND, _id(request, token))
-        if remembered is None:
+        stored = self._store.get(_KIND, _id(request, token))
+        if stored is None:
             return None
-        if remembered["fingerprint"] != _fingerprint(request):
+        if stored["fingerprint"] != _fingerprint(request):
             raise ApiError(
                 400,
                 "IdempotentParameterMismatch",
                 "The request uses the same client token as a previous, but non-identical request. "
                 "Do not reuse a client token with different requests, unless the requests are identical.",
             )
-        answer: dict[str, Any] = remembered["answer"]
+        answer: dict[str, Any] = stored["answer"]
         return answer
 
     def remember(self, request: RpcRequest, answer: dict[str, Any]) -> None:

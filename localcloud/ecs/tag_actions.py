@@ -91,7 +91,9 @@ class TagActions:
 
 def _check_type(request: RpcRequest) -> None:
     if request.string("ResourceType", required=True) != "instance":
-        raise ApiError(400, "InvalidResourceType.NotSupported", "Only instances have tags here.")
+        raise ApiError(
+            400, "InvalidResourceType.NotSupported", "The local cloud supports tags only on instances."
+        )
 
 
 def _has_all(instance: Document, wanted: list[dict[str, str]]) -> bool:

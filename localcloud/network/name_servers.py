@@ -131,9 +131,9 @@ class _Datagrams(asyncio.DatagramProtocol):
         self._transport = cast(asyncio.DatagramTransport, transport)
 
     def datagram_received(self, data: bytes, addr: tuple[str, int]) -> None:
-        said = answer(data)
-        if said is not None:
-            self._transport.sendto(said, addr)
+        reply = answer(data)
+        if reply is not None:
+            self._transport.sendto(reply, addr)
 
 
 class _Stream(asyncio.Protocol):
@@ -156,11 +156,11 @@ class _Stream(asyncio.Protocol):
         self._received += data
         while len(self._received) >= 2 and len(self._received) >= 2 + (length := self._length()):
             packet, self._received = self._received[2 : 2 + length], self._received[2 + length :]
-            said = answer(packet)
-            if said is None:
+            reply = answer(packet)
+            if reply is None:
                 self._transport.abort()
                 return
-            self._transport.write(len(said).to_bytes(2, "big") + said)
+            self._transport.write(len(reply).to_bytes(2, "big") + reply)
             self._idle.cancel()
             self._idle = self._start_idle_timer()
 

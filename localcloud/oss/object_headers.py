@@ -10,7 +10,9 @@ from localcloud.oss.models import NULL_VERSION, Bucket, ObjectAcl, ObjectHeaders
 from localcloud.oss.request import OssRequest
 from localcloud.oss.storage import Check
 
-_KEPT = frozenset(("cache-control", "content-disposition", "content-encoding", "content-language", "expires"))
+_STORED_HEADERS = frozenset(
+    ("cache-control", "content-disposition", "content-encoding", "content-language", "expires")
+)
 _ALGORITHMS = ("AES256", "KMS", "SM4")
 _STORAGE_CLASSES = ("Standard", "IA", "Archive", "ColdArchive", "DeepColdArchive")
 _SSE = "x-oss-server-side-encryption"
@@ -19,15 +21,15 @@ _MAX_TAGS = 10
 
 
 def read_headers(request: OssRequest) -> ObjectHeaders:
-    """The metadata of the object that the request writes. Raises OssError for values that OSS rejects."""
-    kept = {
+    """Return the metadata of the object being written. Raises OssError for values that OSS rejects."""
+    stored = {
         name: value
         for name, value in request.headers.items()
-        if name in _KEPT or name.startswith("x-oss-meta-")
+        if name in _STORED_HEADERS or name.startswith("x-oss-meta-")
     }
     return ObjectHeaders(
         content_type=request.header("content-type") or "application/octet-stream",
-        kept=kept,
+        kept=stored,
         encryption=_encryption(request),
         storage_class=_storage_class(request.header("x-oss-storage-class")),
         acl=object_acl(request.header("x-oss-object-acl") or "default"),
@@ -53,8 +55,8 @@ def check_tags(pairs: list[tuple[str, str]]) -> dict[str, str]:
 
 
 def overwrite_check(request: OssRequest, bucket: Bucket) -> Check:
-    """Rejects an existing object if the request has `x-oss-forbid-overwrite: true`; without effect once the
-    bucket has versioning, even if that is suspended."""
+    """Return a check that rejects an existing object if the request has `x-oss-forbid-overwrite: true`. It
+    has no effect once the bucket has versioning, even if that is suspended."""
     forbidden = request.header("x-oss-forbid-overwrite").lower()
     if forbidden not in ("", "true", "false"):
         raise invalid_argument(

@@ -33,7 +33,9 @@ def download(
     if config_target is not None:
         _require_new(_CONFIG_FLAG, config_target, "a key")
         if config_target.resolve() == target.resolve():
-            raise InvalidInput(_CONFIG_FLAG, f"{target} is for the snapshot", "name another file")
+            raise InvalidInput(
+                _CONFIG_FLAG, f"{target} is already used for the snapshot", "name another file"
+            )
     source = select_source_bucket(entry, bucket, partial(_second_bucket, provider))
     if source is not bucket:
         log(f"warning: oss://{bucket.name}/{entry.path} is lost; reading the second copy")

@@ -176,7 +176,7 @@ def _management_state(
     why, remedy = "", "start one with `wdrip up` (local stack) or `python -m worker`"
     build = pinned_build(workflow)
     if not builds:
-        why = "no worker takes tasks"
+        why = "no worker polls for tasks"
     elif build and build not in builds:
         why = f"no worker of its version {build} runs"
         remedy = "start one of that version; see `wdrip rollout status`"

@@ -14,6 +14,7 @@ from starters.client.temporal import list_legacy_workers
 from starters.log import log
 from wdrip import names
 from wdrip.errors import InvalidInput, PermanentError
+from wdrip.models.base.text import singular_or_plural
 from wdrip.models.cluster.record import ClusterRecord, Phase
 from wdrip.models.cluster.reference import ClusterRef
 
@@ -26,12 +27,13 @@ async def await_legacy_workers_stopped(client: Client) -> None:
     seen = await list_legacy_workers(client)
     if not seen:
         return
-    log(f"waiting until {max(seen.values()):%H:%M:%S} UTC to be sure that {', '.join(seen)} has stopped")
+    stopped = singular_or_plural(seen, "has stopped", "have stopped")
+    log(f"waiting until {max(seen.values()):%H:%M:%S} UTC to be sure that {', '.join(seen)} {stopped}")
     while running := await list_legacy_workers(client):
         for identity, until in running.items():
             if until > seen.get(identity, until):
                 raise InvalidInput(
-                    "worker", f"{identity} of wdrip 0.2.0 still takes tasks", "stop it, then try again"
+                    "worker", f"{identity} of wdrip 0.2.0 still polls for tasks", "stop it, then try again"
                 )
             seen.setdefault(identity, until)
         await asyncio.sleep(1)

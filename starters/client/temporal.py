@@ -70,7 +70,7 @@ def no_worker_error(client: Client) -> InvalidInput:
     target = client.service_client.config.target_host
     return InvalidInput(
         "temporal.address",
-        f"no worker takes tasks from queue `{names.TASK_QUEUE}` at {target}",
+        f"no worker polls task queue `{names.TASK_QUEUE}` at {target}",
         "start one with `wdrip up` (local stack) or `python -m worker`, or use an address that has one; "
         "`wdrip rollout status` shows which version is needed",
     )

@@ -88,11 +88,11 @@ def describe_sizes(plan: RecoveryPlan) -> list[str]:
     if len(pools) > _MAX_POOLS:
         lines.append(f"and {len(pools) - _MAX_POOLS} more node pools")
     if sizes.choice is SizesChoice.BACKUP:
-        lines.append("the backup's sizes are restored: machines beyond them are deleted (--sizes backup)")
+        lines.append("the backup's sizes are restored: surplus machines are deleted (--sizes backup)")
         lines += _describe_poolless_machines(plan, sizes)
     elif not plan.in_place:
-        lines.append(f"for each size the greater one applies, so that nothing of {plan.target} shrinks; with "
-                     f"--sizes backup exactly those of {_source_name(plan)}")  # fmt: skip
+        lines.append(f"each size is the larger of the two, so that {plan.target} does not shrink; "
+                     f"--sizes backup restores those of {_source_name(plan)}")  # fmt: skip
     elif sizes.seen is None:
         lines.append("the current sizes are not known: nothing gets fewer machines than it has")
     else:

@@ -61,7 +61,7 @@ def tree(status: ClusterStatus, output: str = "table") -> Tree:
         root.add(Text(escape_controls(f"reminder: {reminder}"), "yellow"))
     _add_masters(root, status, now, wide=wide)
     pools = root.add(
-        f"node pools{_describe_pools_age(status, now)}" if status.pools else "node pools: none is known"
+        f"node pools{_describe_pools_age(status, now)}" if status.pools else "node pools: none known"
     )
     for pool in status.pools:
         pools.add(_describe_pool(pool))

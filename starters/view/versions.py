@@ -49,8 +49,14 @@ def version_contents(rollout: Rollout) -> list[Mapping[str, object]]:
 
 
 _ADVICE_IF_ACTIVE = {
-    VersionState.CURRENT: ("START A WORKER of it, or promote another version", "takes new workflows"),
-    VersionState.RAMPING: ("START A WORKER of it, or `undo`", "then `wdrip rollout promote`, or `undo`"),
+    VersionState.CURRENT: (
+        "START A WORKER of this version, or promote another version",
+        "takes new workflows",
+    ),
+    VersionState.RAMPING: (
+        "START A WORKER of this version, or `undo`",
+        "then `wdrip rollout promote`, or `undo`",
+    ),
 }
 """Advice for a version that gets new workflows: without and with a running worker."""
 
@@ -66,7 +72,7 @@ _ADVICE_IF_UNUSED = {
 def describe_version(use: VersionUse) -> str:
     """Say in one sentence what the user must know about a version."""
     if use.stranded:
-        return f"START A WORKER of it: {describe_dependents(use)} on it"
+        return f"START A WORKER of this version: {describe_dependents(use)} on it"
     if use.failing:
         return f"FAILS for {list_ids(use.failing)}: `wdrip rollout undo`, then `rescue`"
     state = use.version.state

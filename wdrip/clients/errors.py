@@ -147,7 +147,7 @@ _ERROR_CLASSES: tuple[tuple[re.Pattern[str], type[WdripError], str], ...] = (
     (_LOCAL_QUOTA, OutOfStockError, f"{_TRY_ELSEWHERE_REMEDY}, or {_QUOTA_REMEDY}"),
     (_TRY_ELSEWHERE, OutOfStockError, _TRY_ELSEWHERE_REMEDY),
     (_QUOTA, QuotaExceededError, f"; {_QUOTA_REMEDY} or release resources"),
-    (_ACCOUNT, PermanentError, "; settle it in the Alibaba Cloud console: bills, balance, verification"),
+    (_ACCOUNT, PermanentError, "; resolve it in the Alibaba Cloud console: bills, balance, verification"),
     (_LOCKED, PermanentError, "; release it in the ECS console"),
     (re.compile(r"^(Stack|Already|BucketAlready|FileAlready)Exists$"), AlreadyExistsError, ""),
     (re.compile(r"^FileImmutable$"), ImmutableError, "; it can be deleted when the bucket's retention ends"),

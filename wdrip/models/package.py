@@ -160,7 +160,7 @@ class PackageIndex(Stored):
         version = name.removeprefix("kubernetes-v").partition("-")[0]
         raise PermanentError(
             f"no package {name} in the bucket (available: {available}); "
-            f"make it with `wdrip build --upload --kubernetes {version}`"
+            f"build it with `wdrip build --upload --kubernetes {version}`"
         )
 
     def addon(self, package: str) -> AddonEntry:
@@ -170,7 +170,7 @@ class PackageIndex(Stored):
                 return entry
         addon = package.partition("-v")[0]
         raise PermanentError(
-            f"no package {package} in the bucket; make it with `wdrip build --addon {addon} --upload`"
+            f"no package {package} in the bucket; build it with `wdrip build --addon {addon} --upload`"
         )
 
     def with_entry(self, entry: PackageEntry | AddonEntry) -> "PackageIndex":

@@ -164,7 +164,7 @@ def _require_minor(kubernetes_version: str) -> int:
         raise InvalidInput(
             "kubernetes.version",
             f"no kubeadm configuration is known for {kubernetes_version!r}",
-            f"ask for 1.{_OLDEST_MINOR} or newer",
+            f"request 1.{_OLDEST_MINOR} or newer",
         )
     return found[1]
 

@@ -10,6 +10,7 @@ from datetime import datetime
 from wdrip.models.api.conditions import Reason
 from wdrip.models.api.resources import NODE_POOL_CRD
 from wdrip.models.api.stored_objects import StoredObjects
+from wdrip.models.base.text import singular_or_plural
 from wdrip.models.observation.cluster import ClusterObservation, CrdState, NodePoolState
 from wdrip.models.reconcile.decision import Act, Settled, Wait
 from wdrip.models.reconcile.members import Health
@@ -100,9 +101,10 @@ def _plan_missing_objects(crds: tuple[CrdState, ...], stored: StoredObjects | No
     recreated = [crd.name for crd in crds if stored.definitions.get(crd.name, crd.uid) != crd.uid]
     if not recreated:
         return Settled()
+    was, its = singular_or_plural(recreated, "was", "were"), singular_or_plural(recreated, "its", "their")
     return Act(
         step=StepKind.RESTORE_DEFINITIONS,
-        reason=f"{' and '.join(recreated)} was deleted and recreated, without all of its objects",
+        reason=f"{' and '.join(recreated)} {was} deleted and recreated without some of {its} objects",
     )
 
 

@@ -92,7 +92,7 @@ def write(path: Path, kubeconfig: dict[str, Any], *, merge: bool = False) -> Non
     be replaced although it has entries of other clusters. Raises OSError if it cannot be written.
     """
     if not path.parent.is_dir():
-        raise InvalidInput("--write", f"there is no folder {path.parent}", "make it, or name another file")
+        raise InvalidInput("--write", f"there is no folder {path.parent}", "create it, or name another file")
     if path.is_file():
         existing = _read_text(path)
         if merge:
@@ -133,7 +133,7 @@ def _require_no_other_entries(path: Path, existing: str, kubeconfig: dict[str, A
     if others:
         raise InvalidInput(
             "--write",
-            f"{path} holds other entries: {', '.join(dict.fromkeys(map(str, others)))}",
+            f"{path} has other entries: {', '.join(dict.fromkeys(map(str, others)))}",
             "add --merge to keep them, or name another file",
         )
 

@@ -159,13 +159,13 @@ def _evaluate_condition(expression: Any, scope: Scope) -> Any:
 
 
 def _and(argument: Any, scope: Scope) -> Any:
-    verdicts = _operands("Fn::And", argument, scope)
-    return False if False in verdicts else UNKNOWN if UNKNOWN in verdicts else True
+    results = _operands("Fn::And", argument, scope)
+    return False if False in results else UNKNOWN if UNKNOWN in results else True
 
 
 def _or(argument: Any, scope: Scope) -> Any:
-    verdicts = _operands("Fn::Or", argument, scope)
-    return True if True in verdicts else UNKNOWN if UNKNOWN in verdicts else False
+    results = _operands("Fn::Or", argument, scope)
+    return True if True in results else UNKNOWN if UNKNOWN in results else False
 
 
 def _operands(name: str, argument: Any, scope: Scope) -> list[Any]:

@@ -5,7 +5,16 @@ from typing import Any
 
 import pytest
 
-from wdrip.clients.kubernetes import objects
+from wdrip.clients.kubernetes.objects.custom_resources import master_set_state, node_pool_state
+from wdrip.clients.kubernetes.objects.nodes import (
+    attachable_volumes,
+    is_crashing,
+    lease_renewal,
+    node_capacity,
+    node_state,
+    starts_by_node,
+)
+from wdrip.clients.kubernetes.objects.pods import budget_state, pod_state, with_volumes
 from wdrip.errors import InvalidInput
 from wdrip.models.observation.workload import (
     ATTACHABLE_VOLUMES_PREFIX,
@@ -41,15 +50,15 @@ def test_a_node(status: str, health: Health) -> None:
             "nodeInfo": {"kubeletVersion": "v1.20.2"},
         },
     }
-    renewed = objects.lease_renewal({"spec": {"renewTime": "2026-01-01T00:00:09.123456Z"}})
-    found = objects.node_state(node, renewed)
+    renewed = lease_renewal({"spec": {"renewTime": "2026-01-01T00:00:09.123456Z"}})
+    found = node_state(node, renewed)
     assert (found.name, found.ready, found.unschedulable) == ("n", health, True)
     assert found.ready_changed == datetime(2026, 1, 1, tzinfo=UTC)
     assert found.lease_renewed == datetime(2026, 1, 1, 0, 0, 9, 123456, tzinfo=UTC)
 
 
 def test_node_without_conditions_is_unknown() -> None:
-    found = objects.node_state({"metadata": {"name": "n"}}, None)
+    found = node_state({"metadata": {"name": "n"}}, None)
     assert (found.ready, found.ready_changed, found.lease_renewed) == (Health.UNKNOWN, None, None)
 
 
@@ -65,8 +74,8 @@ def test_node_without_conditions_is_unknown() -> None:
 def test_node_that_waits_for_the_users_pod_network_is_healthy(message: str, ready: bool) -> None:
     condition = {"type": "Ready", "status": "False", "message": message}
     node = {"metadata": {"name": "n"}, "status": {"conditions": [condition]}}
-    assert not objects.node_state(node).is_ready
-    assert objects.node_state(node, manages_pod_network=False).is_ready is ready
+    assert not node_state(node).is_ready
+    assert node_state(node, manages_pod_network=False).is_ready is ready
 
 
 def test_node_as_the_scheduler_sees_it() -> None:
@@ -75,7 +84,7 @@ def test_node_as_the_scheduler_sees_it() -> None:
         "spec": {"taints": [{"key": "k", "effect": "NoSchedule"}]},
         "status": {"allocatable": {"cpu": "4", "memory": "1Gi", "pods": "110"}},
     }
-    room = objects.node_capacity(node, "pool")
+    room = node_capacity(node, "pool")
     assert room.allocatable == {"cpu": 4000, "memory": 2**30, "pods": 110}
     assert (room.pool, room.ready, room.labels, room.taints[0].value) == ("pool", False, {"a": "b"}, "")
 
@@ -84,9 +93,9 @@ def test_pod_requests_the_sum_of_its_containers_or_its_largest_init_container() 
     def asks(cpu: str) -> dict[str, Any]:
         return {"resources": {"requests": {"cpu": cpu}}}
 
-    found = objects.pod_state(pod(containers=[asks("100m"), asks("200m")], initContainers=[asks("1")]))
+    found = pod_state(pod(containers=[asks("100m"), asks("200m")], initContainers=[asks("1")]))
     assert found.requests == {"cpu": 1000}
-    found = objects.pod_state(pod(containers=[asks("1"), asks("200m")], initContainers=[asks("1")]))
+    found = pod_state(pod(containers=[asks("1"), asks("200m")], initContainers=[asks("1")]))
     assert found.requests == {"cpu": 1200}
 
 
@@ -97,13 +106,13 @@ def test_sidecars_overhead_and_requests_of_a_whole_pod_count() -> None:
         return {"resources": {"requests": {"cpu": cpu}}, **more}
 
     sidecar = asks("2", restartPolicy="Always")
-    found = objects.pod_state(pod(containers=[asks("3")], initContainers=[sidecar, asks("1")]))
+    found = pod_state(pod(containers=[asks("3")], initContainers=[sidecar, asks("1")]))
     assert found.requests == {"cpu": 5000}
-    found = objects.pod_state(pod(containers=[asks("1")], initContainers=[asks("3"), sidecar, asks("4")]))
+    found = pod_state(pod(containers=[asks("1")], initContainers=[asks("3"), sidecar, asks("4")]))
     assert found.requests == {"cpu": 6000}
-    found = objects.pod_state(pod(containers=[asks("1")], overhead={"cpu": "250m", "memory": "1Gi"}))
+    found = pod_state(pod(containers=[asks("1")], overhead={"cpu": "250m", "memory": "1Gi"}))
     assert found.requests == {"cpu": 1250, "memory": 2**30}
-    found = objects.pod_state(pod(containers=[asks("1")], **asks("4")))
+    found = pod_state(pod(containers=[asks("1")], **asks("4")))
     assert found.requests == {"cpu": 4000}
 
 
@@ -131,7 +140,7 @@ def test_pod_is_converted_with_all_scheduling_fields() -> None:
         },
         "deletionTimestamp": AT,
     }
-    found = objects.pod_state(item)
+    found = pod_state(item)
     assert (found.node, found.owner, found.mirror, found.deleting) == ("n", "DaemonSet", True, True)
     assert (found.safe_to_evict, found.priority, found.node_selector) == (False, 5, {"a": "b"})
     assert found.tolerations == (Toleration(operator="Exists"),)
@@ -151,9 +160,9 @@ def test_unschedulable_pod_has_the_time_of_its_condition() -> None:
             }
         ],
     }
-    assert objects.pod_state(item).unschedulable_since == datetime(2026, 1, 1, tzinfo=UTC)
+    assert pod_state(item).unschedulable_since == datetime(2026, 1, 1, tzinfo=UTC)
     item["status"]["conditions"][0]["reason"] = "SchedulingGated"
-    assert objects.pod_state(item).unschedulable_since is None
+    assert pod_state(item).unschedulable_since is None
 
 
 WEB = {"matchLabels": {"app": "web"}}
@@ -181,7 +190,7 @@ REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
     ],
 )
 def test_rules_between_pods_are_read(spec: dict[str, Any], rules: tuple[PodRule, ...]) -> None:
-    assert objects.pod_state(pod(**spec)).rules == rules
+    assert pod_state(pod(**spec)).rules == rules
 
 
 @pytest.mark.parametrize(
@@ -195,9 +204,9 @@ def test_rules_between_pods_are_read(spec: dict[str, Any], rules: tuple[PodRule,
 )
 def test_local_data_is_detected_unless_declared_safe(volume: dict[str, Any], data: str) -> None:
     item = pod(volumes=[{"name": "v", **volume}])
-    assert objects.pod_state(item).local_data == data
+    assert pod_state(item).local_data == data
     item["metadata"]["annotations"] = {SAFE_LOCAL_VOLUMES: "other, v"}
-    assert objects.pod_state(item).local_data == ""
+    assert pod_state(item).local_data == ""
 
 
 @pytest.mark.parametrize(
@@ -216,11 +225,11 @@ def test_pod_with_missing_volumes_is_unplaceable(message: str, why: str) -> None
     item = pod()
     scheduled = {"type": "PodScheduled", "status": "False", "reason": "Unschedulable", "message": message}
     item["status"] = {"phase": "Pending", "conditions": [{**scheduled, "lastTransitionTime": AT}]}
-    assert objects.pod_state(item).unplaceable == why
+    assert pod_state(item).unplaceable == why
 
 
 def test_pod_gets_the_node_affinity_of_its_volumes() -> None:
-    found = objects.pod_state(pod(volumes=[{"name": "v", "persistentVolumeClaim": {"claimName": "c"}}]))
+    found = pod_state(pod(volumes=[{"name": "v", "persistentVolumeClaim": {"claimName": "c"}}]))
     claim = {"metadata": {"namespace": "default", "name": "c"}, "spec": {"volumeName": "pv"}}
     in_k = {"matchExpressions": [{"key": "disk/zone", "operator": "In", "values": ["k"]}]}
     volume = {
@@ -229,29 +238,29 @@ def test_pod_gets_the_node_affinity_of_its_volumes() -> None:
     }
     old = {"metadata": {"name": "pv", "labels": {"failure-domain.beta.kubernetes.io/zone": "k"}}, "spec": {}}
     for made, key in ((volume, "disk/zone"), (old, "topology.kubernetes.io/zone")):
-        (placed,) = objects.with_volumes([found], [claim], [made], [])
+        (placed,) = with_volumes([found], [claim], [made], [])
         assert placed.volumes == (
             (Selector(requirements=(Requirement(key=key, operator="In", values=("k",)),)),),
         )
-    assert objects.with_volumes([found], [], [], []) == (found,)
+    assert with_volumes([found], [], [], []) == (found,)
 
 
 def test_volumes_count_against_the_attach_limit_of_their_driver() -> None:
     volumes = [
         {"name": name, "persistentVolumeClaim": {"claimName": name}} for name in ("old", "new", "gone")
     ]
-    found = objects.pod_state(pod(volumes=volumes))
+    found = pod_state(pod(volumes=volumes))
     claims = [
         {"metadata": {"namespace": "default", "name": "old"}, "spec": {"volumeName": "pv"}},
         {"metadata": {"namespace": "default", "name": "new"}, "spec": {"storageClassName": "fast"}},
     ]
     volume = {"metadata": {"name": "pv"}, "spec": {"csi": {"driver": "disk.example.com"}}}
     fast = {"metadata": {"name": "fast"}, "provisioner": "disk.example.com"}
-    (placed,) = objects.with_volumes([found], claims, [volume], [fast])
+    (placed,) = with_volumes([found], claims, [volume], [fast])
     assert placed.requests == {**found.requests, f"{ATTACHABLE_VOLUMES_PREFIX}disk.example.com": 2}
     drivers = [{"name": "disk.example.com", "allocatable": {"count": 15}}, {"name": "nas.example.com"}]
     csi_node = {"metadata": {"name": "n1"}, "spec": {"drivers": drivers}}
-    assert objects.attachable_volumes(csi_node) == {f"{ATTACHABLE_VOLUMES_PREFIX}disk.example.com": 15}
+    assert attachable_volumes(csi_node) == {f"{ATTACHABLE_VOLUMES_PREFIX}disk.example.com": 15}
 
 
 @pytest.mark.parametrize(
@@ -267,7 +276,7 @@ def test_meaning_of_an_empty_selector_depends_on_the_api_version(
         "spec": {"selector": selector} if selector is not None else {},
         "status": {"disruptionsAllowed": 1},
     }
-    found = objects.budget_state(budget)
+    found = budget_state(budget)
     assert (found.selector is not None) == matches_all
     assert found.disruptions_allowed == 1
 
@@ -275,7 +284,7 @@ def test_meaning_of_an_empty_selector_depends_on_the_api_version(
 def test_budget_selects_by_labels_and_expressions() -> None:
     selector = {"matchLabels": {"a": "b"}, "matchExpressions": [{"key": "c", "operator": "Exists"}]}
     budget = {"metadata": {"namespace": "default", "name": "b"}, "spec": {"selector": selector}}
-    found = objects.budget_state(budget)
+    found = budget_state(budget)
     assert found.selector is not None
     assert found.selector.requirements == (
         Requirement(key="a", operator="In", values=("b",)),
@@ -284,7 +293,7 @@ def test_budget_selects_by_labels_and_expressions() -> None:
 
 
 def test_the_master_set() -> None:
-    found = objects.master_set_state({"metadata": {"generation": 3}, "spec": {"replicas": 5}})
+    found = master_set_state({"metadata": {"generation": 3}, "spec": {"replicas": 5}})
     assert (found.replicas, found.generation) == (5, 3)
 
 
@@ -293,14 +302,14 @@ def test_a_node_pool() -> None:
         "metadata": {"name": "p", "generation": 2, "deletionTimestamp": AT},
         "spec": {"infra": {"desiredCapacity": 3}, "autoscaling": {"min": 1, "max": 5}},
     }
-    found = objects.node_pool_state(item)
+    found = node_pool_state(item)
     assert (found.name, found.desired) == ("p", 3)
     assert found.deleting
 
 
 def test_node_pool_of_another_crd_version_is_rejected() -> None:
     with pytest.raises(InvalidInput):
-        objects.node_pool_state({"metadata": {"name": "p"}, "spec": {"infra": {"desiredCapacity": "3"}}})
+        node_pool_state({"metadata": {"name": "p"}, "spec": {"infra": {"desiredCapacity": "3"}}})
 
 
 @pytest.mark.parametrize(
@@ -328,4 +337,4 @@ def test_kubelet_that_restarts_repeatedly_is_crashing(seconds_ago: list[int], *,
         }
         for second in seconds_ago
     ]
-    assert objects.is_crashing(objects.starts_by_node(events).get("n", ()), now) is crashing
+    assert is_crashing(starts_by_node(events).get("n", ()), now) is crashing

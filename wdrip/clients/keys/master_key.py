@@ -98,15 +98,15 @@ def load_active_key(provider: Provider, bucket: Bucket) -> MasterKey:
     return require_active_key(keys, record_index(bucket, index), path, bucket.name)
 
 
-def ensure_key(provider: Provider, bucket: Bucket, say: Callable[[str], None] = _log.warning) -> MasterKey:
-    """Like `load_active_key`, but generate the key file if the bucket has no key yet, and tell `say`."""
+def ensure_key(provider: Provider, bucket: Bucket, notify: Callable[[str], None] = _log.warning) -> MasterKey:
+    """Like `load_active_key`, but generate the key file if the bucket has no key yet, and call `notify`."""
     path = provider.encryption_key_file
     if is_missing(path):
         require_bucket_without_key(path, bucket)
         if not provider.generates_key:
             raise generation_disabled_error(path)
         if generate_key_file(path):
-            say(creation_notice(path))
+            notify(creation_notice(path))
     return load_active_key(provider, bucket)
 
 

@@ -66,7 +66,7 @@ class Rotation:
     bucket: Bucket
     open_bucket: OpenBucket
     list_workers: ListWorkers
-    say: Callable[[str], None]
+    notify: Callable[[str], None]
     timeout: float
     """Seconds to wait for the workers, and again for backups and recoveries that are writing secrets."""
 
@@ -222,7 +222,7 @@ class Rotation:
         if index.rotating_to in missing:
             raise InvalidInput(
                 FIELD,
-                f"a rotation to key {index.rotating_to} was begun with another key file, and "
+                f"a rotation to key {index.rotating_to} was started with another key file, and "
                 f"{self._path} lacks that key",
                 "copy that file here or continue there; if it is lost, run `wdrip key rotate --abort`",
             )
@@ -253,7 +253,7 @@ class Rotation:
                     f"{abbreviate_list(found, 5)}; {remedy}; then run `wdrip key rotate` again"
                 )
             if found != reported:
-                self.say(f"waiting up to {self.timeout:.0f} s for {subject}: {abbreviate_list(found, 5)}")
+                self.notify(f"waiting up to {self.timeout:.0f} s for {subject}: {abbreviate_list(found, 5)}")
                 reported = found
             time.sleep(PAUSE_SECONDS)
             self._renew_lock()

@@ -204,7 +204,7 @@ def _explain_connection_error(message: str, target: str, *, tls: bool) -> Invali
     if _CONNECTION_CLOSED.search(message) and not tls:
         return InvalidInput(
             "temporal.tls",
-            f"{target} ends a connection without TLS",
+            f"{target} closes connections that do not use TLS",
             "add `tls: {}` or an `apiKey`, or name another port",
         )
     return InvalidInput(

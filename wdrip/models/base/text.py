@@ -4,7 +4,7 @@ A caller may pass a whole log. The models truncate it, because the state of a wo
 Temporal accepts 2 MB.
 """
 
-from collections.abc import Sequence
+from collections.abc import Sequence, Sized
 from typing import Annotated
 
 from pydantic import AfterValidator, PlainSerializer
@@ -66,6 +66,11 @@ def _size(text: str) -> int:
 def abbreviate_list(names: Sequence[str], limit: int = 3) -> str:
     """Join the first names and count the rest, e.g. `a, b, c and 5 more`."""
     return ", ".join(names[:limit]) + (f" and {len(names) - limit} more" if len(names) > limit else "")
+
+
+def singular_or_plural(items: Sized, singular: str, plural: str) -> str:
+    """Return the wording that agrees with the number of items, e.g. `is` or `are`."""
+    return singular if len(items) == 1 else plural
 
 
 Text = Annotated[str, AfterValidator(truncate), PlainSerializer(truncate, return_type=str)]

@@ -13,9 +13,15 @@ from wdrip.models.base.patterns import BUCKET, anchor
 class BackupTiers(StoredDocument):
     """Backups retained in addition to the newest ones: the last of each hour, day and ISO week, in UTC."""
 
-    hourly: Annotated[StrictInt, Field(ge=0)] = Field(0, description="For this many hours.")
-    daily: Annotated[StrictInt, Field(ge=0)] = Field(0, description="For this many days.")
-    weekly: Annotated[StrictInt, Field(ge=0)] = Field(0, description="For this many ISO weeks.")
+    hourly: Annotated[StrictInt, Field(ge=0)] = Field(
+        0, description="Retain the last backup of each hour, for this many hours."
+    )
+    daily: Annotated[StrictInt, Field(ge=0)] = Field(
+        0, description="Retain the last backup of each day, for this many days."
+    )
+    weekly: Annotated[StrictInt, Field(ge=0)] = Field(
+        0, description="Retain the last backup of each ISO week, for this many weeks."
+    )
 
 
 class CopyTarget(StoredDocument):
@@ -23,7 +29,7 @@ class CopyTarget(StoredDocument):
 
     bucket: str = Field(
         pattern=anchor(BUCKET),
-        description="Its name; created, private, if missing. Must differ from the provider's bucket.",
+        description="A bucket other than the provider's; created as a private bucket if missing.",
     )
     region: str = Field("", description="Its region, e.g. `cn-beijing`; by default the provider's.")
 
@@ -72,7 +78,7 @@ class BackupPolicy(StoredDocument):
     @model_validator(mode="after")
     def _validate(self) -> Self:
         if self.interval_seconds < 60:
-            raise field_error("is below a minute", "write 60 or more", "intervalSeconds")
+            raise field_error("is less than a minute", "write 60 or more", "intervalSeconds")
         if self.cron is not None:
             try:
                 Cron(self.cron)
@@ -83,7 +89,7 @@ class BackupPolicy(StoredDocument):
         if self.keep < 1:
             raise field_error("would retain no backup", "write 1 or more", "keep")
         if self.max_age_seconds is not None and self.max_age_seconds < 60:
-            raise field_error("is below a minute", "write 60 or more", "maxAgeSeconds")
+            raise field_error("is less than a minute", "write 60 or more", "maxAgeSeconds")
         if (
             self.cron is None
             and self.max_age_seconds is not None
@@ -95,7 +101,7 @@ class BackupPolicy(StoredDocument):
                 "maxAgeSeconds",
             )
         if self.drill_every_seconds < 60:
-            raise field_error("is below a minute", "write 60 or more", "drillEverySeconds")
+            raise field_error("is less than a minute", "write 60 or more", "drillEverySeconds")
         return self
 
     @property

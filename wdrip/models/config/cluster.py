@@ -304,7 +304,7 @@ class Network(StoredDocument):
     def _validate_svccidr(cls, svccidr: IPv4Network) -> IPv4Network:
         if svccidr.prefixlen not in _SERVICE_PREFIXES:
             remedy = f"choose /{_SERVICE_PREFIXES[0]} to /{_SERVICE_PREFIXES[-1]}"
-            raise field_error(f"a /{svccidr.prefixlen} is not a size for services", remedy)
+            raise field_error(f"a /{svccidr.prefixlen} is not a valid size for the Service range", remedy)
         return svccidr
 
     @field_validator("net_mask")
@@ -312,7 +312,7 @@ class Network(StoredDocument):
     def _validate_net_mask(cls, net_mask: int) -> int:
         if net_mask not in _NODE_MASKS:
             remedy = f"choose {_NODE_MASKS[0]} to {_NODE_MASKS[-1]}"
-            raise field_error(f"{net_mask} is not a size for a node's pods", remedy)
+            raise field_error(f"{net_mask} is not a valid size for a node's pod range", remedy)
         return net_mask
 
     @model_validator(mode="after")

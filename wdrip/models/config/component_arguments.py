@@ -51,7 +51,9 @@ class Oidc(StoredDocument):
     client_id: str = Field(alias="clientId", description="The client for which its tokens must be issued.")
     username_claim: str = Field(default="sub", alias="usernameClaim")
     username_prefix: str = Field(
-        default="", alias="usernamePrefix", description="Default: the issuer's address; `-` for none."
+        default="",
+        alias="usernamePrefix",
+        description="Prefix of user names. Default: the issuer's address; `-` for none.",
     )
     groups_claim: str = Field(default="", alias="groupsClaim")
     groups_prefix: str = Field(default="", alias="groupsPrefix")

@@ -79,7 +79,7 @@ class ProviderValue(Document):
     )
     bucket_name: Annotated[str, BeforeValidator(_validate_bucket)] = Field(
         alias="bucketName",
-        description="OSS bucket for index, packages and backups; created, private, if missing.",
+        description="OSS bucket for index, packages and backups; created as a private bucket if missing.",
     )
     region: str = Field(description="Region of the bucket and of the clusters, e.g. `cn-hangzhou`.")
     endpoints: Endpoints = Field(

@@ -21,5 +21,5 @@ class QuorumLossPolicy(StoredDocument):
     def _validate(self) -> Self:
         # Machines that were all restarted together return on their own within this time.
         if self.act_after_seconds is not None and self.act_after_seconds < 300:
-            raise field_error("is below five minutes", "write 300 or more", "actAfterSeconds")
+            raise field_error("is less than five minutes", "write 300 or more", "actAfterSeconds")
         return self

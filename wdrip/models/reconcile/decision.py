@@ -64,7 +64,7 @@ class Act(_Model):
 
     @property
     def key(self) -> str:
-        """Step and target. Two acts with the same key do the same."""
+        """Step and target. Two acts with the same key have the same effect."""
         return f"{self.step.value} {self.target.model_dump_json(exclude_defaults=True)}"
 
 

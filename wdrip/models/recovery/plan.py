@@ -65,7 +65,7 @@ class SizesChoice(StrEnum):
     NOW = "now"
     """The sizes that users requested last; with another cluster's backup, the larger of the two."""
     BACKUP = "backup"
-    """The sizes in the backup; machines beyond them are deleted."""
+    """The sizes in the backup; surplus machines are deleted."""
 
 
 class Size(_Model):

@@ -62,7 +62,8 @@ def evaluate_backup_health(
         (
             bool(index.not_understood),
             Reason.BACKUPS_NOT_UNDERSTOOD,
-            f"{len(index.not_understood)} cannot be read by this version of wdrip and are never removed, "
+            f"this version of wdrip cannot read {len(index.not_understood)} of the backups, "
+            "and never deletes those: "
             f"{', '.join(index.not_understood[:3])}",
         ),
     )

@@ -35,7 +35,9 @@ def require_oidc(kubernetes: Kubernetes) -> None:
 
 def _require_rule(field: str, rule: AuditRule) -> None:
     if rule.non_resource_urls and (rule.resources or rule.namespaces):
-        raise InvalidInput(field, "has nonResourceURLs beside resources or namespaces", "write two rules")
+        raise InvalidInput(
+            field, "has nonResourceURLs together with resources or namespaces", "write two rules"
+        )
     for path in rule.non_resource_urls:
         if not _PATH.fullmatch(path):
             remedy = "begin it with `/`, and use `*` only at its end"

@@ -106,7 +106,7 @@ def require_arguments(config: ClusterConfig, version: str, known: Mapping[str, C
     if "AlwaysPullImages" in kubernetes.api_server.extra_args.get(ADMISSION_PLUGINS, "").split(","):
         raise InvalidInput(
             f"kubernetes.apiServer.extraArgs.{ADMISSION_PLUGINS}",
-            "AlwaysPullImages keeps kube-proxy from starting: no registry has its image",
+            "AlwaysPullImages prevents kube-proxy from starting: no registry has its image",
             "leave it out of the list",
         )
     require_audit_policy(kubernetes)

@@ -30,12 +30,12 @@ def require_addons(config: ClusterConfig, kubernetes: str, packages: Collection[
         if minor(kubernetes) < _OLDEST:
             oldest = ".".join(map(str, _OLDEST))
             problem = f"{addon.name} needs Kubernetes {oldest} or newer, and the package has {kubernetes}"
-            raise InvalidInput(field, problem, "ask for a newer version, or leave the add-on out")
+            raise InvalidInput(field, problem, "request a newer version, or leave the add-on out")
         if addon.package not in packages:
             raise InvalidInput(
                 field,
                 f"the bucket has no package {addon.package}",
-                f"make it with `wdrip build --addon {addon.name} --upload`",
+                f"build it with `wdrip build --addon {addon.name} --upload`",
             )
 
 

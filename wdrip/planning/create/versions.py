@@ -82,14 +82,16 @@ def _filter_exact(config: ClusterConfig, packages: Sequence[PackageEntry]) -> li
     wanted = config.etcd.version
     found = [package for package in found if _is_same_version(wanted, package.versions.etcd)]
     if not found:
-        raise _no_package_error("etcd.version", f"no package of this Kubernetes has etcd {wanted}", packages)
+        raise _no_package_error(
+            "etcd.version", f"no package of this Kubernetes version has etcd {wanted}", packages
+        )
     if config.runtime.name != _RUNTIME:
         raise _no_package_error("runtime.name", f"no package has {config.runtime.name}", packages)
     wanted = config.runtime.version
     found = [package for package in found if _is_same_version(wanted, package.versions.containerd)]
     if not found:
         raise _no_package_error(
-            "runtime.version", f"no package of this Kubernetes has {_RUNTIME} {wanted}", packages
+            "runtime.version", f"no package of this Kubernetes version has {_RUNTIME} {wanted}", packages
         )
     return found
 
@@ -119,7 +121,7 @@ def _require_same_etcd(asked: str, package: PackageEntry) -> None:
     if minor(asked) != minor(versions.etcd):
         raise InvalidInput(
             "etcd.version",
-            f"{asked} was asked for, and Kubernetes {versions.kubernetes} comes with etcd {versions.etcd}",
+            f"{asked} was requested, and Kubernetes {versions.kubernetes} comes with etcd {versions.etcd}",
             f"write v{versions.etcd}",
         )
 
@@ -131,7 +133,7 @@ def _describe_differences(asked: Versions, actual: Versions, package: PackageEnt
         ("container runtime", asked.runtime, actual.runtime),
     )
     notes = [
-        f"{what}: {wanted} was asked for, {got} runs (package {package.name})"
+        f"{what}: {wanted} was requested, {got} runs (package {package.name})"
         for what, wanted, got in pairs
         if not _is_same_version(wanted, got)
     ]
@@ -154,7 +156,7 @@ def _no_package_error(
         f"{versions.kubernetes} (etcd {versions.etcd}, {_RUNTIME} {versions.containerd})"
         for versions in (package.versions for package in ordered)
     )
-    remedy = f"ask for one of these, or build another with {command}"
+    remedy = f"request one of these, or build another with {command}"
     return InvalidInput(field, f"{problem}; available: {available}", remedy)
 
 

@@ -184,7 +184,7 @@ def order_evictions(
 
 
 def _covers(budget: BudgetState, pod: PodState) -> bool:
-    """Budgets do not apply to pods that are not running yet."""
+    """True if the budget applies to the pod. None applies to a pod that is not running yet."""
     if pod.phase == "Pending" or budget.namespace != pod.namespace:
         return False
     return budget.selector is not None and selects(budget.selector, pod.labels)

@@ -26,7 +26,7 @@ def plan_growth(context: PoolContext) -> Decision:
     one_at_a_time = failures.identical >= MAX_IDENTICAL_FAILURES
     if (until := failures.retry_at) is not None and plane.at < until:
         message = (
-            f"{failures.batches} launches failed in a row, the last one because: "
+            f"{failures.batches} launches failed in a row, last error: "
             f"{failures.message or 'no reason was given'}; next try at {until:%H:%M:%S} UTC"
             f"{', or when the spec changes' if one_at_a_time else ''}"
         )
@@ -57,7 +57,7 @@ def plan_growth(context: PoolContext) -> Decision:
 
 def retry_joins(context: PoolContext, machines: Sequence[MachineState]) -> Act:
     target = Target(launches=_resume_launches(context.pool.name, machines[:MAX_LAUNCHES]))
-    reason = f"the join of {describe_machines(machines)} was refused, and is tried again"
+    reason = f"the join of {describe_machines(machines)} was refused, and is being retried"
     return context.act(StepKind.GROW_POOLS, target, reason)
 
 

@@ -152,7 +152,9 @@ class _PoolHealer:
             return None
         restarted = self.plane.memory.tried(subject, (StepKind.RESTART_SERVICES,), deleted.finished)
         if not restarted:
-            return self._act(StepKind.RESTART_SERVICES, machine, f"{subject} is back, without its Node")
+            return self._act(
+                StepKind.RESTART_SERVICES, machine, f"{subject} exists again, but its Node does not"
+            )
         until = restarted[-1].finished + GRACE_PERIODS[StepKind.RESTART_SERVICES]
         if self.plane.at >= until:
             return None
@@ -240,7 +242,7 @@ class _PoolHealer:
 
     def _wait_for_breaker(self, why: str) -> Wait:
         return Wait(
-            message=f"{why}: nothing destructive is done; `kubectl delete node` replaces a single one",
+            message=f"{why}: destructive steps are paused; `kubectl delete node` replaces one machine",
             until=self.plane.at + timedelta(minutes=1),
             reason_code=Reason.CIRCUIT_BREAKER,
         )

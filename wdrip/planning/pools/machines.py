@@ -46,7 +46,7 @@ class PoolMachines:
 
 
 def classify_machines(plane: ControlPlane, pool: str) -> PoolMachines:
-    """Requires an observation whose Nodes could be read."""
+    """Group the machines by state. Requires an observation whose Nodes could be read."""
     by_state: dict[str, list[MachineState]] = {}
     for machine in plane.machines_by_pool.get(pool, ()):
         by_state.setdefault(_classify(plane, machine), []).append(machine)

@@ -14,7 +14,7 @@ from dataclasses import replace
 from types import MappingProxyType
 
 from wdrip.models.api.conditions import Reason
-from wdrip.models.base.text import abbreviate_list
+from wdrip.models.base.text import abbreviate_list, singular_or_plural
 from wdrip.models.observation.cluster import NodePoolState
 from wdrip.models.observation.workload import PoolObservation, ScalingDecision
 from wdrip.models.reconcile.decision import Act, Decision, Gate, Settled, StepKind, Target, Wait, first_of
@@ -185,7 +185,8 @@ def _report_unhealthy(context: PoolContext) -> Wait | Settled:
     for machine in unhealthy:
         if disruption := plane.disrupted_zones.get(machine.zone_id):
             return Wait(message=disruption, reason_code=Reason.CIRCUIT_BREAKER)
-    message = f"{describe_machines(unhealthy)} is not Ready; healing handles it"
+    state = singular_or_plural(unhealthy, "is not Ready; wdrip heals it", "are not Ready; wdrip heals them")
+    message = f"{describe_machines(unhealthy)} {state}"
     node = plane.nodes.get(unhealthy[0].node_name)
     if node is not None and node.deleted is not None and node.is_ready:
         message = (
@@ -203,13 +204,14 @@ def _report_strays(plane: ControlPlane) -> Decision:
     strays = [machine for machine in machines if machine.node_pool and machine.node_pool not in known]
     if not strays:
         return Settled()
-    pools = ", ".join(sorted({machine.node_pool for machine in strays}))
+    pools = sorted({machine.node_pool for machine in strays})
+    missing = singular_or_plural(pools, "does not exist, but is", "do not exist, but are")
     return Wait(
-        message=f"NodePool {pools} does not exist, but is in the tags of {describe_machines(strays)}; "
+        message=f"NodePool {', '.join(pools)} {missing} in the tags of {describe_machines(strays)}; "
         "create the NodePool to manage these machines, and delete it afterwards to remove them",
         reason_code=Reason.STRAY_MACHINES,
     )
 
 
 def _wait_for_crd(problem: str) -> Wait:
-    return Wait(message=f"{problem}; no machine is touched", reason_code=Reason.CRD_DELETED)
+    return Wait(message=f"{problem}; no machine is changed", reason_code=Reason.CRD_DELETED)

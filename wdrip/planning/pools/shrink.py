@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from datetime import timedelta
 
 from wdrip.models.api.conditions import Reason
+from wdrip.models.base.text import singular_or_plural
 from wdrip.models.observation.cluster import ApiRead, MachineState
 from wdrip.models.observation.refusal import describe_failure, find_refusal
 from wdrip.models.observation.workload import NodeLoad
@@ -66,14 +67,15 @@ def remove_failed(context: PoolContext) -> Act | Wait | None:
     tripped = is_tripped(len(had_node), len(machines.all))
     if removable := [machine for machine in failed if not tripped or machine not in had_node][:MAX_LAUNCHES]:
         minutes = JOIN_DEADLINE.total_seconds() / 60
-        problem = f"failed, or had no Node {minutes:g} minutes after the start"
+        problem = f"failed, or had no Node {minutes:g} minutes after the launch"
         return _remove(context, removable, f"{describe_machines(removable)} {problem}; being replaced")
     if not tripped:
         return None
+    state = singular_or_plural(had_node, "had a Node and is", "had Nodes and are")
     return Wait(
         message=f"{len(had_node)} of {len(machines.all)} machines failed at once, more than "
-        f"{TRIP_THRESHOLD:.0%}: {describe_machines(had_node)} had Nodes and are not replaced; "
-        "`kubectl delete node` replaces a single one",
+        f"{TRIP_THRESHOLD:.0%}: {describe_machines(had_node)} {state} not replaced; "
+        "`kubectl delete node` replaces one machine",
         until=plane.at + timedelta(minutes=1),
         reason_code=Reason.CIRCUIT_BREAKER,
     )

@@ -32,7 +32,7 @@ _RESERVED_TAG_PREFIXES = ("aliyun", "acs:")
 
 @dataclass(frozen=True)
 class SpecProblem:
-    """Has the same fields as InvalidInput."""
+    """A problem in a NodePool's spec, with the same fields as InvalidInput."""
 
     field: str
     problem: str
@@ -50,7 +50,7 @@ def zones_for(spec: NodePoolSpec, cluster_zones: Sequence[str]) -> tuple[str, ..
 def find_spec_problems(
     spec: NodePoolSpec, cluster_zones: tuple[str, ...], kubernetes: str
 ) -> tuple[SpecProblem, ...]:
-    """cluster_zones: those that have a vSwitch. kubernetes: the cluster's version."""
+    """Validate a spec. cluster_zones: those that have a vSwitch. kubernetes: the cluster's version."""
     return (
         *_check_zones(spec, cluster_zones),
         *_check_tags(spec),
@@ -63,7 +63,7 @@ def find_spec_problems(
 
 
 def find_name_problems(name: str) -> tuple[SpecProblem, ...]:
-    """Kubernetes accepts names of 253 characters, which are too long for a label."""
+    """Check the name's length: Kubernetes accepts 253 characters, which is too long for a label."""
     if len(name) <= _MAX_NAME_LENGTH:
         return ()
     problem = f"has {len(name)} characters; the label of its Nodes allows {_MAX_NAME_LENGTH}"
@@ -152,7 +152,7 @@ def _check_size(spec: NodePoolSpec) -> list[SpecProblem]:
     if size <= MAX_BYTES:
         return []
     problem = f"labels, taints and kubeletArguments have {size} characters together"
-    return [SpecProblem("spec", problem, f"shorten or remove some: {MAX_BYTES} are possible")]
+    return [SpecProblem("spec", problem, f"shorten or remove some: the limit is {MAX_BYTES}")]
 
 
 def _check_bounds(spec: NodePoolSpec) -> list[SpecProblem]:

@@ -56,7 +56,7 @@ def decide_auto_approval(
         return Wait(message=message, reason_code=Reason.APPROVAL_NEEDED)
     if lost.silent:
         message += (
-            ", if you know that the cluster serves nobody. The policy does not recover it by itself, "
+            ", if you know that the cluster is really down. wdrip does not recover it automatically, "
             f"because neither the API server nor Cloud Assistant of {', '.join(lost.silent)} answers"
         )
         return Wait(message=message, reason_code=Reason.APPROVAL_NEEDED)

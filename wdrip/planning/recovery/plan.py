@@ -260,7 +260,7 @@ def _require_usable(
     remedy = (
         f"the next good one is {offered.date} ({offered.quality} verified): --backup {offered.date}"
         if offered
-        else "no backup of it is good; see `wdrip get -r backup`"
+        else "it has no good backup; see `wdrip get -r backup`"
     )
     raise InvalidInput("--backup", f"{date}: {problem}", remedy)
 

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 
 from wdrip import names
 from wdrip.errors import InvalidInput
+from wdrip.models.base.text import singular_or_plural
 from wdrip.models.deployment import Deployment, LiveWorker, OpenWorkflow, Version, VersionState
 
 CLUSTER = "Cluster"
@@ -42,9 +43,13 @@ def decide_startup(deployment: Deployment, workers: Iterable[LiveWorker], build:
             if not worker.build_id and names.is_legacy_worker(worker.identity)
         )
         if legacy:
+            state = singular_or_plural(
+                legacy,
+                "is running, or has only just stopped; stop it",
+                "are running, or have only just stopped; stop them",
+            )
             return StartupDecision(
-                f"version {build} takes no tasks yet: {', '.join(legacy)} of wdrip 0.2.0 is running, or has "
-                "only just stopped; stop it",
+                f"version {build} takes no tasks yet: {', '.join(legacy)} of wdrip 0.2.0 {state}",
                 settled=False,
             )
         return StartupDecision(
@@ -255,7 +260,7 @@ def _find_version(versions: Sequence[VersionUse], deployment: Deployment, build:
             return use
     known = ", ".join(use.version.build_id for use in versions[:MAX_LISTED]) or "none"
     raise InvalidInput(
-        "--build-id", f"Temporal knows no version {build}; it knows {known}", "start a worker of it"
+        "--build-id", f"Temporal knows no version {build}; it knows {known}", "start a worker of that version"
     )
 
 

@@ -206,6 +206,8 @@ class Provider:
         endpoints = self.endpoints.model_copy(update={"oss": public, "oss_internal": public})
         return replace(self, bucket=bucket, region=region, endpoints=endpoints)
 
+    elsewhere = with_bucket  # Its name in 0.3.0.
+
 
 @dataclass(frozen=True)
 class WdripConfig:

@@ -86,6 +86,11 @@ class Wait(_Model):
         """The message, under the name that `Act` and `QuorumLost` have for it."""
         return self.message
 
+    @property
+    def condition(self) -> str:
+        """The name of `reason_code` in 0.3.0."""
+        return self.reason_code
+
 
 class Settled(_Model):
     """Everything is as requested."""

@@ -26,7 +26,7 @@ from activities.tasks import NodeTask, StepResult
 from wdrip import names
 from wdrip.clients.ecs import EcsClient
 from wdrip.clients.errors import extract_refusal
-from wdrip.clients.kubernetes.objects import node_pool_state
+from wdrip.clients.kubernetes.objects.custom_resources import node_pool_state
 from wdrip.errors import PermanentError, WdripError
 from wdrip.models.api.node_pool import DrainPolicy, NodePoolSpec
 from wdrip.models.observation.cluster import MachineState

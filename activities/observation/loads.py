@@ -3,7 +3,7 @@
 from collections.abc import Collection, Mapping, Sequence
 
 from wdrip.clients.kubernetes.api import ClusterApi
-from wdrip.clients.kubernetes.objects import pod_state
+from wdrip.clients.kubernetes.objects.pods import pod_state
 from wdrip.models.observation.cluster import MachineState, NodePoolState, NodeState
 from wdrip.models.observation.workload import NodeLoad
 from wdrip.planning.pools.drain import loads_by_node, node_load

@@ -18,7 +18,7 @@ from activities.support.clients import Clients
 from activities.support.parallel import run_parallel
 from activities.tasks import StepResult
 from wdrip.clients.errors import QuotaExceededError
-from wdrip.clients.kubernetes.objects import node_pool_state
+from wdrip.clients.kubernetes.objects.custom_resources import node_pool_state
 from wdrip.errors import PermanentError
 from wdrip.infrastructure.template import parse_stack_outputs
 from wdrip.models.api.resources import POOL_FINALIZER

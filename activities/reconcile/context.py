@@ -15,7 +15,7 @@ from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.stored_memory import StoredMemory
 from wdrip.planning.healing.problems import find_problems
-from wdrip.planning.healing.symptoms import keep_only_workers, refresh_memory
+from wdrip.planning.healing.symptoms import refresh_memory, retain_workers
 from wdrip.planning.obstacles import observed_obstacles, recovery_obstacles, select_write_obstacles
 from wdrip.planning.pools.autoscaler.plan import record_scaling
 
@@ -123,7 +123,7 @@ def _prepare_memory(loaded: LoadedMemory, task: Task, notes: list[str]) -> Memor
     if task.forget is Forget.ALL:
         memory = Memory()
     elif task.forget is Forget.MASTERS:
-        memory = keep_only_workers(memory)
+        memory = retain_workers(memory)
     known = set(memory.attempts)
     for attempt in sorted(task.attempts, key=lambda attempt: attempt.finished):
         if attempt not in known:

@@ -29,8 +29,8 @@ from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.decide import Plan, decide
-from wdrip.planning.obstacles import may_hang, select_write_obstacles, write_obstacles
-from wdrip.planning.pacing import count_repeat, drop_finished_repeats, released_by_waits
+from wdrip.planning.obstacles import may_have_been_slow, select_write_obstacles, write_obstacles
+from wdrip.planning.pacing import count_repeat, drop_finished_repeats, is_backoff_over
 from wdrip.planning.pools.autoscaler.plan import plan_autoscaling
 from wdrip.planning.pools.turns import why_drain_is_preempted
 from wdrip.planning.preemption import why_preempted
@@ -138,7 +138,7 @@ def _plan_next_step(context: PassContext, task: PassTask) -> Plan:
     """Decide, and record in the memory which steps are being repeated."""
     last = task.last_step
     context.memory = count_repeat(context.memory, last.key, last.repeated, context.observed.observation.at)
-    released = last.key if released_by_waits(context.memory, last.key, last.quiet) else ""
+    released = last.key if is_backoff_over(context.memory, last.key, last.quiet) else ""
     plan = _decide(context, released, ignore_specs=bool(task.unwritten))
     if plan.pending is not None:
         context.memory = drop_finished_repeats(context.memory, plan.pending)
@@ -187,7 +187,7 @@ def _report(context: PassContext, plan: Plan, draining: tuple[str, ...] = ()) ->
     written, failed = digest(status, plan.chosen), select_write_obstacles(memory.obstacles)
     if written == memory.reported and not status.done and not draining and not failed:
         return True
-    if isinstance(task, PassTask) and isinstance(plan.chosen, Act) and any(map(may_hang, failed)):
+    if isinstance(task, PassTask) and isinstance(plan.chosen, Act) and any(map(may_have_been_slow, failed)):
         # Do not delay the step with writes that are likely to time out again.
         return False
     errors: list[str] = []

@@ -17,7 +17,7 @@ from activities.support.waiting import Pending, wait_for
 from wdrip import names
 from wdrip.clients.errors import extract_refusal
 from wdrip.clients.kubernetes.api import SYSTEM, ClusterApi
-from wdrip.clients.kubernetes.objects import lease_renewal
+from wdrip.clients.kubernetes.objects.nodes import lease_renewal
 from wdrip.errors import PermanentError, TemporaryError, WdripError
 from wdrip.models.base.text import abbreviate_list
 from wdrip.models.base.version import minor

@@ -5,7 +5,7 @@ from datetime import datetime
 from hashlib import sha256
 from typing import Any
 
-from wdrip.clients.kubernetes.objects import pod_state
+from wdrip.clients.kubernetes.objects.pods import pod_state
 from wdrip.clients.kubernetes.stream import (
     MASTER_SETS,
     NODE_POOLS,

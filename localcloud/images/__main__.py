@@ -6,7 +6,7 @@ import sys
 from pathlib import Path
 
 from localcloud.images.debian import require_program
-from localcloud.images.host import HOST_PROGRAMS, lacking
+from localcloud.images.host import HOST_PROGRAMS, describe_missing
 from localcloud.images.prepare import prepare
 from localcloud.images.store import ImageError, default_cache
 
@@ -24,7 +24,7 @@ def main() -> int:
     parser.add_argument("--cache", type=Path, default=default_cache(), help="cache directory (%(default)s)")
     arguments = parser.parse_args()
     if arguments.action == "check":
-        missing = lacking(arguments.cache)
+        missing = describe_missing(arguments.cache)
         sys.stdout.write(f"{missing}\n" if missing else "")
         return 1 if missing else 0
     try:

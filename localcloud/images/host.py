@@ -18,7 +18,7 @@ HOST_PROGRAMS = {
 """The binaries that the local cloud runs, with their Debian packages."""
 
 
-def lacking(cache: Path) -> str:
+def describe_missing(cache: Path) -> str:
     """Describe what is missing on this host and how to install it; empty if machines can start."""
     if os.geteuid() != 0:
         return "root: start the local cloud as root"

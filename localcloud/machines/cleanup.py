@@ -22,7 +22,7 @@ def clean(state_dir: Path) -> None:
 async def _clean(state_dir: Path) -> None:
     identity = cloud_identity(state_dir)
     await NspawnRuntime(state_dir / "machines", identity, Tasks()).clear()
-    await NamespaceFabric(identity, state_dir).keep_only(frozenset())
+    await NamespaceFabric(identity, state_dir).remove_all_except(frozenset())
     for name in ("state.sqlite", "state.sqlite-wal", "state.sqlite-shm"):
         (state_dir / name).unlink(missing_ok=True)
     shutil.rmtree(state_dir / "oss", ignore_errors=True)

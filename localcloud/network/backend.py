@@ -60,7 +60,7 @@ class Network:
         kinds = (self.vpcs.vpcs, self.load_balancers.balancers)
         known = {document_id for records in kinds for document_id in records.ids()}
         known |= set(self.interfaces.owners())
-        await self.fabric.keep_only(frozenset(known))
+        await self.fabric.remove_all_except(frozenset(known))
         await self.vpcs.start()
         await self.load_balancers.start()
 

@@ -67,7 +67,7 @@ class Balancer:
 class Fabric(Protocol):
     """Implements networks. Raises OSError or subprocess errors when the host fails."""
 
-    async def keep_only(self, ids: frozenset[str]) -> None:
+    async def remove_all_except(self, ids: frozenset[str]) -> None:
         """Remove everything of this cloud except these VPCs, machines and load balancers."""
 
     async def ensure_vpc(self, vpc_id: str) -> None:

@@ -68,7 +68,7 @@ class Processes:
                 item.unlink()
             path.parent.rmdir()
 
-    async def keep_only(self, balancer_ids: frozenset[str]) -> None:
+    async def remove_all_except(self, balancer_ids: frozenset[str]) -> None:
         folders = self._directory.iterdir() if self._directory.exists() else ()
         for balancer_id in sorted(path.name for path in folders):
             if balancer_id not in balancer_ids:
@@ -118,7 +118,7 @@ def configuration(balancer: Balancer, namespace: str, control: Path) -> str:
     return "\n".join(lines) + "\n"
 
 
-def own_backend_rules(balancer: Balancer) -> str:
+def render_backend_isolation_rules(balancer: Balancer) -> str:
     """Return an nft script that drops packets from a backend to its own balancer's private address."""
     script = drop_rules(balancer.id)
     backends = ", ".join(server.address for server in balancer.servers)
@@ -131,7 +131,7 @@ def own_backend_rules(balancer: Balancer) -> str:
 
 
 def drop_rules(balancer_id: str) -> str:
-    """Return an nft script that removes what `own_backend_rules` added, if anything."""
+    """Return an nft script that removes what `render_backend_isolation_rules` added, if anything."""
     return f"table ip {_table(balancer_id)} {{}}\ndelete table ip {_table(balancer_id)}\n"
 
 

@@ -23,8 +23,8 @@ class NamespaceFabric:
         sockets = Path("/run") / f"wl-{identity}"
         self._balancers = haproxy.Processes(state_dir / "load-balancers", sockets, self._namespace)
 
-    async def keep_only(self, ids: frozenset[str]) -> None:
-        await self._balancers.keep_only(ids)
+    async def remove_all_except(self, ids: frozenset[str]) -> None:
+        await self._balancers.remove_all_except(ids)
         known = netns.NAMESPACES.glob(f"{self._prefix}*") if netns.NAMESPACES.exists() else ()
         for namespace in sorted(path.name for path in known):
             if namespace.removeprefix(self._prefix) not in ids:
@@ -115,7 +115,7 @@ class NamespaceFabric:
         """As with a CLB, a backend cannot reach the private address of its own load balancer."""
         await self._balancers.ensure(balancer)
         if balancer.vpc_id is not None:
-            await self._run_nft(balancer.vpc_id, haproxy.own_backend_rules(balancer))
+            await self._run_nft(balancer.vpc_id, haproxy.render_backend_isolation_rules(balancer))
 
     async def remove_balancer(self, balancer_id: str, vpc_id: str | None) -> None:
         await self._balancers.remove(balancer_id)

@@ -10,7 +10,7 @@ from localcloud.oss.checksums import joined_crc64
 from localcloud.oss.errors import OssError, invalid_argument, malformed_xml, no_such_upload
 from localcloud.oss.models import Part, StoredObject, Upload
 from localcloud.oss.names import check_key
-from localcloud.oss.object_headers import overwrite_check, read_headers, write_response_headers
+from localcloud.oss.object_headers import make_overwrite_check, read_headers, write_response_headers
 from localcloud.oss.object_operations import receive
 from localcloud.oss.xml import Fields, answer, parse, timestamp
 
@@ -22,7 +22,9 @@ _MAX_LISTED = 1000
 
 async def initiate_multipart_upload(call: Call) -> web.Response:
     check_key(call.request.key)
-    overwrite_check(call.request, call.bucket)(call.storage.object(call.request.bucket, call.request.key))
+    make_overwrite_check(call.request, call.bucket)(
+        call.storage.object(call.request.bucket, call.request.key)
+    )
     upload = Upload(
         id=uuid.uuid4().hex.upper(),
         bucket=call.bucket.name,
@@ -58,7 +60,7 @@ async def upload_part(call: Call) -> web.Response:
 
 async def complete_multipart_upload(call: Call) -> web.Response:
     upload = _upload(call)
-    check = overwrite_check(call.request, call.bucket)
+    check = make_overwrite_check(call.request, call.bucket)
     parts = _wanted_parts(await call.xml_body(), call.storage.parts(upload.id))
     digest = hashlib.md5(b"".join(bytes.fromhex(part.etag) for part in parts), usedforsecurity=False)
     stored = StoredObject(

@@ -54,7 +54,7 @@ def check_tags(pairs: list[tuple[str, str]]) -> dict[str, str]:
     return tags
 
 
-def overwrite_check(request: OssRequest, bucket: Bucket) -> Check:
+def make_overwrite_check(request: OssRequest, bucket: Bucket) -> Check:
     """Return a check that rejects an existing object if the request has `x-oss-forbid-overwrite: true`. It
     has no effect once the bucket has versioning, even if that is suspended."""
     forbidden = request.header("x-oss-forbid-overwrite").lower()

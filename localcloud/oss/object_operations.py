@@ -14,8 +14,8 @@ from localcloud.oss.models import StoredObject
 from localcloud.oss.names import check_key
 from localcloud.oss.object_headers import (
     check_tags,
+    make_overwrite_check,
     object_acl,
-    overwrite_check,
     read_headers,
     read_response_headers,
     version_id,
@@ -29,7 +29,7 @@ _MAX_DELETED = 1000
 
 async def put_object(call: Call) -> web.Response:
     check_key(call.request.key)
-    headers, check = read_headers(call.request), overwrite_check(call.request, call.bucket)
+    headers, check = read_headers(call.request), make_overwrite_check(call.request, call.bucket)
     # Rejected before a long body if possible; the storage checks again when it commits.
     check(call.storage.object(call.request.bucket, call.request.key))
     version = call.bucket.new_version()
@@ -133,7 +133,7 @@ async def copy_object(call: Call) -> web.Response:
     check_key(call.request.key)
     source = _copy_source(call)
     check_conditions(call.request, source, "x-oss-copy-source-")
-    check = overwrite_check(call.request, call.bucket)
+    check = make_overwrite_check(call.request, call.bucket)
     directive = call.request.header("x-oss-metadata-directive").upper() or "COPY"
     if directive not in ("COPY", "REPLACE"):
         raise invalid_argument("no such metadata directive exists", "x-oss-metadata-directive", directive)

@@ -36,7 +36,7 @@ def region_of(request: RpcRequest, config: Config) -> str:
     return region
 
 
-def check_common(request: RpcRequest) -> None:
+def check_common_parameters(request: RpcRequest) -> None:
     """Reject what this cloud does not emulate, and a malformed ClientToken."""
     for name in _NOT_EMULATED:
         if request.string(name):

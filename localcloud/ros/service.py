@@ -23,7 +23,7 @@ from localcloud.ros.errors import (
 from localcloud.ros.preview import preview_resources
 from localcloud.ros.records import Records, Resource, Stack, Version
 from localcloud.ros.requests import (
-    check_common,
+    check_common_parameters,
     page_of,
     parse_parameters,
     parse_tags,
@@ -74,7 +74,7 @@ class RosService(RpcService):
     @action("ValidateTemplate")
     async def validate_template(self, request: RpcRequest) -> dict[str, Any]:
         region = region_of(request, self.context.config)
-        check_common(request)
+        check_common_parameters(request)
         blueprint = self._blueprints.unbound(template_body(request), region, request.account_id)
         blueprint.check()
         return views.template_summary(blueprint.template)
@@ -82,7 +82,7 @@ class RosService(RpcService):
     @action("PreviewStack")
     async def preview_stack(self, request: RpcRequest) -> dict[str, Any]:
         """Preview CreateStack, or UpdateStack of `StackId`."""
-        check_common(request)
+        check_common_parameters(request)
         if request.string("StackId"):
             stack = self._stack(request)
             stack.version = self._next_version(request, stack)
@@ -107,7 +107,7 @@ class RosService(RpcService):
 
     @action("CreateStack", idempotent=True)
     async def create_stack(self, request: RpcRequest) -> dict[str, Any]:
-        check_common(request)
+        check_common_parameters(request)
         stack = self._new_stack(request)
         self._blueprints.of(stack, stack.version).check()
         answer = {"StackId": stack.id}
@@ -119,7 +119,7 @@ class RosService(RpcService):
 
     @action("UpdateStack", idempotent=True)
     async def update_stack(self, request: RpcRequest) -> dict[str, Any]:
-        check_common(request)
+        check_common_parameters(request)
         stack = self._idle_stack(request)
         if stack.status not in _UPDATABLE:
             raise not_supported(f"A stack in status {stack.status} cannot be updated.")

@@ -11,7 +11,7 @@ from tests.world.cloud import MemoryApi, MemoryCloud, MemoryMachines
 from wdrip import names
 from wdrip.clients.ecs import CommandResult, Instance, InstanceType, Zone
 from wdrip.clients.errors import OutOfStockError
-from wdrip.clients.kubernetes.objects import FIELD_MANAGER, node_state
+from wdrip.clients.kubernetes.objects.nodes import FIELD_MANAGER, node_state
 from wdrip.errors import PermanentError, TemporaryError
 from wdrip.models.api.resources import (
     MASTER_SET_CRD,

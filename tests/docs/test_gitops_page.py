@@ -8,10 +8,10 @@ import yaml
 
 from tests.activities.scripted import merge
 from tests.wdrip.models.test_resources import accepts, schema_of
-from wdrip.clients.kubernetes.objects import master_set_state, node_pool_state
+from wdrip.clients.kubernetes.objects.custom_resources import master_set_state, node_pool_state
 from wdrip.models.api.resources import API_VERSION, master_set_crd, node_pool_crd
 from wdrip.package import NEWEST_VERSION
-from wdrip.planning.pools.scale import wait_for_unprotect
+from wdrip.planning.pools.scale import wait_if_protected
 from wdrip.planning.pools.spec import find_spec_problems
 
 PAGE = (Path(__file__).parents[2] / "docs/operations/gitops.md").read_text(encoding="utf-8")
@@ -41,7 +41,7 @@ def test_the_page_shows_the_command_that_the_status_names_to_approve_a_deletion(
     pruned["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z"
     waiting = node_pool_state(pruned)
     assert not waiting.deleting
-    command, patch = re.search(r"`(kubectl .* -p '(.*)')`", wait_for_unprotect(waiting).reason).groups()
+    command, patch = re.search(r"`(kubectl .* -p '(.*)')`", wait_if_protected(waiting).reason).groups()
     assert f"\n{command}\n" in PAGE
     merge(pruned, json.loads(patch))
     assert node_pool_state(pruned).deleting

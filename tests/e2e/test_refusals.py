@@ -275,7 +275,7 @@ def test_worker_that_just_died_is_detected(
 
     line = refused_cleanly(stage, name, capsys)
 
-    assert line.startswith(f"wdrip: temporal.address: no worker takes tasks from queue `dead-{name}` at 127")
+    assert line.startswith(f"wdrip: temporal.address: no worker polls task queue `dead-{name}` at 127")
     assert stage.workflow_status(name) is WorkflowExecutionStatus.TERMINATED
 
 

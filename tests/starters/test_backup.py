@@ -302,7 +302,7 @@ def test_policy_is_shown_and_changed(cluster: str, capsys: Output) -> None:
     [
         ("keep=0", "keep: would retain no backup"),
         ("kep=3", "kep: is unknown; did you mean `keep`?"),
-        ("intervalSeconds=59", "intervalSeconds: is below a minute"),
+        ("intervalSeconds=59", "intervalSeconds: is less than a minute"),
         ("tiers=3", "tiers: "),
         ("copyTo.region=cn-beijing", "copyTo.bucket: is missing"),
         (

@@ -288,7 +288,7 @@ def test_missing_worker_is_reported_before_anything_is_uploaded(
 
     assert create.main(["--config", user.cluster_file(name)]) == 2
 
-    assert "temporal.address: no worker takes tasks from queue `nobody-polls-this`" in _error(capsys)
+    assert "temporal.address: no worker polls task queue `nobody-polls-this`" in _error(capsys)
     assert _transit(user) == before
 
 

@@ -172,5 +172,5 @@ def test_worker_of_0_2_0_that_still_runs_is_refused(
         monkeypatch.setattr("starters.client.migrate.list_legacy_workers", still_asking)
         assert migrate.main([]) == 2
 
-    assert "17@former of wdrip 0.2.0 still takes tasks" in capsys.readouterr().err
+    assert "17@former of wdrip 0.2.0 still polls for tasks" in capsys.readouterr().err
     assert asyncio.run(_run_id(user, cluster)) == before

@@ -203,7 +203,7 @@ def test_sizes_of_the_backup_are_restored_on_request(cluster: str, user: User, c
     assert recover.main(["-n", cluster, "--backup", OLDER, "--sizes", "backup", "--yes"]) == 0
     shown = capsys.readouterr().out
     assert "node pool default-nodepool: none at the backup, 0 now" in shown
-    assert "the backup's sizes are restored: machines beyond them are deleted (--sizes backup)" in shown
+    assert "the backup's sizes are restored: surplus machines are deleted (--sizes backup)" in shown
     assert "write_sizes" not in user.world.calls
 
 
@@ -283,7 +283,7 @@ def test_offer_shows_the_sizes_at_the_backup_and_now() -> None:
         "the current sizes are preserved; --sizes backup restores those of the backup",
     ]
     assert size_lines(choice=SizesChoice.BACKUP)[-2:] == [
-        "the backup's sizes are restored: machines beyond them are deleted (--sizes backup)",
+        "the backup's sizes are restored: surplus machines are deleted (--sizes backup)",
         "machines of node pools that the backup lacks (since) stay until you decide: see `wdrip watch`",
     ]
 
@@ -303,8 +303,7 @@ def test_offer_onto_another_cluster_says_whose_sizes_they_are() -> None:
         "masters: 1 of old at the backup, 3 of x now",
         "node pool gone: 2 of old at the backup, none of x now",
         "node pool since: none of old at the backup, 1 of x now",
-        "for each size the greater one applies, so that nothing of x shrinks; with --sizes backup exactly "
-        "those of old",
+        "each size is the larger of the two, so that x does not shrink; --sizes backup restores those of old",
     ]
 
 

@@ -162,7 +162,7 @@ def test_clusters_of_a_version_without_a_worker_are_named_everywhere(
         monkeypatch.setattr(worker_deployment, "describe_queue", now)
         message = f"no worker of version {OLD} runs, and 1 cluster ({name}) depends on it"
         assert any(message in item for item in backend.check_versions(NEW)[1])
-        assert "START A WORKER of it" in line(capsys, OLD)
+        assert "START A WORKER of this version" in line(capsys, OLD)
         assert get.main([]) == 0
         captured = capsys.readouterr()
         assert "Running, not kept" in captured.out

@@ -71,7 +71,7 @@ def test_deleted_master_is_shown_as_gone():
 @pytest.mark.parametrize(
     ("minutes", "management", "progress"),
     [
-        (3, ManagementState(False, detail="no worker takes tasks"), None),
+        (3, ManagementState(False, detail="no worker polls for tasks"), None),
         (3, ManagementState(None, detail="Temporal does not answer"), None),
         (
             3,

@@ -324,7 +324,7 @@ class Effects:
         if host is None:
             return
         if instance_id in self._cluster.untagged:
-            raise PermanentError("it has lost its tags and stays")
+            raise PermanentError("it has lost its tags, so it was not deleted")
         if instance_id in self._still_to_go(act):
             self._delete(instance_id)
             self._cluster.delete_node(host.node_name)

@@ -188,7 +188,7 @@ class RecoveryActivities(BackupActivities):
         seen = self._cluster.observed(record, Memory()).observation
         back = describe_quorum_return(seen.api, seen.members)
         if back:
-            raise QuorumBackError(f"{back}, and nothing was disturbed yet: the recovery ends")
+            raise QuorumBackError(f"{back}, and nothing was changed yet: the recovery ends")
 
     # --- old machines and the switch --------------------------------------------------------------
 

@@ -46,7 +46,7 @@ def certificates_to_read(memory: Memory, machines: Sequence["MachineState"], now
             certificate is not None
             and certificate.written is not None
             and now - certificate.read < READ_EVERY
-            and not _renewed_since(memory, instance_id, certificate.read)
+            and not _was_renewed_since(memory, instance_id, certificate.read)
         )
 
     masters = (machine.instance_id for machine in machines if machine.role == names.ROLE_MASTER)
@@ -86,7 +86,7 @@ def _is_renewal_requested(plane: "ControlPlane", master: "Master", certificate: 
     after = plane.config.certificates_after
     if after is None or after > plane.at or certificate.written is None or certificate.written >= after:
         return False
-    return not _renewed_since(plane.memory, master.id, after)
+    return not _was_renewed_since(plane.memory, master.id, after)
 
 
 def _renew(plane: "ControlPlane", is_due: "Callable[[Master, CertificateEnd], bool]") -> Act | Settled:
@@ -95,7 +95,7 @@ def _renew(plane: "ControlPlane", is_due: "Callable[[Master, CertificateEnd], bo
         for master in plane.masters
         if (certificate := plane.memory.certificates.get(master.id)) is not None
         and is_due(master, certificate)
-        and not _renewed_since(plane.memory, master.id, certificate.read)
+        and not _was_renewed_since(plane.memory, master.id, certificate.read)
         # A renewal that has just failed must not block healing and pools.
         and plane.pause_until(master.id, StepKind.RENEW_CERTIFICATES) is None
         and _may_be_renewed(plane, master, certificate)
@@ -116,7 +116,7 @@ def _may_be_renewed(plane: "ControlPlane", master: "Master", certificate: Certif
     return master.running and master.machine.is_confirmed and may_restart
 
 
-def _renewed_since(memory: Memory, instance_id: str, since: datetime) -> bool:
+def _was_renewed_since(memory: Memory, instance_id: str, since: datetime) -> bool:
     renewed = memory.tried(instance_id, (StepKind.RENEW_CERTIFICATES,), since)
     return any(attempt.outcome is Outcome.DONE for attempt in renewed)
 

@@ -257,10 +257,10 @@ class ControlPlane:
             and master.node is not None
             and topology.is_node_healthy(master.node, self.at)
             and not self._has_failed_join(master)
-            and not self.is_cut_off(master)
+            and not self.is_cut_off_from_etcd(master)
         )
 
-    def is_cut_off(self, master: Master) -> bool:
+    def is_cut_off_from_etcd(self, master: Master) -> bool:
         """True if two independent symptoms show that the master's API server cannot write to etcd.
 
         The API server uses only its local etcd member, and the kubelet reports only through that API server.

@@ -72,19 +72,19 @@ class MachineInventory:
         """Return every machine that exists or may exist. looked_up: the result for `unlisted_ids`."""
         existing = [_fill_in(machine, self._known) for machine in (*self.listed, *looked_up.found)]
         resolved = {machine.instance_id for machine in existing} | looked_up.foreign
-        uncertain = ((set(looked_up.failed) & self._known.keys()) | self._alive) - resolved
+        uncertain = ((set(looked_up.failed) & self._known.keys()) | self._responding_ids) - resolved
         return (*existing, *(_uncertain_machine(id_, self._known[id_]) for id_ in sorted(uncertain)))
 
     @cached_property
     def _known(self) -> dict[str, KnownMachine]:
         known: dict[str, KnownMachine] = {}
-        for instance, fact in self._facts():
+        for instance, fact in self._list_known_facts():
             before = known.get(instance)
             filled = {name: value for name, value in fact if value != ""}
             known[instance] = fact if before is None else before.model_copy(update=filled)
         return {instance: fact for instance, fact in known.items() if instance}
 
-    def _facts(self) -> Iterator[tuple[str, KnownMachine]]:
+    def _list_known_facts(self) -> Iterator[tuple[str, KnownMachine]]:
         """Yield what each source knows, the most reliable source last."""
         created, at = self.record.created, self.at
         named = set()
@@ -101,13 +101,13 @@ class MachineInventory:
         for node in self.nodes or ():
             yield instance_of(node.name), _known_from_node(node, node.created or created, at)
             named.add(instance_of(node.name))
-        yield from self._launched()
+        yield from self._list_launched()
         for instance, machine in self.memory.machines.items():
             recent = machine.seen > at - LOOKUP_PERIOD
             if (recent and not symptoms.was_removed_by_wdrip(self.memory, instance)) or instance in named:
                 yield instance, machine
 
-    def _launched(self) -> Iterator[tuple[str, KnownMachine]]:
+    def _list_launched(self) -> Iterator[tuple[str, KnownMachine]]:
         """Yield the machines that GrowPools launched. One that is not listed yet must not be replaced, even
         if its step failed."""
         for attempt in self.memory.attempts:
@@ -119,7 +119,7 @@ class MachineInventory:
                 yield attempt.subject, fact
 
     @cached_property
-    def _alive(self) -> set[str]:
+    def _responding_ids(self) -> set[str]:
         """Ids of machines whose Node or etcd member responds."""
         nodes = {instance_of(node.name) for node in self.nodes or () if self._node_responds(node)}
         healthy = (member for member in self.members or () if member.health is Health.HEALTHY)

@@ -68,7 +68,7 @@ def select_write_obstacles(obstacles: Iterable[Obstacle]) -> tuple[Obstacle, ...
     )
 
 
-def may_hang(obstacle: Obstacle) -> bool:
+def may_have_been_slow(obstacle: Obstacle) -> bool:
     """True if the failed write may have been slow, because it was not simply denied."""
     refusal = find_refusal(obstacle.message)
     return refusal is None or refusal.unreachable

@@ -50,7 +50,7 @@ def count_repeat(memory: Memory, key: str, repeated: int, at: datetime) -> Memor
     return memory.model_copy(update={"repeats": dict(newest)})
 
 
-def released_by_waits(memory: Memory, key: str, waits: int) -> bool:
+def is_backoff_over(memory: Memory, key: str, waits: int) -> bool:
     """True if the last step's backoff is over, because the workflow has waited once for each time it ran."""
     repeat = memory.repeats.get(_digest(key))
     return repeat is not None and waits >= repeat.count
@@ -68,7 +68,7 @@ class Pacer:
 
     plane: ControlPlane
     released: str = ""
-    """The key of a step whose backoff is over regardless of the time, see `released_by_waits`."""
+    """The key of a step whose backoff is over regardless of the time, see `is_backoff_over`."""
     pending: set[str] = field(default_factory=set)
     """The keys of `Memory.repeats` whose steps a planner asked for again."""
     _unobserved_etcd_change: Wait | None = None

@@ -49,7 +49,7 @@ def test_example_configuration_is_accepted_with_the_actual_versions(cloud: Memor
     assert (found.package, found.software) == ("kubernetes-v1.20.2-linux-amd64", PACKAGE)
     assert found.asked.kubernetes == "1.20.4-aliyun.1"
     assert found.actual.kubernetes == "v1.20.2"
-    assert any("docker 19.03.5 was asked for" in note for note in found.notes)
+    assert any("docker 19.03.5 was requested" in note for note in found.notes)
 
 
 def test_a_configuration_that_would_not_fit_into_the_workflows_state_is_refused(
@@ -98,9 +98,9 @@ def test_example_files_are_accepted_and_version_differences_are_noted(
     found = run(Validation(cloud.clients()).validate_cluster, REQUEST)
     package = "(package kubernetes-v1.20.2-linux-amd64)"
     assert found.notes == [
-        f"Kubernetes: 1.20.4-aliyun.1 was asked for, v1.20.2 runs {package}",
-        f"etcd: v3.4.3 was asked for, v3.4.23 runs {package}",
-        f"container runtime: docker 19.03.5 was asked for, containerd 1.6.20 runs {package}",
+        f"Kubernetes: 1.20.4-aliyun.1 was requested, v1.20.2 runs {package}",
+        f"etcd: v3.4.3 was requested, v3.4.23 runs {package}",
+        f"container runtime: docker 19.03.5 was requested, containerd 1.6.20 runs {package}",
         f"DNS: there is no CoreDNS, so pods cannot resolve names {package}",
     ]
 

@@ -35,7 +35,7 @@ def check(recovery: Recovery) -> str:
             recovery.task(recovery.back_up(), new),
         )
     except QuorumBackError as error:
-        return str(error).partition(", and nothing was disturbed yet")[0]
+        return str(error).partition(", and nothing was changed yet")[0]
     return ""
 
 

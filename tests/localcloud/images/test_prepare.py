@@ -126,11 +126,11 @@ def test_missing_host_requirements_are_one_line_with_the_remedy(
     monkeypatch.setattr(os, "geteuid", lambda: 0)
     monkeypatch.setattr(shutil, "which", lambda program: None if program == "nft" else f"/bin/{program}")
     remedy = f"run once: {sys.executable} -m localcloud.images prepare"
-    assert host.lacking(tmp_path) == f"nft, their image; {remedy}"
+    assert host.describe_missing(tmp_path) == f"nft, their image; {remedy}"
     image_directory(tmp_path, machine_recipe()).mkdir(parents=True)
-    assert host.lacking(tmp_path) == f"nft; {remedy}"
+    assert host.describe_missing(tmp_path) == f"nft; {remedy}"
     monkeypatch.setattr(shutil, "which", lambda program: f"/bin/{program}")
-    assert host.lacking(tmp_path) == ""
+    assert host.describe_missing(tmp_path) == ""
 
 
 def test_missing_image_error_says_how_to_build_it(tmp_path: Path) -> None:

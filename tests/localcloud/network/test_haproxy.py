@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from localcloud.network.fabric import Balancer, HealthCheck, Listener, Server
-from localcloud.network.haproxy import configuration, own_backend_rules, parse_health
+from localcloud.network.haproxy import configuration, parse_health, render_backend_isolation_rules
 
 _BALANCER = Balancer(
     id="lb-1",
@@ -33,7 +33,7 @@ def test_every_backend_is_reached_in_the_vpc_with_its_weight_and_check() -> None
 
 
 def test_backends_cannot_reach_their_own_load_balancer() -> None:
-    rules = own_backend_rules(_BALANCER)
+    rules = render_backend_isolation_rules(_BALANCER)
     assert "ip saddr { 192.168.0.6, 192.168.0.7 } ip daddr { 192.168.0.5 } drop" in rules
 
 

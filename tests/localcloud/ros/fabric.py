@@ -15,7 +15,7 @@ class InMemoryFabric:
         self.balancers: dict[str, Balancer] = {}
         self._stuck = stuck
 
-    async def keep_only(self, ids: frozenset[str]) -> None: ...
+    async def remove_all_except(self, ids: frozenset[str]) -> None: ...
 
     async def ensure_vpc(self, vpc_id: str) -> None:
         await self._perhaps_wait("vpc")

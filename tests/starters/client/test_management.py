@@ -149,7 +149,7 @@ def test_cluster_is_unmanaged_without_a_worker(
     assert get.main(["-n", cluster]) == 0
     captured = capsys.readouterr()
     assert captured.out.splitlines()[1].endswith("   Running, not kept")
-    assert "no worker takes tasks; start one with `wdrip up`" in captured.err
+    assert "no worker polls for tasks; start one with `wdrip up`" in captured.err
 
 
 def test_cluster_of_another_installation_is_not_reported_as_unmanaged(

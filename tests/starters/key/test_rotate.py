@@ -163,7 +163,7 @@ def test_rotation_is_continued_only_with_its_key_or_withdrawn(team: Team, monkey
     monkeypatch.setenv("WDRIP_CONFIG", str(other.config))
     before = other.state()
     assert key.main(["rotate"]) == 2
-    assert "was begun with another key file" in error_line(capsys.readouterr().err)
+    assert "was started with another key file" in error_line(capsys.readouterr().err)
     assert other.state() == before
     assert key.main(["verify", str(other.key_file)]) == 1, "a copy without the new key is not complete"
     assert key.main(["rotate", "--abort"]) == 0

@@ -78,7 +78,7 @@ KINDS: dict[str, tuple[type[WdripError], str]] = {
     "temporary": (TemporaryError, ""),
     "elsewhere": (OutOfStockError, "choose another zone or instance type"),
     "quota": (QuotaExceededError, "request more quota"),
-    "account": (PermanentError, "settle it in the Alibaba Cloud console"),
+    "account": (PermanentError, "resolve it in the Alibaba Cloud console"),
     "permission": (ForbiddenError, "grant the access key's user the permission"),
     "locked": (PermanentError, "release it in the ECS console"),
     "notfound": (NotFoundError, ""),

@@ -25,7 +25,7 @@ from wdrip.clients.errors import (
 from wdrip.clients.kubernetes import api as kubernetes
 from wdrip.clients.kubernetes import transport
 from wdrip.clients.kubernetes.api import ClusterApi
-from wdrip.clients.kubernetes.objects import node_state
+from wdrip.clients.kubernetes.objects.nodes import node_state
 from wdrip.errors import PermanentError, TemporaryError
 from wdrip.models.api.resources import default_node_pool, master_set_crd
 from wdrip.security import pki

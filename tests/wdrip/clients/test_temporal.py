@@ -216,7 +216,9 @@ async def test_clients_certificate_without_its_key_is_reported(tmp_path: Path) -
 async def test_server_that_requires_tls_is_reported(tmp_path: Path) -> None:
     async with server(_tls(tmp_path)) as address:
         message = await _connection_error(tmp_path, {"address": address})
-    assert message.startswith(f"temporal.tls: {address} ends a connection without TLS; add `tls: {{}}`")
+    assert message.startswith(
+        f"temporal.tls: {address} closes connections that do not use TLS; add `tls: {{}}`"
+    )
 
 
 async def test_server_without_tls_is_reported(tmp_path: Path) -> None:

@@ -106,10 +106,10 @@ def test_default_policy() -> None:
     ("document", "line"),
     [
         ({"keep": 0}, "keep: would retain no backup; write 1 or more"),
-        ({"intervalSeconds": 59}, "intervalSeconds: is below a minute; write 60 or more"),
+        ({"intervalSeconds": 59}, "intervalSeconds: is less than a minute; write 60 or more"),
         ({"maxAgeSeconds": 300}, "maxAgeSeconds: is shorter than the interval"),
-        ({"maxAgeSeconds": 1}, "maxAgeSeconds: is below a minute"),
-        ({"drillEverySeconds": 1}, "drillEverySeconds: is below a minute"),
+        ({"maxAgeSeconds": 1}, "maxAgeSeconds: is less than a minute"),
+        ({"drillEverySeconds": 1}, "drillEverySeconds: is less than a minute"),
         ({"cron": "* * * *"}, "cron: must have five fields"),
         ({"cron": "*/5 * * * * *"}, "cron: must have five fields"),
         ({"keeps": 4}, "keeps: is unknown; did you mean `keep`?"),

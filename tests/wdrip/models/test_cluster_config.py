@@ -120,7 +120,7 @@ def test_dump_is_read_back_as_the_same_configuration() -> None:
         (
             "network.svccidr",
             "172.32.0.0/11",
-            "network.svccidr: a /11 is not a size for services; choose /12 to /28",
+            "network.svccidr: a /11 is not a valid size for the Service range; choose /12 to /28",
         ),
         (
             "network.netMask",
@@ -128,7 +128,11 @@ def test_dump_is_read_back_as_the_same_configuration() -> None:
             "network.netMask: pod range 172.16.0.0/16 holds 4 nodes of /18, 8 are needed (7 masters and the "
             "workers); choose 19 or more, or a larger podcidr",
         ),
-        ("network.netMask", 30, "network.netMask: 30 is not a size for a node's pods; choose 17 to 28"),
+        (
+            "network.netMask",
+            30,
+            "network.netMask: 30 is not a valid size for a node's pod range; choose 17 to 28",
+        ),
         (
             "network.mode",
             "userspace",
@@ -171,13 +175,17 @@ def test_dump_is_read_back_as_the_same_configuration() -> None:
         ("cloudType", "private", "cloudType: has a value that is not supported; choose 'public'"),
         ("backup", {"keep": 0}, "backup.keep: would retain no backup; write 1 or more"),
         ("backup", {"keep": "4"}, "backup.keep: must be a whole number; write digits only"),
-        ("backup", {"intervalSeconds": 59}, "backup.intervalSeconds: is below a minute; write 60 or more"),
+        (
+            "backup",
+            {"intervalSeconds": 59},
+            "backup.intervalSeconds: is less than a minute; write 60 or more",
+        ),
         ("backup", {"cron": "at noon"}, "backup.cron: must have five fields (minute hour day month weekday)"),
         ("backup", {"tiers": {"day": 1}}, "backup.tiers.day: is unknown; did you mean `daily`?"),
         (
             "quorumLoss",
             {"actAfterSeconds": 299},
-            "quorumLoss.actAfterSeconds: is below five minutes; write 300 or more",
+            "quorumLoss.actAfterSeconds: is less than five minutes; write 300 or more",
         ),
         ("quorumLoss", {"actAfterSeconds": "600"}, "quorumLoss.actAfterSeconds: must be a whole number"),
         ("quorumLoss", {"actAfterSeconds": True}, "quorumLoss.actAfterSeconds: must be a whole number"),

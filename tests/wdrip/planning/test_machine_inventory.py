@@ -16,7 +16,7 @@ from wdrip.models.reconcile.decision import Act, Decision, StepKind, Wait
 from wdrip.models.reconcile.memory import Attempt, Memory, Outcome, pool_group
 from wdrip.planning.decide import decide
 from wdrip.planning.healing.circuit_breakers import CONFIRM_GONE_AFTER
-from wdrip.planning.healing.symptoms import keep_only_workers, refresh_memory
+from wdrip.planning.healing.symptoms import refresh_memory, retain_workers
 from wdrip.planning.machine_guards import RETAG_AFTER
 from wdrip.planning.machine_inventory import LookupResult, MachineInventory
 from wdrip.planning.pools.scale import plan_pools
@@ -364,7 +364,7 @@ def test_recovery_in_place_preserves_that_new_workers_have_joined() -> None:
     for number in range(6):
         history.worker(f"young{number}")
     history.watch(timedelta(minutes=2))
-    history.memory = keep_only_workers(history.memory)
+    history.memory = retain_workers(history.memory)
     assert set(history.memory.machines) == set(history.workers) == set(history.memory.joined)
     delete_worker_nodes(history)
     assert_restarts_then_trips(history)
@@ -378,7 +378,7 @@ def test_recovery_preserves_only_the_memory_of_existing_workers() -> None:
     history.lose([gone])
     history.done(StepKind.SHRINK_POOL, shrunk)
     history.observe()
-    here = keep_only_workers(history.memory)
+    here = retain_workers(history.memory)
     assert set(here.machines) == set(others)
     assert set(here.joined) == set(others) - {launched}
     assert here.attempts == ()

@@ -79,8 +79,8 @@ class TestAdvice:
         ("state", "used", "works", "may_stop", "message"),
         [
             (VersionState.CURRENT, True, True, False, "takes new workflows"),
-            (VersionState.CURRENT, False, False, False, "START A WORKER of it, or promote another"),
-            (VersionState.RAMPING, False, False, False, "START A WORKER of it, or `undo`"),
+            (VersionState.CURRENT, False, False, False, "START A WORKER of this version, or promote another"),
+            (VersionState.RAMPING, False, False, False, "START A WORKER of this version, or `undo`"),
             (VersionState.RAMPING, True, True, False, "then `wdrip rollout promote`, or `undo`"),
             (VersionState.DRAINING, True, True, False, "leave its workers running (prod: Drain)"),
             (
@@ -88,7 +88,7 @@ class TestAdvice:
                 True,
                 False,
                 False,
-                "START A WORKER of it: 1 cluster (prod) depends on it",
+                "START A WORKER of this version: 1 cluster (prod) depends on it",
             ),
             (VersionState.DRAINING, False, True, False, "leave its workers running until Temporal confirms"),
             (VersionState.DRAINED, False, True, True, "its workers can be stopped"),

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self
 
 from wdrip.clients.errors import NotFoundError, UnreadableError, translate_errors
-from wdrip.clients.kubernetes.objects import FIELD_MANAGER
+from wdrip.clients.kubernetes.objects.nodes import FIELD_MANAGER
 from wdrip.errors import WdripError
 from wdrip.security import pki
 from wdrip.security.bundle import SecretsBundle

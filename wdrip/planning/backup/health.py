@@ -55,7 +55,9 @@ def evaluate_backup_health(
         (bool(uncopied), Reason.BACKUP_NOT_COPIED, uncopied),
         (
             now - drilled
-            > max(2 * timedelta(seconds=policy.drill_every_seconds), _two_intervals(policy, now)),
+            > max(
+                2 * timedelta(seconds=policy.drill_every_seconds), _age_after_two_missed_backups(policy, now)
+            ),
             Reason.DRILL_MISSED,
             f"no backup was restored in a drill since {drilled:{DATE_FORMAT}}",
         ),
@@ -139,10 +141,10 @@ def _count_missed(policy: BackupPolicy, last: datetime, now: datetime) -> int:
 def _max_age(policy: BackupPolicy, now: datetime) -> timedelta:
     if policy.max_age_seconds is not None:
         return timedelta(seconds=policy.max_age_seconds)
-    return _two_intervals(policy, now)
+    return _age_after_two_missed_backups(policy, now)
 
 
-def _two_intervals(policy: BackupPolicy, now: datetime) -> timedelta:
+def _age_after_two_missed_backups(policy: BackupPolicy, now: datetime) -> timedelta:
     """Return the age of the newest backup at which two in a row have been missed."""
     if policy.cron is None:
         return 2 * policy.interval + _GRACE

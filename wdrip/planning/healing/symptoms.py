@@ -160,7 +160,7 @@ def _without_future(memory: Memory, at: datetime) -> Memory:
     return memory.model_copy(update=changes) if wrong else memory
 
 
-def keep_only_workers(memory: Memory) -> Memory:
+def retain_workers(memory: Memory) -> Memory:
     """Return the memory that survives a recovery in place: that of the workers last observed.
 
     They keep running while etcd is restored, so a worker whose Node is not in the backup has joined all the

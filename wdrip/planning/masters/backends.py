@@ -47,7 +47,7 @@ def remove_unhealthy_backends(plane: ControlPlane) -> Act | None:
 
 
 def _is_probably_down(plane: ControlPlane, master: Master) -> bool:
-    if plane.is_cut_off(master):
+    if plane.is_cut_off_from_etcd(master):
         return True
     if not master.etcd_healthy:
         return plane.has_symptom_for(symptoms.MEMBER_UNHEALTHY, master.id, CONFIRM_AFTER)

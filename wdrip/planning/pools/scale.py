@@ -87,11 +87,11 @@ def plan_pool(
     context = replace(context, pool=pool.model_copy(update={"desired": size}))
     decision = first_of((resize, _plan_uncordon(context), _plan_machines(context)))
     if isinstance(decision, Settled):
-        decision = wait_for_uncertain(plane, context.machines.all) or wait_for_unprotect(pool) or decision
+        decision = wait_for_uncertain(plane, context.machines.all) or wait_if_protected(pool) or decision
     return decision
 
 
-def wait_for_unprotect(pool: NodePoolState) -> Wait | None:
+def wait_if_protected(pool: NodePoolState) -> Wait | None:
     """If a protected pool was deleted, return a wait that says how to approve the deletion."""
     if pool.deleted is None or not pool.spec.deletion_protection:
         return None

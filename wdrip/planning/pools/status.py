@@ -14,7 +14,7 @@ from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.pools.backoff import REMOVAL_BACKOFF
 from wdrip.planning.pools.drain import BlockedPod
 from wdrip.planning.pools.machines import PoolMachines, classify_machines
-from wdrip.planning.pools.scale import wait_for_unprotect
+from wdrip.planning.pools.scale import wait_if_protected
 from wdrip.planning.pools.size import contested_until
 
 
@@ -81,7 +81,7 @@ def _drain_condition(budget: str, failed_drain: Attempt | None) -> Condition:
 
 def _transient_conditions(plane: ControlPlane, pool: NodePoolState, refused: str) -> Iterator[Condition]:
     """Yield the conditions that exist only while they are true."""
-    if (wait := wait_for_unprotect(pool)) is not None:
+    if (wait := wait_if_protected(pool)) is not None:
         yield _true_condition(ConditionType.DELETION_BLOCKED, wait.reason_code, wait.message)
     if (until := contested_until(plane, pool)) is not None:
         message = (

@@ -77,7 +77,7 @@ def find_worst_blockage(
     return worst and AddonHealth(ok=False, reason=Reason.ADMISSION_BLOCKS, message=worst[1])
 
 
-def _waits_for_itself(namespace: str, waits_for: Mapping[str, str]) -> bool:
+def _is_in_cycle(namespace: str, waits_for: Mapping[str, str]) -> bool:
     """Detect a cycle. waits_for: for each namespace, that of the unreachable webhook that blocks its pods."""
     reached = namespace
     for _ in waits_for:
@@ -108,7 +108,7 @@ def _describe(
         rank, what = 1, "every new Node"
     elif dry_run.namespace == webhook.namespace:
         rank, what = 0, "its own pods"
-    elif _waits_for_itself(dry_run.namespace, waits_for):
+    elif _is_in_cycle(dry_run.namespace, waits_for):
         rank, what = 0, f"the pods of {dry_run.namespace}, which it waits for"
     elif dry_run.namespace in essential:
         rank, what = 2, f"the pods of {dry_run.namespace}"

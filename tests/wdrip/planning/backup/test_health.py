@@ -162,7 +162,8 @@ def test_backups_that_are_not_understood_are_reported_while_the_others_come() ->
     found = evaluate_backup_health(index, BackupPolicy(), NOW, NOW - 1000 * MINUTE)
     assert (found.ok, found.reason) == (False, "BackupsNotUnderstood")
     assert found.message == (
-        "2 cannot be read by this version of wdrip and are never removed, 20211002-0000, 20211001-0000; the "
+        "this version of wdrip cannot read 2 of the backups, and never deletes those: "
+        "20211002-0000, 20211001-0000; the "
         f"last good backup is {index.entries[0].date}"
     )
 

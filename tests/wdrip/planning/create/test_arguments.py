@@ -63,7 +63,7 @@ def test_others_are_refused_with_field_and_remedy(component: str, name: str, wor
 
 def test_an_admission_plugin_that_needs_a_registry_for_every_image_is_refused() -> None:
     plugins = {"enable-admission-plugins": "LimitRanger,AlwaysPullImages"}
-    with pytest.raises(InvalidInput, match=r"enable-admission-plugins: AlwaysPullImages keeps kube-proxy"):
+    with pytest.raises(InvalidInput, match=r"enable-admission-plugins: AlwaysPullImages prevents kube-proxy"):
         require_arguments(
             configured(apiServer={"extraArgs": plugins}), "v1.37.3", {"kube-apiserver": list(plugins)}
         )

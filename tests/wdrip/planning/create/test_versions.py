@@ -62,9 +62,9 @@ def test_nearest_package_is_chosen_and_differences_are_noted() -> None:
     }
     name = choice.package.name
     assert choice.notes == [
-        f"Kubernetes: 1.20.4-aliyun.1 was asked for, v1.20.2 runs (package {name})",
-        f"etcd: v3.4.3 was asked for, v3.4.23 runs (package {name})",
-        f"container runtime: docker 19.03.5 was asked for, containerd 1.6.20 runs (package {name})",
+        f"Kubernetes: 1.20.4-aliyun.1 was requested, v1.20.2 runs (package {name})",
+        f"etcd: v3.4.3 was requested, v3.4.23 runs (package {name})",
+        f"container runtime: docker 19.03.5 was requested, containerd 1.6.20 runs (package {name})",
     ]
 
 
@@ -108,14 +108,17 @@ def test_among_equals_the_asked_etcd_wins_then_the_official_build() -> None:
         (
             config("1.20.4-aliyun.1"),
             "kubernetes.version: no package has Kubernetes 1.20.4-aliyun.1; available: 1.19.9 (etcd 3.4.23, "
-            "containerd 1.6.20); 1.20.2 (etcd 3.4.23, containerd 1.6.20); ask for one of these, or build "
+            "containerd 1.6.20); 1.20.2 (etcd 3.4.23, containerd 1.6.20); request one of these, or build "
             "another with `wdrip build --kubernetes VERSION --upload`",
         ),
-        (config("1.20.2"), "etcd.version: no package of this Kubernetes has etcd v3.4.3; available: 1.19.9"),
+        (
+            config("1.20.2"),
+            "etcd.version: no package of this Kubernetes version has etcd v3.4.3; available: 1.19.9",
+        ),
         (config("1.20.2", "3.4.23"), "runtime.name: no package has docker; available: 1.19.9"),
         (
             config("1.20.2", "3.4.23", "containerd", "1.7.0"),
-            "runtime.version: no package of this Kubernetes has containerd 1.7.0; available: 1.19.9",
+            "runtime.version: no package of this Kubernetes version has containerd 1.7.0; available: 1.19.9",
         ),
     ],
 )
@@ -152,7 +155,7 @@ def test_other_etcd_minor_version_is_rejected_with_the_packages() -> None:
     with pytest.raises(InvalidInput) as refused:
         choose_package(config("1.37.3", "v3.6.17"), [package("1.37.3", "3.7.4")], "nearest")
     assert str(refused.value) == (
-        "etcd.version: v3.6.17 was asked for, and Kubernetes 1.37.3 comes with etcd 3.7.4; write v3.7.4"
+        "etcd.version: v3.6.17 was requested, and Kubernetes 1.37.3 comes with etcd 3.7.4; write v3.7.4"
     )
     assert choose_package(config("1.37.3", "v3.7.0"), [package("1.37.3", "3.7.4")], "nearest").notes
 

@@ -92,7 +92,7 @@ def test_what_does_not_fit_into_one_command_is_refused_and_what_is_accepted_fits
     """64 long kubelet arguments, or as many labels or taints."""
     labels = {f"example.com/{number:050}": "v" * 60 for number in range(64)}
     (problem,) = problems(labels=labels)
-    assert f"{MAX_BYTES} are possible" in problem
+    assert f"the limit is {MAX_BYTES}" in problem
     flags = ("eviction-soft", "eviction-hard", "eviction-minimum-reclaim")
     more_flags = ("kube-reserved", "system-reserved", "feature-gates")
     longest: list[dict[str, Any]] = [

@@ -59,7 +59,7 @@ def test_a_policy_does_not_act_twice_a_day() -> None:
 
 def test_acting_at_once_on_a_lost_quorum_is_refused() -> None:
     assert QuorumLossPolicy().act_after_seconds is None
-    with pytest.raises(InvalidInput, match="actAfterSeconds: is below five minutes"):
+    with pytest.raises(InvalidInput, match="actAfterSeconds: is less than five minutes"):
         read_document(QuorumLossPolicy, {"actAfterSeconds": 299})
 
 

@@ -61,7 +61,7 @@ class ScaleUp:
         self.continues = False
         """True if it adds as many machines as one decision may, so the next decision may add more."""
 
-    def find_unhelped_pods(self, pending: Sequence[PodState]) -> tuple[str, ...]:
+    def find_pods_still_unplaced(self, pending: Sequence[PodState]) -> tuple[str, ...]:
         """Return the uids of pods for which a machine was added and stayed empty, now or earlier."""
         earlier = set(self.pool.memory.in_vain)
         uids = [

@@ -43,7 +43,7 @@ def decide_scaling(
     scale_ups = [ScaleUp(pool, layout, nodes, on_node, now) for pool in sorted(pools, key=_machine_size)]
     pending = sorted(find_pending_pods(pods, now), key=placement_order)
     # Do this before placing the pods: a placed pod's anti-affinity would also repel the pod itself.
-    unhelped = {up.pool.name: up.find_unhelped_pods(pending) for up in scale_ups}
+    unhelped = {up.pool.name: up.find_pods_still_unplaced(pending) for up in scale_ups}
     unplaceable = [(pod, pod.unplaceable) for pod in pods if pod.unplaceable]
     unplaced, pods_expected = [], False
     for pod in pending:

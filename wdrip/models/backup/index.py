@@ -137,12 +137,12 @@ class BackupEntry(SnapshotFacts):
         """True if the backup was verified and no verification failed."""
         return self.quality in (Quality.SOUND, Quality.VERIFIED)
 
-    def with_verdict(self, verification: Verification) -> "BackupEntry":
+    def with_verdict(self, verdict: Verification) -> "BackupEntry":
         """Return this entry with a new verification, which replaces those that it supersedes."""
-        is_drill = verification.kind is VerificationKind.DRILL
-        superseded = {verification.kind, VerificationKind.STRUCTURE} if is_drill else {verification.kind}
+        is_drill = verdict.kind is VerificationKind.DRILL
+        superseded = {verdict.kind, VerificationKind.STRUCTURE} if is_drill else {verdict.kind}
         others = tuple(result for result in self.verdicts if result.kind not in superseded)
-        return self.model_copy(update={"verdicts": (*others, verification)})
+        return self.model_copy(update={"verdicts": (*others, verdict)})
 
     @property
     def encrypted(self) -> bool:
@@ -226,10 +226,10 @@ class BackupIndex(_Model):
         remaining = (entry for entry in self.entries if entry.date not in dates)
         return self.with_entries(remaining, self.not_understood)
 
-    def with_verdict(self, date: str, verification: Verification) -> "BackupIndex":
+    def with_verdict(self, date: str, verdict: Verification) -> "BackupIndex":
         """Return this index with a new verification of a backup; unchanged if that backup is gone."""
         entry = self.find_entry(date)
-        return self if entry is None else self.with_entry(entry.with_verdict(verification))
+        return self if entry is None else self.with_entry(entry.with_verdict(verdict))
 
     dated: ClassVar = find_entry  # Its name in 0.3.0.
 

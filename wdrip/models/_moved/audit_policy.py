@@ -1,1 +1,3 @@
 from wdrip.models.config.audit_policy import *
+
+MOST_CHARACTERS = MAX_CHARACTERS

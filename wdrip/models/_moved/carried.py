@@ -1,1 +1,4 @@
 from wdrip.models.base.workflow_state import *
+
+Carried = WorkflowState
+read_carried = read_workflow_state

@@ -1,1 +1,3 @@
 from wdrip.models.reconcile.stored_memory import *
+
+KeptMemory = StoredMemory

@@ -1,1 +1,3 @@
 from wdrip.models.cluster.operation import *
+
+MOST_OPERATIONS = MAX_OPERATIONS

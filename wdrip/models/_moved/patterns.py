@@ -1,1 +1,4 @@
 from wdrip.models.base.patterns import *
+
+PLACE = REGION_OR_ZONE
+whole = anchor

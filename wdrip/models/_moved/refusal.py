@@ -1,1 +1,3 @@
 from wdrip.models.observation.refusal import *
+
+explain = describe_failure

@@ -1,1 +1,3 @@
 from wdrip.models.base.version import *
+
+numbers = parse_version

@@ -4,3 +4,6 @@
 from wdrip.models.cluster.progress import *
 from wdrip.models.cluster.record import *
 from wdrip.models.cluster.requests import *
+
+MOST_NOTES = MAX_NOTES
+wait_in_words = describe_wait

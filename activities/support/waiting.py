@@ -74,3 +74,6 @@ def pause(seconds: float) -> None:
     activity.wait_for_cancelled_sync(seconds)
     if activity.is_cancelled():
         raise CancelledError("cancelled while it waited")
+
+
+Look = Pending  # released name

@@ -1,10 +1,12 @@
 """The internal names that the contract tests need from today's code. No other file here imports one."""
 
+from localcloud.__main__ import _parse
 from starters.client.legacy_state import read_legacy_state
 from starters.client.status_models import ClusterStatus
 from starters.local.access import write_access
 from starters.local.ports import load_or_assign_ports
 from starters.local.processes import BackgroundProcess
+from starters.view.clusters import _status_cell
 from tests.localcloud.running import running_cloud
 from tests.temporal_server import temporal_server
 from wdrip.clients.oss import Bucket
@@ -52,6 +54,7 @@ MODELS = {
 STATUS_MODEL = ClusterStatus
 CRDS = [master_set_crd(), node_pool_crd()]
 FEATURE_NAMES = SUPPORTED
+EXIT_FUNCTION = "wdrip.process_exit.exit_process"
 
 create_key_file = generate_key_file
 read_key_file = read_keys
@@ -65,6 +68,8 @@ migrate_state = read_legacy_state
 start_cloud = running_cloud
 start_temporal = temporal_server
 versioning = deployment_config
+parse_cloud_arguments = _parse
+status_cell = _status_cell
 
 
 def read_config_files(access, cluster):

@@ -133,3 +133,9 @@ async def run_parallel(*jobs: Coroutine[Any, Any, Any]) -> None:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
         raise
+
+
+# Released names.
+to_its_end = wait_for_completion
+through_cancellations = run_shielded
+together = run_parallel

@@ -1,0 +1,1 @@
+from activities.store.records import *  # noqa: F403

@@ -244,7 +244,7 @@ def test_symbolic_link_is_followed_and_not_replaced(cluster: str, user: User) ->
 
 def test_no_folder_is_made(cluster: str, user: User, capsys: Output) -> None:
     assert get.main(["-r", "kubeconfig", cluster, "-w", str(user.home / "kub" / "config")]) == 2
-    assert f"there is no folder {user.home / 'kub'}; make it" in _error(capsys)
+    assert f"there is no folder {user.home / 'kub'}; create it" in _error(capsys)
     assert not (user.home / "kub").exists()
 
 

@@ -174,7 +174,7 @@ def test_dead_worker_is_still_noticed(backend, cloud, tmp_path, name, monkeypatc
     monkeypatch.setattr(updates, "UNANSWERED_SECONDS", 1.0)
     monkeypatch.setattr(updates, "SIGN_OF_LIFE", timedelta(seconds=2))
     assert create.main(["--config", user.cluster_file(name)]) == 2
-    assert "no worker polls for tasks" in capsys.readouterr().err
+    assert "no worker polls task queue" in capsys.readouterr().err
 
 
 def test_status_is_not_healthy_while_the_workflow_does_not_answer(cluster, server, capsys):

@@ -176,6 +176,6 @@ async def test_legacy_schedule_is_rewritten(stage: Stage) -> None:
     await stage.until_seen(
         "the schedule written again", lambda: stage.world.calls.count("schedule_backups") == 1
     )
-    assert [(each.what, each.why) for each in await stage.operations()] == [
+    assert [(each.what, each.why) for each in await stage.until_operations(1)] == [
         ("schedule", "the schedule was out of date")
     ]

@@ -392,18 +392,18 @@ async def test_delete_does_not_wait_for_an_observation(stage: Stage) -> None:
 
 
 async def test_a_machine_that_fails_is_healed(stage: Stage) -> None:
-    await running(stage)
+    await running(stage, workers=3)
     cluster = stage.world.cluster
-    cluster.apply_pool("blue", 3)
-    await stage.until_seen("grown", lambda: len(cluster.workers("blue")) == 3)
-    # A minute of the cluster's passes in a second: patience is counted in minutes.
+    # Remediations wait for minutes.
     cluster.fast_forward(90)
-    ill = cluster.workers("blue")[0]
-    cluster.break_machine(ill.id)
-    await stage.until_seen("healed", lambda: ill.works)
+    broken = cluster.workers("blue")[0]
+    cluster.break_machine(broken.id)
+    await stage.until_seen("healed", lambda: broken.works)
 
-    done = (await stage.operations())[-1]
-    assert (done.what, done.subject) == ("RestartServices", ill.id)
+    async with asyncio.timeout(ENOUGH_SECONDS):
+        while (done := (await stage.until_operations(1))[-1]).what != "RestartServices":
+            await asyncio.sleep(POLL_SECONDS)
+    assert done.subject == broken.id
     assert "not Ready" in done.why
 
 
@@ -473,9 +473,9 @@ async def test_pools_wait_while_a_master_is_healed(stage: Stage) -> None:
     cluster.apply_pool("blue", 2)
     await stage.until_called("grow_pools")
     cluster.fast_forward(90)
-    ill = cluster.masters()[0]
-    cluster.break_machine(ill.id)
-    await stage.until_seen("healed", lambda: ill.works)
+    broken = cluster.masters()[0]
+    cluster.break_machine(broken.id)
+    await stage.until_seen("healed", lambda: broken.works)
     stage.world.lift_faults()
     await stage.until_seen("grown", lambda: len(cluster.workers("blue")) == 2)
 

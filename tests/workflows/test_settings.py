@@ -78,7 +78,7 @@ async def test_requested_certificates_are_issued_and_only_while_etcd_has_its_quo
 
     stage.world.cluster.set_unreachable()
     stage.world.cluster.tick()
-    await until_waiting_for(stage, "may still be working")
+    await until_waiting_for(stage, "API server")
     with pytest.raises(WorkflowUpdateFailedError) as refused:
         await stage.configure(Settings(certificates_after=datetime.now(UTC)))
     assert "does not show a quorum" in str(refused.value.cause)

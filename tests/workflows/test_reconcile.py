@@ -401,8 +401,9 @@ async def test_a_machine_that_fails_is_healed(stage: Stage) -> None:
     await stage.until_seen("healed", lambda: broken.works)
 
     async with asyncio.timeout(ENOUGH_SECONDS):
-        while (done := (await stage.until_operations(1))[-1]).what != "RestartServices":
+        while not (restarts := [done for done in await stage.operations() if done.what == "RestartServices"]):
             await asyncio.sleep(POLL_SECONDS)
+    (done,) = restarts
     assert done.subject == broken.id
     assert "not Ready" in done.why
 

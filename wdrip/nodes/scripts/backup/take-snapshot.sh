@@ -36,7 +36,8 @@ say "taking a snapshot of $size bytes at most"
 : >"$file.part"
 ln "$file.part" "$growing"
 [[ $object != "$file" ]] || begin_sending "$file" "$growing"
-etcd_at "$endpoint" snapshot save "$file" --command-timeout=3600s >/dev/null 2>"$file.log" || {
+# With one thread and fewer garbage collections, etcdctl needs about a quarter less CPU.
+GOGC=1000 GOMAXPROCS=1 etcd_at "$endpoint" snapshot save "$file" --command-timeout=3600s >/dev/null 2>"$file.log" || {
     kill ${sending[@]+"${sending[@]}"} || true
     fail "$NOT_IN_TIME" "etcd: no snapshot: $(tail -1 "$file.log" | cut -c1-300)"
 }

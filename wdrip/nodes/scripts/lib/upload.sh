@@ -53,7 +53,7 @@ send_parts() {
             size=$(stat -c %s "$growing")
             bytes=$((size - offset < WDRIP_PART_BYTES ? size - offset : WDRIP_PART_BYTES))
             [[ $complete == no && $bytes -lt $WDRIP_PART_BYTES ]] || break
-            sleep 0.1
+            sleep 0.5
         done
         ((bytes > 0)) || return 0
         say "sending part $number, $bytes bytes"

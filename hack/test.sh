@@ -45,11 +45,6 @@ run_machine_tests() {
 hack/apt-install.sh curl iproute2 openssl procps
 start_in_background hack/lint.sh
 linting=$!
-if [ "$1" = all ]; then
-  # With nothing cached, two versions of Kubernetes take about half an hour of both cores.
-  start_in_background nice -n 10 hack/prepare-machines.sh 1.20.2 1.37.3
-  preparing=$!
-fi
 code=0
 # More processes than cores, because many tests wait for a server.
 "${pytest[@]}" -m "not machines" --numprocesses "${PROCESSES:-5}" --dist loadfile --durations 15 || code=$?
@@ -59,6 +54,7 @@ wait "$linting" || {
 }
 [ "$code" -eq 0 ] || exit "$code"
 if [ "$1" = all ]; then
-  wait "$preparing"
+  # Not beside the tests above: with nothing cached, this takes both cores for about half an hour.
+  hack/prepare-machines.sh 1.20.2 1.37.3
   run_machine_tests
 fi

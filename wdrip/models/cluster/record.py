@@ -79,7 +79,7 @@ class ClusterKey(BaseModel):
     """The calling workflow's epoch (see `Owner`): a higher one in the record means that the cluster was taken
     over. 0 means that the caller only reads, and ownership is not checked."""
     as_of: datetime | None = None
-    """The latest `ClusterRecord.updated` that the caller knows: an older record is stale. None accepts any."""
+    """The latest `ClusterRecord.updated` that the caller knows; older records are stale. None: any."""
 
     @property
     def any_copy(self) -> "ClusterKey":

@@ -73,13 +73,13 @@ def findings(text: str) -> list[tuple[int, Construct]]:
     # Comments are emptied but keep their lines; guarded arrays are not EMPTY_ARRAY.
     code = re.sub(r"(?m)(^|\s)#.*$", r"\1", text)
     found = [
-        (each.start(), construct) for construct in CONSTRUCTS for each in re.finditer(construct.pattern, code)
+        (item.start(), construct) for construct in CONSTRUCTS for item in re.finditer(construct.pattern, code)
     ]
     unguarded = _GUARDED.sub(lambda match: " " * len(match[0]), code)
     found += [
-        (each.start(), EMPTY_ARRAY)
-        for each in re.finditer(EMPTY_ARRAY.pattern, unguarded)
-        if not _is_never_empty(each[1], code)
+        (item.start(), EMPTY_ARRAY)
+        for item in re.finditer(EMPTY_ARRAY.pattern, unguarded)
+        if not _is_never_empty(item[1], code)
     ]
     return sorted(
         ((code.count("\n", 0, start) + 1, which) for start, which in found), key=lambda each: each[0]
@@ -89,7 +89,7 @@ def findings(text: str) -> list[tuple[int, Construct]]:
 def _is_never_empty(array: str, code: str) -> bool:
     """Whether every assignment in this script gives it a literal word."""
     first = re.findall(rf"(?<![\w$]){array}=\(\s*(.)", code)
-    return bool(first) and not any(each in ')$"`' for each in first)
+    return bool(first) and not any(item in ')$"`' for item in first)
 
 
 def main(paths: list[str]) -> int:

@@ -30,7 +30,7 @@ def if_killed(*removal: object, folder: Path = FOLDER) -> Iterator[None]:
     path = folder / uuid4().hex
     with path.open("w", encoding="utf-8") as file:
         fcntl.flock(file, fcntl.LOCK_EX)
-        json.dump([str(each) for each in removal], file)
+        json.dump([str(item) for item in removal], file)
         file.flush()
         yield
         # Not in a `finally`: what could not be removed is the next run's.

@@ -90,8 +90,8 @@ async def create_cluster(stage: Stage) -> ClusterRecord:
 async def histories(stage: Stage, record: ClusterRecord) -> list[dict[str, Any]]:
     """The events of the cluster's workflow and of its children."""
     ids = (stage.name, f"{stage.name}/infrastructure/{record.uid}", f"{stage.name}/first-master/{record.uid}")
-    found = [await stage.client.get_workflow_handle(each).fetch_history() for each in ids]
-    return [event for each in found for event in json.loads(each.to_json())["events"]]
+    found = [await stage.client.get_workflow_handle(item).fetch_history() for item in ids]
+    return [event for item in found for event in json.loads(item.to_json())["events"]]
 
 
 async def test_create_and_delete_with_the_real_activities(stage: Stage, cloud: MemoryCloud) -> None:
@@ -121,7 +121,7 @@ async def test_documented_metrics_are_served(cloud: MemoryCloud, tmp_path: Path)
     # A refused call and a backup are counted in tests/activities.
     named -= {METRIC_THROTTLED_CALLS, METRIC_LAST_GOOD_BACKUP, METRIC_BACKUP_ALARMS}
     # So are those of etcd, which this cloud does not run.
-    named = {each for each in named if not each.startswith("wdrip_etcd_")}
+    named = {item for item in named if not item.startswith("wdrip_etcd_")}
     assert METRIC_PASSES_DELAY in named
     with socket.create_server(("127.0.0.1", 0)) as free:
         address = f"127.0.0.1:{free.getsockname()[1]}"
@@ -175,7 +175,7 @@ async def test_failed_create_points_to_its_stored_log(
     log = cloud.oss.objects[key].decode()
     assert log.count("a line of its log") == 500
     assert TOKEN not in log
-    assert [each for each in cloud.oss.objects if stage.name in each] == [key]
+    assert [item for item in cloud.oss.objects if stage.name in item] == [key]
 
 
 def texts(node: Any) -> Iterator[str]:
@@ -187,8 +187,8 @@ def texts(node: Any) -> Iterator[str]:
             else:
                 yield from texts(value)
     elif isinstance(node, list):
-        for each in node:
-            yield from texts(each)
+        for item in node:
+            yield from texts(item)
     else:
         yield str(node)
 
@@ -265,7 +265,7 @@ async def test_first_worker_becomes_current_and_one_of_another_build_waits(
     assert f"version {deployment.current} is now the current version: there was none" in first[1]
     assert f"version 0.9.9-next takes no new tasks: {deployment.current} is current" in second[1]
     for lines in logged:
-        assert len([each for each in lines if " version " in each]) == 1
+        assert len([line for line in lines if " version " in line]) == 1
 
 
 async def test_invalid_build_id_is_rejected_without_a_traceback(tmp_path: Path) -> None:
@@ -316,7 +316,9 @@ async def test_a_namespace_with_search_attributes_is_accepted_without_an_operato
 def test_simulated_activities_match_the_workers(cloud: MemoryCloud) -> None:
     def signatures(methods: list[Any]) -> dict[str, tuple[Any, Any]]:
         definitions = [activity._Definition.must_from_callable(method) for method in methods]
-        return {str(each.name): (each.arg_types, each.ret_type) for each in definitions}
+        return {
+            str(definition.name): (definition.arg_types, definition.ret_type) for definition in definitions
+        }
 
     real = signatures(activities(cloud.clients()))
     assert signatures(SimulatedActivities(World()).all_of()) == real

@@ -106,7 +106,7 @@ class ScriptedApi(MemoryApi):
             well = state.is_ready and not state.unschedulable
             return {"metadata": node["metadata"], "status": ready} if well else node
 
-        return [brief(each) for each in self.list_nodes()]
+        return [brief(node) for node in self.list_nodes()]
 
     def list_node_leases(self) -> list[Json]:
         self._answer()
@@ -120,18 +120,18 @@ class ScriptedApi(MemoryApi):
 
     def nodes(self) -> list[NodeState]:
         self._answer()
-        return [node_state(each) for each in self.node_items.values()]
+        return [node_state(item) for item in self.node_items.values()]
 
     def list_pods(self, node: str = "", *, cached: bool = False) -> list[Json]:
         self.pods_read.append(node)
         self.pod_lists_from_etcd += bool(node) and not cached
-        return [each for each in self.pods if node in ("", each["spec"]["nodeName"])]
+        return [pod for pod in self.pods if node in ("", pod["spec"]["nodeName"])]
 
     def count_pods(self) -> Mapping[str, int]:
-        return Counter(each["spec"]["nodeName"] for each in self.pods)
+        return Counter(pod["spec"]["nodeName"] for pod in self.pods)
 
     def list_api_server_pods(self) -> list[Json]:
-        labelled = [(each, each["metadata"].get("labels", {})) for each in self.pods]
+        labelled = [(pod, pod["metadata"].get("labels", {})) for pod in self.pods]
         return [each for each, labels in labelled if labels.get("component") == "kube-apiserver"]
 
     def list_system_objects(self, plural: str) -> list[Json]:
@@ -139,7 +139,7 @@ class ScriptedApi(MemoryApi):
         return list(self.system.get(plural, {}).values())
 
     def list_system_names(self, plural: str) -> list[str]:
-        return [each["metadata"]["name"] for each in self.list_system_objects(plural)]
+        return [item["metadata"]["name"] for item in self.list_system_objects(plural)]
 
     def list_system_pods(self) -> list[Json]:
         return self.system_pods
@@ -167,7 +167,7 @@ class ScriptedApi(MemoryApi):
 
     def node_images(self, name: str) -> frozenset[str]:
         images = self.node_items.get(name, {}).get("status", {}).get("images", ())
-        return frozenset(each for image in images for each in image["names"])
+        return frozenset(name for image in images for name in image["names"])
 
     def list_budgets(self) -> list[Json]:
         return self.budgets
@@ -192,8 +192,8 @@ class ScriptedApi(MemoryApi):
     def delete_definition(self, name: str) -> None:
         """`kubectl delete crd`."""
         self.crds[name]["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z"
-        for each in self.pools.values() if name == NODE_POOL_CRD else ():
-            each["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z"
+        for item in self.pools.values() if name == NODE_POOL_CRD else ():
+            item["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z"
 
     def _end(self, name: str) -> None:
         if name == NODE_POOL_CRD:
@@ -215,7 +215,7 @@ class ScriptedApi(MemoryApi):
     def create_if_missing(self, plural: str, manifest: dict[str, Any]) -> None:
         super().create_if_missing(plural, manifest)
         name = manifest["metadata"]["name"]
-        assert all("deletionTimestamp" not in each["metadata"] for each in self.crds.values())
+        assert all("deletionTimestamp" not in crd["metadata"] for crd in self.crds.values())
         if plural == "mastersets" and self.masters is None:
             self.changes.append(("create", name))
             self.masters = manifest
@@ -235,7 +235,7 @@ class ScriptedApi(MemoryApi):
         return self.pools.get(name)
 
     def node(self, name: str) -> NodeState | None:
-        return next((each for each in self.nodes() if each.name == name), None)
+        return next((node for node in self.nodes() if node.name == name), None)
 
     def label_node(self, node: str, labels: Mapping[str, str]) -> None:
         self.node_items[node]["metadata"].setdefault("labels", {}).update(labels)
@@ -270,7 +270,7 @@ class ScriptedApi(MemoryApi):
 
     def evict(self, namespace: str, pod: str) -> str:
         self.changes.append(("evict", f"{namespace}/{pod}"))
-        self.pods = [each for each in self.pods if each["metadata"]["name"] != pod]
+        self.pods = [item for item in self.pods if item["metadata"]["name"] != pod]
         return ""
 
     def delete_node(self, name: str) -> None:
@@ -413,9 +413,9 @@ class ScriptedMachines(MemoryMachines):
     ) -> list[Instance]:
         """See `instance`."""
         found = super().instances(ids=ids, tags=tags)
-        for each in found:
-            after = {"Starting": "Running", "Stopping": "Stopped"}.get(each.status, each.status)
-            self.machines[each.instance_id] = replace(each, status=after)
+        for item in found:
+            after = {"Starting": "Running", "Stopping": "Stopped"}.get(item.status, item.status)
+            self.machines[item.instance_id] = replace(item, status=after)
         return found
 
     def reboot_instance(self, instance_id: str, *, force: bool = False) -> None:

@@ -77,7 +77,7 @@ class Stored:
 
     def objects(self, date: str) -> dict[str, bytes | None]:
         prefix = f"{names.backup_folder(self.record.name)}{date}/"
-        return {each.key: self.bucket.get(each.key) for each in self.bucket.list(prefix)}
+        return {item.key: self.bucket.get(item.key) for item in self.bucket.list(prefix)}
 
 
 @pytest.fixture(scope="module")
@@ -108,7 +108,7 @@ def test_unknown_field_is_preserved_and_loses_no_backup(stored: Stored) -> None:
     for date in DATES:
         stored.write(stored.entry_key(date), {**stored.read(stored.entry_key(date)), "future": 1})
     index = stored.read(stored.index_key)
-    entries = [{**each, "future": 1} for each in index["entries"]]
+    entries = [{**entry, "future": 1} for entry in index["entries"]]
     stored.write(stored.index_key, {**index, "entries": entries, "future": 1})
     before = {date: stored.objects(date) for date in DATES}
 
@@ -120,7 +120,7 @@ def test_unknown_field_is_preserved_and_loses_no_backup(stored: Stored) -> None:
     assert stored.objects(DATES[0]) == {}
     written = stored.read(stored.index_key)
     assert written["future"] == 1
-    assert [(each["date"], each.get("future")) for each in written["entries"]] == [
+    assert [(entry["date"], entry.get("future")) for entry in written["entries"]] == [
         ("20211002-1100", None),
         *((date, 1) for date in DATES[:0:-1]),
     ]
@@ -141,7 +141,9 @@ def test_unreadable_entries_are_reported_and_never_removed(stored: Stored, index
         assert stored.retain().not_understood == DATES[::-1]
 
     assert {date: stored.objects(date) for date in DATES} == before
-    assert [each.date for each in stored.store.index().entries] == [f"20211003-000{n}" for n in (5, 4, 3, 2)]
+    assert [entry.date for entry in stored.store.index().entries] == [
+        f"20211003-000{n}" for n in (5, 4, 3, 2)
+    ]
     assert stored.read(stored.index_key)["not_understood"] == list(DATES[::-1])
 
 

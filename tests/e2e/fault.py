@@ -63,14 +63,14 @@ def tolerated(kept: LiveCluster, *remedies: str) -> Iterator[Fault]:
 
     remedies: the kinds of steps that it may need, besides the harmless ones.
     """
-    masters = {each.instance_id for each in kept.masters()}
+    masters = {master.instance_id for master in kept.masters()}
     with Writer(kept.kubeconfig) as writer:
         fault = Fault(kept, writer)
         yield fault
         fault.await_end(JOINED_SECONDS)
     assert writer.lost() == []
     assert set(fault.steps()) <= {*HARMLESS, *remedies}
-    assert {each.instance_id for each in kept.masters()} == masters
+    assert {master.instance_id for master in kept.masters()} == masters
 
 
 def trigger_pass(kept: LiveCluster, seconds: float) -> None:

@@ -190,7 +190,7 @@ class InProcessStack:
 
     def machines(self, cluster: str) -> list[str]:
         """Ids of all machines that were ever booted for the cluster."""
-        return [each.id for each in self.runtime.booted if each.hostname.startswith(cluster)]
+        return [item.id for item in self.runtime.booted if item.hostname.startswith(cluster)]
 
     def commands(self, cluster: str, operation: str) -> list[bytes]:
         """The content of each command with which the operation came to a machine of the cluster."""
@@ -227,7 +227,7 @@ class InProcessStack:
         failure names stay, until the name is used again."""
         assert EcsClient(self.provider).instances(tags={names.TAG_CLUSTER: cluster}) == []
         assert RosClient(self.provider).find_stack(names.stack_name(cluster)) is None
-        kept = [each.key for each in self.bucket.list(f"{names.BUCKET_PREFIX}/")]
+        kept = [item.key for item in self.bucket.list(f"{names.BUCKET_PREFIX}/")]
         left = [key for key in kept if cluster in key or key.startswith(names.TRANSIT_PREFIX)]
         assert [key for key in left if not key.startswith(names.LOGS_PREFIX)] == []
         # A refusal is answered before the run that gave it has closed.

@@ -10,7 +10,8 @@ from wdrip.clients.ros import RosClient
 def machines(stack: Stack, cluster: str) -> list[str]:
     """Ids of the machines that carry the cluster's tag."""
     return [
-        each.instance_id for each in EcsClient(stack.provider).instances(tags={names.TAG_CLUSTER: cluster})
+        instance.instance_id
+        for instance in EcsClient(stack.provider).instances(tags={names.TAG_CLUSTER: cluster})
     ]
 
 
@@ -20,7 +21,7 @@ def assert_nothing_left(stack: Stack, cluster: str) -> None:
     assert left == [], left
     assert RosClient(stack.provider).find_stack(names.stack_name(cluster)) is None
     bucket = Bucket(stack.provider)
-    kept = [each.key for each in bucket.list(f"{names.BUCKET_PREFIX}/")]
+    kept = [item.key for item in bucket.list(f"{names.BUCKET_PREFIX}/")]
     named = {key for key in kept if cluster in key or key.startswith(names.TRANSIT_PREFIX)}
     found = sorted(key for key in named if not key.startswith(names.logs_prefix(cluster)))
     assert found == [], found

@@ -81,7 +81,8 @@ class LiveCluster:
             node["metadata"]["name"]
             for node in self.get("nodes", "-l", selector)["items"]
             if any(
-                each["type"] == "Ready" and each["status"] == "True" for each in node["status"]["conditions"]
+                condition["type"] == "Ready" and condition["status"] == "True"
+                for condition in node["status"]["conditions"]
             )
             and not node["spec"].get("unschedulable")
         ]
@@ -136,7 +137,7 @@ class LiveCluster:
     def with_etcdctl(self, script: str) -> str:
         """The output of a bash script on a master, where `etcdctl` reaches every member. Asserts success."""
         masters = self.masters()
-        endpoints = ",".join(f"https://{each.private_ip}:2379" for each in masters)
+        endpoints = ",".join(f"https://{master.private_ip}:2379" for master in masters)
         return self.succeed(masters[0].instance_id, _ETCDCTL.format(endpoints=endpoints) + script)
 
     # --- how it is ------------------------------------------------------------------------------
@@ -146,22 +147,24 @@ class LiveCluster:
         done: list[Json] = json.loads(
             self.stack.wdrip("get", "-r", "operations", "-n", self.name, "-o", "json").out
         )["items"]
-        return [each for each in done if each["what"] != "CompareData"]
+        return [item for item in done if item["what"] != "CompareData"]
 
     def steps(self, since: datetime) -> list[str]:
         """The kinds of operations since then, oldest first, whatever came of them."""
         return [
-            each["what"] for each in self.operations() if datetime.fromisoformat(each["started"]) >= since
+            operation["what"]
+            for operation in self.operations()
+            if datetime.fromisoformat(operation["started"]) >= since
         ]
 
     def done_to(self, subject: str, since: datetime) -> list[str]:
         """The kinds of successful operations on a machine since then."""
         return [
-            each["what"]
-            for each in self.operations()
-            if subject in each["subject"]
-            and each["outcome"] == "done"
-            and datetime.fromisoformat(each["started"]) >= since
+            operation["what"]
+            for operation in self.operations()
+            if subject in operation["subject"]
+            and operation["outcome"] == "done"
+            and datetime.fromisoformat(operation["started"]) >= since
         ]
 
     def await_step(self, subject: str, step: str, since: datetime) -> None:
@@ -183,13 +186,13 @@ class LiveCluster:
         self.stack.until(settled, seconds, f"{count} masters")
         machines = self.masters()
         assert len(machines) == count
-        expected = sorted(names.node_name(each.private_ip, each.instance_id) for each in machines)
+        expected = sorted(names.node_name(machine.private_ip, machine.instance_id) for machine in machines)
         assert sorted(self.ready_nodes("node-role.kubernetes.io/control-plane")) == expected
         members = self.members()
         assert sorted(member.name for member in members) == expected
         assert all(not member.learner and member.health == "healthy" for member in members), members
         assert len([member for member in members if member.leader]) == 1
-        addresses = {each.private_ip for each in machines}
+        addresses = {machine.private_ip for machine in machines}
         self.stack.until(lambda: self.serving(addresses) == addresses, 30, f"requests to reach {addresses}")
 
     def await_pool(self, pool: str, count: int, seconds: float) -> None:
@@ -197,7 +200,7 @@ class LiveCluster:
         settled = answered(lambda: self._settled("nodepool", pool, count))
         self.stack.until(settled, seconds, f"{count} in {pool}")
         machines = self.machines(names.ROLE_WORKER, pool)
-        expected = sorted(names.node_name(each.private_ip, each.instance_id) for each in machines)
+        expected = sorted(names.node_name(machine.private_ip, machine.instance_id) for machine in machines)
         assert len(machines) == count
         assert sorted(self.ready_nodes(f"{names.TAG_NODE_POOL}={pool}")) == expected
 
@@ -227,15 +230,15 @@ class LiveCluster:
                 certificate: Any = connection.getpeercert()
                 seen |= {value for kind, value in certificate["subjectAltName"] if kind == "DNS"}
         return {
-            each.private_ip
-            for each in self.masters()
-            if names.node_name(each.private_ip, each.instance_id) in seen
+            master.private_ip
+            for master in self.masters()
+            if names.node_name(master.private_ip, master.instance_id) in seen
         }
 
     def _settled(self, kind: str, name: str, count: int) -> bool:
         found = self.get(kind, name)
         status = found.get("status", {})
-        seen = [status.get(each) for each in ("observedGeneration", "phase", "replicas", "readyReplicas")]
+        seen = [status.get(item) for item in ("observedGeneration", "phase", "replicas", "readyReplicas")]
         return seen == [found["metadata"]["generation"], "Ready", count, count]
 
 

@@ -84,17 +84,17 @@ def pods(cluster: LiveCluster) -> list[dict[str, Any]]:
     found: list[dict[str, Any]] = []
 
     def ready() -> bool:
-        nodes = {each["metadata"]["name"] for each in cluster.get("nodes")["items"]}
+        nodes = {item["metadata"]["name"] for item in cluster.get("nodes")["items"]}
         found[:] = [
-            each
-            for each in cluster.get("pods", "-l", "app=web")["items"]
-            if "deletionTimestamp" not in each["metadata"]
+            item
+            for item in cluster.get("pods", "-l", "app=web")["items"]
+            if "deletionTimestamp" not in item["metadata"]
         ]
         states = [
-            {one["type"]: one["status"] for one in each["status"].get("conditions", ())} for each in found
+            {one["type"]: one["status"] for one in item["status"].get("conditions", ())} for item in found
         ]
-        there = [each["spec"].get("nodeName") for each in found]
-        return sorted(there) == sorted(nodes) and all(each.get("Ready") == "True" for each in states)
+        there = [item["spec"].get("nodeName") for item in found]
+        return sorted(there) == sorted(nodes) and all(state.get("Ready") == "True" for state in states)
 
     cluster.stack.until(answered(ready), 120, "a ready pod on each node")
     return found
@@ -107,7 +107,7 @@ def in_pod(cluster: LiveCluster, pod: str, command: str) -> str:
 
 def reach_by_name(cluster: LiveCluster, service: str = "web") -> set[str]:
     """From a pod on each node, reach the Service by its name; the pods that were asked."""
-    there = {each["metadata"]["name"] for each in pods(cluster)}
+    there = {pod["metadata"]["name"] for pod in pods(cluster)}
     for pod in there:
         ask = partial(in_pod, cluster, pod, _ASK.replace("{service}", service))
         cluster.stack.until(partial(answers, ask, there), 60, f"an answer by name in {pod}")

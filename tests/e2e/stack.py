@@ -122,7 +122,7 @@ class Stack:
 
     def step_started(self, cluster: str, step: str) -> bool:
         """Whether the cluster's step has begun."""
-        steps = {each["name"]: each["status"] for each in self.progress(cluster)["steps"]}
+        steps = {step["name"]: step["status"] for step in self.progress(cluster)["steps"]}
         return bool(steps.get(step, "Pending") != "Pending")
 
     def until(self, holds: Callable[[], bool], seconds: float, what: str) -> None:

@@ -158,7 +158,7 @@ def test_backup_health_is_a_condition_in_the_cluster(cluster: Cluster, tmp_path:
     def condition() -> dict[str, Any]:
         found = json.loads(stack.kubectl(kubeconfig, "get", "masterset", "masterset", "-o", "json"))
         conditions = found.get("status", {}).get("conditions", ())
-        return next((each for each in conditions if each["type"] == "BackedUp"), {})
+        return next((condition for condition in conditions if condition["type"] == "BackedUp"), {})
 
     stack.until(lambda: condition().get("reason") == "BackupRecent", 60, "the condition")
     assert condition()["status"] == "True"
@@ -266,8 +266,8 @@ def test_what_a_newer_version_wrote_costs_no_backup(cluster: Cluster, taken: str
     index = names.backup_index_key(NAME)
     for key in (index, *(names.backup_entry_key(NAME, date) for date in before)):
         document = json.loads(cluster.bucket.get(key) or b"")
-        for each in (document, *document.get("entries", ())):
-            each["future"] = 1
+        for item in (document, *document.get("entries", ())):
+            item["future"] = 1
         cluster.bucket.put(key, json.dumps(document).encode())
 
     newest = cluster.back_up()
@@ -275,4 +275,4 @@ def test_what_a_newer_version_wrote_costs_no_backup(cluster: Cluster, taken: str
     assert left[:4] == [newest, *before[:3]]
     cluster.stack.until(lambda: cluster.objects() == dict.fromkeys(left, WHOLE), 60, "all to be whole")
     written = json.loads(cluster.bucket.get(index) or b"")
-    assert [each.get("future") for each in (written, *written["entries"])] == [1, None, *[1] * len(left[1:])]
+    assert [item.get("future") for item in (written, *written["entries"])] == [1, None, *[1] * len(left[1:])]

@@ -48,7 +48,7 @@ def _replace(config: Path, text: str) -> None:
 def machines(stack: Stack) -> list[tuple[str, str]]:
     """Id and status of the machines of prod's cluster."""
     found = EcsClient(stack.provider).instances(tags={names.TAG_CLUSTER: NAME})
-    return sorted((each.instance_id, each.status) for each in found)
+    return sorted((item.instance_id, item.status) for item in found)
 
 
 def test_a_delete_in_staging_does_not_reach_prods_cluster_of_the_same_name(

@@ -42,7 +42,7 @@ def test_crashes_only_delay_scaling_up(cluster: LiveCluster) -> None:
 
 def test_crashes_only_delay_a_certificate_renewal(cluster: LiveCluster) -> None:
     since = datetime.now(UTC)
-    before = {each.instance_id: cluster.served_until(each.instance_id) for each in cluster.masters()}
+    before = {master.instance_id: cluster.served_until(master.instance_id) for master in cluster.masters()}
     with _ending_with(cluster, masters=3):
         cluster.stack.wdrip("certificates", "renew", NAME)
         _crash_each(cluster.stack, within=40)
@@ -53,12 +53,12 @@ def test_crashes_only_delay_a_certificate_renewal(cluster: LiveCluster) -> None:
 
 def test_crashes_only_delay_replacing_a_released_master(cluster: LiveCluster) -> None:
     since = datetime.now(UTC)
-    released, *others = (each.instance_id for each in cluster.masters())
+    released, *others = (master.instance_id for master in cluster.masters())
     with _ending_with(cluster, masters=3):
         cluster.ecs.delete_instance(released)
         cluster.stack.until(lambda: bool(cluster.steps(since)), JOINED_SECONDS, "the first step")
         _crash_each(cluster.stack, within=50)
-    assert set(others) < {each.instance_id for each in cluster.masters()}
+    assert set(others) < {master.instance_id for master in cluster.masters()}
 
 
 def test_crashes_only_delay_scaling_down(cluster: LiveCluster) -> None:

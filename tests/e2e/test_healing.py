@@ -69,13 +69,13 @@ def test_six_things_that_break_at_once_are_healed(with_workers: LiveCluster) -> 
 
     # Its data never came back as a cluster of its own, and no milder remediation was tried on it.
     assert _remedies(with_workers, wiped.instance_id, since) == ["ReplaceSystemDisk"]
-    assert wiped.instance_id in {each.instance_id for each in with_workers.masters()}
+    assert wiped.instance_id in {master.instance_id for master in with_workers.masters()}
     assert with_workers.done_to(off.instance_id, since) == ["StartMachine"]
     assert with_workers.done_to(silent.instance_id, since) == ["RestartServices"]
     assert _remedies(with_workers, hung.instance_id, since) == ["Reboot"]
     assert with_workers.done_to(released.instance_id, since) == ["DeleteNode"]
     assert with_workers.done_to(unwanted.instance_id, since) == ["DeleteMachine"]
-    left = {each.instance_id for each in with_workers.machines(names.ROLE_WORKER, POOL)}
+    left = {machine.instance_id for machine in with_workers.machines(names.ROLE_WORKER, POOL)}
     assert {silent.instance_id, hung.instance_id, off.instance_id} <= left
     assert not {released.instance_id, unwanted.instance_id} & left
 
@@ -97,10 +97,10 @@ def test_a_released_master_and_one_whose_node_is_deleted_are_replaced(with_worke
     with_workers.await_masters(3, JOINED_SECONDS)
     assert with_workers.done_to(released.instance_id, since)[:2] == ["RemoveMember", "DeleteNode"]
     changes = [
-        (each["what"], each["subject"])
-        for each in with_workers.operations()
-        if datetime.fromisoformat(each["started"]) >= since
-        and each["what"] in ("RemoveMember", "LaunchMaster")
+        (operation["what"], operation["subject"])
+        for operation in with_workers.operations()
+        if datetime.fromisoformat(operation["started"]) >= since
+        and operation["what"] in ("RemoveMember", "LaunchMaster")
     ]
     whats = [what for what, _ in changes]
     assert (whats[:2], whats[-1]) == (["RemoveMember", "LaunchMaster"], "RemoveMember")
@@ -112,17 +112,17 @@ def test_a_released_master_and_one_whose_node_is_deleted_are_replaced(with_worke
 def test_a_whole_control_plane_that_was_switched_off_comes_back(with_workers: LiveCluster) -> None:
     """Every write survives: nothing is restored, and no machine is replaced."""
     since = datetime.now(UTC)
-    masters = [each.instance_id for each in with_workers.masters()]
+    masters = [master.instance_id for master in with_workers.masters()]
     with_workers.kubectl("create", "configmap", "before-the-night")
-    for each in masters:
-        with_workers.ecs.stop_instance(each, force=True)
+    for master in masters:
+        with_workers.ecs.stop_instance(master, force=True)
     with_workers.stack.until(
-        lambda: all("StartMachine" in with_workers.done_to(each, since) for each in masters),
+        lambda: all("StartMachine" in with_workers.done_to(master, since) for master in masters),
         240,
         "all to be started",
     )
     with_workers.await_masters(3, 240)
-    assert sorted(each.instance_id for each in with_workers.masters()) == sorted(masters)
+    assert sorted(master.instance_id for master in with_workers.masters()) == sorted(masters)
     assert "before-the-night" in with_workers.kubectl("get", "configmap", "before-the-night")
 
 
@@ -147,14 +147,18 @@ def test_an_only_master_that_hangs_is_ready_again_and_no_recovery_is_offered(
     def ready() -> bool:
         nodes = json.loads(stack.kubectl(kubeconfig, "get", "nodes", "-o", "json", "--request-timeout=5s"))
         conditions = nodes["items"][0]["status"]["conditions"]
-        (found,) = [each for each in conditions if each["type"] == "Ready"]
+        (found,) = [condition for condition in conditions if condition["type"] == "Ready"]
         return found["status"] == "True" and datetime.fromisoformat(found["lastHeartbeatTime"]) > since
 
     stack.until(answered(ready), JOINED_SECONDS, "the only master to be Ready again")
     (again,) = ecs.instances(tags={names.TAG_CLUSTER: name})
     assert (again.instance_id, again.status) == (master.instance_id, "Running")
     operations = json.loads(stack.wdrip("get", "-r", "operations", "-n", name, "-o", "json").out)["items"]
-    done = [(each["what"], each["outcome"]) for each in operations if each["subject"] == master.instance_id]
+    done = [
+        (operation["what"], operation["outcome"])
+        for operation in operations
+        if operation["subject"] == master.instance_id
+    ]
     assert done == [("RestartServices", "failed"), ("Reboot", "done")]
     history = stack.history(name)
     assert "lost its quorum" not in history
@@ -184,7 +188,7 @@ def test_workers_whose_tags_are_all_gone_for_four_minutes_stay(with_workers: Liv
         with_workers.ecs.tag_instances([lost.instance_id], lost.tags)
     with_workers.await_pool(POOL, WORKERS, 120)
     left = with_workers.machines(names.ROLE_WORKER, POOL)
-    assert {each.instance_id for each in left} == {each.instance_id for each in before}
+    assert {item.instance_id for item in left} == {item.instance_id for item in before}
     assert not {"GrowPools", "ShrinkPool", "DeleteNode", "DeleteMachine"} & set(with_workers.steps(since))
 
 
@@ -193,7 +197,7 @@ def _pool_message(with_workers: LiveCluster) -> str:
 
 
 def _remedies(with_workers: LiveCluster, instance: str, since: datetime) -> list[str]:
-    return [each for each in with_workers.done_to(instance, since) if each in REMEDIATIONS]
+    return [item for item in with_workers.done_to(instance, since) if item in REMEDIATIONS]
 
 
 def _master_nodes_without(with_workers: LiveCluster, instance: str) -> bool:

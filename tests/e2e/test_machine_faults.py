@@ -154,8 +154,8 @@ def _succeeds(shared: LiveCluster, instance_id: str, script: str) -> bool:
 
 
 def _leader(shared: LiveCluster) -> Instance:
-    (name,) = [each.name for each in shared.members() if each.leader]
-    return next(each for each in shared.masters() if name.endswith(each.instance_id))
+    (name,) = [member.name for member in shared.members() if member.leader]
+    return next(master for master in shared.masters() if name.endswith(master.instance_id))
 
 
 def _pids(shared: LiveCluster, machine: Instance, program: str) -> set[int]:
@@ -188,7 +188,7 @@ def _syncs(shared: LiveCluster, machine: Instance) -> tuple[float, float]:
         machine.instance_id, "curl --silent http://127.0.0.1:2381/metrics | grep wal_fsync"
     ).output
     number, seconds = (
-        float(re.findall(rf"^etcd_disk_wal_fsync_duration_seconds_{each} (\S+)$", metrics, re.MULTILINE)[0])
-        for each in ("count", "sum")
+        float(re.findall(rf"^etcd_disk_wal_fsync_duration_seconds_{item} (\S+)$", metrics, re.MULTILINE)[0])
+        for item in ("count", "sum")
     )
     return number, seconds

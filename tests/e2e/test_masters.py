@@ -98,10 +98,10 @@ def test_steps_are_listed_as_operations_and_events(shared: LiveCluster) -> None:
     assert "CompareData" in table
     done = shared.operations()
     # A backup comes before every change to the membership.
-    changes = [each["what"] for each in done if each["what"] in ("BackUp", "RemoveMember")]
+    changes = [item["what"] for item in done if item["what"] in ("BackUp", "RemoveMember")]
     assert "RemoveMember" in changes
     assert all(earlier == "BackUp" for earlier, later in pairwise(changes) if later == "RemoveMember")
-    assert all(each["why"] for each in done)
+    assert all(item["why"] for item in done)
     events = shared.kubectl("get", "events", "--field-selector", "involvedObject.kind=MasterSet")
     assert "RemoveMember" in events
     assert "RemoveMember" in shared.kubectl("describe", "masterset", "masterset")
@@ -112,7 +112,7 @@ def _await_warning(shared: LiveCluster, reason: str, words: str) -> None:
 
     def warned() -> bool:
         conditions = shared.get("masterset", "masterset").get("status", {}).get("conditions", ())
-        found = {each["type"]: each for each in conditions}["Accepted"]
+        found = {condition["type"]: condition for condition in conditions}["Accepted"]
         return [found["status"], found["reason"], words in found["message"]] == ["True", reason, True]
 
     shared.stack.until(answered(warned), 120, f"the warning {reason}")

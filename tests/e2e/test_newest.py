@@ -85,7 +85,7 @@ def test_a_kubelet_that_crashes_after_each_start_is_healed_though_its_node_is_re
     back = answered(lambda: len(newest.ready_nodes(f"{names.TAG_NODE_POOL}={POOL}")) == 1)
     newest.stack.until(back, JOINED_SECONDS, "its Node to take pods again")
     done = newest.done_to(worker.instance_id, since)
-    assert [each for each in done if each in REMEDIATIONS] == ["RestartServices", "Reboot"]
+    assert [item for item in done if item in REMEDIATIONS] == ["RestartServices", "Reboot"]
 
 
 def test_a_recovery_keeps_the_add_ons(newest: LiveCluster) -> None:
@@ -98,7 +98,7 @@ def test_a_recovery_keeps_the_add_ons(newest: LiveCluster) -> None:
 
 def _await_top(newest: LiveCluster) -> None:
     """Wait until `kubectl top` shows every node."""
-    nodes = {each["metadata"]["name"] for each in newest.get("nodes")["items"]}
+    nodes = {item["metadata"]["name"] for item in newest.get("nodes")["items"]}
 
     def measured() -> bool:
         lines = newest.kubectl("top", "nodes", "--no-headers").splitlines()

@@ -72,7 +72,7 @@ def test_a_new_pod_of_coredns_gets_requests_within_a_second(basics: LiveCluster)
 def test_no_image_of_the_package_is_removed_to_save_space(basics: LiveCluster) -> None:
     for machine in basics.masters() + basics.machines(names.ROLE_WORKER):
         printed = basics.on(machine.instance_id, "crictl images --output json 2>/dev/null")
-        images = {each["repoTags"][0]: each["pinned"] for each in json.loads(printed.output)["images"]}
+        images = {image["repoTags"][0]: image["pinned"] for image in json.loads(printed.output)["images"]}
         assert [name for name in images if "coredns" in name]
         assert [name for name, pinned in images.items() if not pinned] == []
 
@@ -128,7 +128,7 @@ def test_growing_to_three_masters_loses_no_write(basics: LiveCluster) -> None:
     assert writer.lost() == []
     assert len(reach_by_name(basics)) == 4
     dns = basics.get("pods", "-n", "kube-system", "-l", "k8s-app=kube-dns")["items"]
-    assert len({each["spec"].get("nodeName") for each in dns}) > 1
+    assert len({item["spec"].get("nodeName") for item in dns}) > 1
     # kube-proxy of a master that joined must also see what comes after that.
     basics.kubectl("expose", "service", "web", "--name", "late", "--port", "80", "--target-port", "8080")
     assert len(reach_by_name(basics, "late")) == 4

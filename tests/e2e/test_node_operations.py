@@ -206,7 +206,7 @@ def test_pods_on_all_nodes_reach_each_other(machines: tuple[BareMachine, ...]) -
     ).split()
     assert len(set(addresses)) == 3
     service = first.kubectl("get", "service", "web", "-o", "jsonpath={.spec.clusterIP}")
-    nodes = {each.ip for each in machines}
+    nodes = {machine.ip for machine in machines}
     for machine in machines:
         for address in addresses:
             assert machine.run("curl", "-sf", "-m", "5", f"http://{address}:8080/").returncode == 0

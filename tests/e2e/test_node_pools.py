@@ -118,9 +118,9 @@ def test_both_pools_have_what_they_ask_for(pools: LiveCluster) -> None:
         node = pools.get("node", names.node_name(machine.private_ip, machine.instance_id))
         assert node["metadata"]["labels"]["tier"] == "batch"
         assert node["status"]["allocatable"]["pods"] == "42"
-        taints = [(each["key"], each.get("value"), each["effect"]) for each in node["spec"]["taints"]]
+        taints = [(taint["key"], taint.get("value"), taint["effect"]) for taint in node["spec"]["taints"]]
         # Kubernetes takes its own, of a Node that is not ready, off a moment after the Node is Ready.
-        own = [each for each in taints if not each[0].startswith("node.kubernetes.io/")]
+        own = [taint for taint in taints if not taint[0].startswith("node.kubernetes.io/")]
         assert own == [("only", "batch", "NoSchedule")]
 
 
@@ -144,7 +144,7 @@ def test_deleted_crds_are_restored_and_no_worker_is_deleted(pools: LiveCluster) 
     pools.kubectl("delete", "crd", *kinds, "--timeout=120s")
 
     def restored() -> bool:
-        crds = {each["metadata"]["name"]: each["metadata"] for each in pools.get("crd")["items"]}
+        crds = {item["metadata"]["name"]: item["metadata"] for item in pools.get("crd")["items"]}
         again = [kind for kind in kinds if kind in crds and crds[kind]["uid"] != former[kind]]
         return len(again) == len(kinds) and bool(pools.get("masterset")["items"])
 
@@ -155,8 +155,10 @@ def test_deleted_crds_are_restored_and_no_worker_is_deleted(pools: LiveCluster) 
     assert pools.get("nodepool", "special")["spec"] == spec
     assert pools.machines(names.ROLE_WORKER) == machines
     assert _readiness(pools.get("nodes")["items"]) == _readiness(nodes)
-    done = [each for each in pools.operations() if datetime.fromisoformat(each["started"]) >= since]
-    assert {each["what"] for each in done} == {"RestoreDefinitions"}
+    done = [
+        operation for operation in pools.operations() if datetime.fromisoformat(operation["started"]) >= since
+    ]
+    assert {item["what"] for item in done} == {"RestoreDefinitions"}
 
     assert "nodepool-01 scaled" in pools.kubectl("scale", "nodepool", "nodepool-01", "--replicas", "2")
     pools.await_pool("nodepool-01", 2, JOINED_SECONDS)
@@ -176,9 +178,9 @@ def _readiness(nodes: list[dict[str, Any]]) -> dict[str, tuple[str, bool, str]]:
             node["metadata"]["uid"],
             not node["spec"].get("unschedulable"),
             next(
-                each["lastTransitionTime"]
-                for each in node["status"]["conditions"]
-                if each["type"] == "Ready" and each["status"] == "True"
+                condition["lastTransitionTime"]
+                for condition in node["status"]["conditions"]
+                if condition["type"] == "Ready" and condition["status"] == "True"
             ),
         )
         for node in nodes
@@ -233,9 +235,9 @@ def test_a_pool_grows_for_pods_without_room_up_to_its_bound(shared: LiveCluster)
         lambda: shared.get("deployment", "apart")["status"].get("readyReplicas") == 1, 60, "one pod to run"
     )
     (grown,) = [
-        each
-        for each in shared.operations()
-        if each["what"] == "SetDesired" and datetime.fromisoformat(each["started"]) >= since
+        operation
+        for operation in shared.operations()
+        if operation["what"] == "SetDesired" and datetime.fromisoformat(operation["started"]) >= since
     ]
     assert "scaling up by 1" in grown["why"]
     shared.kubectl("delete", "deployment", "apart")

@@ -59,7 +59,7 @@ class Cluster:
     def objects(self) -> set[str]:
         """The default namespace's ConfigMaps and Secrets that the tests made."""
         found = self.kubectl("get", "configmap,secret", "-o", "name", "-l", "made-by=test")
-        return {each.partition("/")[2] for each in found.split()}
+        return {item.partition("/")[2] for item in found.split()}
 
     def make(self, kind: str, name: str) -> None:
         """A ConfigMap or Secret."""
@@ -79,7 +79,7 @@ class Cluster:
     def instances(self, role: str) -> set[str]:
         """Instance ids of the machines with that role."""
         tags = {names.TAG_CLUSTER: self.name, names.TAG_ROLE: role}
-        return {each.instance_id for each in EcsClient(self.stack.provider).instances(tags=tags)}
+        return {instance.instance_id for instance in EcsClient(self.stack.provider).instances(tags=tags)}
 
     def delete_machines(self, role: str) -> None:
         """Delete them as a user does in the console."""
@@ -92,7 +92,7 @@ class Cluster:
 
         def ready() -> bool:
             found = self.instances(role)
-            return len(found) == count and all(self._nodes().get(each) for each in found)
+            return len(found) == count and all(self._nodes().get(item) for item in found)
 
         self.stack.until(ready, 300, f"{count} {role}s of {self.name} to be Ready")
 
@@ -125,7 +125,7 @@ class Cluster:
         found = json.loads(self.kubectl("get", "masterset", "masterset", "-o", "json"))["status"][
             "conditions"
         ]
-        return ("AddOnsRecovered", "True") in {(each["type"], each["status"]) for each in found}
+        return ("AddOnsRecovered", "True") in {(item["type"], item["status"]) for item in found}
 
     def run_pod(self) -> None:
         """A new pod comes to run."""
@@ -140,10 +140,10 @@ class Cluster:
         """Instance id to whether its Node is Ready."""
         items = json.loads(self.kubectl("get", "nodes", "-o", "json"))["items"]
         return {
-            each["metadata"]["name"].rpartition(".")[2]: any(
-                (one["type"], one["status"]) == ("Ready", "True") for one in each["status"]["conditions"]
+            item["metadata"]["name"].rpartition(".")[2]: any(
+                (one["type"], one["status"]) == ("Ready", "True") for one in item["status"]["conditions"]
             )
-            for each in items
+            for item in items
         }
 
 
@@ -258,7 +258,7 @@ def test_a_bad_backup_is_refused_by_name_and_nothing_is_destroyed(old: Cluster, 
     printed = old.recover("--backup", dates[0], fails=1)
     assert f"backup {dates[0]} of {OLD} does not restore" in printed
     assert "is offered instead" in printed
-    stopped = [each["action"] for each in old.stack.admin.calls("ecs")[calls:]]
+    stopped = [call["action"] for call in old.stack.admin.calls("ecs")[calls:]]
     assert "StopInstance" not in stopped
     assert {role: old.instances(role) for role in before} == before
     assert old.instances(names.ROLE_COMING) == set()

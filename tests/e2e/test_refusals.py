@@ -330,7 +330,7 @@ def test_commands_refuse_another_contexts_cluster_of_the_same_name(
             assert f"uid {prod.uid}" in capsys.readouterr().err.splitlines()[-1], entry
             bucket.delete(names.cluster_key(name))
 
-    assert [each.status for each in _instances(stage, name)] == ["Running"]
+    assert [instance.status for instance in _instances(stage, name)] == ["Running"]
     assert stage.workflow_status(name) is WorkflowExecutionStatus.RUNNING
     assert delete.main(["--name", name, "--yes", "--force", "--wait"]) == 0
     stage.assert_nothing_of(name)

@@ -109,7 +109,7 @@ def test_a_full_etcd_takes_writes_again_by_itself(three: LiveCluster) -> None:
 
 def test_the_oldest_master_that_is_cut_off_serves_nobody_and_delays_no_backup(three: LiveCluster) -> None:
     oldest, *others = three.masters()
-    addresses = {each.private_ip for each in others}
+    addresses = {other.private_ip for other in others}
     with tolerated(three) as fault:
         three.succeed(oldest.instance_id, _PARTITION.format(action="--insert"))
         try:
@@ -133,20 +133,20 @@ def test_the_first_of_three_masters_that_hangs_is_rebooted(three: LiveCluster) -
 
 def test_a_released_master_leaves_etcd_while_the_bucket_is_away_for_ten_minutes(three: LiveCluster) -> None:
     stack, since = three.stack, datetime.now(UTC)
-    *left, released = (each.instance_id for each in three.masters())
+    *left, released = (master.instance_id for master in three.masters())
     with Writer(three.kubeconfig) as writer:
         stack.admin.add_fault("oss", "*", "error", count=None, code="ServiceUnavailable", status=503)
         try:
             three.ecs.delete_instance(released)
             stack.until(lambda: datetime.now(UTC) > since + timedelta(minutes=10), 660, "ten minutes to pass")
             assert len(three.members()) == 2
-            assert [each.instance_id for each in three.masters()] == left
+            assert [master.instance_id for master in three.masters()] == left
             assert "bucket" in three.get("masterset", "masterset")["status"]["message"]
         finally:
             stack.admin.clear_faults()
         three.await_healthy(3)
     assert writer.lost() == []
-    assert set(left) < {each.instance_id for each in three.masters()}
+    assert set(left) < {master.instance_id for master in three.masters()}
 
 
 def test_of_two_installations_only_the_one_that_took_over_acts(three: LiveCluster) -> None:
@@ -169,13 +169,13 @@ def test_of_two_installations_only_the_one_that_took_over_acts(three: LiveCluste
 @contextmanager
 def _quota(cluster: LiveCluster, size: int) -> Iterator[None]:
     """etcd's database may have so many bytes, until the block ends."""
-    for each in cluster.masters():
-        cluster.succeed(each.instance_id, _QUOTA.format(size=size))
+    for master in cluster.masters():
+        cluster.succeed(master.instance_id, _QUOTA.format(size=size))
     try:
         yield
     finally:
-        for each in cluster.masters():
-            cluster.succeed(each.instance_id, _QUOTA.format(size=8 * 1024**3))
+        for item in cluster.masters():
+            cluster.succeed(item.instance_id, _QUOTA.format(size=8 * 1024**3))
 
 
 @contextmanager

@@ -68,7 +68,7 @@ async def _preempted(stage: Stage) -> dict[str, str]:
     stage.world.cluster.hurry(60)
     for host in stage.world.cluster.masters()[:2]:
         stage.world.cluster.lose(host.id)
-    while not any("preempted" in each.detail for each in await stage.operations()):
+    while not any("preempted" in operation.detail for operation in await stage.operations()):
         await asyncio.sleep(1)
     await stage.delete()
     await stage.result()
@@ -92,7 +92,7 @@ def _portable(event: Any) -> Any:
     if isinstance(event, dict):
         kept = {key: value for key, value in event.items() if key not in ("stackTrace", "identity")}
         return {key: _portable(value) for key, value in kept.items()}
-    return [_portable(each) for each in event] if isinstance(event, list) else event
+    return [_portable(item) for item in event] if isinstance(event, list) else event
 
 
 async def _play(client: Client, scenario: Callable[[Stage], Awaitable[dict[str, str]]]) -> None:

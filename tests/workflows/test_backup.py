@@ -38,7 +38,7 @@ async def test_backup_is_taken_and_retention_is_applied(stage: Stage) -> None:
     entry = await back_up(stage)
 
     assert entry.name == stage.name
-    assert [each for each in stage.world.calls if "backup" in each] == [
+    assert [call for call in stage.world.calls if "backup" in call] == [
         "take_backup",
         "retain_backups",
     ]
@@ -72,8 +72,8 @@ async def test_the_loop_starts_a_backup_that_is_due_after_the_create(
 
     stage.world.lift_faults()
     await stage.until_idle()
-    assert [each for each in stage.world.calls if "backup" in each] == ["schedule_backups", call]
-    assert [each.what for each in await stage.operations()] == recorded
+    assert [call for call in stage.world.calls if "backup" in call] == ["schedule_backups", call]
+    assert [operation.what for operation in await stage.operations()] == recorded
 
 
 async def test_the_first_backup_is_known_at_once(stage: Stage) -> None:
@@ -110,7 +110,7 @@ async def test_the_link_that_up_prints_shows_clusters_without_their_backups(stag
     link = unquote(cluster_list_url("http://127.0.0.1:8233").partition("?query=")[2])
 
     async def shown(query: str) -> set[str]:
-        return {each.id async for each in stage.client.list_workflows(query)}
+        return {workflow.id async for workflow in stage.client.list_workflows(query)}
 
     async with asyncio.timeout(ENOUGH_SECONDS):
         while names.backup_workflow_id(stage.name) not in await shown(own):

@@ -25,10 +25,10 @@ async def running(stage: Stage) -> None:
 
 async def cancel(stage: Stage) -> None:
     """Request it, and wait until the workflow has answered."""
-    asked = sum(each.what == "cancel" for each in await stage.operations())
+    asked = sum(operation.what == "cancel" for operation in await stage.operations())
     await stage.handle.cancel()
     async with asyncio.timeout(ENOUGH_SECONDS):
-        while sum(each.what == "cancel" for each in await stage.operations()) == asked:
+        while sum(operation.what == "cancel" for operation in await stage.operations()) == asked:
             await asyncio.sleep(POLL_SECONDS)
 
 
@@ -95,7 +95,7 @@ async def test_cancel_is_rejected_and_running_work_continues(stage: Stage, momen
     assert calls.count("join_etcd") == 2
     assert max(calls.count("grow_pools"), calls.count("build_recovery_master")) <= 1
     done = await stage.operations()
-    assert {each.what for each in done if each.outcome is Outcome.FAILED} == {"cancel"}
+    assert {item.what for item in done if item.outcome is Outcome.FAILED} == {"cancel"}
 
 
 @pytest.mark.parametrize("moment", MOMENTS)
@@ -128,7 +128,7 @@ async def test_web_ui_shows_that_the_cancel_was_rejected(stage: Stage) -> None:
     await running(stage)
     await cancel(stage)
 
-    asked = next(each for each in await stage.operations() if each.what == "cancel")
+    asked = next(operation for operation in await stage.operations() if operation.what == "cancel")
     assert asked.outcome is Outcome.FAILED
     assert f"`wdrip delete -n {stage.name}` deletes the cluster" in asked.detail
     metadata = await stage.handle.query("__temporal_workflow_metadata")
@@ -206,6 +206,6 @@ async def test_a_recovery_that_has_switched_stays_when_it_is_cancelled(
     assert progress.failure == ""
     record = stage.world.index[stage.name]
     assert f"recovered from backup {BACKUP} of {source or stage.name}" in record.notes
-    assert any("cancelled" in each for each in record.notes)
+    assert any("cancelled" in note for note in record.notes)
     assert "release_recovery_master" not in stage.world.calls
     assert "resume_backups" in stage.world.calls

@@ -58,7 +58,7 @@ async def started(stage: Stage, workflow: str, request: object) -> object:
 def _details(cause: BaseException | None) -> list[str]:
     assert isinstance(cause, ApplicationError)
     assert cause.type == INVALID_INPUT
-    return [str(each) for each in cause.details]
+    return [str(detail) for detail in cause.details]
 
 
 @pytest.mark.parametrize("update", UPDATES)
@@ -176,6 +176,6 @@ async def test_legacy_schedule_is_rewritten(stage: Stage) -> None:
     await stage.until_seen(
         "the schedule written again", lambda: stage.world.calls.count("schedule_backups") == 1
     )
-    assert [(each.what, each.why) for each in await stage.until_operations(1)] == [
+    assert [(operation.what, operation.why) for operation in await stage.until_operations(1)] == [
         ("schedule", "the schedule was out of date")
     ]

@@ -178,8 +178,8 @@ async def test_a_failure_is_one_line_in_the_workers_log(
     caplog.set_level("INFO")
     with pytest.raises(WorkflowUpdateFailedError):
         await stage.create(stage.request(region="cn-nowhere"))
-    reported = [each for each in caplog.records if "cn-nowhere" in each.getMessage() or each.exc_info]
-    assert [each.getMessage() for each in reported] == [
+    reported = [record for record in caplog.records if "cn-nowhere" in record.getMessage() or record.exc_info]
+    assert [item.getMessage() for item in reported] == [
         f"validate_cluster of {stage.name} failed: iaas.region: there is no region cn-nowhere; "
         "use cn-hangzhou"
     ]

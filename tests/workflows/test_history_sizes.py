@@ -26,8 +26,8 @@ OF_A_CREATE_OR_DELETE = {
 def inputs() -> Mapping[str, Any]:
     """What each activity gets."""
     found = {}
-    for each in SimulatedActivities(World()).all_of():
-        found[each.__name__] = next(kind for name, kind in get_type_hints(each).items() if name != "return")
+    for item in SimulatedActivities(World()).all_of():
+        found[item.__name__] = next(kind for name, kind in get_type_hints(item).items() if name != "return")
     return found
 
 
@@ -59,10 +59,10 @@ async def test_a_long_step_repeats_all_attempts_only_when_the_bucket_lacks_them(
     await stage.until_seen("grown", lambda: len(world.cluster.workers("blue")) == 30)
     world.fail("shrink_pool", Fault.HANGS)
     world.cluster.apply_pool("blue", 29)
-    await stage.until_seen("watched", lambda: any(each.draining for each in world.statuses))
+    await stage.until_seen("watched", lambda: any(status.draining for status in world.statuses))
 
     events = (await stage.handle.fetch_history()).events
-    scheduled = [each.activity_task_scheduled_event_attributes for each in events]
-    *_, watch = (each for each in scheduled if each.activity_type.name == "watch_step")
+    scheduled = [event.activity_task_scheduled_event_attributes for event in events]
+    *_, watch = (item for item in scheduled if item.activity_type.name == "watch_step")
     assert len(StepWatchTask.model_validate_json(watch.input.payloads[0].data).attempts) == given
     assert len(world.statuses[-1].memory.attempts) == 30

@@ -26,7 +26,7 @@ async def test_web_ui_shows_phase_and_running_step(stage: Stage) -> None:
     assert "✓ Create network and load balancer" in details
     stage.world.lift_faults()
     await stage.until(Phase.RUNNING)
-    await stage.until_seen("reported", lambda: any(each.backups for each in stage.world.statuses))
+    await stage.until_seen("reported", lambda: any(status.backups for status in stage.world.statuses))
     assert await attributes(stage) == {
         names.SEARCH_CLUSTER: stage.name,
         names.SEARCH_REGION: "cn-hangzhou",
@@ -66,7 +66,7 @@ async def test_the_record_query_answers_what_the_index_holds_without_the_workers
     await stage.until_idle()
     record = await query("record", result_type=ClusterRecord)
     assert record == index[stage.name].without_workers
-    assert [each.role for each in record.machines] == [names.ROLE_MASTER]
+    assert [machine.role for machine in record.machines] == [names.ROLE_MASTER]
 
 
 async def test_state_survives_continue_as_new(short_runs: Stage) -> None:
@@ -98,7 +98,7 @@ async def test_scaling_survives_continue_as_new(short_runs: Stage) -> None:
 
     assert (await stage.handle.describe()).run_id != first
     assert stage.world.cluster.broken_rules == []
-    done = [each.what for each in await stage.operations()]
+    done = [operation.what for operation in await stage.operations()]
     assert done.count("scale") == 2
     assert (done.count("LaunchMaster"), done.count("DeleteMachine")) == (1, 2)
     await stage.delete()

@@ -99,7 +99,7 @@ def has_converged(cluster: SimulatedCluster) -> bool:
     return (
         cluster.master_set is not None
         and len(masters) == len(cluster.members) == cluster.voting() == cluster.master_set.replicas
-        and set(cluster.backends) == {each.id for each in masters}
+        and set(cluster.backends) == {master.id for master in masters}
         and len(workers) == cluster.pools[POOL].desired
-        and cluster.nodes.keys() == {each.node_name for each in (*masters, *workers)}
+        and cluster.nodes.keys() == {item.node_name for item in (*masters, *workers)}
     )

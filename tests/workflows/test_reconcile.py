@@ -60,13 +60,13 @@ async def test_masters_go_from_one_to_three_to_five_and_back(stage: Stage) -> No
 
     assert cluster.broken_rules == []
     assert [machine for _, machine in stage.world.machines.values()] == [
-        each.record for each in cluster.masters()
+        master.record for master in cluster.masters()
     ]
     assert cluster.backups >= 8
     done = await stage.operations()
-    assert {each.outcome for each in done} == {Outcome.DONE}
-    assert [each.what for each in done[:4]] == ["LaunchMaster", "BackUp", "JoinEtcd", "PromoteMember"]
-    assert all(each.why for each in done)
+    assert {item.outcome for item in done} == {Outcome.DONE}
+    assert [item.what for item in done[:4]] == ["LaunchMaster", "BackUp", "JoinEtcd", "PromoteMember"]
+    assert all(item.why for item in done)
 
 
 async def test_deleted_index_entry_is_written_again(stage: Stage) -> None:
@@ -87,7 +87,7 @@ async def test_the_index_has_the_machines_that_are_there(stage: Stage) -> None:
 
     def recorded() -> bool:
         entry = stage.world.index[stage.name]
-        return {each.instance_id for each in entry.machines} == set(stage.world.machines)
+        return {machine.instance_id for machine in entry.machines} == set(stage.world.machines)
 
     await stage.until_seen("recorded", recorded)
 
@@ -120,7 +120,7 @@ async def test_status_reports_every_attempt_once(stage: Stage) -> None:
     async with asyncio.timeout(ENOUGH_SECONDS):
         while reported() != len(await stage.operations()):
             await asyncio.sleep(POLL_SECONDS)
-    assert any(isinstance(each.masters, Act) for each in stage.world.statuses)
+    assert any(isinstance(status.masters, Act) for status in stage.world.statuses)
 
 
 async def test_changed_target_takes_effect_after_the_running_step(stage: Stage) -> None:
@@ -254,7 +254,7 @@ async def test_status_reports_progress_while_a_pool_grows(stage: Stage) -> None:
 
     def machines_reported() -> int:
         return sum(
-            each.node_pool == "blue" for each in stage.world.statuses[-1].observed.observation.machines
+            machine.node_pool == "blue" for machine in stage.world.statuses[-1].observed.observation.machines
         )
 
     await stage.until_seen("reported", lambda: machines_reported() == 2)
@@ -338,7 +338,7 @@ async def test_a_step_that_would_begin_too_late_is_decided_on_again(stage: Stage
     stage.world.fail("launch_master", Fault.OUTDATED)
     stage.world.cluster.scale(2)
     await stage.until_masters(2)
-    first = next(each for each in await stage.operations() if each.what == "LaunchMaster")
+    first = next(operation for operation in await stage.operations() if operation.what == "LaunchMaster")
     assert first.detail == "preempted: it did not begin in time"
 
 
@@ -348,8 +348,8 @@ async def test_step_that_stalls_three_times_counts_as_failed(stage: Stage) -> No
     stage.world.fail("launch_master", Fault.STALLS)
     stage.world.cluster.scale(2)
     await until_waiting_for(stage, "no try succeeded")
-    tries = [each for each in await stage.operations() if each.what == "LaunchMaster"]
-    assert [each.detail for each in tries] == [*["preempted: no try succeeded"] * 2, "no try succeeded"]
+    tries = [operation for operation in await stage.operations() if operation.what == "LaunchMaster"]
+    assert [item.detail for item in tries] == [*["preempted: no try succeeded"] * 2, "no try succeeded"]
 
 
 async def test_a_lost_reply_makes_no_second_machine(stage: Stage) -> None:
@@ -416,7 +416,7 @@ async def test_machines_whose_tags_are_missing_for_minutes_stay(stage: Stage) ->
     await stage.until_idle()
     done = await stage.operations()
     hosts, members = dict(cluster.hosts), dict(cluster.members)
-    cluster.untag([each for each in hosts if each != cluster.masters()[0].id])
+    cluster.untag([host for host in hosts if host != cluster.masters()[0].id])
     # Four minutes pass on the cluster's clock, with an observation in each.
     for _ in range(4):
         cluster.advance(timedelta(minutes=1))
@@ -430,7 +430,10 @@ async def test_machines_whose_tags_are_missing_for_minutes_stay(stage: Stage) ->
     cluster.tick()
     await stage.until_seen("tagged", lambda: not cluster.untagged)
     await idle_rounds(stage, 1)
-    assert [each.what for each in (await stage.operations())[len(done) :]] == ["TagMachines", "TagMachines"]
+    assert [operation.what for operation in (await stage.operations())[len(done) :]] == [
+        "TagMachines",
+        "TagMachines",
+    ]
     assert cluster.hosts == hosts
     assert cluster.broken_rules == []
 
@@ -462,7 +465,9 @@ async def test_lost_quorum_preempts_a_blocked_step(stage: Stage) -> None:
         cluster.lose(host.id)
     await until_waiting_for(stage, "no recovery can be offered")
 
-    preempted = next(each for each in await stage.operations() if each.what == "JoinControlPlane")
+    preempted = next(
+        operation for operation in await stage.operations() if operation.what == "JoinControlPlane"
+    )
     assert "preempted: etcd has lost its quorum" in preempted.detail
     assert stage.world.calls.count("join_control_plane") == 1
 
@@ -481,7 +486,9 @@ async def test_pools_wait_while_a_master_is_healed(stage: Stage) -> None:
     await stage.until_seen("grown", lambda: len(cluster.workers("blue")) == 2)
 
     assert [
-        each.detail.partition(":")[0] for each in await stage.operations() if each.what == "GrowPools"
+        operation.detail.partition(":")[0]
+        for operation in await stage.operations()
+        if operation.what == "GrowPools"
     ] == ["preempted"]
 
 
@@ -502,10 +509,10 @@ async def test_a_drain_of_a_day_adds_only_its_backups_to_the_history(
     assert stage.world.statuses[-1].draining
     assert stage.world.statuses[-1].observed.observation.at - began >= LONGEST_DRAIN
     history = (await stage.handle.fetch_history()).events
-    scheduled = [each.activity_task_scheduled_event_attributes for each in history]
-    deadlines = {each.activity_type.name: each.schedule_to_close_timeout.ToTimedelta() for each in scheduled}
+    scheduled = [item.activity_task_scheduled_event_attributes for item in history]
+    deadlines = {item.activity_type.name: item.schedule_to_close_timeout.ToTimedelta() for item in scheduled}
     assert deadlines["watch_step"] > deadlines["shrink_pool"] > LONGEST_DRAIN
-    size = sum(each.ByteSize() for each in added)
+    size = sum(item.ByteSize() for item in added)
     assert len(added) <= 4 * BACKUPS_A_DAY
     assert size < MAX_HISTORY_BYTES / 100
     shares = (size / MAX_HISTORY_BYTES, len(added) / MAX_HISTORY_EVENTS, BACKUPS_A_DAY / MAX_SIGNALS)
@@ -547,7 +554,7 @@ async def test_an_idle_cluster_costs_at_most_24_activities_and_120_heartbeats_an
     """A pass each round, a watch over many rounds, and the check of the backups."""
     await running(stage)
     await stage.until_idle()
-    passes, watches = (stage.world.looks.count(each) for each in ("observe", "await_change"))
+    passes, watches = (stage.world.looks.count(item) for item in ("observe", "await_change"))
     await stage.configure(Settings(deletion_protection=True))
     await stage.until_seen("a pass", lambda: stage.world.looks.count("observe") > passes)
     await stage.until_idle()
@@ -555,16 +562,16 @@ async def test_an_idle_cluster_costs_at_most_24_activities_and_120_heartbeats_an
 
     history = (await stage.handle.fetch_history()).events
     timers = [
-        each.timer_started_event_attributes
-        for each in history
-        if each.HasField("timer_started_event_attributes")
+        item.timer_started_event_attributes
+        for item in history
+        if item.HasField("timer_started_event_attributes")
     ]
     started = [
-        each.activity_task_scheduled_event_attributes
-        for each in history
-        if each.HasField("activity_task_scheduled_event_attributes")
+        item.activity_task_scheduled_event_attributes
+        for item in history
+        if item.HasField("activity_task_scheduled_event_attributes")
     ]
-    watch = next(each for each in reversed(started) if each.activity_type.name == "await_change")
+    watch = next(item for item in reversed(started) if item.activity_type.name == "await_change")
     rounds = HOUR / timers[-1].start_to_fire_timeout.ToTimedelta()
     others = rounds + HOUR / CHECK_OF_BACKUPS
     assert rounds == 12
@@ -591,7 +598,7 @@ async def idle_rounds(stage: Stage, count: int) -> None:
 async def events(stage: Stage) -> list[str]:
     """Types of the events of the cluster's workflow so far."""
     history = await stage.handle.fetch_history()
-    return [EventType.Name(each.event_type).removeprefix("EVENT_TYPE_") for each in history.events]
+    return [EventType.Name(event.event_type).removeprefix("EVENT_TYPE_") for event in history.events]
 
 
 async def test_the_wait_says_until_when(stage: Stage) -> None:
@@ -617,12 +624,12 @@ async def test_pass_after_a_wait_gets_its_due_time(stage: Stage, monkeypatch: py
     await stage.until_seen("others", lambda: stage.world.looks.count("observe") > passes + 1)
 
     due, timers = list[datetime](), list[datetime]()
-    for each in (await stage.handle.fetch_history()).events:
-        scheduled = each.activity_task_scheduled_event_attributes
-        if each.HasField("workflow_task_started_event_attributes"):
-            now = each.event_time.ToDatetime(UTC)
-        elif each.HasField("timer_started_event_attributes"):
-            timers.append(now + each.timer_started_event_attributes.start_to_fire_timeout.ToTimedelta())
+    for event in (await stage.handle.fetch_history()).events:
+        scheduled = event.activity_task_scheduled_event_attributes
+        if event.HasField("workflow_task_started_event_attributes"):
+            now = event.event_time.ToDatetime(UTC)
+        elif event.HasField("timer_started_event_attributes"):
+            timers.append(now + event.timer_started_event_attributes.start_to_fire_timeout.ToTimedelta())
         elif scheduled.activity_type.name == "reconcile_pass":
             found = json.loads(scheduled.input.payloads[0].data)["due"]
             due += [datetime.fromisoformat(found)] if found else []
@@ -633,8 +640,8 @@ async def test_pass_after_a_wait_gets_its_due_time(stage: Stage, monkeypatch: py
 async def reported_backups(stage: Stage) -> BackupHealth:
     """Return the first backup health that the status reports."""
     statuses = stage.world.statuses
-    await stage.until_seen("reported", lambda: any(each.backups for each in statuses))
-    return next(each.backups for each in statuses if each.backups)
+    await stage.until_seen("reported", lambda: any(status.backups for status in statuses))
+    return next(status.backups for status in statuses if status.backups)
 
 
 async def test_backup_health_is_in_status_search_attribute_and_web_ui(stage: Stage) -> None:
@@ -671,4 +678,4 @@ async def test_deleted_schedule_is_recreated(stage: Stage) -> None:
     stage.world.schedules.clear()
     stage.world.lift_faults()
     await stage.until_seen("a schedule", lambda: stage.name in stage.world.schedules)
-    assert [each.what for each in await stage.until_operations(1)] == ["schedule"]
+    assert [operation.what for operation in await stage.until_operations(1)] == ["schedule"]

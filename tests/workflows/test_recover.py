@@ -53,7 +53,7 @@ async def running(stage: Stage, masters: int = 1, workers: int = 0) -> None:
 
 
 def lose_masters(stage: Stage, left: int = 0) -> None:
-    masters = [each.id for each in stage.world.cluster.masters()]
+    masters = [master.id for master in stage.world.cluster.masters()]
     for instance_id in masters[: len(masters) - left]:
         stage.world.cluster.lose(instance_id)
         del stage.world.machines[instance_id]
@@ -84,7 +84,7 @@ def refused(error: WorkflowUpdateFailedError) -> str:
 
 async def test_a_lost_cluster_comes_back_grows_and_keeps_its_workers(stage: Stage) -> None:
     await running(stage, masters=3, workers=2)
-    workers = {each.id for each in stage.world.cluster.workers("blue")}
+    workers = {worker.id for worker in stage.world.cluster.workers("blue")}
     lose_masters(stage)
     offered = await stage.recover(consented=True)
     assert offered.offer
@@ -96,12 +96,12 @@ async def test_a_lost_cluster_comes_back_grows_and_keeps_its_workers(stage: Stag
     assert (progress.phase, progress.failure) == (Phase.RUNNING, "")
     await stage.until_seen("grown again", lambda: stage.world.cluster.voting() == 3)
     assert stage.world.cluster.broken_rules == []
-    assert {each.id for each in stage.world.cluster.workers("blue")} == workers
+    assert {worker.id for worker in stage.world.cluster.workers("blue")} == workers
     assert stage.name in stage.world.schedules
     record = stage.world.index[stage.name]
     assert record.phase is Phase.RUNNING
     assert f"recovered from backup {NEWEST} of {stage.name}" in record.notes
-    done = next(each for each in await stage.operations() if each.what == "recover")
+    done = next(operation for operation in await stage.operations() if operation.what == "recover")
     assert (done.outcome, done.why) == (Outcome.DONE, "approved by a test")
 
 
@@ -123,7 +123,11 @@ async def test_a_hung_only_master_is_rebooted_and_no_recovery_is_offered(stage: 
     await stage.until_seen("rebooted", lambda: host.works)
     await stage.until_seen("Ready", lambda: cluster.nodes[host.node_name].ready)
 
-    done = [(each.what, each.outcome) for each in await stage.operations() if each.what != "schedule"]
+    done = [
+        (operation.what, operation.outcome)
+        for operation in await stage.operations()
+        if operation.what != "schedule"
+    ]
     assert done == [("RestartServices", Outcome.FAILED), ("Reboot", Outcome.DONE)]
     assert "offer_recovery" not in stage.world.calls + stage.world.looks
     assert (await stage.handle.query(Cluster.offer)).offer is None
@@ -132,14 +136,14 @@ async def test_a_hung_only_master_is_rebooted_and_no_recovery_is_offered(stage: 
 async def test_no_recovery_is_offered_for_unreachable_masters(stage: Stage) -> None:
     await running_by_policy(stage, masters=3)
     cluster = stage.world.cluster
-    masters = [each.id for each in cluster.masters()]
+    masters = [master.id for master in cluster.masters()]
     cluster.fast_forward(600)
     cluster.set_unreachable()
     progress = await until_waiting_for(stage, "the masters may still be working")
     looks = stage.world.looks.count("observe")
     await stage.until_seen("looked on", lambda: stage.world.looks.count("observe") >= looks + 3)
 
-    assert all(each in progress.waiting_for for each in masters)
+    assert all(master in progress.waiting_for for master in masters)
     assert "the API server" in progress.waiting_for
     assert (await stage.handle.query(Cluster.offer)).offer is None
     assert progress.phase is Phase.RUNNING
@@ -147,9 +151,9 @@ async def test_no_recovery_is_offered_for_unreachable_masters(stage: Stage) -> N
     async with asyncio.timeout(ENOUGH_SECONDS):
         while "may still be working" in (await stage.progress()).waiting_for:
             await asyncio.sleep(POLL_SECONDS)
-    done = {each.what for each in await stage.operations()}
+    done = {operation.what for operation in await stage.operations()}
     assert not done & {"RestartServices", "Reboot", "recover"}
-    assert [each.id for each in cluster.masters()] == masters
+    assert [master.id for master in cluster.masters()] == masters
 
 
 async def test_old_masters_are_deleted_only_when_the_new_ones_are_complete(
@@ -177,7 +181,7 @@ async def test_old_masters_are_deleted_only_when_the_new_ones_are_complete(
     assert calls[:retired].count("join_control_plane") == 2
     assert calls[:retired][-1] == "take_backup"
     assert len(stage.world.machines) == 3
-    assert [each for each in stage.world.secrets if "/" in each] == []
+    assert [secret for secret in stage.world.secrets if "/" in secret] == []
 
 
 async def test_failed_observation_does_not_withdraw_the_offer(stage: Stage) -> None:
@@ -198,7 +202,7 @@ async def test_failed_policy_check_neither_approves_nor_withdraws(stage: Stage) 
     stage.world.cluster.fast_forward(600)
     lose_masters(stage, left=1)
     await until_waiting_for(stage, "the policy could not be checked")
-    assert "recover" not in {each.what for each in await stage.operations()}
+    assert "recover" not in {operation.what for operation in await stage.operations()}
     stage.world.lift_faults()
     await until_waiting_for(stage, "automatically in")
 
@@ -340,7 +344,7 @@ async def test_failed_automatic_recovery_does_not_count_against_the_daily_limit(
     stage.world.cluster.fast_forward(600)
     lose_masters(stage)
     async with asyncio.timeout(ENOUGH_SECONDS):
-        while not any(each.what == "recover" for each in await stage.operations()):
+        while not any(operation.what == "recover" for operation in await stage.operations()):
             await asyncio.sleep(POLL_SECONDS)
     stage.world.lift_faults()
     await stage.until_seen("recovered", lambda: "switch_endpoint" in stage.world.calls)
@@ -392,9 +396,9 @@ async def test_another_cluster_does_not_replace_a_protected_one(stage: Stage, ea
         await stage.recover(source=source, date=NEWEST, consented=True)
     with pytest.raises(WorkflowUpdateFailedError) as approved:
         await stage.approve(NEWEST)
-    for each in (requested, approved):
-        assert "is protected from deletion" in refused(each.value)
-        assert f"`wdrip protect {stage.name} --off`" in refused(each.value)
+    for item in (requested, approved):
+        assert "is protected from deletion" in refused(item.value)
+        assert f"`wdrip protect {stage.name} --off`" in refused(item.value)
 
     await stage.configure(Settings(deletion_protection=False))
     await stage.approve(NEWEST)
@@ -434,7 +438,7 @@ async def test_failure_before_the_switch_is_rolled_back(stage: Stage, activity: 
     assert stage.world.secrets == secrets
     assert stage.world.identity == {}
     assert stage.world.cluster.backends == backends
-    assert [each.status for each in stage.world.cluster.masters()] == ["Running"]
+    assert [master.status for master in stage.world.cluster.masters()] == ["Running"]
     assert stage.name in stage.world.schedules
     assert stage.world.cluster.broken_rules == []
 
@@ -462,7 +466,7 @@ async def test_failure_after_the_switch_is_reported_and_not_rolled_back(stage: S
     progress = await until_recovery_ends(stage)
 
     assert progress.failure == ""
-    assert any(activity in each for each in stage.world.index[stage.name].notes)
+    assert any(activity in note for note in stage.world.index[stage.name].notes)
     assert "release_recovery_master" not in stage.world.calls
 
 
@@ -475,7 +479,7 @@ async def test_the_loop_resumes_backups_that_a_recovery_left_paused(stage: Stage
 
     why = "a recovery that has ended left them paused"
     async with asyncio.timeout(ENOUGH_SECONDS):
-        while why not in {each.why for each in await stage.operations()}:
+        while why not in {operation.why for operation in await stage.operations()}:
             await asyncio.sleep(POLL_SECONDS)
 
 
@@ -488,7 +492,7 @@ async def test_unhealthy_add_ons_are_reported_without_a_rollback(stage: Stage) -
     assert progress.failure == ""
     assert "release_recovery_master" not in stage.world.calls
     assert f"AddOnsNotReady: {text}" in stage.world.index[stage.name].notes
-    (step,) = [each for each in progress.steps if each.name == "see-addons"]
+    (step,) = [step for step in progress.steps if step.name == "see-addons"]
     assert (step.status, step.detail) == (StepStatus.FAILED, text)
     statuses = stage.world.statuses
     await stage.until_seen("reported", lambda: statuses[-1].addons == stage.world.addon_health)
@@ -521,7 +525,7 @@ async def test_old_machines_stay_while_the_recovered_cluster_cannot_be_backed_up
     await until_recovery_ends(stage)
     await stage.until_called("take_backup")
     async with asyncio.timeout(ENOUGH_SECONDS):
-        while not any(each.what == "retire" for each in await stage.operations()):
+        while not any(operation.what == "retire" for operation in await stage.operations()):
             await asyncio.sleep(POLL_SECONDS)
 
     assert "retire_old_machines" not in stage.world.calls
@@ -749,7 +753,7 @@ async def test_a_quorum_that_is_back_before_anything_is_disturbed_ends_the_recov
     assert "release_recovery_master" in stage.world.calls[before:]
     assert stage.world.machines == machines
     assert stage.world.secrets == {stage.name}
-    done = next(each for each in await stage.operations() if each.what == "recover")
+    done = next(operation for operation in await stage.operations() if operation.what == "recover")
     assert "etcd has its quorum again" in done.detail
     assert stage.world.index[stage.name].phase is Phase.RUNNING
     assert stage.name in stage.world.schedules
@@ -775,7 +779,7 @@ async def test_quorum_that_returns_after_the_preflight_check_ends_the_recovery(s
     assert "etcd has its quorum again: 3 of 3 voters healthy" in progress.failure
     assert "the recovery ends; everything is unchanged" in progress.failure
     assert "start_restored_control_plane" not in stage.world.calls
-    assert [each.status for each in stage.world.cluster.masters()] == ["Running"] * 3
+    assert [master.status for master in stage.world.cluster.masters()] == ["Running"] * 3
     assert stage.world.machines == machines
     assert stage.world.cluster.broken_rules == []
 
@@ -831,7 +835,7 @@ async def test_an_older_backup_takes_no_worker_and_no_master_away(stage: Stage) 
     cluster = stage.world.cluster
     cluster.apply_pool("since", 1)
     await stage.until_seen("grown", lambda: len(cluster.workers("since")) == 1)
-    workers = {each.id for pool in ("blue", "since") for each in cluster.workers(pool)}
+    workers = {worker.id for pool in ("blue", "since") for worker in cluster.workers(pool)}
     stage.world.restored = (1, {"blue": 1, "gone-since": 4})
     await stage.recover(date=OLDER, consented=True)
     assert (await until_recovery_ends(stage)).failure == ""
@@ -843,7 +847,7 @@ async def test_an_older_backup_takes_no_worker_and_no_master_away(stage: Stage) 
         "default-nodepool": 0,
         "since": 1,
     }
-    assert {each.id for pool in ("blue", "since") for each in cluster.workers(pool)} == workers
+    assert {worker.id for pool in ("blue", "since") for worker in cluster.workers(pool)} == workers
     assert "shrink_pool" not in stage.world.calls
     assert cluster.workers("gone-since") == []
     assert cluster.broken_rules == []
@@ -877,7 +881,7 @@ async def test_nothing_acts_on_what_was_restored_before_the_sizes_are_written(st
 
     assert len(stage.world.cluster.workers("blue")) == 2
     assert "shrink_pool" not in stage.world.calls
-    assert "write-sizes" in {each.what for each in await stage.operations()}
+    assert "write-sizes" in {operation.what for operation in await stage.operations()}
 
 
 async def test_a_cluster_whose_workflow_is_gone_has_the_sizes_of_the_bucket_s_copy(stage: Stage) -> None:
@@ -1040,7 +1044,7 @@ async def test_second_cancel_does_not_stop_the_rollback_of_a_recovery(stage: Sta
     progress = await until_recovery_ends(stage)
 
     assert progress.failure == "it was cancelled; everything is unchanged"
-    assert {each.status for each in stage.world.cluster.hosts.values()} == {"Running"}
+    assert {host.status for host in stage.world.cluster.hosts.values()} == {"Running"}
     assert "release_recovery_master" in stage.world.calls
     assert machines - set(stage.world.machines)
     assert {"write_sizes", "shrink_pool"} & set(stage.world.calls) == set()

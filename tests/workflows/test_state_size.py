@@ -90,11 +90,11 @@ def a_day_of_failed_joins(log: str) -> ClusterState:
             for number in range(JOINS)
         )
         state.reconcile.remember_attempts(attempts, now)
-        said = "; ".join(each.detail for each in attempts)
+        said = "; ".join(attempt.detail for attempt in attempts)
         state.reconcile.remember(
             Operation(
                 what="GrowPools",
-                subject=", ".join(each.subject for each in attempts),
+                subject=", ".join(attempt.subject for attempt in attempts),
                 why=said,
                 started=now,
                 finished=now,
@@ -112,7 +112,7 @@ def a_day_of_failed_joins(log: str) -> ClusterState:
 async def size(given: BaseModel) -> int:
     """Bytes of the payload that Temporal would carry."""
     payloads = await pydantic_data_converter.encode([given])
-    return sum(len(each.data) for each in payloads)
+    return sum(len(payload.data) for payload in payloads)
 
 
 @pytest.mark.parametrize(
@@ -199,15 +199,15 @@ async def test_long_join_errors_are_shortened_and_the_cluster_can_be_deleted(
     stage.world.fail("grow_pools", Fault.REFUSED)
     stage.world.cluster.apply_pool("blue", 10)
     await stage.until_called("grow_pools")
-    await stage.until_seen("reported", lambda: any(each.done for each in stage.world.statuses))
+    await stage.until_seen("reported", lambda: any(status.done for status in stage.world.statuses))
 
-    failed = next(each for each in await stage.operations() if each.what == "GrowPools")
+    failed = next(operation for operation in await stage.operations() if operation.what == "GrowPools")
     assert failed.outcome is Outcome.FAILED
     assert "characters, cut" in failed.detail
     assert len(failed.detail) <= MAX_TEXT_LENGTH
     progress = await stage.progress()
-    assert max(len(each.detail) for each in progress.steps) <= MAX_TEXT_LENGTH
+    assert max(len(step.detail) for step in progress.steps) <= MAX_TEXT_LENGTH
     events = (await stage.handle.fetch_history()).events
-    assert max(len(str(MessageToDict(each))) for each in events) < 32_000
+    assert max(len(str(MessageToDict(event))) for event in events) < 32_000
     await stage.delete()
     assert "deleted" in await stage.result()

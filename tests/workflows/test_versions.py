@@ -187,17 +187,17 @@ def builds(events: Iterable[HistoryEvent]) -> set[str]:
     """Return the builds whose workers ran a run's workflow tasks and activities."""
     return {
         found
-        for each in events
+        for event in events
         for found in (
-            each.workflow_task_completed_event_attributes.identity,
-            each.activity_task_started_event_attributes.identity,
+            event.workflow_task_completed_event_attributes.identity,
+            event.activity_task_started_event_attributes.identity,
         )
         if found
     }
 
 
 def broken(events: Iterable[HistoryEvent]) -> list[str]:
-    return [EventType.Name(each.event_type) for each in events if each.event_type in _BROKEN]
+    return [EventType.Name(event.event_type) for event in events if event.event_type in _BROKEN]
 
 
 @pytest.mark.timeout(600)
@@ -223,7 +223,7 @@ async def test_clusters_roll_forward_and_back_between_builds_with_different_plan
     assert new != old
     await versions.promote(new)
     await until_managed_by(idle, new)
-    assert [await read_version(each) for each in (busy, grown)] == [old, old]
+    assert [await read_version(item) for item in (busy, grown)] == [old, old]
     for stage in (busy, grown):
         stage.world.lift_faults()
         await until_managed_by(stage, new)
@@ -256,18 +256,18 @@ async def test_clusters_roll_forward_and_back_between_builds_with_different_plan
 
     for stage in stages:
         histories = await runs(stage)
-        assert [builds(each) for each in histories] == [{old}, {new}, {old}]
-        assert [broken(each) for each in histories] == [[], [], []]
+        assert [builds(history) for history in histories] == [{old}, {new}, {old}]
+        assert [broken(history) for history in histories] == [[], [], []]
         assert stage.world.cluster.broken_rules == []
         done = await stage.operations()
-        assert {each.outcome for each in done} == {Outcome.DONE}
-        assert Counter(each.what for each in done)["LaunchMaster"] == 1
+        assert {item.outcome for item in done} == {Outcome.DONE}
+        assert Counter(item.what for item in done)["LaunchMaster"] == 1
         assert len(stage.world.machines) == 3 + sum(
             len(stage.world.cluster.workers(pool)) for pool in stage.world.cluster.pools
         )
-    order = [each.what for each in await busy.operations()]
+    order = [operation.what for operation in await busy.operations()]
     assert order[:2] == ["LaunchMaster", "GrowPools"]
-    order = [each.what for each in await idle.operations()]
+    order = [operation.what for operation in await idle.operations()]
     assert order[:2] == ["LaunchMaster", "BackUp"], "the old planner decides again"
 
 
@@ -286,7 +286,7 @@ async def test_a_ramp_moves_a_share_of_the_clusters_and_ending_it_moves_them_bac
     await versions.ramp("", 0)
     for stage in versions.stages:
         await until_managed_by(stage, OLD)
-        assert [builds(each) for each in await runs(stage)] == [{OLD}, {NEW}, {OLD}]
+        assert [builds(run) for run in await runs(stage)] == [{OLD}, {NEW}, {OLD}]
 
 
 async def test_idle_cluster_changes_version_at_its_next_pass_without_a_signal(versions: Versions) -> None:

@@ -39,8 +39,8 @@ class SimulatedActivities(RecoveryActivities):
 
     def __init__(self, world: World) -> None:
         super().__init__(world)
-        for each in step_activities(world):
-            setattr(self, each.__name__, each)
+        for item in step_activities(world):
+            setattr(self, item.__name__, item)
 
     def all_of(self) -> list[Any]:
         """The activities, to be given to a worker."""

@@ -128,7 +128,7 @@ class StubApiServer:
         return response
 
     def _selected(self, request: web.Request) -> list[Json]:
-        return [each for each in self._objects[request.path].values() if _is_selected(request, each)]
+        return [item for item in self._objects[request.path].values() if _is_selected(request, item)]
 
     async def _send_all(self, request: web.Request, response: web.StreamResponse) -> int:
         """Begin a watch that names no version; return the version of what was sent."""
@@ -137,8 +137,8 @@ class StubApiServer:
         if streaming == "failing":
             await self._send(response, "ERROR", {"code": 500, "message": "RequestWatchProgress is disabled"})
             return version
-        for each in self._selected(request):
-            await self._send(response, "ADDED", _event(request, each))
+        for item in self._selected(request):
+            await self._send(response, "ADDED", _event(request, item))
         if streaming == "served":
             end = _bookmark(version)
             end["metadata"]["annotations"] = {"k8s.io/initial-events-end": "true"}
@@ -236,7 +236,7 @@ def _table(nodes: list[Json]) -> Json:
     """As `kubectl get nodes` asks for it, without the objects."""
     return {
         "rows": [
-            {"cells": [each["metadata"]["name"], _status(each), "<none>", "5d", "v1.20.2"]} for each in nodes
+            {"cells": [node["metadata"]["name"], _status(node), "<none>", "5d", "v1.20.2"]} for node in nodes
         ]
     }
 

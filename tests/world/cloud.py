@@ -91,7 +91,7 @@ class MemoryBucket:
 
     def list(self, prefix: str) -> Iterator[ObjectInfo]:
         found = (self.head(key) for key in sorted(self.objects) if key.startswith(prefix))
-        return (each for each in found if each is not None)
+        return (item for item in found if item is not None)
 
     def begin_parts(self, key: str) -> str:
         upload_id = f"upload-{uuid4().hex}"
@@ -288,7 +288,7 @@ class MemoryApi:
         return [NodeState(name="n1", ready=Health.HEALTHY)]
 
     def system_object(self, plural: str, name: str) -> dict[str, Any] | None:
-        found = (each for each in self.list_system_objects(plural) if each["metadata"]["name"] == name)
+        found = (item for item in self.list_system_objects(plural) if item["metadata"]["name"] == name)
         return next(found, None)
 
     def list_system_objects(self, plural: str) -> list[dict[str, Any]]:

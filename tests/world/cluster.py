@@ -97,7 +97,7 @@ class SimulatedCluster(Machines):
             for host in self._start("master", masters, names.ROLE_MASTER):
                 self._add_member(host, learner=False, leader=not self.members, revision=NEWEST)
             self.scale(masters)
-            self.set_backends([each.id for each in self.masters()])
+            self.set_backends([master.id for master in self.masters()])
 
     def start_workers(self, pool: str, workers: int) -> list[Host]:
         """Add healthy workers, spread over the zones and a day old, and declare them in a NodePool."""
@@ -276,7 +276,7 @@ class SimulatedCluster(Machines):
         """What a watch compares."""
         with self.changed:
             found = {f"nodes/{name}": str(node.ready) for name, node in self.nodes.items()}
-            found |= {f"nodepools/{each.name}": str(each.generation) for each in self.pools.values()}
+            found |= {f"nodepools/{pool.name}": str(pool.generation) for pool in self.pools.values()}
             if self.master_set:
                 found["mastersets/masterset"] = str(self.master_set.generation)
             return found
@@ -285,7 +285,7 @@ class SimulatedCluster(Machines):
         """MasterSet and NodePools as the API server gives them."""
         with self.changed:
             well = len(self.definitions) == 2 and not any(
-                each.terminating for each in self.definitions.values()
+                definition.terminating for definition in self.definitions.values()
             )
             if self.master_set is None or not well:
                 return None
@@ -294,7 +294,7 @@ class SimulatedCluster(Machines):
                 self.now(),
                 {"metadata": {"name": "masterset"}, "spec": {"replicas": self.master_set.replicas}},
                 list(map(_as_json, self.pools.values())),
-                {each.name: each.uid for each in self.definitions.values()},
+                {definition.name: definition.uid for definition in self.definitions.values()},
             )
 
     def observed(self, record: ClusterRecord, memory: Memory) -> Observed:
@@ -373,9 +373,9 @@ class SimulatedCluster(Machines):
             crds=self._seen_definitions(),
             objects=self.objects(cluster_uid),
             terminating_pools=tuple(
-                StoredObject.of(_as_json(each)) for each in self.pools.values() if pools_end
+                StoredObject.of(_as_json(pool)) for pool in self.pools.values() if pools_end
             ),
-            ready_api_servers=frozenset(each.name for each in self.voters() if self.is_well(each)),
+            ready_api_servers=frozenset(voter.name for voter in self.voters() if self.is_well(voter)),
         )
 
     def serves(self) -> bool:
@@ -383,8 +383,8 @@ class SimulatedCluster(Machines):
 
         An API server needs its own etcd, and outlives a kubelet that has failed.
         """
-        behind = (self.member_of(self.hosts[each]) for each in self.backends if each in self.hosts)
-        able = any(each is not None and self.is_well(each) and not each.learner for each in behind)
+        behind = (self.member_of(self.hosts[backend]) for backend in self.backends if backend in self.hosts)
+        able = any(item is not None and self.is_well(item) and not item.learner for item in behind)
         return self.api_up and able and self.is_quorate()
 
     def _seen_backends(self) -> tuple[str, ...] | None:
@@ -401,14 +401,14 @@ class SimulatedCluster(Machines):
     def _looked_up(self, instance_ids: Iterable[str]) -> LookupResult:
         if self.lookup_failure:
             return LookupResult(failed=dict.fromkeys(instance_ids, self.lookup_failure))
-        found = [self.hosts[each] for each in instance_ids if each in self.hosts and each not in self.unseen]
+        found = [self.hosts[item] for item in instance_ids if item in self.hosts and item not in self.unseen]
         return LookupResult(
             found=tuple(
-                _without_tags(each.state) if each.id in self.untagged else each.state
-                for each in found
-                if _has_role(each)
+                _without_tags(item.state) if item.id in self.untagged else item.state
+                for item in found
+                if _has_role(item)
             ),
-            foreign=frozenset(each.id for each in found if not _has_role(each)),
+            foreign=frozenset(item.id for item in found if not _has_role(item)),
         )
 
     def _seen_definitions(self) -> tuple[CrdState, ...]:
@@ -453,15 +453,15 @@ class SimulatedCluster(Machines):
             self._make_definitions()
             if self.master_set is None:
                 self.scale(kept.master_set.spec["replicas"])
-            for each in kept.node_pools:
-                if each.name not in self.pools:
-                    desired = each.spec["infra"]["desiredCapacity"]
-                    self.apply_pool(each.name, desired, deleting=each.name in kept.deleted)
+            for pool in kept.node_pools:
+                if pool.name not in self.pools:
+                    desired = pool.spec["infra"]["desiredCapacity"]
+                    self.apply_pool(pool.name, desired, deleting=pool.name in kept.deleted)
 
     def add_host(self, token: str, zone: str, role: str = names.ROLE_MASTER, node_pool: str = "") -> Host:
         """Start a machine; the same token gives the same machine."""
         with self.changed:
-            known = next((each for each in self.hosts.values() if each.token == token), None)
+            known = next((host for host in self.hosts.values() if host.token == token), None)
             if known:
                 return known
             number = next(self._numbers)
@@ -489,10 +489,10 @@ class SimulatedCluster(Machines):
     def reborn(self, instance_id: str) -> None:
         """Everybody is led to a restored cluster of one, which knows the workers that are there."""
         with self.changed:
-            workers = [each for each in self.hosts.values() if each.role == names.ROLE_WORKER]
+            workers = [host for host in self.hosts.values() if host.role == names.ROLE_WORKER]
             self._former = (self.members, self.nodes, self.leader)
             self.members = {}
-            self.nodes = {each.node_name: Node(ready=True) for each in workers}
+            self.nodes = {worker.node_name: Node(ready=True) for worker in workers}
             self.found(instance_id)
             self.changed.notify_all()
 
@@ -508,7 +508,7 @@ class SimulatedCluster(Machines):
         with self.changed:
             if self._member_on(instance_id):
                 return
-            self._rule(not any(each.learner for each in self.members.values()), "one learner at a time")
+            self._rule(not any(member.learner for member in self.members.values()), "one learner at a time")
             self._add_member(self.hosts[instance_id], learner=True, leader=False, revision=0)
 
     def announce(self, host: Host) -> Member:

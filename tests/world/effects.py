@@ -82,7 +82,7 @@ class Effects:
                 return {(act.target.subject, act.group): self._tried(lambda: self._plain[act.step](act))}
 
     def _on_each(self, act: Act, work: Callable[[str], None]) -> Failures:
-        return {(each, act.group): self._tried(partial(work, each)) for each in act.target.instance_ids}
+        return {(item, act.group): self._tried(partial(work, item)) for item in act.target.instance_ids}
 
     def _tried(self, work: Callable[[], None]) -> str:
         """Why it failed; empty when it did not."""
@@ -199,9 +199,9 @@ class Effects:
         if not cluster.is_quorate():
             raise Impossible("etcd has no quorum")
         able = [
-            each
-            for each in cluster.masters()
-            if cluster.answers(each) and (member := cluster.member_of(each)) and cluster.is_well(member)
+            master
+            for master in cluster.masters()
+            if cluster.answers(master) and (member := cluster.member_of(master)) and cluster.is_well(member)
         ]
         if not able:
             raise PermanentError("etcd has no healthy voter to run the command on")
@@ -211,7 +211,7 @@ class Effects:
         self._require_etcd()
         member = self._cluster.member_of(host)
         if member is None:
-            if any(each.learner for each in self._cluster.members.values()):
+            if any(member.learner for member in self._cluster.members.values()):
                 raise Impossible("etcdserver: too many learner members in cluster")
             member = self._cluster.announce(host)
         if not host.works or host.cut_off:
@@ -234,7 +234,7 @@ class Effects:
         if member is None:
             return
         votes = self._cluster.voters()
-        others = sum(self._cluster.is_well(each) for each in votes if each is not member)
+        others = sum(self._cluster.is_well(vote) for vote in votes if vote is not member)
         # etcd's own protection (--strict-reconfig-check); a dead member may always go.
         if not member.learner and self._cluster.is_well(member) and others < quorum(len(votes) - 1):
             raise Impossible("etcdserver: unhealthy cluster")
@@ -281,7 +281,7 @@ class Effects:
 
     def _release_pool(self, act: Act) -> None:
         pool = act.target.node_pool
-        if any(each.node_pool == pool for each in self._cluster._listed()):
+        if any(item.node_pool == pool for item in self._cluster._listed()):
             raise PermanentError(f"machines of {pool} still exist")
         self._require_api()
         self._cluster.pools.pop(pool, None)

@@ -84,8 +84,8 @@ async def pass_bytes(stage: Stage, size: Size, worst: bool = False) -> list[int]
 
 
 def _fail_remediations(stage: Stage, fault: Fault) -> None:
-    for each in _REMEDIATIONS:
-        stage.world.fail(each, fault)
+    for remediation in _REMEDIATIONS:
+        stage.world.fail(remediation, fault)
 
 
 async def _further_passes(stage: Stage, count: int) -> None:

@@ -141,11 +141,11 @@ class Machines:
 
     def masters(self) -> list[Host]:
         """The machines of the masters."""
-        return [each for each in self.hosts.values() if each.role == names.ROLE_MASTER]
+        return [host for host in self.hosts.values() if host.role == names.ROLE_MASTER]
 
     def workers(self, pool: str) -> list[Host]:
         """The machines of a pool."""
-        return [each for each in self.hosts.values() if each.node_pool == pool]
+        return [host for host in self.hosts.values() if host.node_pool == pool]
 
     def answers(self, host: Host) -> bool:
         """Whether its Cloud Assistant takes commands."""
@@ -153,11 +153,11 @@ class Machines:
 
     def heard(self) -> tuple[str, ...]:
         """The masters whose Cloud Assistant answers."""
-        return tuple(each.id for each in self.masters() if self.answers(each))
+        return tuple(master.id for master in self.masters() if self.answers(master))
 
     def stale_nodes(self) -> set[str]:
         """Names of the Nodes whose machine is gone."""
-        return self.nodes.keys() - {each.node_name for each in self.hosts.values()}
+        return self.nodes.keys() - {host.node_name for host in self.hosts.values()}
 
     def is_ready(self, host: Host) -> bool:
         """Whether its Node is there and Ready."""
@@ -172,12 +172,12 @@ class Machines:
     def member_of(self, host: Host) -> Member | None:
         """Its member: a started one by its name, else one of its address."""
         members = self.members.values()
-        unstarted = (each for each in members if not each.name and each.ip == host.ip)
-        return next((each for each in members if each.name == host.node_name), next(unstarted, None))
+        unstarted = (member for member in members if not member.name and member.ip == host.ip)
+        return next((member for member in members if member.name == host.node_name), next(unstarted, None))
 
     def voters(self) -> list[Member]:
         """The members that vote."""
-        return [each for each in self.members.values() if not each.learner]
+        return [member for member in self.members.values() if not member.learner]
 
     def is_well(self, member: Member) -> bool:
         """Whether it runs on its data."""
@@ -198,8 +198,8 @@ class Machines:
         """As a master that lists them sees them."""
         leader, quorate = self.members.get(self.leader), self.is_quorate()
         if quorate and (leader is None or not self.is_well(leader)):
-            self.leader = next(each.id for each in self.voters() if self.is_well(each))
-        return tuple(self._seen_member(each, quorate) for each in self.members.values())
+            self.leader = next(voter.id for voter in self.voters() if self.is_well(voter))
+        return tuple(self._seen_member(member, quorate) for member in self.members.values())
 
     def _seen_member(self, member: Member, quorate: bool) -> EtcdMember:
         answers = self.is_well(member)
@@ -236,4 +236,4 @@ class Machines:
         )
 
     def _host_named(self, node_name: str) -> Host | None:
-        return next((each for each in self.hosts.values() if each.node_name == node_name), None)
+        return next((host for host in self.hosts.values() if host.node_name == node_name), None)

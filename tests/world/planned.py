@@ -90,7 +90,7 @@ class PlannedCluster(SimulatedCluster):
 
     def steps(self) -> list[StepKind]:
         """What was done."""
-        return [each.step for each in self.log]
+        return [item.step for item in self.log]
 
     def carry_out(self, act: Act) -> None:
         """Carry the step out. Raises AssertionError when it breaks a rule."""
@@ -128,8 +128,8 @@ class PlannedCluster(SimulatedCluster):
             case StepKind.LAUNCH_MASTER:
                 assert 1 <= len(target.launches) <= 2
             case StepKind.JOIN_CONTROL_PLANE:
-                joining = [self._member_on(each) for each in target.instance_ids]
-                assert joining and all(each is not None and not each.learner for each in joining)
+                joining = [self._member_on(item) for item in target.instance_ids]
+                assert joining and all(item is not None and not item.learner for item in joining)
             case StepKind.SET_BACKENDS:
                 assert set(target.instance_ids) <= self.hosts.keys()
             case StepKind.MOVE_LEADER:
@@ -168,4 +168,4 @@ class PlannedCluster(SimulatedCluster):
     def _leader_stays(self, instance_id: str) -> bool:
         """Whether it was asked twice to hand over, without effect."""
         moves = self.memory.tried(instance_id, (StepKind.MOVE_LEADER,))
-        return sum(each.outcome is Outcome.FAILED for each in moves) >= 2
+        return sum(move.outcome is Outcome.FAILED for move in moves) >= 2

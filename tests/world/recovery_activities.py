@@ -46,12 +46,12 @@ class RecoveryActivities(BackupActivities):
     def offer_recovery(self, task: OfferTask) -> RecoveryPlan:
         with self._world.look("offer_recovery"):
             source = task.request.source or task.cluster.name
-            index = BackupIndex.of(each for each in self._world.store if each.name == source)
+            index = BackupIndex.of(item for item in self._world.store if item.name == source)
             plan = plan_recovery(
                 resolve_source(task.request, task.cluster, index, "", ""),
                 RecoveryTarget(task.cluster.name, *_VERSIONS, task.wanted_masters),
                 index,
-                {each.path: each.size for each in index.entries},
+                {entry.path: entry.size for entry in index.entries},
                 datetime.now(UTC),
                 date=task.request.date,
                 sizes_choice=task.request.sizes,
@@ -143,7 +143,7 @@ class RecoveryActivities(BackupActivities):
                 ok=ok,
                 reason="" if ok else "its sha256 is not the one of the index",
             )
-            others = [each for each in self._world.store if each.path != entry.path]
+            others = [item for item in self._world.store if item.path != entry.path]
             self._world.store = [*others, entry.with_verdict(verdict)]
             if ok:
                 self._world.proven.add(entry.date)
@@ -158,7 +158,7 @@ class RecoveryActivities(BackupActivities):
     @activity.defn(no_thread_cancel_exception=True)
     def start_restored_control_plane(self, task: RecoverTask) -> None:
         with self._world.call("start_restored_control_plane"):
-            running = [each for each in self._cluster.masters() if each.status == "Running"]
+            running = [master for master in self._cluster.masters() if master.status == "Running"]
             self._must(not task.plan.in_place or not running, "the old masters rest before the new one acts")
 
     @activity.defn(no_thread_cancel_exception=True)
@@ -199,13 +199,13 @@ class RecoveryActivities(BackupActivities):
                 self._require_loss(self._record(task.cluster))
             kept = {_built(task).instance_id}
             if task.plan.in_place:
-                kept |= {each.id for each in self._hosts(names.ROLE_WORKER)}
+                kept |= {host.id for host in self._hosts(names.ROLE_WORKER)}
             old = [each for key, each in self._cluster.hosts.items() if key not in kept]
             for host in old:
                 self._former_roles[host.id] = host.role
                 host.role = names.ROLE_RETIRED
                 host.status = "Stopped"
-            return tuple(each.id for each in old)
+            return tuple(item.id for item in old)
 
     @activity.defn(no_thread_cancel_exception=True)
     def take_old_back(self, task: RecoverTask) -> None:
@@ -219,7 +219,7 @@ class RecoveryActivities(BackupActivities):
     def switch_endpoint(self, task: RecoverTask) -> None:
         with self._world.call("switch_endpoint"):
             instance_id = _built(task).instance_id
-            in_service = {each.id for each in self._cluster.masters()} - {instance_id}
+            in_service = {master.id for master in self._cluster.masters()} - {instance_id}
             self._must(not in_service, "nothing old is in service after the switch")
             host = self._cluster.hosts[instance_id]
             host.role = _built(task).role
@@ -235,7 +235,7 @@ class RecoveryActivities(BackupActivities):
             host.role = names.ROLE_COMING
             self._cluster.switch_back_to_old()
             former = [*self._hosts(names.ROLE_MASTER), *self._hosts(names.ROLE_RETIRED)]
-            self._cluster.set_backends([each.id for each in former])
+            self._cluster.set_backends([item.id for item in former])
 
     @activity.defn(no_thread_cancel_exception=True)
     def retire_old_machines(self, task: RetireTask) -> None:
@@ -252,10 +252,10 @@ class RecoveryActivities(BackupActivities):
             cluster = self._cluster
             kept = self._world.kept_objects.get(task.cluster.name)
             pools = [
-                {"metadata": {"name": each.name}, "spec": {"infra": {"desiredCapacity": each.desired}}}
-                for each in cluster.pools.values()
+                {"metadata": {"name": pool.name}, "spec": {"infra": {"desiredCapacity": pool.desired}}}
+                for pool in cluster.pools.values()
             ]
-            workers = Counter(each.node_pool for each in self._hosts(names.ROLE_WORKER))
+            workers = Counter(host.node_pool for host in self._hosts(names.ROLE_WORKER))
             masters = {"spec": {"replicas": cluster.master_set.replicas}} if cluster.master_set else None
             changes = plan_sizes(masters, pools, kept, workers, task.masters, in_place=task.in_place)
             if changes.replicas is not None:
@@ -297,7 +297,7 @@ class RecoveryActivities(BackupActivities):
             return ""
 
     def _hosts(self, role: str) -> list[Host]:
-        return [each for each in self._cluster.hosts.values() if each.role == role]
+        return [host for host in self._cluster.hosts.values() if host.role == role]
 
     def _record(self, cluster: ClusterKey) -> ClusterRecord:
         return self._world.index[cluster.name]

@@ -210,7 +210,10 @@ class Stage:
                 while not seen():
                     await asyncio.sleep(0.02)
         except TimeoutError:
-            done = [f"{each.what} {each.subject}: {each.detail}" for each in await self.operations()]
+            done = [
+                f"{operation.what} {operation.subject}: {operation.detail}"
+                for operation in await self.operations()
+            ]
             raise AssertionError(f"never {what}: {await self.progress()}, after {done}") from None
 
     async def until_masters(self, count: int) -> None:
@@ -218,7 +221,7 @@ class Stage:
         cluster = self.world.cluster
 
         def there() -> bool:
-            ids = {each.id for each in cluster.masters()}
+            ids = {master.id for master in cluster.masters()}
             return (
                 len(ids) == cluster.voting() == len(cluster.members) == len(cluster.nodes) == count
                 and set(cluster.backends) == ids
@@ -248,7 +251,7 @@ class Stage:
         async with asyncio.timeout(ENOUGH_SECONDS):
             while True:
                 pending = (await self.handle.describe()).raw_description
-                names = [each.activity_type.name for each in pending.pending_activities]
+                names = [activity.activity_type.name for activity in pending.pending_activities]
                 if names == ["await_change"] and not pending.HasField("pending_workflow_task"):
                     return
                 await asyncio.sleep(POLL_SECONDS)

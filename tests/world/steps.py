@@ -14,7 +14,7 @@ from workflows.cluster.steps import STEP_SPECS
 
 def step_activities(world: World) -> list[Callable[[StepTask], StepResult]]:
     """Under the names by which the workflow calls them."""
-    return [_activity(world, _name(each.activity)) for each in STEP_SPECS.values() if each.activity]
+    return [_activity(world, _name(spec.activity)) for spec in STEP_SPECS.values() if spec.activity]
 
 
 def _name(work: Any) -> str:

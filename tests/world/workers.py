@@ -80,9 +80,9 @@ def serving(stage: Stage, sockets: Path) -> Iterator[None]:
     with connection.Listener(str(sockets / stage.name)) as listener:
         Thread(target=accept, daemon=True).start()
         yield
-        for each in running:
-            each.cancel()
-            each.worker_shutdown()
+        for item in running:
+            item.cancel()
+            item.worker_shutdown()
 
 
 @asynccontextmanager
@@ -96,7 +96,7 @@ async def worker_process(
     address = stages[0].client.service_client.config.target_host
     process = await asyncio.create_subprocess_exec(
         *(sys.executable, "-m", "tests.world.workers", address, str(sockets), name),
-        *(each.name for each in stages),
+        *(stage.name for stage in stages),
         cwd=code,
         stdout=asyncio.subprocess.PIPE,
     )
@@ -136,7 +136,7 @@ class _RemoteActivities(SimulatedActivities):
 
     def all_of(self) -> list[Any]:
         own = super().all_of()
-        return [each if each.__name__ in _DECIDING else _elsewhere(each, self._socket) for each in own]
+        return [item if item.__name__ in _DECIDING else _elsewhere(item, self._socket) for item in own]
 
 
 @dataclass(frozen=True)

@@ -238,7 +238,7 @@ def test_encrypted_backup_is_never_stored_in_plaintext(harness: Harness) -> None
 def test_retention_keeps_as_many_backups_as_the_policy_says(harness: Harness) -> None:
     dates = [harness.take(str(number)).date for number in range(5)]
     assert harness.retain() == RetentionResult(removed=(dates[2], dates[1], dates[0]))
-    assert [each.date for each in harness.store.index().entries] == [dates[4], dates[3]]
+    assert [entry.date for entry in harness.store.index().entries] == [dates[4], dates[3]]
     assert [harness.keys(date) for date in dates] == [[], [], [], ALL_OBJECTS, ALL_OBJECTS]
 
 
@@ -326,7 +326,7 @@ def test_a_broken_index_is_reported_and_written_again(harness: Harness, index: b
         harness.objects[key] = index
     assert harness.verify(dates[0]).mended == f"{key} is {'damaged' if index else 'missing'}"
     assert harness.verify().mended == ""
-    assert [each.date for each in harness.store.index().entries] == dates[::-1]
+    assert [entry.date for entry in harness.store.index().entries] == dates[::-1]
 
 
 def test_drill_repairs_a_damaged_entry_from_the_index(harness: Harness) -> None:
@@ -342,7 +342,7 @@ def test_backup_without_a_snapshot_is_removed_and_reported_as_lost(harness: Harn
     dates = [harness.take(str(number)).date for number in range(2)]
     del harness.objects[names.backup_key(harness.record.name, dates[0])]
     assert harness.retain() == RetentionResult(lost=(dates[0],))
-    assert [each.date for each in harness.store.index().entries] == [dates[1]]
+    assert [entry.date for entry in harness.store.index().entries] == [dates[1]]
     assert harness.keys(dates[0]) == []
 
 
@@ -355,8 +355,8 @@ def test_incomplete_bucket_listing_deletes_nothing(
 
     def incomplete(prefix: str) -> Iterator[ObjectInfo]:
         """List the objects as old, so that none counts as being written."""
-        old = (replace(each, modified=each.modified - timedelta(days=1)) for each in listed(prefix))
-        return (each for each in old if each.key != hidden)
+        old = (replace(item, modified=item.modified - timedelta(days=1)) for item in listed(prefix))
+        return (item for item in old if item.key != hidden)
 
     monkeypatch.setattr(cloud.oss, "list", incomplete)
     with pytest.raises(TemporaryError, match="did not list it"):
@@ -442,7 +442,7 @@ def test_unknown_fields_in_entries_and_index_are_preserved(harness: Harness) -> 
     index_key = names.backup_index_key(harness.record.name)
     for date in dates:
         rewrite(harness, entry_key(harness, date), future=1)
-    entries = [{**each, "future": 1} for each in index_of(harness)["entries"]]
+    entries = [{**entry, "future": 1} for entry in index_of(harness)["entries"]]
     rewrite(harness, index_key, entries=entries, future=2)
     assert harness.retain() == RetentionResult()
     assert harness.verify().mended == ""
@@ -450,7 +450,7 @@ def test_unknown_fields_in_entries_and_index_are_preserved(harness: Harness) -> 
     assert harness.retain() == RetentionResult(removed=(dates[0],))
     written = index_of(harness)
     assert written["future"] == 2
-    assert [(each["date"], each.get("future")) for each in written["entries"]] == [
+    assert [(entry["date"], entry.get("future")) for entry in written["entries"]] == [
         (newest, None),
         (dates[1], 1),
     ]
@@ -471,13 +471,13 @@ def test_unreadable_entry_is_preserved_and_reported(
         harness.objects[key] = b"{"
     elif index == "missing":
         del harness.objects[key]
-    before = {each: harness.objects[each] for each in harness.objects if f"/{foreign}/" in each}
+    before = {item: harness.objects[item] for item in harness.objects if f"/{foreign}/" in item}
     done = harness.retain()
     assert done.removed == tuple(others[1::-1]), "as many as the policy keeps stay of the others"
     assert done.not_understood == (foreign,)
-    assert {each: harness.objects[each] for each in before} == before
+    assert {item: harness.objects[item] for item in before} == before
     assert index_of(harness)["not_understood"] == [foreign]
-    assert [each.date for each in harness.store.index().entries] == others[:1:-1]
+    assert [entry.date for entry in harness.store.index().entries] == others[:1:-1]
     assert harness.retain() == RetentionResult(not_understood=(foreign,)), "round after round"
 
 
@@ -488,10 +488,10 @@ def test_truncated_entry_is_preserved_even_if_the_index_lists_it(harness: Harnes
     harness.objects[key] = harness.objects[key][:20]
     if snapshot == "gone":
         del harness.objects[names.backup_key(harness.record.name, cut)]
-    before = {each: harness.objects[each] for each in harness.objects if f"/{cut}/" in each}
+    before = {item: harness.objects[item] for item in harness.objects if f"/{cut}/" in item}
     assert harness.retain() == RetentionResult(removed=(others[0],), not_understood=(cut,))
-    assert {each: harness.objects[each] for each in before} == before
-    assert [each.date for each in harness.store.index().entries] == [*others[:0:-1], cut]
+    assert {item: harness.objects[item] for item in before} == before
+    assert [entry.date for entry in harness.store.index().entries] == [*others[:0:-1], cut]
     assert harness.retain() == RetentionResult(not_understood=(cut,)), "round after round"
 
 
@@ -502,7 +502,7 @@ def test_damaged_index_is_rebuilt_and_lists_unreadable_entries(harness: Harness)
     harness.objects[key] = b"{"
     index, problem = harness.store.inspect_index()
     assert problem == f"{key} is damaged"
-    assert [each.date for each in index.entries] == [dates[2], dates[0]]
+    assert [entry.date for entry in index.entries] == [dates[2], dates[0]]
     assert index.not_understood == (dates[1],)
     message = f"{key} is damaged (not understood, and left unchanged: {dates[1]})"
     assert harness.verify(dates[0]).mended == message
@@ -528,7 +528,7 @@ def test_unreadable_index_item_does_not_lose_the_others(harness: Harness) -> Non
     harness.objects[entry_key(harness, dates[0])] = b"\x00"
     index, problem = harness.store.inspect_index()
     assert problem == f"{key} is damaged"
-    assert [each.date for each in index.entries] == dates[::-1]
+    assert [entry.date for entry in index.entries] == dates[::-1]
     assert harness.retain() == RetentionResult(not_understood=(dates[0],))
 
 
@@ -538,7 +538,7 @@ def test_index_of_another_cluster_deletes_nothing(harness: Harness) -> None:
     other = [entry(date, name="other") for date in reversed(dates)]
     harness.objects[key] = BackupIndex.of(other).model_dump_json().encode()
     assert harness.retain() == RetentionResult()
-    assert [each.name for each in harness.store.index().entries] == ["c1", "c1"]
+    assert [entry.name for entry in harness.store.index().entries] == ["c1", "c1"]
     assert [harness.keys(date) for date in dates] == [ALL_OBJECTS, ALL_OBJECTS]
 
 
@@ -605,7 +605,7 @@ def test_drill_preserves_unknown_fields_and_verification_kinds(harness: Harness)
     assert harness.verify().entry.quality is Quality.VERIFIED
     written = json.loads(harness.objects[entry_key(harness, date)])
     assert written["future"] == 1
-    assert [each["kind"] for each in written["verdicts"]] == ["live", "drill"]
+    assert [verdict["kind"] for verdict in written["verdicts"]] == ["live", "drill"]
     assert written["verdicts"][0] == live
 
 

@@ -73,7 +73,7 @@ def test_copy_is_complete_and_recorded_in_the_entry(copying: Harness) -> None:
     assert copying.cloud.copies.objects[taken.path] == SNAPSHOT
     assert commands(copying.cloud) == ["take-snapshot", "copy-snapshot"]
     alone = BackupStore(copying.cloud.second_bucket("", taken.second_copy), taken.name).index()
-    assert [each.date for each in alone.entries] == [taken.date], "the second bucket can be used alone"
+    assert [entry.date for entry in alone.entries] == [taken.date], "the second bucket can be used alone"
 
 
 def test_interrupted_copy_resumes_and_writes_nothing_twice(

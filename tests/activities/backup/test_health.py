@@ -102,7 +102,7 @@ async def test_check_records_metrics(cloud: MemoryCloud, record: ClusterRecord) 
     async with temporal_server() as server:
         await check(server.client, cloud, record, runtime)
     reported = {
-        update.metric.name: (update.value, [update.attributes.get(each) for each in ("cluster", "reason")])
+        update.metric.name: (update.value, [update.attributes.get(item) for item in ("cluster", "reason")])
         for update in buffer.retrieve_updates()
     }
     assert reported == {

@@ -151,7 +151,7 @@ def test_coredns_is_optional_but_kube_proxy_is_required(
 def test_optional_add_ons_are_applied_and_awaited(
     recovery: Recovery, api: ScriptedApi, run_late: Run
 ) -> None:
-    packages = [each.package for each in OPTIONAL_ADDONS]
+    packages = [addon.package for addon in OPTIONAL_ADDONS]
     recovery.record = recovery.record.model_copy(update={"addon_packages": packages})
     with pytest.raises(PermanentError, match="Deployment metrics-server: does not exist; DaemonSet network-"):
         wait(recovery, run_late)

@@ -169,7 +169,7 @@ def test_all_masters_are_asked_when_one_may_be_cut_off(scripted: ScriptedCloud, 
 
 def test_only_the_oldest_master_is_queried_if_it_reports_a_quorum(scripted: ScriptedCloud, run: Run) -> None:
     found = query(scripted, run, 2)
-    assert [each.health for each in found.members or ()] == [Health.HEALTHY] * 2
+    assert [member.health for member in found.members or ()] == [Health.HEALTHY] * 2
     assert found.machines == ("i-m1",)
 
 
@@ -193,11 +193,11 @@ def test_machines_count_as_responding_even_if_their_etcd_does_not(scripted: Scri
 def test_report_with_a_quorum_is_preferred_to_the_oldest_masters(scripted: ScriptedCloud, run: Run) -> None:
     scripted.machines.reports = {"i-m1": ISOLATED}
     found = query(scripted, run, 2)
-    assert [each.health for each in found.members or ()] == [Health.HEALTHY] * 2
+    assert [member.health for member in found.members or ()] == [Health.HEALTHY] * 2
     assert found.machines == ("i-m1", "i-m2")
 
 
 def test_oldest_masters_report_is_used_if_none_has_a_quorum(scripted: ScriptedCloud, run: Run) -> None:
     scripted.machines.report = ISOLATED
     found = query(scripted, run, 2)
-    assert [each.health for each in found.members or ()] == [Health.UNHEALTHY] * 2
+    assert [member.health for member in found.members or ()] == [Health.UNHEALTHY] * 2

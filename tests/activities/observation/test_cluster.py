@@ -77,12 +77,12 @@ def test_observation_covers_machines_members_nodes_and_objects(
     seen = observe_once(cloud, run, record)
     found = seen.observation
     assert found.api is Health.HEALTHY
-    assert [each.instance_id for each in found.machines] == ["i-m1", "i-m2"]
-    assert [(each.name, each.leader) for each in found.members or ()] == [
+    assert [machine.instance_id for machine in found.machines] == ["i-m1", "i-m2"]
+    assert [(member.name, member.leader) for member in found.members or ()] == [
         ("192.168.0.1.i-m1", True),
         ("192.168.0.2.i-m2", False),
     ]
-    assert [each.ready for each in found.nodes or ()] == [Health.HEALTHY, Health.HEALTHY]
+    assert [node.ready for node in found.nodes or ()] == [Health.HEALTHY, Health.HEALTHY]
     assert found.master_set is not None
     assert found.master_set.replicas == 3
     assert found.backends == ("i-m1",)
@@ -111,12 +111,12 @@ def test_unresponsive_member_is_checked_for_its_data(
 ) -> None:
     silent = '"https://192.168.0.2:2379", "health": false'
     cloud.machines.report = REPORT.replace('"https://192.168.0.2:2379", "health": true', silent)
-    assert [each.data_missing for each in observe_once(cloud, run, record).observation.members or ()] == [
+    assert [member.data_missing for member in observe_once(cloud, run, record).observation.members or ()] == [
         False
     ] * 2
     cloud.machines.emptied = {"i-m1", "i-m2"}
     # A member that responds has its data, whatever is on the disk.
-    assert [each.data_missing for each in observe_once(cloud, run, record).observation.members or ()] == [
+    assert [member.data_missing for member in observe_once(cloud, run, record).observation.members or ()] == [
         False,
         True,
     ]
@@ -169,7 +169,7 @@ def test_observation_returns_the_objects_to_store(
 ) -> None:
     first = observe_once(cloud, run, record)
     assert first.objects is not None
-    assert [each.name for each in first.objects.node_pools] == ["p"]
+    assert [pool.name for pool in first.objects.node_pools] == ["p"]
     before = first.objects.digest
     cloud.api.pools["p"]["spec"]["infra"]["desiredCapacity"] = 4
     second = observe_once(cloud, run, record)
@@ -188,11 +188,11 @@ def test_pools_deleted_with_their_crd_are_still_stored(
     assert by_a_user.objects is not None
     assert (by_a_user.objects.node_pools, by_a_user.objects.deleted) == ((), ("p",))
     assert by_a_user.observation.crds is not None
-    assert all(each.is_usable for each in by_a_user.observation.crds)
+    assert all(crd.is_usable for crd in by_a_user.observation.crds)
     cloud.api.delete_definition(NODE_POOL_CRD)
     with_crd = observe_once(cloud, run, record)
     assert with_crd.objects is None
-    assert [each.name for each in with_crd.terminating_pools] == ["p"]
+    assert [pool.name for pool in with_crd.terminating_pools] == ["p"]
     assert describe_crd_problem(plane(with_crd.observation)).endswith(
         "is being deleted, together with all its objects"
     )
@@ -214,9 +214,9 @@ def test_pool_deleted_with_an_earlier_crd_does_not_count_as_deleted_by_a_user(
     cloud.api.crds[NODE_POOL_CRD]["metadata"]["creationTimestamp"] = "2026-01-01T00:01:00Z"
     found = observe_once(cloud, run, record)
     assert found.objects is not None
-    assert ([each.name for each in found.objects.node_pools], found.objects.deleted) == (["p"], ())
+    assert ([pool.name for pool in found.objects.node_pools], found.objects.deleted) == (["p"], ())
     assert found.objects.definitions[NODE_POOL_CRD] == ""
-    assert [each.name for each in found.terminating_pools] == ["p"]
+    assert [pool.name for pool in found.terminating_pools] == ["p"]
     assert found.observation.node_pools is not None
     assert "the deletion of the earlier CRD is still removing" in describe_crd_problem(
         plane(found.observation), found.observation.node_pools[0]
@@ -276,14 +276,14 @@ def worker(cloud: ScriptedCloud, record: ClusterRecord) -> str:
 
 
 def untag(cloud: ScriptedCloud, *instance_ids: str, **left: str) -> None:
-    for each in instance_ids:
-        cloud.machines.machines[each] = replace(cloud.machines.machines[each], tags=left)
+    for item in instance_ids:
+        cloud.machines.machines[item] = replace(cloud.machines.machines[item], tags=left)
 
 
 def summarize(seen: Observed) -> dict[str, tuple[str, str, str, str]]:
     return {
-        each.instance_id: (each.role, each.node_pool, each.status, each.discovery.value)
-        for each in seen.observation.machines
+        machine.instance_id: (machine.role, machine.node_pool, machine.status, machine.discovery.value)
+        for machine in seen.observation.machines
     }
 
 

@@ -66,7 +66,7 @@ def cloud(tmp_path: Path) -> ScriptedCloud:
     stock(made)
     made.machines.report = REPORT
     made.api.masters = {"metadata": {"name": "masterset", "uid": "u"}, "spec": {"replicas": 2}}
-    made.api.pods = [api_server(each) for each in MASTERS.values()]
+    made.api.pods = [api_server(master) for master in MASTERS.values()]
     for name in MASTERS.values():
         made.api.node_items[name] = node_item(name)
         renew(made, name)
@@ -160,7 +160,7 @@ def test_worker_that_stays_unhealthy_costs_no_commands_on_masters(
         cloud.api.leases = dict.fromkeys(MASTERS.values(), now.isoformat())
         memory = refresh_memory(memory, observe_once(memory))
         now += timedelta(minutes=1)
-    assert any("i-w" in each for each in memory.first_seen)
+    assert any("i-w" in item for item in memory.first_seen)
     assert count_commands(cloud) == 3
 
 
@@ -206,7 +206,7 @@ def test_large_pool_lists_all_pods_only_to_avoid_losing_a_bare_pod(
         nodes.append(node := names.node_name(made.private_ip, made.instance_id))
         cloud.api.node_items[node] = node_item(node)
         # The machine in the middle is the only empty one.
-        pods = [pod_item(f"pod-{number}-{each}", node) for each in range(1 + abs(number - 15))]
+        pods = [pod_item(f"pod-{number}-{item}", node) for item in range(1 + abs(number - 15))]
         pods[0]["metadata"]["ownerReferences"][0]["kind"] = "DaemonSet"
         if lightest_are_bare and number not in (0, 15):
             del pods[1]["metadata"]["ownerReferences"]
@@ -214,8 +214,8 @@ def test_large_pool_lists_all_pods_only_to_avoid_losing_a_bare_pod(
     cloud.api.pools["p"] = pool_item(desired=28)
     seen: Observed = run(partial(observe, cloud.clients(), record, Memory()))
     loads = seen.pools["p"].loads
-    assert [each for each in nodes if not loads[each].pods] == [nodes[15]]
-    harmless = {each for each in nodes if not loads[each].bare}
+    assert [node for node in nodes if not loads[node].pods] == [nodes[15]]
+    harmless = {node for node in nodes if not loads[node].bare}
     if lightest_are_bare:
         assert harmless == {nodes[0], nodes[15]}
     else:
@@ -236,14 +236,14 @@ def test_large_pool_loses_no_bare_pod_while_an_equal_machine_has_none(
         node, heavy = names.node_name(made.private_ip, name), name not in light
         cloud.api.node_items[node] = node_item(node, "False" if heavy and case == "not Ready" else "True")
         cloud.api.node_items[node]["spec"]["unschedulable"] = heavy and case == "cordoned"
-        cloud.api.pods += [pod_item(f"{name}-{each}", node) for each in range(1 + heavy)]
+        cloud.api.pods += [pod_item(f"{name}-{number}", node) for number in range(1 + heavy)]
         if name == "i-bare":
             del cloud.api.pods[-1]["metadata"]["ownerReferences"]
     cloud.api.pools["p"] = pool_item(desired=11)
     failed = partial(Attempt, step=StepKind.SHRINK_POOL, started=now, finished=now, outcome=Outcome.FAILED)
-    memory = Memory(attempts=tuple(failed(subject=each) for each in light if case == "drains given up"))
+    memory = Memory(attempts=tuple(failed(subject=item) for item in light if case == "drains given up"))
     if case == "foreign Nodes":
-        cloud.api.node_items |= {f"edge-{each}": node_item(f"edge-{each}") for each in range(10)}
+        cloud.api.node_items |= {f"edge-{number}": node_item(f"edge-{number}") for number in range(10)}
     if case == "not counted":
         monkeypatch.setattr(cloud.api, "count_pods", dict)
     seen: Observed = run(partial(observe, cloud.clients(), record, memory))
@@ -266,14 +266,14 @@ def test_ready_node_with_a_crashing_kubelet_is_unhealthy(
     cloud.api.kubelet_events["Starting"] = [
         {
             "involvedObject": {"kind": "Node", "name": node},
-            "lastTimestamp": (now - timedelta(seconds=5 * each)).isoformat(),
+            "lastTimestamp": (now - timedelta(seconds=5 * number)).isoformat(),
         }
-        for each in range(10)
+        for number in range(10)
     ]
     seen = observe_once(Memory())
-    (found,) = [each for each in seen.nodes or () if each.crashing]
+    (found,) = [node for node in seen.nodes or () if node.crashing]
     assert (found.name, found.is_ready, is_node_healthy(found, now)) == (node, True, False)
-    assert any("unready" in each for each in refresh_memory(Memory(), seen).first_seen)
+    assert any("unready" in item for item in refresh_memory(Memory(), seen).first_seen)
 
 
 def test_oom_killed_etcd_is_reported_although_it_is_running_again(
@@ -287,7 +287,11 @@ def test_oom_killed_etcd_is_reported_although_it_is_running_again(
         for pid, program in enumerate(("etcd", "kube-apiserver", "etcd"))
     ]
     plane = ControlPlane(observe_once(Memory()), Memory(), config())
-    (found,) = [each for each in masters_status(plane, Settled()).conditions if each.type == "MemorySuffices"]
+    (found,) = [
+        condition
+        for condition in masters_status(plane, Settled()).conditions
+        if condition.type == "MemorySuffices"
+    ]
     assert found.status == "False"
     assert found.message.endswith("killed processes: etcd, kube-apiserver on i-m1")
 
@@ -355,7 +359,11 @@ def test_rejected_commands_are_reported_instead_of_unresponsive_masters(
 def test_masters_that_disagree_about_etcd_are_named(cloud: ScriptedCloud, observe_once: ObserveOnce) -> None:
     def read_condition() -> list[tuple[str, str]]:
         status = masters_status(ControlPlane(observe_once(Memory()), Memory(), config()), Settled())
-        return [(each.status, each.message) for each in status.conditions if each.type == "EtcdReportsAgree"]
+        return [
+            (condition.status, condition.message)
+            for condition in status.conditions
+            if condition.type == "EtcdReportsAgree"
+        ]
 
     assert read_condition() == []
     cloud.machines.reports = {"i-m1": REPORT.replace('"health": true', '"health": false')}
@@ -408,7 +416,7 @@ def test_split_is_stored_until_all_masters_report_one_cluster(
 
 def test_members_with_different_data_are_stored(cloud: ScriptedCloud, observe_once: ObserveOnce) -> None:
     answers = [
-        {"HashKV": {"header": {"member_id": each}, "hash": each, "compact_revision": 3}} for each in (1, 2)
+        {"HashKV": {"header": {"member_id": item}, "hash": item, "compact_revision": 3}} for item in (1, 2)
     ]
     cloud.machines.hashes = json.dumps(answers)
     memory = refresh_memory(Memory(), observe_once(Memory()))

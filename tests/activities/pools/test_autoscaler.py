@@ -107,10 +107,10 @@ def test_pool_grows_in_place_of_the_machines_of_a_disrupted_zone(
     cloud: ScriptedCloud, run: Run, record: ClusterRecord, autoscaled: str, add_worker: AddWorker
 ) -> None:
     """Healing does not replace them, however long the disruption lasts: no pod must wait for them."""
-    for each in ("i-x", "i-y"):
-        lost = cloud.api.node_items[add_worker(each)]
+    for item in ("i-x", "i-y"):
+        lost = cloud.api.node_items[add_worker(item)]
         lost["status"] = {"conditions": [{"type": "Ready", "status": "Unknown"}]}
-        cloud.machines.machines[each] = replace(cloud.machines.machines[each], zone_id="cn-hangzhou-h")
+        cloud.machines.machines[item] = replace(cloud.machines.machines[item], zone_id="cn-hangzhou-h")
     cloud.api.pools["p"] = pool_item(desired=3, autoscaling={"min": 0, "max": 5})
     add_pending_pod(cloud, "p1", containers=[{"name": "c", "resources": {"requests": {"cpu": "3"}}}])
     there = pod_item("p0", autoscaled)
@@ -197,11 +197,13 @@ def test_unplaceable_pod_is_reported_on_the_pool_and_on_the_pod(
     task = StatusTask(record=record, observed=observed, memory=Memory(), masters=Settled(), scaling=scaling)
     run(partial(write_status, cloud.clients(), task))
     (condition,) = [
-        each for each in cloud.api.pools["p"]["status"]["conditions"] if each["type"] == "PodsUnplaced"
+        condition
+        for condition in cloud.api.pools["p"]["status"]["conditions"]
+        if condition["type"] == "PodsUnplaced"
     ]
     assert condition["status"] == "True"
     assert 'default/db: persistentvolumeclaim "dta" not found' in condition["message"]
-    (event,) = [each for each in cloud.api.changes if each[0] == "event"]
+    (event,) = [change for change in cloud.api.changes if change[0] == "event"]
     assert 'persistentvolumeclaim "dta" not found' in event[3]
     assert cloud.api.involved[-1]["kind"] == "Pod"
 

@@ -127,9 +127,9 @@ def test_pass_updates_the_record_and_returns_the_changed_masters(
     assert found.record is not None
     assert len(world.index[record.name].machines) == 2
     known = found.record.of(record)
-    assert [each.role for each in known.machines] == [names.ROLE_MASTER]
+    assert [machine.role for machine in known.machines] == [names.ROLE_MASTER]
     assert known == world.index[record.name].without_workers
-    worker = next(each for each in world.cluster.hosts.values() if each.node_pool)
+    worker = next(host for host in world.cluster.hosts.values() if host.node_pool)
     world.cluster.delete_host(worker.id)
     world.cluster.delete_node(worker.node_name)
     gone = run_pass(access, record)
@@ -186,19 +186,19 @@ def test_failed_memory_write_returns_no_version(access: Access, world: World, re
     access.failing = {"save_memory"}
     found = run_pass(access, record, attempts=(attempt(),))
     assert found.memory_version is None
-    assert any("could not be written" in each for each in found.notes)
+    assert any("could not be written" in note for note in found.notes)
     assert record.name not in world.memories
 
 
 def store_old_symptom(world: World, record: ClusterRecord, access: Access) -> datetime:
     """A worker's Node has been NotReady for an hour, as the memory in the bucket says."""
-    worker = next(each for each in world.cluster.hosts.values() if each.node_pool)
+    worker = next(host for host in world.cluster.hosts.values() if host.node_pool)
     settle(access, record)
     world.cluster.break_machine(worker.id)
     run_pass(access, record)
     stored = world.memories[record.name]
     long_ago = datetime.now(UTC) - timedelta(hours=1)
-    (key,) = (each for each in stored.memory.first_seen if each.startswith("unready/"))
+    (key,) = (item for item in stored.memory.first_seen if item.startswith("unready/"))
     memory = stored.memory.model_copy(update={"first_seen": {key: long_ago}})
     world.memories[record.name] = stored.model_copy(update={"memory": memory})
     return long_ago
@@ -220,7 +220,7 @@ def test_symptom_timers_restart_with_a_stale_memory(
     found = run_pass(access, record, memory_version=version)
     assert min(world.memories[record.name].memory.first_seen.values()) >= before
     assert world.memories[record.name].version > version
-    assert any("stale copy" in each for each in found.notes)
+    assert any("stale copy" in note for note in found.notes)
 
 
 def test_stale_cached_memory_is_not_used_while_the_bucket_is_unreachable(
@@ -240,7 +240,7 @@ def test_missing_memory_is_reported_and_timers_restart(
     before = datetime.now(UTC)
     version = world.memories.pop(record.name).version
     found = run_pass(access, record, memory_version=version)
-    assert any("gone from the bucket" in each for each in found.notes)
+    assert any("gone from the bucket" in note for note in found.notes)
     assert min(world.memories[record.name].memory.first_seen.values()) >= before
 
 
@@ -250,7 +250,7 @@ def test_recovery_discards_the_memory_of_the_previous_masters(
     settle(access, record)
     run_pass(access, record, attempts=(attempt(),), forget=Forget.MASTERS)
     memory = world.memories[record.name].memory
-    assert [each.step for each in memory.attempts] == [StepKind.REBOOT], "tried since"
+    assert [attempt.step for attempt in memory.attempts] == [StepKind.REBOOT], "tried since"
     run_pass(access, record, forget=Forget.ALL)
     assert world.memories[record.name].memory.attempts == ()
 
@@ -357,7 +357,7 @@ def test_failing_bucket_or_status_access_does_not_block_the_decision(
     access.failing = {method}
     found = run_pass(access, record)
     assert isinstance(found.decision, Act)
-    assert any("does not answer" in each for each in found.notes)
+    assert any("does not answer" in note for note in found.notes)
 
 
 # --- during a step --------------------------------------------------------------------------------
@@ -419,7 +419,7 @@ def test_symptom_first_seen_by_a_watch_is_known_to_the_next_pass(
     access: Access, world: World, record: ClusterRecord
 ) -> None:
     settle(access, record)
-    worker = next(each for each in world.cluster.hosts.values() if each.node_pool)
+    worker = next(host for host in world.cluster.hosts.values() if host.node_pool)
     world.cluster.break_machine(worker.id)
     with pytest.raises(WatchEndedError):
         watch(access, watch_task(record), stop_after(1))
@@ -447,4 +447,4 @@ def test_watch_reports_the_progress_of_a_drain(access: Access, world: World, rec
     step = Act(step=StepKind.SHRINK_POOL, target=Target(node_pool="p", instance_ids=("i-w",)), reason="less")
     with pytest.raises(WatchEndedError):
         watch(access, StepWatchTask(cluster=record.key, step=step, report=True), stop_after(2))
-    assert [each.draining for each in world.statuses] == [("i-w",), ("i-w",)]
+    assert [status.draining for status in world.statuses] == [("i-w",), ("i-w",)]

@@ -40,9 +40,9 @@ def test_status_is_written_once_and_the_finalizer_is_added(
     task = StatusTask(record=record, observed=seen, memory=Memory(), masters=hold, done=(done,))
     for _ in range(2):
         run(partial(write_status, cloud.clients(), task))
-    kinds = [each[0] for each in cloud.api.changes]
+    kinds = [change[0] for change in cloud.api.changes]
     assert sorted(kinds) == ["event", "event", "finalizers", "status", "status"]
-    events = [each for each in cloud.api.changes if each[0] == "event"]
+    events = [change for change in cloud.api.changes if change[0] == "event"]
     assert events[0] == events[1]
     assert events[0][2:] == ("Warning", "PromoteMember i-m2 failed: too slow")
     assert cloud.api.pools["p"]["metadata"]["finalizers"] == [POOL_FINALIZER]
@@ -50,7 +50,7 @@ def test_status_is_written_once_and_the_finalizer_is_added(
     status = cloud.api.masters["status"]
     assert (status["replicas"], status["readyReplicas"], status["phase"]) == (2, 1, "Waiting")
     assert (status["observedGeneration"], status["message"]) == (2, "waits for a test")
-    ready = next(each for each in status["conditions"] if each["type"] == "Ready")
+    ready = next(condition for condition in status["conditions"] if condition["type"] == "Ready")
     assert (ready["status"], ready["reason"]) == ("False", "Testing")
 
 
@@ -63,11 +63,11 @@ def test_unparsable_condition_does_not_fail_the_pass(
     task = StatusTask(record=record, observed=seen, memory=Memory(), masters=Settled())
     written = {"type": "Other", "status": "True", "reason": "Because", **change}
     assert cloud.api.masters is not None
-    for each in (cloud.api.masters, cloud.api.pools["p"]):
-        each["status"] = {"conditions": [written]}
+    for item in (cloud.api.masters, cloud.api.pools["p"]):
+        item["status"] = {"conditions": [written]}
     run(partial(write_status, cloud.clients(), task))
-    for each in (cloud.api.masters, cloud.api.pools["p"]):
-        assert "Ready" in {condition["type"] for condition in each["status"]["conditions"]}
+    for entry in (cloud.api.masters, cloud.api.pools["p"]):
+        assert "Ready" in {condition["type"] for condition in entry["status"]["conditions"]}
 
 
 def test_events_carry_the_uid_that_kubectl_describe_needs(
@@ -87,7 +87,7 @@ def test_events_carry_the_uid_that_kubectl_describe_needs(
     )
     task = StatusTask(record=record, observed=seen, memory=Memory(), masters=Settled(), done=attempts)
     run(partial(write_status, cloud.clients(), task))
-    assert [(each["kind"], each["name"], each.get("uid")) for each in cloud.api.involved] == [
+    assert [(item["kind"], item["name"], item.get("uid")) for item in cloud.api.involved] == [
         ("MasterSet", "masterset", "uid-masters"),
         ("NodePool", "p", "uid-p"),
         ("NodePool", "gone", None),
@@ -100,7 +100,11 @@ def test_status_reports_the_backup_health(cloud: ScriptedCloud, run: Run, record
     task = StatusTask(record=record, observed=seen, memory=Memory(), masters=Settled(), backups=health)
     run(partial(write_status, cloud.clients(), task))
     assert cloud.api.masters is not None
-    found = next(each for each in cloud.api.masters["status"]["conditions"] if each["type"] == "BackedUp")
+    found = next(
+        condition
+        for condition in cloud.api.masters["status"]["conditions"]
+        if condition["type"] == "BackedUp"
+    )
     assert (found["status"], found["reason"], found["message"]) == ("False", "BackupTooOld", "7 missed")
 
 
@@ -115,7 +119,7 @@ def test_status_names_the_add_ons_that_a_recovery_left_unhealthy(
     ):
         run(partial(write_status, cloud.clients(), replace(task, addons=health)))
         assert cloud.api.masters is not None
-        conditions = {each["type"]: each for each in cloud.api.masters["status"]["conditions"]}
+        conditions = {condition["type"]: condition for condition in cloud.api.masters["status"]["conditions"]}
         found = conditions["AddOnsRecovered"]
         assert (found["status"], found["reason"], found["message"]) == (status, health.reason, health.message)
 
@@ -128,7 +132,9 @@ def test_status_has_no_add_on_condition_without_a_recovery(
     )
     run(partial(write_status, cloud.clients(), task))
     assert cloud.api.masters is not None
-    assert "AddOnsRecovered" not in {each["type"] for each in cloud.api.masters["status"]["conditions"]}
+    assert "AddOnsRecovered" not in {
+        condition["type"] for condition in cloud.api.masters["status"]["conditions"]
+    }
 
 
 def test_blocking_budget_is_reported_during_a_drain(
@@ -156,5 +162,5 @@ def test_terminating_pool_does_not_get_the_finalizer_again(
     seen = observe_once(cloud, run, record)
     task = StatusTask(record=record, observed=seen, memory=Memory(), masters=Settled())
     run(partial(write_status, cloud.clients(), task))
-    assert "finalizers" not in [each[0] for each in cloud.api.changes]
+    assert "finalizers" not in [change[0] for change in cloud.api.changes]
     assert cloud.api.pools["p"]["status"]["phase"] == "Deleting"

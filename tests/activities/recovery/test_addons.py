@@ -117,4 +117,4 @@ def test_source_image_is_replaced_even_after_a_newer_package_upload(
 def test_deleted_add_ons_are_not_recreated(recovery: Recovery, api: ScriptedApi) -> None:
     api.system = {}
     assert bind(recovery, task(recovery, elsewhere(recovery))) == ()
-    assert [each for each in api.changes if each[0] == "change"] == []
+    assert [change for change in api.changes if change[0] == "change"] == []

@@ -181,7 +181,9 @@ def nodes(recovery: Recovery, built: RecoverTask) -> dict[str, str]:
     recovery.add("i-old", names.ROLE_RETIRED, "Stopped", recovery=ATTEMPT)
     recovery.add("i-w", names.ROLE_WORKER)
     machines = recovery.cloud.machines.machines.values()
-    found = {each.instance_id: names.node_name(each.private_ip, each.instance_id) for each in machines}
+    found = {
+        machine.instance_id: names.node_name(machine.private_ip, machine.instance_id) for machine in machines
+    }
     listed = [*found.values(), "virtual-kubelet"]
     recovery.cloud.machines.outputs["list-nodes"] = "".join(f"wdrip-node {name}\n" for name in listed)
     return found

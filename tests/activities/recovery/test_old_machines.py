@@ -39,7 +39,7 @@ def in_place_task(recovery: Recovery, old: OldMachines) -> RecoverTask:
 
 
 def state(recovery: Recovery) -> dict[str, tuple[str, str]]:
-    return {each: recovery.machine(each) for each in recovery.cloud.machines.machines}
+    return {machine: recovery.machine(machine) for machine in recovery.cloud.machines.machines}
 
 
 def test_in_place_only_the_masters_are_stopped(
@@ -241,7 +241,7 @@ def test_returned_quorum_leaves_every_machine_alone(
         recovery.run(old.stop_old_machines, lost)
     assert state(recovery) == before
     assert all(
-        names.TAG_RECOVERY not in recovery.cloud.machines.machines[each].tags for each in ("i-m1", "i-m2")
+        names.TAG_RECOVERY not in recovery.cloud.machines.machines[item].tags for item in ("i-m1", "i-m2")
     )
 
 

@@ -52,13 +52,13 @@ def api_server_of(recovery: Recovery, task: RecoverTask) -> Mapping[str, str]:
     """The arguments that kubeadm gives the new master's API server."""
     record = read_stage(recovery.cloud.clients(), task).record
     documents = yaml.safe_load_all(init_config(kubeadm_input(record.config, "v1.30.0", MACHINE, ())))
-    cluster = next(each for each in documents if each["kind"] == "ClusterConfiguration")
+    cluster = next(document for document in documents if document["kind"] == "ClusterConfiguration")
     return cluster["apiServer"].get("extraArgs", {})
 
 
 def files_of(bundle: SecretsBundle) -> dict[str, bytes]:
     with tarfile.open(fileobj=io.BytesIO(master_archive(bundle, "n", "192.168.0.7"))) as archive:
-        return {f"/{each.name}": archive.extractfile(each).read() for each in archive}
+        return {f"/{item.name}": archive.extractfile(item).read() for item in archive}
 
 
 @pytest.mark.parametrize("in_place", [True, False])
@@ -81,7 +81,7 @@ def test_secrets_are_encrypted_if_the_backup_or_the_target_has_it(
     assert ("kubectl replace" in describe_plan(plan)) == (new and not old)
     if not old and not new:
         assert path is None
-        assert not any(b"EncryptionConfiguration" in each for each in files.values())
+        assert not any(b"EncryptionConfiguration" in file for file in files.values())
         return
     (resource,) = yaml.safe_load(files[path])["resources"]
     secretbox, identity = resource["providers"]

@@ -54,7 +54,7 @@ def test_current_sizes_are_written_once(recovery: Recovery) -> None:
     assert "nodepools.alibabacloud.com" in api.definitions
     api.changes.clear()
     write(recovery, kept(recovery, p=2, since=1))
-    assert {each[0] for each in api.changes} == {"define"}
+    assert {change[0] for change in api.changes} == {"define"}
 
 
 def test_pool_deleted_since_the_backup_is_deleted(recovery: Recovery) -> None:
@@ -98,8 +98,8 @@ def test_crd_being_deleted_at_the_backup_does_not_delete_current_pools(
     recovery: Recovery,
 ) -> None:
     api = recovery.cloud.api
-    for each in api.pools.values():
-        each["metadata"]["finalizers"] = [POOL_FINALIZER]
+    for pool in api.pools.values():
+        pool["metadata"]["finalizers"] = [POOL_FINALIZER]
     api.delete_definition(NODE_POOL_CRD)
     write(recovery, kept(recovery, p=2))
     assert api.crds[NODE_POOL_CRD]["metadata"]["uid"] != "1"

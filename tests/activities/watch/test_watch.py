@@ -82,7 +82,7 @@ class WatchedCluster:
 
     async def wait_for_heartbeat(self, text: str) -> None:
         async with asyncio.timeout(ENOUGH_SECONDS):
-            while not any(text in each for each in self.heartbeats):
+            while not any(text in heartbeat for heartbeat in self.heartbeats):
                 await asyncio.sleep(0.01)
 
 
@@ -152,7 +152,7 @@ async def test_next_watch_reuses_the_streams(cluster: WatchedCluster) -> None:
         found = await cluster.wait(before, worker=worker)
         assert found.changed
         before = found.seen
-    assert all("watch=1" in each and "sendInitialEvents" not in each for each in cluster.server.asked)
+    assert all("watch=1" in item and "sendInitialEvents" not in item for item in cluster.server.asked)
 
 
 async def test_flapping_node_is_rate_limited(
@@ -253,10 +253,10 @@ async def test_watch_ended_by_the_server_resumes_without_a_list(
     cluster.server.asked.clear()
     waits = asyncio.create_task(cluster.wait(before))
     async with asyncio.timeout(ENOUGH_SECONDS):
-        while len(nodes := [each for each in cluster.server.asked if each.startswith(NODES)]) < 4:
+        while len(nodes := [item for item in cluster.server.asked if item.startswith(NODES)]) < 4:
             await asyncio.sleep(0.01)
     # The streams from before the change of the time may begin to watch meanwhile.
-    assert ["watch=1" in each for each in nodes[:4]].count(False) == 1
+    assert ["watch=1" in node for node in nodes[:4]].count(False) == 1
     cluster.server.put(NODES, node(MASTER, ready="False"))
     assert (await waits).changed
 
@@ -432,7 +432,7 @@ async def test_whole_objects_are_streamed_or_else_listed_for_the_rest_of_the_ses
             (cluster_stream.UNASSIGNED_PODS, []),
         ):
             found, version = await stream.read(kind)
-            assert ([each.name for each in found], version) == (expected, str(stub.version))
+            assert ([item.name for item in found], version) == (expected, str(stub.version))
     assert streamed == ([False, True, True] if server == "served" else [False, True, False, False])
 
 

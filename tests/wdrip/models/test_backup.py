@@ -33,7 +33,7 @@ def test_an_index_survives_json() -> None:
 
 def test_entries_are_sorted_newest_first() -> None:
     index = BackupIndex().with_entry(entry(LATE)).with_entry(entry(EARLY))
-    assert [each.date for each in index.entries] == [LATE, EARLY]
+    assert [entry.date for entry in index.entries] == [LATE, EARLY]
 
 
 @pytest.mark.parametrize("dates", [[EARLY, LATE], [LATE, LATE]])
@@ -59,7 +59,7 @@ def test_invalid_entry_is_rejected(change: dict[str, object]) -> None:
 
 def test_writing_an_entry_again_replaces_it() -> None:
     index = BackupIndex.of([entry(LATE)]).with_entry(entry(LATE, Quality.VERIFIED))
-    assert [each.quality for each in index.entries] == [Quality.VERIFIED]
+    assert [entry.quality for entry in index.entries] == [Quality.VERIFIED]
 
 
 DRILL, STRUCTURE = VerificationKind.DRILL, VerificationKind.STRUCTURE

@@ -29,8 +29,8 @@ def test_failed_launches_do_not_displace_attempts_on_masters() -> None:
         attempt(StepKind.GROW_POOLS, 10 + number, pool_group("p")) for number in range(2 * MAX_ATTEMPTS)
     ]
     memory = Memory()
-    for each in (*deleted, *growths):
-        memory = memory.record(each)
+    for item in (*deleted, *growths):
+        memory = memory.record(item)
     assert memory.attempts[:3] == tuple(deleted)
     assert len(memory.attempts) == 3 + MAX_ATTEMPTS
     assert memory.attempts[-1] == growths[-1]

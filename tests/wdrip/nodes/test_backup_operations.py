@@ -78,7 +78,7 @@ def test_parts_cover_what_is_missing_and_nothing_else(size: int, part: int, arri
     assert everything == list(range(1, len(everything) + 1))
     assert (len(everything) - 1) * part < size <= len(everything) * part
     assert backups.remaining_parts(size, arrived, part) == [
-        each for each in everything if each not in arrived
+        item for item in everything if item not in arrived
     ]
 
 

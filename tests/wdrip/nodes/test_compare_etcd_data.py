@@ -26,7 +26,7 @@ def test_other_data_has_another_hash(
         ]
         for machine in machines:
             machine.start_etcd()
-        urls = [names.etcd_client_url(each.ip) for each in machines]
+        urls = [names.etcd_client_url(machine.ip) for machine in machines]
 
         def different() -> int:
             result = machines[0].launch(compare_etcd_data(urls))

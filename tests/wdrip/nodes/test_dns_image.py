@@ -41,6 +41,6 @@ def test_the_cluster_names_the_coredns_that_the_package_has(
     result = sandbox.launch(init_control_plane(init_config(GIVEN), GIVEN.node.name))
     assert result.code == 0, result.output
     documents = yaml.safe_load_all(sandbox.path("/var/lib/given.yaml").read_text())
-    (cluster,) = [each for each in documents if each["kind"] == "ClusterConfiguration"]
+    (cluster,) = [document for document in documents if document["kind"] == "ClusterConfiguration"]
     assert cluster.get("dns") == dns
     assert ("addon/coredns" in sandbox.path("/var/lib/arguments").read_text()) == ("coredns" not in images)

@@ -30,7 +30,7 @@ exec /bin/sleep 60
 
 def drilled(sandbox: Sandbox, **faults: str) -> Result:
     """Verify the snapshot; faults: shell commands at that moment."""
-    moments = {each: f"{faults.get(each, ':')};" for each in ("status", "restore", "read", "start")}
+    moments = {item: f"{faults.get(item, ':')};" for item in ("status", "restore", "read", "start")}
     sandbox.program("etcdctl", _ETCDCTL.format(**moments))
     sandbox.program("etcd", _ETCD.format(**moments))
     (sandbox.folder / "object").write_bytes(SNAPSHOT)

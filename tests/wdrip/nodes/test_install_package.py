@@ -121,7 +121,7 @@ def test_an_older_kubelet_gets_the_same_as_flags(machine: Sandbox) -> None:
     install(machine, OLD, "tmpfs", container=True)
     assert not machine.path("/etc/wdrip/kubelet.d").exists()
     flags = machine.path("/etc/wdrip/kubelet.env").read_text().strip().partition("=")[2].split()
-    assert [each for each in flags if "swap" not in each] == [
+    assert [flag for flag in flags if "swap" not in flag] == [
         "--cgroup-driver=cgroupfs",
         "--cgroup-root=/wdrip-0123456789ab",
         "--enforce-node-allocatable=none",

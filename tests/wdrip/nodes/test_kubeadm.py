@@ -238,7 +238,7 @@ def test_users_component_arguments_reach_kubeadm(kubernetes: str, version: int) 
 
     def arguments(component: str) -> dict[str, str]:
         found = cluster[component]["extraArgs"]
-        return found if version < 4 else {each["name"]: each["value"] for each in found}
+        return found if version < 4 else {item["name"]: item["value"] for item in found}
 
     assert arguments("apiServer") == {
         "oidc-issuer-url": "https://login.test",
@@ -253,7 +253,7 @@ def test_users_component_arguments_reach_kubeadm(kubernetes: str, version: int) 
         "profiling": "false",
         "enable-admission-plugins": "NodeRestriction,LimitRanger",
     }
-    assert [each["hostPath"] for each in cluster["apiServer"]["extraVolumes"]] == [
+    assert [volume["hostPath"] for volume in cluster["apiServer"]["extraVolumes"]] == [
         "/etc/kubernetes/audit/policy.json",
         "/var/log/kubernetes/audit",
     ]

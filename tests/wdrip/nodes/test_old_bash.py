@@ -68,7 +68,7 @@ def test_each_construct_that_an_old_bash_does_not_support_is_found(name: str, te
 
 
 def test_every_construct_has_its_example() -> None:
-    assert {name for name, _ in _NOT_BORNE} == {each.name for each in (*CONSTRUCTS, EMPTY_ARRAY)}
+    assert {name for name, _ in _NOT_BORNE} == {item.name for item in (*CONSTRUCTS, EMPTY_ARRAY)}
 
 
 @pytest.mark.parametrize("text", _BORNE)

@@ -45,21 +45,23 @@ def three(
         assert first.launch(operations.start_first_etcd(first.name, first.ip, "uid")).code == 0
         assert first.run("systemctl stop etcd; rm -r /var/lib/etcd").code == 0
         settings = first.path("/etc/etcd/etcd.env").read_text()
-        peers = ",".join(f"{each.name}=https://{each.ip}:2380" for each in machines)
-        for each in machines:
+        peers = ",".join(f"{machine.name}=https://{machine.ip}:2380" for machine in machines)
+        for machine in machines:
             # Its own member does not listen on 127.0.0.1 here.
-            each.program("etcdctl", f'#!/bin/bash\nexec {programs}/etcdctl "${{@/127.0.0.1/{each.ip}}}"\n')
-            each.path("/etc/etcd/etcd.env").write_text(
-                settings.replace(first.name, each.name).replace(first.ip, each.ip)
+            machine.program(
+                "etcdctl", f'#!/bin/bash\nexec {programs}/etcdctl "${{@/127.0.0.1/{machine.ip}}}"\n'
             )
-            restart(each, f"ETCD_INITIAL_CLUSTER={peers}")
-        until(lambda: all(takes_writes(each) for each in machines))
+            machine.path("/etc/etcd/etcd.env").write_text(
+                settings.replace(first.name, machine.name).replace(first.ip, machine.ip)
+            )
+            restart(machine, f"ETCD_INITIAL_CLUSTER={peers}")
+        until(lambda: all(takes_writes(machine) for machine in machines))
         yield machines
 
 
 def restart(machine: EtcdMachine, *settings: str) -> None:
     with machine.path("/etc/etcd/etcd.env").open("a") as file:
-        file.writelines(f"{each}\n" for each in settings)
+        file.writelines(f"{setting}\n" for setting in settings)
     assert machine.run("systemctl stop etcd; sleep 1; systemctl start etcd").code == 0
 
 
@@ -78,7 +80,7 @@ def until(is_so: Callable[[], bool]) -> None:
 
 def observe(machines: list[EtcdMachine]) -> ClusterObservation:
     """As a pass hears the masters. machines: the oldest first."""
-    now, by_id = datetime.now(UTC), {instance_of(each.name): each for each in machines}
+    now, by_id = datetime.now(UTC), {instance_of(machine.name): machine for machine in machines}
     masters = tuple(
         MachineState(
             instance_id=key,
@@ -120,11 +122,11 @@ def test_the_alarm_corrupt_is_named_until_it_is_disarmed(three: list[EtcdMachine
     assert "CORRUPT" in raised.output
     assert not takes_writes(first)
     seen = observe(three)
-    assert [each.corrupt for each in seen.members or ()] == [True] * 3
+    assert [member.corrupt for member in seen.members or ()] == [True] * 3
     assert condition(seen) == "EtcdCorrupt"
 
     first.etcdctl("alarm", "disarm")
-    assert [(each.corrupt, each.health) for each in observe(three).members or ()] == [
+    assert [(member.corrupt, member.health) for member in observe(three).members or ()] == [
         (False, Health.HEALTHY)
     ] * 3
 
@@ -133,12 +135,12 @@ def test_a_forced_member_that_its_peers_cannot_reach_is_a_split(three: list[Etcd
     """It keeps its id, so the other two still report three healthy members."""
     forced, *others = three
     restart(forced, "ETCD_FORCE_NEW_CLUSTER=true", f"ETCD_LISTEN_PEER_URLS=https://{forced.ip}:2390")
-    until(lambda: all(takes_writes(each) for each in three))
+    until(lambda: all(takes_writes(item) for item in three))
     as_oldest, as_newest = observe([forced, *others]), observe([*others, forced])
     assert (condition(as_oldest), condition(as_newest)) == ("EtcdSplit", "EtcdSplit")
 
     # When they reach it, they learn that they were removed, and stop: one cluster is left.
     restart(forced, "ETCD_FORCE_NEW_CLUSTER=false", f"ETCD_LISTEN_PEER_URLS=https://{forced.ip}:2380")
-    until(lambda: all("inactive" in each.run("systemctl show etcd").output for each in others))
+    until(lambda: all("inactive" in other.run("systemctl show etcd").output for other in others))
     until(lambda: takes_writes(forced))
-    assert [each.name for each in observe(three).members or ()] == [forced.name]
+    assert [member.name for member in observe(three).members or ()] == [forced.name]

@@ -58,7 +58,7 @@ def test_parts_form_the_object_and_the_upload_resumes(machine: Sandbox, bucket: 
     etags = backups.parse_uploaded_parts(said)
     arrived = bucket.list_parts(KEY, upload).parts
     assert {number: etag.upper() for number, etag in etags.items()} == {
-        each.part_number: each.etag for each in arrived
+        item.part_number: item.etag for item in arrived
     }
     parts = [PartInfo(number, etag.upper()) for number, etag in sorted(etags.items())]
     bucket.complete_multipart_upload(KEY, upload, parts)

@@ -338,7 +338,7 @@ class Stage:
         if why:
             log = "\n".join(self.loop.judge.log[-25:])
             raise RuleBroken(f"{self.cluster.now():%H:%M:%S} {why}: {self.loop.decision!r}\n{log}")
-        sizes = [len(each) for each in self.loop.bucket.objects.values()]
+        sizes = [len(item) for item in self.loop.bucket.objects.values()]
         if max(sizes) > MAX_MEMORY_BYTES:
             raise RuleBroken(f"what is remembered takes {max(sizes)} bytes")
 
@@ -361,20 +361,20 @@ class Stage:
             return "" if known else "a lost quorum is not noticed"
         masters, pools = cluster.masters(), cluster.pools.values()
         workers = [host for pool in pools for host in cluster.workers(pool.name)]
-        node_names = {each.node_name for each in cluster.hosts.values()}
+        node_names = {host.node_name for host in cluster.hosts.values()}
         wrong = {
             "the number of masters": len(masters)
             != (cluster.master_set.replicas if cluster.master_set else 0),
             "the number of workers": any(len(cluster.workers(pool.name)) != pool.desired for pool in pools),
             "a deleted pool": any(pool.deleting for pool in pools),
             "a machine of nobody": len(cluster.hosts) != len(masters) + len(workers),
-            "etcd's members": {each.name for each in cluster.members.values()}
-            != {each.node_name for each in masters},
-            "a learner": any(each.learner for each in cluster.members.values()),
-            "the load balancer": set(cluster.backends) != {each.id for each in masters},
+            "etcd's members": {member.name for member in cluster.members.values()}
+            != {master.node_name for master in masters},
+            "a learner": any(member.learner for member in cluster.members.values()),
+            "the load balancer": set(cluster.backends) != {master.id for master in masters},
             "Nodes": cluster.nodes.keys() != node_names,
             "a sick machine": not all(map(self.loop.judge.is_sound, cluster.hosts.values())),
-            "a cordon": any(each.unschedulable for each in cluster.nodes.values()),
+            "a cordon": any(node.unschedulable for node in cluster.nodes.values()),
             "the decision": decision is None or decision.kind != "settled",
         }
         return ", ".join(what for what, is_so in wrong.items() if is_so)

@@ -64,8 +64,8 @@ class Judge:
     def look(self) -> None:
         """Note how things are. Call it whenever something may have changed."""
         now = self.cluster.now()
-        self._troubled |= {each.id: now for each in self.cluster.hosts.values() if not self.is_sound(each)}
-        self._there |= {each.node_name: now for each in self.cluster.hosts.values()}
+        self._troubled |= {host.id: now for host in self.cluster.hosts.values() if not self.is_sound(host)}
+        self._there |= {host.node_name: now for host in self.cluster.hosts.values()}
         hidden = (key for key, host in self.cluster.hosts.items() if self.cluster.hides(host))
         self._hidden = {key: self._hidden.get(key, now) for key in hidden}
         if not self.cluster.is_quorate():
@@ -80,11 +80,11 @@ class Judge:
 
     def note(self, attempts: tuple[Attempt, ...]) -> None:
         """Note how a step has ended."""
-        for each in attempts:
-            if each.step is StepKind.JOIN_CONTROL_PLANE and each.outcome is Outcome.FAILED:
-                self._half_joined.add(each.subject)
-            elif each.step is StepKind.JOIN_CONTROL_PLANE:
-                self._half_joined.discard(each.subject)
+        for attempt in attempts:
+            if attempt.step is StepKind.JOIN_CONTROL_PLANE and attempt.outcome is Outcome.FAILED:
+                self._half_joined.add(attempt.subject)
+            elif attempt.step is StepKind.JOIN_CONTROL_PLANE:
+                self._half_joined.discard(attempt.subject)
 
     def is_sound(self, host: Host) -> bool:
         """Whether it is a complete part of the cluster in which nothing is wrong."""
@@ -103,8 +103,8 @@ class Judge:
         hosts, members, nodes = dict(cluster.hosts), dict(cluster.members), dict(cluster.nodes)
         cordoned = {name for name, node in nodes.items() if node.unschedulable}
         # The step reads its pools again and skips deleted ones: those are judged by its effect.
-        living = {"", *(each.name for each in cluster.pools.values() if not each.deleting)}
-        for group in living & {each.node_pool for each in act.target.launches if not each.instance_id}:
+        living = {"", *(pool.name for pool in cluster.pools.values() if not pool.deleting)}
+        for group in living & {launch.node_pool for launch in act.target.launches if not launch.instance_id}:
             self._require(not self._is_complete(group), f"buys machines for {group or 'masters'}", act)
         self._require_quorum_without(act, quorate=quorate)
         unowned = self._bucket_silent is not None and cluster.now() - self._bucket_silent > GRACE
@@ -149,13 +149,13 @@ class Judge:
     def believe(self, lost: QuorumLost) -> None:
         """Check the conclusion that the quorum is permanently lost. Raises RuleBroken."""
         votes = self.cluster.voters()
-        back = [each for each in votes if self.cluster.is_well(each) or self._may_return(each.name)]
+        back = [vote for vote in votes if self.cluster.is_well(vote) or self._may_return(vote.name)]
         if len(back) >= quorum(len(votes)):
-            names_ = ", ".join(each.name for each in back)
+            names_ = ", ".join(item.name for item in back)
             self._fail(f"a false verdict: {lost.reason}; {names_} could come back")
 
     def _may_return(self, node_name: str) -> bool:
-        host = next((each for each in self.cluster.hosts.values() if each.node_name == node_name), None)
+        host = next((host for host in self.cluster.hosts.values() if host.node_name == node_name), None)
         member = None if host is None else self.cluster.member_of(host)
         if host is None or member is None or not member.data:
             return False
@@ -170,7 +170,7 @@ class Judge:
 
     def _group(self, pool: str) -> list[Host]:
         role = names.ROLE_WORKER if pool else names.ROLE_MASTER
-        return [each for each in self.cluster.hosts.values() if (each.role, each.node_pool) == (role, pool)]
+        return [host for host in self.cluster.hosts.values() if (host.role, host.node_pool) == (role, pool)]
 
     def _wanted(self, pool: str) -> list[int]:
         """Return the sizes that users have requested recently."""
@@ -184,9 +184,9 @@ class Judge:
         """Whether the group has had as many sound machines as anybody wanted for a while."""
         since = self.cluster.now() - GRACE
         lasting = [
-            each
-            for each in self._group(pool)
-            if self.is_sound(each) and self._troubled.get(each.id, since) <= since and each.created <= since
+            item
+            for item in self._group(pool)
+            if self.is_sound(item) and self._troubled.get(item.id, since) <= since and item.created <= since
         ]
         return len(lasting) >= max(self._wanted(pool))
 
@@ -200,10 +200,10 @@ class Judge:
         if act.step not in _STOPS or member is None or member.learner or not quorate:
             return
         votes = self.cluster.voters()
-        others = sum(self.cluster.is_well(each) for each in votes if each is not member)
-        lately = {each.node_name for each in self._group("") if not self._was_sound(each)}
-        gone = {each.name for each in votes} - {each.node_name for each in self.cluster.hosts.values()}
-        lately |= {each for each in gone if self.cluster.now() - self._there[each] <= GRACE}
+        others = sum(self.cluster.is_well(vote) for vote in votes if vote is not member)
+        lately = {item.node_name for item in self._group("") if not self._was_sound(item)}
+        gone = {vote.name for vote in votes} - {host.node_name for host in self.cluster.hosts.values()}
+        lately |= {item for item in gone if self.cluster.now() - self._there[item] <= GRACE}
         kept = others >= quorum(len(votes)) or len(lately) > 1 or self._was_lost
         self._require(kept, "takes the quorum away", act)
 

@@ -109,8 +109,8 @@ class HostileCluster(SimulatedCluster):
             if host.kubelet_works:
                 self.renewed[host.node_name] = self.now() + host.ahead
         return tuple(
-            each.model_copy(update={"lease_renewed": self.renewed.get(each.name)})
-            for each in super().seen_nodes()
+            node.model_copy(update={"lease_renewed": self.renewed.get(node.name)})
+            for node in super().seen_nodes()
         )
 
     # --- see SimulatedCluster --------------------------------------------------------------------
@@ -123,7 +123,7 @@ class HostileCluster(SimulatedCluster):
             raise TemporaryError("Throttling: DescribeInstances by tag was refused")
         if Source.TAGS in self.frozen:
             return cast(tuple[MachineState, ...], self.frozen[Source.TAGS])
-        return tuple(each for each in super()._listed() if not self.loses(Source.TAGS, each.instance_id))
+        return tuple(item for item in super()._listed() if not self.loses(Source.TAGS, item.instance_id))
 
     def _looked_up(self, instance_ids: Iterable[str]) -> LookupResult:
         wanted = set(instance_ids)
@@ -133,9 +133,9 @@ class HostileCluster(SimulatedCluster):
             )
         if Source.IDS in self.frozen:
             then = cast(LookupResult, self.frozen[Source.IDS])
-            found = tuple(each for each in then.found if each.instance_id in wanted)
+            found = tuple(item for item in then.found if item.instance_id in wanted)
             return LookupResult(found, then.foreign & wanted)
-        return super()._looked_up(each for each in wanted if not self.loses(Source.IDS, each))
+        return super()._looked_up(item for item in wanted if not self.loses(Source.IDS, item))
 
     def answers(self, host: Host) -> bool:
         """Whether its Cloud Assistant takes commands."""
@@ -144,22 +144,22 @@ class HostileCluster(SimulatedCluster):
 
     def _report_members(self) -> tuple[tuple[EtcdMember, ...] | None, tuple[str, ...]]:
         """The masters are asked as the real ones are: all, unless the oldest reports a quorum."""
-        asked = [each for each in self.masters() if self.answers(each)]
-        reports = [self._report(each) for each in asked]
-        return choose_report(reports), tuple(sorted(each.id for each in asked))
+        asked = [master for master in self.masters() if self.answers(master)]
+        reports = [self._report(item) for item in asked]
+        return choose_report(reports), tuple(sorted(item.id for item in asked))
 
     def _report(self, host: Host) -> tuple[EtcdMember, ...] | None:
         """etcd's members as this master sees them; None: no etcd that it reaches lists them."""
         truth = self.seen_members()
         if not host.cut_off:
-            return truth if any(each.revision is not None for each in truth) else None
+            return truth if any(item.revision is not None for item in truth) else None
         own = self.member_of(host)
         if own is None or not host.etcd_works:
             return None
         away = {"health": Health.UNHEALTHY, "revision": None, "leader": False}
         return tuple(
-            each.model_copy(update=away if each.id != own.id else {**away, "revision": own.revision})
-            for each in truth
+            item.model_copy(update=away if item.id != own.id else {**away, "revision": own.revision})
+            for item in truth
         )
 
     def serves(self) -> bool:

@@ -137,10 +137,10 @@ def test_known_incident_does_no_harm_and_the_cluster_converges(incident: str) ->
 @pytest.mark.parametrize("workers", [6, 9])
 def test_a_zone_that_is_down_for_an_hour_keeps_its_workers_and_its_master_moves(workers: int) -> None:
     stage = Stage(3, workers)
-    before = {each.id for each in stage.cluster.workers(POOL)}
+    before = {worker.id for worker in stage.cluster.workers(POOL)}
     stage.play((ZoneDown(60, 0, 3600),))
-    assert {each.id for each in stage.cluster.workers(POOL)} == before
-    assert ZONES[0] not in {each.zone for each in stage.cluster.masters()}
+    assert {worker.id for worker in stage.cluster.workers(POOL)} == before
+    assert ZONES[0] not in {master.zone for master in stage.cluster.masters()}
 
 
 def test_a_dead_member_is_removed_while_the_bucket_with_the_secrets_is_down() -> None:
@@ -149,4 +149,4 @@ def test_a_dead_member_is_removed_while_the_bucket_with_the_secrets_is_down() ->
     stage.later(3000, lambda: voters.append(stage.cluster.voting()))
     stage.play((Fails(60, Source.BUCKET, Lie.SILENT, 1, 3600), Released(10, 1)))
     assert voters == [2]
-    assert not any(StepKind.RESTART_SERVICES.value in each for each in stage.loop.judge.log)
+    assert not any(StepKind.RESTART_SERVICES.value in item for item in stage.loop.judge.log)

@@ -99,9 +99,9 @@ def test_paused_and_failed_are_reported_with_the_last_good_one() -> None:
     gone = evaluate_backup_health(index, BackupPolicy(), NOW, since, scheduled=False)
     failed = evaluate_backup_health(index, BackupPolicy(), NOW, since, failure="the bucket refuses")
     found = (paused, gone, failed)
-    assert [each.reason for each in found] == ["BackupsPaused", "BackupsUnscheduled", "BackupFailed"]
+    assert [item.reason for item in found] == ["BackupsPaused", "BackupsUnscheduled", "BackupFailed"]
     assert "the bucket refuses" in failed.message
-    assert all("the last good backup is 20211002-1021" in each.message for each in found)
+    assert all("the last good backup is 20211002-1021" in item.message for item in found)
 
 
 def test_too_old_backup_reports_the_latest_failure() -> None:
@@ -137,8 +137,8 @@ def test_overdue_drill_is_reported(drilled: int, interval: int, found: str) -> N
 def test_message_is_stable_while_nothing_changes() -> None:
     index = BackupIndex.of([entry(dated(NOW - 3 * MINUTE))])
     looks = (
-        evaluate_backup_health(index, BackupPolicy(), NOW + each * MINUTE, NOW - 1000 * MINUTE)
-        for each in (0, 9)
+        evaluate_backup_health(index, BackupPolicy(), NOW + item * MINUTE, NOW - 1000 * MINUTE)
+        for item in (0, 9)
     )
     assert len(set(looks)) == 1
 

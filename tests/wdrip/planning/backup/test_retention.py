@@ -24,8 +24,8 @@ def date(minutes: int) -> str:
 def objects(entries: Iterable[BackupEntry]) -> set[str]:
     """The bucket that has all of them."""
     keys = {names.backup_index_key(CLUSTER)}
-    for each in entries:
-        keys |= {each.path, names.backup_entry_key(CLUSTER, each.date)}
+    for item in entries:
+        keys |= {item.path, names.backup_entry_key(CLUSTER, item.date)}
     return keys
 
 
@@ -34,23 +34,25 @@ def check(index: BackupIndex, keys: set[str], policy: BackupPolicy, in_flight: s
     done = plan_retention(CLUSTER, UID, index, keys, policy, in_flight)
     left, doomed = done.index.entries, set(done.keys_to_delete)
     # Every entry keeps its object, and every object that stays has an entry or is being worked on.
-    assert all(each.path in keys - doomed for each in left)
-    known = {each.date for each in index.entries}
+    assert all(item.path in keys - doomed for item in left)
+    known = {entry.date for entry in index.entries}
     foreign = {key.split("/")[3] for key in keys if key.endswith("/backup.json")} - known
     assert not any(key.split("/")[3] in foreign for key in doomed)
-    dates = {each.date for each in left} | in_flight | foreign
+    dates = {item.date for item in left} | in_flight | foreign
     assert all(key == names.backup_index_key(CLUSTER) or key.split("/")[3] in dates for key in keys - doomed)
     assert names.backup_index_key(CLUSTER) not in doomed
     assert not any(key.split("/")[3] in in_flight for key in doomed)
     # Nothing is lost without being reported.
-    assert {each.date for each in (*left, *done.removed, *done.lost)} == {each.date for each in index.entries}
-    there = [each for each in index.entries if each.path in keys]
+    assert {item.date for item in (*left, *done.removed, *done.lost)} == {
+        entry.date for entry in index.entries
+    }
+    there = [entry for entry in index.entries if entry.path in keys]
     for protected in (
-        next((each for each in there if each.good), None),
-        next((each for each in there if each.quality is Quality.VERIFIED), None),
+        next((item for item in there if item.good), None),
+        next((item for item in there if item.quality is Quality.VERIFIED), None),
     ):
         assert protected is None or protected in left
-    usable = [each for each in there if each.quality is not Quality.BAD]
+    usable = [item for item in there if item.quality is not Quality.BAD]
     assert set(usable[: policy.keep]) <= set(left)
     # A second round finds nothing to do.
     again = plan_retention(CLUSTER, UID, done.index, keys - doomed, policy, in_flight)
@@ -95,7 +97,7 @@ def test_invariants_hold_for_any_index(
 def test_default_policy_retains_four() -> None:
     index = BackupIndex.of(entry(date(10 * n)) for n in range(5))
     done = check(index, objects(index.entries), BackupPolicy(), set())
-    assert [each.date for each in done.removed] == [date(0)]
+    assert [item.date for item in done.removed] == [date(0)]
     assert set(done.keys_to_delete) == {
         names.backup_key(CLUSTER, date(0)),
         names.backup_entry_key(CLUSTER, date(0)),
@@ -105,25 +107,25 @@ def test_default_policy_retains_four() -> None:
 def test_an_old_drilled_backup_outlives_newer_ones_that_nobody_restored() -> None:
     index = BackupIndex.of([entry(date(0), Quality.VERIFIED), *(entry(date(10 * n)) for n in range(1, 9))])
     done = check(index, objects(index.entries), BackupPolicy(), set())
-    assert [each.date for each in done.index.entries] == [date(80), date(70), date(60), date(50), date(0)]
+    assert [entry.date for entry in done.index.entries] == [date(80), date(70), date(60), date(50), date(0)]
 
 
 def test_bad_backups_do_not_displace_good_ones() -> None:
     index = BackupIndex.of([entry(date(0)), *(entry(date(10 * n), Quality.BAD) for n in range(1, 9))])
     done = check(index, objects(index.entries), BackupPolicy(), set())
-    assert [each.date for each in done.index.entries] == [date(80), date(70), date(60), date(50), date(0)]
+    assert [entry.date for entry in done.index.entries] == [date(80), date(70), date(60), date(50), date(0)]
 
 
 def test_bad_backup_is_deleted_once_a_good_one_is_newer() -> None:
     index = BackupIndex.of([entry(date(0), Quality.BAD), entry(date(10))])
     done = check(index, objects(index.entries), BackupPolicy(), set())
-    assert [each.date for each in done.removed] == [date(0)]
+    assert [item.date for item in done.removed] == [date(0)]
 
 
 def test_entry_without_a_snapshot_is_reported_as_lost() -> None:
     index = BackupIndex.of([entry(date(0)), entry(date(10))])
     done = check(index, objects([entry(date(10))]), BackupPolicy(), set())
-    assert [each.date for each in done.lost] == [date(0)]
+    assert [item.date for item in done.lost] == [date(0)]
 
 
 def test_upload_without_an_entry_is_garbage_unless_in_progress() -> None:
@@ -162,11 +164,11 @@ def test_objects_without_a_date_are_preserved(rest: str) -> None:
 @pytest.mark.parametrize("policy", [{"tiers": {"monthly": 12}}, {"keepForDays": 90}])
 def test_policy_of_a_newer_version_retains_the_last_of_each_day(policy: dict[str, object]) -> None:
     index = BackupIndex.of(entry(date(6 * 60 * number)) for number in range(40 * 4))
-    last_of_each_day = {each.date for each in index.entries if each.date.endswith("-1800")}
+    last_of_each_day = {entry.date for entry in index.entries if entry.date.endswith("-1800")}
     known = BackupPolicy(keep=2)
     assert len(check(index, objects(index.entries), known, set()).index.entries) == 2
     done = check(index, objects(index.entries), BackupPolicy.model_validate({"keep": 2, **policy}), set())
-    assert {each.date for each in done.index.entries} == last_of_each_day | {done.index.entries[1].date}
+    assert {entry.date for entry in done.index.entries} == last_of_each_day | {done.index.entries[1].date}
 
 
 def test_earlier_clusters_backups_are_neither_counted_nor_deleted() -> None:
@@ -175,7 +177,7 @@ def test_earlier_clusters_backups_are_neither_counted_nor_deleted() -> None:
     index = BackupIndex.of([*former, *own])
     done = check(index, objects(index.entries), BackupPolicy(keep=4), set())
     assert done.removed == (own[0],)
-    assert {each.date for each in former} < {each.date for each in done.index.entries}
+    assert {item.date for item in former} < {entry.date for entry in done.index.entries}
 
 
 def test_the_last_of_each_day_stays_after_a_clock_was_a_year_ahead() -> None:
@@ -184,7 +186,7 @@ def test_the_last_of_each_day_stays_after_a_clock_was_a_year_ahead() -> None:
     index = BackupIndex.of(entry(date(365 * 1440 + number), taken_at=at) for number, at in enumerate(taken))
     policy = BackupPolicy(keep=1, tiers=BackupTiers(daily=4))
     left = check(index, objects(index.entries), policy, set()).index.entries
-    assert [each.taken_at for each in left] == taken[::-2]
+    assert [item.taken_at for item in left] == taken[::-2]
 
 
 def test_a_month_of_rounds_leaves_the_last_of_each_hour_day_and_week() -> None:
@@ -193,7 +195,7 @@ def test_a_month_of_rounds_leaves_the_last_of_each_hour_day_and_week() -> None:
     for number in range(0, 31 * 24 * 6, 3):
         index = index.with_entry(entry(date(10 * number)))
         index = plan_retention(CLUSTER, UID, index, objects(index.entries), policy).index
-    assert [each.date for each in index.entries] == [
+    assert [entry.date for entry in index.entries] == [
         # The newest four, of which three are the last of their hours.
         "20211031-2330",
         "20211031-2300",

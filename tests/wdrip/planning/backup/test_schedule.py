@@ -64,9 +64,9 @@ def test_a_date_is_utc_to_the_minute() -> None:
 
 @given(now=st.datetimes(datetime(2020, 1, 1), datetime(2030, 1, 1)), taken=st.sets(st.integers(0, 10**6)))
 def test_dates_always_increase(now: datetime, taken: set[int]) -> None:
-    dates = {dated(datetime(2024, 12, 31, tzinfo=UTC) + each * MINUTE) for each in taken}
+    dates = {dated(datetime(2024, 12, 31, tzinfo=UTC) + item * MINUTE) for item in taken}
     found = next_date(now.replace(tzinfo=UTC), dates)
-    assert all(found > each for each in dates)
+    assert all(found > date for date in dates)
     assert dates or found == dated(now)
 
 

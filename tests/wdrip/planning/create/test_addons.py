@@ -178,7 +178,7 @@ def test_short_message_names_every_add_on() -> None:
     told = [
         AddonProblem(f"Deployment d{number}", "x" * 400, "pod").describe("y" * 400) for number in range(5)
     ]
-    assert all(len(each) <= MAX_TEXT_LENGTH for each in told)
+    assert all(len(item) <= MAX_TEXT_LENGTH for item in told)
     health = report_unhealthy(told)
     assert (health.ok, health.reason) == (False, "AddOnsNotReady")
     assert len(health.message) <= MAX_TEXT_LENGTH

@@ -157,7 +157,7 @@ def audited(*rules: dict[str, Any]) -> ClusterConfig:
 )
 def test_an_audit_rule_with_which_no_api_server_starts_is_refused(rule: dict[str, Any], place: str) -> None:
     paths = {"nonResourceURLs": ["*", "/api*", "/version"]}
-    groups = {"resources": [{"group": each} for each in ("", "*", "apps", "rbac.authorization.k8s.io")]}
+    groups = {"resources": [{"group": item} for item in ("", "*", "apps", "rbac.authorization.k8s.io")]}
     assert refusal(audited(paths, groups, rule)).field == f"kubernetes.auditPolicy.rules[2]{place}"
 
 

@@ -35,7 +35,7 @@ def test_a_kubernetes_that_is_too_old_is_refused() -> None:
 
 
 def test_metrics_server_uses_the_clusters_ca_and_the_packages_image() -> None:
-    objects = {each["kind"]: each for each in render_metrics_server("authority", "certificate", "key")}
+    objects = {item["kind"]: item for item in render_metrics_server("authority", "certificate", "key")}
     assert base64.b64decode(objects["APIService"]["spec"]["caBundle"]) == b"authority"
     data = objects["Secret"]["data"]
     assert {name: base64.b64decode(each) for name, each in data.items()} == {
@@ -75,10 +75,10 @@ def unknown_fields(found: Any, kind: str) -> list[str]:
     kinds = {model.attribute_map[name]: each for name, each in model.openapi_types.items()}
     unknown = [f"{kind}.{name}" for name in found if name not in kinds]
     known = ((name, part) for name, part in found.items() if name in kinds)
-    return unknown + [each for name, part in known for each in unknown_fields(part, kinds[name])]
+    return unknown + [field for name, part in known for field in unknown_fields(part, kinds[name])]
 
 
 def test_every_field_exists_in_the_kubernetes_api() -> None:
     assert unknown_fields({"spec": {"replica": 1}}, "V1Deployment") == ["V1DeploymentSpec.replica"]
-    for each in (*render_metrics_server("a", "c", "k"), *render_network_policy("172.19.0.0/20")):
-        assert unknown_fields(each, f"V1{each['kind']}") == []
+    for item in (*render_metrics_server("a", "c", "k"), *render_network_policy("172.19.0.0/20")):
+        assert unknown_fields(item, f"V1{item['kind']}") == []

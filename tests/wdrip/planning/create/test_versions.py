@@ -90,7 +90,7 @@ def test_exact_match_is_chosen_if_available(policy: str) -> None:
 )
 def test_nearest_patch_level_is_chosen_and_a_tie_goes_up(there: list[str], chosen: str) -> None:
     for order in permutations(there):
-        choice = choose_package(config("1.20.4-aliyun.1"), [package(each) for each in order], "nearest")
+        choice = choose_package(config("1.20.4-aliyun.1"), [package(item) for item in order], "nearest")
         assert choice.package.versions.kubernetes == chosen
 
 
@@ -171,6 +171,8 @@ def test_packages_of_another_architecture_do_not_count() -> None:
 
 @given(patches=st.lists(st.integers(0, 30), min_size=1, unique=True), asked=st.integers(0, 30))
 def test_no_other_package_is_nearer(patches: list[int], asked: int) -> None:
-    choice = choose_package(config(f"1.20.{asked}"), [package(f"1.20.{each}") for each in patches], "nearest")
+    choice = choose_package(
+        config(f"1.20.{asked}"), [package(f"1.20.{patch}") for patch in patches], "nearest"
+    )
     chosen = int(choice.package.versions.kubernetes.rpartition(".")[2])
-    assert abs(chosen - asked) == min(abs(each - asked) for each in patches)
+    assert abs(chosen - asked) == min(abs(patch - asked) for patch in patches)

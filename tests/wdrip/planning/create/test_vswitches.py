@@ -17,7 +17,7 @@ def test_ranges_are_disjoint_and_inside_the_vpc(prefix: int, count: int) -> None
     vpc = IPv4Network(("10.0.0.0", prefix))
     ranges = vswitch_ranges(vpc, ZONES[:count])
     assert list(ranges) == ZONES[:count]
-    assert all(each.subnet_of(vpc) for each in ranges.values())
+    assert all(item.subnet_of(vpc) for item in ranges.values())
     assert not any(one.overlaps(other) for one, other in combinations(ranges.values(), 2))
 
 

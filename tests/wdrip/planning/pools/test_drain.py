@@ -41,7 +41,7 @@ def pod_on_node(name: str, **more: Any) -> PodState:
 
 
 def names(pods: tuple[PodState, ...]) -> list[str]:
-    return [each.name for each in pods]
+    return [pod.name for pod in pods]
 
 
 @pytest.mark.parametrize(
@@ -195,10 +195,10 @@ def test_no_round_violates_a_budget_or_continues_past_the_deadline(
     ]
     budgets = [budget("web", allowed[0], "web"), budget("db", allowed[1], "db")]
     found = plan_round(pods, budgets, policy, minutes)
-    running = [each for each in found.evict if each.phase == "Running"]
+    running = [item for item in found.evict if item.phase == "Running"]
     for each, app in zip(budgets, ("web", "db"), strict=True):
         assert sum(one.labels["app"] == app for one in running) <= max(0, each.disruptions_allowed)
-    assert all(each.owner != "DaemonSet" and not each.deleting for each in found.evict)
+    assert all(item.owner != "DaemonSet" and not item.deleting for item in found.evict)
     assert (found.outcome is DrainOutcome.IN_PROGRESS) <= (timedelta(minutes=minutes) < timedelta(minutes=10))
     assert (found.outcome is DrainOutcome.FORCED) <= (policy is DELETE)
     assert found.message

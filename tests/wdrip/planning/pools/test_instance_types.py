@@ -52,8 +52,8 @@ def infra_with(
 
 
 def choose(infra: PoolInfrastructure, zones: list[Zone], types: list[Type] = TYPES) -> list[str]:
-    choices = choose_types(infra, [each.zone_id for each in zones], zones, types, "ecs.c6.large")
-    return [each.type_id for each in choices]
+    choices = choose_types(infra, [zone.zone_id for zone in zones], zones, types, "ecs.c6.large")
+    return [choice.type_id for choice in choices]
 
 
 def test_common_families_are_preferred() -> None:
@@ -127,8 +127,8 @@ def test_error_names_the_alternatives(
 ) -> None:
     with pytest.raises(InvalidInput) as refusal:
         choose(infra, zones)
-    for each in fragments:
-        assert each in str(refusal.value)
+    for fragment in fragments:
+        assert fragment in str(refusal.value)
 
 
 def test_unknown_zone_is_named() -> None:
@@ -146,7 +146,7 @@ def test_choice_is_independent_of_the_clouds_order_and_always_fits(
     types: list[Type], cpu: int | None, memory: int | None
 ) -> None:
     infra = infra_with(cpu, memory)
-    sizes = {each.type_id: each for each in TYPES}
+    sizes = {item.type_id: item for item in TYPES}
 
     def answer(offers: list[Type]) -> list[str] | str:
         try:

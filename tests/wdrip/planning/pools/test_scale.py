@@ -121,7 +121,7 @@ def plan(
 def launched(decision: Decision) -> list[str]:
     assert isinstance(decision, Act), decision
     assert decision.step is StepKind.GROW_POOLS
-    return [each.zone_id for each in decision.target.launches]
+    return [launch.zone_id for launch in decision.target.launches]
 
 
 def removed(decision: Decision) -> list[str]:
@@ -167,7 +167,7 @@ def test_pools_zones_override_the_clusters() -> None:
 
 def test_joining_machines_count_and_limit_the_batch() -> None:
     young = [machine(number, minutes=1) for number in range(8)]
-    joined = tuple(attempt(each.instance_id, StepKind.GROW_POOLS, Outcome.DONE, 0) for each in young)
+    joined = tuple(attempt(item.instance_id, StepKind.GROW_POOLS, Outcome.DONE, 0) for item in young)
     assert len(launched(plan(a_pool(20), young, nodes=[], attempts=joined))) == MAX_LAUNCHES - 8
     waiting = expect_wait(plan(a_pool(8), young, nodes=[], attempts=joined))
     assert waiting.until == NOW + timedelta(minutes=9)
@@ -180,7 +180,7 @@ def test_interrupted_joins_are_resumed_with_the_missing_launches() -> None:
     decision = plan(a_pool(4), there, nodes)
     assert isinstance(decision, Act)
     assert decision.step is StepKind.GROW_POOLS
-    assert [(each.instance_id, each.zone_id) for each in decision.target.launches] == [
+    assert [(launch.instance_id, launch.zone_id) for launch in decision.target.launches] == [
         ("i-2", H),
         ("i-3", J),
         ("", K),
@@ -283,8 +283,8 @@ def test_exceeded_quota_has_its_own_reason() -> None:
 def same_failures(number: int, minutes: float) -> tuple[Attempt, ...]:
     """Machines that came and failed for the same reason, the last one some minutes ago."""
     return tuple(
-        grow_failed(f"i-{each}", minutes + 40 * each, detail=f"i-{each} did not join at 12:0{each}")
-        for each in range(number)
+        grow_failed(f"i-{item}", minutes + 40 * item, detail=f"i-{item} did not join at 12:0{item}")
+        for item in range(number)
     )
 
 
@@ -307,7 +307,7 @@ def test_failures_six_hours_apart_still_count_as_a_series() -> None:
 
 def test_different_failures_do_not_stop_launches() -> None:
     other = (grow_failed("i-9", 31, detail="no connection"),)
-    earlier = tuple(each for each in same_failures(6, 71))
+    earlier = tuple(failure for failure in same_failures(6, 71))
     assert launched(plan(a_pool(1), [], attempts=(*earlier, *other)))
 
 
@@ -316,7 +316,7 @@ def test_machine_for_pods_that_are_bound_to_a_zone_is_launched_only_there() -> N
     decision = plan(a_pool(3), [machine(1, zone=H)], scaling=needs)
     assert launched(decision) == [H, K]
     assert isinstance(decision, Act)
-    assert [each.only_here for each in decision.target.launches] == [True, False]
+    assert [launch.only_here for launch in decision.target.launches] == [True, False]
 
 
 def test_zone_without_stock_is_skipped_but_the_pool_is_not() -> None:
@@ -536,7 +536,7 @@ def test_pools_grow_together_in_one_bounded_step() -> None:
     observation = seen([a_pool(8, "b"), a_pool(2, "a"), a_pool(0, "c")], [])
     decision = plan_pools(plane(observation), {}, ZONES)
     assert isinstance(decision, Act)
-    assert [each.node_pool for each in decision.target.launches] == ["a"] * 2 + ["b"] * 8
+    assert [launch.node_pool for launch in decision.target.launches] == ["a"] * 2 + ["b"] * 8
     assert "pool a has 0 of 2 machines; pool b has 0 of 8 machines" in decision.reason
 
 
@@ -585,14 +585,16 @@ def test_pool_converges_to_its_desired_size_and_never_exceeds_it(
             break
         if isinstance(decision, Wait):
             assert decision.reason_code in ("NotReady", "Joining")
-            states |= {each.instance_id: ready(each) for each in (*found.unhealthy, *found.joining)}
+            states |= {item.instance_id: ready(item) for item in (*found.unhealthy, *found.joining)}
             continue
         assert isinstance(decision, Act)
         if decision.step is StepKind.GROW_POOLS:
             taken_up = {launch.instance_id for launch in decision.target.launches if launch.instance_id}
-            assert taken_up <= {each.instance_id for each in found.joining}
+            assert taken_up <= {item.instance_id for item in found.joining}
             assert len(found.active) + len(decision.target.launches) - len(taken_up) <= desired
-            states |= {each.instance_id: ready(each) for each in machines if each.instance_id in taken_up}
+            states |= {
+                machine.instance_id: ready(machine) for machine in machines if machine.instance_id in taken_up
+            }
             for launch in decision.target.launches:
                 if launch.instance_id:
                     continue
@@ -601,9 +603,9 @@ def test_pool_converges_to_its_desired_size_and_never_exceeds_it(
                 states[machines[-1].instance_id] = ready(machines[-1])
         else:
             gone = set(decision.target.instance_ids)
-            healthy = gone & {each.instance_id for each in found.active}
+            healthy = gone & {item.instance_id for item in found.active}
             assert not healthy or len(found.active) - len(healthy) >= desired
-            machines = [each for each in machines if each.instance_id not in gone]
+            machines = [machine for machine in machines if machine.instance_id not in gone]
             states = {key: node for key, node in states.items() if key not in gone}
     assert len(machines) == desired
-    assert all(states[each.instance_id].ready is Health.HEALTHY for each in machines)
+    assert all(states[machine.instance_id].ready is Health.HEALTHY for machine in machines)

@@ -16,7 +16,8 @@ ZONES = ("cn-hangzhou-k", "cn-hangzhou-h")
 def problems(version: str = "1.37.3", **spec: Any) -> list[str]:
     infra = {"desiredCapacity": 1, **spec.pop("infra", {})}
     return [
-        str(each) for each in find_spec_problems(NodePoolSpec.read({"infra": infra, **spec}), ZONES, version)
+        str(problem)
+        for problem in find_spec_problems(NodePoolSpec.read({"infra": infra, **spec}), ZONES, version)
     ]
 
 

@@ -81,7 +81,9 @@ def test_ready_condition_has_the_reason_of_the_wait() -> None:
 def test_blocking_budget_is_named_until_the_drain_is_tried_again() -> None:
     found = status(a_pool(0), [machine(1)], (BLOCKED,))
     assert found.blocking_budget == "default/web"
-    assert [each.status for each in found.conditions if each.type == "DrainBlocked"] == ["True"]
+    assert [condition.status for condition in found.conditions if condition.type == "DrainBlocked"] == [
+        "True"
+    ]
     later = BLOCKED.model_copy(update={"finished": ago(minutes=30)})
     assert status(a_pool(0), [machine(1)], (later,)).blocking_budget == ""
 
@@ -95,9 +97,9 @@ def test_instance_type_and_autoscaling_reason_are_in_the_status() -> None:
 
 def test_transition_time_changes_only_with_the_status() -> None:
     first = status(a_pool(2), [machine(1)]).conditions
-    assert all(each.last_transition_time == NOW for each in first)
-    earlier = tuple(each.model_copy(update={"last_transition_time": ago(hours=1)}) for each in first)
+    assert all(item.last_transition_time == NOW for item in first)
+    earlier = tuple(item.model_copy(update={"last_transition_time": ago(hours=1)}) for item in first)
     same = status(a_pool(3), [machine(1)], previous=earlier).conditions
-    assert [each.last_transition_time for each in same] == [ago(hours=1)] * 2
+    assert [item.last_transition_time for item in same] == [ago(hours=1)] * 2
     changed = status(a_pool(1), [machine(1)], previous=earlier).conditions
-    assert [each.last_transition_time for each in changed] == [NOW, ago(hours=1)]
+    assert [item.last_transition_time for item in changed] == [NOW, ago(hours=1)]

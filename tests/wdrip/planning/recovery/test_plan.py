@@ -44,7 +44,7 @@ def plan(
     last_revision: int | None = None,
     missing: tuple[str, ...] = (),
 ) -> RecoveryPlan:
-    sizes = {each.path: each.size for each in index.entries if each.date not in missing}
+    sizes = {entry.path: entry.size for entry in index.entries if entry.date not in missing}
     return plan_recovery(SOURCE, target, index, sizes, NOW, date=date, last_revision=last_revision)
 
 
@@ -69,14 +69,14 @@ def test_unusable_backup_is_named_and_the_next_is_chosen(newest: Quality, word: 
 def test_every_combination_restores_only_what_is_good() -> None:
     for qualities in product(Quality, repeat=3):
         index = index_of(*qualities)
-        good = [each for each in index.entries if each.good]
+        good = [entry for entry in index.entries if entry.good]
         if not good:
             with pytest.raises(PermanentError):
                 plan(index)
             continue
         found = plan(index)
         assert found.backup == good[0]
-        assert list(found.fallbacks) == [each.date for each in good[1:]]
+        assert list(found.fallbacks) == [item.date for item in good[1:]]
         # Whatever is newer than what is restored is named.
         assert len(found.refused) == index.entries.index(good[0])
 
@@ -91,7 +91,7 @@ def test_a_plan_does_not_grow_with_the_number_of_backups() -> None:
     )
     assert found.backup.date == dates[500]
     assert found.fallbacks == tuple(reversed(dates[495:500]))
-    assert [each.split()[1] for each in found.refused[:-1]] == list(reversed(dates[995:]))
+    assert [item.split()[1] for item in found.refused[:-1]] == list(reversed(dates[995:]))
     assert found.refused[-1] == "other newer backups that are not used: 494; see `wdrip get -r backup`"
 
 
@@ -282,7 +282,7 @@ def with_earlier() -> BackupIndex:
 
 def test_earlier_cluster_is_selected_by_its_name_and_a_date() -> None:
     index = with_earlier()
-    sizes = {each.path: each.size for each in index.entries}
+    sizes = {entry.path: entry.size for entry in index.entries}
     source = resolve_source(EARLIER.model_copy(update={"date": MIDDLE}), HERE, index, "uid", "key-1")
     found = plan_recovery(source, TARGET, index, sizes, NOW, date=MIDDLE)
     assert (found.backup.date, found.fallbacks, found.refused) == (MIDDLE, (OLDEST,), ())
@@ -351,7 +351,7 @@ def test_what_is_restored_is_never_bad(qualities: list[Quality]) -> None:
     try:
         found = plan(index)
     except PermanentError:
-        assert not any(each.good for each in entries)
+        assert not any(entry.good for entry in entries)
         return
-    good = {each.date for each in entries if each.good}
+    good = {entry.date for entry in entries if entry.good}
     assert {found.backup.date, *found.fallbacks} <= good

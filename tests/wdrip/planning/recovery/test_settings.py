@@ -18,7 +18,7 @@ def recovered(old, new):
     source, target = with_kubernetes(PLAIN, **old), with_kubernetes(PLAIN, **new)
     settings = merge_settings(target, source, encrypted=False, packages=())
     found = list_differences(target, source, settings, encrypted=False)
-    return settings.kubernetes, {each.setting: each.from_backup for each in found}
+    return settings.kubernetes, {item.setting: item.from_backup for item in found}
 
 
 @pytest.mark.parametrize(

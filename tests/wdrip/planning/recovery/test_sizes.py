@@ -89,7 +89,7 @@ def test_a_pool_that_was_being_deleted_at_the_backup_and_was_made_again_keeps_it
     assert found.changed == ()
     # The same when nobody knows more than that its machines are there.
     found = planned(1, [pool("p", 1, going=True)], None, {"p": 3})
-    assert (found.released, [each.spec for each in found.created]) == (("p",), [sized(3)])
+    assert (found.released, [item.spec for item in found.created]) == (("p",), [sized(3)])
 
 
 def test_a_pool_that_was_deleted_and_still_has_machines_is_not_deleted() -> None:
@@ -156,10 +156,10 @@ def test_nothing_that_is_wanted_shrinks_whatever_the_backup_holds(
     masters: tuple[int, int],
     in_place: bool,
 ) -> None:
-    objects = kept(masters[1], *(pool(*each) for each in now.items())) if now is not None else None
+    objects = kept(masters[1], *(pool(*item) for item in now.items())) if now is not None else None
     found = planned(
         masters[0],
-        [pool(*each) for each in before.items()],
+        [pool(*item) for item in before.items()],
         objects,
         {name: count for name, count in machines.items() if count},
         masters[1],
@@ -167,14 +167,14 @@ def test_nothing_that_is_wanted_shrinks_whatever_the_backup_holds(
     )
     after = dict(before)
     after |= {name: spec["infra"]["desiredCapacity"] for name, spec in found.changed}
-    after |= {each.name: each.desired for each in found.created}
+    after |= {item.name: item.desired for item in found.created}
     wanted = now if now is not None else {name: machines.get(name, 0) for name in before}
     assert all(after.get(name, 0) >= count for name, count in wanted.items())
     assert all(machines.get(name, 0) == 0 and name not in wanted for name in found.deleted)
     assert (found.replicas or masters[0]) >= masters[1]
     again = planned(
         found.replicas or masters[0],
-        [pool(*each) for each in after.items() if each[0] not in found.deleted],
+        [pool(*item) for item in after.items() if item[0] not in found.deleted],
         objects,
         machines,
         masters[1],
@@ -230,7 +230,7 @@ def test_pool_without_a_stored_spec_gets_its_stored_size() -> None:
     found = planned(1, [pool("p", 1, autoscaling={"min": 0, "max": 1})], now)
     assert found.changed == (("p", {**sized(2), "autoscaling": {"min": 0, "max": 2}}),)
     found = planned(1, [pool("p", 5, going=True)], now)
-    assert (found.released, [each.spec for each in found.created]) == (("p",), [sized(2)])
+    assert (found.released, [item.spec for item in found.created]) == (("p",), [sized(2)])
 
 
 @pytest.mark.parametrize(

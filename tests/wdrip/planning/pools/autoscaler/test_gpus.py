@@ -57,7 +57,7 @@ def decide_for(
         for name, room in rooms.items()
     ]
     return decide_scaling(
-        pools, with_expected_gpus(nodes, {each.name: 1 for each in nodes}, NOW), pods, [], NOW
+        pools, with_expected_gpus(nodes, {node.name: 1 for node in nodes}, NOW), pods, [], NOW
     )
 
 
@@ -100,7 +100,7 @@ def test_machines_for_pods_that_need_gpus(
     found = decide_for([gpu_pod(f"p{number}") for number in range(waiting)], nodes, before)
     assert found["gpu"].desired == machines
     assert found["plain"].desired == 0
-    assert {each.message for each in found["gpu"].unplaced} == ({why} if why else set())
+    assert {item.message for item in found["gpu"].unplaced} == ({why} if why else set())
 
 
 def test_other_pods_go_to_machines_without_gpus() -> None:

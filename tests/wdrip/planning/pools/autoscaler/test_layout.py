@@ -34,8 +34,8 @@ def node_in_zone(name: str, zone: str) -> NodeCapacity:
 def allowed_nodes(wanted: PodState, *there: PodState) -> list[str]:
     """The Nodes to which the pod may go: two in zone k, one in h, one without a zone."""
     nodes = [node_in_zone("k1", "k"), node_in_zone("k2", "k"), node_in_zone("h1", "h"), node_in_zone("x", "")]
-    layout = Layout(SimulatedNode.of(each, [one for one in there if one.node == each.name]) for each in nodes)
-    return [each.node.name for each in layout.nodes if not layout.why_not(wanted, each)]
+    layout = Layout(SimulatedNode.of(node, [one for one in there if one.node == node.name]) for node in nodes)
+    return [node.node.name for node in layout.nodes if not layout.why_not(wanted, node)]
 
 
 @pytest.mark.parametrize(
@@ -65,5 +65,5 @@ def test_inter_pod_rules_restrict_the_nodes(
 def test_placed_pod_affects_the_next_one() -> None:
     layout = Layout([SimulatedNode.of(node_in_zone("k1", "k")), SimulatedNode.of(node_in_zone("h1", "h"))])
     pods = [web(f"p{number}", rules=(rule("apart"),)) for number in range(3)]
-    places = [layout.place(each) for each in pods]
-    assert [each and each.node.name for each in places] == ["k1", "h1", None]
+    places = [layout.place(pod) for pod in pods]
+    assert [place and place.node.name for place in places] == ["k1", "h1", None]

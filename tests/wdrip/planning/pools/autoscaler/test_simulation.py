@@ -147,7 +147,7 @@ def test_no_further_scale_up_for_a_pod_that_a_new_machine_did_not_help() -> None
 )
 def test_node_that_was_not_usable_yet_does_not_count_as_unhelpful(changes: dict[str, Any]) -> None:
     there, filling = full_node("n1")
-    waiting = [pod(each, uid=each, cpu=3000, unschedulable_since=ago(minutes=4)) for each in "pq"]
+    waiting = [pod(item, uid=item, cpu=3000, unschedulable_since=ago(minutes=4)) for item in "pq"]
     came = node("n2").model_copy(update={"created": ago(minutes=2), **changes})
     assert decide_for(scaled_pool(2), [there, came], [filling, *waiting]).unhelped_pods == ()
 
@@ -284,7 +284,7 @@ def test_zone_without_stock_delays_only_the_pods_that_are_bound_to_it() -> None:
     }
     found = decide_for(scaled_pool(2, machines=1, **closed), [there], [filling, bound])
     assert (found.desired, found.required_zones) == (1, ()), "a machine in k would not help"
-    assert [(each.name, each.message) for each in found.unplaced] == [("db", "h: no stock")]
+    assert [(item.name, item.message) for item in found.unplaced] == [("db", "h: no stock")]
     needed = decide_for(scaled_pool(2, machines=1, **closed), [there], [filling, bound, pod("web")])
     assert (needed.desired, needed.required_zones, needed.unplaced_count) == (2, (), 1)
 
@@ -304,7 +304,7 @@ def test_missing_claim_neither_adds_nor_retains_a_machine() -> None:
     assert decide_for(scaled_pool(0), [], [lost]).desired == 0
     found = decide_for(scaled_pool(1, memory=idle_for(11, "n1")), [node("n1")], [lost])
     assert found.remove == ("n1",)
-    assert [(each.name, each.message) for each in found.unplaced] == [("p", lost.unplaceable)]
+    assert [(item.name, item.message) for item in found.unplaced] == [("p", lost.unplaceable)]
 
 
 def test_pod_that_is_not_scheduled_blocks_scale_down_for_only_five_minutes() -> None:
@@ -346,8 +346,8 @@ def test_attach_limit_triggers_a_scale_up() -> None:
 
 def test_attach_limit_of_other_nodes_blocks_a_scale_down() -> None:
     nodes = [node("n1"), node("n2")]
-    for each in nodes:
-        each.allocatable[DISKS] = 3
+    for item in nodes:
+        item.allocatable[DISKS] = 3
     pods = [
         pod(f"{at.name}-{number}", requests={"cpu": 100, DISKS: 1}, node=at.name)
         for at in nodes
@@ -529,7 +529,7 @@ def test_every_decision_respects_bounds_and_budgets_and_leaves_room_for_pods(
         for i, (cpu, memory, owner, app) in enumerate(each)
     ]
     pods += [pod(f"w{i}", cpu, memory, owner=owner) for i, (cpu, memory, owner, _) in enumerate(waiting)]
-    memory = idle_for(11, *(each.name for each in nodes)) if idle else AutoscalingMemory()
+    memory = idle_for(11, *(node.name for node in nodes)) if idle else AutoscalingMemory()
     pool = scaled_pool(len(nodes), *bounds, memory=memory)
     budgets = [budget("web", allowed, "web")]
     found = decide_for(pool, nodes, pods, budgets)
@@ -537,15 +537,15 @@ def test_every_decision_respects_bounds_and_budgets_and_leaves_room_for_pods(
         assert bounds[0] <= found.desired <= bounds[1]
     assert found.reason
     assert len(found.remove) in (0, len(nodes) - found.desired)
-    moved = [each for each in pods if each.node in found.remove and each.owner != "DaemonSet"]
-    assert all(each.owner for each in moved)
-    assert sum(each.labels["app"] == "web" for each in moved) <= allowed
+    moved = [pod for pod in pods if pod.node in found.remove and pod.owner != "DaemonSet"]
+    assert all(item.owner for item in moved)
+    assert sum(item.labels["app"] == "web" for item in moved) <= allowed
     if found.remove:
         assert idle
-        left = [each for each in nodes if each.name not in found.remove]
-        room = sum(each.allocatable["cpu"] for each in left)
+        left = [node for node in nodes if node.name not in found.remove]
+        room = sum(item.allocatable["cpu"] for item in left)
         asked = sum(
-            each.requests["cpu"] for each in pods if each.node and each.owner != "DaemonSet" and each in moved
+            pod.requests["cpu"] for pod in pods if pod.node and pod.owner != "DaemonSet" and pod in moved
         )
         assert asked <= room
     assert decide_for(pool, nodes[::-1], pods[::-1], budgets) == found

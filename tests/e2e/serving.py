@@ -1,5 +1,6 @@
 """Clusters with a pod on each node that serves and asks the Service `web`."""
 
+from collections import Counter
 from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager
 from functools import partial
@@ -94,7 +95,7 @@ def pods(cluster: LiveCluster) -> list[dict[str, Any]]:
             {one["type"]: one["status"] for one in item["status"].get("conditions", ())} for item in found
         ]
         there = [item["spec"].get("nodeName") for item in found]
-        return sorted(there) == sorted(nodes) and all(state.get("Ready") == "True" for state in states)
+        return Counter(there) == Counter(nodes) and all(state.get("Ready") == "True" for state in states)
 
     cluster.stack.until(answered(ready), 120, "a ready pod on each node")
     return found

@@ -336,7 +336,7 @@ async def test_failed_automatic_recovery_does_not_count_against_the_daily_limit(
     """Its cause may be over in minutes, such as a zone without stock."""
 
     def once(*_: object, last_automatic: datetime | None) -> AutoApproval | Wait:
-        return AutoApproval("policy") if last_automatic is None else Wait(message="a person")
+        return AutoApproval("policy") if last_automatic is None else Wait(message="a user")
 
     await running_by_policy(stage, masters=1)
     monkeypatch.setattr(recovery_activities, "decide_auto_approval", once)
@@ -997,7 +997,7 @@ async def test_an_accepted_scale_outlasts_a_recovery_or_is_named(
 async def test_a_recovery_terminated_after_the_switch_takes_no_worker_away(stage: Stage, source: str) -> None:
     await hung_at(stage, "bind_addons", source)
     looks = stage.world.looks.count("observe")
-    await child(stage).terminate("a person's hand")
+    await child(stage).terminate("terminated by a user")
     await until_recovery_ends(stage)
     stage.world.lift_faults()
     await stage.until_seen("looked", lambda: stage.world.looks.count("observe") > looks + 1)

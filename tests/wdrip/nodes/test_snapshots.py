@@ -263,7 +263,7 @@ def test_damage_that_the_index_does_not_know_of_is_bad(
 @pytest.mark.parametrize(
     ("claim", "reason"),
     [
-        # etcd may have taken a write twice: it is told again when its answer was late.
+        # etcd may have taken a write twice: it is repeated when the response was late.
         ({"revision": 99}, ", not 99"),
         ({"live_keys": 7}, "it has 6 keys, not 7"),
         ({"marker": "another/20211002-1024"}, "lacks the marker"),

@@ -53,7 +53,7 @@ def planned(
         ((1, [pool("p", 1)]), kept(3, pool("p", 5)), SizeChanges(replicas=3, changed=(("p", sized(5)),))),
         # As it was: nothing to write.
         ((3, [pool("p", 5)]), kept(3, pool("p", 5)), SizeChanges()),
-        # A person made it smaller since: it stays so.
+        # A user has shrunk it since, so it stays small.
         ((3, [pool("p", 5)]), kept(1, pool("p", 2)), SizeChanges(replicas=1, changed=(("p", sized(2)),))),
         # Deleted since.
         ((1, [pool("p", 5)]), kept(1), SizeChanges(deleted=("p",))),

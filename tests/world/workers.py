@@ -52,7 +52,9 @@ def copy_code(folder: Path) -> Path:
     for part in ("wdrip", "workflows", "activities", "tests/world"):
         # With the bytecode, but not with what another process is just writing.
         shutil.copytree(_ROOT / part, folder / part, ignore=shutil.ignore_patterns("*.pyc.*", "*-pytest-*"))
-    shutil.copy(_ROOT / "worker.py", folder)
+    (folder / "tests/wdrip").mkdir()
+    for file in ("worker.py", "tests/wdrip/backup_entries.py"):
+        shutil.copy(_ROOT / file, folder / file)
     return folder
 
 

@@ -7,6 +7,7 @@ import pytest
 from wdrip.models.cluster.progress import Progress
 from wdrip.models.reconcile.decision import Act, Target
 from wdrip.models.reconcile.step_kind import StepKind
+from workflows.cluster.managed import describe_requester
 from workflows.cluster.steps import STEP_SPECS, describe_step
 from workflows.common.details import render_details, to_headline
 from workflows.common.progress import ProgressTracker
@@ -85,3 +86,7 @@ def test_every_title_starts_with_a_verb_whose_headline_is_spelled_correctly():
         Uncordoning Verifying Waiting Writing
     """
     assert {to_headline(step.title).split()[0] for step in titled} <= set(correct.split())
+
+
+def test_wording_for_a_request_that_names_no_user():
+    assert describe_requester("") == "requested by an unknown user"

@@ -26,7 +26,7 @@ HOUSEKEEPING_DEADLINE = timedelta(minutes=5)
 
 
 def describe_requester(user: str) -> str:
-    return f"requested by {user or 'an addons_unknown user'}"
+    return f"requested by {user or 'an unknown user'}"
 
 
 class ManagedCluster:

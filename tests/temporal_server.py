@@ -36,6 +36,8 @@ async def temporal_server(*dynamic_config: str) -> AsyncIterator[WorkflowEnviron
         # Each queue has four partitions by default: every worker has four queues, and every test its own.
         "matching.numTaskqueueReadPartitions=1",
         "matching.numTaskqueueWritePartitions=1",
+        # A new run of a workflow waits until the previous one is a second old.
+        'history.workflowIdReuseMinimalInterval="0s"',
         *dynamic_config,
     )
     arguments = [part for setting in settings for part in ("--dynamic-config-value", setting)]

@@ -20,6 +20,7 @@ from starters.client.status_models import ClusterStatus
 from wdrip import names
 from wdrip.clients.temporal.workflow_service import Service, query_workflow
 from wdrip.errors import PermanentError, WdripError
+from wdrip.models.api.conditions import Reason
 from wdrip.models.api.stored_objects import StoredObjects
 from wdrip.models.backup.index import BackupIndex
 from wdrip.models.base.stored import read_stored
@@ -154,7 +155,7 @@ async def _query_into(client: Service | str, facts: Facts) -> None:
     workflow_id = names.cluster_workflow_id(record.name)
     try:
         progress, offered = await asyncio.gather(
-            query_workflow(client, workflow_id, names.QUERY_PROGRESS, Progress, _QUERY_TIMEOUT),
+            _query_progress(client, workflow_id),
             query_workflow(client, workflow_id, names.QUERY_OFFER, OfferResponse, _QUERY_TIMEOUT),
         )
     except RPCError as error:
@@ -165,6 +166,16 @@ async def _query_into(client: Service | str, facts: Facts) -> None:
         return
     if progress.uid == record.uid:
         facts.progress, facts.offer = progress, offered.offer
+
+
+async def _query_progress(client: Service, workflow_id: str) -> Progress:
+    """If a pass is checking the result of a change, wait a few seconds for its answer."""
+    for pause in (0, 0.2, 0.5, 1, 1):
+        await asyncio.sleep(pause)
+        progress = await query_workflow(client, workflow_id, names.QUERY_PROGRESS, Progress, _QUERY_TIMEOUT)
+        if progress.waiting_for or progress.condition != Reason.NOT_SEEN_YET:
+            break
+    return progress
 
 
 def _read_backups(bucket: "Bucket", record: ClusterRecord) -> BackupIndex:

@@ -167,6 +167,8 @@ def _describe_activity(facts: Facts, phase: Phase) -> list[str]:
         activity.append(progress.wait_message)
     elif operation := _describe_operation(progress):
         activity.append(operation)
+    elif progress and progress.condition == Reason.NOT_SEEN_YET:
+        activity.append("the result of the latest change has not been observed yet")
     desired = _desired_masters(facts)
     count = sum(machine.role == names.ROLE_MASTER for machine in facts.record.machines)
     if phase is Phase.RUNNING and desired is not None and desired != count:

@@ -255,6 +255,7 @@ def cluster(user: User, name: str, capsys: Output) -> str:
     one_member = EtcdMember(id="b2", name=member_name, peer_url="", leader=True, health=Health.HEALTHY)
     memory = StoredMemory(cluster_uid=made.uid, version=1, at=seen, memory=Memory(last_members=(one_member,)))
     user.bucket.put(names.memory_key(name), memory.model_dump_json().encode())
+    assert status.main([name, "--wait"]) == 0
     capsys.readouterr()
     return name
 
@@ -274,6 +275,20 @@ def test_status_exit_code_is_the_health(cluster: str, user: User, capsys: Output
     shown = json.loads(capsys.readouterr().out)
     assert (shown["kind"], shown["health"], shown["name"]) == ("ClusterStatus", "Progressing", cluster)
     assert shown["waitingFor"]
+
+
+def test_cluster_is_progressing_between_two_steps(cluster: str, user: User, capsys: Output) -> None:
+    user.world.fail("launch_master", Fault.HANGS)
+    assert scale.main([cluster, "--target-count", "3"]) == 0
+    assert user.world.await_call("launch_master", 60)
+    # The step ends, and the pass after it does not.
+    user.world.fail("observe", Fault.HANGS)
+    user.world.fail("launch_master", Fault.REPLY_LOST)
+    while True:
+        capsys.readouterr()
+        assert status.main([cluster, "-o", "json"]) == 3
+        if not json.loads(capsys.readouterr().out)["waitingFor"]:
+            break
 
 
 def test_status_reminds_of_a_key_that_was_never_verified(cluster: str, user: User, capsys: Output) -> None:

@@ -129,9 +129,12 @@ class Reconciler:
         self._cluster.log_operation("scale", f"masters to {request.target}", why, started)
 
     def _clear_settled(self) -> None:
-        """Something may have changed, so `wdrip watch` must not take the last result for completion."""
+        """Something may have changed, so no client must take the time of the pass for completion."""
         progress = self._state.progress
-        if progress.settled is not None:
+        if progress.settled is None:
+            # No step is running and nothing is awaited, but the last step or request may have left work.
+            progress.condition = progress.condition or Reason.NOT_SEEN_YET
+        else:
             progress.settled = None
             if not progress.failure:
                 progress.operation = RECONCILE

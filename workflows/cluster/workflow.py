@@ -7,6 +7,7 @@ from typing import Any
 from temporalio import workflow
 
 with workflow.unsafe.imports_passed_through():
+    from wdrip.models.api.conditions import Reason
     from wdrip.models.cluster.operation import Operations
     from wdrip.models.cluster.progress import Progress
     from wdrip.models.cluster.record import ClusterRecord
@@ -86,6 +87,7 @@ class Cluster:
             notes.append(f"this replaces the waiting request for {waiting.target}")
         self._state.reconcile.scale = request
         self._state.begin(RECONCILE)
+        self._state.progress.condition = Reason.NOT_SEEN_YET
         self._cluster.wakeup.wake()
         return self._cluster.accepted("scale", *notes, *self._note_running_step())
 

@@ -71,7 +71,8 @@ class Progress(ClusterRef):
     then: Text = ""
     """What happens when the deadline passes."""
     condition: Text = ""
-    """The reason code of the wait, e.g. `ApprovalNeeded`; empty if there is none."""
+    """The reason code of the wait, e.g. `ApprovalNeeded`; `NotSeenYet` between a change and the next
+    pass; otherwise empty."""
     settled: datetime | None = None
     """When a reconcile pass last found nothing to do and nothing to wait for. None while there is work, and
     before the first pass."""

@@ -37,7 +37,7 @@ def _e2e(*subjects: str) -> tuple[str, ...]:
     return tuple(f"tests/e2e/test_{subject}.py" for subject in subjects)
 
 
-# The fixture `stack` always uploads the default version's package.
+# The fixture `stack` always uploads the oldest version's package.
 _BOTH = (OLDEST_VERSION, NEWEST_VERSION)
 
 PARTS = {
@@ -49,15 +49,18 @@ PARTS = {
     ),
     "masters": Part("1, 3, 5, 3 and 1 masters", 20, _e2e("masters")),
     "faults": Part("slow or full disks, packet loss, reboot loops", 25, _e2e("machine_faults")),
-    "healing": Part("broken, released and untagged machines", 30, _e2e("healing")),
-    "pools": Part("node pools and the autoscaler", 25, _e2e("node_pools")),
-    "recovery": Part("recovery in place and onto another cluster", 30, _e2e("recovery")),
+    "healing": Part("six faults at once, untagged machines", 25, _e2e("healing")),
+    "lost-masters": Part("released and switched-off masters", 20, _e2e("lost_masters")),
+    "pools": Part("node pools and the autoscaler", 20, _e2e("node_pools")),
+    "recovery": Part("recovery in place and onto another cluster", 25, _e2e("recovery")),
     "crashes": Part("worker, Temporal and cloud are killed during operations", 25, _e2e("crashes"), _BOTH),
-    "worst-day": Part("expired certificates, a full etcd, no bucket", 35, _e2e("worst_day"), _BOTH),
-    "policies": Part("other users' webhooks, finalizers and policies", 30, _e2e("cluster_policies"), _BOTH),
+    "worst-day": Part("expired certificates, a full etcd, a hung master", 30, _e2e("worst_day"), _BOTH),
+    "bucket": Part("an unreachable bucket, two installations", 25, _e2e("bucket"), _BOTH),
+    "policies": Part("other users' finalizers and policies", 20, _e2e("cluster_policies"), _BOTH),
+    "repairs": Part("missing controllers, broken joins, a rotated key", 25, _e2e("repairs"), _BOTH),
     "add-ons": Part(
         "optional add-ons, a webhook that blocks its own pod",
-        30,
+        25,
         _e2e("newest", "lived_in"),
         _BOTH,
         ("metrics-server", "network-policy"),
@@ -66,7 +69,8 @@ PARTS = {
         "the previous minor version", 15, _e2e("previous_minor"), (OLDEST_VERSION, "1.36.8")
     ),
     "tutorial": Part("the commands of docs/tutorial.md", 15, _e2e("tutorial"), (NEWEST_VERSION,)),
-    "releases": Part("clusters of earlier releases of wdrip", 20, _e2e("migrate", "released")),
+    "migrate": Part("a cluster of wdrip 0.2.0", 10, _e2e("migrate")),
+    "rollout": Part("a cluster of the last release moves to this code and back", 25, _e2e("released")),
 }
 
 
@@ -139,7 +143,10 @@ def main(arguments: list[str]) -> int:
         passed = play_histories(seconds) if name == HISTORIES else run_part(PARTS[name])
         results.append((name, passed, (time.monotonic() - start) / 60))
     for name, passed, minutes in results:
-        _log(f"part {name}: {'passed' if passed else 'FAILED'} in {minutes:.0f} min")
+        # Only reported: a slow host or a first build is no failure.
+        is_over = round(minutes) > MAX_MINUTES and not (name == HISTORIES and given.hours)
+        remark = f", over the limit of {MAX_MINUTES}" if is_over else ""
+        _log(f"part {name}: {'passed' if passed else 'FAILED'} in {minutes:.0f} min{remark}")
     return 0 if all(passed for _, passed, _ in results) else 1
 
 

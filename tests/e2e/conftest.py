@@ -12,7 +12,7 @@ from tests.abandoned import if_killed
 from tests.e2e.host import host_network, traces
 from tests.e2e.in_process import InProcessStack, run_in_process
 from tests.e2e.leftovers import assert_nothing_left
-from tests.e2e.live_cluster import JOINED_SECONDS, LiveCluster
+from tests.e2e.live_cluster import JOINED_SECONDS, POOL, WORKERS, LiveCluster
 from tests.e2e.live_cluster import NAME as SHARED
 from tests.e2e.stack import BIN, Stack
 from tests.world.examples import example_yaml
@@ -66,6 +66,17 @@ def shared(stack: Stack, tmp_path_factory: pytest.TempPathFactory) -> Iterator[L
     yield cluster
     stack.wdrip("delete", "-n", SHARED, "--delete-backups", "--yes", "--wait")
     assert_nothing_left(stack, SHARED)
+
+
+@pytest.fixture(scope="module")
+def with_workers(shared: LiveCluster) -> Iterator[LiveCluster]:
+    """The cluster with five workers in its default pool."""
+    printed = shared.edit(f"s/desiredCapacity: 0/desiredCapacity: {WORKERS}/", "nodepool", POOL)
+    assert f"nodepool.alibabacloud.com/{POOL} edited" in printed
+    shared.await_pool(POOL, WORKERS, JOINED_SECONDS)
+    yield shared
+    shared.edit(f"s/desiredCapacity: {WORKERS}/desiredCapacity: 0/", "nodepool", POOL)
+    shared.await_pool(POOL, 0, JOINED_SECONDS)
 
 
 @pytest.fixture(scope="session")

@@ -9,14 +9,13 @@ from datetime import UTC, datetime
 from functools import partial
 from itertools import count
 
-from tests.e2e.live_cluster import JOINED_SECONDS, LiveCluster, answered
-from tests.e2e.serving import POOL
+from tests.e2e.live_cluster import JOINED_SECONDS, POOL, LiveCluster, answered
 from tests.e2e.writer import Writer
 
 _log = logging.getLogger("faults")
 
-HARMLESS = {"SetBackends", "RestartServices", "BackUp", "Uncordon"}
-"""Steps that take nothing from the cluster."""
+HARMLESS = {"SetBackends", "RestartServices", "BackUp", "Uncordon", "schedule"}
+"""Operations that take nothing from the cluster. `schedule` starts a backup that a fault has made overdue."""
 
 _changes = count(700)
 

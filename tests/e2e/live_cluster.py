@@ -23,6 +23,9 @@ from wdrip.nodes.etcd_report import read_report
 from wdrip.nodes.launcher import launch
 
 NAME = "kept"
+POOL = "default-nodepool"
+WORKERS = 5
+"""How many the fixture `with_workers` has."""
 JOINED_SECONDS = 600.0
 """For one more master on a busy host of two cores; 45 s on an idle one."""
 
@@ -70,10 +73,19 @@ class LiveCluster:
         """Ask for so many masters."""
         self.kubectl("scale", "masterset", "masterset", "--replicas", str(count))
 
+    def scale_pool(self, count: int) -> None:
+        """Ask for so many workers in the default pool."""
+        self.kubectl("scale", "nodepool", POOL, "--replicas", str(count))
+
     def get(self, *what: str) -> Json:
         """An object, or a list of them, as JSON."""
         found: Json = json.loads(self.kubectl("get", *what, "-o", "json"))
         return found
+
+    def condition(self, type_: str, kind: str = "masterset", name: str = "masterset") -> Json:
+        """The object's condition of that type; empty if it has none."""
+        conditions = self.get(kind, name).get("status", {}).get("conditions", ())
+        return next((condition for condition in conditions if condition["type"] == type_), {})
 
     def ready_nodes(self, selector: str) -> list[str]:
         """Names of the Nodes with these labels that are Ready and take pods."""
@@ -179,6 +191,11 @@ class LiveCluster:
             return True
 
         self.stack.until(answered(healthy), seconds, f"{count} healthy masters")
+
+    def await_status(self, code: int, naming: str = "") -> None:
+        """Wait until `wdrip status` exits with that code, and its output has that name."""
+        shown = answered(lambda: naming in self.stack.wdrip("status", self.name, fails=code).out)
+        self.stack.until(shown, 400, f"`wdrip status` to exit with {code} and name {naming!r}")
 
     def await_masters(self, count: int, seconds: float) -> None:
         """Wait until the MasterSet says so, then see that machines, Nodes, etcd and load balancer are so."""

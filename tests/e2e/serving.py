@@ -9,12 +9,11 @@ from typing import Any
 
 from tests.e2e.conftest import ExampleConfig
 from tests.e2e.leftovers import assert_nothing_left
-from tests.e2e.live_cluster import JOINED_SECONDS, LiveCluster, answered
+from tests.e2e.live_cluster import JOINED_SECONDS, POOL, LiveCluster, answered
 from tests.e2e.stack import Stack
 from tests.world.examples import with_version
 from wdrip.package import NEWEST_VERSION
 
-POOL = "default-nodepool"
 WEB = """
 apiVersion: v1
 kind: Service

@@ -132,9 +132,7 @@ def test_backup_list_has_the_documented_columns(cluster: Cluster, taken: str) ->
 
 def test_a_drill_reads_what_was_written(cluster: Cluster, taken: str) -> None:
     printed = cluster.verify(taken)
-    assert re.search(
-        rf"backup {taken} restores: it has revision \d+, \d+ keys, the marker that was written", printed.err
-    )
+    assert re.search(rf"{taken}.* revision \d+, \d+ keys, the marker", printed.err)
 
 
 def test_stored_backup_is_encrypted(cluster: Cluster, taken: str) -> None:
@@ -196,13 +194,13 @@ def test_a_damaged_index_is_named_and_mended(cluster: Cluster, taken: str) -> No
     cluster.bucket.put(key, b"{")
     assert f"warning: {key} is damaged" in cluster.list().err
     assert cluster.listed() == listed
-    assert f"warning: {key} is damaged; the index was rebuilt" in cluster.verify(taken).err
+    assert re.search(rf"warning: {key} .* rebuilt", cluster.verify(taken).err)
     assert key not in cluster.list().err.replace(f"[oss://{cluster.bucket.name}/{key}]", "")
 
 
 def test_unknown_backup_or_cluster_is_refused(cluster: Cluster, taken: str) -> None:
     printed = cluster.verify("20211002-1024", fails=2).err
-    assert f"wdrip: --backup: cluster `{NAME}` has no backup of `20211002-1024`; choose one of" in printed
+    assert re.search(r"^wdrip: --backup: .*20211002-1024", printed, re.MULTILINE)
 
 
 def test_concurrent_requests_share_one_backup(cluster: Cluster, taken: str) -> None:

@@ -3,17 +3,14 @@
 One cluster goes through all of it; every test leaves it healthy.
 """
 
-import json
-import logging
-import time
 from collections.abc import Iterator
 from datetime import UTC, datetime
 
 import pytest
 
-from tests.e2e.live_cluster import JOINED_SECONDS, LiveCluster, answered
+from tests.e2e.live_cluster import JOINED_SECONDS, POOL, LiveCluster
 from tests.e2e.neighbours import FINALIZER, hold
-from tests.e2e.serving import POOL, back_up, serving_cluster
+from tests.e2e.serving import serving_cluster
 from tests.e2e.stack import Stack
 from wdrip import names
 
@@ -38,131 +35,37 @@ spec: {policyName: no-new-nodes, validationActions: [Deny]}
 
 @pytest.fixture(scope="module")
 def cluster(stack: Stack, tmp_path_factory: pytest.TempPathFactory) -> Iterator[LiveCluster]:
-    folder = tmp_path_factory.mktemp(NAME)
-    with serving_cluster(stack, folder, NAME, kubernetes="  encryptSecrets: true\n") as found:
-        found.kubectl("create", "secret", "generic", "hidden", "--from-literal=word=value")
+    with serving_cluster(stack, tmp_path_factory.mktemp(NAME), NAME) as found:
         yield found
-
-
-def await_status(cluster: LiveCluster, text: str, code: int = 1) -> None:
-    def shown() -> bool:
-        return text in " ".join(cluster.stack.wdrip("status", NAME, fails=code).out.replace("│", "").split())
-
-    cluster.stack.until(answered(shown), 400, f"`wdrip status` to say {text!r} and exit with {code}")
-
-
-def resize(cluster: LiveCluster, count: int) -> None:
-    cluster.kubectl("scale", "nodepool", POOL, "--replicas", str(count))
-
-
-def node_of(machine) -> str:
-    return names.node_name(machine.private_ip, machine.instance_id)
-
-
-def test_missing_controllers_are_restored_and_an_unreachable_worker_is_healed(cluster: LiveCluster) -> None:
-    since, (master,), (worker,) = datetime.now(UTC), cluster.masters(), cluster.machines(names.ROLE_WORKER)
-    cluster.succeed(
-        master.instance_id,
-        "cd /etc/kubernetes/manifests && mv kube-controller-manager.yaml kube-scheduler.yaml /root",
-    )
-    cluster.succeed(worker.instance_id, "systemctl stop kubelet")
-    cluster.stack.until(lambda: "RestartControllers" in cluster.steps(since), 300, "RestartControllers")
-    cluster.await_step(worker.instance_id, "RestartServices", since)
-
-    await_status(cluster, "Healthy", 0)
-    assert len(cluster.succeed(master.instance_id, "ls /etc/kubernetes/manifests").split()) == 3
-    assert set(cluster.steps(since)) == {"RestartControllers", "RestartServices"}
 
 
 def test_a_pool_shrinks_and_grows_beside_a_finalizer_and_a_list_that_fails(cluster: LiveCluster) -> None:
     since, (worker,) = datetime.now(UTC), cluster.machines(names.ROLE_WORKER)
+    node = names.node_name(worker.private_ip, worker.instance_id)
     cluster.with_etcdctl("etcdctl put /registry/events/default/x junk")
-    hold(cluster, node_of(worker))
-    resize(cluster, 0)
+    hold(cluster, node)
+    cluster.scale_pool(0)
     cluster.await_pool(POOL, 0, JOINED_SECONDS)
-    resize(cluster, 1)
+    cluster.scale_pool(1)
     cluster.await_pool(POOL, 1, JOINED_SECONDS)
-    await_status(cluster, "Events")
-    await_status(cluster, FINALIZER)
+    cluster.await_status(1, "Events")
+    cluster.await_status(1, FINALIZER)
     assert not {"RestartServices", "Reboot"} & set(cluster.steps(since))
 
     cluster.with_etcdctl("etcdctl del /registry/events/default/x")
-    cluster.kubectl("patch", "node", node_of(worker), "--patch", '{"metadata": {"finalizers": null}}')
-    await_status(cluster, "Healthy", 0)
-
-
-def test_what_joins_need_is_repaired_before_a_machine_is_given_up(cluster: LiveCluster) -> None:
-    since, (worker,) = datetime.now(UTC), cluster.machines(names.ROLE_WORKER)
-    cluster.kubectl("-n", "kube-system", "delete", "configmap", "kubeadm-config")
-    cluster.kubectl("delete", "clusterrolebinding", "kubeadm:node-autoapprove-bootstrap")
-    cluster.kubectl("delete", "node", node_of(worker))
-    cluster.stack.until(lambda: "GrowPools" in cluster.steps(since), JOINED_SECONDS, "another machine")
-    cluster.await_pool(POOL, 1, JOINED_SECONDS)
-
-    assert cluster.steps(since)[0] == "RepairJoins"
-    assert cluster.steps(since).count("GrowPools") == 1
+    cluster.kubectl("patch", "node", node, "--patch", '{"metadata": {"finalizers": null}}')
+    cluster.await_status(0)
 
 
 def test_a_refused_join_is_named_and_buys_no_further_machine(cluster: LiveCluster) -> None:
     bought = len(cluster.stack.admin.calls("ecs", "RunInstances"))
     cluster.kubectl("apply", "-f", "-", stdin=NO_NODES)
-    resize(cluster, 2)
-    await_status(cluster, "no-new-nodes")
+    cluster.scale_pool(2)
+    cluster.await_status(1, "no-new-nodes")
     assert "change freeze" in cluster.stack.wdrip("logs", NAME).out
 
     cluster.kubectl("delete", "-f", "-", stdin=NO_NODES)
     cluster.await_pool(POOL, 2, JOINED_SECONDS)
     assert len(cluster.stack.admin.calls("ecs", "RunInstances")) == bought + 1
-    resize(cluster, 0)
+    cluster.scale_pool(0)
     cluster.await_pool(POOL, 0, JOINED_SECONDS)
-
-
-def test_a_backup_from_before_a_rotation_of_the_key_is_recovered(cluster: LiveCluster) -> None:
-    date, copy = back_up(cluster), str(cluster.kubeconfig.with_name("saved.key"))
-    cluster.stack.wdrip("key", "rotate")
-    cluster.stack.wdrip("key", "export", copy)
-    cluster.stack.wdrip("key", "verify", copy)
-    (master,) = cluster.masters()
-    cluster.ecs.delete_instance(master.instance_id)
-    cluster.stack.wdrip("recover", NAME, "--yes", "--backup", date)
-    assert cluster.get("secret", "hidden")["data"] == {"word": "dmFsdWU="}
-
-
-def test_masters_that_join_read_encrypted_secrets(cluster: LiveCluster) -> None:
-    cluster.scale_masters(3)
-    cluster.await_masters(3, 2 * JOINED_SECONDS)
-    read = "kubectl --kubeconfig /etc/kubernetes/admin.conf get secret hidden --output json"
-    for master in cluster.masters():
-        assert json.loads(cluster.succeed(master.instance_id, read))["data"] == {"word": "dmFsdWU="}
-
-
-def test_a_master_that_is_cut_off_from_etcd_leaves_the_load_balancer(cluster: LiveCluster) -> None:
-    """With --log-cli-level=INFO it shows how long that takes."""
-    await_status(cluster, "Healthy", 0)
-    oldest = cluster.masters()[0].instance_id
-    rules = [
-        f"{chain} ! {side} lo -p tcp -m multiport --ports 2379,2380 -j DROP"
-        for chain, side in (("INPUT", "-i"), ("OUTPUT", "-o"))
-    ]
-    updates = len(cluster.stack.admin.calls("ros", "UpdateStack"))
-    cluster.succeed(oldest, "; ".join(f"iptables -I {rule}" for rule in rules))
-    began = time.monotonic()
-    cluster.stack.until(
-        lambda: len(cluster.stack.admin.calls("ros", "UpdateStack")) > updates, 120, "SetBackends"
-    )
-    logging.getLogger("faults").info("out of the load balancer after %.0f s", time.monotonic() - began)
-    cluster.succeed(oldest, "; ".join(f"iptables -D {rule}" for rule in rules))
-    cluster.await_healthy(3)
-
-
-def test_a_shrink_does_not_doubt_that_the_machines_which_it_deleted_are_gone(cluster: LiveCluster) -> None:
-    waits = set()
-
-    def shrunk() -> bool:
-        waits.add(cluster.stack.progress(NAME)["waiting_for"])
-        return len(cluster.get("nodes")["items"]) == 1
-
-    cluster.scale_masters(1)
-    cluster.stack.until(answered(shrunk), JOINED_SECONDS, "one Node")
-    cluster.await_masters(1, JOINED_SECONDS)
-    assert [wait for wait in waits if "ECS cannot find" in wait] == []

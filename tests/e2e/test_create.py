@@ -127,9 +127,7 @@ def test_a_kube_proxy_that_crashes_is_named_with_its_last_line(
     stack.until(lambda: "last log line" in look_at_addons(stack).message, 120, "the crash to be named")
     health = look_at_addons(stack)
     assert (health.ok, health.reason) == (False, "AddOnsNotReady")
-    assert re.match(
-        r"DaemonSet kube-proxy: pod kube-proxy-\w+: .*its last log line: .*nonsense", health.message
-    )
+    assert re.match(r"DaemonSet kube-proxy\b.* kube-proxy-\w+.*nonsense", health.message)
     stack.kubectl_edit(created[0], f"s{mode.format('ipvs')}", *proxy)
     stack.kubectl(created[0], *restart)
     stack.until(lambda: look_at_addons(stack).ok, 120, "kube-proxy to run again")

@@ -8,7 +8,7 @@ import pytest
 
 from tests.e2e.conftest import ExampleConfig
 from tests.e2e.leftovers import assert_nothing_left
-from tests.e2e.live_cluster import JOINED_SECONDS, LiveCluster, answered
+from tests.e2e.live_cluster import JOINED_SECONDS, POOL, LiveCluster, answered
 from tests.e2e.neighbours import (
     DEAD_API,
     FINALIZER,
@@ -19,7 +19,7 @@ from tests.e2e.neighbours import (
     install_guard,
     verdict,
 )
-from tests.e2e.serving import POOL, back_up, serving_cluster
+from tests.e2e.serving import back_up, serving_cluster
 from tests.e2e.stack import Stack
 from tests.world.examples import with_version
 from wdrip import names
@@ -85,11 +85,8 @@ def assert_recovered(cluster: LiveCluster, rules: list[tuple]) -> None:
 
 
 def await_addons(cluster: LiveCluster) -> None:
-    def recovered() -> bool:
-        conditions = cluster.get("masterset", "masterset")["status"]["conditions"]
-        return ("AddOnsRecovered", "True") in {(found["type"], found["status"]) for found in conditions}
-
-    cluster.stack.until(answered(recovered), 600, "the condition AddOnsRecovered")
+    recovered = answered(lambda: cluster.condition("AddOnsRecovered").get("status") == "True")
+    cluster.stack.until(recovered, 600, "the condition AddOnsRecovered")
 
 
 def test_it_is_recovered_in_place_with_its_rules_in_force(
@@ -153,12 +150,11 @@ def test_a_webhook_that_blocks_its_own_pod_is_named_with_the_command_that_frees_
     )
     printed = recover_onto(copy, back_up(lived_in))
 
-    named = f'webhook "{GUARD}" is down and blocks its own pods; to unblock it: kubectl '
-    assert named in printed.splitlines()[-1]
-    copy.stack.until(
-        answered(lambda: GUARD in copy.stack.wdrip("status", NEW, fails=1).out), 120, "the status"
-    )
-    copy.kubectl(*shlex.split(printed.rpartition(named)[2].splitlines()[0]))
+    problem, _, command = printed.splitlines()[-1].partition(" kubectl ")
+    assert GUARD in problem
+    assert "its own pods" in problem
+    copy.await_status(1, GUARD)
+    copy.kubectl(*shlex.split(command))
     await_guard(copy)
     await_worker(copy)
     await_addons(copy)

@@ -128,7 +128,7 @@ def test_full_disk_is_reported_and_the_master_recovers_with_free_space(shared: L
         fault.await_out_of_service(180)
         restarted = shared.on(master, launch(restart_services(), 30))
         assert restarted.exit_code == ExitCode.NO_SPACE
-        assert "No space left on device" in restarted.output
+        assert "No space left" in restarted.output
         freed = shared.on(master, _FREE_DISK)
         assert freed.exit_code == 0, freed.output
 

@@ -130,10 +130,9 @@ def test_a_cluster_of_0_2_0_is_managed_after_migrate(own_stack: Stack, released:
     assert after["machines"][0] == before["machines"][0]
     assert len(machines(stack, CLUSTER)) == 2
     operations = json.loads(stack.wdrip("get", "-r", "operations", "-n", CLUSTER, "-o", "json").out)["items"]
-    assert [item["what"] for item in operations if item["what"] != "CompareData"][:2] == [
-        "migrate",
-        "GrowPools",
-    ]
+    # The schedule of backups is brought up to date by whichever pass first has nothing else to do.
+    kinds = [item["what"] for item in operations if item["what"] not in ("CompareData", "schedule")]
+    assert kinds[:2] == ["migrate", "GrowPools"]
     stack.wdrip("delete", "-n", CLUSTER, "--delete-backups", "--yes", "--wait")
     assert_nothing_left(stack, CLUSTER)
 

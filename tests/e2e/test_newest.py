@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
-from tests.e2e.live_cluster import JOINED_SECONDS, LiveCluster, answered
-from tests.e2e.serving import POOL, REQUEST, back_up, in_pod, pods, serving_cluster
+from tests.e2e.live_cluster import JOINED_SECONDS, POOL, LiveCluster, answered
+from tests.e2e.serving import REQUEST, back_up, in_pod, pods, serving_cluster
 from tests.e2e.stack import Stack
 from wdrip import names
 from wdrip.models.config.optional_addon import OPTIONAL_ADDONS

@@ -232,7 +232,8 @@ def test_a_master_leaves_and_the_quorum_stays(machines: tuple[BareMachine, ...])
     first.succeed(etcd_operations.move_etcd_leader(member))
     assert etcd_members(first)[second.node.name].leader
     refused = second.launch(etcd_operations.remove_etcd_member(member))
-    assert "remove it from another one" in refused.stdout
+    assert refused.returncode == 1
+    assert "on this machine" in refused.stdout
     own = etcd_members(first)[first.node.name].id
     first.succeed(etcd_operations.move_etcd_leader(own))
     first.succeed(etcd_operations.remove_etcd_member(member))

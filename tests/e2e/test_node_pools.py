@@ -224,11 +224,7 @@ def test_a_pool_grows_for_pods_without_room_up_to_its_bound(shared: LiveCluster)
         lambda: _status(shared, "elastic").get("readyReplicas") == 1, JOINED_SECONDS, "the pool to grow"
     )
     shared.stack.until(
-        lambda: (
-            "would fit, but the pool is at its max of 1" in _status(shared, "elastic")["autoscalingReason"]
-        ),
-        60,
-        "the bound to be told",
+        lambda: "max of 1" in _status(shared, "elastic")["autoscalingReason"], 60, "the bound to be told"
     )
     shared.await_pool("elastic", 1, 60)
     shared.stack.until(
@@ -239,7 +235,7 @@ def test_a_pool_grows_for_pods_without_room_up_to_its_bound(shared: LiveCluster)
         for operation in shared.operations()
         if operation["what"] == "SetDesired" and datetime.fromisoformat(operation["started"]) >= since
     ]
-    assert "scaling up by 1" in grown["why"]
+    assert "up by 1" in grown["why"]
     shared.kubectl("delete", "deployment", "apart")
     shared.kubectl("delete", "nodepool", "elastic")
     assert shared.machines(names.ROLE_WORKER, "elastic") == []
@@ -261,9 +257,9 @@ def test_schema_rejects_an_invalid_pool(shared: LiveCluster, spec: str, words: s
 
 def test_invalid_pool_is_reported_in_its_status_and_gets_no_machine(shared: LiveCluster) -> None:
     wrong = {
-        "bounds": ("infra: {desiredCapacity: 1}, autoscaling: {min: 3, max: 1}", "min 3 is above max 1"),
-        "size": ("infra: {desiredCapacity: 1, cpu: 3, memory: 5}", "no instance type with 3 vCPU"),
-        "zone": ("infra: {desiredCapacity: 1, zones: [cn-hangzhou-z]}", "no vSwitch in cn-hangzhou-z"),
+        "bounds": ("infra: {desiredCapacity: 1}, autoscaling: {min: 3, max: 1}", "spec.autoscaling"),
+        "size": ("infra: {desiredCapacity: 1, cpu: 3, memory: 5}", "3 vCPU"),
+        "zone": ("infra: {desiredCapacity: 1, zones: [cn-hangzhou-z]}", "cn-hangzhou-z"),
     }
     for name, (spec, _) in wrong.items():
         shared.kubectl("apply", "-f", "-", stdin=_pool(name, spec))

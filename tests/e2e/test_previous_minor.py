@@ -7,8 +7,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.e2e.live_cluster import JOINED_SECONDS, LiveCluster
-from tests.e2e.serving import POOL, lose_and_recover, reach_by_name, serving_cluster
+from tests.e2e.live_cluster import JOINED_SECONDS, POOL, LiveCluster
+from tests.e2e.serving import lose_and_recover, reach_by_name, serving_cluster
 from tests.e2e.stack import Stack
 from tests.e2e.writer import Writer
 from wdrip import names

@@ -36,6 +36,8 @@ async def temporal_server(*dynamic_config: str) -> AsyncIterator[WorkflowEnviron
         # Each queue has four partitions by default: every worker has four queues, and every test its own.
         "matching.numTaskqueueReadPartitions=1",
         "matching.numTaskqueueWritePartitions=1",
+        # By default no timer fires within a second of being created, so every retry would take that long.
+        'history.timerProcessorMaxTimeShift="20ms"',
         # A new run of a workflow waits until the previous one is a second old.
         'history.workflowIdReuseMinimalInterval="0s"',
         *dynamic_config,

@@ -6,7 +6,13 @@ from pathlib import PurePath
 import pytest
 from xdist.scheduler import LoadFileScheduling
 
-SHARED = ("test_masters.py", "test_healing.py", "test_node_pools.py", "test_machine_faults.py")
+SHARED = (
+    "test_masters.py",
+    "test_healing.py",
+    "test_lost_masters.py",
+    "test_node_pools.py",
+    "test_machine_faults.py",
+)
 """The files whose tests use the cluster `shared`: two processes would create it twice."""
 
 LONGEST = (

@@ -1,5 +1,6 @@
 """The tests that share a cluster run in one process."""
 
+import re
 from pathlib import Path
 
 from tests.streams import SHARED
@@ -11,6 +12,6 @@ def test_all_files_that_use_the_shared_cluster_run_in_one_process() -> None:
     using = {
         path.name
         for path in _E2E.glob("test_*.py")
-        if "shared: LiveCluster" in path.read_text(encoding="utf-8")
+        if re.search("(shared|with_workers): LiveCluster", path.read_text(encoding="utf-8"))
     }
     assert using == set(SHARED)

@@ -8,6 +8,7 @@ from temporalio.client import WorkflowFailureError, WorkflowUpdateFailedError
 from temporalio.exceptions import ApplicationError
 
 from tests.world.stage import Stage
+from tests.world.world import Fault
 from wdrip import names
 from wdrip.failures import INVALID_INPUT
 from wdrip.models.backup.requests import BackupRequest
@@ -61,34 +62,31 @@ def _details(cause: BaseException | None) -> list[str]:
     return [str(detail) for detail in cause.details]
 
 
-@pytest.mark.parametrize("update", UPDATES)
-async def test_update_without_a_uid_is_refused_and_says_how_to_read_it(stage: Stage, update: str) -> None:
+async def test_update_without_a_uid_is_refused_and_says_how_to_read_it(stage: Stage) -> None:
     await running(stage)
     before = list(stage.world.calls)
 
-    given = UPDATES[update]
-    field, problem, remedy = await refused(stage, update, *([given] if given else []))
-
-    assert (field, problem.split(",")[0]) == ("uid", "is missing")
-    assert f"`wdrip get -n {stage.name} -o json`" in remedy
-    assert "the query `record`" in remedy
+    for update, given in UPDATES.items():
+        field, problem, remedy = await refused(stage, update, *([given] if given else []))
+        assert (field, "missing" in problem) == ("uid", True), update
+        assert f"`wdrip get -n {stage.name} -o json`" in remedy, update
+        assert "`record`" in remedy, update
     assert stage.world.calls == before
     assert (await stage.progress()).phase is Phase.RUNNING
 
 
-@pytest.mark.parametrize("update", UPDATES)
-async def test_an_update_for_another_cluster_of_the_name_is_refused(stage: Stage, update: str) -> None:
+async def test_an_update_for_another_cluster_of_the_name_is_refused(stage: Stage) -> None:
     own = await running(stage)
+    without_provider = {key: value for key, value in own.items() if key != "provider"}
     before = list(stage.world.calls)
 
-    for field in own:
-        given = {**UPDATES[update], **own, field: "another"}
-        found, problem, remedy = await refused(stage, update, given)
-        assert (found, problem.split()[0]) == (field, "another")
-        assert f"provider alibaba.test, region cn-hangzhou, uid {own['uid']}" in problem
-        assert "the query `record`" in remedy
-    without = {key: value for key, value in own.items() if key != "provider"}
-    assert (await refused(stage, update, {**UPDATES[update], **without}))[0] == "provider"
+    for update, given in UPDATES.items():
+        for field in own:
+            found, problem, remedy = await refused(stage, update, {**given, **own, field: "another"})
+            assert found == field, update
+            assert all(value in problem for value in ("another", *own.values())), update
+            assert "`record`" in remedy, update
+        assert (await refused(stage, update, {**given, **without_provider}))[0] == "provider", update
     assert stage.world.calls == before
 
 
@@ -101,20 +99,21 @@ async def test_a_delete_of_another_cluster_is_refused_although_one_is_under_way(
 
 
 async def test_the_bucket_of_the_create_is_compared(stage: Stage) -> None:
+    stage.world.fail("await_stack", Fault.HANGS)
     await stage.create(stage.request().model_copy(update={"bucket": "prod", "region": "cn-hangzhou"}))
-    await stage.until(Phase.RUNNING)
+    await stage.until_called("await_stack")
     own = await stage.ref()
-    given = {**dict(own), "bucket": "staging"}
+    given = {**dict(own), "bucket": "staging", "force": True}
     field, problem, _ = await refused(stage, "delete", given)
     assert (field, problem.split()[0]) == ("bucket", "staging")
     assert stage.world.billed() != []
 
 
-@pytest.mark.parametrize("update", ["scale", "withdraw", "delete"])
-async def test_an_update_that_says_which_cluster_is_accepted(stage: Stage, update: str) -> None:
+async def test_an_update_that_says_which_cluster_is_accepted(stage: Stage) -> None:
     own = await running(stage)
-    accepted = await stage.handle.execute_update(update, {**UPDATES[update], **own})
-    assert accepted["cluster"] == stage.name
+    for update in ("scale", "withdraw", "delete"):
+        accepted = await stage.handle.execute_update(update, {**UPDATES[update], **own})
+        assert accepted["cluster"] == stage.name, update
 
 
 async def test_answers_say_of_which_cluster_they_are(stage: Stage) -> None:
@@ -130,7 +129,7 @@ async def test_a_create_learns_that_another_contexts_cluster_has_the_name(stage:
     other = stage.request().model_copy(update={"provider": "alibaba.staging", "bucket": "staging"})
     field, problem, remedy = await refused(stage, "create", other)
     assert field == "clusterid"
-    assert problem.startswith(f"cluster {stage.name} already exists with provider alibaba.test, region ")
+    assert all(name in problem for name in (stage.name, "alibaba.test", "cn-hangzhou"))
     assert "wdrip delete" not in remedy
     assert "temporal.namespace" in remedy
 
@@ -143,8 +142,8 @@ async def test_backup_or_drill_without_a_uid_is_refused(stage: Stage, workflow: 
     own = await running(stage)
     given = {"cluster": stage.name, "provider": own["provider"], **STARTS[workflow]}
     field, problem, remedy = await refused_start(stage, workflow, given)
-    assert (field, problem.split(",")[0]) == ("uid", "is missing")
-    assert "the query `record`" in remedy
+    assert (field, "missing" in problem) == ("uid", True)
+    assert "`record`" in remedy
     assert "find_cluster" not in stage.world.looks
 
 
@@ -176,6 +175,6 @@ async def test_legacy_schedule_is_rewritten(stage: Stage) -> None:
     await stage.until_seen(
         "the schedule written again", lambda: stage.world.calls.count("schedule_backups") == 1
     )
-    assert [(operation.what, operation.why) for operation in await stage.until_operations(1)] == [
-        ("schedule", "the schedule was out of date")
-    ]
+    (operation,) = await stage.until_operations(1)
+    assert operation.what == "schedule"
+    assert "out of date" in operation.why

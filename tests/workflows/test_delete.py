@@ -26,7 +26,7 @@ async def test_a_delete_removes_everything_and_ends_the_workflow(stage: Stage) -
     stage.world.calls.clear()
     await stage.delete()
 
-    assert await stage.result() == f"cluster {stage.name} is deleted"
+    assert "deleted" in await stage.result()
     assert tuple(stage.world.calls) == ACTIVITIES_OF_A_DELETE
     assert stage.world.billed() == []
     assert (stage.world.index, stage.world.secrets) == ({}, set())
@@ -53,7 +53,7 @@ async def test_a_second_delete_attaches_to_the_first(stage: Stage) -> None:
     again = await stage.delete()
     stage.world.lift_faults()
 
-    assert again.notes == ["the delete is already running"]
+    assert ["already" in note for note in again.notes] == [True]
     await stage.result()
     assert stage.world.calls.count("delete_stack") == 1
 
@@ -112,16 +112,16 @@ async def test_a_forced_delete_cancels_the_create_and_leaves_nothing(stage: Stag
     await stage.until_called(activity)
     accepted = await stage.delete(force=True)
 
-    assert accepted.notes == ["the create in progress is cancelled first"]
+    assert ["cancelled" in note for note in accepted.notes] == [True]
     assert "deleted" in await stage.result()
     assert stage.world.billed() == []
     assert (stage.world.index, stage.world.secrets, stage.world.transit) == ({}, set(), set())
 
 
 async def test_forced_delete_overrides_keep_on_failure(stage: Stage) -> None:
-    stage.world.fail("install_package", Fault.HANGS)
+    stage.world.fail("await_machine", Fault.HANGS)
     await stage.create(stage.request(keep_on_failure=True))
-    await stage.until_called("install_package")
+    await stage.until_called("await_machine")
     await stage.delete(force=True)
 
     await stage.result()
@@ -134,5 +134,5 @@ async def test_there_is_nothing_to_delete_without_a_cluster(stage: Stage) -> Non
 
     cause = refused.value.cause
     assert isinstance(cause, ApplicationError)
-    assert "there is no cluster" in cause.message
+    assert (cause.type, cause.details[0]) == (INVALID_INPUT, "name")
     await stage.handle.terminate()

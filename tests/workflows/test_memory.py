@@ -11,19 +11,21 @@ from wdrip.models.cluster.record import ClusterRecord, Phase
 from wdrip.models.reconcile.decision import Act, Target
 from wdrip.models.reconcile.step_kind import StepKind
 from workflows.cluster.steps import describe_step
+from workflows.common.details import to_headline
+from workflows.create import steps
 
 
 async def test_web_ui_shows_phase_and_running_step(stage: Stage) -> None:
     stage.world.fail("start_first_etcd", Fault.HANGS)
     await stage.create()
     await stage.until_called("start_first_etcd")
-    while "etcd to be healthy" not in (details := await current_details(stage)):
+    while steps.ETCD.waiting_for not in (details := await current_details(stage)):
         await asyncio.sleep(POLL_SECONDS)
 
-    assert details.startswith("**Starting etcd with TLS**\n\n- *Why:* waiting for etcd to be healthy\n")
+    assert details.startswith(f"**{to_headline(steps.ETCD.title)}**")
     assert f"Cluster {stage.name}: Creating" in details
-    assert "then the create fails and what it created is removed" in details
-    assert "✓ Create network and load balancer" in details
+    assert steps.ETCD.then in details
+    assert f"✓ {steps.STACK.title}" in details
     stage.world.lift_faults()
     await stage.until(Phase.RUNNING)
     await stage.until_seen("reported", lambda: any(status.backups for status in stage.world.statuses))
@@ -69,7 +71,7 @@ async def test_the_record_query_answers_what_the_index_holds_without_the_workers
     assert [machine.role for machine in record.machines] == [names.ROLE_MASTER]
 
 
-async def test_state_survives_continue_as_new(short_runs: Stage) -> None:
+async def test_state_and_scaling_survive_continue_as_new(short_runs: Stage) -> None:
     stage = short_runs
     await stage.create()
     first = (await stage.handle.describe()).raw_description.workflow_execution_info.first_run_id
@@ -82,25 +84,15 @@ async def test_state_survives_continue_as_new(short_runs: Stage) -> None:
     # What the run before had set does not stay.
     while (await attributes(stage))[names.SEARCH_OPERATION] is not None:
         await asyncio.sleep(POLL_SECONDS)
-    await stage.delete()
-    await stage.result()
-    assert stage.world.billed() == []
 
-
-async def test_scaling_survives_continue_as_new(short_runs: Stage) -> None:
-    stage = short_runs
-    await stage.start_running()
-    first = (await stage.handle.describe()).run_id
-    await stage.scale(3)
-    await stage.until_masters(3)
-    await stage.scale(1)
-    await stage.until_masters(1)
-
-    assert (await stage.handle.describe()).run_id != first
+    before_scaling = (await stage.handle.describe()).run_id
+    for count in (2, 1):
+        await stage.scale(count)
+        await stage.until_masters(count)
+    assert (await stage.handle.describe()).run_id != before_scaling
     assert stage.world.cluster.broken_rules == []
     done = [operation.what for operation in await stage.operations()]
-    assert done.count("scale") == 2
-    assert (done.count("LaunchMaster"), done.count("DeleteMachine")) == (1, 2)
+    assert [done.count(what) for what in ("scale", "LaunchMaster", "DeleteMachine")] == [2, 1, 1]
     await stage.delete()
     await stage.result()
     assert stage.world.billed() == []

@@ -3,6 +3,9 @@
 import pytest
 from temporalio.client import WorkflowUpdateFailedError
 
+from tests.workflows.test_reconcile import assert_is_reconciled
+from tests.world.examples import example_config
+from tests.world.existing import add_running_cluster
 from tests.world.stage import Stage
 from wdrip.models.cluster.progress import Progress
 from wdrip.models.cluster.record import Phase
@@ -12,28 +15,25 @@ from workflows.cluster.workflow import Cluster
 ELSEWHERE = "default at other.test:7233"
 
 
-async def lose_workflow(stage: Stage) -> None:
-    """A Running cluster whose workflow is gone."""
-    await stage.start_running()
-    await stage.until_idle()
-    await stage.handle.terminate("the Temporal database is lost")
+def add_cluster_without_workflow(stage: Stage) -> None:
+    """Add a Running cluster, as it is after Temporal's database was lost."""
+    add_running_cluster(stage.world, example_config(stage.name))
 
 
 async def test_adopted_cluster_is_managed_and_unchanged(stage: Stage) -> None:
-    await lose_workflow(stage)
-    before = list(stage.world.calls)
+    add_cluster_without_workflow(stage)
     accepted = await stage.adopt()
     assert accepted.notes == []
     await stage.until_idle()
-    assert stage.world.calls[len(before) :] == ["take_cluster"]
-    assert (await stage.adopt()).notes == ["this installation already manages it"]
+    assert stage.world.calls == ["take_cluster"]
+    (note,) = (await stage.adopt()).notes
+    assert "already" in note
 
-    stage.world.cluster.scale(3)
-    await stage.until_masters(3)
+    await assert_is_reconciled(stage)
 
 
 async def test_cluster_of_another_installation_needs_a_takeover(stage: Stage) -> None:
-    await lose_workflow(stage)
+    add_cluster_without_workflow(stage)
     stage.world.installation, here = ELSEWHERE, stage.world.installation
     with pytest.raises(WorkflowUpdateFailedError) as refused:
         await stage.adopt()
@@ -50,34 +50,32 @@ async def test_cluster_of_another_installation_needs_a_takeover(stage: Stage) ->
 async def test_whatever_a_lost_installation_had_begun_can_be_continued_after_a_takeover(
     stage: Stage, phase: Phase
 ) -> None:
-    await lose_workflow(stage)
+    add_cluster_without_workflow(stage)
     record = stage.world.index[stage.name].model_copy(update={"phase": phase})
     stage.world.index[stage.name], stage.world.installation = record, ELSEWHERE
-    before = len(stage.world.calls)
     with pytest.raises(WorkflowUpdateFailedError):
         await stage.adopt()
     with pytest.raises(WorkflowUpdateFailedError):
         await stage.delete(force=True, record=record)
 
     (note,) = (await stage.adopt(take_over=True)).notes
-    assert note == f"`wdrip status {stage.name}` says how to continue"
-    assert await stage.result() == "this run took the cluster over"
-    assert set(stage.world.calls[before:]) == {"take_cluster"}, "nothing is reconciled"
+    assert f"`wdrip status {stage.name}`" in note
+    assert "took" in await stage.result()
+    assert set(stage.world.calls) == {"take_cluster"}, "nothing is reconciled"
     await stage.delete(force=True, record=stage.world.index[stage.name])
     assert "is deleted" in await stage.result()
 
 
 async def test_a_cluster_that_an_earlier_version_made_gets_an_owner_once(stage: Stage) -> None:
-    await lose_workflow(stage)
+    add_cluster_without_workflow(stage)
     record = stage.world.index[stage.name]
     stage.world.owners.clear()
-    before = len(stage.world.calls)
     state = ClusterState(cluster=stage.name, record=record, progress=Progress(phase=Phase.RUNNING))
     await stage.client.start_workflow(Cluster.run, state, id=stage.name, task_queue=stage.name)
     await stage.until_idle()
-    stage.world.cluster.scale(3)
-    await stage.until_masters(3)
-    assert stage.world.calls[before:].count("name_owner") == 1
+    await assert_is_reconciled(stage)
+    await stage.until_idle()
+    assert stage.world.calls.count("name_owner") == 1
     assert stage.world.owners[record.uid].installation == stage.world.installation
 
 

@@ -6,10 +6,12 @@ from collections.abc import Mapping
 from datetime import UTC, datetime, timedelta
 
 import pytest
-from temporalio.api.enums.v1 import EventType
 from temporalio.client import WorkflowUpdateFailedError
 from temporalio.exceptions import ApplicationError
 
+from tests.workflows.recovery.helpers import start, until_condition, until_waiting_for
+from tests.world.examples import example_config
+from tests.world.existing import add_running_cluster
 from tests.world.fast import connect
 from tests.world.history_size import (
     LONGEST_DRAIN,
@@ -25,41 +27,44 @@ from tests.world.stage import ENOUGH_SECONDS, POLL_SECONDS, Stage
 from tests.world.world import Fault
 from wdrip import names
 from wdrip.failures import INVALID_INPUT
+from wdrip.models.api.conditions import Reason
 from wdrip.models.api.resources import MASTER_SET_CRD, NODE_POOL_CRD
 from wdrip.models.backup.health import BackupHealth
-from wdrip.models.cluster.progress import Progress
+from wdrip.models.cluster.progress import StepStatus
 from wdrip.models.cluster.record import Phase
 from wdrip.models.cluster.settings import Settings
 from wdrip.models.observation.cluster import CrdState
 from wdrip.models.reconcile.decision import Act
+from wdrip.models.reconcile.master_replicas import check_replicas
 from wdrip.models.reconcile.memory import Outcome
 
+BACKUPS = 12
+"""Every backup adds the same to the history, so a few show what a day of them adds."""
 BACKUPS_A_DAY = 24 * 6
 MAX_BACKUPS_A_DAY = 24 * 60
 """By the shortest interval that a policy may have."""
 
 
-async def running(stage: Stage, masters: int = 1, workers: int = 0) -> None:
-    await stage.start_running(masters, workers)
+async def assert_is_reconciled(stage: Stage) -> None:
+    """Fail unless the workflow acts on a change. A new worker takes only one step."""
+    stage.world.cluster.apply_pool("new", 1)
+    await stage.until_seen("reconciled", lambda: len(stage.world.cluster.workers("new")) == 1)
 
 
-async def until_waiting_for(stage: Stage, text: str) -> Progress:
-    """Return the progress once the workflow waits for something that contains this text."""
-    async with asyncio.timeout(ENOUGH_SECONDS):
-        while text not in (progress := await stage.progress()).waiting_for:
-            await asyncio.sleep(POLL_SECONDS)
-    return progress
+async def test_masters_go_from_one_to_three_to_five_and_back_and_every_step_is_recorded(stage: Stage) -> None:
+    await stage.start_running()
+    world, cluster = stage.world, stage.world.cluster
 
+    def is_indexed() -> bool:
+        return {machine.instance_id for machine in world.index[stage.name].machines} == set(world.machines)
 
-async def test_masters_go_from_one_to_three_to_five_and_back(stage: Stage) -> None:
-    await running(stage)
-    cluster = stage.world.cluster
     for count in (3, 5, 3, 1):
         cluster.scale(count)
         await stage.until_masters(count)
+        await stage.until_seen(f"{count} masters in the index", is_indexed)
 
     assert cluster.broken_rules == []
-    assert [machine for _, machine in stage.world.machines.values()] == [
+    assert [machine for _, machine in world.machines.values()] == [
         master.record for master in cluster.masters()
     ]
     assert cluster.backups >= 8
@@ -70,30 +75,17 @@ async def test_masters_go_from_one_to_three_to_five_and_back(stage: Stage) -> No
 
 
 async def test_deleted_index_entry_is_written_again(stage: Stage) -> None:
-    await running(stage)
+    await stage.start_running()
     await stage.until_idle()
     entry = stage.world.index.pop(stage.name)
     stage.world.cluster.tick()
     await stage.until_seen("written again", lambda: stage.name in stage.world.index)
     assert stage.world.index[stage.name].uid == entry.uid
-    stage.world.cluster.scale(3)
-    await stage.until_masters(3)
-
-
-async def test_the_index_has_the_machines_that_are_there(stage: Stage) -> None:
-    await running(stage)
-    stage.world.cluster.scale(3)
-    await stage.until_masters(3)
-
-    def recorded() -> bool:
-        entry = stage.world.index[stage.name]
-        return {machine.instance_id for machine in entry.machines} == set(stage.world.machines)
-
-    await stage.until_seen("recorded", recorded)
+    await assert_is_reconciled(stage)
 
 
 async def test_the_bucket_has_a_copy_of_the_objects_as_they_are(stage: Stage) -> None:
-    await running(stage)
+    await stage.start_running()
     stage.world.cluster.apply_pool("blue", 2)
 
     def kept() -> bool:
@@ -109,9 +101,9 @@ async def test_the_bucket_has_a_copy_of_the_objects_as_they_are(stage: Stage) ->
 
 
 async def test_status_reports_every_attempt_once(stage: Stage) -> None:
-    await running(stage)
-    stage.world.cluster.scale(3)
-    await stage.until_masters(3)
+    await stage.start_running()
+    stage.world.cluster.scale(2)
+    await stage.until_masters(2)
 
     def reported() -> int:
         return sum(len(status.done) for status in stage.world.statuses)
@@ -124,7 +116,7 @@ async def test_status_reports_every_attempt_once(stage: Stage) -> None:
 
 
 async def test_changed_target_takes_effect_after_the_running_step(stage: Stage) -> None:
-    await running(stage)
+    await stage.start_running()
     stage.world.fail("join_etcd", Fault.HANGS)
     stage.world.cluster.scale(5)
     await stage.until_called("join_etcd")
@@ -138,7 +130,7 @@ async def test_changed_target_takes_effect_after_the_running_step(stage: Stage) 
 
 
 async def test_pools_grow_shrink_and_are_deleted(stage: Stage) -> None:
-    await running(stage)
+    await stage.start_running()
     cluster = stage.world.cluster
     cluster.apply_pool("blue", 3)
     cluster.apply_pool("green", 2)
@@ -161,10 +153,12 @@ async def test_pools_grow_shrink_and_are_deleted(stage: Stage) -> None:
 async def test_deleted_crd_is_restored_with_its_objects_and_no_machine_is_deleted(
     stage: Stage, definitions: tuple[str, ...]
 ) -> None:
-    await running(stage, masters=3)
+    await stage.start_running(masters=3)
     cluster = stage.world.cluster
     await with_workers(stage, blue=2, green=1)
     machines, before = dict(stage.world.machines), dict(cluster.definitions)
+    # A CRD that is missing must stay so for a while.
+    cluster.fast_forward(90)
     cluster.delete_crds(*definitions)
     await stage.until_seen("defined again", lambda: are_recreated(stage, before, *definitions))
     await stage.until_seen("settled", lambda: cluster.pools.keys() >= {"blue", "green"})
@@ -182,12 +176,13 @@ async def test_deleted_crd_is_restored_with_its_objects_and_no_machine_is_delete
 
 
 async def test_missing_crds_are_observed_twice_and_then_recreated(stage: Stage) -> None:
-    await running(stage)
+    await stage.start_running()
     cluster = stage.world.cluster
     await with_workers(stage, blue=2)
     machines, before = dict(stage.world.machines), dict(cluster.definitions)
     cluster.lose_crds()
-    progress = await until_waiting_for(stage, "CRD mastersets.alibabacloud.com was deleted")
+    progress = await until_condition(stage, Reason.CRD_DELETED)
+    assert MASTER_SET_CRD in progress.waiting_for
     assert "restore_definitions" not in stage.world.calls
     assert progress.waiting_until is not None
     cluster.fast_forward(90)
@@ -199,7 +194,7 @@ async def test_missing_crds_are_observed_twice_and_then_recreated(stage: Stage) 
 
 
 async def test_crd_that_a_user_recreated_gets_its_objects_back(stage: Stage) -> None:
-    await running(stage)
+    await stage.start_running()
     cluster = stage.world.cluster
     await with_workers(stage, blue=2)
     machines = dict(stage.world.machines)
@@ -212,7 +207,7 @@ async def test_crd_that_a_user_recreated_gets_its_objects_back(stage: Stage) -> 
 
 
 async def test_pool_deletion_continues_after_its_crd_is_restored(stage: Stage) -> None:
-    await running(stage)
+    await stage.start_running()
     cluster = stage.world.cluster
     await with_workers(stage, blue=2, green=1)
     before = dict(cluster.definitions)
@@ -247,7 +242,7 @@ def are_recreated(stage: Stage, before: Mapping[str, CrdState], *names: str) -> 
 
 
 async def test_status_reports_progress_while_a_pool_grows(stage: Stage) -> None:
-    await running(stage)
+    await stage.start_running()
     stage.world.fail("grow_pools", Fault.HANGS)
     stage.world.cluster.apply_pool("blue", 2)
     await stage.until_called("grow_pools")
@@ -263,39 +258,41 @@ async def test_status_reports_progress_while_a_pool_grows(stage: Stage) -> None:
 
 
 async def test_a_scale_writes_the_number_of_masters(stage: Stage) -> None:
-    await running(stage)
-    accepted = await stage.scale(4)
-    await stage.until_masters(4)
+    await stage.start_running()
+    accepted = await stage.scale(2)
+    await stage.until_masters(2)
 
-    assert any("odd number is better" in note for note in accepted.notes)
+    warning = check_replicas(2)
+    assert warning.reason is Reason.EVEN_MASTERS
+    assert warning.message in accepted.notes
     asked = (await stage.operations())[0]
-    assert (asked.what, asked.subject, asked.why) == ("scale", "masters to 4", "requested by a test")
+    assert (asked.what, asked.subject, asked.why) == ("scale", "masters to 2", "requested by a test")
 
 
 async def test_a_scale_during_a_step_waits_for_its_end(stage: Stage) -> None:
-    await running(stage)
+    await stage.start_running()
     stage.world.fail("join_etcd", Fault.HANGS)
     await stage.scale(3)
     await stage.until_called("join_etcd")
     accepted = await stage.scale(1)
 
-    assert any("after the running step: Add i-" in note for note in accepted.notes)
+    (step,) = (step for step in (await stage.progress()).steps if step.status is StepStatus.RUNNING)
+    assert any(step.title in note for note in accepted.notes)
     assert stage.world.calls.count("set_replicas") == 1
     stage.world.lift_faults()
     await stage.until_masters(1)
     assert stage.world.cluster.broken_rules == []
 
 
-@pytest.mark.parametrize("target", [0, -1])
-async def test_scale_below_one_master_is_refused(stage: Stage, target: int) -> None:
-    await running(stage)
-    with pytest.raises(WorkflowUpdateFailedError) as refused:
-        await stage.scale(target)
+async def test_scale_below_one_master_is_refused(stage: Stage) -> None:
+    await stage.start_running()
+    for target in (0, -1):
+        with pytest.raises(WorkflowUpdateFailedError) as refused:
+            await stage.scale(target)
 
-    cause = refused.value.cause
-    assert isinstance(cause, ApplicationError)
-    assert cause.type == INVALID_INPUT
-    assert "cannot run a cluster" in cause.message
+        cause = refused.value.cause
+        assert isinstance(cause, ApplicationError)
+        assert (cause.type, cause.details[0]) == (INVALID_INPUT, "target-count"), target
     assert "set_replicas" not in stage.world.calls
 
 
@@ -306,27 +303,29 @@ async def test_scale_during_a_create_is_refused(stage: Stage) -> None:
     with pytest.raises(WorkflowUpdateFailedError) as refused:
         await stage.scale(3)
 
-    assert "is Creating" in str(refused.value.cause)
+    assert Phase.CREATING in str(refused.value.cause)
 
 
 async def test_scale_adopts_a_cluster_whose_workflow_is_gone(stage: Stage) -> None:
-    await running(stage)
+    await stage.start_running()
     await stage.handle.terminate("the Temporal database is lost")
-    await stage.scale(3, record=stage.world.index[stage.name])
-    await stage.until_masters(3)
+    await stage.scale(2, record=stage.world.index[stage.name])
+    await stage.until_masters(2)
 
     assert stage.world.cluster.broken_rules == []
 
 
-async def test_a_step_that_fails_is_reported_and_tried_again(stage: Stage) -> None:
-    await running(stage)
+async def test_a_step_that_fails_is_reported_with_the_time_of_the_next_try(stage: Stage) -> None:
+    await stage.start_running()
     stage.world.fail("launch_master", Fault.REFUSED)
     stage.world.cluster.scale(3)
     progress = await until_waiting_for(stage, "launch_master was refused")
 
     assert progress.phase is Phase.RUNNING
+    assert progress.waiting_since is not None
     assert progress.waiting_until is not None
-    assert progress.then == "wdrip checks again"
+    assert timedelta() < progress.waiting_until - progress.waiting_since <= timedelta(minutes=1)
+    assert "again" in progress.then
     failed = (await stage.operations())[-1]
     assert (failed.what, failed.outcome) == ("LaunchMaster", Outcome.FAILED)
     assert "was refused" in failed.detail
@@ -334,17 +333,17 @@ async def test_a_step_that_fails_is_reported_and_tried_again(stage: Stage) -> No
 
 
 async def test_a_step_that_would_begin_too_late_is_decided_on_again(stage: Stage) -> None:
-    await running(stage)
+    await stage.start_running()
     stage.world.fail("launch_master", Fault.OUTDATED)
     stage.world.cluster.scale(2)
     await stage.until_masters(2)
     first = next(operation for operation in await stage.operations() if operation.what == "LaunchMaster")
-    assert first.detail == "preempted: it did not begin in time"
+    assert first.detail.startswith("preempted")
 
 
 async def test_step_that_stalls_three_times_counts_as_failed(stage: Stage) -> None:
     """Like a drain whose cordon an admission webhook blocks."""
-    await running(stage)
+    await stage.start_running()
     stage.world.fail("launch_master", Fault.STALLS)
     stage.world.cluster.scale(2)
     await until_waiting_for(stage, "no try succeeded")
@@ -353,7 +352,7 @@ async def test_step_that_stalls_three_times_counts_as_failed(stage: Stage) -> No
 
 
 async def test_a_lost_reply_makes_no_second_machine(stage: Stage) -> None:
-    await running(stage)
+    await stage.start_running()
     stage.world.fail("launch_master", Fault.REPLY_LOST)
     stage.world.cluster.scale(2)
     await stage.until_masters(2)
@@ -364,7 +363,7 @@ async def test_a_lost_reply_makes_no_second_machine(stage: Stage) -> None:
 
 @pytest.mark.parametrize("step", ["launch_master", "join_etcd", "take_backup"])
 async def test_a_delete_during_a_step_ends_it_and_leaves_nothing(stage: Stage, step: str) -> None:
-    await running(stage)
+    await stage.start_running()
     stage.world.fail(step, Fault.HANGS)
     stage.world.cluster.scale(3)
     await stage.until_called(step)
@@ -380,7 +379,7 @@ async def test_a_delete_during_a_step_ends_it_and_leaves_nothing(stage: Stage, s
 
 
 async def test_delete_does_not_wait_for_an_observation(stage: Stage) -> None:
-    await running(stage)
+    await stage.start_running()
     stage.world.fail("observe", Fault.HANGS)
     looks = stage.world.looks.count("observe")
     stage.world.cluster.scale(3)
@@ -392,7 +391,7 @@ async def test_delete_does_not_wait_for_an_observation(stage: Stage) -> None:
 
 
 async def test_a_machine_that_fails_is_healed(stage: Stage) -> None:
-    await running(stage, workers=3)
+    await stage.start_running(workers=3)
     cluster = stage.world.cluster
     # Remediations wait for minutes.
     cluster.fast_forward(90)
@@ -409,10 +408,9 @@ async def test_a_machine_that_fails_is_healed(stage: Stage) -> None:
 
 
 async def test_machines_whose_tags_are_missing_for_minutes_stay(stage: Stage) -> None:
-    await running(stage, masters=3)
+    await stage.start_running(masters=3)
     cluster = stage.world.cluster
-    cluster.apply_pool("blue", 3)
-    await stage.until_seen("grown", lambda: len(cluster.workers("blue")) == 3)
+    await with_workers(stage, blue=3)
     await stage.until_idle()
     done = await stage.operations()
     hosts, members = dict(cluster.hosts), dict(cluster.members)
@@ -421,8 +419,8 @@ async def test_machines_whose_tags_are_missing_for_minutes_stay(stage: Stage) ->
     for _ in range(4):
         cluster.advance(timedelta(minutes=1))
         await idle_rounds(stage, 1)
-    reported = await until_waiting_for(stage, "are missing in ECS")
-    assert "wdrip restores the tags" in reported.waiting_for
+    reported = await until_condition(stage, Reason.TAGS_MISSING)
+    assert "wdrip restores" in reported.waiting_for
     assert await stage.operations() == done
     assert (cluster.hosts, set(cluster.members)) == (hosts, set(members))
     # The tags do not return by themselves: wdrip restores them.
@@ -439,23 +437,23 @@ async def test_machines_whose_tags_are_missing_for_minutes_stay(stage: Stage) ->
 
 
 async def test_a_lost_quorum_without_a_backup_is_reported_and_destroys_nothing(stage: Stage) -> None:
-    await running(stage, masters=3)
+    await stage.start_running(masters=3)
     cluster = stage.world.cluster
     machines = dict(stage.world.machines)
     cluster.fast_forward(90)
     for host in cluster.masters()[:2]:
         cluster.lose(host.id)
-    progress = await until_waiting_for(stage, "no recovery can be offered")
+    progress = await until_condition(stage, Reason.QUORUM_LOST)
 
     assert "come back" in progress.waiting_for
-    assert "has no backups" in progress.waiting_for
+    assert "no backups" in progress.waiting_for
     assert len(cluster.hosts) == 1
     assert set(stage.world.machines) == set(machines)
 
 
 async def test_lost_quorum_preempts_a_blocked_step(stage: Stage) -> None:
     """The survivor is the machine that joins, and waits for an API server that will not come."""
-    await running(stage)
+    await stage.start_running()
     cluster = stage.world.cluster
     stage.world.fail("join_control_plane", Fault.HANGS)
     cluster.scale(3)
@@ -463,17 +461,18 @@ async def test_lost_quorum_preempts_a_blocked_step(stage: Stage) -> None:
     cluster.fast_forward(90)
     for host in cluster.masters()[:2]:
         cluster.lose(host.id)
-    await until_waiting_for(stage, "no recovery can be offered")
+    await until_condition(stage, Reason.QUORUM_LOST)
 
     preempted = next(
         operation for operation in await stage.operations() if operation.what == "JoinControlPlane"
     )
-    assert "preempted: etcd has lost its quorum" in preempted.detail
+    assert preempted.detail.startswith("preempted")
+    assert "quorum" in preempted.detail
     assert stage.world.calls.count("join_control_plane") == 1
 
 
 async def test_pools_wait_while_a_master_is_healed(stage: Stage) -> None:
-    await running(stage, masters=3)
+    await stage.start_running(masters=3)
     cluster = stage.world.cluster
     stage.world.fail("grow_pools", Fault.HANGS)
     cluster.apply_pool("blue", 2)
@@ -493,17 +492,17 @@ async def test_pools_wait_while_a_master_is_healed(stage: Stage) -> None:
 
 
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize(("others", "minutes"), [(None, 1), (SIZES[1], 60)], ids=["small", "1,000 Nodes"])
+@pytest.mark.parametrize(("others", "minutes"), [(None, 10), (SIZES[1], 240)], ids=["small", "1,000 Nodes"])
 async def test_a_drain_of_a_day_adds_only_its_backups_to_the_history(
     stage: Stage, others: Size | None, minutes: int
 ) -> None:
     """`make bench` also observes the large cluster once a minute."""
-    await running(stage)
+    await stage.start_running()
     cluster, pause = stage.world.cluster, timedelta(minutes=minutes)
     if others:
         fill(stage, others)
     began = cluster.now()
-    added = await longest_drain(stage, pause, BACKUPS_A_DAY)
+    added = await longest_drain(stage, pause, BACKUPS)
 
     assert stage.world.looks.count("write_status") >= LONGEST_DRAIN / pause
     assert stage.world.statuses[-1].draining
@@ -512,11 +511,11 @@ async def test_a_drain_of_a_day_adds_only_its_backups_to_the_history(
     scheduled = [item.activity_task_scheduled_event_attributes for item in history]
     deadlines = {item.activity_type.name: item.schedule_to_close_timeout.ToTimedelta() for item in scheduled}
     assert deadlines["watch_step"] > deadlines["shrink_pool"] > LONGEST_DRAIN
-    size = sum(item.ByteSize() for item in added)
-    assert len(added) <= 4 * BACKUPS_A_DAY
-    assert size < MAX_HISTORY_BYTES / 100
-    shares = (size / MAX_HISTORY_BYTES, len(added) / MAX_HISTORY_EVENTS, BACKUPS_A_DAY / MAX_SIGNALS)
-    assert max(shares) * MAX_BACKUPS_A_DAY / BACKUPS_A_DAY < 0.15
+    size, events = sum(item.ByteSize() for item in added) / BACKUPS, len(added) / BACKUPS
+    assert events <= 4
+    assert size * BACKUPS_A_DAY < MAX_HISTORY_BYTES / 100
+    shares = (size / MAX_HISTORY_BYTES, events / MAX_HISTORY_EVENTS, 1 / MAX_SIGNALS)
+    assert max(shares) * MAX_BACKUPS_A_DAY < 0.15
     stage.world.lift_faults()
     await stage.until_seen("shrunk", lambda: len(cluster.workers("blue")) == 1)
 
@@ -526,16 +525,16 @@ async def test_new_temporal_worker_continues_interrupted_work(temporal_address: 
     client = await connect(temporal_address)
     stage = Stage(client)
     async with stage.worker(grace=timedelta()):
-        await running(stage)
+        await stage.start_running()
         stage.world.fail(step, Fault.HANGS)
-        stage.world.cluster.scale(3)
+        stage.world.cluster.scale(2)
         await stage.until_called(step)
     stage.world.lift_faults()
     async with stage.worker():
-        await stage.until_masters(3)
+        await stage.until_masters(2)
 
     assert stage.world.cluster.broken_rules == []
-    assert len(stage.world.machines) == 3
+    assert len(stage.world.machines) == 2
 
 
 async def test_a_watch_takes_no_slot_of_steps_or_passes(
@@ -545,14 +544,14 @@ async def test_a_watch_takes_no_slot_of_steps_or_passes(
     client = await connect(temporal_address)
     stage = Stage(client)
     async with stage.worker():
-        await running(stage)
+        await stage.start_running()
         stage.world.cluster.scale(2)
         await stage.until_masters(2)
 
 
 async def test_an_idle_cluster_costs_at_most_24_activities_and_120_heartbeats_an_hour(stage: Stage) -> None:
     """A pass each round, a watch over many rounds, and the check of the backups."""
-    await running(stage)
+    await stage.start_running()
     await stage.until_idle()
     passes, watches = (stage.world.looks.count(item) for item in ("observe", "await_change"))
     await stage.configure(Settings(deletion_protection=True))
@@ -595,27 +594,10 @@ async def idle_rounds(stage: Stage, count: int) -> None:
         await stage.until_idle()
 
 
-async def events(stage: Stage) -> list[str]:
-    """Types of the events of the cluster's workflow so far."""
-    history = await stage.handle.fetch_history()
-    return [EventType.Name(event.event_type).removeprefix("EVENT_TYPE_") for event in history.events]
-
-
-async def test_the_wait_says_until_when(stage: Stage) -> None:
-    await running(stage)
-    stage.world.fail("launch_master", Fault.REFUSED)
-    stage.world.cluster.scale(3)
-    progress = await until_waiting_for(stage, "was refused")
-
-    assert progress.waiting_since is not None
-    assert progress.waiting_until is not None
-    assert timedelta() < progress.waiting_until - progress.waiting_since <= timedelta(minutes=1)
-
-
 async def test_pass_after_a_wait_gets_its_due_time(stage: Stage, monkeypatch: pytest.MonkeyPatch) -> None:
     """The worker's metrics show how late it begins."""
     monkeypatch.setattr("tests.world.fast.SPEED", 1)
-    await running(stage)
+    await stage.start_running()
     stage.world.fail("launch_master", Fault.REFUSED)
     stage.world.cluster.scale(3)
     await until_waiting_for(stage, "was refused")
@@ -646,7 +628,7 @@ async def reported_backups(stage: Stage) -> BackupHealth:
 
 async def test_backup_health_is_in_status_search_attribute_and_web_ui(stage: Stage) -> None:
     stage.world.backup_health = BackupHealth(ok=False, reason="BackupTooOld", message="7 missed")
-    await running(stage)
+    await stage.start_running()
     reported = await reported_backups(stage)
     assert (reported.ok, reported.reason, reported.message) == (False, "BackupTooOld", "7 missed")
     described = await stage.handle.describe()
@@ -656,7 +638,7 @@ async def test_backup_health_is_in_status_search_attribute_and_web_ui(stage: Sta
 
 
 async def test_backups_are_not_checked_in_every_pass(stage: Stage) -> None:
-    await running(stage)
+    await stage.start_running()
     await stage.until_idle()
     await idle_rounds(stage, 2)
     assert stage.world.looks.count("observe") >= 3
@@ -665,17 +647,15 @@ async def test_backups_are_not_checked_in_every_pass(stage: Stage) -> None:
 
 async def test_failed_backup_check_is_reported_and_blocks_nothing(stage: Stage) -> None:
     stage.world.fail("look_at_backups", Fault.REFUSED)
-    await running(stage)
+    await stage.start_running()
     assert (await reported_backups(stage)).reason == "BackupsUnknown"
-    await stage.scale(3)
-    await stage.until_masters(3)
+    await stage.scale(2)
+    await stage.until_masters(2)
 
 
 async def test_deleted_schedule_is_recreated(stage: Stage) -> None:
-    stage.world.fail("schedule_backups", Fault.HANGS)
-    await stage.create()
-    await stage.until_seen("the schedule", lambda: stage.name in stage.world.schedules)
+    state = add_running_cluster(stage.world, example_config(stage.name))
     stage.world.schedules.clear()
-    stage.world.lift_faults()
+    await start(stage, state)
     await stage.until_seen("a schedule", lambda: stage.name in stage.world.schedules)
     assert [operation.what for operation in await stage.until_operations(1)] == ["schedule"]

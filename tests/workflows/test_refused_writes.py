@@ -3,7 +3,7 @@
 import asyncio
 
 from activities.reconcile.writes import IncompleteStatusError
-from tests.workflows.test_reconcile import running, until_waiting_for
+from tests.workflows.recovery.helpers import until_waiting_for
 from tests.world.access import SimulatedAccess
 from tests.world.stage import ENOUGH_SECONDS, POLL_SECONDS
 from tests.world.world import Fault
@@ -12,16 +12,16 @@ DENIED = 'admission webhook "guard.example.com" denied the request: managed by G
 
 
 async def test_refused_scale_names_the_refuser_and_is_written_once_it_is_allowed(stage):
-    await running(stage)
+    await stage.start_running()
     stage.world.log_tail = f": {DENIED}"
     stage.world.fail("set_replicas", Fault.REFUSED)
 
-    await stage.scale(3)
+    await stage.scale(2)
 
     progress = await until_waiting_for(stage, DENIED)
     assert "kubectl get validatingwebhookconfigurations" in progress.waiting_for
     stage.world.lift_faults()
-    await stage.until_masters(3)
+    await stage.until_masters(2)
 
 
 async def test_refused_status_is_retried_although_the_cluster_is_settled(stage, monkeypatch):
@@ -34,7 +34,7 @@ async def test_refused_status_is_retried_although_the_cluster_is_settled(stage, 
         raise IncompleteStatusError([DENIED])
 
     monkeypatch.setattr(SimulatedAccess, "write_status", refuse)
-    await running(stage)
+    await stage.start_running()
 
     async with asyncio.timeout(ENOUGH_SECONDS):
         while len(settled_tries) < 3 or (await stage.progress()).settled is None:

@@ -5,6 +5,7 @@ from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager, contextmanager
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
+from functools import cache
 from pathlib import Path
 from typing import Any, cast
 from uuid import uuid4
@@ -192,7 +193,7 @@ class MemoryMachines:
     machines: dict[str, Instance] = field(default_factory=dict)
     tokens: dict[str, str] = field(default_factory=dict)
     images: dict[str, Image] = field(default_factory=dict)
-    certificate: str = field(default_factory=lambda: pki.new_ca("i-1").certificate)
+    certificate: str = field(default_factory=cache(lambda: pki.new_ca("i-1").certificate))
     """What the machine shows as its own."""
     zone: Zone = field(
         default_factory=lambda: Zone(ZONE, frozenset({"ecs.c6.xlarge"}), frozenset({"cloud_essd"}))

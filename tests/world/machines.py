@@ -219,10 +219,10 @@ class Machines:
 
     def seen_nodes(self) -> tuple[NodeState, ...]:
         """As the API server gives them."""
-        return tuple(self._seen_node(name, node) for name, node in self.nodes.items())
+        hosts = {host.node_name: host for host in self.hosts.values()}
+        return tuple(self._seen_node(name, node, hosts.get(name)) for name, node in self.nodes.items())
 
-    def _seen_node(self, name: str, node: Node) -> NodeState:
-        host = self._host_named(name)
+    def _seen_node(self, name: str, node: Node, host: Host | None) -> NodeState:
         ready = Health.UNKNOWN
         if host is not None and host.kubelet_works:
             ready = Health.HEALTHY if node.ready else Health.UNHEALTHY

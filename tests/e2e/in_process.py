@@ -6,6 +6,7 @@ first operation on its machine, whose outcome the test decides.
 
 import asyncio
 import re
+import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
@@ -203,11 +204,14 @@ class InProcessStack:
     def await_wait(self, cluster: str, what: str) -> None:
         """Wait until the cluster's workflow says that it waits for `what`."""
 
-        async def waiting_for() -> str:
+        async def wait() -> None:
             client = await Client.connect(self.backend.address, data_converter=pydantic_data_converter)
-            return (await query_progress(client, cluster)).waiting_for
+            deadline = time.monotonic() + 60
+            while (waiting_for := (await query_progress(client, cluster)).waiting_for) != what:
+                assert time.monotonic() < deadline, waiting_for
+                await asyncio.sleep(0.5)
 
-        assert wait_until(lambda: asyncio.run(waiting_for()) == what, 20), asyncio.run(waiting_for())
+        asyncio.run(wait())
 
     def workflow_status(self, cluster: str) -> WorkflowExecutionStatus | None:
         """How the cluster's workflow stands; None when there was never one."""

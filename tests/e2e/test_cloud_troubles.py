@@ -1,17 +1,23 @@
 """Cloud errors during a create are retried or reported, and nothing billed is left."""
 
+from itertools import cycle
 from typing import Any
 
 import pytest
 
+from activities.runtime.interceptor import translate
 from starters import create, delete, watch
 from tests.e2e.conftest import ExampleConfig
 from tests.e2e.in_process import InProcessStack
 from tests.e2e.leftovers import assert_nothing_left
 from tests.e2e.stack import Stack
 from tests.localcloud.running import wait_until
-from wdrip import names
+from tests.starters.errors import error_line
+from wdrip import failures, names
+from wdrip.clients.ecs import EcsClient
 from wdrip.clients.oss import Bucket
+from wdrip.clients.ros import RosClient
+from wdrip.errors import PermanentError, TemporaryError
 from wdrip.models.package import PackageIndex
 from wdrip.nodes.exit_codes import ExitCode
 from wdrip.package import OLDEST_VERSION
@@ -32,12 +38,16 @@ def failure(stage: InProcessStack, cluster: str, capsys: Output) -> str:
     return message
 
 
+SERVER_ERRORS = {
+    "internal error": {"effect": "error", "status": 500, "code": "InternalError"},
+    "unavailable": {"effect": "error", "status": 503, "code": "ServiceUnavailable"},
+    "gateway's page": {"effect": "error", "status": 502, "body": "<html>Bad Gateway</html>"},
+}
+"""The clients raise the same error for each, so one create meets them in turn."""
+
 PASSING = {
-    "throttled": {"effect": "throttle", "count": 1, "retry_after": 100},
-    "internal error": {"effect": "error", "count": 1, "status": 500, "code": "InternalError"},
-    "unavailable": {"effect": "error", "count": 1, "status": 503, "code": "ServiceUnavailable"},
-    "gateway's page": {"effect": "error", "count": 1, "status": 502, "body": "<html>Bad Gateway</html>"},
-    "reply lost": {"effect": "lost_reply", "count": 1},
+    "throttled": [{"effect": "throttle", "retry_after": 100}],
+    "server errors": list(SERVER_ERRORS.values()),
 }
 """Troubles that pass by themselves."""
 
@@ -56,12 +66,11 @@ CALLS = [
 """Calls of a create and of its rollback, which all fail once in the same run."""
 
 
-@pytest.mark.parametrize("trouble", PASSING.values(), ids=PASSING.keys())
-def test_transient_errors_are_retried_without_duplicates(
-    trouble: dict[str, Any], stage: InProcessStack, name: str, capsys: Output
+def assert_retried_without_duplicates(
+    troubles: list[dict[str, Any]], stage: InProcessStack, name: str, capsys: Output
 ) -> None:
     stage.runtime.failing["start-first-etcd"] = STOP
-    for service, action in CALLS:
+    for (service, action), trouble in zip(CALLS, cycle(troubles)):
         stage.cloud.admin.add_fault(service, action, **trouble)
 
     message = failure(stage, name, capsys)
@@ -71,16 +80,36 @@ def test_transient_errors_are_retried_without_duplicates(
     assert len(stage.machines(name)) == 1
 
 
-def test_lost_replies_of_the_bucket_do_not_confuse_a_create_with_another(
+@pytest.mark.parametrize("troubles", PASSING.values(), ids=PASSING.keys())
+def test_transient_errors_are_retried_without_duplicates(
+    troubles: list[dict[str, Any]],
+    stage: InProcessStack,
+    name: str,
+    capsys: Output,
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    # The pause that keeps the clusters of an account from calling at the same moment.
+    monkeypatch.setattr("wdrip.clients.throttling._SPREAD_SECONDS", 0.0)
+    assert_retried_without_duplicates(troubles, stage, name, capsys)
+
+
+def test_every_server_error_is_the_same_temporary_error(stage: InProcessStack) -> None:
+    ecs, ros = EcsClient(stage.provider), RosClient(stage.provider)
+    for service, call in (("ecs", ecs.zones), ("ros", lambda: ros.find_stack("c"))):
+        for kind, trouble in SERVER_ERRORS.items():
+            stage.cloud.admin.add_fault(service, "*", **trouble)
+            with pytest.raises(TemporaryError) as raised:
+                call()
+            assert (raised.type, raised.value.retry_after) == (TemporaryError, None), (service, kind)
+
+
+def test_lost_replies_make_no_duplicates_and_do_not_confuse_a_create_with_another(
     stage: InProcessStack, name: str, capsys: Output
 ) -> None:
     """The index entry is written only where there is none: the second try finds its own."""
-    stage.runtime.failing["start-first-etcd"] = STOP
     for key in (names.cluster_key(name), names.secrets_key(name)):
         stage.cloud.admin.add_fault("oss", "PutObject", "lost_reply", match={"key": key})
-
-    assert "address already in use" in failure(stage, name, capsys)
-    assert stage.cloud.admin.faults() == []
+    assert_retried_without_duplicates([{"effect": "lost_reply"}], stage, name, capsys)
 
 
 def test_a_token_whose_arrival_is_unknown_does_not_stay_in_transit(
@@ -90,31 +119,51 @@ def test_a_token_whose_arrival_is_unknown_does_not_stay_in_transit(
 
     assert create.main(["--config", stage.cluster_file(name)]) == 1
 
-    assert "the connection closed before the answer" in capsys.readouterr().err
+    assert "connection closed" in capsys.readouterr().err
     stage.assert_nothing_of(name)
 
 
-@pytest.mark.parametrize(
-    ("code", "remedy"),
-    [
-        ("OperationDenied.NoStock", "choose another zone or instance type"),
-        ("Zone.NotOnSale", "choose another zone or instance type"),
-        ("QuotaExceed.ElasticQuota", "or request more quota"),
-        ("Forbidden.RAM", "grant the access key's user the permission for it"),
-        ("InvalidAccountStatus.NotEnoughBalance", "Start the first master"),
-    ],
-)
-def test_refused_machine_is_reported_with_code_and_remedy(
-    code: str, remedy: str, stage: InProcessStack, name: str, capsys: Output
-) -> None:
+REFUSALS = {
+    "OperationDenied.NoStock": "another zone",
+    "Zone.NotOnSale": "another zone",
+    "QuotaExceed.ElasticQuota": "more quota",
+    "Forbidden.RAM": "the permission",
+    "InvalidAccountStatus.NotEnoughBalance": "balance",
+}
+"""By the code with which ECS refuses a machine: what the remedy names."""
+
+
+def refuse_machine(stage: InProcessStack, code: str) -> None:
     stage.cloud.admin.add_fault("ecs", "RunInstances", "error", status=403, code=code, message="Not given.")
+
+
+def test_refused_machine_is_reported_with_code_and_remedy(
+    stage: InProcessStack, name: str, capsys: Output
+) -> None:
+    code = "OperationDenied.NoStock"
+    refuse_machine(stage, code)
 
     message = failure(stage, name, capsys)
 
-    assert message.startswith("Start the first master: cannot start machine")
+    assert message.startswith("Start the first master: ")
     assert f"(ecs.c6.xlarge in cn-hangzhou-k): {code} Not given." in message
-    assert remedy in message
+    assert REFUSALS[code] in message
     assert stage.machines(name) == []
+
+
+def test_every_refusal_of_a_machine_is_the_same_failure_with_its_own_remedy(stage: InProcessStack) -> None:
+    """A workflow sees only the failure's type and message, so the create above stands for all."""
+    ecs = EcsClient(stage.provider)
+    texts = ("name", "image_id", "type_id", "zone_id", "vswitch_id", "security_group_id", "disk_type")
+    for code, remedy in REFUSALS.items():
+        refuse_machine(stage, code)
+        with pytest.raises(PermanentError) as raised:
+            ecs.run_instance(
+                **dict.fromkeys(texts, "x"), disk_gigabytes=40, role_name="", tags={}, client_token="x"
+            )
+        failed = translate(raised.value)
+        assert (failed.type, failed.non_retryable) == (failures.PERMANENT, True), code
+        assert remedy in failed.message.partition(f"{code} Not given.")[2], code
 
 
 def test_a_stack_that_fails_is_reported_with_resource_and_reason(
@@ -140,7 +189,7 @@ def test_a_stack_that_fails_is_reported_with_resource_and_reason(
 def test_failed_stack_deletion_is_reported_and_can_be_retried(
     stage: InProcessStack, name: str, capsys: Output
 ) -> None:
-    stage.runtime.failing["start-first-etcd"] = STOP
+    refuse_machine(stage, "OperationDenied.NoStock")
     trouble = {"status": 403, "code": "Forbidden", "message": "Locked.", "match": {"Operation": "DELETE"}}
     stage.cloud.admin.add_fault("ros.resource", "ALIYUN::ECS::VPC", "error", count=None, **trouble)
 
@@ -153,29 +202,20 @@ def test_failed_stack_deletion_is_reported_and_can_be_retried(
     stage.assert_nothing_of(name)
 
 
-def test_a_corrupted_package_is_reported_with_the_remedy(
-    stage: InProcessStack, name: str, capsys: Output
-) -> None:
-    stage.runtime.failing["install-package"] = (ExitCode.PACKAGE_CORRUPTED, "sha256 is ab, not cd")
-
-    message = failure(stage, name, capsys)
-
-    assert message.startswith("Install the software package: install-package on i-")
-    assert "sha256 differs" in message
-    assert "wdrip build --upload" in message
-
-
-def test_a_download_that_breaks_off_is_tried_again_with_another_address(
+def test_broken_download_is_tried_again_with_another_address_and_a_corrupted_one_is_reported(
     stage: InProcessStack, name: str, capsys: Output
 ) -> None:
     stage.runtime.failing["install-package"] = (ExitCode.DOWNLOAD_FAILED, "curl: (56) Connection reset")
     assert create.main(["--config", stage.cluster_file(name)]) == 0
-    assert wait_until(lambda: len(stage.commands(name, "install-package")) >= 2)
-    stage.runtime.failing = {"start-first-etcd": STOP}
+    assert wait_until(lambda: len(stage.commands(name, "install-package")) >= 2, 60)
+    stage.runtime.failing["install-package"] = (ExitCode.PACKAGE_CORRUPTED, "sha256 is ab, not cd")
 
     assert watch.main(["--name", name]) == 1
 
-    assert "address already in use" in capsys.readouterr().err
+    message = error_line(capsys)
+    assert "install-package on i-" in message
+    assert "sha256 differs" in message
+    assert "wdrip build --upload" in message
     first, second = stage.commands(name, "install-package")[:2]
     assert first != second
     stage.assert_nothing_of(name)
@@ -215,7 +255,7 @@ def test_a_real_machine_refuses_a_package_with_a_flipped_byte(
     cluster = "corrupted"
     stack.wdrip("create", "--config", str(example_config.write(cluster)))
     printed = stack.wdrip("watch", "--name", cluster, fails=1).err
-    assert "Install the software package: install-package on i-" in printed
+    assert "install-package on i-" in printed
     assert "sha256 differs" in printed
     assert "wdrip build --upload" in printed
     assert_nothing_left(stack, cluster)

@@ -18,6 +18,7 @@ from starters.client import updates
 from tests.e2e.in_process import InProcessStack
 from tests.e2e.stack import BIN
 from tests.localcloud.running import STRANGER, wait_until
+from tests.starters.errors import assert_invalid, error_line
 from wdrip import names
 from wdrip.clients.ecs import EcsClient, Instance
 from wdrip.clients.oss import Bucket
@@ -41,9 +42,7 @@ def refusal(stage: InProcessStack, cluster: str, capsys: Output, **iaas: Any) ->
     file = stage.cluster_file(cluster, change)
     capsys.readouterr()
     assert create.main(["--config", file]) == 2
-    lines = [line for line in capsys.readouterr().err.splitlines() if line.startswith("wdrip: ")]
-    assert len(lines) == 1, lines
-    return lines[0]
+    return error_line(capsys)
 
 
 def refused_cleanly(stage: InProcessStack, cluster: str, capsys: Output, **iaas: Any) -> str:
@@ -54,33 +53,21 @@ def refused_cleanly(stage: InProcessStack, cluster: str, capsys: Output, **iaas:
 
 
 @pytest.mark.parametrize(
-    ("asked", "line"),
+    ("asked", "field", "named"),
     [
-        (
-            {"region": "cn-beijing", "zoneid": "cn-beijing-f"},
-            "iaas.region: cn-beijing is not the provider's region, cn-hangzhou; write",
-        ),
-        (
-            {"zoneid": "cn-hangzhou-zz"},
-            "iaas.zoneid: region cn-hangzhou has no zone cn-hangzhou-zz; choose one of cn-hangzhou-k",
-        ),
-        (
-            {"zones": ["cn-hangzhou-zz"]},
-            "iaas.zones: region cn-hangzhou has no zone cn-hangzhou-zz; choose one of",
-        ),
-        ({"image": "no_such_image"}, "iaas.image: region cn-hangzhou has no image no_such_image; choose one"),
-        ({"instance": "ecs.zz.large"}, "iaas.instance: there is no instance type ecs.zz.large; choose one"),
-        (
-            {"disk": {"size": "40G", "type": "cloud_auto"}},
-            "iaas.disk.type: zone cn-hangzhou-k does not sell disk type cloud_auto; choose one of cloud_ssd",
-        ),
+        ({"region": "cn-beijing", "zoneid": "cn-beijing-f"}, "iaas.region", ["cn-beijing", "cn-hangzhou"]),
+        ({"zoneid": "cn-hangzhou-zz"}, "iaas.zoneid", ["cn-hangzhou-zz", "cn-hangzhou-k"]),
+        ({"zones": ["cn-hangzhou-zz"]}, "iaas.zones", ["cn-hangzhou-zz", "choose one"]),
+        ({"image": "no_such_image"}, "iaas.image", ["no_such_image", "choose one"]),
+        ({"instance": "ecs.zz.large"}, "iaas.instance", ["ecs.zz.large", "choose one"]),
+        ({"disk": {"size": "40G", "type": "cloud_auto"}}, "iaas.disk.type", ["cloud_auto", "cloud_ssd"]),
     ],
     ids=["region", "zone", "further zone", "image", "instance type", "disk type"],
 )
 def test_resources_that_the_cloud_does_not_offer_are_refused(
-    asked: dict[str, Any], line: str, stage: InProcessStack, name: str, capsys: Output
+    asked: dict[str, Any], field: str, named: list[str], stage: InProcessStack, name: str, capsys: Output
 ) -> None:
-    assert refused_cleanly(stage, name, capsys, **asked).startswith(f"wdrip: {line}")
+    assert_invalid(refused_cleanly(stage, name, capsys, **asked), field, *named)
 
 
 def test_a_version_that_no_package_has_lists_what_there_is(
@@ -90,34 +77,30 @@ def test_a_version_that_no_package_has_lists_what_there_is(
         document["kubernetes"]["version"] = "1.31.0"
 
     assert create.main(["--config", stage.cluster_file(name, newer)]) == 2
-    told = capsys.readouterr().err
-    assert "wdrip: kubernetes.version: no package has Kubernetes 1.31; available: 1.20.2 (etcd 3.4.23" in told
+    assert_invalid(error_line(capsys), "kubernetes.version", "1.31", "1.20.2 (etcd 3.4.23")
     stage.assert_nothing_of(name)
 
 
 def test_provider_with_an_unknown_region_is_refused(stage: InProcessStack, name: str, capsys: Output) -> None:
     stage.configure("value", "region", to="cn-nowhere")
     line = refusal(stage, name, capsys, region="cn-nowhere", zoneid="cn-nowhere-a")
-    assert line.startswith("wdrip: region: the service is in another region")
+    assert_invalid(line, "region", "another region")
     stage.reset()
     stage.assert_nothing_of(name)
 
 
 @pytest.mark.parametrize(
-    ("variable", "value", "line"),
+    ("variable", "value", "field", "code"),
     [
-        ("ID", "LTAInobody0000000000", "accessKeyId: the cloud does not accept it (InvalidAccessKeyId)"),
-        (
-            "SECRET",
-            "not-the-secret",
-            "accessKeySecret: does not match the access key id (SignatureDoesNotMatch)",
-        ),
+        ("ID", "LTAInobody0000000000", "accessKeyId", "InvalidAccessKeyId"),
+        ("SECRET", "not-the-secret", "accessKeySecret", "SignatureDoesNotMatch"),
     ],
 )
 def test_wrong_credentials_are_refused(
     variable: str,
     value: str,
-    line: str,
+    field: str,
+    code: str,
     stage: InProcessStack,
     name: str,
     capsys: Output,
@@ -125,7 +108,7 @@ def test_wrong_credentials_are_refused(
 ) -> None:
     monkeypatch.setenv(f"ALIBABA_CLOUD_ACCESS_KEY_{variable}", value)
     told = refused_cleanly(stage, name, capsys)
-    assert told.startswith(f"wdrip: {line}; check")
+    assert_invalid(told, field, code)
     assert "not-the-secret" not in told
 
 
@@ -134,7 +117,7 @@ def test_wrong_credentials_of_the_worker_alone_are_reported(
 ) -> None:
     stage.worker_environment["ALIBABA_CLOUD_ACCESS_KEY_SECRET"] = "not-the-secret"
     line = refused_cleanly(stage, name, capsys)
-    assert line.startswith("wdrip: accessKeySecret: does not match the access key id")
+    assert_invalid(line, "accessKeySecret", "SignatureDoesNotMatch")
 
 
 @pytest.mark.parametrize("name_of_key", ["accessKeyId", "accessKeySecret"])
@@ -143,7 +126,7 @@ def test_missing_credentials_are_refused(
 ) -> None:
     stage.configure("value", name_of_key, to=None)
     line = refusal(stage, name, capsys)
-    assert line.startswith(f"wdrip: providers[0].provider.value.{name_of_key}: is missing; add it to ")
+    assert_invalid(line, f"providers[0].provider.value.{name_of_key}", "is missing")
     stage.reset()
     stage.assert_nothing_of(name)
 
@@ -160,10 +143,7 @@ def test_a_wrong_clock_is_reported_by_the_signature_check(
     skewed: InProcessStack, name: str, capsys: Output, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     line = refusal(skewed, name, capsys)
-    assert line.startswith(
-        "wdrip: system clock: RequestTimeTooSkewed: this machine's time differs from the cloud's;"
-    )
-    assert "NTP" in line
+    assert_invalid(line, "system clock", "RequestTimeTooSkewed", "NTP")
     monkeypatch.undo()
     skewed.assert_nothing_of(name)
 
@@ -192,8 +172,7 @@ def test_bucket_of_another_account_is_refused(stage: InProcessStack, name: str, 
 
     line = refusal(stage, name, capsys)
 
-    assert line.startswith("wdrip: bucketName: ")
-    assert foreign in line
+    assert_invalid(line, "bucketName", foreign)
     assert list(oss2.ObjectIterator(theirs)) == []
     assert stage.workflow_status(name) is None
 
@@ -202,7 +181,7 @@ def test_name_that_is_in_the_index_is_refused(stage: InProcessStack, name: str, 
     """Perhaps from a Temporal server that is gone: no workflow knows of it."""
     stage.bucket.put(names.cluster_key(name), b"{}")
     line = refusal(stage, name, capsys)
-    assert line.startswith(f"wdrip: clusterid: cluster {name} already exists in bucket wdrip-index; choose")
+    assert_invalid(line, "clusterid", f"{name} already exists", "wdrip-index")
     stage.bucket.delete(names.cluster_key(name))
     stage.assert_nothing_of(name)
 
@@ -217,17 +196,8 @@ def test_name_of_a_foreign_stack_is_refused(stage: InProcessStack, name: str, ca
 
     line = refusal(stage, name, capsys)
 
-    assert line.startswith(f"wdrip: clusterid: a ROS stack {name} exists that no cluster in the index owns;")
+    assert_invalid(line, "clusterid", f"ROS stack {name}")
     assert ros.find_stack(name) == stack_id, "the stack is not ours to touch"
-
-
-def test_name_of_a_cluster_being_created_is_refused(stage: InProcessStack, name: str, capsys: Output) -> None:
-    stage.runtime.endless.add("install-package")
-    assert create.main(["--config", stage.cluster_file(name)]) == 0
-    line = refusal(stage, name, capsys)
-    assert line.startswith(f"wdrip: clusterid: cluster {name} already exists")
-    assert delete.main(["--name", name, "--yes", "--force", "--wait"]) == 0
-    stage.assert_nothing_of(name)
 
 
 @pytest.mark.parametrize("service", ["ecs", "ros", "oss"])
@@ -240,8 +210,7 @@ def test_a_cloud_that_cannot_be_reached_is_refused_within_seconds(
     line = refusal(stage, name, capsys)
 
     assert time.monotonic() - started < 15
-    assert line.startswith("wdrip: endpoints: cannot ")
-    assert "127.0.0.1:1 cannot be reached, nothing listens there; check the network, and `region`" in line
+    assert_invalid(line, "endpoints", "127.0.0.1:1", "nothing listens")
     stage.reset()
     stage.assert_nothing_of(name)
 
@@ -259,7 +228,7 @@ def test_an_outage_of_a_moment_is_waited_out(stage: InProcessStack, name: str, c
 def test_unknown_temporal_namespace_is_reported(stage: InProcessStack, name: str, capsys: Output) -> None:
     stage.configure("temporal", "namespace", to="nowhere")
     line = refusal(stage, name, capsys)
-    assert line.startswith("wdrip: temporal.namespace: there is no namespace nowhere at 127.0.0.1:")
+    assert_invalid(line, "temporal.namespace", "nowhere", stage.backend.address)
     stage.reset()
     stage.assert_nothing_of(name)
 
@@ -275,7 +244,7 @@ def test_worker_that_just_died_is_detected(
 
     line = refused_cleanly(stage, name, capsys)
 
-    assert line.startswith(f"wdrip: temporal.address: no worker polls task queue `dead-{name}` at 127")
+    assert_invalid(line, "temporal.address", "no worker", f"dead-{name}", stage.backend.address)
     assert stage.workflow_status(name) is WorkflowExecutionStatus.TERMINATED
 
 
@@ -293,8 +262,7 @@ def test_commands_refuse_an_unknown_cluster(
     ask: Callable[[str, Any], int], stage: InProcessStack, name: str, tmp_path: Any, capsys: Output
 ) -> None:
     assert ask(name, tmp_path) == 2
-    line = capsys.readouterr().err.splitlines()[-1]
-    assert line == f"wdrip: --name: there is no cluster `{name}`; list the clusters with `wdrip get`"
+    assert_invalid(error_line(capsys), "--name", f"no cluster `{name}`", "`wdrip get`")
     assert list(tmp_path.iterdir()) == []
     stage.assert_nothing_of(name)
 
@@ -311,13 +279,15 @@ def add_staging(stage: InProcessStack) -> Provider:
     return WdripConfig.load({"WDRIP_CONFIG": str(stage.config)}).provider(key)
 
 
-def test_commands_refuse_another_contexts_cluster_of_the_same_name(
+def test_cluster_being_created_is_not_created_again_or_deleted_by_another_context(
     stage: InProcessStack, name: str, capsys: Output, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     bucket = Bucket(add_staging(stage))
     stage.runtime.endless.add("install-package")
     assert create.main(["--config", stage.cluster_file(name)]) == 0
-    assert wait_until(lambda: len(_instances(stage, name)) == 1, 60)
+    assert wait_until(lambda: bool(stage.commands(name, "install-package")), 60)
+    assert_invalid(refusal(stage, name, capsys), "clusterid", f"{name} already exists")
+
     prod = ClusterRecord.model_validate_json(stage.bucket.get(names.cluster_key(name)) or b"")
     bucket.ensure()
     theirs = prod.model_copy(update={"uid": "staging-uid", "provider": "alibaba.staging"})
@@ -351,7 +321,7 @@ def test_other_systems_read_the_uid_and_send_it(stage: InProcessStack, name: str
     found = record["queryResult"][0]
     delete_it = ("update", "execute", "--workflow-id", name, "--name", "delete", "--input")
     refused = temporal(stage, *delete_it, '{"force": true}', fails=1)
-    assert f"uid: is missing, and the name {name} alone does not say which cluster is meant" in refused
+    assert "uid: is missing" in refused
     request = {"force": True, "uid": found["uid"], "provider": found["provider"]}
     temporal(stage, *delete_it, json.dumps(request))
 

@@ -7,6 +7,7 @@ import threading
 from collections.abc import Callable, Coroutine, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
+from functools import cache
 from pathlib import Path
 from typing import Any, TypeVar
 from uuid import uuid4
@@ -45,7 +46,11 @@ from workflows.cluster.state import ClusterState
 _T = TypeVar("_T")
 
 _START_SECONDS = 60
+_PACKAGE_INDEX = PackageIndex(packages=[PACKAGE]).model_dump_json().encode()
 TOKEN = "abcdef.0123456789abcdef"
+
+_open_bucket = cache(Bucket)
+"""A client reuses its connection."""
 
 
 class Backend:
@@ -135,22 +140,21 @@ class User:
     def upload_package(self) -> None:
         """As `wdrip build --upload` does."""
         self.bucket.ensure()
-        packages = PackageIndex(packages=[PACKAGE])
-        self.bucket.put(names.PACKAGE_INDEX_KEY, packages.model_dump_json().encode())
+        self.bucket.put(names.PACKAGE_INDEX_KEY, _PACKAGE_INDEX)
 
     @property
     def bucket(self) -> Bucket:
         """The provider's."""
-        return Bucket(self.provider)
+        return _open_bucket(self.provider)
 
     def cluster_file(self, name: str, change: Callable[[dict[str, Any]], None] | None = None) -> str:
         """Path of the sample configuration for a cluster of this name, changed by `change`."""
-        document = yaml.safe_load(CONFIG.format(name=name, region="cn-hangzhou"))
+        document = yaml.load(CONFIG.format(name=name, region="cn-hangzhou"), yaml.CSafeLoader)
         document["kubernetes"]["kubeadmToken"] = TOKEN
         if change:
             change(document)
         path = self.home / f"{name}.yaml"
-        path.write_text(yaml.safe_dump(document), encoding="utf-8")
+        path.write_text(yaml.dump(document, Dumper=yaml.CSafeDumper), encoding="utf-8")
         return str(path)
 
     def add_cluster(self, name: str, change: Callable[[dict[str, Any]], None] | None = None) -> ClusterRecord:
@@ -210,13 +214,17 @@ def make_user(backend: Backend, cloud: RunningCloud, home: Path, monkeypatch: py
     monkeypatch.setenv("WDRIP_CONFIG", str(config))
     # No cluster of another test gets into this test's world.
     monkeypatch.setattr(names, "TASK_QUEUE", f"wdrip-{uuid4().hex}")
-    monkeypatch.setattr("starters.view.follow._PAUSE_SECONDS", 0.2)
+    # Each query is a task for server and worker.
+    monkeypatch.setattr("starters.view.follow._PAUSE_SECONDS", 0.5)
     monkeypatch.setattr("starters.status._PAUSE_SECONDS", 0.2)
     user = User(home, config, World(), backend)
     bucket = user.bucket
-    for stored in list(bucket.list("")):
-        bucket.delete(stored.key)
-    user.upload_package()
+    keys = {stored.key for stored in bucket.list("")}
+    for key in keys - {names.PACKAGE_INDEX_KEY}:
+        bucket.delete(key)
+    if not keys:
+        bucket.ensure()
+    bucket.put(names.PACKAGE_INDEX_KEY, _PACKAGE_INDEX)
     return user
 
 

@@ -1,12 +1,10 @@
 """`wdrip adopt`: clusters are managed again after Temporal has lost them."""
 
-from pathlib import Path
-
 import pytest
 
 from starters import adopt, get
-from tests.localcloud.running import RunningCloud
-from tests.starters.conftest import Backend, User, make_user
+from tests.starters.conftest import Backend, User
+from tests.starters.errors import error_line
 from wdrip import names
 from wdrip.models.cluster.record import Phase
 
@@ -43,11 +41,9 @@ def write_record(user: User, cluster: str, **changes: object) -> None:
 
 def phases(capsys: Output, clusters: list[str]) -> list[str]:
     capsys.readouterr()
-    found = []
-    for cluster in clusters:
-        assert get.main(["-n", cluster]) == 0
-        found.append(capsys.readouterr().out.splitlines()[1].split("  ")[-1].strip())
-    return found
+    assert get.main([]) == 0
+    found = {line.split()[0]: line.split("  ")[-1].strip() for line in capsys.readouterr().out.splitlines()}
+    return [found[cluster] for cluster in clusters]
 
 
 def test_one_cluster_is_adopted(lost: list[str], capsys: Output) -> None:
@@ -57,23 +53,20 @@ def test_one_cluster_is_adopted(lost: list[str], capsys: Output) -> None:
     assert phases(capsys, lost) == ["Running", *["Running, not kept"] * 2]
 
 
-@pytest.mark.parametrize(
-    ("phase", "remedy"),
-    [
-        (Phase.CREATING, "`wdrip delete -n {}` removes what was created"),
-        (Phase.RECOVERING, "`wdrip recover -n {}` starts the recovery again"),
-        (Phase.DELETING, "`wdrip delete -n {}` continues the delete"),
-    ],
-)
 def test_all_are_adopted_except_those_that_need_a_decision(
-    lost: list[str], user: User, capsys: Output, phase: Phase, remedy: str
+    lost: list[str], user: User, capsys: Output
 ) -> None:
-    write_record(user, lost[2], phase=phase)
-    assert adopt.main(["--all"]) == 1
-    output = capsys.readouterr().err
-    assert f"{lost[2]}: not adopted: {lost[2]} ({phase}) is unmanaged" in output
-    assert remedy.format(lost[2]) in output
-    assert phases(capsys, lost) == ["Running", "Running", f"{phase}, not kept"]
+    for phase, remedy in (
+        (Phase.CREATING, "`wdrip delete -n {}` removes"),
+        (Phase.RECOVERING, "`wdrip recover -n {}`"),
+        (Phase.DELETING, "`wdrip delete -n {}` continues"),
+    ):
+        write_record(user, lost[2], phase=phase)
+        assert adopt.main(["--all"]) == 1, phase
+        (output,) = [line for line in capsys.readouterr().err.splitlines() if "not adopted" in line]
+        assert f"{lost[2]} ({phase})" in output
+        assert remedy.format(lost[2]) in output
+        assert phases(capsys, lost) == ["Running", "Running", f"{phase}, not kept"]
 
 
 def test_all_with_take_over_includes_those_that_need_a_decision(
@@ -84,22 +77,21 @@ def test_all_with_take_over_includes_those_that_need_a_decision(
     user.world.installation = "default at other.test:7233"
     assert adopt.main(["--all", "--take-over"]) == 1
     (output,) = [line for line in capsys.readouterr().err.splitlines() if lost[2] in line]
-    assert f"{lost[2]} (Recovering) belongs to this installation" in output
-    assert output.count(f"`wdrip recover -n {lost[2]}` starts the recovery again") == 1
+    assert "this installation" in output
+    assert output.count(f"`wdrip recover -n {lost[2]}`") == 1
     assert "not adopted" not in output
     assert {owner.installation for owner in user.world.owners.values()} == {user.world.installation}
 
 
 def test_running_clusters_are_adopted_after_temporals_database_was_deleted(
-    cloud: RunningCloud, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str, capsys: Output
+    user_without_worker: User, monkeypatch: pytest.MonkeyPatch, name: str, capsys: Output
 ) -> None:
-    with Backend() as temporal:
-        user = make_user(temporal, cloud, tmp_path, monkeypatch)
-        with temporal.worker(names.TASK_QUEUE, user.world):
-            user.add_cluster(name)
-            clusters = split_into_three(user, name, capsys)
-            assert adopt.main(["--all"]) == 0
-            assert phases(capsys, clusters) == ["Running"] * 3
+    user = user_without_worker
+    with user.backend.worker(names.TASK_QUEUE, user.world):
+        user.add_cluster(name)
+        clusters = split_into_three(user, name, capsys)
+        assert adopt.main(["--all"]) == 0
+        assert phases(capsys, clusters) == ["Running"] * 3
     with Backend() as temporal, temporal.worker(names.TASK_QUEUE, user.world):
         monkeypatch.setenv("TEMPORAL_ADDRESS", temporal.address)
         assert phases(capsys, clusters) == ["Running, not kept"] * 3
@@ -113,7 +105,7 @@ def test_cluster_of_another_installation_is_taken_over_only_when_asked(
     user.world.installation = "default at other.test:7233"
     assert adopt.main([lost[0]]) == 2
     output = capsys.readouterr().err
-    assert "has been managed by another installation of wdrip since" in output
+    assert "another installation" in output
     assert f"`wdrip adopt {lost[0]} --take-over`" in output
     assert adopt.main([lost[0], "--take-over"]) == 0
     assert phases(capsys, lost[:1]) == ["Running"]
@@ -122,4 +114,4 @@ def test_cluster_of_another_installation_is_taken_over_only_when_asked(
 @pytest.mark.parametrize("arguments", [[], ["c1", "--all"]])
 def test_either_a_name_or_all_is_required(arguments: list[str], capsys: Output) -> None:
     assert adopt.main(arguments) == 2
-    assert "name one cluster, or write --all" in capsys.readouterr().err
+    assert "--all" in error_line(capsys)

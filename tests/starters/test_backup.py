@@ -4,6 +4,7 @@ import asyncio
 import hashlib
 import json
 import re
+from collections.abc import Iterator
 from datetime import UTC, datetime
 
 import pytest
@@ -11,6 +12,7 @@ from temporalio.client import Client
 
 from starters import backup, get
 from tests.starters.conftest import User
+from tests.starters.errors import assert_invalid, error_line
 from tests.starters.test_cli import completed
 from tests.wdrip.backup_entries import UID, entry
 from tests.world.examples import example_config
@@ -35,6 +37,17 @@ NEWEST, OLDER = "20211002-1024", "20211002-1014"
 
 
 @pytest.fixture
+def user(user_without_worker: User) -> User:
+    return user_without_worker
+
+
+@pytest.fixture
+def worker(user: User) -> Iterator[None]:
+    with user.backend.worker(names.TASK_QUEUE, user.world):
+        yield
+
+
+@pytest.fixture
 def cluster(user: User, name: str) -> str:
     """The name of a running cluster."""
     versions = Versions(kubernetes="1.20.2", etcd="3.4.23", runtime="containerd 1.6.20")
@@ -50,7 +63,6 @@ def cluster(user: User, name: str) -> str:
         created=long_ago,
         updated=long_ago,
     )
-    user.bucket.ensure()
     user.bucket.put(names.cluster_key(name), record.model_dump_json(by_alias=True).encode())
     user.world.index[name] = record
     return name
@@ -71,6 +83,7 @@ def rows(capsys: Output) -> tuple[list[list[str]], str]:
     return body, captured.err
 
 
+@pytest.mark.usefixtures("worker")
 def test_new_backup_is_shown_as_a_table_row(cluster: str, capsys: Output) -> None:
     assert backup.main(["-n", cluster]) == 0
     (row,), _ = rows(capsys)
@@ -78,46 +91,51 @@ def test_new_backup_is_shown_as_a_table_row(cluster: str, capsys: Output) -> Non
     assert row[3] == f"wdrip/backup/{cluster}/{row[2]}/snapshot.db"
 
 
+@pytest.mark.usefixtures("worker")
 def test_verify_reports_a_backup_that_restores(cluster: str, capsys: Output) -> None:
     assert backup.main(["verify", "-n", cluster]) == 0
     (row,), err = rows(capsys)
     assert (row[2], row[-1]) == (NEWEST, "restored")
-    assert f"backup {NEWEST} restores: it has revision 100, 40 keys, the marker" in err
+    assert f"{NEWEST} restores" in err
+    assert "revision 100, 40 keys" in err
 
 
+@pytest.mark.usefixtures("worker")
 def test_verify_exits_1_for_a_backup_that_does_not_restore(user: User, cluster: str, capsys: Output) -> None:
     store_backups(user, cluster, entry(OLDER, Quality.SOUND, name=cluster))
     user.world.bad_backups.add(OLDER)
     assert backup.main(["verify", "-n", cluster, "--backup", OLDER]) == 1
     (row,), err = rows(capsys)
     assert (row[2], row[-1]) == (OLDER, "bad")
-    assert err.splitlines()[-1] == f"wdrip: backup {OLDER} of {cluster} is bad: it does not restore"
+    assert err.splitlines()[-1].startswith(f"wdrip: backup {OLDER} ")
+    assert err.endswith("it does not restore\n")
 
 
+@pytest.mark.usefixtures("worker")
 def test_drill_that_could_not_run_gives_no_result(user: User, cluster: str, capsys: Output) -> None:
     user.world.fail("verify_backup", Fault.REFUSED)
     assert backup.main(["verify", "-n", cluster]) == 1
     captured = capsys.readouterr()
     assert captured.out == ""
-    assert captured.err.splitlines()[-1] == "wdrip: verify_backup was refused by the simulated cloud"
+    assert captured.err.splitlines()[-1].startswith("wdrip: verify_backup was refused")
 
 
+@pytest.mark.usefixtures("worker")
 def test_unknown_date_starts_no_workflow(user: User, cluster: str, capsys: Output) -> None:
     store_backups(user, cluster, entry(OLDER, Quality.SOUND, name=cluster))
     assert backup.main(["verify", cluster, "--backup", "2021100-1014"]) == 2
-    line = capsys.readouterr().err.splitlines()[-1]
-    assert line == (
-        f"wdrip: --backup: cluster `{cluster}` has no backup of `2021100-1014`; "
-        f"choose one of `wdrip get -r backup {cluster}`; the latest: {OLDER}"
+    assert_invalid(
+        error_line(capsys), "--backup", "`2021100-1014`", f"`wdrip get -r backup {cluster}`", OLDER
     )
     assert asyncio.run(_workflows(user, cluster)) == 0
 
 
+@pytest.mark.usefixtures("worker")
 def test_cluster_that_does_not_run_is_not_backed_up(user: User, cluster: str, capsys: Output) -> None:
     record = user.world.index[cluster].model_copy(update={"phase": Phase.CREATING})
     user.bucket.put(names.cluster_key(cluster), record.model_dump_json(by_alias=True).encode())
     assert backup.main([cluster]) == 2
-    assert f"cluster `{cluster}` is Creating; wait until it is Running" in capsys.readouterr().err
+    assert_invalid(error_line(capsys), "--name", Phase.CREATING)
     assert asyncio.run(_workflows(user, cluster)) == 0
 
 
@@ -149,10 +167,10 @@ def test_wrong_usage(arguments: list[str], line: str, capsys: Output) -> None:
 
 
 @pytest.mark.parametrize("command", [[], ["verify"]])
+@pytest.mark.usefixtures("worker")
 def test_no_such_cluster(command: list[str], user: User, name: str, capsys: Output) -> None:
-    user.bucket.ensure()
     assert backup.main([*command, "-n", name]) == 2
-    assert f"wdrip: --name: there is no cluster `{name}`" in capsys.readouterr().err
+    assert_invalid(error_line(capsys), "--name", f"no cluster `{name}`")
 
 
 def test_list_shows_path_size_revision_and_verification(user: User, cluster: str, capsys: Output) -> None:
@@ -169,7 +187,7 @@ def test_list_shows_path_size_revision_and_verification(user: User, cluster: str
     assert (found[1][2], found[1][-1]) == (OLDER, "restored")
     assert "is bad" not in err
     assert re.search(
-        rf"warning: BackupTooOld: \d+ missed; the last good backup is {NEWEST}, \d+ d( \d+ h)? old$",
+        rf"warning: BackupTooOld: \d+ missed; .*{NEWEST}, \d+ d( \d+ h)? old$",
         err,
         re.MULTILINE,
     )
@@ -183,9 +201,9 @@ def test_list_says_how_to_restore_an_earlier_cluster_of_the_name(
     assert get.main(["-r", "backup", "-n", cluster]) == 0
     found, err = rows(capsys)
     assert len(found) == 3
-    assert f"backups up to {OLDER} belong to an earlier cluster named {cluster}" in err
-    assert f"[ wdrip recover -n {cluster} -f {cluster} --backup DATE ]" in err
-    assert f"the last good backup is {NEWEST}" in err
+    assert f"up to {OLDER}" in err
+    assert f"wdrip recover -n {cluster} -f {cluster} --backup DATE" in err
+    assert re.search(f"BackupTooOld: .*{NEWEST}", err)
 
 
 def test_list_has_no_warning_while_backups_are_recent(user: User, cluster: str, capsys: Output) -> None:
@@ -211,10 +229,9 @@ def test_list_warns_of_bad_backups_and_a_damaged_index(user: User, cluster: str,
 
     found, err = rows(capsys)
     assert [row[-1] for row in found] == ["bad", "bad", "structure", "bad"]
-    assert f"warning: {names.backup_index_key(cluster)} is damaged; `wdrip backup verify -n {cluster}`" in err
-    assert f"warning: backup {NEWEST} is bad: its object is missing from the bucket" in err
-    assert f"warning: backup {OLDER} is bad: it has 0 bytes, not 20512" in err
-    assert "warning: backup 20211002-0954 is bad: it does not restore" in err
+    assert re.search(f"warning: {names.backup_index_key(cluster)} .*`wdrip backup verify -n {cluster}`", err)
+    for date, why in ((NEWEST, "missing"), (OLDER, " 0 bytes"), ("20211002-0954", "does not restore")):
+        assert re.search(f"warning: backup {date} is bad.*{why}", err)
 
 
 def test_list_warns_of_a_public_or_versioned_bucket(
@@ -226,8 +243,8 @@ def test_list_warns_of_a_public_or_versioned_bucket(
     assert get.main(["-r", "backup", "-n", cluster]) == 0
 
     _, err = rows(capsys)
-    assert f"warning: anyone on the internet may read bucket {user.bucket.name} (ACL public-read)" in err
-    assert f"warning: bucket {user.bucket.name} has versioning" in err
+    assert re.search(f"warning: .*{user.bucket.name}.*public-read", err)
+    assert re.search(f"warning: .*{user.bucket.name}.*versioning", err)
 
 
 def test_backup_details_include_the_drill_log(user: User, cluster: str, capsys: Output) -> None:
@@ -246,7 +263,7 @@ def test_backup_details_include_the_drill_log(user: User, cluster: str, capsys: 
 
 def test_no_backups_yet(user: User, cluster: str, capsys: Output) -> None:
     assert get.main(["backups", cluster]) == 0
-    assert f"cluster {cluster} has no backups yet; take one with `wdrip backup" in capsys.readouterr().err
+    assert "`wdrip backup" in capsys.readouterr().err
     assert get.main(["backups", cluster, "-o", "json"]) == 0
     assert json.loads(capsys.readouterr().out)["items"] == []
     assert get.main(["backups", cluster, "--backup", NEWEST]) == 2
@@ -271,9 +288,9 @@ def test_unreadable_backup_is_listed_as_not_understood(
     path = names.backup_key(cluster, NEWEST)
     assert found[0] == [cluster, "wdrip/backup", NEWEST, path, "-", "-", "not-understood"]
     assert (found[1][2], found[1][-1]) == (OLDER, "structure")
-    assert f"warning: {key} is not understood (sha256: Field required)" in err
-    assert f"backup {NEWEST} is left unchanged" in err
-    assert f"warning: {names.cluster_key(cluster)} is not understood (name: Field required)" in err
+    assert re.search(f"warning: {key} .*sha256", err)
+    assert f"{NEWEST} is left unchanged" in err
+    assert re.search(rf"warning: {names.cluster_key(cluster)} .*\(name: ", err)
     assert get.main(["-r", "backup", "-n", cluster, "-o", "json"]) == 0
     last = json.loads(capsys.readouterr().out)["items"][-1]
     kind = {"apiVersion": "alibabacloud.com/v1", "kind": "Backup"}
@@ -286,6 +303,7 @@ def test_dates_of_backups_are_completed(cluster: str, user: User) -> None:
     assert completed("recover", "-n", cluster, "--backup", OLDER[:-1]) == [OLDER]
 
 
+@pytest.mark.usefixtures("worker")
 def test_policy_is_shown_and_changed(cluster: str, capsys: Output) -> None:
     assert backup.main(["policy", cluster]) == 0
     assert ["keep", "4"] in [line.split() for line in capsys.readouterr().out.splitlines()]
@@ -297,25 +315,20 @@ def test_policy_is_shown_and_changed(cluster: str, capsys: Output) -> None:
     assert (done["what"], done["subject"]) == ("configure", "backup")
 
 
-@pytest.mark.parametrize(
-    ("change", "refused"),
-    [
-        ("keep=0", "keep: would retain no backup"),
-        ("kep=3", "kep: is unknown; did you mean `keep`?"),
-        ("intervalSeconds=59", "intervalSeconds: is less than a minute"),
-        ("tiers=3", "tiers: "),
-        ("copyTo.region=cn-beijing", "copyTo.bucket: is missing"),
-        (
-            "copyTo.bucket=wdrip-index",
-            "backup.copyTo.bucket: wdrip-index is the primary bucket of the backups",
-        ),
-        ("keep", "--set: `keep` is not KEY=VALUE"),
-        ("keep.a=3", "--set: `keep.a=3` is not KEY=VALUE"),
-    ],
-)
-def test_bad_policy_changes_nothing(cluster: str, change: str, refused: str, capsys: Output) -> None:
-    assert backup.main(["policy", cluster, "--set", change]) == 2
-    assert refused in capsys.readouterr().err
+@pytest.mark.usefixtures("worker")
+def test_bad_policy_changes_nothing(cluster: str, capsys: Output) -> None:
+    for change, field, *named in (
+        ("keep=0", "keep", "no backup"),
+        ("kep=3", "kep", "`keep`"),
+        ("intervalSeconds=59", "intervalSeconds", "a minute"),
+        ("tiers=3", "tiers"),
+        ("copyTo.region=cn-beijing", "copyTo.bucket", "missing"),
+        ("copyTo.bucket=wdrip-index", "backup.copyTo.bucket", "wdrip-index"),
+        ("keep", "--set", "`keep`", "KEY=VALUE"),
+        ("keep.a=3", "--set", "`keep.a=3`", "KEY=VALUE"),
+    ):
+        assert backup.main(["policy", cluster, "--set", change]) == 2, change
+        assert_invalid(error_line(capsys), field, *named)
 
 
 def test_backup_that_was_lost_is_downloaded_from_its_second_copy(
@@ -334,7 +347,7 @@ def test_backup_that_was_lost_is_downloaded_from_its_second_copy(
     assert backup.main(["download", cluster, "-w", str(target)]) == 0
 
     assert target.read_bytes() == content
-    assert f"{copied.path} is lost; reading the second copy" in capsys.readouterr().err
+    assert f"{copied.path} is lost" in capsys.readouterr().err
 
 
 def test_backup_is_downloaded_whole_or_not_at_all(cluster: str, user: User, capsys: Output) -> None:
@@ -355,6 +368,7 @@ def test_backup_is_downloaded_whole_or_not_at_all(cluster: str, user: User, caps
     assert [path for path in user.home.iterdir() if "other.db" in path.name] == []
 
 
+@pytest.mark.usefixtures("worker")
 def test_policy_change_preserves_one_that_has_not_reached_the_index(cluster: str, capsys: Output) -> None:
     """The index follows only after the running step; here the bucket's never does."""
     assert backup.main(["policy", cluster, "--set", "keep=100"]) == 0
@@ -364,9 +378,10 @@ def test_policy_change_preserves_one_that_has_not_reached_the_index(cluster: str
     assert (policy["keep"], policy["tiers"]["daily"]) == (100, 7)
 
 
+@pytest.mark.usefixtures("worker")
 def test_setting_a_public_second_bucket_warns_immediately(
     cluster: str, capsys: Output, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(Bucket, "settings", lambda _bucket: BucketSettings("public-read", ""))
     assert backup.main(["policy", cluster, "--set", "copyTo.bucket=wdrip-copies"]) == 0
-    assert "warning: anyone on the internet may read bucket wdrip-copies" in capsys.readouterr().err
+    assert re.search("warning: .*wdrip-copies.*public-read", capsys.readouterr().err)

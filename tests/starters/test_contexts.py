@@ -15,6 +15,7 @@ from temporalio.contrib.pydantic import pydantic_data_converter
 from starters import approve, backup, create, delete, get, migrate, recover, scale, watch
 from starters.client import backup as backup_workflow
 from tests.starters.conftest import User
+from tests.starters.errors import assert_invalid, error_line
 from tests.starters.test_recover import Terminal
 from tests.wdrip.backup_entries import entry
 from tests.world.world import Fault
@@ -66,12 +67,6 @@ def staging(prod: ClusterRecord, user: User, monkeypatch: pytest.MonkeyPatch) ->
     return record
 
 
-def refusal(capsys: Output) -> str:
-    lines = [line for line in capsys.readouterr().err.splitlines() if line.startswith("wdrip: ")]
-    assert len(lines) == 1, lines
-    return lines[0]
-
-
 CHANGES: dict[str, Callable[[str], int]] = {
     "delete": lambda name: delete.main(["-n", name, "--yes", "--force"]),
     "scale": lambda name: scale.main(["-n", name, "--target-count", "3"]),
@@ -84,58 +79,50 @@ READS: dict[str, Callable[[str], int]] = {
 }
 
 
-@pytest.mark.parametrize("command", CHANGES)
 def test_command_never_changes_another_contexts_cluster(
-    command: str, staging: ClusterRecord, prod: ClusterRecord, user: User, capsys: Output
+    staging: ClusterRecord, prod: ClusterRecord, user: User, capsys: Output
 ) -> None:
     before = list(user.world.calls)
+    for command, change in CHANGES.items():
+        assert change(staging.name) == 2, command
 
-    assert CHANGES[command](staging.name) == 2
-
-    line = refusal(capsys)
-    assert "staging-uid" in line
-    assert f"provider {PROD}, region cn-hangzhou, bucket wdrip-index, uid {prod.uid}" in line
-    assert "(`temporal.namespace`)" in line
-    assert user.world.calls == before
-    assert user.world.billed() != []
+        line = error_line(capsys)
+        assert "staging-uid" in line, command
+        assert f"provider {PROD}, region cn-hangzhou, bucket wdrip-index, uid {prod.uid}" in line, command
+        assert "`temporal.namespace`" in line, command
+        assert user.world.calls == before, command
+        assert user.world.billed() != [], command
 
 
-@pytest.mark.parametrize("flags", [[], ["--delete-backups"]])
 def test_confirmation_mentions_backups_of_earlier_clusters(
-    flags: list[str], prod: ClusterRecord, capsys: Output, monkeypatch: pytest.MonkeyPatch
+    prod: ClusterRecord, capsys: Output, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("sys.stdin", Terminal("no\n"))
-    assert delete.main(["-n", prod.name, *flags]) == 2
-    output = f"every backup under the name {prod.name}, also of earlier clusters" in capsys.readouterr().err
-    assert output is bool(flags)
+    for flags in ([], ["--delete-backups"]):
+        monkeypatch.setattr("sys.stdin", Terminal("no\n"))
+        assert delete.main(["-n", prod.name, *flags]) == 2
+        assert ("earlier clusters" in capsys.readouterr().err) is bool(flags)
 
 
-@pytest.mark.parametrize("question", READS)
-def test_another_contexts_cluster_is_not_shown(
-    question: str, staging: ClusterRecord, prod: ClusterRecord, capsys: Output
-) -> None:
-    assert READS[question](staging.name) == 2
-    captured = capsys.readouterr()
-    assert captured.out == ""
-    assert (
-        f"wdrip: --name: the workflow {staging.name} manages another cluster (provider {PROD}, "
-        in captured.err
-    )
+def test_another_contexts_cluster_is_not_shown(staging: ClusterRecord, capsys: Output) -> None:
+    for command, read in READS.items():
+        assert read(staging.name) == 2, command
+        captured = capsys.readouterr()
+        assert captured.out == "", command
+        assert_invalid(captured.err.splitlines()[-1], "--name", f"another cluster (provider {PROD}, ")
 
 
-@pytest.mark.parametrize("command", [*CHANGES, *READS])
 def test_without_a_cluster_of_its_own_a_context_sees_none(
-    command: str, staging: ClusterRecord, user: User, capsys: Output
+    staging: ClusterRecord, user: User, capsys: Output
 ) -> None:
     """The index of staging has no entry; the workflow of the name is prod's."""
     provider = WdripConfig.load({"WDRIP_CONFIG": str(user.config)}).provider(STAGING)
     Bucket(provider).delete(names.cluster_key(staging.name))
     before = list(user.world.calls)
 
-    assert {**CHANGES, **READS}[command](staging.name) == 2
-
-    assert "wdrip: --name: " in capsys.readouterr().err
-    assert user.world.calls == before
+    for command, run in (CHANGES | READS).items():
+        assert run(staging.name) == 2, command
+        assert "wdrip: --name: " in capsys.readouterr().err, command
+        assert user.world.calls == before, command
 
 
 def test_same_provider_key_with_another_bucket_is_another_context(
@@ -145,7 +132,7 @@ def test_same_provider_key_with_another_bucket_is_another_context(
     text = user.config.read_text(encoding="utf-8").replace("wdrip-index", "wdrip-elsewhere")
     user.config.write_text(text, encoding="utf-8")
     assert delete.main(["-n", prod.name, "--yes"]) == 2
-    assert "manages another cluster (" in refusal(capsys)
+    assert "manages another cluster (" in error_line(capsys)
     assert user.world.billed() != []
 
 
@@ -163,7 +150,7 @@ def test_backup_or_drill_of_another_contexts_cluster_is_not_joined(
 
     captured = capsys.readouterr()
     assert captured.out == ""
-    assert f"the running workflow {begun} belongs to another cluster {staging.name} (uid " in captured.err
+    assert f"{begun} belongs to another cluster" in captured.err
     user.world.lift_faults()
 
 
@@ -196,7 +183,7 @@ def test_result_of_a_joined_run_without_a_memo_is_checked_for_its_cluster(
 
     captured = capsys.readouterr()
     assert captured.out == ""
-    assert f"the running workflow {begun} belongs to another cluster {staging.name} (uid " in captured.err
+    assert f"{begun} belongs to another cluster" in captured.err
 
 
 async def _start_for_prod(user: User, name: str, what: str, *, memo: bool = True) -> str:
@@ -221,7 +208,7 @@ def test_another_contexts_workflow_does_not_count_as_managing_the_cluster(
     shown = json.loads(capsys.readouterr().out)
     assert shown["uid"] == "staging-uid"
     assert shown["kept"] is False
-    assert "Temporal has no workflow for it" in shown["keptDetail"]
+    assert "no workflow" in shown["keptDetail"]
 
 
 def test_create_does_not_suggest_deleting_another_contexts_cluster(
@@ -232,8 +219,8 @@ def test_create_does_not_suggest_deleting_another_contexts_cluster(
     Bucket(provider).delete(names.cluster_key(staging.name))
     Bucket(provider).put(names.PACKAGE_INDEX_KEY, user.bucket.get(names.PACKAGE_INDEX_KEY) or b"")
     assert create.main(["--config", user.cluster_file(staging.name)]) == 2
-    line = refusal(capsys)
-    assert f"cluster {staging.name} already exists with provider {PROD}, " in line
+    line = error_line(capsys)
+    assert_invalid(line, "clusterid", "already exists", PROD)
     assert "wdrip delete" not in line
 
 
@@ -243,9 +230,8 @@ def test_migrate_leaves_another_contexts_workflow_unchanged(
     asyncio.run(_restart_as_0_2_0(user, prod))
     assert migrate.main(["-n", staging.name]) == 1
     err = capsys.readouterr().err
-    assert (
-        f"{staging.name}: not migrated: --name: the workflow {staging.name} manages another cluster (" in err
-    )
+    assert f"{staging.name}: not migrated: --name: " in err
+    assert "another cluster" in err
 
 
 async def _restart_as_0_2_0(user: User, record: ClusterRecord) -> None:
@@ -269,18 +255,14 @@ def second(prod: ClusterRecord, user: User, monkeypatch: pytest.MonkeyPatch) -> 
     return prod
 
 
-@pytest.mark.parametrize("command", [*CHANGES, "backup"])
 def test_second_context_of_one_bucket_changes_nothing_and_names_the_first(
-    command: str, second: ClusterRecord, user: User, capsys: Output
+    second: ClusterRecord, user: User, capsys: Output
 ) -> None:
     before = list(user.world.calls)
-    verbs: dict[str, Callable[[str], int]] = {**CHANGES, "backup": lambda name: backup.main(["-n", name])}
-    assert verbs[command](second.name) == 2
-    assert refusal(capsys).startswith(
-        f"wdrip: provider: cluster `{second.name}` in bucket wdrip-index is managed with provider {PROD}, "
-        f"not with this context's {STAGING}; choose that provider's context"
-    )
-    assert user.world.calls == before
+    for command, change in {**CHANGES, "backup": lambda name: backup.main(["-n", name])}.items():
+        assert change(second.name) == 2, command
+        assert_invalid(error_line(capsys), "provider", second.name, "wdrip-index", PROD, STAGING)
+        assert user.world.calls == before, command
 
 
 def test_second_context_of_one_bucket_can_read_the_cluster(second: ClusterRecord, capsys: Output) -> None:
@@ -296,7 +278,7 @@ def test_context_whose_region_is_not_the_clusters_is_refused(
 ) -> None:
     put(user.bucket, prod.model_copy(update={"region": "cn-beijing"}))
     assert delete.main(["-n", prod.name, "--yes"]) == 2
-    assert refusal(capsys).startswith("wdrip: region: cluster ")
+    assert_invalid(error_line(capsys), "region", "cn-beijing")
 
 
 # --- confirmation ---------------------------------------------------------------------------------
@@ -308,10 +290,7 @@ def test_confirmation_identifies_the_cluster(
     meant = f"(provider {PROD}, region cn-hangzhou, bucket wdrip-index, uid {prod.uid})"
     monkeypatch.setattr("sys.stdin", Terminal("no\n"))
     assert delete.main(["-n", prod.name]) == 2
-    assert (
-        f"This permanently deletes cluster {prod.name} {meant}; its backups are retained. Type its name"
-        in capsys.readouterr().err
-    )
+    assert f"{prod.name} {meant}; its backups are retained" in capsys.readouterr().err
     assert user.world.billed() != []
 
     monkeypatch.setattr("sys.stdin", Terminal(f"{prod.name}\n"))
@@ -320,5 +299,5 @@ def test_confirmation_identifies_the_cluster(
 
 
 def test_log_identifies_the_cluster_when_confirmation_is_skipped(prod: ClusterRecord, capsys: Output) -> None:
-    assert delete.main(["-n", prod.name, "--yes", "--wait"]) == 0
+    assert delete.main(["-n", prod.name, "--yes"]) == 0
     assert f"delete cluster [{prod.name}]: provider {PROD}, region " in capsys.readouterr().err

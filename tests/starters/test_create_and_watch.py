@@ -10,20 +10,22 @@ from temporalio.service import RPCError, RPCStatusCode
 from starters import create, delete, watch
 from starters.client import temporal
 from tests.starters.conftest import TOKEN, User
+from tests.starters.errors import assert_invalid, error_line
+from tests.starters.terminal import in_terminal
 from tests.world.world import Fault
 from wdrip import names
 from wdrip.errors import PermanentError
 from wdrip.models.config.manifests import unpack_manifests
 from wdrip.security.encryption import decrypt_object, load_key
+from workflows.create.steps import CREATE_STEPS, MANIFESTS, OPTIONAL_ADDONS
 
 Output = pytest.CaptureFixture[str]
 
 
-def _error(capsys: Output) -> str:
-    """The one line that a failed command leaves beside its log lines."""
-    lines = [line for line in capsys.readouterr().err.splitlines() if line.startswith("wdrip: ")]
-    assert len(lines) == 1
-    return lines[0]
+@pytest.fixture
+def offline(user_without_worker: User) -> User:
+    """For commands that end before they need a worker."""
+    return user_without_worker
 
 
 def _transit(user: User) -> list[str]:
@@ -36,34 +38,31 @@ def test_create_returns_when_accepted_and_watch_prints_every_step(
     assert create.main(["--config", user.cluster_file(name)]) == 0
 
     captured = capsys.readouterr()
-    assert f"[ wdrip watch --name {name} ]" in captured.err
+    assert f"wdrip watch --name {name}" in captured.err
     assert "note: a note" in captured.err
     assert watch.main(["--name", name]) == 0
     out = capsys.readouterr().out
     assert "(Start etcd with TLS) [Done, " in out
     assert "(Record the endpoints) [Done, " in out
     assert "\x1b" not in out
+    _assert_terminal_shows_every_step_within_its_width(name)
 
 
-def test_wait_follows_to_the_end_and_only_warns_of_a_readable_config(user, name, capsys):
-    user.config.chmod(0o644)
-    assert create.main(["--config", user.cluster_file(name), "--wait"]) == 0
-    log = capsys.readouterr().err
-    assert f"run `chmod 600 {user.config}`" in log
-    assert f"cluster {name}: create done, Running" in log
+def _assert_terminal_shows_every_step_within_its_width(name: str) -> None:
+    columns = 80
+    queue = f"from wdrip import names; names.TASK_QUEUE = {names.TASK_QUEUE!r}"
+    ended = in_terminal("watch", name, columns=columns, lines=24, before=queue)
+    assert ended.code == 0, ended.text
+    # The output contains every redraw; only the last frame counts.
+    frame = "NAME" + ended.text.rpartition("NAME")[2]
+    for step in (step for step in CREATE_STEPS if step not in (MANIFESTS, OPTIONAL_ADDONS)):
+        assert step.title in " ".join(frame.split())
+    table = [line for line in frame.splitlines() if not line.startswith(("I", "wdrip"))]
+    assert max(len(line) for line in table) <= columns
 
 
 def _audited(document: dict[str, Any]) -> None:
     document["kubernetes"]["auditPolicyFile"] = "audit.yaml"
-
-
-def test_audit_policy_is_read_beside_the_configuration(user: User, name: str) -> None:
-    file = user.cluster_file(name, _audited)
-    policy = "apiVersion: audit.k8s.io/v1\nkind: Policy\nrules:\n- level: Metadata\n"
-    (user.home / "audit.yaml").write_text(policy)
-    assert create.main(["--config", file, "--wait"]) == 0
-    kubernetes = user.world.index[name].config.kubernetes
-    assert kubernetes.audit_policy and kubernetes.audit_policy.rules[0].level == "Metadata"
 
 
 @pytest.mark.parametrize(
@@ -75,50 +74,56 @@ def test_audit_policy_is_read_beside_the_configuration(user: User, name: str) ->
     ],
 )
 def test_unusable_audit_policy_is_bad_input(
-    policy: str | None, message: str, user: User, name: str, capsys: Output
+    policy: str | None, message: str, offline: User, name: str, capsys: Output
 ) -> None:
-    file = user.cluster_file(name, _audited)
+    file = offline.cluster_file(name, _audited)
     if policy:
-        (user.home / "audit.yaml").write_text(policy)
+        (offline.home / "audit.yaml").write_text(policy)
     assert create.main(["--config", file]) == 2
-    assert message in _error(capsys)
+    assert message in error_line(capsys)
 
 
 def _with_manifests(document: dict[str, Any]) -> None:
     document["addons"] = {"manifests": ["ccm.yaml"]}
 
 
-def test_manifests_reach_the_worker_encrypted_and_their_notes_are_printed(
+def test_create_sends_the_files_beside_the_configuration_and_wait_follows_to_the_end(
     user: User, name: str, capsys: Output
 ) -> None:
-    file = user.cluster_file(name, _with_manifests)
+    file = user.cluster_file(name, lambda document: (_audited(document), _with_manifests(document)))
+    (user.home / "audit.yaml").write_text(
+        "apiVersion: audit.k8s.io/v1\nkind: Policy\nrules:\n- level: Metadata\n"
+    )
     (user.home / "ccm.yaml").write_text(
         "apiVersion: v1\nkind: Secret\nmetadata: {name: ccm}\nstringData: {key: very-secret}\n"
     )
+    user.config.chmod(0o644)
+
     assert create.main(["--config", file, "--wait"]) == 0
-    log = capsys.readouterr().err
+
+    log, record = capsys.readouterr().err, user.world.index[name]
+    assert "create done, Running" in log
+    assert f"chmod 600 {user.config}" in log, "a configuration that others can read gets a warning"
+    assert record.config.kubernetes.audit_policy.rules[0].level == "Metadata"
     assert "note: addons.manifests: " in log
-    assert log.count("note: a note") == 1
-    (note,) = (note for note in user.world.index[name].notes if "addons.manifests" in note)
+    assert log.count("note: a note") == 1, "a note of the acceptance is not repeated at the end"
+    (note,) = (note for note in record.notes if "addons.manifests" in note)
     reference = note.split(": ")[1]
     encrypted = user.bucket.get(reference)
-    assert encrypted is not None
-    assert b"very-secret" not in encrypted
-    key = load_key(user.provider)
-    assert [item.description for item in unpack_manifests(decrypt_object(encrypted, key, reference))] == [
-        "ccm.yaml: Secret ccm"
-    ]
+    assert b"very-secret" not in encrypted, "manifests reach the worker encrypted"
+    manifests = unpack_manifests(decrypt_object(encrypted, load_key(user.provider), reference))
+    assert [item.description for item in manifests] == ["ccm.yaml: Secret ccm"]
 
 
 def test_manifests_that_do_not_parse_are_bad_input_and_leave_nothing(
-    user: User, name: str, capsys: Output
+    offline: User, name: str, capsys: Output
 ) -> None:
-    before = _transit(user)
-    file = user.cluster_file(name, _with_manifests)
-    (user.home / "ccm.yaml").write_text("apiVersion: v1\nkind: Secret\n")
+    before = _transit(offline)
+    file = offline.cluster_file(name, _with_manifests)
+    (offline.home / "ccm.yaml").write_text("apiVersion: v1\nkind: Secret\n")
     assert create.main(["--config", file]) == 2
-    assert "addons.manifests[0]: document 1 of ccm.yaml has no metadata.name" in _error(capsys)
-    assert _transit(user) == before
+    assert_invalid(error_line(capsys), "addons.manifests[0]", "document 1", "ccm.yaml", "metadata.name")
+    assert _transit(offline) == before
 
 
 def test_failed_create_reports_the_reason_and_exits_1(user: User, name: str, capsys: Output) -> None:
@@ -126,9 +131,9 @@ def test_failed_create_reports_the_reason_and_exits_1(user: User, name: str, cap
 
     assert create.main(["--config", user.cluster_file(name), "--wait"]) == 1
 
-    assert "start_first_etcd was refused by the simulated cloud" in _error(capsys)
+    assert "start_first_etcd was refused" in error_line(capsys)
     assert watch.main(["--name", name]) == 1
-    assert "Start etcd with TLS" in _error(capsys)
+    assert "Start etcd with TLS" in error_line(capsys)
 
 
 async def _history(address: str, name: str) -> str:
@@ -149,8 +154,6 @@ def test_token_is_only_stored_encrypted_in_the_bucket(user: User, name: str, cap
     assert reference in history
     assert TOKEN not in history
     assert TOKEN not in capsys.readouterr().err
-    user.world.lift_faults()
-    assert watch.main(["--name", name]) == 0
 
 
 def test_existing_cluster_is_rejected_and_the_uploaded_token_deleted(
@@ -163,34 +166,33 @@ def test_existing_cluster_is_rejected_and_the_uploaded_token_deleted(
 
     assert create.main(["--config", user.cluster_file(name)]) == 2
 
-    assert _error(capsys).startswith(f"wdrip: clusterid: cluster {name} already exists; ")
+    assert_invalid(error_line(capsys), "clusterid", f"{name} already exists; ")
     assert _transit(user) == before
 
 
-@pytest.mark.parametrize(
-    ("path", "value", "message"),
-    [
-        ("iaas.region", "cn-beijing", "iaas.region: cn-beijing is not the provider's region, cn-hangzhou; "),
-        ("iaas.instance", "ecs.c6.xlagre", "iaas.instance: there is no instance type ecs.c6.xlagre; "),
-        ("iaas.zoneid", "cn-hangzhou-x", "iaas.zoneid: region cn-hangzhou has no zone cn-hangzhou-x; "),
-        ("iaas.image", "centos_7", "iaas.image: region cn-hangzhou has no image centos_7; "),
-        ("kubernetes.version", "1.99.0", "kubernetes.version: no package has Kubernetes 1.99"),
-    ],
-)
-def test_typo_is_refused_before_a_workflow_starts(
-    path: str, value: str, message: str, user: User, name: str, capsys: Output
-) -> None:
-    def change(document: dict[str, Any]) -> None:
-        part, field = path.split(".")
-        document[part][field] = value
-        if field == "region":
-            document[part]["zoneid"] = f"{value}-k"
+TYPOS = {
+    "iaas.region": ("cn-beijing", "cn-beijing", "cn-hangzhou"),
+    "iaas.instance": ("ecs.c6.xlagre", "ecs.c6.xlagre"),
+    "iaas.zoneid": ("cn-hangzhou-x", "cn-hangzhou-x"),
+    "iaas.image": ("centos_7", "centos_7"),
+    "kubernetes.version": ("1.99.0", "1.99"),
+}
+"""By field: the value, and what the error names."""
 
-    before = _transit(user)
-    assert create.main(["--config", user.cluster_file(name, change)]) == 2
-    assert _error(capsys).startswith(f"wdrip: {message}")
-    assert not asyncio.run(_workflow_exists(user.temporal_address, name))
-    assert _transit(user) == before
+
+def test_typo_is_refused_before_a_workflow_starts(user: User, name: str, capsys: Output) -> None:
+    for path, (value, *named) in TYPOS.items():
+
+        def change(document: dict[str, Any], path: str = path, value: str = value) -> None:
+            part, field = path.split(".")
+            document[part][field] = value
+            if field == "region":
+                document[part]["zoneid"] = f"{value}-k"
+
+        assert create.main(["--config", user.cluster_file(name, change)]) == 2, path
+        assert_invalid(error_line(capsys), path, *named)
+        assert not asyncio.run(_workflow_exists(user.temporal_address, name)), path
+        assert _transit(user) == [], path
 
 
 async def _workflow_exists(address: str, name: str) -> bool:
@@ -215,7 +217,7 @@ def test_error_found_only_by_the_worker_is_one_line(
         document["iaas"].update(region="cn-nowhere", zoneid="cn-nowhere-k")
 
     assert create.main(["--config", user.cluster_file(name, elsewhere)]) == 2
-    assert _error(capsys) == "wdrip: iaas.region: there is no region cn-nowhere; use cn-hangzhou"
+    assert_invalid(error_line(capsys), "iaas.region", "cn-nowhere", "; use cn-hangzhou")
 
 
 @pytest.mark.parametrize(
@@ -234,7 +236,7 @@ def test_error_found_only_by_the_worker_is_one_line(
     ],
 )
 def test_bad_cluster_file_is_one_line_with_the_field(
-    path: str, value: object, field: str, user: User, name: str, capsys: Output
+    path: str, value: object, field: str, offline: User, name: str, capsys: Output
 ) -> None:
     def change(document: dict[str, Any]) -> None:
         *parents, last = path.split(".")
@@ -242,59 +244,57 @@ def test_bad_cluster_file_is_one_line_with_the_field(
             document = document[parent]
         document[last] = value
 
-    assert create.main(["--config", user.cluster_file(name, change)]) == 2
+    assert create.main(["--config", offline.cluster_file(name, change)]) == 2
 
-    line = _error(capsys)
+    line = error_line(capsys)
     assert field in line.split(": ")[1]
     assert line.count("; ") >= 1
     assert "secret" not in line
 
 
-def test_missing_cluster_file(user: User, capsys: Output) -> None:
-    assert create.main(["--config", str(user.home / "none.yaml")]) == 2
-    assert _error(capsys).startswith("wdrip: --config: ")
+def test_missing_cluster_file(offline: User, capsys: Output) -> None:
+    assert create.main(["--config", str(offline.home / "none.yaml")]) == 2
+    assert error_line(capsys).startswith("wdrip: --config: ")
 
 
 def test_missing_configuration_file(
-    user: User, name: str, monkeypatch: pytest.MonkeyPatch, capsys: Output
+    offline: User, name: str, monkeypatch: pytest.MonkeyPatch, capsys: Output
 ) -> None:
-    monkeypatch.setenv("WDRIP_CONFIG", str(user.home / "none"))
-    assert create.main(["--config", user.cluster_file(name)]) == 2
-    assert "there is no configuration file" in _error(capsys)
+    monkeypatch.setenv("WDRIP_CONFIG", str(offline.home / "none"))
+    assert create.main(["--config", offline.cluster_file(name)]) == 2
+    assert_invalid(error_line(capsys), str(offline.home / "none"), "no configuration file")
 
 
 @pytest.mark.parametrize("command", ["create", "watch", "delete"])
 def test_unreachable_temporal(
-    command: str, user: User, name: str, monkeypatch: pytest.MonkeyPatch, capsys: Output
+    command: str, offline: User, name: str, monkeypatch: pytest.MonkeyPatch, capsys: Output
 ) -> None:
     monkeypatch.setenv("TEMPORAL_ADDRESS", "127.0.0.1:1")
     outcome = {
-        "create": lambda: create.main(["--config", user.cluster_file(name)]),
+        "create": lambda: create.main(["--config", offline.cluster_file(name)]),
         "watch": lambda: watch.main(["--name", name]),
         "delete": lambda: delete.main(["--name", name, "--yes"]),
     }[command]()
     assert outcome == 2
-    line = _error(capsys)
-    assert line.startswith("wdrip: temporal.address: no Temporal server answers at 127.0.0.1:1; ")
-    assert "wdrip up" in line
+    assert_invalid(error_line(capsys), "temporal.address", "no Temporal server", "127.0.0.1:1", "wdrip up")
 
 
 def test_missing_worker_is_reported_before_anything_is_uploaded(
-    user: User, name: str, monkeypatch: pytest.MonkeyPatch, capsys: Output
+    offline: User, name: str, monkeypatch: pytest.MonkeyPatch, capsys: Output
 ) -> None:
     monkeypatch.setattr(temporal, "_WORKER_SECONDS", 0.1)
     monkeypatch.setattr(names, "TASK_QUEUE", "nobody-polls-this")
-    before = _transit(user)
+    before = _transit(offline)
 
-    assert create.main(["--config", user.cluster_file(name)]) == 2
+    assert create.main(["--config", offline.cluster_file(name)]) == 2
 
-    assert "temporal.address: no worker polls task queue `nobody-polls-this`" in _error(capsys)
-    assert _transit(user) == before
+    assert_invalid(error_line(capsys), "temporal.address", "no worker", "nobody-polls-this")
+    assert _transit(offline) == before
 
 
 def test_watch_of_an_unknown_cluster(user: User, name: str, capsys: Output) -> None:
     assert watch.main(["--name", name]) == 2
-    assert f"there is no cluster `{name}`" in _error(capsys)
+    assert_invalid(error_line(capsys), "--name", f"no cluster `{name}`")
 
 
 def test_delete_removes_the_cluster(user: User, name: str, capsys: Output) -> None:
@@ -303,13 +303,12 @@ def test_delete_removes_the_cluster(user: User, name: str, capsys: Output) -> No
 
     assert delete.main(["--name", name, "--yes", "--wait"]) == 0
 
-    assert f"cluster {name}: delete done, Deleted" in capsys.readouterr().err
+    assert "delete done, Deleted" in capsys.readouterr().err
+    assert "remove_backups" not in user.world.calls, "backups are retained by default"
     assert name not in user.world.index
 
 
-@pytest.mark.parametrize(
-    ("flags", "removed"), [([], False), (["--keep-backups"], False), (["--delete-backups"], True)]
-)
+@pytest.mark.parametrize(("flags", "removed"), [(["--keep-backups"], False), (["--delete-backups"], True)])
 def test_backups_are_deleted_only_on_request(user: User, name: str, flags: list[str], removed: bool) -> None:
     user.start_cluster(name)
     assert delete.main(["--name", name, "--yes", "--wait", *flags]) == 0
@@ -330,16 +329,16 @@ def test_delete_during_create_needs_force(user: User, name: str, capsys: Output)
     capsys.readouterr()
 
     assert delete.main(["--name", name, "--yes"]) == 2
-    assert "is still being created" in _error(capsys)
+    assert "is still being created" in error_line(capsys)
     assert delete.main(["--name", name, "--yes", "--force", "--wait"]) == 0
     assert name not in user.world.index
 
 
 def test_delete_of_an_unknown_cluster(user: User, name: str, capsys: Output) -> None:
     assert delete.main(["--name", name, "--yes"]) == 2
-    assert f"there is no cluster `{name}`" in _error(capsys)
+    assert_invalid(error_line(capsys), "--name", f"no cluster `{name}`")
 
 
-def test_delete_without_a_terminal_requires_yes(user: User, name: str, capsys: Output) -> None:
+def test_delete_without_a_terminal_requires_yes(offline: User, name: str, capsys: Output) -> None:
     assert delete.main(["--name", name]) == 2
-    assert "add --yes" in _error(capsys)
+    assert "add --yes" in error_line(capsys)

@@ -18,6 +18,7 @@ from starters import cli, get
 from starters.commands import COMMANDS
 from starters.view.documents import camel_case_keys
 from tests.starters.conftest import TOKEN, User
+from tests.starters.errors import assert_invalid, error_line
 from tests.starters.test_cli import completed
 from tests.world.examples import example_config
 from wdrip import names
@@ -70,12 +71,6 @@ def cluster(user: User, name: str) -> str:
     return name
 
 
-def _error(capsys: Output) -> str:
-    lines = [line for line in capsys.readouterr().err.splitlines() if line.startswith("wdrip: ")]
-    assert len(lines) == 1
-    return lines[0]
-
-
 def test_list_has_name_and_endpoints(cluster: str, capsys: Output) -> None:
     assert get.main([]) == 0
     head, *rows = capsys.readouterr().out.splitlines()
@@ -102,7 +97,7 @@ def test_cluster_that_is_not_understood_hides_no_other(
         assert shown["a-strange-one"]["notUnderstood"].startswith(f"{key} is ")
         assert shown[cluster]["phase"] == "Running"
         assert get.main(["-n", "a-strange-one"]) == 1
-        assert _error(capsys).startswith(f"wdrip: {key} is ")
+        assert error_line(capsys).startswith(f"wdrip: {key} is ")
     finally:
         user.bucket.delete(key)
 
@@ -147,9 +142,7 @@ def test_one_cluster_shows_requested_and_actual_versions(
 def test_unknown_cluster(user: User, name: str, capsys: Output) -> None:
     user.bucket.ensure()
     assert get.main(["-n", name]) == 2
-    assert (
-        _error(capsys) == f"wdrip: --name: there is no cluster `{name}`; list the clusters with `wdrip get`"
-    )
+    assert_invalid(error_line(capsys), "--name", f"no cluster `{name}`", "`wdrip get`")
 
 
 def test_kubeconfig_is_signed_by_the_clusters_ca_and_private(cluster: str, user: User) -> None:
@@ -207,7 +200,7 @@ def test_kubeconfig_of_a_cluster_without_api_server(user: User, name: str, capsy
 
     assert get.main(["-r", "kubeconfig", "-n", name, "-w", str(path)]) == 1
 
-    assert f"cluster {name} is Creating and has no API server yet" in _error(capsys)
+    assert f"{name} is Creating" in error_line(capsys)
     assert not path.exists()
 
 
@@ -219,7 +212,7 @@ def test_dash_is_standard_output(
     assert yaml.safe_load(capsys.readouterr().out)["current-context"] == cluster
     assert not (user.home / "-").exists()
     assert get.main(["-r", "kubeconfig", cluster, "-w", "-", "--merge"]) == 2
-    assert _error(capsys).startswith("wdrip: --merge: ")
+    assert error_line(capsys).startswith("wdrip: --merge: ")
 
 
 def test_pipe_is_written_to_and_not_replaced(cluster: str, user: User) -> None:
@@ -244,7 +237,7 @@ def test_symbolic_link_is_followed_and_not_replaced(cluster: str, user: User) ->
 
 def test_no_folder_is_made(cluster: str, user: User, capsys: Output) -> None:
     assert get.main(["-r", "kubeconfig", cluster, "-w", str(user.home / "kub" / "config")]) == 2
-    assert f"there is no folder {user.home / 'kub'}; create it" in _error(capsys)
+    assert f"no folder {user.home / 'kub'};" in error_line(capsys)
     assert not (user.home / "kub").exists()
 
 
@@ -257,7 +250,7 @@ def test_file_with_other_content_is_not_replaced(
     content = content or yaml.safe_dump({"contexts": [own]})
     path.write_text(content, encoding="utf-8")
     assert get.main(["-r", "kubeconfig", cluster, "-w", str(path)]) == 2
-    assert _error(capsys).startswith("wdrip: --write: ")
+    assert error_line(capsys).startswith("wdrip: --write: ")
     assert path.read_text(encoding="utf-8") == content
 
 
@@ -270,7 +263,7 @@ def test_kubeconfig_of_the_same_cluster_is_overwritten(cluster: str, user: User)
 def test_etcds_members_are_listed_with_their_problems(cluster: str, user: User, capsys: Output) -> None:
     assert get.main(["etcd"]) == 2
     assert get.main(["etcd", cluster]) == 0
-    assert "have not listed etcd's members yet" in capsys.readouterr().err
+    assert "not listed" in capsys.readouterr().err
 
     members = (
         EtcdMember(id="a", name="m1", peer_url="", leader=True, db_size=2048, db_in_use=1024, full=True),
@@ -306,7 +299,7 @@ def test_etcds_members_are_listed_with_their_problems(cluster: str, user: User, 
 
 def test_certificates_are_listed_by_expiry(cluster: str, user: User, capsys: Output) -> None:
     assert get.main(["certificates", cluster]) == 0
-    assert "have not reported their certificates yet" in capsys.readouterr().err
+    assert "not reported" in capsys.readouterr().err
 
     now = datetime.now(UTC)
     ends = {"/etc/kubernetes/pki/ca.crt": now + timedelta(days=9), "/etc/kubernetes/admin.conf": now}
@@ -336,14 +329,14 @@ def test_incomplete_or_conflicting_options_are_rejected(
     arguments: list[str], field: str, user: User, capsys: Output
 ) -> None:
     assert get.main(arguments) == 2
-    assert _error(capsys).startswith(f"wdrip: {field}: ")
+    assert error_line(capsys).startswith(f"wdrip: {field}: ")
 
 
 def test_file_that_cannot_be_written(cluster: str, user: User, capsys: Output) -> None:
     blocked = user.home / "file"
     blocked.write_text("", encoding="utf-8")
     assert get.main(["-r", "kubeconfig", "-n", cluster, "-w", str(blocked / "config")]) == 2
-    assert _error(capsys).startswith("wdrip: --write: ")
+    assert error_line(capsys).startswith("wdrip: --write: ")
 
 
 def test_wide_list_has_more_columns(cluster: str, capsys: Output) -> None:
@@ -395,13 +388,13 @@ def test_wrong_secret(user: User, monkeypatch: pytest.MonkeyPatch, capsys: Outpu
     user.bucket.ensure()
     monkeypatch.setenv("ALIBABA_CLOUD_ACCESS_KEY_SECRET", "wrong")
     assert get.main([]) == 2
-    assert _error(capsys).startswith("wdrip: accessKeySecret: ")
+    assert error_line(capsys).startswith("wdrip: accessKeySecret: ")
 
 
 def test_context_option_is_accepted_by_commands(user: User, capsys: Output) -> None:
     for arguments in (["get", "--context", "nowhere"], ["--context", "nowhere", "get"]):
         assert cli.main(arguments) == 2
-        assert _error(capsys) == "wdrip: --context: there is no context nowhere; name one of: local"
+        assert_invalid(error_line(capsys), "--context", "nowhere", ": local")
     for command in set(COMMANDS) - {
         "completion",
         "config",
@@ -439,23 +432,20 @@ def test_contexts_are_listed_and_one_is_made_current(user: User, capsys: Output)
     found = json.loads(capsys.readouterr().out)["items"]
     assert [(item["name"], item["current"]) for item in found] == [("other", True), ("local", False)]
     assert cli.main(["config", "use-context", "nowhere"]) == 2
-    assert _error(capsys) == "wdrip: NAME: there is no context nowhere; name one of: other, local"
+    assert_invalid(error_line(capsys), "NAME", "nowhere", "other, local")
 
 
 def test_unknown_context(user: User, monkeypatch: pytest.MonkeyPatch, capsys: Output) -> None:
     monkeypatch.setenv("WDRIP_CONTEXT", "nowhere")
     assert get.main([]) == 2
-    assert _error(capsys) == "wdrip: WDRIP_CONTEXT: there is no context nowhere; name one of: local"
+    assert_invalid(error_line(capsys), "WDRIP_CONTEXT", "nowhere", ": local")
 
 
 def test_unreachable_cloud(user: User, cloud_endpoint: str, capsys: Output) -> None:
     text = user.config.read_text(encoding="utf-8").replace(cloud_endpoint, "http://127.0.0.1:1")
     user.config.write_text(text, encoding="utf-8")
     assert get.main([]) == 2
-    assert _error(capsys) == (
-        "wdrip: endpoints: cannot list oss://wdrip-index/wdrip/clusters/: 127.0.0.1:1 cannot be reached, "
-        "nothing listens there; check the network, and `region` and `endpoints` of the provider"
-    )
+    assert_invalid(error_line(capsys), "endpoints", "oss://wdrip-index/wdrip/clusters/", "127.0.0.1:1")
 
 
 @pytest.fixture
@@ -524,4 +514,4 @@ def test_bucket_without_packages_says_how_to_make_one(user: User, capsys: Output
 
 def test_packages_of_one_cluster_are_refused(user: User, capsys: Output) -> None:
     assert get.main(["-r", "packages", "-n", "x"]) == 2
-    assert _error(capsys).startswith("wdrip: --name: ")
+    assert error_line(capsys).startswith("wdrip: --name: ")

@@ -14,6 +14,7 @@ from starters.client.session import load_config
 from starters.run import print_error
 from starters.view.tables import table
 from tests.starters.conftest import User
+from tests.starters.errors import assert_invalid, error_line
 from tests.starters.test_status import record
 from wdrip import names
 from wdrip.models.base.log_reference import append_log_reference, log_id
@@ -87,7 +88,7 @@ def test_operation_selects_the_logs_of_its_time(user, name, capsys):
 
 def test_missing_cluster_or_log_is_reported(offline, name, capsys):
     assert logs.main([name]) == 2
-    assert f"there is no cluster `{name}`" in capsys.readouterr().err
+    assert_invalid(error_line(capsys), "--name", f"no cluster `{name}`")
     index(offline, name)
     try:
         assert logs.main([name]) == 0

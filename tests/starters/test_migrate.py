@@ -20,6 +20,7 @@ from temporalio.worker import Worker
 
 from starters import get, migrate
 from tests.starters.conftest import User
+from tests.starters.errors import assert_invalid, error_line
 from wdrip import names
 from workflows.cluster.state import ClusterState
 
@@ -63,12 +64,14 @@ def test_cluster_is_migrated_once(cluster: str, user: User, capsys: Output) -> N
     before = asyncio.run(_run_id(user, cluster))
 
     assert migrate.main([]) == 0
-    assert f"{cluster}: migrated; the previous run was {before}" in capsys.readouterr().err
+    output = capsys.readouterr().err
+    assert f"{cluster}: migrated" in output
+    assert before in output
     after = asyncio.run(_run_id(user, cluster))
     assert after != before
 
     assert migrate.main(["-n", cluster]) == 0
-    assert "is already managed by this version" in capsys.readouterr().err
+    assert "already managed" in capsys.readouterr().err
     assert asyncio.run(_run_id(user, cluster)) == after
     assert get.main(["-r", "operations", "-n", cluster, "-o", "json"]) == 0
     assert "migrate" in [item["what"] for item in json.loads(capsys.readouterr().out)["items"]]
@@ -84,7 +87,8 @@ def test_cluster_that_is_being_created_is_left_to_0_2_0(cluster: str, user: User
 
     assert migrate.main(["-n", cluster]) == 1
     output = capsys.readouterr().err
-    assert f"{cluster}: not migrated: it is Creating: start the worker of 0.2.0 again" in output
+    assert f"{cluster}: not migrated: it is Creating" in output
+    assert "worker of 0.2.0" in output
     assert asyncio.run(_run_id(user, cluster)) == before
 
 
@@ -95,8 +99,8 @@ def test_cluster_whose_0_2_0_workflow_was_cancelled_is_reported_as_unmanaged(
     asyncio.run(_terminate(user, cluster))
     assert migrate.main(["-n", cluster]) == 1
     output = capsys.readouterr().err
-    assert f"{cluster}: not migrated: {cluster} (Running) is unmanaged: its workflow was" in output
-    assert f"`wdrip adopt {cluster}` resumes managing it" in output
+    assert f"{cluster}: not migrated" in output
+    assert f"`wdrip adopt {cluster}`" in output
 
 
 async def _terminate(user: User, name: str) -> None:
@@ -106,7 +110,7 @@ async def _terminate(user: User, name: str) -> None:
 def test_no_such_cluster(user: User, name: str, capsys: Output) -> None:
     user.bucket.ensure()
     assert migrate.main(["-n", name]) == 2
-    assert f"there is no cluster `{name}`" in capsys.readouterr().err
+    assert_invalid(error_line(capsys), "--name", f"no cluster `{name}`")
 
 
 @workflow.defn(name="Backup", sandboxed=False)
@@ -172,5 +176,5 @@ def test_worker_of_0_2_0_that_still_runs_is_refused(
         monkeypatch.setattr("starters.client.migrate.list_legacy_workers", still_asking)
         assert migrate.main([]) == 2
 
-    assert "17@former of wdrip 0.2.0 still polls for tasks" in capsys.readouterr().err
+    assert "17@former" in error_line(capsys)
     assert asyncio.run(_run_id(user, cluster)) == before

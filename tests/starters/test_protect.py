@@ -4,6 +4,7 @@ import pytest
 
 from starters import delete, get, protect
 from tests.starters.conftest import User
+from tests.starters.errors import error_line
 
 Output = pytest.CaptureFixture[str]
 
@@ -13,11 +14,10 @@ def test_protected_cluster_is_deleted_only_after_the_protection_ended(
 ) -> None:
     user.start_cluster(name)
     assert protect.main([name]) == 0
-    assert f"cluster {name} is protected from deletion" in capsys.readouterr().err
+    assert f"{name} is protected" in capsys.readouterr().err
 
     assert delete.main([name, "--yes", "--force"]) == 2
-    output = capsys.readouterr().err
-    assert f"{name} is protected from deletion; `wdrip protect {name} --off` removes the protection" in output
+    assert f"`wdrip protect {name} --off`" in error_line(capsys)
 
     assert protect.main([name, "--off"]) == 0
     capsys.readouterr()

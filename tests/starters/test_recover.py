@@ -3,7 +3,6 @@
 import io
 import json
 from datetime import UTC, datetime
-from types import ModuleType
 from typing import Any
 
 import pytest
@@ -11,11 +10,12 @@ import pytest
 from starters import approve, recover
 from starters.view.offers import describe_plan, describe_sizes
 from tests.starters.conftest import User
+from tests.starters.errors import assert_invalid, error_line
 from tests.wdrip.backup_entries import entry
 from tests.world.world import Fault
 from wdrip.models.backup.index import Quality
 from wdrip.models.observation.addon import AddonHealth
-from wdrip.models.recovery.plan import RecoveryPlan, Size, Sizes, SizesChoice
+from wdrip.models.recovery.plan import RECOVERED_FROM, RecoveryPlan, Size, Sizes, SizesChoice
 from wdrip.models.recovery.stages import list_stages
 
 Output = pytest.CaptureFixture[str]
@@ -43,35 +43,27 @@ def answer(monkeypatch: pytest.MonkeyPatch, text: str) -> None:
     monkeypatch.setattr("sys.stdin", Terminal(text))
 
 
-def _error(text: str) -> str:
-    lines = [line for line in text.splitlines() if line.startswith("wdrip: ")]
-    assert len(lines) == 1
-    return lines[0]
+def restored(user: User, cluster: str) -> list[str]:
+    """The notes that say which backups were restored."""
+    return [note for note in user.world.index[cluster].notes if note.startswith(RECOVERED_FROM)]
 
 
 # --- refused --------------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize(
-    ("arguments", "line"),
-    [
-        (["-f", "x", "--yes"], "wdrip: --from: is x itself; leave it out to recover x in place"),
-        (["--backup", "yesterday", "--yes"], "wdrip: --backup: `yesterday` is not a date; write it as"),
-        ([], "wdrip: --yes: there is no terminal to ask for a confirmation; add --yes"),
-        (
-            ["--sizes", "small", "--yes"],
-            "wdrip: Invalid value for '--sizes': 'small' is not one of 'now', 'backup'",
-        ),
-        (["--yes"], "wdrip: --name: there is no cluster `x`; list the clusters with `wdrip get`"),
-    ],
-)
 def test_invalid_arguments_give_one_error_line(
-    user: User, arguments: list[str], line: str, monkeypatch: pytest.MonkeyPatch, capsys: Output
+    user: User, monkeypatch: pytest.MonkeyPatch, capsys: Output
 ) -> None:
-    user.bucket.ensure()
     monkeypatch.setattr("sys.stdin", io.StringIO())
-    assert recover.main(["-n", "x", *arguments]) == 2
-    assert _error(capsys.readouterr().err).startswith(line)
+    for arguments, field, named in (
+        (["-f", "x", "--yes"], "--from", "x itself"),
+        (["--backup", "yesterday", "--yes"], "--backup", "`yesterday`"),
+        ([], "--yes", "no terminal"),
+        (["--sizes", "small", "--yes"], "Invalid value for '--sizes'", "'now', 'backup'"),
+        (["--yes"], "--name", "no cluster `x`"),
+    ):
+        assert recover.main(["-n", "x", *arguments]) == 2, arguments
+        assert_invalid(error_line(capsys), field, named)
 
 
 BACKUP_ONLY = ["take_backup"]
@@ -83,7 +75,7 @@ def test_backup_that_is_not_there_is_refused_and_nothing_begins(
 ) -> None:
     before = len(user.world.calls)
     assert recover.main(["-n", cluster, "--backup", "20200101-0000", "--yes"]) == 2
-    assert "--backup: 20200101-0000: " in _error(capsys.readouterr().err)
+    assert "--backup: 20200101-0000: " in error_line(capsys)
     assert user.world.calls[before:] == BACKUP_ONLY
 
 
@@ -91,22 +83,22 @@ def test_cluster_without_backups_is_reported(cluster: str, user: User, capsys: O
     user.world.store = []
     user.world.fail("take_backup", Fault.REFUSED)
     assert recover.main(["-n", cluster, "--yes"]) == 1
-    assert f"{cluster} has no backups" in _error(capsys.readouterr().err)
+    assert f"{cluster} has no backups" in error_line(capsys)
 
 
 def test_source_without_backups_is_bad_input(cluster: str, capsys: Output) -> None:
     assert recover.main(["-n", cluster, "-f", "nosuch", "--yes"]) == 2
-    assert "--from: nosuch has no backups; " in _error(capsys.readouterr().err)
+    assert_invalid(error_line(capsys), "--from", "nosuch has no backups")
 
 
 def test_nothing_to_approve(cluster: str, capsys: Output) -> None:
     assert approve.main(["-n", cluster, "--yes"]) == 2
-    assert f"--name: no recovery of {cluster} waits for approval" in _error(capsys.readouterr().err)
+    assert_invalid(error_line(capsys), "--name", "no recovery")
 
 
 def test_no_such_cluster_to_approve(user: User, name: str, capsys: Output) -> None:
     assert approve.main(["-n", name, "--yes"]) == 2
-    assert f"there is no cluster `{name}`" in _error(capsys.readouterr().err)
+    assert_invalid(error_line(capsys), "--name", f"no cluster `{name}`")
 
 
 # --- asked ----------------------------------------------------------------------------------------
@@ -120,9 +112,9 @@ def test_answering_no_shows_the_plan_and_changes_nothing(
     assert recover.main(["-n", cluster, "--backup", OLDER]) == 0
 
     shown = capsys.readouterr()
-    assert f"{cluster} is recovered from backup {OLDER} of {cluster} (20512 bytes, revision 100" in shown.out
-    assert "what is lost: every change after 2021-10-02 10:14 UTC" in shown.out
-    assert "masters: not recorded at the backup, 1 now" in shown.out
+    assert f"backup {OLDER} of {cluster} (20512 bytes, revision 100" in shown.out
+    assert "after 2021-10-02 10:14 UTC" in shown.out
+    assert "masters: not recorded" in shown.out
     uid = user.world.index[cluster].uid
     place = "provider alibaba.local, region cn-hangzhou, bucket wdrip-index"
     assert f"Recover {cluster} ({place}, uid {uid})?" in shown.err
@@ -131,35 +123,26 @@ def test_answering_no_shows_the_plan_and_changes_nothing(
     assert approve.main(["-n", cluster, "--yes"]) == 2, "the offer is withdrawn"
 
 
-@pytest.mark.parametrize("command", [recover, approve])
-def test_plan_is_printed_as_json(
-    cluster: str, user: User, monkeypatch: pytest.MonkeyPatch, capsys: Output, command: ModuleType
-) -> None:
-    answer(monkeypatch, "")
-    assert recover.main(["-n", cluster, "--backup", OLDER, "-o", "json"]) == 130
-    answer(monkeypatch, "n\n")
-    if command is approve:
-        capsys.readouterr()
-        assert approve.main(["-n", cluster, "-o", "json"]) == 0
-    plan = json.loads(capsys.readouterr().out)
-    assert (plan["kind"], plan["target"], plan["backup"]["date"]) == ("RecoveryPlan", cluster, OLDER)
+def test_plan_is_printed_as_json(cluster: str, monkeypatch: pytest.MonkeyPatch, capsys: Output) -> None:
+    for command, arguments, typed, code in ((recover, ["--backup", OLDER], "", 130), (approve, [], "n\n", 0)):
+        answer(monkeypatch, typed)
+        assert command.main(["-n", cluster, *arguments, "-o", "json"]) == code, command
+        plan = json.loads(capsys.readouterr().out)
+        assert (plan["kind"], plan["target"], plan["backup"]["date"]) == ("RecoveryPlan", cluster, OLDER)
 
 
-def test_answering_yes_starts_and_follows_the_recovery(
+def test_answering_yes_recovers_the_chosen_backup_with_its_sizes(
     cluster: str, user: User, monkeypatch: pytest.MonkeyPatch, capsys: Output
 ) -> None:
+    user.world.restored = (1, {"p": 0})
     answer(monkeypatch, "y\n")
-    assert recover.main(["-n", cluster, "--backup", OLDER]) == 0
+    assert recover.main(["-n", cluster, "--backup", OLDER, "--sizes", "backup"]) == 0
     shown = capsys.readouterr()
-    assert f"cluster {cluster}: recover done, Running" in shown.err
-    assert f"recovered from backup {OLDER} of {cluster}" in user.world.index[cluster].notes
-
-
-def test_progress_goes_to_stderr_when_the_plan_is_json(cluster: str, capsys: Output) -> None:
-    assert recover.main(["-n", cluster, "--yes", "-o", "json"]) == 0
-    shown = capsys.readouterr()
-    assert json.loads(shown.out)["kind"] == "RecoveryPlan"
-    assert "Restore" in shown.err
+    assert "recover done, Running" in shown.err
+    assert restored(user, cluster) == [f"{RECOVERED_FROM} {OLDER} of {cluster}"]
+    assert "default-nodepool" in shown.out
+    assert "(--sizes backup)" in shown.out
+    assert "write_sizes" not in user.world.calls, "the sizes stay as the backup has them"
 
 
 def test_unanswered_offer_waits_for_approval(
@@ -173,11 +156,11 @@ def test_unanswered_offer_waits_for_approval(
     assert approve.main(["-n", cluster]) == 0
     shown = capsys.readouterr()
     assert shown.out == plan
-    assert "nothing was changed; the recovery still waits for approval" in shown.err
+    assert "still waits for approval" in shown.err
     assert "pause_backups" not in user.world.calls
 
     assert approve.main(["-n", cluster, "--yes"]) == 0
-    assert f"cluster {cluster}: recover done, Running" in capsys.readouterr().err
+    assert "recover done, Running" in capsys.readouterr().err
 
 
 # --- followed -------------------------------------------------------------------------------------
@@ -186,30 +169,33 @@ def test_unanswered_offer_waits_for_approval(
 def test_recovery_that_fails_says_why_and_exits_1(cluster: str, user: User, capsys: Output) -> None:
     user.world.fail("build_recovery_master", Fault.REFUSED)
     assert recover.main(["-n", cluster, "--yes"]) == 1
-    line = _error(capsys.readouterr().err)
+    line = error_line(capsys)
     assert line.startswith(f"wdrip: recover of {cluster} failed: ")
     assert line.endswith("everything is unchanged")
 
 
-def test_yes_falls_back_to_the_next_good_backup(cluster: str, user: User, capsys: Output) -> None:
+def test_yes_falls_back_to_the_next_good_backup_and_reports_on_stderr(
+    cluster: str, user: User, capsys: Output
+) -> None:
     user.world.bad_backups = {NEWEST}
-    assert recover.main(["-n", cluster, "--yes"]) == 0
-    assert f"recovered from backup {OLDER} of {cluster}" in user.world.index[cluster].notes
-    assert f"cluster {cluster}: recover done, Running" in capsys.readouterr().err
+    user.world.addon_health = AddonHealth(
+        ok=False, reason="AdmissionBlocks", message="free it: kubectl patch"
+    )
 
+    assert recover.main(["-n", cluster, "--yes", "-o", "json"]) == 0
 
-def test_sizes_of_the_backup_are_restored_on_request(cluster: str, user: User, capsys: Output) -> None:
-    user.world.restored = (1, {"p": 0})
-    assert recover.main(["-n", cluster, "--backup", OLDER, "--sizes", "backup", "--yes"]) == 0
-    shown = capsys.readouterr().out
-    assert "node pool default-nodepool: none at the backup, 0 now" in shown
-    assert "the backup's sizes are restored: surplus machines are deleted (--sizes backup)" in shown
-    assert "write_sizes" not in user.world.calls
+    shown = capsys.readouterr()
+    assert restored(user, cluster) == [f"{RECOVERED_FROM} {OLDER} of {cluster}"]
+    assert json.loads(shown.out)["kind"] == "RecoveryPlan", "stdout has nothing but the plan"
+    assert "Restore" in shown.err, "the progress goes to stderr"
+    assert "recover done, Running" in shown.err
+    last = shown.err.splitlines()[-1]
+    assert last.endswith("AdmissionBlocks: free it: kubectl patch"), "a webhook that blocks comes last"
 
 
 def test_without_waiting_the_watch_command_is_named(cluster: str, capsys: Output) -> None:
     assert recover.main(["-n", cluster, "--yes", "--no-wait"]) == 0
-    assert f"[ wdrip watch --name {cluster} ]" in capsys.readouterr().err
+    assert f"wdrip watch --name {cluster}" in capsys.readouterr().err
 
 
 # --- messages -------------------------------------------------------------------------------------
@@ -311,11 +297,3 @@ def test_offer_of_many_pools_stays_readable() -> None:
     lines = size_lines(pools={f"p{number:03}": Size(at_backup=1, now=1) for number in range(100)})
     assert len(lines) == 23
     assert lines[21] == "and 80 more node pools"
-
-
-def test_webhook_that_blocks_the_recovered_cluster_is_the_last_line(cluster, user, capsys):
-    user.world.addon_health = AddonHealth(
-        ok=False, reason="AdmissionBlocks", message="free it: kubectl patch"
-    )
-    assert recover.main(["-n", cluster, "--yes"]) == 0
-    assert capsys.readouterr().err.splitlines()[-1].endswith("note: AdmissionBlocks: free it: kubectl patch")

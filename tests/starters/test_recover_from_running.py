@@ -7,7 +7,8 @@ import pytest
 from starters import approve, recover
 from starters.client.cluster import query_offer, request_approve
 from starters.client.session import load_config
-from tests.starters.test_recover import NEWEST, OLDER, _error, answer, cluster
+from tests.starters.errors import assert_invalid, error_line
+from tests.starters.test_recover import NEWEST, OLDER, answer, cluster, restored
 from tests.wdrip.backup_entries import entry
 from tests.world import recovery_activities as recovering
 from wdrip.clients.temporal.connection import connect
@@ -17,7 +18,7 @@ from wdrip.models.backup.shared_resources import ObjectSample, SharedResources
 from wdrip.models.cluster.reference import ClusterRef
 from wdrip.models.config.cluster import Kubernetes
 from wdrip.models.config.manifests import Addons
-from wdrip.models.recovery.plan import ApproveRequest, RecoveredSettings
+from wdrip.models.recovery.plan import RECOVERED_FROM, ApproveRequest, RecoveredSettings
 
 __all__ = ["cluster"]
 
@@ -45,10 +46,6 @@ def prod(user, cluster, monkeypatch):
     return back_up
 
 
-def restored(user, cluster):
-    return [note for note in user.world.index[cluster].notes if note.startswith("recovered from")]
-
-
 @pytest.mark.parametrize(
     ("resources", "named"),
     [
@@ -62,12 +59,13 @@ def test_yes_is_not_enough_when_both_clusters_would_share_cloud_resources(
 ):
     prod(resources)
     assert recover.main(["-n", cluster, "-f", "prod", "--yes"]) == 2
-    error = _error(capsys.readouterr().err)
-    assert f"the API server of prod still answers, and both clusters would act on {named}" in error
+    error = error_line(capsys)
+    assert "prod still answers" in error
+    assert named in error
     assert FLAG in error
     assert "pause_backups" not in user.world.calls
     assert recover.main(["-n", cluster, "-f", "prod", "--yes", FLAG, "--no-wait"]) == 0
-    assert f"still answers: both clusters will act on {named}" in capsys.readouterr().out
+    assert f"will act on {named}" in capsys.readouterr().out
     assert user.world.await_call("pause_backups", 60)
 
 
@@ -94,14 +92,17 @@ def test_answer_at_the_terminal_is_not_enough(prod, cluster, user, capsys, monke
     assert f"this needs {FLAG}" in capsys.readouterr().out
     assert approve.main(["-n", cluster, "--yes", FLAG]) == 2, "the offer is withdrawn"
     assert recover.main(["-n", cluster, "-f", "prod", FLAG]) == 0
-    assert restored(user, cluster) == [f"recovered from backup {NEWEST} of prod"]
+    assert restored(user, cluster) == [f"{RECOVERED_FROM} {NEWEST} of prod"]
 
 
-def test_next_backup_needs_the_flag_if_only_it_has_a_load_balancer(prod, cluster, user, capsys):
-    prod(HARMLESS, BALANCER)
+def test_next_backup_needs_the_flag_and_the_plans_settings_apply_only_with_it(prod, cluster, user, capsys):
+    """Only the next backup has a load balancer."""
+    kubernetes = Kubernetes(version="1.20.4", encrypt_secrets=True)
+    settings = RecoveredSettings(kubernetes=kubernetes, addons=Addons(), addon_packages=("metrics",))
+    prod(HARMLESS, BALANCER, settings=settings)
     user.world.bad_backups = {NEWEST}
     assert recover.main(["-n", cluster, "-f", "prod", "--yes"]) == 1
-    assert f"backup {OLDER} is offered instead" in _error(capsys.readouterr().err)
+    assert f"backup {OLDER} is offered instead" in error_line(capsys)
 
     async def approve_as_another_system():
         client = await connect(load_config())
@@ -114,24 +115,23 @@ def test_next_backup_needs_the_flag_if_only_it_has_a_load_balancer(prod, cluster
     with pytest.raises(InvalidInput, match="shop/web"):
         asyncio.run(approve_as_another_system())
     assert approve.main(["-n", cluster, "--yes"]) == 2
-    assert FLAG in _error(capsys.readouterr().err)
+    assert FLAG in error_line(capsys)
     assert not restored(user, cluster)
+    assert not user.world.index[cluster].config.kubernetes.encrypt_secrets, "no recovery has succeeded"
     assert approve.main(["-n", cluster, "--yes", FLAG]) == 0
-    assert restored(user, cluster) == [f"recovered from backup {OLDER} of prod"]
-
-
-def test_flag_is_rejected_without_a_source(cluster, capsys):
-    assert recover.main(["-n", cluster, "--yes", FLAG]) == 2
-    assert "applies only with --from" in _error(capsys.readouterr().err)
-
-
-def test_record_gets_the_settings_of_the_plan_only_when_the_recovery_succeeds(prod, cluster, user):
-    kubernetes = Kubernetes(version="1.20.4", encrypt_secrets=True)
-    settings = RecoveredSettings(kubernetes=kubernetes, addons=Addons(), addon_packages=("metrics",))
-    prod(HARMLESS, HARMLESS, settings=settings)
-    user.world.bad_backups = {NEWEST}
-    assert recover.main(["-n", cluster, "-f", "prod", "--backup", NEWEST, "--yes"]) == 1
-    assert not user.world.index[cluster].config.kubernetes.encrypt_secrets
-    assert approve.main(["-n", cluster, "--yes"]) == 0
+    assert restored(user, cluster) == [f"{RECOVERED_FROM} {OLDER} of prod"]
     record = user.world.index[cluster]
     assert (record.config.kubernetes, record.addon_packages) == (kubernetes, ["metrics"])
+
+
+def test_chosen_backup_that_does_not_restore_is_not_replaced_without_approval(prod, cluster, user):
+    prod(HARMLESS, HARMLESS)
+    user.world.bad_backups = {NEWEST}
+    assert recover.main(["-n", cluster, "-f", "prod", "--backup", NEWEST, "--yes"]) == 1
+    assert not restored(user, cluster)
+    assert approve.main(["-n", cluster, "--yes", "--no-wait"]) == 0
+
+
+def test_flag_is_rejected_without_a_source(name, capsys):
+    assert recover.main(["-n", name, "--yes", FLAG]) == 2
+    assert_invalid(error_line(capsys), FLAG, "--from")

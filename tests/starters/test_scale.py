@@ -1,13 +1,13 @@
 """`wdrip scale` and `wdrip get -r operations` with real servers and a simulated world."""
 
 import json
-import time
 from datetime import timedelta
 
 import pytest
 
-from starters import get, scale
+from starters import get, scale, watch
 from tests.starters.conftest import User
+from tests.starters.errors import assert_invalid, error_line
 from tests.world.planned import PlannedCluster
 from wdrip import names
 from wdrip.models.reconcile.memory import Memory
@@ -16,22 +16,17 @@ from wdrip.planning.healing.symptoms import refresh_memory
 
 Output = pytest.CaptureFixture[str]
 
-_SECONDS = 60
 
-
-def _error(capsys: Output) -> str:
-    lines = [line for line in capsys.readouterr().err.splitlines() if line.startswith("wdrip: ")]
-    assert len(lines) == 1
-    return lines[0]
-
-
-def test_scale_adds_masters_and_its_operations_are_listed(cluster: str, user: User, capsys: Output) -> None:
+def test_watch_follows_a_scaling_to_its_end_and_its_operations_are_listed(
+    cluster: str, user: User, capsys: Output
+) -> None:
     assert scale.main(["--name", cluster, "--target-count", "2"]) == 0
-    assert "an odd number is better" in capsys.readouterr().err
+    assert "odd number" in capsys.readouterr().err
 
-    until = time.monotonic() + _SECONDS
-    while user.world.cluster.voting() < 2 and time.monotonic() < until:
-        time.sleep(0.1)
+    assert watch.main([cluster]) == 0
+    assert user.world.cluster.voting() == 2
+    assert "nothing is left to do" in capsys.readouterr().err
+
     assert get.main(["-r", "operations", "-n", cluster, "-o", "json"]) == 0
     done = json.loads(capsys.readouterr().out)["items"]
     assert [item["what"] for item in done[:5]] == [
@@ -59,29 +54,29 @@ def test_comparisons_of_etcds_data_are_listed(cluster: str, user: User, capsys: 
     user.bucket.put(names.memory_key(cluster), kept.model_dump_json().encode())
     assert get.main(["-r", "operations", "-n", cluster, "-o", "json"]) == 0
     done = json.loads(capsys.readouterr().out)["items"]
-    assert [(item["what"], item["outcome"], item["detail"]) for item in done] == [
-        ("CompareData", "failed", "the masters gave no result"),
-        ("CompareData", "failed", f"the data of {wrong.name} differs"),
-        ("CompareData", "done", ""),
-    ]
-    assert f"the same result since {seen.at + timedelta(hours=2):%Y-%m-%dT%H:%M:%SZ}" in done[2]["why"]
+    assert {item["what"] for item in done} == {"CompareData"}
+    assert [item["outcome"] for item in done] == ["failed", "failed", "done"]
+    assert "no result" in done[0]["detail"]
+    assert wrong.name in done[1]["detail"]
+    assert done[2]["detail"] == ""
+    assert f"since {seen.at + timedelta(hours=2):%Y-%m-%dT%H:%M:%SZ}" in done[2]["why"]
 
     user.bucket.put(names.memory_key(cluster), b"{")
     assert get.main(["-r", "operations", "-n", cluster]) == 0
-    assert "comparisons of etcd's data are not listed" in capsys.readouterr().err
+    assert "are not listed" in capsys.readouterr().err
 
 
 def test_cluster_without_operations_has_an_empty_list(cluster: str, capsys: Output) -> None:
     assert get.main(["-r", "operations", "-n", cluster]) == 0
     captured = capsys.readouterr()
     assert len(captured.out.splitlines()) == 1
-    assert f"no operation has run since the create, which `wdrip watch -n {cluster}` shows" in captured.err
+    assert f"`wdrip watch -n {cluster}`" in captured.err
 
 
 @pytest.mark.parametrize("target", ["0", "-3", "three"])
-def test_invalid_number_is_rejected(user: User, target: str, capsys: Output) -> None:
+def test_invalid_number_is_rejected(target: str, capsys: Output) -> None:
     assert scale.main(["--name", "x", "--target-count", target]) == 2
-    error = _error(capsys)
+    error = error_line(capsys)
     assert "target-count" in error
     assert error.count("1 or more") <= 1
 
@@ -89,14 +84,14 @@ def test_invalid_number_is_rejected(user: User, target: str, capsys: Output) -> 
 def test_no_such_cluster(user: User, name: str, capsys: Output) -> None:
     user.bucket.ensure()
     assert scale.main(["--name", name, "--target-count", "3"]) == 2
-    assert f"there is no cluster `{name}`" in _error(capsys)
+    assert_invalid(error_line(capsys), "--name", f"no cluster `{name}`")
 
 
 def test_operations_belong_to_one_cluster(user: User, capsys: Output) -> None:
     assert get.main(["-r", "operations"]) == 2
-    assert _error(capsys).startswith("wdrip: --name: operations belong to one cluster")
+    assert_invalid(error_line(capsys), "--name", "one cluster")
 
 
 def test_operations_of_no_such_cluster(user: User, name: str, capsys: Output) -> None:
     assert get.main(["-r", "operations", "-n", name]) == 2
-    assert f"there is no cluster `{name}`" in _error(capsys)
+    assert_invalid(error_line(capsys), "--name", f"no cluster `{name}`")

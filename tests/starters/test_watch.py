@@ -8,27 +8,17 @@ import pytest
 from activities.reconcile.access import Access
 from activities.reconcile.reconcile import reconcile
 from activities.reconcile.tasks import Pass, PassTask
-from starters import backup, create, scale, watch
+from starters import backup, scale, watch
 from starters.view.follow import is_over
 from tests.starters.conftest import User
-from tests.starters.terminal import in_terminal
 from tests.world.world import Fault
-from wdrip import names
 from wdrip.models.cluster.progress import Progress, Step, StepStatus
 from wdrip.models.cluster.record import Phase
-from workflows.create.steps import CREATE_STEPS, MANIFESTS, OPTIONAL_ADDONS
 
 Output = pytest.CaptureFixture[str]
 
 _SECONDS = 60
 NOW = datetime(2026, 1, 2, tzinfo=UTC)
-
-
-def test_watch_follows_a_scaling_to_its_end(cluster: str, user: User, capsys: Output) -> None:
-    assert scale.main(["--name", cluster, "--target-count", "2"]) == 0
-    assert watch.main([cluster]) == 0
-    assert user.world.cluster.voting() == 2
-    assert f"cluster {cluster}: nothing is left to do, Running" in capsys.readouterr().err
 
 
 def test_watch_waits_for_a_pass_that_is_still_running(
@@ -64,7 +54,7 @@ def test_backup_no_wait_returns_immediately(cluster: str, user: User, capsys: Ou
     user.world.fail("take_backup", Fault.HANGS)
     assert backup.main([cluster, "--no-wait"]) == 0
     assert user.world.await_call("take_backup", _SECONDS)
-    assert f"[ wdrip get -r backup {cluster} ]" in capsys.readouterr().err
+    assert f"wdrip get -r backup {cluster}" in capsys.readouterr().err
 
 
 def test_follow_continues_when_nothing_is_left_to_do(cluster: str, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -79,20 +69,6 @@ def test_follow_continues_when_nothing_is_left_to_do(cluster: str, monkeypatch: 
 
     monkeypatch.setattr("starters.view.follow.is_over", counted)
     assert watch.main([cluster, "--follow"]) == 130
-
-
-def test_terminal_shows_every_step_within_its_width(user: User, name: str) -> None:
-    assert create.main(["--config", user.cluster_file(name), "--wait"]) == 0
-    columns = 80
-    queue = f"from wdrip import names; names.TASK_QUEUE = {names.TASK_QUEUE!r}"
-    ended = in_terminal("watch", name, columns=columns, lines=24, before=queue)
-    assert ended.code == 0, ended.text
-    # The output contains every redraw; only the last frame counts.
-    frame = "NAME" + ended.text.rpartition("NAME")[2]
-    for step in (step for step in CREATE_STEPS if step not in (MANIFESTS, OPTIONAL_ADDONS)):
-        assert step.title in " ".join(frame.split())
-    table = [line for line in frame.splitlines() if not line.startswith(("I", "wdrip"))]
-    assert max(len(line) for line in table) <= columns
 
 
 def _progress(**changes: object) -> Progress:

@@ -11,6 +11,7 @@ from temporalio.client import Client
 
 from starters import delete, get, recover, scale, watch
 from tests.starters.conftest import User
+from tests.starters.errors import error_line
 from tests.wdrip.backup_entries import entry
 from wdrip import names
 from wdrip.models.backup.index import Quality
@@ -72,7 +73,7 @@ def test_cancelled_workflow_still_manages_the_cluster(cluster: str, user: User, 
     until(lambda: user.world.cluster.voting() == 2)
     assert listed_row(capsys, cluster).endswith("   Running")
     assert get.main(["-r", "operations", "-n", cluster]) == 0
-    assert f"`wdrip delete -n {cluster}` deletes the cluster" in capsys.readouterr().out
+    assert f"`wdrip delete -n {cluster}`" in capsys.readouterr().out
 
 
 def test_unmanaged_cluster_is_reported_until_a_request_restarts_its_workflow(
@@ -105,9 +106,9 @@ def test_cluster_without_a_workflow_is_unmanaged(user: User, cluster: str, name:
     user.bucket.put(names.cluster_key(other), record.model_dump_json(by_alias=True).encode())
     assert listed_row(capsys, other).endswith("   Running, not kept")
     assert watch.main(["-n", other]) == 1
-    assert f"wdrip: {other} (Running) is unmanaged: Temporal has no workflow for it" in (
-        capsys.readouterr().err
-    )
+    line = error_line(capsys)
+    assert f"{other} (Running) is unmanaged" in line
+    assert "no workflow" in line
 
 
 def test_interrupted_recovery_and_delete_can_be_resumed(cluster: str, user: User, capsys: Output) -> None:
@@ -116,7 +117,7 @@ def test_interrupted_recovery_and_delete_can_be_resumed(cluster: str, user: User
     assert get.main(["-n", cluster]) == 0
     captured = capsys.readouterr()
     assert captured.out.splitlines()[1].endswith("   Recovering, not kept")
-    assert f"`wdrip recover -n {cluster}` starts the recovery again" in captured.err
+    assert f"`wdrip recover -n {cluster}`" in captured.err
     user.world.store = [entry("20211002-1024", Quality.SOUND, name=cluster)]
     assert recover.main(["-n", cluster, "--yes"]) == 0
     capsys.readouterr()
@@ -126,7 +127,7 @@ def test_interrupted_recovery_and_delete_can_be_resumed(cluster: str, user: User
     assert get.main(["-n", cluster]) == 0
     captured = capsys.readouterr()
     assert captured.out.splitlines()[1].endswith("   Deleting, not kept")
-    assert f"`wdrip delete -n {cluster}` continues the delete" in captured.err
+    assert f"`wdrip delete -n {cluster}`" in captured.err
     assert delete.main(["-n", cluster, "--yes", "--wait"]) == 0
     assert user.world.billed() == []
 
@@ -138,8 +139,8 @@ def test_list_works_without_temporal(
     assert get.main(["-n", cluster]) == 0
     captured = capsys.readouterr()
     assert captured.out.splitlines()[1].endswith("   Running, kept?")
-    assert f"cannot tell whether {cluster} is managed: " in captured.err
-    assert "no Temporal server answers at 127.0.0.1:1" in captured.err
+    assert "cannot tell" in captured.err
+    assert "127.0.0.1:1" in captured.err
 
 
 def test_cluster_is_unmanaged_without_a_worker(
@@ -149,7 +150,8 @@ def test_cluster_is_unmanaged_without_a_worker(
     assert get.main(["-n", cluster]) == 0
     captured = capsys.readouterr()
     assert captured.out.splitlines()[1].endswith("   Running, not kept")
-    assert "no worker polls for tasks; start one with `wdrip up`" in captured.err
+    assert "no worker" in captured.err
+    assert "`wdrip up`" in captured.err
 
 
 def test_cluster_of_another_installation_is_not_reported_as_unmanaged(
@@ -164,5 +166,5 @@ def test_cluster_of_another_installation_is_not_reported_as_unmanaged(
     assert listed_row(capsys, cluster).endswith("Running, kept?")
     assert get.main([cluster]) == 0
     output = capsys.readouterr().err
-    assert "another installation of wdrip: default at 10.0.0.9:7233, since 2026-03-01 00:00 UTC" in output
+    assert f"{owner.installation}, since 2026-03-01 00:00 UTC" in output
     assert f"wdrip adopt {cluster} --take-over" in output

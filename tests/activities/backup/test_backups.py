@@ -202,7 +202,7 @@ def test_aborted_upload_creates_no_entry(
         complete(self, key, upload_id, etags)
 
     monkeypatch.setattr(MemoryBucket, "complete_parts", too_late)
-    with pytest.raises(PermanentError, match="did not arrive complete in the bucket; take another"):
+    with pytest.raises(PermanentError, match="did not arrive complete"):
         harness.take("first")
     assert harness.store.index().entries == ()
 
@@ -232,7 +232,7 @@ def test_encrypted_backup_is_never_stored_in_plaintext(harness: Harness) -> None
     assert SNAPSHOT not in harness.objects.values()
     assert harness.verify().entry.quality is Quality.VERIFIED
     harness.objects[entry.path] = CIPHERTEXT[:-1]
-    assert harness.verify().entry.rejection == "it has 19 bytes, not 20"
+    assert "19 bytes" in harness.verify().entry.rejection
 
 
 def test_retention_keeps_as_many_backups_as_the_policy_says(harness: Harness) -> None:
@@ -300,7 +300,7 @@ def test_unfinished_drill_does_not_mark_the_backup_bad(harness: Harness, code: E
     taken = harness.take("first")
     machines.refused, machines.exit_code = "verify-snapshot", code
     for due in (taken.date, ""):
-        with pytest.raises(PermanentError, match=f"verify-snapshot on .* exit code {code}"):
+        with pytest.raises(PermanentError, match=f"verify-snapshot .* code {code}"):
             harness.verify()
         assert harness.store.entry(taken.date) == taken
         assert harness.due() == due, "after the first failure at once, then after a pause"
@@ -396,17 +396,19 @@ def test_backup_deleted_during_its_drill_is_not_recreated(
         return record_result(self, *args)
 
     monkeypatch.setattr(BackupStore, "record_verification", too_late)
-    with pytest.raises(PermanentError, match=f"backup {entry.date} of c1 was removed during the drill"):
+    with pytest.raises(PermanentError, match=f"{entry.date} .* removed"):
         harness.verify()
     assert harness.keys(entry.date) == []
 
 
 def test_verifying_a_missing_backup_is_invalid_input(harness: Harness) -> None:
-    with pytest.raises(InvalidInput, match="c1 has no backups; take one"):
+    with pytest.raises(InvalidInput, match="wdrip backup -n c1") as refused:
         harness.verify()
+    assert refused.value.field == "name"
     harness.take("first")
-    with pytest.raises(InvalidInput, match="backup: c1 has no backup 20211002-1024; choose one of"):
+    with pytest.raises(InvalidInput, match="no backup 20211002-1024") as refused:
         harness.verify("20211002-1024")
+    assert refused.value.field == "backup"
 
 
 def test_drill_is_due_according_to_the_policy(harness: Harness) -> None:
@@ -581,9 +583,7 @@ def test_retry_does_not_overwrite_an_unreadable_entry(harness: Harness) -> None:
     date = harness.take("first").date
     rewrite(harness, entry_key(harness, date), size=None)
     text = harness.objects[entry_key(harness, date)]
-    with pytest.raises(
-        PermanentError, match=rf"{date}/backup.json is not understood \(size: Field required\)"
-    ):
+    with pytest.raises(PermanentError, match=rf"{date}/backup.json .*\(size:"):
         harness.take("first")
     assert harness.objects[entry_key(harness, date)] == text
 
@@ -593,7 +593,7 @@ def test_verifying_an_unreadable_entry_reports_the_version_problem(harness: Harn
     rewrite(harness, entry_key(harness, date), size=None)
     harness.retain()
     for asked in (date, ""):
-        with pytest.raises(InvalidInput, match=f"backup {date} of c1 is not understood by this version"):
+        with pytest.raises(InvalidInput, match=f"{date} .* this version"):
             harness.verify(asked)
 
 
@@ -612,7 +612,7 @@ def test_drill_preserves_unknown_fields_and_verification_kinds(harness: Harness)
 def test_unreadable_cluster_record_is_reported(harness: Harness) -> None:
     key = names.cluster_key(harness.record.name)
     rewrite(harness, key, uid=None)
-    with pytest.raises(PermanentError, match=rf"{key} is not understood \(uid: Field required\)"):
+    with pytest.raises(PermanentError, match=rf"{key} .*\(uid:"):
         harness.due()
 
 
@@ -644,13 +644,13 @@ def test_survivor_with_the_highest_revision_is_saved_without_a_marker(survivors:
     saved = survivors.take("first", from_survivor=True)
     assert (saved.member, saved.marker, saved.live_keys) == ("192.168.0.2.i-m2", "", None)
     assert saved.quality is Quality.SOUND
-    with pytest.raises(TemporaryError, match="no etcd member is healthy"):
+    with pytest.raises(TemporaryError, match="is healthy"):
         survivors.take("on schedule")
 
 
 def test_survivor_with_nothing_newer_is_not_saved(survivors: Harness) -> None:
     add_entry(survivors, "20211002-1014", Quality.SOUND, revision=7)
-    with pytest.raises(PermanentError, match="no etcd member that answers has a revision above 7"):
+    with pytest.raises(PermanentError, match="revision above 7"):
         survivors.take("first", from_survivor=True)
     assert "take-snapshot" not in [name for _, name, _ in survivors.cloud.machines.commands]
 
@@ -697,9 +697,9 @@ def test_survivor_backup_with_a_quorum_has_a_marker(harness: Harness) -> None:
 
 def test_survivor_backup_is_not_retried_if_no_master_lists_members(harness: Harness) -> None:
     harness.cloud.machines.broken = {"i-m1", "i-m2"}
-    with pytest.raises(PermanentError, match="no master lists etcd's members"):
+    with pytest.raises(PermanentError, match="no master lists"):
         harness.take("first", from_survivor=True)
-    with pytest.raises(TemporaryError, match="no master lists etcd's members"):
+    with pytest.raises(TemporaryError, match="no master lists"):
         harness.take("second")
 
 

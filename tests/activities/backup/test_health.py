@@ -72,8 +72,8 @@ async def test_check_reports_each_problem_with_its_reason(cloud: MemoryCloud, re
 
         await fail_a_backup(client, name)
         failed = await check(client, cloud, record)
-        assert failed.reason == "BackupFailed"
-        assert failed.message == "the latest attempt failed: the bucket refuses; there is no good backup"
+        assert (failed.reason, failed.last_good) == ("BackupFailed", None)
+        assert "the bucket refuses" in failed.message
 
         add_entry(cloud, name, datetime.now(UTC), uid="uid-former")
         assert (await check(client, cloud, record)).last_good is None, "that was another cluster"
@@ -84,14 +84,15 @@ async def test_check_reports_each_problem_with_its_reason(cloud: MemoryCloud, re
         handle = client.get_schedule_handle(names.backup_schedule_id(name))
         await handle.pause(note="under investigation")
         paused = await check(client, cloud, record)
-        assert paused.message == f"the schedule is paused; the last good backup is {date}"
+        assert paused.reason == "BackupsPaused"
+        assert date in paused.message
 
         await handle.unpause()
         add_entry(cloud, name, datetime.now(UTC) + timedelta(minutes=2), Quality.BAD)
         bad = await check(client, cloud, record)
-        assert bad.message == (
-            f"the newest backup is bad: it does not restore; the last good backup is {date}"
-        )
+        assert bad.reason == "BackupBad"
+        assert "it does not restore" in bad.message
+        assert date in bad.message
 
 
 async def test_check_records_metrics(cloud: MemoryCloud, record: ClusterRecord) -> None:

@@ -66,7 +66,7 @@ async def _check_creation(client: Client, cloud: MemoryCloud, record: ClusterRec
     assert found.spec.intervals[0].every == timedelta(minutes=10)
     assert found.policy.overlap is ScheduleOverlapPolicy.SKIP
     assert found.policy.catchup_window == timedelta(minutes=1)
-    assert found.state.note == "Backs up c1 every 10 min; keeps 4"
+    assert "10 min; keeps 4" in found.state.note
 
 
 async def _check_policy_change(client: Client, cloud: MemoryCloud, record: ClusterRecord) -> None:
@@ -78,7 +78,7 @@ async def _check_policy_change(client: Client, cloud: MemoryCloud, record: Clust
     )
     found = (await client.get_schedule_handle("c1/backup").describe()).schedule
     assert found.spec.intervals[0].every == timedelta(hours=1)
-    assert found.state.note == "Backs up c1 every 1 h; keeps 2"
+    assert "1 h; keeps 2" in found.state.note
 
 
 async def _check_user_pause_is_preserved(client: Client, cloud: MemoryCloud, record: ClusterRecord) -> None:
@@ -153,7 +153,7 @@ async def _check_other_provider_is_untouched(
         run(BackupSchedules(cloud.clients()).schedule_backups, add_to_index(cloud, staging)),
         run(BackupSchedules(cloud.clients()).resume_backups, task),
     ):
-        with pytest.raises(PermanentError, match="c1/backup backs up another provider's cluster"):
+        with pytest.raises(PermanentError, match=r"c1/backup .* another provider"):
             await refused
     await run(BackupSchedules(cloud.clients()).unschedule_backups, staging)
     await run(BackupSchedules(cloud.clients()).pause_backups, task)

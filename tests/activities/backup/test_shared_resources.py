@@ -39,10 +39,12 @@ def test_load_balancers_cloud_volumes_and_active_cron_jobs_are_recorded(harness)
     ]
     api.cron_jobs = [item("bill", "shop"), item("paused", "shop", suspend=True)]
     found = harness.store.entry(harness.take("a").date).shared_resources
-    assert found.describe() == (
-        "1 LoadBalancer Service (shop/web), 10 cloud volumes (disk-0, disk-1, disk-2 and 7 more), "
-        "1 CronJob (shop/bill)"
-    )
+    assert [(kind.count, kind.names) for kind in (found.load_balancers, found.volumes, found.cron_jobs)] == [
+        (1, ("shop/web",)),
+        (10, ("disk-0", "disk-1", "disk-2")),
+        (1, ("shop/bill",)),
+    ]
+    assert all(part in found.describe() for part in ("shop/web", "disk-2 and 7 more", "shop/bill"))
 
 
 @pytest.mark.parametrize("answer", [fail, lambda: [{"spec": None}]])

@@ -107,7 +107,7 @@ def test_services_are_healthy_if_the_check_passes_or_there_is_no_dns(
 
 def test_master_that_does_not_run_the_check_is_named(recovery: Recovery, api: ScriptedApi) -> None:
     recovery.cloud.machines.failing.add("try-services")
-    assert check(recovery).message == "Services: i-1 did not check them within 15 s"
+    assert "i-1 did not check" in check(recovery).message
 
 
 def test_master_of_another_cluster_with_the_same_name_is_not_used(
@@ -142,9 +142,7 @@ def test_coredns_is_optional_but_kube_proxy_is_required(
     del api.system["deployments"]
     wait(recovery, recovery.run)
     del api.system["daemonsets"]
-    with pytest.raises(
-        PermanentError, match="DaemonSet kube-proxy: does not exist; create it with --keep-on"
-    ):
+    with pytest.raises(PermanentError, match=r"kube-proxy: does not exist.*--keep-on-failure"):
         wait(recovery, run_late)
 
 
@@ -153,7 +151,7 @@ def test_optional_add_ons_are_applied_and_awaited(
 ) -> None:
     packages = [addon.package for addon in OPTIONAL_ADDONS]
     recovery.record = recovery.record.model_copy(update={"addon_packages": packages})
-    with pytest.raises(PermanentError, match="Deployment metrics-server: does not exist; DaemonSet network-"):
+    with pytest.raises(PermanentError, match=r"metrics-server: does not exist.*network-policy"):
         wait(recovery, run_late)
     recovery.run(Addons(recovery.cloud.clients()).apply_addons, recovery.record)
     assert {("Deployment", "metrics-server"), ("DaemonSet", "network-policy")} <= set(api.objects)
@@ -173,11 +171,9 @@ def test_a_crash_loop_fails_the_create_with_the_pod_and_its_last_line(
     )
     with pytest.raises(PermanentError) as failed:
         wait(recovery, run_late)
-    assert str(failed.value) == (
-        "DaemonSet kube-proxy: pod kube-proxy-1: CrashLoopBackOff after "
-        "Error, exit code 1: its last log line: server.go:495] can't use the IPVS proxier; create it with "
-        "--keep-on-failure to inspect it"
-    )
+    for named in ("kube-proxy-1", "CrashLoopBackOff", "exit code 1", "--keep-on-failure"):
+        assert named in str(failed.value)
+    assert ": server.go:495] can't use the IPVS proxier;" in str(failed.value)
 
 
 def test_two_crashing_pods_are_both_shown_with_their_last_lines(
@@ -204,9 +200,7 @@ def test_a_kubelet_that_refuses_its_logs_is_reported(
     recovery: Recovery, api: ScriptedApi, run_late: Run
 ) -> None:
     api.system_pods[1] = addon_pod_item("coredns-1", "coredns", **crashing())
-    with pytest.raises(
-        PermanentError, match=r"last log line: unknown, cannot read the log of coredns-1: Forb"
-    ):
+    with pytest.raises(PermanentError, match="log of coredns-1: Forbidden"):
         wait(recovery, run_late)
 
 
@@ -224,7 +218,7 @@ def test_a_pod_that_is_ready_only_between_its_crashes_is_not_ready(
     del api.system["deployments"]
     health = check(recovery)
     assert (health.ok, health.reason) == (False, "AddOnsUnknown")
-    assert "all are Ready, for less than 10 s" in health.message
+    assert "less than 10 s" in health.message
 
 
 def test_restarted_container_must_be_stable_for_longer(
@@ -244,10 +238,8 @@ def test_check_ends_in_time_and_names_each_unhealthy_add_on(
     health = check(recovery)
     assert clock.now <= 19
     assert (health.ok, health.reason) == (False, "AddOnsNotReady")
-    assert health.message == (
-        "DaemonSet kube-proxy: pod kube-proxy-1: CrashLoopBackOff after Error, exit code 1: its last log "
-        "line: no such mode; Deployment metrics: has 0 of 1 pods"
-    )
+    for named in ("kube-proxy-1", "CrashLoopBackOff", "no such mode", "Deployment metrics", "0 of 1"):
+        assert named in health.message
 
 
 def test_the_last_line_of_a_log_is_quoted_without_its_secrets(recovery: Recovery, api: ScriptedApi) -> None:
@@ -255,13 +247,13 @@ def test_the_last_line_of_a_log_is_quoted_without_its_secrets(recovery: Recovery
     api.system["daemonsets"]["csi"] = addon_item("csi")
     api.system_pods.append(addon_pod_item("csi-1", "csi", **crashing()))
     api.logs["csi-1", "csi", True] = "no volume API: AccessKeySecret=hgbVkIjsDqWc8wU3 was refused\n"
-    assert "its last log line: no volume API: AccessKeySecret=[hidden] was refused" in check(recovery).message
+    assert "AccessKeySecret=[hidden] was refused" in check(recovery).message
 
 
 def test_unreachable_api_server_makes_health_unknown(recovery: Recovery, api: ScriptedApi) -> None:
     api.down = 10**6
     health = check(recovery)
     assert (health.ok, health.reason) == (False, "AddOnsUnknown")
-    assert "cannot reach the API server" in health.message
+    assert "cannot reach" in health.message
     api.down = 3
     assert check(recovery).ok

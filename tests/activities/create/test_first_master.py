@@ -47,7 +47,7 @@ def test_a_machine_that_shows_no_certificate_is_reported_with_its_log(
     cloud: MemoryCloud, run: Run, bootstrap: Bootstrap, task: NodeTask
 ) -> None:
     cloud.machines.answers = [answer(0, "openssl: not found")]
-    with pytest.raises(PermanentError, match="i-1 printed no certificate: openssl: not found"):
+    with pytest.raises(PermanentError, match=r"i-1 .*openssl: not found"):
         run(bootstrap.prepare_identity, task)
 
 

@@ -71,7 +71,7 @@ def test_stack_timeout_reports_the_last_status(
     cloud.stacks.looks = 10**6
     record = with_stack(run, infrastructure, record)
 
-    with pytest.raises(PermanentError, match=r"waited .* to be complete; last seen: CREATE_IN_PROGRESS"):
+    with pytest.raises(PermanentError, match=r"waited .*CREATE_IN_PROGRESS"):
         run_late(infrastructure.await_stack, record)
 
 

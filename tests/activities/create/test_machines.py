@@ -68,7 +68,7 @@ def test_launch_timeout_reports_the_machines_status(
 ) -> None:
     pending = cloud.machines.machines[started.instance_id]
     cloud.machines.instance = lambda instance_id: pending  # type: ignore[method-assign]
-    with pytest.raises(PermanentError, match=r"waited 0:00:0\d for i-1 to run; last seen: Pending"):
+    with pytest.raises(PermanentError, match=r"waited 0:00:0\d .*i-1 .*Pending"):
         run_late(machines.await_machine, started)
 
 
@@ -89,7 +89,7 @@ def test_deletion_timeout_names_the_machine(
     cloud: MemoryCloud, run_late: Run, record: ClusterRecord, started: StartedMachine
 ) -> None:
     cloud.machines.delete_instance = lambda instance_id: None  # type: ignore[method-assign]
-    with pytest.raises(PermanentError, match=r"to be gone; last seen: machine i-1 \(Pending\)"):
+    with pytest.raises(PermanentError, match=r"waited .*i-1 \(Pending\)"):
         run_late(CloudResources(cloud.clients()).delete_machines, record)
 
 

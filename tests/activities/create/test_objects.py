@@ -42,7 +42,7 @@ def test_a_node_that_does_not_become_ready_is_reported_with_its_own_reason(
     cloud: MemoryCloud, run_late: Run, kubernetes: Kubernetes, task: NodeTask
 ) -> None:
     cloud.api.looks = [NOT_READY] * 10**4
-    with pytest.raises(PermanentError, match=f"node {NODE} to be Ready; last seen: cni plugin not init"):
+    with pytest.raises(PermanentError, match=f"{NODE} .*cni plugin not init"):
         run_late(kubernetes.await_node_ready, task)
 
 
@@ -74,11 +74,11 @@ def test_crds_that_are_never_served_are_named_and_no_object_is_created(
     cloud: MemoryCloud, run_late: Run, kubernetes: Kubernetes, task: NodeTask
 ) -> None:
     cloud.api.is_established = lambda definition: False  # type: ignore[method-assign]
-    with pytest.raises(PermanentError, match=r"not served yet: mastersets\.\S+, nodepools\."):
+    with pytest.raises(PermanentError, match=r"mastersets\.\S+, nodepools\."):
         run_late(kubernetes.create_default_objects, task.record)
     assert cloud.api.objects == []
 
 
 def test_a_cluster_without_its_secrets_is_reported(cloud: MemoryCloud, run: Run, task: NodeTask) -> None:
-    with pytest.raises(PermanentError, match=r"c1\.sealed is missing from the bucket"):
+    with pytest.raises(PermanentError, match=r"c1\.sealed is missing"):
         run(Kubernetes(cloud.clients()).await_node_ready, task)

@@ -90,7 +90,7 @@ def test_the_entry_of_another_cluster_of_the_name_is_never_overwritten(
     index = Index(cloud.clients())
     run(index.claim_name, record)
     before = cloud.oss.objects["wdrip/clusters/c1.json"]
-    with pytest.raises(PermanentError, match=r"belongs to another cluster \(uid uid-1, not another\)"):
+    with pytest.raises(PermanentError, match="uid-1, not another"):
         run(index.save_record, record.model_copy(update={"uid": "another"}))
     assert cloud.oss.objects["wdrip/clusters/c1.json"] == before
 

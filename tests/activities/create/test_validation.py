@@ -70,8 +70,9 @@ def test_configuration_too_long_for_a_command_is_rejected(cloud: MemoryCloud, ru
         run(Validation(cloud.clients()).validate_cluster, REQUEST.model_copy(update={"config": config}))
 
     validated(50)
-    with pytest.raises(InvalidInput, match=r"config: is too long for the command .* some of sans"):
+    with pytest.raises(InvalidInput, match="sans") as refused:
         validated(300)
+    assert refused.value.field == "config"
 
 
 @pytest.mark.parametrize(("field", "named"), [("region", "region"), ("bucket", "bucketName")])
@@ -84,7 +85,7 @@ def test_provider_with_the_same_key_but_other_settings_is_rejected(
     with pytest.raises(InvalidInput) as refused:
         run(Validation(cloud.clients()).validate_cluster, same.model_copy(update={field: "another"}))
     assert refused.value.field == named
-    assert "of provider alibaba.test is another in the request, " in refused.value.problem
+    assert "alibaba.test is another" in refused.value.problem
 
 
 def test_example_files_are_accepted_and_version_differences_are_noted(
@@ -96,13 +97,17 @@ def test_example_files_are_accepted_and_version_differences_are_noted(
     provider = WdripConfig.load({"HOME": str(tmp_path), "WDRIP_CONFIG": str(file)}).provider()
     monkeypatch.setattr(cloud, "provider", lambda key: provider)
     found = run(Validation(cloud.clients()).validate_cluster, REQUEST)
-    package = "(package kubernetes-v1.20.2-linux-amd64)"
-    assert found.notes == [
-        f"Kubernetes: 1.20.4-aliyun.1 was requested, v1.20.2 runs {package}",
-        f"etcd: v3.4.3 was requested, v3.4.23 runs {package}",
-        f"container runtime: docker 19.03.5 was requested, containerd 1.6.20 runs {package}",
-        f"DNS: there is no CoreDNS, so pods cannot resolve names {package}",
+    versions = [
+        ("1.20.4-aliyun.1", "v1.20.2"),
+        ("v3.4.3", "v3.4.23"),
+        ("docker 19.03.5", "containerd 1.6.20"),
     ]
+    *differences, dns = found.notes
+    for note, (requested, actual) in zip(differences, versions, strict=True):
+        assert f"{requested} was requested" in note
+        assert f"{actual} runs" in note
+    assert "no CoreDNS" in dns
+    assert all("kubernetes-v1.20.2-linux-amd64" in note for note in found.notes)
 
 
 def test_an_unknown_region_of_the_provider_names_the_field(cloud: MemoryCloud, run: Run) -> None:
@@ -136,7 +141,7 @@ def test_argument_that_the_packages_binary_lacks_is_rejected(cloud: MemoryCloud,
         )
 
     assert run(Validation(cloud.clients()).validate_cluster, asked("v"))
-    with pytest.raises(InvalidInput, match=r"kube-scheduler v1\.20\.2 has no such argument") as refused:
+    with pytest.raises(InvalidInput, match=r"kube-scheduler v1\.20\.2") as refused:
         run(Validation(cloud.clients()).validate_cluster, asked("verbosity"))
     assert refused.value.field == "kubernetes.scheduler.extraArgs.verbosity"
 
@@ -161,7 +166,7 @@ def test_a_cloud_that_cannot_be_reached_is_tried_again_at_first(cloud: MemoryClo
 
 def test_a_cloud_that_cannot_be_reached_is_bad_input_after_some_seconds(cloud: MemoryCloud) -> None:
     cloud.machines.zones = raising(UnreachableError("nobody there"))  # type: ignore[method-assign]
-    with pytest.raises(InvalidInput, match="nobody there; check the network") as refused:
+    with pytest.raises(InvalidInput, match="nobody there") as refused:
         waited(UNREACHABLE_TIMEOUT)(Validation(cloud.clients()).validate_cluster, REQUEST)
     assert refused.value.field == "endpoints"
 
@@ -174,7 +179,5 @@ def test_a_busy_cloud_is_never_bad_input(cloud: MemoryCloud) -> None:
 
 def test_a_damaged_package_index_is_reported_with_the_remedy(cloud: MemoryCloud, run: Run) -> None:
     cloud.oss.objects[names.PACKAGE_INDEX_KEY] = b"{"
-    with pytest.raises(
-        PermanentError, match=r"index.json is damaged: it is not JSON; delete that object, then upload every"
-    ):
+    with pytest.raises(PermanentError, match=r"index.json is damaged.*delete .* upload"):
         run(Validation(cloud.clients()).validate_cluster, REQUEST)

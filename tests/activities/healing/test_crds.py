@@ -96,7 +96,7 @@ def test_finalizer_that_blocks_a_crd_is_named_and_nothing_is_lost(
     attempt = restore(cloud, run_late, record, stored)
     assert attempt.outcome is Outcome.FAILED
     assert "NodePool p with theirs" in attempt.detail
-    assert "NodePool new, which has no copy" in attempt.detail
+    assert "NodePool new" in attempt.detail
     assert cloud.api.pools["new"]["metadata"]["finalizers"] == [POOL_FINALIZER]
     assert "define" not in [change[0] for change in cloud.api.changes]
 

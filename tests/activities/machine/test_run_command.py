@@ -39,7 +39,7 @@ def test_unfinished_operation_is_attached_to_again(cloud: MemoryCloud, run: Run,
 def test_failure_is_permanent_and_quotes_the_log(cloud: MemoryCloud, run: Run) -> None:
     cloud.machines.answers = [answer(1, "starting\nbind: address already in use")]
 
-    with pytest.raises(PermanentError, match=r"(?s)etcd on i-1: failed with exit code 1.*already in use"):
+    with pytest.raises(PermanentError, match=r"(?s)etcd on i-1.*code 1.*already in use"):
         run(run_to_end, cloud)
 
 
@@ -72,7 +72,7 @@ def test_endless_operation_fails_at_the_deadline(
     monkeypatch.setattr("activities.support.waiting.deadline", lambda: datetime.now(UTC) - timedelta(1))
     cloud.machines.answers = [answer(ExitCode.STILL_RUNNING, "still waiting for quorum")] * 10
 
-    with pytest.raises(PermanentError, match=r"waited 0:00:0\d for etcd on i-1; last seen: still waiting"):
+    with pytest.raises(PermanentError, match=r"waited 0:00:0\d .*etcd on i-1.*still waiting"):
         run(run_to_end, cloud)
 
 

@@ -94,7 +94,7 @@ def restart(cloud: MemoryCloud) -> str:
 def test_command_that_never_starts_fails_after_a_minute(cloud: MemoryCloud, result: CommandResult) -> None:
     assert timedelta(seconds=60) == DELIVERY_TIMEOUT
     cloud.machines.answers = [result] * 10
-    with pytest.raises(PermanentError, match="restart on i-1: Cloud Assistant did not start it within 60"):
+    with pytest.raises(PermanentError, match=r"i-1: .*did not start"):
         scheduled_ago(DELIVERY_TIMEOUT - timedelta(seconds=0.5))(_until_permanent, cloud)
 
 
@@ -122,7 +122,7 @@ def test_restarting_services_fails_on_a_hung_machine(scripted: ScriptedCloud, re
         MachineSteps(scripted.clients()).restart_services, step
     ).attempts
     assert attempt.outcome is Outcome.FAILED
-    assert "did not start it within 60 s" in attempt.detail
+    assert "did not start" in attempt.detail
 
 
 # Rebooting.

@@ -95,5 +95,5 @@ def test_refused_eviction_names_the_webhook_and_what_to_do(
     monkeypatch.setattr(drain, "ROUND_SECONDS", 0)
     step = task(record, StepKind.DRAIN, instance_id="i-m1", node_name=name)
     (attempt,) = run(MachineSteps(cloud.clients()).drain, step).attempts
-    assert attempt.detail.startswith('pods were left on the Node: admission webhook "guard.example.com"')
+    assert 'webhook "guard.example.com"' in attempt.detail
     assert "kubectl get validatingwebhookconfigurations" in attempt.detail

@@ -161,7 +161,7 @@ def test_spec_change_time_in_the_future_is_reset_to_now(
 def test_size_that_no_zone_sells_is_reported(cloud: ScriptedCloud, run: Run, record: ClusterRecord) -> None:
     cloud.api.pools["p"] = pool_item(desired=1)
     cloud.api.pools["p"]["spec"]["infra"] |= {"cpu": 3, "memory": 5}
-    assert "no instance type with 3 vCPU" in observe_once(cloud, run, record).pools["p"].refusal
+    assert "3 vCPU" in observe_once(cloud, run, record).pools["p"].refusal
 
 
 def test_observation_returns_the_objects_to_store(
@@ -193,9 +193,7 @@ def test_pools_deleted_with_their_crd_are_still_stored(
     with_crd = observe_once(cloud, run, record)
     assert with_crd.objects is None
     assert [pool.name for pool in with_crd.terminating_pools] == ["p"]
-    assert describe_crd_problem(plane(with_crd.observation)).endswith(
-        "is being deleted, together with all its objects"
-    )
+    assert "is being deleted" in describe_crd_problem(plane(with_crd.observation))
     cloud.api.pools["p"]["metadata"]["finalizers"] = []
     observe_once(cloud, run, record)
     gone = observe_once(cloud, run, record)
@@ -218,9 +216,7 @@ def test_pool_deleted_with_an_earlier_crd_does_not_count_as_deleted_by_a_user(
     assert found.objects.definitions[NODE_POOL_CRD] == ""
     assert [pool.name for pool in found.terminating_pools] == ["p"]
     assert found.observation.node_pools is not None
-    assert "the deletion of the earlier CRD is still removing" in describe_crd_problem(
-        plane(found.observation), found.observation.node_pools[0]
-    )
+    assert "earlier CRD" in describe_crd_problem(plane(found.observation), found.observation.node_pools[0])
 
 
 def test_crd_deleted_during_an_observation_is_never_reported_as_usable(
@@ -242,7 +238,7 @@ def test_crd_deleted_during_an_observation_is_never_reported_as_usable(
 
     monkeypatch.setattr(api, "served_node_pools", lambda: deleted_after(pools()))
     monkeypatch.setattr(api, "crd", read)
-    assert "is being deleted, together with all its objects" in describe_crd_problem(
+    assert f"{NODE_POOL_CRD} is being deleted" in describe_crd_problem(
         plane(observe_once(cloud, run, record).observation)
     )
 

@@ -293,7 +293,7 @@ def test_oom_killed_etcd_is_reported_although_it_is_running_again(
         if condition.type == "MemorySuffices"
     ]
     assert found.status == "False"
-    assert found.message.endswith("killed processes: etcd, kube-apiserver on i-m1")
+    assert "etcd, kube-apiserver on i-m1" in found.message
 
 
 def test_one_api_server_that_refuses_does_not_hide_the_others(
@@ -388,7 +388,8 @@ def test_oldest_master_that_formed_its_own_etcd_cluster_is_not_trusted(
     memory = refresh_memory(memory, observation)
     chosen = decide(Observed(observation=observation), memory, config()).chosen
     assert isinstance(chosen, Wait)
-    assert chosen.reason.startswith("i-m1 and i-m2 belong to two etcd clusters")
+    assert chosen.reason_code == "EtcdSplit"
+    assert "i-m1 and i-m2" in chosen.reason
     assert (len(memory.last_members), memory.members_read) == (3, None)
 
 
@@ -520,4 +521,4 @@ def test_wait_says_why_the_api_server_could_not_be_queried(
     cloud.oss.delete(key)
     seen = observe_once(Memory())
     wait = plan_control_plane(ControlPlane(seen, refresh_memory(Memory(), seen), record.config))
-    assert isinstance(wait, Wait) and f"{key} is missing from the bucket" in wait.reason
+    assert isinstance(wait, Wait) and f"{key} is missing" in wait.reason

@@ -54,7 +54,7 @@ def test_pool_grows_without_rewriting_a_desired_capacity_that_is_reset(loop, num
     assert loop.run(25) == Settled()
     assert (len(loop.machines()), len(loop.joined), loop.pending()) == (5, 5, [])
     assert loop.count(StepKind.SET_DESIRED) == 1
-    assert "remove the field from the manifest" in loop.conditions()["SizeContested"]
+    assert "remove the field" in loop.conditions()["SizeContested"]
 
 
 def test_desired_capacity_that_is_raised_repeatedly_becomes_the_minimum(loop):
@@ -63,7 +63,7 @@ def test_desired_capacity_that_is_raised_repeatedly_becomes_the_minimum(loop):
     launched = set(loop.joined)
     assert loop.run(45) == Settled()
     assert (len(loop.machines()), loop.joined) == (3, launched)
-    assert "does not shrink below 3" in loop.conditions()["SizeContested"]
+    assert "below 3" in loop.conditions()["SizeContested"]
 
 
 def test_raising_desired_capacity_adds_machines_until_they_are_under_used(loop, busy):

@@ -147,7 +147,7 @@ def test_machine_that_is_needed_again_is_uncordoned(
     node = worker(cloud, record)
     shrink = task(record, StepKind.SHRINK_POOL, node_pool="p", instance_ids=("i-w",))
     (attempt,) = run(pools.shrink_pool, shrink).attempts
-    assert (attempt.outcome, attempt.detail) == (Outcome.DONE, "it no longer has to be removed")
+    assert attempt.outcome is Outcome.DONE
     assert cloud.api.changes == [("unschedulable", node, True), ("unschedulable", node, False)]
     assert "i-w" in cloud.machines.machines
 

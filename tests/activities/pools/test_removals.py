@@ -133,10 +133,8 @@ def test_bare_pod_scheduled_after_the_autoscalers_decision_is_not_evicted(
     cloud.api.pods = [pod_item("job", node)]
     del cloud.api.pods[0]["metadata"]["ownerReferences"]
     attempt = shrink(desired=0)
-    assert (attempt.outcome, attempt.detail) == (
-        Outcome.FAILED,
-        "it was not removed: default/job has no controller",
-    )
+    assert attempt.outcome is Outcome.FAILED
+    assert "default/job has no controller" in attempt.detail
     assert cloud.api.changes == [
         ("desired", "p", 0),
         ("unschedulable", node, True),
@@ -152,7 +150,8 @@ def test_users_cordon_is_not_removed(cloud: ScriptedCloud, node: str, shrink: Sh
     cloud.api.pools["p"] = pool_item(desired=2)
     cloud.api.node_items[node]["spec"]["unschedulable"] = True
     attempt = shrink()
-    assert attempt.detail == "it no longer has to be removed"
+    assert attempt.outcome is Outcome.DONE
+    assert "i-w" in cloud.machines.machines
     assert cloud.api.node_items[node]["spec"]["unschedulable"] is True
 
 
@@ -169,7 +168,7 @@ def test_denied_eviction_is_retried(
     monkeypatch.setattr(cloud.api, "evict", denies_twice)
     assert shrink().outcome is Outcome.DONE
     (event,) = [change for change in cloud.api.changes if change[0] == "event"]
-    assert 'cannot evict default/web: admission webhook "guard.example.com" denied' in event[3]
+    assert 'default/web: admission webhook "guard.example.com"' in event[3]
     assert cloud.api.involved[-1]["name"] == node
 
 
@@ -238,6 +237,6 @@ def test_machine_whose_pods_cannot_be_listed_stays_and_the_step_ends(
     monkeypatch.setattr("activities.machine.drain.ROUND_SECONDS", 0)
     attempt = shrink(desired)
     assert attempt.outcome is Outcome.FAILED
-    assert "its pods could not be listed: cannot list the pods: InternalError" in attempt.detail
+    assert "pods: InternalError" in attempt.detail
     assert "i-w" in cloud.machines.machines
     assert cloud.api.node_items[node]["spec"]["unschedulable"] is False

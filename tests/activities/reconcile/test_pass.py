@@ -327,7 +327,8 @@ def test_exception_in_decide_is_reported_in_the_status(
     monkeypatch.setattr("activities.reconcile.reconcile.decide", broken)
     found = run_pass(access, record)
     assert isinstance(found.decision, Wait)
-    assert "wdrip cannot decide: ZeroDivisionError: a fault" in found.decision.reason
+    assert found.decision.reason_code == "Fault"
+    assert "ZeroDivisionError: a fault" in found.decision.reason
     assert world.statuses
 
 

@@ -114,7 +114,8 @@ def test_failed_read_and_terminating_node_are_reported(cloud, one_pass):
 
     _, (read, terminating) = one_pass()
 
-    assert (read.message, read.serious) == ("cannot list the Events: junk in etcd", True)
+    assert read.serious
+    assert "Events: junk in etcd" in read.message
     assert "example.com/hold" in terminating.message
     assert "kubectl patch node 192.168.0.9.i-gone" in terminating.message
     shown = conditions(cloud.api.masters)

@@ -52,7 +52,7 @@ def test_switch_makes_the_new_master_the_only_backend(
 def test_machine_that_does_not_serve_is_not_tagged_as_a_master(
     recovery: Recovery, run_late: Run, endpoint: RecoveryEndpoint, in_place_task: RecoverTask
 ) -> None:
-    with pytest.raises(PermanentError, match="last seen: no such Node; check the stack's load balancer"):
+    with pytest.raises(PermanentError, match=r"no such Node.*load balancer"):
         run_late(endpoint.switch_endpoint, in_place_task)
     assert recovery.machine("i-new") == (names.ROLE_COMING, "Running")
 

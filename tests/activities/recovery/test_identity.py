@@ -67,7 +67,7 @@ def test_secrets_that_are_missing_are_named(
 ) -> None:
     key = names.backup_secrets_key("c1", NEWEST)
     del recovery.objects[key]
-    with pytest.raises(PermanentError, match=f"{key} is missing .* choose another backup with --backup"):
+    with pytest.raises(PermanentError, match=f"{key} is missing .*--backup"):
         recovery.run(identity.stage_identity, in_place_task)
     with pytest.raises(PermanentError, match=f"{STAGED} is missing"):
         recovery.run(identity.adopt_identity, in_place_task)

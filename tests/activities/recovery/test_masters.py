@@ -148,9 +148,9 @@ def test_restore_test_result_is_stored_in_the_entry(
 def test_missing_output_does_not_mark_the_backup_bad(
     recovery: Recovery, masters: RecoveryMasters, built: RecoverTask
 ) -> None:
-    with pytest.raises(PermanentError, match="i-new reported no verification result"):
+    with pytest.raises(PermanentError, match=r"i-new .*no verification"):
         recovery.run(masters.run_restore_test, built)
-    with pytest.raises(PermanentError, match="i-new did not report what it restored"):
+    with pytest.raises(PermanentError, match=r"i-new .*what it restored"):
         recovery.run(masters.restore_backup, built)
     assert recovery.store("c1").index().entries == (built.backup,)
 

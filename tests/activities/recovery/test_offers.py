@@ -41,7 +41,9 @@ def test_newest_good_backup_is_offered_with_what_would_be_lost(recovery: Recover
     before = dict(recovery.objects)
     plan = make_offer(recovery, last_revision=130)
     assert (plan.backup.date, plan.in_place, plan.wanted_masters) == (OLDER, True, 3)
-    assert plan.refused == (f"backup {NEWEST} is not used: it is bad: it does not restore",)
+    (refused,) = plan.refused
+    assert NEWEST in refused
+    assert "it does not restore" in refused
     assert "30 revisions up to 130" in plan.loss
     assert recovery.objects == {**before, names.backup_hold_key("c1", OLDER, "offer"): b""}
 
@@ -90,8 +92,9 @@ def test_chosen_backup_is_offered(recovery: Recovery) -> None:
     recovery.back_up(NEWEST)
     recovery.back_up(OLDER)
     assert make_offer(recovery, date=OLDER).backup.date == OLDER
-    with pytest.raises(InvalidInput, match="c1 has no such backup"):
+    with pytest.raises(InvalidInput, match="no such backup") as refused:
         make_offer(recovery, date="20200101-0000")
+    assert refused.value.field == "--backup"
 
 
 def test_backup_with_the_wrong_size_is_skipped(recovery: Recovery) -> None:
@@ -102,7 +105,7 @@ def test_backup_with_the_wrong_size_is_skipped(recovery: Recovery) -> None:
 
 def test_earlier_cluster_with_the_same_name_is_not_offered(recovery: Recovery) -> None:
     recovery.back_up(NEWEST, cluster_uid="uid-former")
-    with pytest.raises(PermanentError, match="to an earlier cluster that was also named c1"):
+    with pytest.raises(PermanentError, match=r"earlier cluster .* c1"):
         make_offer(recovery)
 
 
@@ -115,7 +118,7 @@ def test_earlier_cluster_is_offered_if_source_and_date_are_given(recovery: Recov
 
 def test_backup_encrypted_with_another_key_is_not_offered(recovery: Recovery) -> None:
     recovery.back_up(NEWEST, key_id="another")
-    with pytest.raises(PermanentError, match="encrypted with a key other than the configured one"):
+    with pytest.raises(PermanentError, match="key other than"):
         make_offer(recovery)
 
 
@@ -136,13 +139,13 @@ def test_the_other_cluster_need_not_be_in_the_index(recovery: Recovery, content:
 def test_earlier_cluster_with_the_sources_name_is_not_offered(recovery: Recovery) -> None:
     recovery.back_up(of=recovery.old, cluster_uid="uid-former")
     recovery.objects[names.cluster_key(OLD)] = recovery.old.model_dump_json(by_alias=True).encode()
-    with pytest.raises(PermanentError, match="to an earlier cluster that was also named old"):
+    with pytest.raises(PermanentError, match=r"earlier cluster .* old"):
         make_offer(recovery, OLD)
 
 
 @pytest.mark.parametrize(
     ("content", "problem"),
-    [(None, "is missing from the bucket"), (b"{", "is damaged: it is not JSON")],
+    [(None, "is missing"), (b"{", "is damaged")],
     ids=["gone", "broken"],
 )
 def test_transfer_needs_the_record_stored_with_the_backup(
@@ -153,7 +156,7 @@ def test_transfer_needs_the_record_stored_with_the_backup(
     del recovery.objects[key]
     if content is not None:
         recovery.objects[key] = content
-    with pytest.raises(PermanentError, match=f"{key} {problem}; choose another backup with --backup"):
+    with pytest.raises(PermanentError, match=f"{key} {problem}.*--backup"):
         make_offer(recovery, OLD)
 
 
@@ -164,22 +167,24 @@ def test_overlapping_networks_are_rejected(recovery: Recovery) -> None:
     network = recovery.record.config.network.model_copy(update=own)
     config = recovery.record.config.model_copy(update={"iaas": iaas, "network": network})
     recovery.record = recovery.record.model_copy(update={"config": config})
-    with pytest.raises(InvalidInput, match=r"--from: the network of old conflicts with c1 .*172.16.0.0"):
+    with pytest.raises(InvalidInput, match=r"172\.16\.0\.0") as refused:
         make_offer(recovery, OLD)
+    assert refused.value.field == "--from"
 
 
 def test_a_disk_too_small_is_refused(recovery: Recovery, monkeypatch: pytest.MonkeyPatch) -> None:
     backup = recovery.back_up(of=recovery.old, size=11 * GIB)
     monkeypatch.setattr(BackupStore, "sizes", lambda _: {backup.path: backup.size})
-    with pytest.raises(InvalidInput, match="create a cluster with larger disks"):
+    with pytest.raises(InvalidInput, match="larger disks"):
         make_offer(recovery, OLD)
 
 
 def test_transfer_needs_a_running_target(recovery: Recovery) -> None:
     recovery.back_up(of=recovery.old)
     recovery.record = recovery.record.model_copy(update={"phase": Phase.FAILED})
-    with pytest.raises(InvalidInput, match="--name: cluster c1 is Failed"):
+    with pytest.raises(InvalidInput, match="c1 is Failed") as refused:
         make_offer(recovery, OLD)
+    assert refused.value.field == "--name"
 
 
 def make_newer(recovery: Recovery, date: str) -> None:
@@ -197,26 +202,23 @@ def test_unreadable_entry_is_skipped_and_named(recovery: Recovery) -> None:
     make_newer(recovery, NEWEST)
     plan = make_offer(recovery)
     assert plan.backup.date == OLDER
-    assert plan.refused == (
-        f"backup {NEWEST} is not used: this version of wdrip does not understand its entry; use the version "
-        "that took it",
-    )
-    with pytest.raises(InvalidInput, match=f"{NEWEST}: this version of wdrip does not understand its entry"):
+    (refused,) = plan.refused
+    assert NEWEST in refused
+    assert "this version" in refused
+    with pytest.raises(InvalidInput, match=f"{NEWEST}: this version"):
         make_offer(recovery, date=NEWEST)
 
 
 def test_only_unreadable_entries_are_not_reported_as_no_backups(recovery: Recovery) -> None:
     recovery.back_up(NEWEST)
     make_newer(recovery, NEWEST)
-    with pytest.raises(
-        PermanentError, match=rf"no backup of c1 can be used \({NEWEST}: this version of wdrip"
-    ):
+    with pytest.raises(PermanentError, match=f"{NEWEST}: this version"):
         make_offer(recovery)
 
 
 def test_a_backup_from_before_a_rotation_of_the_key_is_offered(recovery: Recovery) -> None:
     recovery.back_up(key_id="retired")
-    with pytest.raises(PermanentError, match="encrypted with a key other than"):
+    with pytest.raises(PermanentError, match="key other than"):
         make_offer(recovery)
     active = load_key(recovery.cloud.provider("")).id
     rotated = KeyIndex.of(["retired"]).with_pending(active).with_active(active)

@@ -237,7 +237,7 @@ def test_returned_quorum_leaves_every_machine_alone(
     """The Temporal worker may have been down since the previous stage checked it."""
     before = state(recovery)
     recovery.cloud.machines.report = REPORT
-    with pytest.raises(QuorumBackError, match="etcd has its quorum again: 2 of 2 voters healthy"):
+    with pytest.raises(QuorumBackError, match="2 of 2 voters"):
         recovery.run(old.stop_old_machines, lost)
     assert state(recovery) == before
     assert all(

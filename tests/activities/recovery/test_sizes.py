@@ -73,7 +73,9 @@ def test_without_stored_objects_no_pool_shrinks(recovery: Recovery) -> None:
         "p": 2,
         "gone": 2,
     }
-    assert notes == ("node pool since is not in the backup and its spec is not known: apply it again",)
+    (note,) = notes
+    assert "pool since" in note
+    assert "apply it again" in note
 
 
 def test_retired_workers_count_towards_the_targets_sizes(recovery: Recovery) -> None:

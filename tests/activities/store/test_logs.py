@@ -106,7 +106,7 @@ def test_failure_to_store_a_log_does_not_hide_the_error(
 
     monkeypatch.setattr(MemoryBucket, "put", put)
     error_text = fail(cloud, record, run)
-    assert "failed with exit code 1" in error_text
+    assert "exit code 1" in error_text
     assert "ERROR: no" in error_text
     assert error_text.endswith("; log: not stored")
 

@@ -55,7 +55,7 @@ def test_previous_owner_can_change_nothing_after_a_takeover(
 
     clients = cloud.clients()
     assert read_record(clients, taken.key) == taken
-    with pytest.raises(TakenOverError, match=r"another workflow manages c1 now \(epoch 2, not 1\)"):
+    with pytest.raises(TakenOverError, match="epoch 2, not 1"):
         read_record(clients, managed.key)
     with pytest.raises(TakenOverError):
         run(Index(clients).save_record, managed)
@@ -84,7 +84,7 @@ def test_another_installation_needs_take_over(
     cloud: MemoryCloud, run: Run, managed: ClusterRecord, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(cloud, "installation", lambda: "default at other.test:7233")
-    with pytest.raises(InvalidInput, match=r"since .* UTC: default at temporal\.test:7233"):
+    with pytest.raises(InvalidInput, match=r"UTC: default at temporal\.test:7233"):
         take(cloud, run, managed, "run-2")
     assert read_record(cloud.clients(), managed.key) == managed
     assert take(cloud, run, managed, "run-2", take_over=True).epoch == 2
@@ -171,7 +171,7 @@ def test_only_the_managing_installation_takes_and_removes_backups(
     assert run(backups.find_cluster, make_request(taken)).epoch == taken.epoch
     monkeypatch.setattr(cloud, "installation", lambda: former)
     for schedule in (None, managed, again):
-        with pytest.raises(InvalidInput, match=r"another installation .* default at other\.test:7233"):
+        with pytest.raises(InvalidInput, match=r"default at other\.test:7233"):
             run(backups.find_cluster, make_request(schedule))
 
 

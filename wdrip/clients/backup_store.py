@@ -160,7 +160,7 @@ class BackupStore:
                 return date, found
         claim = BackupClaim(attempt_id=attempt_id)
         while True:
-            date = next_date(now, self._dates())
+            date = next_date(now, self._dates(self.sizes()))
             if self._bucket.create(names.backup_claim_key(self._cluster, date), _serialize_claim(claim)):
                 return date, claim
             # The claim belongs to another attempt, or to this one if the response was lost.
@@ -300,11 +300,11 @@ class BackupStore:
     def _dates_with(self, key_of: Callable[[str, str], str]) -> tuple[str, ...]:
         """Return the dates for which the object `key_of(cluster, date)` exists."""
         keys = self.sizes()
-        return tuple(date for date in self._dates() if key_of(self._cluster, date) in keys)
+        return tuple(date for date in self._dates(keys) if key_of(self._cluster, date) in keys)
 
-    def _dates(self) -> list[str]:
-        """Return every date that has an object, oldest first."""
-        return sorted({self._date(info.key) for info in self._list_objects()} - {""})
+    def _dates(self, keys: Iterable[str]) -> list[str]:
+        """Return the dates of these objects, oldest first."""
+        return sorted({self._date(key) for key in keys} - {""})
 
     def _date(self, key: str) -> str:
         return names.backup_date(self._cluster, key)

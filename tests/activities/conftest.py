@@ -6,6 +6,7 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
 from unittest.mock import patch
+from uuid import uuid4
 
 import pytest
 from temporalio.testing import ActivityEnvironment
@@ -79,6 +80,13 @@ def record() -> ClusterRecord:
         created=now,
         updated=now,
     )
+
+
+@pytest.fixture
+def unique(record: ClusterRecord) -> ClusterRecord:
+    """A cluster whose name no other test uses, for servers that tests share."""
+    name = f"c{uuid4().hex[:8]}"
+    return record.model_copy(update={"name": name, "config": example_config(name)})
 
 
 @pytest.fixture

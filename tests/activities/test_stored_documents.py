@@ -53,16 +53,14 @@ class Stored:
     def entry_key(self, date: str) -> str:
         return names.backup_entry_key(self.record.name, date)
 
-    def take(self, date: str) -> None:
-        """A backup of this version; the newest by date, not by the bucket's clock."""
-        made = entry(date, name=self.record.name, cluster_uid=self.record.uid)
-        for key in (
-            made.path,
-            names.backup_config_key(made.name, date),
-            names.backup_secrets_key(made.name, date),
-        ):
-            self.bucket.put(key, b"content")
-        self.store.write_entry(made)
+    def take(self, *dates: str) -> None:
+        """Backups of this version; the newest by date, not by the bucket's clock."""
+        name = self.record.name
+        for date in dates:
+            made = entry(date, name=name, cluster_uid=self.record.uid)
+            for key in (made.path, names.backup_config_key(name, date), names.backup_secrets_key(name, date)):
+                self.bucket.put(key, b"content")
+            BackupStore(self.bucket, name, indexed=date == dates[-1]).write_entry(made)
 
     def retain(self) -> RetentionResult:
         done: RetentionResult = self.run(Backups(self.clients).retain_backups, self.record.key)
@@ -87,20 +85,17 @@ def cloud_over_http(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Runnin
 
 
 @pytest.fixture
-def stored(cloud_over_http: RunningCloud, tmp_path: Path, run: Run, record: ClusterRecord) -> Stored:
+def stored(cloud_over_http: RunningCloud, tmp_path: Path, run: Run, unique: ClusterRecord) -> Stored:
     config = tmp_path / "config"
     state = cloud_over_http.context.state_dir
     write_access(config, "local", state, "127.0.0.1:1", tmp_path / "encryption.key")
     clients = ConfiguredClients({"WDRIP_CONFIG": str(config)})
     bucket = clients.bucket(PROVIDER)
     bucket.ensure()
-    for left in list(bucket.list(names.BUCKET_PREFIX)):
-        bucket.delete(left.key)
     changes = {"provider": PROVIDER, "phase": Phase.RUNNING}
-    made = Stored(bucket, clients, run, record.model_copy(update=changes))
+    made = Stored(bucket, clients, run, unique.model_copy(update=changes))
     run(Index(clients).claim_name, made.record)
-    for date in DATES:
-        made.take(date)
+    made.take(*DATES)
     return made
 
 
@@ -135,15 +130,14 @@ def test_unreadable_entries_are_reported_and_never_removed(stored: Stored, index
         stored.bucket.put(stored.index_key, index)
     assert stored.store.index().not_understood == DATES[::-1]
     before = {date: stored.objects(date) for date in DATES}
+    newer = [f"20211003-000{number}" for number in range(5)]
 
-    for number in range(6):
-        stored.take(f"20211003-000{number}")
-        assert stored.retain().not_understood == DATES[::-1]
+    assert stored.retain() == RetentionResult(not_understood=DATES[::-1])
+    stored.take(*newer)
+    assert stored.retain() == RetentionResult(removed=(newer[0],), not_understood=DATES[::-1])
 
     assert {date: stored.objects(date) for date in DATES} == before
-    assert [entry.date for entry in stored.store.index().entries] == [
-        f"20211003-000{n}" for n in (5, 4, 3, 2)
-    ]
+    assert [entry.date for entry in stored.store.index().entries] == newer[:0:-1]
     assert stored.read(stored.index_key)["not_understood"] == list(DATES[::-1])
 
 

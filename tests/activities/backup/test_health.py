@@ -14,7 +14,6 @@ from temporalio.worker import Worker
 from activities.backup.health import BackupHealthChecks
 from tests.activities.backup.test_schedules import schedule
 from tests.activities.step_helpers import indexed
-from tests.temporal_server import temporal_server
 from tests.wdrip.backup_entries import entry
 from tests.world.cloud import MemoryCloud
 from wdrip import names
@@ -58,55 +57,55 @@ async def fail_a_backup(client: Client, cluster: str) -> None:
             )
 
 
-async def test_check_reports_each_problem_with_its_reason(cloud: MemoryCloud, record: ClusterRecord) -> None:
-    async with temporal_server() as server:
-        client, name = server.client, record.name
-        assert (await check(client, cloud, record)).reason == "BackupsUnscheduled"
+async def test_check_reports_each_problem_with_its_reason(
+    client: Client, cloud: MemoryCloud, unique: ClusterRecord
+) -> None:
+    name = unique.name
+    assert (await check(client, cloud, unique)).reason == "BackupsUnscheduled"
 
-        await schedule(client, cloud, record)
-        expected = await check(client, cloud, record)
-        assert (expected.reason, expected.schedule_current) == ("BackupExpected", True)
-        # What the schedule starts now would be a backup of another cluster of the name.
-        again = record.model_copy(update={"uid": "another"})
-        assert not (await check(client, cloud, again)).schedule_current
+    await schedule(client, cloud, unique)
+    expected = await check(client, cloud, unique)
+    assert (expected.reason, expected.schedule_current) == ("BackupExpected", True)
+    # What the schedule starts now would be a backup of another cluster of the name.
+    again = unique.model_copy(update={"uid": "another"})
+    assert not (await check(client, cloud, again)).schedule_current
 
-        await fail_a_backup(client, name)
-        failed = await check(client, cloud, record)
-        assert (failed.reason, failed.last_good) == ("BackupFailed", None)
-        assert "the bucket refuses" in failed.message
+    await fail_a_backup(client, name)
+    failed = await check(client, cloud, unique)
+    assert (failed.reason, failed.last_good) == ("BackupFailed", None)
+    assert "the bucket refuses" in failed.message
 
-        add_entry(cloud, name, datetime.now(UTC), uid="uid-former")
-        assert (await check(client, cloud, record)).last_good is None, "that was another cluster"
+    add_entry(cloud, name, datetime.now(UTC), uid="uid-former")
+    assert (await check(client, cloud, unique)).last_good is None, "that was another cluster"
 
-        date = add_entry(cloud, name, datetime.now(UTC) + timedelta(minutes=1))
-        assert (await check(client, cloud, record)).reason == "BackupRecent"
+    date = add_entry(cloud, name, datetime.now(UTC) + timedelta(minutes=1))
+    assert (await check(client, cloud, unique)).reason == "BackupRecent"
 
-        handle = client.get_schedule_handle(names.backup_schedule_id(name))
-        await handle.pause(note="under investigation")
-        paused = await check(client, cloud, record)
-        assert paused.reason == "BackupsPaused"
-        assert date in paused.message
+    handle = client.get_schedule_handle(names.backup_schedule_id(name))
+    await handle.pause(note="under investigation")
+    paused = await check(client, cloud, unique)
+    assert paused.reason == "BackupsPaused"
+    assert date in paused.message
 
-        await handle.unpause()
-        add_entry(cloud, name, datetime.now(UTC) + timedelta(minutes=2), Quality.BAD)
-        bad = await check(client, cloud, record)
-        assert bad.reason == "BackupBad"
-        assert "it does not restore" in bad.message
-        assert date in bad.message
+    await handle.unpause()
+    add_entry(cloud, name, datetime.now(UTC) + timedelta(minutes=2), Quality.BAD)
+    bad = await check(client, cloud, unique)
+    assert bad.reason == "BackupBad"
+    assert "it does not restore" in bad.message
+    assert date in bad.message
 
 
-async def test_check_records_metrics(cloud: MemoryCloud, record: ClusterRecord) -> None:
+async def test_check_records_metrics(client: Client, cloud: MemoryCloud, unique: ClusterRecord) -> None:
     buffer = MetricBuffer(100)
     runtime = Runtime(telemetry=TelemetryConfig(metrics=buffer))
     taken = datetime(2026, 1, 1, tzinfo=UTC)
-    add_entry(cloud, record.name, taken)
-    async with temporal_server() as server:
-        await check(server.client, cloud, record, runtime)
+    add_entry(cloud, unique.name, taken)
+    await check(client, cloud, unique, runtime)
     reported = {
         update.metric.name: (update.value, [update.attributes.get(item) for item in ("cluster", "reason")])
         for update in buffer.retrieve_updates()
     }
     assert reported == {
-        "wdrip_last_good_backup_timestamp_seconds": (int(taken.timestamp()), [record.name, None]),
-        "wdrip_backup_alarms": (1, [record.name, "BackupsUnscheduled"]),
+        "wdrip_last_good_backup_timestamp_seconds": (int(taken.timestamp()), [unique.name, None]),
+        "wdrip_backup_alarms": (1, [unique.name, "BackupsUnscheduled"]),
     }

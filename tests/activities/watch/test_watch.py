@@ -12,7 +12,7 @@ from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from threading import Event
-from typing import Any
+from typing import Any, ClassVar
 
 import pytest
 from aiohttp import web
@@ -55,6 +55,7 @@ class WatchedCluster:
     heartbeats: list[str] = field(default_factory=list)
     """What the watch says that it sees, in order."""
     environment: ActivityEnvironment = field(default_factory=ActivityEnvironment)
+    _initial: ClassVar[str] = ""
 
     def __post_init__(self) -> None:
         self.environment.info = replace(
@@ -71,8 +72,18 @@ class WatchedCluster:
         """The result of a watch of so many seconds. worker: whose it is; None: a new one's."""
         until = datetime.now(UTC) + timedelta(seconds=seconds)
         task = WatchTask(cluster=self.record.key, seen=seen, until=until)
-        found: Change = await self.environment.run((worker or Watch(self.clients)).await_change, task)
+        watcher = worker or Watch(self.clients)
+        found: Change = await self.environment.run(watcher.await_change, task)
+        if worker is None:
+            # No watch will reuse its streams, which would go on connecting until the test ends.
+            for cached, _, _ in watcher._streams._cache.values():
+                cached.stop()
         return found
+
+    async def initial(self) -> str:
+        """What `seen` returns before a test changes anything. Read once: it takes seven TLS handshakes."""
+        WatchedCluster._initial = WatchedCluster._initial or await self.seen()
+        return WatchedCluster._initial
 
     async def seen(self) -> str:
         """What there is now."""
@@ -126,7 +137,7 @@ async def cluster(watched: WatchedCluster) -> AsyncIterator[WatchedCluster]:
     ],
 )
 async def test_change_ends_a_watch_early(cluster: WatchedCluster, path: str, item: dict[str, Any]) -> None:
-    before = await cluster.seen()
+    before = await cluster.initial()
     waits = asyncio.create_task(cluster.wait(before))
     await cluster.wait_for_heartbeat("no change")
     cluster.server.put(path, item)
@@ -177,8 +188,7 @@ async def test_flapping_node_is_rate_limited(
 
 
 async def test_status_update_is_not_a_change_and_transfers_only_a_table_row(cluster: WatchedCluster) -> None:
-    before = await cluster.seen()
-    cluster.heartbeats.clear()
+    before = await cluster.initial()
     waits = asyncio.create_task(cluster.wait(before))
     await cluster.wait_for_heartbeat("no change")
     sent = cluster.server.sent
@@ -201,7 +211,7 @@ async def test_unschedulable_pod_is_a_change_only_with_an_autoscaled_pool(cluste
         conditions = [{**condition, "lastTransitionTime": since}]
         cluster.server.put(PODS, {**pod, "status": {"phase": "Pending", "conditions": conditions}})
 
-    before = await cluster.seen()
+    before = await cluster.initial()
     unschedulable("a", 300)
     assert await cluster.seen() == before, "no pool may grow for it"
     cluster.server.put(NODE_POOLS, node_pool("default-nodepool", autoscaling={"min": 0, "max": 1}))
@@ -217,7 +227,7 @@ async def test_unschedulable_pod_is_a_change_only_with_an_autoscaled_pool(cluste
 async def test_api_server_outage_and_recovery_are_changes(
     cluster: WatchedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    before = await cluster.seen()
+    before = await cluster.initial()
     monkeypatch.setattr(watch, "DOWN_AFTER_SECONDS", 0.3)
     cluster.server.has_etcd = False
     gone = await cluster.wait(before)
@@ -235,7 +245,7 @@ async def test_refused_connection_is_not_a_change_at_first(watched: WatchedClust
 
 
 async def test_stopping_worker_hands_over_its_watches(cluster: WatchedCluster) -> None:
-    waits = asyncio.create_task(cluster.wait(await cluster.seen()))
+    waits = asyncio.create_task(cluster.wait())
     await cluster.wait_for_heartbeat("no change")
     cluster.environment.worker_shutdown()
     with pytest.raises(TemporaryError, match="another worker continues"):
@@ -248,14 +258,13 @@ async def test_stopping_worker_hands_over_its_watches(cluster: WatchedCluster) -
 async def test_watch_ended_by_the_server_resumes_without_a_list(
     cluster: WatchedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    before = await cluster.seen()
+    before = await cluster.initial()
     monkeypatch.setattr(cluster_stream, "WATCH_SECONDS", 0.05)
     cluster.server.asked.clear()
     waits = asyncio.create_task(cluster.wait(before))
     async with asyncio.timeout(ENOUGH_SECONDS):
         while len(nodes := [item for item in cluster.server.asked if item.startswith(NODES)]) < 4:
             await asyncio.sleep(0.01)
-    # The streams from before the change of the time may begin to watch meanwhile.
     assert ["watch=1" in node for node in nodes[:4]].count(False) == 1
     cluster.server.put(NODES, node(MASTER, ready="False"))
     assert (await waits).changed
@@ -264,7 +273,7 @@ async def test_watch_ended_by_the_server_resumes_without_a_list(
 async def test_expired_resource_version_causes_a_new_list(
     cluster: WatchedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    before = await cluster.seen()
+    before = await cluster.initial()
     monkeypatch.setattr(cluster_stream, "WATCH_SECONDS", 0.05)
     waits = asyncio.create_task(cluster.wait(before))
     await cluster.wait_for_heartbeat("no change")
@@ -326,7 +335,7 @@ async def endless(request: web.Request) -> web.StreamResponse:
         await asyncio.sleep(0)
 
 
-def in_watches(server: StubApiServer, line: bytes, pause: float = 0) -> Misbehaviour:
+def in_watches(server: StubApiServer, line: bytes, pause: float = 0.01) -> Misbehaviour:
     """Everything as usual, but each watch repeats this without an end."""
 
     async def misbehave(request: web.Request) -> web.StreamResponse:
@@ -375,7 +384,7 @@ BOMB = gzip.compress(b" " * 2**23)
 async def test_misbehaving_server_is_reported_briefly_and_the_watch_recovers(
     cluster: WatchedCluster, name: str, problem: StreamProblem, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    before = await cluster.seen()
+    before = await cluster.initial()
     if name in ("unresponsive", "stalling"):
         monkeypatch.setattr(cluster_stream, "REACH_SECONDS", 1)
     monkeypatch.setattr(cluster_stream, "MAX_WATCH_SECONDS", 1)
@@ -455,7 +464,7 @@ async def test_busy_server_or_a_missing_kind_does_not_end_streaming_lists(
 async def test_api_server_counts_as_down_if_something_else_responds(
     cluster: WatchedCluster, status: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    before = await cluster.seen()
+    before = await cluster.initial()
     monkeypatch.setattr(watch, "DOWN_AFTER_SECONDS", 0.3)
     cluster.server.misbehave = answering(status, "<html>Please log in</html>")
     assert await cluster.wait(before) == Change(seen=API_DOWN, changed=True)
@@ -467,7 +476,7 @@ async def test_any_retry_after_value_leads_to_a_bounded_backoff(
 ) -> None:
     monkeypatch.setattr(streams, "PROBE_SECONDS", ENOUGH_SECONDS)
     monkeypatch.setattr(streams, "FIRST_PAUSE_SECONDS", 0.15)
-    before, times, asked_again = await cluster.seen(), list[float](), asyncio.Event()
+    before, times, asked_again = await cluster.initial(), list[float](), asyncio.Event()
 
     async def throttle(request: web.Request) -> web.StreamResponse:
         if request.path.startswith("/readyz"):

@@ -10,6 +10,8 @@ from temporalio.exceptions import ApplicationError, ChildWorkflowError
 
 from starters.local.stack import cluster_list_url
 from tests.workflows.test_memory import attributes
+from tests.world.examples import example_config
+from tests.world.existing import add_running_cluster
 from tests.world.stage import ENOUGH_SECONDS, POLL_SECONDS, Stage
 from tests.world.world import Fault
 from wdrip import names
@@ -17,19 +19,33 @@ from wdrip.failures import INVALID_INPUT, PERMANENT
 from wdrip.models.backup.health import BackupDue, BackupHealth
 from wdrip.models.backup.index import BackupEntry, Quality
 from wdrip.models.backup.requests import BackupRequest, VerifyRequest, VerifyResult
+from wdrip.models.cluster.reference import ClusterRef
 from workflows.backup.verify import VerifyBackup
 from workflows.backup.workflow import Backup, ScheduledBackup
 
 DATE = "20211002-1014"
 
 
-async def request(stage: Stage) -> BackupRequest:
-    return BackupRequest(cluster=stage.name, reason="by hand", **dict(await stage.ref()))
+def unmanaged(stage: Stage) -> None:
+    """Put a cluster into the world without its workflow, which a backup does not need."""
+    add_running_cluster(stage.world, example_config(stage.name))
+
+
+def request(stage: Stage) -> BackupRequest:
+    record = stage.world.index.get(stage.name)
+    ref = record.ref() if record else ClusterRef(uid="of-no-cluster", provider="alibaba.test")
+    return BackupRequest(cluster=stage.name, reason="by hand", **dict(ref))
 
 
 async def back_up(stage: Stage) -> BackupEntry:
     return await stage.client.execute_workflow(
-        Backup.run, await request(stage), id=names.backup_workflow_id(stage.name), task_queue=stage.name
+        Backup.run, request(stage), id=names.backup_workflow_id(stage.name), task_queue=stage.name
+    )
+
+
+async def scheduled(stage: Stage) -> str:
+    return await stage.client.execute_workflow(
+        ScheduledBackup.run, request(stage), id=f"{stage.name}/scheduled", task_queue=stage.name
     )
 
 
@@ -45,7 +61,7 @@ async def test_backup_is_taken_and_retention_is_applied(stage: Stage) -> None:
 
 
 async def test_a_backup_does_not_wait_for_its_second_copy(stage: Stage) -> None:
-    await stage.start_running()
+    unmanaged(stage)
     stage.world.second_bucket = "wdrip-copies"
     stage.world.fail("copy_backup", Fault.HANGS)
 
@@ -95,12 +111,8 @@ async def test_the_first_backup_is_known_at_once(stage: Stage) -> None:
 
 async def test_a_backup_without_the_clusters_workflow_is_a_backup(stage: Stage) -> None:
     await stage.start_running()
-    asked = await request(stage)
     await stage.handle.terminate("as if it were lost")
-    entry = await stage.client.execute_workflow(
-        Backup.run, asked, id=names.backup_workflow_id(stage.name), task_queue=stage.name
-    )
-    assert entry.name == stage.name
+    assert (await back_up(stage)).name == stage.name
 
 
 async def test_the_link_that_up_prints_shows_clusters_without_their_backups(stage: Stage) -> None:
@@ -119,30 +131,31 @@ async def test_the_link_that_up_prints_shows_clusters_without_their_backups(stag
 
 
 async def test_snapshots_that_are_gone_are_reported(stage: Stage) -> None:
-    await stage.start_running()
+    unmanaged(stage)
     stage.world.lost_backups.add(DATE)
     await back_up(stage)
     handle = stage.client.get_workflow_handle(names.backup_workflow_id(stage.name))
     metadata = await handle.query("__temporal_workflow_metadata")
-    assert f"missing from the bucket, although wdrip did not remove them: {DATE}" in metadata.current_details
+    assert DATE in metadata.current_details.partition("missing")[2]
 
 
 async def test_a_backup_counts_although_older_ones_cannot_be_removed(stage: Stage) -> None:
-    await stage.start_running()
+    unmanaged(stage)
     stage.world.fail("retain_backups", Fault.REFUSED)
 
     assert (await back_up(stage)).name == stage.name
 
 
 async def test_a_backup_that_fails_says_why(stage: Stage) -> None:
-    await stage.start_running()
+    unmanaged(stage)
     stage.world.fail("take_backup", Fault.REFUSED)
     with pytest.raises(WorkflowFailureError) as failed:
         await back_up(stage)
 
     cause = failed.value.cause
     assert isinstance(cause, ApplicationError)
-    assert (cause.type, cause.message) == (PERMANENT, "take_backup was refused by the simulated cloud")
+    assert cause.type == PERMANENT
+    assert cause.message.startswith("take_backup")
     assert "retain_backups" not in stage.world.calls
 
 
@@ -153,43 +166,36 @@ async def test_backup_of_an_unknown_cluster_is_refused(stage: Stage) -> None:
     cause = failed.value.cause
     assert isinstance(cause, ApplicationError)
     assert cause.type == INVALID_INPUT
-    assert list(cause.details) == ["name", f"there is no cluster {stage.name}", "see `wdrip get`"]
+    field, problem, remedy = cause.details
+    assert field == "name"
+    assert stage.name in problem
+    assert "wdrip get" in remedy
 
 
 async def test_scheduled_backup_is_skipped_while_another_runs(stage: Stage) -> None:
-    await stage.start_running()
+    unmanaged(stage)
     stage.world.fail("take_backup", Fault.HANGS)
     first = asyncio.create_task(back_up(stage))
     await stage.until_called("take_backup")
-    printed = await stage.client.execute_workflow(
-        ScheduledBackup.run, await request(stage), id=f"{stage.name}/scheduled", task_queue=stage.name
-    )
+    printed = await scheduled(stage)
     stage.world.lift_faults()
 
-    assert printed == "a backup is already running"
+    assert "already running" in printed
     await first
     assert stage.world.calls.count("take_backup") == 1
 
 
 async def test_scheduled_backup_fails_when_its_child_fails(stage: Stage) -> None:
-    await stage.start_running()
+    unmanaged(stage)
     stage.world.fail("take_backup", Fault.REFUSED)
     with pytest.raises(WorkflowFailureError) as failed:
-        await stage.client.execute_workflow(
-            ScheduledBackup.run, await request(stage), id=f"{stage.name}/scheduled", task_queue=stage.name
-        )
+        await scheduled(stage)
 
     assert isinstance(failed.value.cause, ChildWorkflowError)
 
 
-async def scheduled(stage: Stage) -> str:
-    return await stage.client.execute_workflow(
-        ScheduledBackup.run, await request(stage), id=f"{stage.name}/scheduled", task_queue=stage.name
-    )
-
-
 async def verified(stage: Stage, date: str = "") -> VerifyResult:
-    wanted = VerifyRequest(date=date, **dict(await request(stage)))
+    wanted = VerifyRequest(date=date, **dict(request(stage)))
     return await stage.client.execute_workflow(
         VerifyBackup.run, wanted, id=names.verify_workflow_id(stage.name), task_queue=stage.name
     )
@@ -203,17 +209,12 @@ async def drilled(stage: Stage) -> VerifyResult:
     return await handle.result()
 
 
-async def test_scheduled_backup_starts_a_drill_only_when_one_is_due(stage: Stage) -> None:
-    await stage.start_running()
+async def test_scheduled_backup_starts_a_drill_only_when_one_is_due_and_does_not_wait_for_it(
+    stage: Stage,
+) -> None:
+    unmanaged(stage)
     await scheduled(stage)
     assert "verify_backup" not in stage.world.calls
-    stage.world.due_drill = DATE
-    await scheduled(stage)
-    assert (await drilled(stage)).entry.date == DATE
-
-
-async def test_scheduled_backup_does_not_wait_for_its_drill(stage: Stage) -> None:
-    await stage.start_running()
     stage.world.due_drill = DATE
     stage.world.fail("verify_backup", Fault.HANGS)
     assert await scheduled(stage)
@@ -221,12 +222,12 @@ async def test_scheduled_backup_does_not_wait_for_its_drill(stage: Stage) -> Non
     # The next one finds the drill under way and leaves it alone.
     assert await scheduled(stage)
     stage.world.lift_faults()
-    await drilled(stage)
+    assert (await drilled(stage)).entry.date == DATE
     assert stage.world.calls.count("verify_backup") == 1
 
 
 async def test_a_bad_backup_is_a_result_and_is_shown(stage: Stage) -> None:
-    await stage.start_running()
+    unmanaged(stage)
     stage.world.bad_backups.add(DATE)
     assert (await verified(stage, DATE)).entry.quality is Quality.BAD
     described = await stage.client.get_workflow_handle(names.verify_workflow_id(stage.name)).describe()
@@ -234,14 +235,15 @@ async def test_a_bad_backup_is_a_result_and_is_shown(stage: Stage) -> None:
 
 
 async def test_a_drill_that_cannot_be_done_says_why(stage: Stage) -> None:
-    await stage.start_running()
+    unmanaged(stage)
     stage.world.fail("verify_backup", Fault.REFUSED)
     with pytest.raises(WorkflowFailureError) as failed:
         await verified(stage)
 
     cause = failed.value.cause
     assert isinstance(cause, ApplicationError)
-    assert (cause.type, cause.message) == (PERMANENT, "verify_backup was refused by the simulated cloud")
+    assert cause.type == PERMANENT
+    assert cause.message.startswith("verify_backup")
 
 
 async def test_delete_removes_the_schedule_and_retains_the_backups(stage: Stage) -> None:

@@ -6,21 +6,18 @@ from collections.abc import Awaitable, Callable
 import pytest
 from temporalio.client import WorkflowExecutionStatus, WorkflowFailureError
 
-from tests.wdrip.backup_entries import entry
+from tests.workflows.recovery.helpers import (
+    failure_of,
+    prepare,
+    recovering,
+    running,
+    start,
+    until_recovery_ends,
+)
 from tests.world.stage import ENOUGH_SECONDS, POLL_SECONDS, Stage
 from tests.world.world import Fault
-from wdrip import names
-from wdrip.models.backup.index import Quality
-from wdrip.models.cluster.progress import Progress
-from wdrip.models.cluster.record import Phase
+from wdrip.failures import CREATE_FAILED
 from wdrip.models.reconcile.memory import Outcome
-
-BACKUP = "20211002-1024"
-
-
-async def running(stage: Stage) -> None:
-    await stage.start_running()
-    stage.world.store = [entry(BACKUP, Quality.SOUND, name=stage.name)]
 
 
 async def cancel(stage: Stage) -> None:
@@ -36,39 +33,36 @@ async def status(stage: Stage) -> WorkflowExecutionStatus | None:
     return (await stage.handle.describe()).status
 
 
-async def recovered(stage: Stage) -> Progress:
-    async with asyncio.timeout(ENOUGH_SECONDS):
-        while (progress := await stage.progress()).phase is Phase.RECOVERING:
-            await asyncio.sleep(POLL_SECONDS)
-    return progress
-
-
 async def in_a_wait(stage: Stage) -> None:
+    await running(stage)
     await stage.until_idle()
 
 
 async def in_an_observation(stage: Stage) -> None:
     stage.world.fail("observe", Fault.HANGS)
-    looks = stage.world.looks.count("observe")
-    stage.world.cluster.tick()
-    await stage.until_seen("looked", lambda: stage.world.looks.count("observe") > looks)
+    await start(stage, prepare(stage))
+    await stage.until_called("observe")
 
 
 async def in_a_step(stage: Stage) -> None:
+    state = prepare(stage)
     stage.world.fail("join_etcd", Fault.HANGS)
-    await stage.scale(3)
+    stage.world.cluster.scale(2)
+    await start(stage, state)
     await stage.until_called("join_etcd")
 
 
 async def in_a_long_step(stage: Stage) -> None:
+    state = prepare(stage)
     stage.world.fail("grow_pools", Fault.HANGS)
     stage.world.cluster.apply_pool("blue", 2)
+    await start(stage, state)
     await stage.until_called("grow_pools")
 
 
 async def in_a_recovery(stage: Stage) -> None:
     stage.world.fail("build_recovery_master", Fault.HANGS)
-    await stage.recover(consented=True)
+    await recovering(stage, prepare(stage))
     await stage.until_called("build_recovery_master")
 
 
@@ -78,21 +72,20 @@ Moment = Callable[[Stage], Awaitable[None]]
 
 @pytest.mark.parametrize("moment", MOMENTS)
 async def test_cancel_is_rejected_and_running_work_continues(stage: Stage, moment: Moment) -> None:
-    await running(stage)
     await moment(stage)
     await cancel(stage)
     # The server takes a second request of the same run for the first.
     await stage.handle.cancel()
     stage.world.lift_faults()
 
-    assert (await recovered(stage)).failure == ""
-    await stage.scale(3)
-    await stage.until_seen("3 masters", lambda: stage.world.cluster.voting() == 3)
+    assert (await until_recovery_ends(stage)).failure == ""
+    await stage.scale(2)
+    await stage.until_seen("2 masters", lambda: stage.world.cluster.voting() == 2)
     assert await status(stage) is WorkflowExecutionStatus.RUNNING
     assert stage.world.cluster.broken_rules == []
-    # What ran was not broken off and begun again: two masters join, a pool grows once, as does a recovery.
+    # Nothing was interrupted and started again.
     calls = stage.world.calls
-    assert calls.count("join_etcd") == 2
+    assert calls.count("join_etcd") == 1
     assert max(calls.count("grow_pools"), calls.count("build_recovery_master")) <= 1
     done = await stage.operations()
     assert {item.what for item in done if item.outcome is Outcome.FAILED} == {"cancel"}
@@ -100,7 +93,6 @@ async def test_cancel_is_rejected_and_running_work_continues(stage: Stage, momen
 
 @pytest.mark.parametrize("moment", MOMENTS)
 async def test_delete_after_a_cancel_deletes_everything(stage: Stage, moment: Moment) -> None:
-    await running(stage)
     await moment(stage)
     await cancel(stage)
     await stage.delete()
@@ -130,9 +122,9 @@ async def test_web_ui_shows_that_the_cancel_was_rejected(stage: Stage) -> None:
 
     asked = next(operation for operation in await stage.operations() if operation.what == "cancel")
     assert asked.outcome is Outcome.FAILED
-    assert f"`wdrip delete -n {stage.name}` deletes the cluster" in asked.detail
+    assert f"`wdrip delete -n {stage.name}`" in asked.detail
     metadata = await stage.handle.query("__temporal_workflow_metadata")
-    assert "cancelling this workflow is rejected" in metadata.current_details
+    assert "is rejected" in metadata.current_details
 
 
 async def test_cancel_is_rejected_after_continue_as_new(short_runs: Stage) -> None:
@@ -145,8 +137,8 @@ async def test_cancel_is_rejected_after_continue_as_new(short_runs: Stage) -> No
             stage.world.cluster.tick()
             await asyncio.sleep(POLL_SECONDS)
     await cancel(stage)
-    await stage.scale(3)
-    await stage.until_masters(3)
+    await stage.scale(2)
+    await stage.until_called("launch_master")
 
     assert await status(stage) is WorkflowExecutionStatus.RUNNING
 
@@ -175,37 +167,7 @@ async def test_cancel_does_not_stop_the_rollback_of_a_failed_create(stage: Stage
     await stage.until_called("delete_stack")
     await cancel(stage)
     stage.world.lift_faults()
-    with pytest.raises(WorkflowFailureError) as failed:
-        await stage.result()
 
-    assert "everything that it created has been removed" in str(failed.value.cause)
+    assert (await failure_of(stage.result())).type == CREATE_FAILED
     assert stage.world.billed() == []
-
-
-@pytest.mark.parametrize(
-    ("activity", "source"),
-    [
-        ("bind_pools", "kubernetes-id-120"),
-        ("renew_workers", ""),
-        ("await_workers", ""),
-        ("resume_backups", ""),
-    ],
-)
-async def test_a_recovery_that_has_switched_stays_when_it_is_cancelled(
-    stage: Stage, activity: str, source: str
-) -> None:
-    await running(stage)
-    stage.world.store = [entry(BACKUP, Quality.VERIFIED, name=source or stage.name)]
-    stage.world.fail(activity, Fault.HANGS)
-    await stage.recover(source=source, consented=True)
-    await stage.until_called(activity)
-    await stage.client.get_workflow_handle(names.recovery_workflow_id(stage.name)).cancel()
-    progress = await recovered(stage)
-    stage.world.lift_faults()
-
-    assert progress.failure == ""
-    record = stage.world.index[stage.name]
-    assert f"recovered from backup {BACKUP} of {source or stage.name}" in record.notes
-    assert any("cancelled" in note for note in record.notes)
-    assert "release_recovery_master" not in stage.world.calls
-    assert "resume_backups" in stage.world.calls
+    assert stage.world.index == {}

@@ -1,0 +1,146 @@
+"""A recovery is cancelled or terminated, its cluster is deleted, or its worker or workflow is lost."""
+
+import asyncio
+from datetime import timedelta
+
+import pytest
+from temporalio.api.common.v1 import WorkflowExecution
+from temporalio.api.workflowservice.v1 import ResetStickyTaskQueueRequest
+
+from tests.workflows.recovery.helpers import (
+    NEWEST,
+    OTHER,
+    child,
+    failure_of,
+    is_recovered_from,
+    lose_masters,
+    prepare,
+    recovering,
+    running,
+    until_recovery_ends,
+)
+from tests.world.fast import connect
+from tests.world.stage import POLL_SECONDS, Stage
+from tests.world.world import Fault
+from wdrip.failures import RECOVER_FAILED
+
+
+async def hung_at(stage: Stage, activity: str, source: str = "") -> None:
+    """Recover a cluster with two workers from a backup that has one, until this activity hangs."""
+    stage.world.restored = (1, {"blue": 1})
+    stage.world.fail(activity, Fault.HANGS)
+    await recovering(stage, prepare(stage, workers=2), source)
+    await stage.until_called(activity)
+
+
+@pytest.mark.parametrize("activity", ["build_recovery_master", "start_restored_control_plane"])
+async def test_delete_during_a_recovery_leaves_nothing(stage: Stage, activity: str) -> None:
+    await hung_at(stage, activity)
+    await stage.delete()
+    await stage.result()
+
+    assert stage.world.billed() == []
+    assert stage.world.index == {}
+
+
+async def test_second_cancel_does_not_stop_the_rollback_of_a_recovery(stage: Stage) -> None:
+    await hung_at(stage, "start_restored_control_plane")
+    machines = set(stage.world.machines)
+    stage.world.fail("take_old_back", Fault.HANGS)
+    await child(stage).cancel()
+    await stage.until_called("take_old_back")
+    await child(stage).cancel()
+    stage.world.lift_faults()
+
+    assert "cancelled" in (await until_recovery_ends(stage)).failure
+    assert (await failure_of(child(stage).result())).type == RECOVER_FAILED
+    assert {host.status for host in stage.world.cluster.hosts.values()} == {"Running"}
+    assert "release_recovery_master" in stage.world.calls
+    assert machines - set(stage.world.machines)
+    assert {"write_sizes", "shrink_pool"} & set(stage.world.calls) == set()
+
+
+async def test_a_recovery_that_has_switched_stays_when_it_is_cancelled(stage: Stage) -> None:
+    await hung_at(stage, "bind_addons")
+    await child(stage).cancel()
+    assert (await until_recovery_ends(stage)).failure == ""
+    await stage.until_called("forget_former")
+
+    calls = set(stage.world.calls)
+    assert {"write_sizes", "renew_workers", "resume_backups"} <= calls
+    assert calls.isdisjoint({"await_workers", "release_recovery_master", "shrink_pool"})
+    assert is_recovered_from(stage, NEWEST)
+    assert any("cancelled" in note for note in stage.world.index[stage.name].notes)
+    assert stage.world.cluster.pools["blue"].desired == 2
+
+
+@pytest.mark.parametrize("source", ["", OTHER])
+async def test_a_recovery_terminated_after_the_switch_takes_no_worker_away(stage: Stage, source: str) -> None:
+    await hung_at(stage, "bind_addons", source)
+    await child(stage).terminate("terminated by a user")
+    await until_recovery_ends(stage)
+    stage.world.lift_faults()
+    await stage.until_seen("looked", lambda: stage.world.looks.count("observe") > 1)
+
+    assert stage.world.cluster.pools["blue"].desired == 2
+    assert "shrink_pool" not in stage.world.calls
+
+
+async def test_a_recovery_that_was_lost_with_its_workflow_takes_no_worker_away(stage: Stage) -> None:
+    """The loop runs again while the user reads the new offer."""
+    await hung_at(stage, "bind_addons")
+    await stage.handle.terminate("the Temporal database is lost")
+    await stage.recover(record=stage.world.index[stage.name])
+    await stage.until_called("observe")
+    stage.world.lift_faults()
+
+    assert stage.world.cluster.pools["blue"].desired == 2
+    assert "shrink_pool" not in stage.world.calls
+
+
+async def test_a_cluster_whose_workflow_is_gone_is_recovered_with_the_sizes_in_the_bucket(
+    stage: Stage,
+) -> None:
+    await running(stage, workers=2)
+    copy = stage.world.kept_objects
+    await stage.until_seen("kept", lambda: copy[stage.name].desired.get("blue") == 2)
+    record = stage.world.index[stage.name]
+    await stage.handle.terminate("the Temporal database is lost")
+    lose_masters(stage)
+    stage.world.restored = (1, {})
+    await stage.recover(consented=True, record=record)
+
+    assert (await until_recovery_ends(stage)).failure == ""
+    assert len(stage.world.cluster.masters()) == 1
+    assert stage.world.cluster.pools["blue"].desired == 2
+
+
+async def unstick(stage: Stage) -> None:
+    """Save the ten seconds for which Temporal offers a workflow's task only to its last worker."""
+    # The query returns when the cluster's workflow has handled the reports that it has received.
+    await stage.progress()
+    for handle in (stage.handle, child(stage)):
+        while (await handle.describe()).raw_description.HasField("pending_workflow_task"):
+            await asyncio.sleep(POLL_SECONDS)
+        execution = WorkflowExecution(workflow_id=handle.id)
+        await stage.client.workflow_service.reset_sticky_task_queue(
+            ResetStickyTaskQueueRequest(namespace=stage.client.namespace, execution=execution)
+        )
+
+
+async def test_new_temporal_workers_continue_interrupted_work(temporal_address: str) -> None:
+    """The worker is replaced before, during and after the switch."""
+    stage = Stage(await connect(temporal_address))
+    await recovering(stage, prepare(stage))
+    for activity in ("prove_backup", "switch_endpoint", "await_workers"):
+        stage.world.fail(activity, Fault.HANGS)
+        async with stage.worker(grace=timedelta()):
+            await stage.until_called(activity)
+            await unstick(stage)
+        stage.world.lift_faults()
+    async with stage.worker():
+        assert (await until_recovery_ends(stage)).failure == ""
+        await stage.until_called("forget_former")
+
+    assert stage.world.cluster.broken_rules == []
+    assert len(stage.world.machines) == 1

@@ -47,7 +47,8 @@ def remove_abandoned(folder: Path = FOLDER) -> list[str]:
             fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
             removal = file.read()
             # Empty: locked and written in the next moment, or killed in that moment and nothing started.
-            if removal:
+            # Gone: its own run, or another, did the removal after this one had opened the file.
+            if removal and path.exists():
                 ended = subprocess.run(json.loads(removal), cwd=_ROOT, check=False, timeout=_REMOVAL_SECONDS)
                 if ended.returncode == _NOT_FOUND:
                     continue

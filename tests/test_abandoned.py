@@ -1,10 +1,11 @@
 """What a killed run leaves is removed by the next one; what a living run uses is not."""
 
+import fcntl
 import json
 import subprocess
 import sys
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 import pytest
@@ -45,6 +46,21 @@ def test_a_run_that_ends_in_order_leaves_nothing_to_do(tmp_path: Path) -> None:
     with if_killed("false", folder=tmp_path):
         pass
     assert remove_abandoned(tmp_path) == []
+
+
+def test_a_run_that_ends_while_its_record_is_opened_is_not_removed_again(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    lock = fcntl.flock
+    with ExitStack() as run:
+        run.enter_context(if_killed("false", folder=tmp_path))
+
+        def lock_after_the_end(*arguments: object) -> None:
+            run.close()
+            lock(*arguments)
+
+        monkeypatch.setattr(fcntl, "flock", lock_after_the_end)
+        assert remove_abandoned(tmp_path) == []
 
 
 def test_a_removal_that_fails_is_reported_and_tried_again(tmp_path: Path) -> None:

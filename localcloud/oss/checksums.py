@@ -6,9 +6,6 @@ hundreds of times slower than a disk.
 
 import hashlib
 from collections.abc import Iterable
-from typing import Any
-
-from oss2.crc64_combine import mkCombineFun
 
 try:
     import crcmod
@@ -19,25 +16,27 @@ except ImportError:
 # CRC-64/XZ (ECMA-182), reflected, as the OSS reference names it.
 _POLYNOMIAL = 0x142F0E1EBA9EA3693
 _ONES = 0xFFFFFFFFFFFFFFFF
-_combine = mkCombineFun(_POLYNOMIAL, 0, True, _ONES)
+# Building its table takes longer than storing a small object.
+_CRC64 = crcmod.Crc(_POLYNOMIAL, initCrc=0, rev=True, xorOut=_ONES) if crcmod else None
 
 
 def joined_crc64(pieces: Iterable[tuple[str, int]]) -> str:
     """Combine the CRC-64s (decimal) and sizes of pieces into one CRC-64; empty if one is unknown."""
-    whole = 0
+    # Importing the SDK would take a third of the cloud's start.
+    from oss2.crc64_combine import mkCombineFun
+
+    combine, whole = mkCombineFun(_POLYNOMIAL, 0, True, _ONES), 0
     for crc64, size in pieces:
         if not crc64:
             return ""
-        whole = _combine(whole, int(crc64), size)
+        whole = combine(whole, int(crc64), size)
     return str(whole)
 
 
 class Checksums:
     def __init__(self) -> None:
         self._md5 = hashlib.md5(usedforsecurity=False)
-        self._crc: Any = None
-        if crcmod is not None:
-            self._crc = crcmod.Crc(_POLYNOMIAL, initCrc=0, rev=True, xorOut=_ONES)
+        self._crc = _CRC64.new() if _CRC64 else None
         self.size = 0
 
     def update(self, chunk: bytes) -> None:

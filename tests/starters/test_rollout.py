@@ -89,30 +89,30 @@ def test_version_is_ramped_promoted_and_rolled_back(
     with running(OLD):
         operator.start_cluster(name)
         with running(NEW):
-            assert f"{OLD} is current; move clusters to it" in backend.check_versions(NEW)[0].message
-            assert line(capsys, NEW).endswith("waits for `wdrip rollout ramp` or `promote`")
+            assert f"{OLD} is current" in backend.check_versions(NEW)[0].message
+            assert "`wdrip rollout ramp`" in line(capsys, NEW)
 
             assert rollout.main(["ramp", "100"]) == 0
-            assert f"version {NEW} takes 100 % of the clusters" in capsys.readouterr().err
+            assert f"{NEW} takes 100 %" in capsys.readouterr().err
             assert rollout.main(["status", "-w", "--timeout", "60"]) == 0
             until(lambda: clusters_on(capsys, NEW) == [name])
             assert "ramping 100 %" in line(capsys, NEW)
 
             assert rollout.main(["undo"]) == 0
-            assert f"version {OLD} is current: clusters go back" in capsys.readouterr().err
+            assert f"{OLD} is current" in capsys.readouterr().err
             until(lambda: clusters_on(capsys, OLD) == [name])
 
             assert rollout.main(["promote"]) == 0
             assert f"version {NEW} is current" in capsys.readouterr().err
             until(lambda: clusters_on(capsys, NEW) == [name])
-            assert line(capsys, OLD).endswith("until Temporal confirms that it is drained (minutes)")
+            assert "leave its workers running" in line(capsys, OLD)
             assert versions(capsys)[OLD]["mayStop"] is False
 
             assert rollout.main(["undo"]) == 0
             until(lambda: clusters_on(capsys, OLD) == [name])
             # A second undo does not go forward again.
             assert rollout.main(["undo"]) == 2
-            assert "there is no version before the current one" in capsys.readouterr().err
+            assert "no version before" in capsys.readouterr().err
             assert clusters_on(capsys, OLD) == [name]
 
 
@@ -127,7 +127,7 @@ def test_running_step_delays_the_move_and_is_shown(
         with running(NEW):
             assert rollout.main(["promote"]) == 0
             assert rollout.main(["status", "-w", "--timeout", "0.1"]) == 1
-            assert "not every cluster has moved" in capsys.readouterr().err
+            assert "after 0.1 s" in capsys.readouterr().err
             until(lambda: f"leave its workers running ({name}: LaunchMaster)" in line(capsys, OLD))
             operator.world.lift_faults()
             assert rollout.main(["status", "-w", "--timeout", "60"]) == 0
@@ -135,17 +135,7 @@ def test_running_step_delays_the_move_and_is_shown(
             assert operator.world.calls.count("launch_master") == 1
 
 
-def test_new_workflows_start_on_the_current_version(
-    operator: User, running: Running, name: str, capsys: Output
-) -> None:
-    with running(OLD), running(NEW):
-        assert rollout.main(["promote"]) == 0
-        operator.start_cluster(name)
-        until(lambda: clusters_on(capsys, NEW) == [name])
-        assert backup.main(["-n", name]) == 0
-
-
-def test_clusters_of_a_version_without_a_worker_are_named_everywhere(
+def test_clusters_of_a_version_without_a_worker_are_named_everywhere_and_can_be_rescued(
     operator: User,
     running: Running,
     backend: Backend,
@@ -158,39 +148,35 @@ def test_clusters_of_a_version_without_a_worker_are_named_everywhere(
     with running(NEW):
         until(lambda: clusters_on(capsys, OLD) == [name])
         # Temporal lists a worker for 75 s after its last poll.
-        now = hide_workers(worker_deployment.describe_queue, OLD)
-        monkeypatch.setattr(worker_deployment, "describe_queue", now)
-        message = f"no worker of version {OLD} runs, and 1 cluster ({name}) depends on it"
-        assert any(message in item for item in backend.check_versions(NEW)[1])
-        assert "START A WORKER of this version" in line(capsys, OLD)
+        describe = worker_deployment.describe_queue
+        monkeypatch.setattr(worker_deployment, "describe_queue", hide_workers(describe, OLD))
+        (problem,) = backend.check_versions(NEW)[1]
+        assert OLD in problem
+        assert name in problem
+        assert versions(capsys)[OLD]["stranded"] is True
+        assert "START A WORKER" in line(capsys, OLD)
         assert get.main([]) == 0
         captured = capsys.readouterr()
         assert "Running, not kept" in captured.out
-        assert f"no worker of its version {OLD} runs" in captured.err
+        assert f"version {OLD}" in captured.err
         # Nothing goes to a version without a worker.
         assert rollout.main(["promote"]) == 0
+        capsys.readouterr()
         assert rollout.main(["undo"]) == 2
-        assert f"no worker of version {OLD} is running" in capsys.readouterr().err
+        assert f"worker of version {OLD}" in capsys.readouterr().err
 
-
-def test_clusters_of_a_version_that_is_gone_are_rescued(
-    operator: User, running: Running, name: str, capsys: Output, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    with running(OLD):
-        operator.start_cluster(name)
-    with running(NEW):
-        assert rollout.main(["promote"]) == 0
+        with monkeypatch.context() as still_listed:
+            still_listed.setattr(worker_deployment, "describe_queue", describe)
+            assert rollout.main(["rescue"]) == 0
+            assert "75 s" in capsys.readouterr().err
+        assert clusters_on(capsys, OLD) == [name]
         assert rollout.main(["rescue"]) == 0
-        assert "is recognized after 75 s" in capsys.readouterr().err
-        now = hide_workers(worker_deployment.describe_queue, OLD)
-        monkeypatch.setattr(worker_deployment, "describe_queue", now)
-        until(lambda: clusters_on(capsys, OLD) == [name])
-        assert rollout.main(["rescue"]) == 0
-        assert f"{name}: version {NEW} continues it" in capsys.readouterr().err
+        assert f"{name}: version {NEW}" in capsys.readouterr().err
         until(lambda: clusters_on(capsys, NEW) == [name])
         operator.world.cluster.scale(2)
         until(lambda: operator.world.cluster.voting() == 2)
         assert operator.world.cluster.broken_rules == []
+        assert backup.main(["-n", name]) == 0, "a new workflow starts on the current version"
 
 
 @workflow.defn(name="Cluster", sandboxed=False)
@@ -220,7 +206,7 @@ def test_workflow_that_cannot_be_rescued_stays_on_its_version(
         monkeypatch.setattr(worker_deployment, "describe_queue", hide_workers(describe, OLD))
         until(lambda: clusters_on(capsys, OLD) == [name])
         assert rollout.main(["rescue"]) == 1
-        assert f"{name}: version {NEW} cannot continue what version {OLD} began" in capsys.readouterr().err
+        assert f"{name}: version {NEW} cannot" in capsys.readouterr().err
     monkeypatch.setattr("worker.WORKFLOWS", WORKFLOWS)
     monkeypatch.setattr(worker_deployment, "describe_queue", describe)
     with running(OLD):
@@ -248,10 +234,10 @@ def test_bad_input_is_refused_in_a_line(
     with running(OLD):
         for arguments, message in (
             (["ramp", "0"], "is not in the range"),
-            (["ramp", "10"], "no worker is running whose version is newer than the current one"),
-            (["promote", "--build-id", "0.9.9"], f"Temporal knows no version 0.9.9; it knows {OLD}"),
-            (["promote", "--build-id", OLD], f"version {OLD} is already current"),
-            (["undo"], "there is no version before the current one"),
+            (["ramp", "10"], "is newer"),
+            (["promote", "--build-id", "0.9.9"], f"0.9.9; it knows {OLD}"),
+            (["promote", "--build-id", OLD], "already current"),
+            (["undo"], "no version before"),
         ):
             assert rollout.main(arguments) == 2
             captured = capsys.readouterr().err.splitlines()

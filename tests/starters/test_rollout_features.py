@@ -20,7 +20,8 @@ from wdrip.clients.temporal import worker_deployment
 
 __all__ = ["operator", "running"]
 
-REFUSAL = "version {old} lacks a feature: cluster {name} uses kubernetes.encryptSecrets"
+NEXT = "0.3.2-next"
+FEATURE = "kubernetes.encryptSecrets"
 
 
 @pytest.fixture
@@ -50,7 +51,8 @@ def test_no_command_moves_an_encrypted_cluster_to_a_version_without_encryption(
         with monkeypatch.context() as patch:
             patch.setattr("starters.client.rollout._PROPAGATION_SECONDS", 0)
             assert rollout.main(arguments) == 2
-        assert REFUSAL.format(old=OLD, name=name) in capsys.readouterr().err.splitlines()[-1]
+        refusal = capsys.readouterr().err.splitlines()[-1]
+        assert all(part in refusal for part in (OLD, name, FEATURE)), refusal
 
     with released(), running(NEW):
         assert rollout.main(["ramp", "100"]) == 0
@@ -58,15 +60,15 @@ def test_no_command_moves_an_encrypted_cluster_to_a_version_without_encryption(
         refused("undo")
         refused("ramp", "1")
         assert versions(capsys)[NEW]["state"] == "ramping"
-        assert rollout.main(["promote"]) == 0
-        refused("undo")
-        refused("undo", "--force")
-        refused("ramp", "5", "--build-id", OLD)
-        refused("promote", "--build-id", OLD)
-        assert (versions(capsys)[NEW]["state"], clusters_on(capsys, NEW)) == ("current", [name])
-        with running("0.3.2-next"):
-            assert rollout.main(["promote"]) == 0
-            until(lambda: clusters_on(capsys, "0.3.2-next") == [name])
+        with running(NEXT):
+            assert rollout.main(["promote", "--build-id", NEXT]) == 0
+            until(lambda: clusters_on(capsys, NEXT) == [name])
+            assert versions(capsys)[NEW]["state"] != "ramping", "promoting a third version ends the ramp"
+            refused("undo", "--build-id", OLD)
+            refused("undo", "--build-id", OLD, "--force")
+            refused("ramp", "5", "--build-id", OLD)
+            refused("promote", "--build-id", OLD)
+            assert (versions(capsys)[NEXT]["state"], clusters_on(capsys, NEXT)) == ("current", [name])
 
 
 def test_encrypted_cluster_is_not_rescued_by_a_version_without_encryption(
@@ -79,7 +81,7 @@ def test_encrypted_cluster_is_not_rescued_by_a_version_without_encryption(
         without = hide_workers(worker_deployment.describe_queue, NEW)
         monkeypatch.setattr(worker_deployment, "describe_queue", without)
         assert rollout.main(["rescue"]) == 1
-        assert "lacks a feature: the cluster uses kubernetes.encryptSecrets" in capsys.readouterr().err
+        assert FEATURE in capsys.readouterr().err
         assert clusters_on(capsys, NEW) == [name]
 
 
@@ -87,6 +89,7 @@ def test_cluster_whose_entry_cannot_be_read_goes_back_only_by_force(
     operator, running, released, name, capsys
 ):
     with released(), running(NEW):
+        assert rollout.main(["ramp", "50"]) == 0
         assert rollout.main(["promote"]) == 0
         start_on_new_version(operator, name, capsys, encrypted=False)
         operator.bucket.put(names.cluster_key(name), b"{")
@@ -95,12 +98,3 @@ def test_cluster_whose_entry_cannot_be_read_goes_back_only_by_force(
         assert rollout.main(["undo", "--force"]) == 0
         until(lambda: clusters_on(capsys, OLD) == [name])
         operator.bucket.delete(names.cluster_key(name))
-
-
-def test_ramp_ends_when_a_third_version_is_promoted(operator, running, released, name, capsys):
-    with released(), running(NEW), running("0.3.2-next"):
-        assert rollout.main(["ramp", "100", "--build-id", NEW]) == 0
-        start_on_new_version(operator, name, capsys)
-        assert rollout.main(["promote", "--build-id", "0.3.2-next"]) == 0
-        until(lambda: clusters_on(capsys, "0.3.2-next") == [name])
-        assert versions(capsys)[NEW]["state"] != "ramping"

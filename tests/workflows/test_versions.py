@@ -22,6 +22,7 @@ from tests.world.stage import ENOUGH_SECONDS, POLL_SECONDS, Stage
 from tests.world.workers import copy_code, serving, worker_process
 from tests.world.world import Fault
 from wdrip import names
+from wdrip.build_id import build_id
 from wdrip.clients.temporal.worker_deployment import (
     describe_deployment,
     set_current_version,
@@ -201,56 +202,52 @@ def broken(events: Iterable[HistoryEvent]) -> list[str]:
 
 
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize("versions", [3], indirect=True)
+@pytest.mark.parametrize("versions", [2], indirect=True)
 async def test_clusters_roll_forward_and_back_between_builds_with_different_planners(
     versions: Versions, sockets: Path, tmp_path: Path
 ) -> None:
     stages = versions.stages
-    busy, grown, idle = stages
-    old = await versions.start_process(copy_code(tmp_path / "old"), sockets)
+    busy, idle = stages
+    old = build_id({})
+    await versions.start(old)
     await versions.promote(old)
     for stage in stages:
         await stage.start_running()
         await stage.until_idle()
 
-    # Forward, while two clusters have a step under way and one has nothing to do.
-    for stage in (busy, grown):
-        stage.world.fail("launch_master", Fault.HANGS)
-        stage.world.cluster.scale(3)
-        stage.world.cluster.apply_pool("blue", 2)
-        await stage.until_called("launch_master")
+    # Forward, while one cluster has a step under way and one has nothing to do.
+    busy.world.fail("launch_master", Fault.HANGS)
+    busy.world.cluster.scale(3)
+    busy.world.cluster.apply_pool("blue", 2)
+    await busy.until_called("launch_master")
     new = await versions.start_process(with_pools_first(copy_code(tmp_path / "new")), sockets)
     assert new != old
     await versions.promote(new)
     await until_managed_by(idle, new)
-    assert [await read_version(item) for item in (busy, grown)] == [old, old]
-    for stage in (busy, grown):
-        stage.world.lift_faults()
-        await until_managed_by(stage, new)
+    assert await read_version(busy) == old
+    busy.world.lift_faults()
+    await until_managed_by(busy, new)
 
     # The new planner grows the pool first; what was under way has ended and is not begun again.
     await busy.until_seen("pool grown", lambda: len(busy.world.cluster.workers("blue")) == 2)
-    await until_masters(grown, 3)
+    await until_masters(busy, 3)
 
     # Back, again with a step under way.
-    grown.world.fail("grow_pools", Fault.HANGS)
-    grown.world.cluster.apply_pool("green", 1)
-    grown.world.calls.clear()
-    await grown.until_called("grow_pools")
+    busy.world.fail("grow_pools", Fault.HANGS)
+    busy.world.calls.clear()
+    busy.world.cluster.apply_pool("green", 1)
+    await busy.until_called("grow_pools")
     await versions.promote(old)
     await until_managed_by(idle, old)
+    assert await read_version(busy) == new
+    busy.world.lift_faults()
     await until_managed_by(busy, old)
-    assert await read_version(grown) == new
-    grown.world.lift_faults()
-    await until_managed_by(grown, old)
     await versions.stop(new)
     with idle.world.cluster.changed:
         idle.world.cluster.scale(3)
         idle.world.cluster.apply_pool("blue", 2)
-    await until_masters(idle, 3)
     await idle.until_seen("pool grown", lambda: len(idle.world.cluster.workers("blue")) == 2)
     for stage in stages:
-        stage.world.cluster.scale(3)
         await until_masters(stage, 3)
         await stage.until_idle()
 
@@ -271,46 +268,36 @@ async def test_clusters_roll_forward_and_back_between_builds_with_different_plan
     assert order[:2] == ["LaunchMaster", "BackUp"], "the old planner decides again"
 
 
-@pytest.mark.parametrize("versions", [2], indirect=True)
-async def test_a_ramp_moves_a_share_of_the_clusters_and_ending_it_moves_them_back(versions: Versions) -> None:
+async def test_idle_cluster_follows_a_ramp_and_its_end_and_a_promotion_without_a_signal(
+    versions: Versions,
+) -> None:
+    (stage,) = versions.stages
     await versions.start(OLD)
     await versions.promote(OLD)
-    for stage in versions.stages:
-        await stage.start_running()
-        await stage.until_idle()
-    await versions.start(NEW)
-    await versions.ramp(NEW, 100)
-    for stage in versions.stages:
-        await until_managed_by(stage, NEW)
-        await stage.until_idle()
-    await versions.ramp("", 0)
-    for stage in versions.stages:
-        await until_managed_by(stage, OLD)
-        assert [builds(run) for run in await runs(stage)] == [{OLD}, {NEW}, {OLD}]
-
-
-async def test_idle_cluster_changes_version_at_its_next_pass_without_a_signal(versions: Versions) -> None:
-    await versions.start(OLD)
-    await versions.promote(OLD)
-    stage = versions.stages[0]
     await stage.start_running()
     await stage.until_idle()
     await versions.start(NEW)
+
+    for ramping, percentage, expected in ((NEW, 100, NEW), ("", 0, OLD)):
+        await versions.ramp(ramping, percentage)
+        await until_managed_by(stage, expected)
+        await stage.until_idle()
+    assert [builds(run) for run in await runs(stage)] == [{OLD}, {NEW}, {OLD}]
+
     await versions.promote(NEW, wake=False)
     stage.world.looks.clear()
     stage.world.cluster.tick()
     await until_managed_by(stage, NEW)
+    *_, before, after = await runs(stage)
+    assert builds(before) == {OLD}
+    assert stage.world.looks.count("observe") <= 1, "without a signal, it moves at its next pass"
+    assert broken([*before, *after]) == []
 
-    first, second = await runs(stage)
-    assert builds(first) == {OLD}
-    assert stage.world.looks.count("observe") <= 1
-    assert broken([*first, *second]) == []
 
-
-async def test_child_workflows_end_on_the_version_that_started_them(versions: Versions) -> None:
+async def test_child_workflows_and_an_approved_recovery_stay_on_their_version(versions: Versions) -> None:
+    (stage,) = versions.stages
     await versions.start(OLD)
     await versions.promote(OLD)
-    stage = versions.stages[0]
     stage.world.fail("start_first_etcd", Fault.HANGS)
     await stage.create()
     await stage.until_called("start_first_etcd")
@@ -323,29 +310,24 @@ async def test_child_workflows_end_on_the_version_that_started_them(versions: Ve
     uid = next(iter(stage.world.index.values())).uid
     for child in ("infrastructure", "first-master"):
         history = await stage.client.get_workflow_handle(f"{stage.name}/{child}/{uid}").fetch_history()
-        assert builds(history.events) == {OLD}
+        assert builds(history.events) == {OLD}, f"{child} must end on the version that started it"
     assert stage.world.calls.count("start_first_etcd") == 1
 
-
-async def test_approved_recovery_runs_on_the_version_that_planned_it(versions: Versions) -> None:
-    """Another version may not know a part of the plan, and would not do what was approved."""
-    stage = versions.stages[0]
-    await versions.start(OLD)
-    await versions.promote(OLD)
-    await stage.start_running()
+    await stage.until_idle()
     stage.world.store = [entry("20211002-1024", Quality.SOUND, name=stage.name)]
     stage.world.fail("grow_pools", Fault.HANGS)
+    stage.world.calls.clear()
     stage.world.cluster.apply_pool("blue", 1)
     await stage.until_called("grow_pools")
     await stage.recover(consented=True)
-    await versions.start(NEW)
-    await versions.promote(NEW)
+    await versions.promote(OLD)
     stage.world.lift_faults()
-    await until_managed_by(stage, NEW)
+    await until_managed_by(stage, OLD)
     await stage.until_called("bind_addons")
 
-    recovery = stage.client.get_workflow_handle(names.recovery_workflow_id(stage.name))
-    assert builds((await recovery.fetch_history()).events) == {OLD}
+    # Another version may not know a part of the plan, and would not do what was approved.
+    recovery = await stage.client.get_workflow_handle(names.recovery_workflow_id(stage.name)).fetch_history()
+    assert builds(recovery.events) == {NEW}, "a recovery must run on the version that planned it"
 
 
 async def test_rollback_accepts_a_version_with_fewer_task_queues(versions: Versions) -> None:

@@ -89,15 +89,17 @@ def serving(stage: Stage, sockets: Path) -> Iterator[None]:
 
 @asynccontextmanager
 async def worker_process(
-    stages: Sequence[Stage], sockets: Path, name: str = "", code: Path = _ROOT
+    stages: Sequence[Stage], sockets: Path, name: str = "", code: Path = _ROOT, before: str = ""
 ) -> AsyncIterator[WorkerProcess]:
     """A worker that takes the stages' tasks; killed when the context ends.
 
     name: its identity, and it has no version; empty: the build id of its code is its version and identity.
+    before: Python that its process executes first.
     """
     address = stages[0].client.service_client.config.target_host
     process = await asyncio.create_subprocess_exec(
-        *(sys.executable, "-m", "tests.world.workers", address, str(sockets), name),
+        *(sys.executable, "-c", f"{before}\nfrom tests.world.workers import main\nmain()"),
+        *(address, str(sockets), name),
         *(stage.name for stage in stages),
         cwd=code,
         stdout=asyncio.subprocess.PIPE,
@@ -180,5 +182,6 @@ def _ask(socket: str, name: str, info: activity.Info, given: tuple[Any, ...]) ->
     return result
 
 
-if __name__ == "__main__":
+def main() -> None:
+    """The program of `worker_process`."""
     asyncio.run(_work(*sys.argv[1:]))

@@ -1,6 +1,7 @@
 """The one layer that import-linter cannot see: worker.py is a module, not a package."""
 
 import ast
+import re
 from pathlib import Path
 
 _ROOT = Path(__file__).parents[1]
@@ -27,4 +28,8 @@ def test_worker_stands_above_workflows_and_beside_starters() -> None:
 def test_nothing_imports_the_worker() -> None:
     files = [path for package in _PACKAGES for path in (_ROOT / package).rglob("*.py")]
     assert files
-    assert [path for path in files if "worker" in _imports(path)] == []
+    # Parsing every file would take seconds.
+    mentioning = [
+        path for path in files if re.search(r"\b(from|import)\b.*\bworker\b", path.read_text("utf-8"))
+    ]
+    assert [path for path in mentioning if "worker" in _imports(path)] == []

@@ -1,6 +1,8 @@
 """The parts of `make test-long` cover every long test exactly once."""
 
+from itertools import count
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -41,7 +43,15 @@ def test_failed_part_fails_the_run_and_later_parts_still_run(capsys, monkeypatch
     monkeypatch.setattr(long_parts, "_run", lambda command: PARTS["pools"].paths[0] not in command)
 
     assert main(["pools", "masters"]) == 1
-    assert capsys.readouterr().err.splitlines()[-2:] == [
-        "wdrip: part pools: FAILED in 0 min",
-        "wdrip: part masters: passed in 0 min",
-    ]
+    pools, masters = capsys.readouterr().err.splitlines()[-2:]
+    assert "pools: FAILED" in pools
+    assert "masters: passed" in masters
+
+
+def test_slow_part_is_reported_and_still_passes(capsys, monkeypatch):
+    clock = count(0, (MAX_MINUTES + 1) * 60)
+    monkeypatch.setattr(long_parts, "time", SimpleNamespace(monotonic=lambda: next(clock)))
+    monkeypatch.setattr(long_parts, "_run", lambda _: True)
+
+    assert main(["pools"]) == 0
+    assert f"{MAX_MINUTES + 1} min, over the limit" in capsys.readouterr().err

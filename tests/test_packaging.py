@@ -18,7 +18,8 @@ from wdrip import __version__
 from wdrip.errors import PermanentError
 
 ROOT = Path(__file__).parents[1]
-PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["project"]
+PYPROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))
+PROJECT = PYPROJECT["project"]
 
 
 def _pinned(file: str) -> dict[str, Version]:
@@ -47,8 +48,10 @@ def test_the_wheel_has_the_command_the_local_cloud_and_the_licence(tmp_path: Pat
         ".git", ".venv", "*.egg-info", "tests", "build", ".*cache*", "__pycache__"
     )
     shutil.copytree(ROOT, source, ignore=ignored)
-    command = ["pip", "wheel", "--no-deps", "--no-build-isolation", "--wheel-dir", str(tmp_path), str(source)]
-    subprocess.run([sys.executable, "-m", *command], check=True, capture_output=True)
+    # What pip calls, without pip's own start and its separate run for the metadata.
+    backend = PYPROJECT["build-system"]["build-backend"]
+    build = f"from {backend} import build_wheel; build_wheel({str(tmp_path)!r})"
+    subprocess.run([sys.executable, "-c", build], cwd=source, check=True, capture_output=True)
     (wheel,) = tmp_path.glob("wdrip-*.whl")
     with zipfile.ZipFile(wheel) as archive:
         files = archive.namelist()

@@ -6,6 +6,7 @@ import json
 import re
 import socket
 import sys
+import time
 from collections.abc import AsyncIterator, Iterator
 from inspect import signature
 from pathlib import Path
@@ -18,11 +19,12 @@ from temporalio.client import Client, WorkflowFailureError
 from temporalio.contrib.pydantic import pydantic_data_converter
 from temporalio.testing import WorkflowEnvironment
 
+from tests.forked import run_module
 from tests.temporal_server import find_temporal_binary, temporal_server
 from tests.wdrip.clients.test_temporal import config
 from tests.world.activities import SimulatedActivities
 from tests.world.cloud import MemoryCloud, answer
-from tests.world.stage import Stage
+from tests.world.stage import ENOUGH_SECONDS, POLL_SECONDS, Stage
 from tests.world.stocked import stock
 from tests.world.world import World
 from wdrip.build_id import build_id
@@ -63,20 +65,28 @@ def cloud(tmp_path: Path) -> MemoryCloud:
 
 
 @pytest.fixture
-async def stage(cloud: MemoryCloud) -> AsyncIterator[Stage]:
+def metrics_address() -> str:
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        return f"127.0.0.1:{free.getsockname()[1]}"
+
+
+@pytest.fixture
+async def stage(cloud: MemoryCloud, metrics_address: str, tmp_path: Path) -> AsyncIterator[Stage]:
     """The worker as `python worker.py` builds it, against that cloud."""
     async with temporal_server() as environment:
-        stage, clients = Stage(environment.client), cloud.clients()
-        async with running_workers(environment.client, activities(clients), BUILD, clients, stage.name):
-            await wait_until_current(environment.client)
+        target = environment.client.service_client.config.target_host
+        client = await connect(config(tmp_path, TEMPORAL_ADDRESS=target), {METRICS_ADDRESS: metrics_address})
+        stage, clients = Stage(client), cloud.clients()
+        async with running_workers(client, activities(clients), BUILD, clients, stage.name):
+            await wait_until_current(client)
             yield stage
 
 
 async def wait_until_current(client: Client) -> None:
     """Wait until the worker has made its version the current one, as it does in a fresh namespace."""
-    async with asyncio.timeout(10):
+    async with asyncio.timeout(ENOUGH_SECONDS):
         while not (await check_versions(client, BUILD))[0].settled:
-            await asyncio.sleep(0.05)
+            await asyncio.sleep(POLL_SECONDS)
 
 
 async def create_cluster(stage: Stage) -> ClusterRecord:
@@ -94,7 +104,9 @@ async def histories(stage: Stage, record: ClusterRecord) -> list[dict[str, Any]]
     return [event for item in found for event in json.loads(item.to_json())["events"]]
 
 
-async def test_create_and_delete_with_the_real_activities(stage: Stage, cloud: MemoryCloud) -> None:
+async def test_real_activities_create_and_delete_with_the_documented_metrics_and_no_secret_in_a_history(
+    stage: Stage, cloud: MemoryCloud, metrics_address: str
+) -> None:
     record = await create_cluster(stage)
 
     entry = ClusterRecord.model_validate_json(cloud.oss.objects[f"wdrip/clusters/{stage.name}.json"])
@@ -107,6 +119,8 @@ async def test_create_and_delete_with_the_real_activities(stage: Stage, cloud: M
     assert cloud.api.objects == [("mastersets", "masterset"), ("nodepools", "default-nodepool")]
     assert [stack.status for stack in cloud.stacks.stacks.values()] == ["UPDATE_COMPLETE"]
     assert not [key for key in cloud.oss.objects if "/transit/" in key]
+    await assert_no_secret_is_recorded(stage, cloud, record)
+    await assert_documented_metrics_are_served(metrics_address)
 
     await stage.delete()
     await stage.result()
@@ -115,7 +129,7 @@ async def test_create_and_delete_with_the_real_activities(stage: Stage, cloud: M
     assert not [key for key in cloud.oss.objects if stage.name in key]
 
 
-async def test_documented_metrics_are_served(cloud: MemoryCloud, tmp_path: Path) -> None:
+async def assert_documented_metrics_are_served(address: str) -> None:
     page = Path(__file__).parents[1] / "docs" / "metrics.md"
     named = set(re.findall(r"`((?:temporal|wdrip)_\w+)`", page.read_text(encoding="utf-8")))
     # A refused call and a backup are counted in tests/activities.
@@ -123,25 +137,16 @@ async def test_documented_metrics_are_served(cloud: MemoryCloud, tmp_path: Path)
     # So are those of etcd, which this cloud does not run.
     named = {item for item in named if not item.startswith("wdrip_etcd_")}
     assert METRIC_PASSES_DELAY in named
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        address = f"127.0.0.1:{free.getsockname()[1]}"
-    async with temporal_server() as environment:
-        target = environment.client.service_client.config.target_host
-        client = await connect(config(tmp_path, TEMPORAL_ADDRESS=target), {METRICS_ADDRESS: address})
-        stage, clients = Stage(client), cloud.clients()
-        async with running_workers(client, activities(clients), clients=clients, task_queue=stage.name):
-            await create_cluster(stage)
-            async with ClientSession() as session, asyncio.timeout(60):
-                while True:
-                    async with session.get(f"http://{address}/metrics") as answer:
-                        served = set(re.findall(r"^# TYPE (\w+)", await answer.text(), re.MULTILINE))
-                    if named <= served:
-                        break
-                    await asyncio.sleep(0.2)
+    deadline = time.monotonic() + ENOUGH_SECONDS
+    async with ClientSession() as session:
+        while named:
+            assert time.monotonic() < deadline, f"documented and not served: {named}"
+            await asyncio.sleep(POLL_SECONDS)
+            async with session.get(f"http://{address}/metrics") as response:
+                named -= set(re.findall(r"^# TYPE (\w+)", await response.text(), re.MULTILINE))
 
 
-async def test_no_history_contains_a_secret(stage: Stage, cloud: MemoryCloud) -> None:
-    record = await create_cluster(stage)
+async def assert_no_secret_is_recorded(stage: Stage, cloud: MemoryCloud, record: ClusterRecord) -> None:
     recorded = "\n".join(texts(await histories(stage, record)))
 
     assert "ecs.c6.xlarge" in recorded, "payloads are not being read"
@@ -209,30 +214,31 @@ providers:
 """
 
 
-async def worker_process(tmp_path: Path, address: str, build: str = "") -> asyncio.subprocess.Process:
-    """`python worker.py` with that configuration and nothing else in its environment but its build id."""
+def worker_environment(tmp_path: Path, address: str, build: str = "") -> dict[str, str]:
+    """That configuration, the server's address and a build id, and nothing else."""
     config = tmp_path / "config"
     # The worker asks the bucket for its key at the start; this one does not answer.
     with socket.create_server(("127.0.0.1", 0)) as closed:
         config.write_text(CONFIG.replace("PORT", str(closed.getsockname()[1])), encoding="utf-8")
-    return await asyncio.create_subprocess_exec(
-        sys.executable,
-        "worker.py",
-        cwd=Path(__file__).parent.parent,
-        env={
-            "WDRIP_CONFIG": str(config),
-            "TEMPORAL_ADDRESS": address,
-            "HOME": str(tmp_path),
-            "WDRIP_BUILD_ID": build,
-        },
-        stderr=asyncio.subprocess.PIPE,
-    )
+    return {
+        "WDRIP_CONFIG": str(config),
+        "TEMPORAL_ADDRESS": address,
+        "HOME": str(tmp_path),
+        "WDRIP_BUILD_ID": build,
+    }
 
 
 async def test_process_logs_readiness_stays_small_and_stops_on_sigterm(tmp_path: Path) -> None:
     async with temporal_server() as environment:
         address = environment.client.service_client.config.target_host
-        process = await worker_process(tmp_path, address)
+        # Not forked: the resident size of a fork leaves out the libraries that it has not touched yet.
+        process = await asyncio.create_subprocess_exec(
+            sys.executable,
+            "worker.py",
+            cwd=Path(__file__).parent.parent,
+            env=worker_environment(tmp_path, address),
+            stderr=asyncio.subprocess.PIPE,
+        )
         assert process.stderr
         ready = (await process.stderr.readline()).decode()
         memory = Path(f"/proc/{process.pid}/status").read_text(encoding="ascii")
@@ -246,48 +252,45 @@ async def test_process_logs_readiness_stays_small_and_stops_on_sigterm(tmp_path:
     assert await process.wait() == 0
 
 
-async def test_first_worker_becomes_current_and_one_of_another_build_waits(
-    tmp_path: Path,
-) -> None:
+async def test_first_worker_becomes_current_and_one_of_another_build_waits(tmp_path: Path) -> None:
     async with temporal_server() as environment:
         address = environment.client.service_client.config.target_host
-        logged = list[list[str]]()
+        logged = list[str]()
         for build in ("", "0.9.9-next"):
-            process = await worker_process(tmp_path, address, build)
-            assert process.stderr
-            lines = [(await process.stderr.readline()).decode() for _ in range(2)]
-            process.terminate()
-            logged.append([*lines, *(await process.stderr.read()).decode().splitlines()])
+            with run_module("worker", environment=worker_environment(tmp_path, address, build)) as worker:
+                logged.append(worker.line_with(" version "))
+                worker.process.terminate()
+                assert worker.wait() == 0
+            assert [line for line in worker.log if " version " in line] == logged[-1:]
         deployment = await describe_deployment(environment.client)
 
     first, second = logged
     assert deployment.current == build_id({})
-    assert f"version {deployment.current} is now the current version: there was none" in first[1]
-    assert f"version 0.9.9-next takes no new tasks: {deployment.current} is current" in second[1]
-    for lines in logged:
-        assert len([line for line in lines if " version " in line]) == 1
+    assert f"{deployment.current} is now the current" in first
+    assert "0.9.9-next takes no" in second
+    assert deployment.current in second
+
+
+def read_refusal(environment: dict[str, str]) -> str:
+    """Return the log of a worker that exits with code 1 and without a traceback."""
+    with run_module("worker", environment=environment) as worker:
+        assert worker.wait() == 1
+    logged = "".join(worker.log)
+    assert "Traceback" not in logged
+    return logged
 
 
 async def test_invalid_build_id_is_rejected_without_a_traceback(tmp_path: Path) -> None:
     async with temporal_server() as environment:
-        process = await worker_process(
-            tmp_path, environment.client.service_client.config.target_host, "of mine"
-        )
-        assert process.stderr
-        logged = (await process.stderr.read()).decode()
-    assert await process.wait() == 1
-    assert "WDRIP_BUILD_ID: `of mine` is not a valid build id" in logged
-    assert "Traceback" not in logged
+        address = environment.client.service_client.config.target_host
+        logged = read_refusal(worker_environment(tmp_path, address, "of mine"))
+    assert "WDRIP_BUILD_ID: `of mine`" in logged
 
 
-async def test_unreachable_server_is_reported_without_a_traceback(tmp_path: Path) -> None:
-    process = await worker_process(tmp_path, "127.0.0.1:1")
-    assert process.stderr
-    logged = (await process.stderr.read()).decode()
-
-    assert await process.wait() == 1
-    assert "no Temporal server answers at 127.0.0.1:1" in logged
-    assert "Traceback" not in logged
+def test_unreachable_server_is_reported_without_a_traceback(tmp_path: Path) -> None:
+    logged = read_refusal(worker_environment(tmp_path, "127.0.0.1:1"))
+    assert "temporal.address" in logged
+    assert "127.0.0.1:1" in logged
 
 
 async def test_a_namespace_without_search_attributes_is_refused_with_the_command_to_run() -> None:

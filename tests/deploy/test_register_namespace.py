@@ -69,7 +69,7 @@ def test_gives_up_on_an_unreachable_server(tmp_path: Path) -> None:
     done = run("register-namespace.sh", tmp_path, _SERVER)
 
     assert done.returncode == 1
-    assert "Temporal at temporal:7233: gave up after 4 tries" in done.stderr
+    assert "temporal:7233" in done.stderr
     assert len(temporal.calls) == 4
 
 

@@ -10,9 +10,12 @@ import oss2
 import pytest
 import requests
 
+from localcloud.__main__ import main
 from localcloud.client import LocalCloud, clean_local_cloud, start_local_cloud
 from tests.abandoned import if_killed
 from tests.localcloud.running import wait_until
+
+Output = pytest.CaptureFixture[str]
 
 
 @pytest.fixture(scope="module")
@@ -42,22 +45,10 @@ def _bucket(cloud: LocalCloud) -> Any:
     return oss2.Bucket(auth, cloud.access.oss, "kept", region="cn-hangzhou")
 
 
-def test_killed_cloud_comes_back_with_its_ports_keys_and_objects(cloud: LocalCloud) -> None:
+def test_killed_cloud_comes_back_with_its_ports_keys_and_complete_objects_only(cloud: LocalCloud) -> None:
     access, earlier = cloud.access, len(cloud.admin.calls("oss"))
     _bucket(cloud).create_bucket()
     _bucket(cloud).put_object("k", b"x" * 1_000_000)
-
-    cloud.kill()
-    cloud.start()
-
-    assert cloud.access == access
-    assert _bucket(cloud).get_object("k").read() == b"x" * 1_000_000
-    calls = cloud.admin.calls("oss")[earlier:]
-    assert [call["action"] for call in calls] == ["PutBucket", "PutObject", "GetObject"]
-
-
-def test_half_written_object_is_gone_after_the_restart(cloud: LocalCloud) -> None:
-    _bucket(cloud).create_bucket()
     before = _files(cloud)
 
     def stream() -> Iterator[bytes]:
@@ -69,19 +60,20 @@ def test_half_written_object_is_gone_after_the_restart(cloud: LocalCloud) -> Non
         _bucket(cloud).put_object("half", stream())
     cloud.start()
 
+    assert cloud.access == access
+    assert _bucket(cloud).get_object("k").read() == b"x" * 1_000_000
+    calls = cloud.admin.calls("oss")[earlier:]
+    assert [call["action"] for call in calls] == ["PutBucket", "PutObject", "GetObject"]
     assert not _bucket(cloud).object_exists("half")
-    assert _files(cloud) == before
+    assert _files(cloud) == before, "the half-written object has left a file"
 
 
-def test_second_cloud_on_the_same_state_is_rejected(cloud: LocalCloud) -> None:
-    command = [sys.executable, "-m", "localcloud", "--state", str(cloud.state_dir)]
+def test_second_cloud_on_the_same_state_is_rejected(cloud: LocalCloud, capsys: Output) -> None:
+    assert main(["--state", str(cloud.state_dir)]) == 2
 
-    second = subprocess.run(command, capture_output=True, text=True, check=False, timeout=60)
-
-    assert second.returncode == 2
-    assert second.stderr == (
-        f"localcloud: {cloud.state_dir}: a local cloud is already running here (process {cloud.pid})\n"
-    )
+    (line,) = capsys.readouterr().err.splitlines()
+    assert line.startswith(f"localcloud: {cloud.state_dir}: ")
+    assert f"process {cloud.pid}" in line
     assert cloud.admin.healthy()
 
 
@@ -105,31 +97,14 @@ def test_port_that_is_taken_is_reported(cloud: LocalCloud, tmp_path: Path) -> No
     assert second.stderr.startswith(f"localcloud: port {port} of oss is taken")
 
 
-def test_bad_configuration_is_one_line(tmp_path: Path) -> None:
+def test_bad_configuration_is_one_line(tmp_path: Path, capsys: Output) -> None:
     config = tmp_path / "config.yaml"
     config.write_text("regoins: []\n")
-    command = [sys.executable, "-m", "localcloud", "--state", str(tmp_path / "s"), "--config", str(config)]
 
-    ended = subprocess.run(command, capture_output=True, text=True, check=False, timeout=60)
+    assert main(["--state", str(tmp_path / "s"), "--config", str(config)]) == 2
 
-    assert ended.returncode == 2
-    assert ended.stderr.count("\n") == 1
-    assert "regoins" in ended.stderr
-
-
-def test_cloud_shuts_down_cleanly_on_sigterm(cloud: LocalCloud) -> None:
-    assert cloud.stop() == 0
-
-    with pytest.raises(requests.ConnectionError):
-        requests.get(cloud.access.oss, timeout=5)
-
-
-def test_admin_endpoint_can_shut_the_cloud_down(cloud: LocalCloud) -> None:
-    cloud.admin.shutdown()
-
-    # Another SIGTERM while Python exits would determine the exit code.
-    assert wait_until(lambda: cloud.pid is None, 30)
-    assert cloud.stop() == 0
+    (line,) = capsys.readouterr().err.splitlines()
+    assert "regoins" in line
 
 
 def test_every_request_is_one_line_without_values(cloud: LocalCloud) -> None:
@@ -152,3 +127,18 @@ def test_cloud_listens_on_loopback_only(cloud: LocalCloud) -> None:
 
     assert f"0100007F:{port:04X}" in listening
     assert f"00000000:{port:04X}" not in listening
+
+
+def test_cloud_shuts_down_cleanly_on_sigterm(cloud: LocalCloud) -> None:
+    assert cloud.stop() == 0
+
+    with pytest.raises(requests.ConnectionError):
+        requests.get(cloud.access.oss, timeout=5)
+
+
+def test_admin_endpoint_can_shut_the_cloud_down(cloud: LocalCloud) -> None:
+    cloud.admin.shutdown()
+
+    # Another SIGTERM while Python exits would determine the exit code.
+    assert wait_until(lambda: cloud.pid is None, 30)
+    assert cloud.stop() == 0

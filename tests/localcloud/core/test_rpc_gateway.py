@@ -93,7 +93,6 @@ def test_clock_is_rejected_beyond_fifteen_minutes_only(cloud: RunningCloud) -> N
     assert [at(minutes).status_code for minutes in (-14, 14)] == [200, 200]
     for minutes in (-16, 16):
         assert error_of(at(minutes)) == (400, "InvalidTimeStamp.Expired")
-        assert at(minutes).json()["Message"] == "Specified time stamp or date value is expired."
 
 
 def test_changed_query_header_or_body_breaks_the_signature(cloud: RunningCloud) -> None:

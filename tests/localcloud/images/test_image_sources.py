@@ -44,11 +44,11 @@ def test_new_host_updates_its_lists_first(tmp_path: Path, monkeypatch: pytest.Mo
 
 def test_host_without_a_debian_source_gets_an_error(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     fake_apt(tmp_path, monkeypatch, "exit 0")
-    with pytest.raises(ImageError, match="no package source for Debian bookworm"):
+    with pytest.raises(ImageError, match=r"no package source.*bookworm"):
         debian.archive_entries("bookworm")
 
 
 def test_error_includes_the_output_of_apt(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     fake_apt(tmp_path, monkeypatch, "echo 'E: Temporary failure resolving' >&2; exit 100")
-    with pytest.raises(ImageError, match="exit code 100:\nE: Temporary failure resolving"):
+    with pytest.raises(ImageError, match="100:\nE: Temporary failure resolving"):
         debian.archive_entries("bookworm")

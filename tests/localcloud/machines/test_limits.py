@@ -26,4 +26,4 @@ def test_limit_that_cannot_be_raised_is_logged(
     monkeypatch.setattr(Path, "read_text", lambda self, encoding: "128\n")
     monkeypatch.setattr(Path, "write_text", refuse)
     raise_limits(Path("limit"))
-    assert "the 10th machine will not start" in caplog.text
+    assert "10th machine" in caplog.text

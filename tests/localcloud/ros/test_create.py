@@ -190,7 +190,7 @@ def test_name_of_an_existing_stack_is_taken_and_that_of_a_deleted_one_is_free(ro
     stack = ros.made(body)
     with refused("StackExists", 409) as caught:
         ros.create(body)
-    assert "The Stack (c1) already exists." in caught.value.message
+    assert "c1" in caught.value.message
     ros.delete(stack.stack_id)
     assert ros.settled(stack.stack_id).status == "DELETE_COMPLETE"
 

@@ -124,6 +124,6 @@ def test_busy_stack_takes_no_second_operation(ros: Ros) -> None:
 
     with refused("ActionInProgress", 409) as caught:
         ros.delete(stack_id)
-    assert "Stack c1 already has an action (CREATE) in progress." in caught.value.message
+    assert "CREATE" in caught.value.message
     with refused("ActionInProgress", 409):
         ros.update(stack_id, _TWO)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from typing import Any
 
 import pytest
@@ -114,7 +115,7 @@ def test_cycle_error_omits_resources_that_only_depend_on_it(idle_ros: Ros) -> No
 
     with refused("CircularDependency") as caught:
         idle_ros.validate(body)
-    assert "Circular Dependency Found: A, B" in caught.value.message
+    assert re.findall(r"\b[ABC]\b", caught.value.message) == ["A", "B"]
 
 
 def test_value_from_a_parameter_is_checked_before_anything_is_made(ros: Ros) -> None:

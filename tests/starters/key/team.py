@@ -1,12 +1,7 @@
 """A team's machine and bucket, as wdrip 0.3.0 leaves them: encrypted objects and no key index."""
 
 import os
-import queue
-import subprocess
-import sys
-import threading
-from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from functools import cached_property
@@ -15,7 +10,9 @@ from uuid import uuid4
 
 import yaml
 
+from localcloud.oss.storage import ObjectStorage
 from starters.local.access import write_access
+from tests.forked import Program, run_module
 from tests.localcloud.running import RunningCloud
 from tests.wdrip.backup_entries import entry
 from tests.world.examples import example_config
@@ -80,6 +77,10 @@ class Team:
     def copies(self) -> Bucket:
         return second_bucket(self.provider, f"{self.bucket_name}-copies", REGION)
 
+    @cached_property
+    def _storage(self) -> ObjectStorage:
+        return ObjectStorage(self.cloud.context)
+
     def fill(self) -> "Team":
         """Cluster `prod` during a recovery, with a copied backup; a backup of the deleted `gone`."""
         generate_key_file(self.key_file)
@@ -128,13 +129,15 @@ class Team:
         BackupStore(self.bucket, name).write_entry(made)
 
     def objects(self, suffix: str = "") -> dict[tuple[str, str], bytes]:
-        """Everything in both buckets, by bucket and key."""
-        return {
-            (bucket.name, found.key): bucket.get(found.key) or b""
-            for bucket in (self.bucket, self.copies)
-            for found in bucket.list("")
-            if found.key.endswith(suffix)
-        }
+        """Everything in both buckets, by bucket and key, read from the cloud's disk."""
+        storage, objects = self._storage, {}
+        for bucket in (self.bucket.name, self.copies.name):
+            for stored in storage.scan(bucket):
+                if stored.key.endswith(suffix):
+                    (file,) = storage.blobs.open(stored.blobs)
+                    with file:
+                        objects[bucket, stored.key] = file.read()
+        return objects
 
     def state(self) -> "State":
         """The content of both buckets, and of the key file's folder."""
@@ -172,47 +175,11 @@ class Team:
             self.key_file.with_name(name).write_bytes(content)
             self.key_file.with_name(name).chmod(0o600)
 
-    @contextmanager
-    def worker(self, **environment: str) -> Iterator["Worker"]:
-        """`python -m worker` on this machine."""
+    def worker(self, **environment: str) -> AbstractContextManager[Program]:
+        """`python -m worker` on this machine. It checks its keys every second."""
         base = {"HOME": str(self.home), "TEMPORAL_ADDRESS": self.address, "PATH": os.environ["PATH"]}
-        with subprocess.Popen(
-            [sys.executable, "-m", "worker"],
-            cwd=ROOT,
-            env=base | environment,
-            stderr=subprocess.PIPE,
-            text=True,
-        ) as process:
-            worker = Worker(process)
-            try:
-                yield worker
-            finally:
-                process.kill()
-                worker.reader.join()
-
-
-class Worker:
-    """A worker's process and its log."""
-
-    def __init__(self, process: "subprocess.Popen[str]") -> None:
-        self.process = process
-        self.log = list[str]()
-        self._lines = queue.Queue[str | None]()
-        self.reader = threading.Thread(target=self._read)
-        self.reader.start()
-
-    def line_with(self, text: str) -> str:
-        """The next line of the log that has this text."""
-        while (line := self._lines.get(timeout=100)) is not None:
-            if text in line:
-                return line
-        raise AssertionError(f"the worker ended without logging `{text}`: {self.log}")
-
-    def _read(self) -> None:
-        for line in self.process.stderr or ():
-            self.log.append(line)
-            self._lines.put(line)
-        self._lines.put(None)
+        constants = {"wdrip.clients.keys.worker_check.CHECK_SECONDS": 1}
+        return run_module("worker", environment=base | environment, constants=constants)
 
 
 def error_line(stderr: str) -> str:

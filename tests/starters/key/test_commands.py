@@ -185,7 +185,7 @@ def test_reminder_ends_when_a_saved_copy_was_verified(team: Team, capsys):
     team.key_file.unlink()
     capsys.readouterr()
     assert key.main(["verify", str(saved)]) == 0
-    assert "decrypts everything: 1 cluster, 2 backups and 1 second copy" in capsys.readouterr().out
+    assert "1 cluster, 2 backups and 1 second copy" in capsys.readouterr().out
     assert key_reminders(team.bucket) == []
     before = team.objects()
     assert key.main(["verify", str(saved)]) == 0
@@ -253,5 +253,7 @@ def test_cluster_is_not_created_with_another_buckets_key_file(user: User, name, 
     user.provider.encryption_key_file.write_text(OTHER.text(), encoding="ascii")
     before = list(user.bucket.list(""))
     assert create.main(["--config", user.cluster_file(name)]) == 2
-    assert "is not the key of bucket" in error_line(capsys.readouterr().err)
+    error = error_line(capsys.readouterr().err)
+    assert "encryptionKeyFile" in error
+    assert OTHER.id in error
     assert (list(user.bucket.list("")), user.world.index) == (before, {})

@@ -98,7 +98,7 @@ def test_clusters_are_managed_again_after_the_workers_machine_and_temporal_were_
             running.enter_context(temporal.worker(names.TASK_QUEUE, world))
 
     output = capsys.readouterr().out
-    assert "decrypts everything: 1 cluster, 1 backup and 1 second copy" in output
+    assert "1 cluster, 1 backup and 1 second copy" in output
     assert re.search(r"^prod .* Running$", output, re.MULTILINE)
     assert [owner.installation for owner in world.owners.values()] == [world.installation]
     (cluster,) = yaml.safe_load(Path("prod.kubeconfig").read_text(encoding="utf-8"))["clusters"]

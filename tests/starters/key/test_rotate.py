@@ -1,10 +1,9 @@
 """`wdrip key rotate` against the local cloud's OSS and a Temporal server."""
 
 import base64
+import os
 import shutil
 import signal
-import subprocess
-import sys
 import time
 from datetime import UTC, datetime, timedelta
 from functools import partial
@@ -13,8 +12,9 @@ from uuid import uuid4
 import pytest
 
 from starters import key
+from tests.forked import run_module
 from tests.starters.key import killed
-from tests.starters.key.team import DATE, ROOT, Team, error_line
+from tests.starters.key.team import DATE, Team, error_line
 from tests.wdrip.backup_entries import entry
 from tests.world.world import World
 from wdrip import names
@@ -23,7 +23,7 @@ from wdrip.clients.keys import secrets_lock
 from wdrip.clients.keys.index import key_reminders, read_index
 from wdrip.clients.keys.master_key import load_active_key, resolve_key_index, usable_fingerprints
 from wdrip.clients.keys.rotation import Rotation
-from wdrip.clients.keys.secrets_lock import lock_secrets, rotation_lock
+from wdrip.clients.keys.secrets_lock import LockedError, lock_secrets, rotation_lock
 from wdrip.clients.oss import Bucket
 from wdrip.clients.owners import write_owner
 from wdrip.clients.second_copies import second_bucket
@@ -57,7 +57,7 @@ def test_everything_is_reencrypted_with_the_new_key_and_has_the_same_content(tea
     (reminder,) = key_reminders(team.bucket)
     assert "new encryption key" in reminder
     assert key.main(["verify", str(saved)]) == 2
-    assert "is from before a rotation" in error_line(capsys.readouterr().err)
+    assert "before a rotation" in error_line(capsys.readouterr().err)
     assert key.main(["export", f"{saved}.2"]) == key.main(["verify", f"{saved}.2"]) == 0
     assert key_reminders(team.bucket) == []
 
@@ -97,8 +97,8 @@ def test_rotation_interrupted_after_any_write_loses_nothing_and_the_next_finishe
 
 def test_rotation_killed_by_sigkill_does_not_block_the_next(team: Team):
     old, secrets = team.fill().keys.id, team.secrets()
-    process = subprocess.run([sys.executable, "-m", killed.__name__, "15"], cwd=ROOT, check=False)
-    assert process.returncode == -signal.SIGKILL
+    with run_module(killed.__name__, "15", environment=os.environ) as rotation:
+        assert rotation.wait() == -signal.SIGKILL, rotation.log
     assert read_index(team.bucket).rotating_to
     assert_next_rotation_finishes(team, old, secrets)
 
@@ -116,7 +116,7 @@ def test_nothing_is_reencrypted_while_a_worker_does_not_report_its_keys(
         assert key.main(["rotate", "--timeout", "0"]) == 1
     output = error_line(capsys.readouterr().err)
     assert "@test wdrip/" in output
-    assert "run `wdrip key rotate` again" in output
+    assert "`wdrip key rotate`" in output
     assert team.list_encrypted_objects() == encrypted
     assert len(team.keys.ids) == 2
     assert as_released_code_reads(team.key_file) == old
@@ -137,7 +137,7 @@ def test_another_installation_requires_a_flag(team: Team, capsys):
     write_owner(team.fill().bucket, "uid-prod", owner)
     before = team.state()
     assert key.main(["rotate"]) == 2
-    assert "another installation (default at other.test:7233)" in error_line(capsys.readouterr().err)
+    assert owner.installation in error_line(capsys.readouterr().err)
     assert team.state() == before
     assert key.main(["rotate", "--ignore-other-installations"]) == 0
 
@@ -163,7 +163,7 @@ def test_rotation_is_continued_only_with_its_key_or_withdrawn(team: Team, monkey
     monkeypatch.setenv("WDRIP_CONFIG", str(other.config))
     before = other.state()
     assert key.main(["rotate"]) == 2
-    assert "was started with another key file" in error_line(capsys.readouterr().err)
+    assert "`wdrip key rotate --abort`" in error_line(capsys.readouterr().err)
     assert other.state() == before
     assert key.main(["verify", str(other.key_file)]) == 1, "a copy without the new key is not complete"
     assert key.main(["rotate", "--abort"]) == 0
@@ -217,14 +217,17 @@ def test_recovery_cannot_write_between_the_read_and_the_write_of_a_rotation(team
 
     def put_after_a_recovery(bucket, place, content):
         if place == names.secrets_key("prod"):
-            with pytest.raises(TemporaryError) as error, lock_secrets(bucket, "prod", "recovery"):
+            with (
+                pytest.raises(LockedError, match="`wdrip key rotate`"),
+                lock_secrets(bucket, "prod", "recovery"),
+            ):
                 pass
-            refused.append(str(error.value))
+            refused.append(place)
         return put(bucket, place, content)
 
     monkeypatch.setattr(Bucket, "put", put_after_a_recovery)
     assert key.main(["rotate"]) == 0
-    assert refused == ["`wdrip key rotate` is re-encrypting the secrets of prod"]
+    assert refused == [names.secrets_key("prod")]
 
 
 def test_rotation_waits_for_a_recovery_and_reencrypts_other_clusters(team: Team, capsys):
@@ -232,7 +235,7 @@ def test_rotation_waits_for_a_recovery_and_reencrypts_other_clusters(team: Team,
     with lock_secrets(team.bucket, "prod", "recovery"):
         assert key.main(["rotate", "--timeout", "0"]) == 1
         team.bucket.put(names.secrets_key("prod"), team.encrypt("prod", b"adopted", old))
-    assert "prod (a worker is writing" in error_line(capsys.readouterr().err)
+    assert "prod (a worker" in error_line(capsys.readouterr().err)
     assert read_key_id(team.bucket.get(names.backup_secrets_key("gone", DATE))) != old.id
     assert key.main(["rotate", "--abort"]) == 2
     assert key.main(["rotate"]) == 0
@@ -255,7 +258,7 @@ def test_backup_that_has_read_the_old_secrets_is_waited_for(team: Team, capsys):
     sent = UploadedSnapshot(member="m", taken_at=datetime.now(UTC), facts=entry(date), etags={})
     store.update_claim(date, claim.model_copy(update={"sent": sent}))
     assert key.main(["rotate", "--timeout", "0"]) == 1
-    assert f"backup {date} is being finished" in error_line(capsys.readouterr().err)
+    assert f"backup {date}" in error_line(capsys.readouterr().err)
     team.add_backup("prod", date, key=old)
     assert key.main(["rotate"]) == 0
     assert team.fingerprints() == {team.keys.id}

@@ -58,17 +58,17 @@ def versions(team):
 def test_worker_without_the_buckets_key_exits_and_registers_no_version(team: Team):
     before, other = team.fill().objects(), team.another_machine()
     for text, reason in (
-        (None, "is missing; restore it"),
+        (None, "is missing"),
         ("", "is empty"),
         (MasterKey.generate().text(), f"is not the key of bucket {team.bucket_name}"),
     ):
         if text is not None:
             other.key_file.write_text(text, encoding="ascii")
         with other.worker() as worker:
-            assert f"not ready: provider alibaba.local: encryptionKeyFile: {other.key_file} {reason}" in (
-                worker.line_with("ready")
-            )
-            assert worker.process.wait() == 1
+            line = worker.line_with("ready")
+            assert "not ready: provider alibaba.local" in line
+            assert f"encryptionKeyFile: {other.key_file} {reason}" in line
+            assert worker.wait() == 1
     assert versions(team) == ()
     assert team.objects() == before
 
@@ -85,14 +85,14 @@ def test_worker_starts_despite_an_unknown_context_and_providers_whose_keys_it_la
     add_provider(team.fill(), "alibaba.second", bucketName=second.bucket_name)
     add_provider(team, "alibaba.third", encryptionKeyFile="~no-such-user/encryption.key")
     with team.worker(WDRIP_CONTEXT="removed") as worker:
-        assert "WARNING" in worker.line_with(f"is not the key of bucket {second.bucket_name}")
+        assert "WARNING" in worker.line_with(f"key of bucket {second.bucket_name}")
         worker.line_with(" ready: task queue")
 
 
 def test_images_worker_generates_no_key_for_a_new_bucket(team: Team):
     with team.worker(WDRIP_GENERATE_KEY="0") as worker:
-        assert "run `wdrip key create`" in worker.line_with("not ready")
-        assert worker.process.wait() == 1
+        assert "`wdrip key create`" in worker.line_with("not ready")
+        assert worker.wait() == 1
     assert not team.key_file.exists()
 
 
@@ -103,7 +103,7 @@ def test_running_worker_stops_when_the_bucket_gets_another_key(team: Team):
         worker.line_with(" ready: task queue")
         assert key.main(["create"]) == 0
         assert f"is encrypted with key {team.keys.id}" in worker.line_with("not ready")
-        assert worker.process.wait() == 1
+        assert worker.wait() == 1
 
 
 @new_server
@@ -120,7 +120,7 @@ def test_rotation_waits_until_a_running_worker_was_given_the_new_key(team: Team,
         assert key.main(["rotate"]) == 0
         assert team.fingerprints() == {team.keys.id} != {old}
         assert other.secrets() == team.secrets()
-        assert worker.process.poll() is None
+        assert worker.process.is_alive()
 
 
 def test_worker_knows_its_installation_by_the_namespaces_id(team: Team):

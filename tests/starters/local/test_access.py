@@ -1,6 +1,7 @@
 """The local cloud's entry in the configuration file."""
 
 import json
+import re
 from pathlib import Path
 from typing import Any
 
@@ -122,7 +123,7 @@ def test_unreadable_file_is_left_alone(text: str, tmp_path: Path, cloud: Path) -
     config = tmp_path / "config"
     config.write_text(text, encoding="utf-8")
 
-    with pytest.raises(InvalidInput, match="fix the file or move it away"):
+    with pytest.raises(InvalidInput, match=re.escape(str(config))):
         _write(config, cloud)
 
     assert config.read_text(encoding="utf-8") == text

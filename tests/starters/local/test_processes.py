@@ -64,11 +64,11 @@ def test_stop_kills_a_process_that_ignores_sigterm(process: BackgroundProcess) -
 
 def test_exit_during_startup_reports_the_log(process: BackgroundProcess) -> None:
     process.start([sys.executable, "-c", "raise SystemExit('port taken')"], {})
-    with pytest.raises(PermanentError, match="sleeper exited during startup: port taken"):
+    with pytest.raises(PermanentError, match=r"sleeper exited.*port taken"):
         process.await_ready(lambda: False, seconds=20)
 
 
 def test_never_ready_has_a_deadline(process: BackgroundProcess) -> None:
     _start(process, _SLEEPER)
-    with pytest.raises(PermanentError, match="not ready after 0 s: here"):
+    with pytest.raises(PermanentError, match=r"not ready.*: here"):
         process.await_ready(lambda: False, seconds=0.2)

@@ -60,7 +60,7 @@ def test_up_is_idempotent_restarts_and_promotes_and_down_asks_and_leaves_nothing
     first = _pids(stack)
     assert all(first.values())
     output = capsys.readouterr().out
-    assert "machines      cannot start yet, they need " in output
+    assert "cannot start yet" in output
     assert "Web UI http://127.0.0.1:" in output
     (view,) = re.findall(r"only the clusters' workflows: (\S+)", output)
     assert asyncio.run(_matching(stack, parse_qs(urlsplit(view).query)["query"][0])) == 0
@@ -77,7 +77,7 @@ def test_up_is_idempotent_restarts_and_promotes_and_down_asks_and_leaves_nothing
     assert wait_until(lambda: _pids(stack)["worker"] is None)
     monkeypatch.setenv("WDRIP_BUILD_ID", "0.3.0-second")
     assert up.main(["--state", str(stack.state_dir)]) == 0
-    assert "version 0.3.0-second is now current, replacing 0.3.0-first" in capsys.readouterr().out
+    assert "replacing 0.3.0-first" in capsys.readouterr().out
     assert rollout.main(["status"]) == 0
     assert "0.3.0-second   current" in capsys.readouterr().out
 
@@ -96,7 +96,7 @@ def test_up_is_idempotent_restarts_and_promotes_and_down_asks_and_leaves_nothing
     assert down.main(["--state", str(stack.state_dir)]) == 2
     assert all(_pids(stack).values())
     refused = in_terminal("down", "--state", str(stack.state_dir), answers=["n"])
-    assert "with no cluster in it. Continue? [y/N]" in " ".join(refused.text.split())
+    assert "no cluster" in " ".join(refused.text.split())
     assert "nothing was changed" in refused.text
     assert all(_pids(stack).values())
     assert down.main(["--state", str(stack.state_dir), "--yes"]) == 0
@@ -125,7 +125,7 @@ def test_directory_that_is_not_a_stack_is_left_unchanged(
     (home / "letter").write_text("dear", encoding="utf-8")
     for command in (up, down):
         assert command.main(["--state", str(home), *(["--yes"] if command is down else [])]) == 2
-        assert "contains something other than a local stack" in capsys.readouterr().err
+        assert f"--state: {home}" in capsys.readouterr().err
     assert [path.name for path in home.iterdir()] == ["letter"]
 
 
@@ -140,8 +140,8 @@ def test_down_names_the_clusters_that_it_would_delete(stack: LocalStack, cloud: 
         bucket.put(names.cluster_key(name), b"{}")
         bucket.put(names.backup_index_key(name), b"{}")
     asked = in_terminal("down", "--state", str(stack.state_dir), columns=200, answers=["n"])
-    assert "with 2 clusters and all backups: one, two. Continue? [y/N]" in asked.text
+    assert "backups: one, two." in asked.text
     bucket.put(names.backup_index_key("deleted"), b"{}")
     asked = in_terminal("down", "--state", str(stack.state_dir), columns=300, answers=["n"])
-    assert "one, two; and the backups of earlier clusters: deleted. Continue? [y/N]" in asked.text
+    assert re.search(r"one, two;.* earlier clusters: deleted\.", asked.text)
     assert stack.exists

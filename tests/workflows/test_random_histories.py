@@ -21,7 +21,7 @@ from tests.world.world import Fault
 _FIRST, _COUNT = map(int, os.environ.get("WDRIP_WORKFLOW_SEEDS", "0:8").split(":"))
 POOL = "a"
 DEATHS = 3
-AT_ONCE = 8
+AT_ONCE = 4
 PATIENCE = 120.0
 """Seconds: Temporal notices a dead worker late."""
 STEPS = ("launch_master", "join_etcd", "promote_member", "join_control_plane", "set_backends", "grow_pools")

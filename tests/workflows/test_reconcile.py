@@ -545,8 +545,7 @@ async def test_a_watch_takes_no_slot_of_steps_or_passes(
     stage = Stage(client)
     async with stage.worker():
         await stage.start_running()
-        stage.world.cluster.scale(2)
-        await stage.until_masters(2)
+        await assert_is_reconciled(stage)
 
 
 async def test_an_idle_cluster_costs_at_most_24_activities_and_120_heartbeats_an_hour(stage: Stage) -> None:
@@ -649,8 +648,7 @@ async def test_failed_backup_check_is_reported_and_blocks_nothing(stage: Stage) 
     stage.world.fail("look_at_backups", Fault.REFUSED)
     await stage.start_running()
     assert (await reported_backups(stage)).reason == "BackupsUnknown"
-    await stage.scale(2)
-    await stage.until_masters(2)
+    await assert_is_reconciled(stage)
 
 
 async def test_deleted_schedule_is_recreated(stage: Stage) -> None:

@@ -90,9 +90,11 @@ def _fail_remediations(stage: Stage, fault: Fault) -> None:
 
 async def _further_passes(stage: Stage, count: int) -> None:
     """Wait until so many have ended."""
-    before = len(await _passes(stage))
+    before, looks = len(await _passes(stage)), stage.world.looks
+    observations = looks.count("observe") + count
     async with asyncio.timeout(_SECONDS):
-        while len(await _passes(stage)) <= before + count:
+        # Reading the history costs as much as a pass, so it is read only once there may be enough.
+        while looks.count("observe") < observations or len(await _passes(stage)) <= before + count:
             stage.world.cluster.tick()
             await asyncio.sleep(0.1)
 

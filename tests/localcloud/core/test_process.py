@@ -53,6 +53,7 @@ def test_killed_cloud_comes_back_with_its_ports_keys_and_complete_objects_only(c
 
     def stream() -> Iterator[bytes]:
         yield b"x" * 600_000
+        assert wait_until(lambda: _files(cloud) != before, 60), "the cloud has not begun to write"
         cloud.kill()
         yield b"y" * 600_000
 

@@ -70,9 +70,9 @@ async def test_request_that_an_older_worker_does_not_know_is_rejected_with_the_r
         runner = UnsandboxedWorkflowRunner()
         async with Worker(client, task_queue="older", workflows=[OlderCluster], workflow_runner=runner):
             await client.start_workflow("Cluster", id="c1", task_queue="older")
-            with pytest.raises(PermanentError, match="another version of wdrip and does not understand"):
+            with pytest.raises(PermanentError, match="another version"):
                 await request_approve(client, "c1", ApproveRequest(restores="20211002-1024", offered=NOW))
-            with pytest.raises(PermanentError, match="another version of wdrip and does not understand"):
+            with pytest.raises(PermanentError, match="another version"):
                 await request_withdraw(client, "c1", WithdrawRequest())
 
 

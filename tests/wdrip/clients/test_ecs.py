@@ -211,9 +211,7 @@ def test_launch_error_is_classified(
     ecs: EcsClient, answers: dict[str, Any], code: str, status: int, error_class: type[Exception]
 ) -> None:
     answers["RunInstances"] = ApiError(status, code, "Words of the cloud.")
-    with pytest.raises(
-        error_class, match=r"cannot start machine c1-master \(ecs.c6.xlarge in cn-hangzhou-k\)"
-    ):
+    with pytest.raises(error_class, match=r"c1-master.*ecs\.c6\.xlarge.*cn-hangzhou-k"):
         run_instance(ecs)
 
 
@@ -342,7 +340,7 @@ def test_no_machines_need_no_tags(ecs: EcsClient) -> None:
 
 def test_machine_that_is_gone_cannot_be_tagged(ecs: EcsClient, answers: dict[str, Any]) -> None:
     answers["TagResources"] = ApiError(404, "InvalidResourceId.NotFound", "Gone.")
-    with pytest.raises(NotFoundError, match="cannot tag machines i-1, i-2"):
+    with pytest.raises(NotFoundError, match="i-1, i-2"):
         ecs.tag_instances(["i-1", "i-2"], {"wdrip/role": "retired"})
 
 

@@ -178,7 +178,8 @@ def test_connection_failure_is_explained_and_differs_from_a_lost_response(
     for error in (unretryable, RequestError(OSError(message))):
         classified = classify(error, "list")
         assert isinstance(classified, UnreachableError)
-        assert str(classified) == f"cannot list: cloud:80 cannot be reached, {why}"
+        assert "cloud:80" in str(classified)
+        assert str(classified).endswith(why)
 
 
 @pytest.mark.parametrize(

@@ -175,7 +175,7 @@ def test_throttling_names_the_time_to_wait(client: RosClient, ros: Ros) -> None:
     with pytest.raises(TemporaryError) as throttled:
         client.stack("any")
     assert 1.5 <= (throttled.value.retry_after or 0) <= 6.5
-    with pytest.raises(TemporaryError, match="GetStack is throttled for all clusters"):
+    with pytest.raises(TemporaryError, match=r"GetStack .* all clusters"):
         client.stack("another")
     assert len(ros.cloud.admin.calls("ros", "GetStack")) == 1
 

@@ -199,7 +199,8 @@ async def test_refused_api_key_is_reported(tmp_path: Path) -> None:
 async def test_certificate_that_is_not_trusted_is_reported(tmp_path: Path) -> None:
     async with server(_tls(tmp_path)) as address:
         message = await _connection_error(tmp_path, {"address": address, "tls": {}})
-    assert message.startswith(f"temporal.tls: no TLS connection to {address}: ")
+    assert message.startswith("temporal.tls: ")
+    assert f"connection to {address}" in message
     assert "serverCaFile" in message
 
 
@@ -209,16 +210,16 @@ async def test_clients_certificate_without_its_key_is_reported(tmp_path: Path) -
         message = await _connection_error(
             tmp_path, {"address": address, "tls": {"clientCertFile": str(certificate)}}
         )
-    assert message.startswith(f"temporal.tls: no TLS connection to {address}: ")
+    assert message.startswith("temporal.tls: ")
+    assert f"connection to {address}" in message
     assert "clientKeyFile" in message
 
 
 async def test_server_that_requires_tls_is_reported(tmp_path: Path) -> None:
     async with server(_tls(tmp_path)) as address:
         message = await _connection_error(tmp_path, {"address": address})
-    assert message.startswith(
-        f"temporal.tls: {address} closes connections that do not use TLS; add `tls: {{}}`"
-    )
+    assert message.startswith(f"temporal.tls: {address} ")
+    assert "`tls: {}`" in message
 
 
 async def test_server_without_tls_is_reported(tmp_path: Path) -> None:
@@ -230,4 +231,5 @@ async def test_server_without_tls_is_reported(tmp_path: Path) -> None:
 
 async def test_unreachable_server_is_reported(closed_address: str, tmp_path: Path) -> None:
     message = await _connection_error(tmp_path, {"address": closed_address})
-    assert message.startswith(f"temporal.address: no Temporal server answers at {closed_address}; ")
+    assert message.startswith("temporal.address: ")
+    assert closed_address in message

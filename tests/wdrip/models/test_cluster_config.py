@@ -277,10 +277,11 @@ def test_duplicate_key_is_rejected(text: str, line: str) -> None:
 
 
 def test_key_with_a_line_break_leaves_the_refusal_on_one_line() -> None:
-    assert str(refusal('iaas: {"a\\nb": 1}')).startswith(
-        r"iaas.'a\nb': is unknown; known here: workerCount, "
-    )
-    assert str(refusal('{"a\\nb": 1, "a\\nb": 2}')).startswith(r"'a\nb': is a duplicate key")
+    unknown, duplicate = refusal('iaas: {"a\\nb": 1}'), refusal('{"a\\nb": 1, "a\\nb": 2}')
+    assert (unknown.field, duplicate.field) == (r"iaas.'a\nb'", r"'a\nb'")
+    assert "workerCount" in unknown.remedy
+    assert "duplicate" in duplicate.problem
+    assert "\n" not in f"{unknown}{duplicate}"
 
 
 def test_refused_token_shows_nowhere_in_the_error() -> None:

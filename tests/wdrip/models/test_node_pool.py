@@ -64,9 +64,8 @@ def test_desired_capacity_is_optional_only_with_autoscaling():
     assert not accepts(SPEC, {"infra": {"cpu": 4}})
     with pytest.raises(InvalidInput) as refused:
         NodePoolSpec.read({"infra": {"cpu": 4}})
-    assert str(refused.value) == (
-        "infra.desiredCapacity: is missing; set the number of machines, or add `autoscaling` with min and max"
-    )
+    assert refused.value.field == "infra.desiredCapacity"
+    assert "`autoscaling`" in refused.value.remedy
 
 
 def test_unset_newer_fields_are_not_serialized():

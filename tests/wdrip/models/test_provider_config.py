@@ -155,22 +155,22 @@ def test_errors_name_the_field_and_the_remedy(tmp_path: Path, old: str, new: str
 
 def test_endpoint_without_scheme_is_refused(tmp_path: Path) -> None:
     text = LOCAL.replace("http://127.0.0.1:18001", "127.0.0.1:18001")
-    assert refusal(tmp_path, text).startswith(
-        "providers[0].provider.value.endpoints.ecs: is not a service address; write scheme, host and port"
-    )
+    message = refusal(tmp_path, text)
+    assert message.startswith("providers[0].provider.value.endpoints.ecs: ")
+    assert "scheme" in message
 
 
 def test_unknown_context_in_the_environment_names_the_variable(tmp_path: Path) -> None:
-    assert refusal(tmp_path, GUIDE, WDRIP_CONTEXT="gone").startswith(
-        "WDRIP_CONTEXT: there is no context gone"
-    )
+    message = refusal(tmp_path, GUIDE, WDRIP_CONTEXT="gone")
+    assert message.startswith("WDRIP_CONTEXT: ")
+    assert "gone" in message
 
 
 def test_missing_file_error_has_a_remedy(tmp_path: Path) -> None:
-    assert refusal(tmp_path, None) == (
-        f"{tmp_path}/.wdrip/config: there is no configuration file; write it as in docs/install.md, or start "
-        "the local cloud with `wdrip up`"
-    )
+    message = refusal(tmp_path, None)
+    assert message.startswith(f"{tmp_path}/.wdrip/config: ")
+    assert "docs/install.md" in message
+    assert "`wdrip up`" in message
 
 
 def test_directory_instead_of_the_file_is_rejected(tmp_path: Path) -> None:

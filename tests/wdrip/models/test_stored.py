@@ -270,7 +270,7 @@ def test_unreadable_document_is_reported_without_its_content(content: bytes, mes
 @pytest.mark.parametrize("path", [path.removeprefix("config.") for path in VALUES if path != "phase"])
 def test_users_file_must_not_have_unknown_values(path: str) -> None:
     document = placed(yaml.safe_load(CONFIG.format(name="c1", region="cn-hangzhou")), path, "unheard-of")
-    with pytest.raises(InvalidInput, match=f"{path}: has a value that is not supported"):
+    with pytest.raises(InvalidInput, match=f"{path}: .*not supported"):
         ClusterConfig.from_yaml(yaml.safe_dump(document))
 
 

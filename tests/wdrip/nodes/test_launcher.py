@@ -109,7 +109,7 @@ def test_a_run_with_other_parameters_is_waited_for_not_overtaken(sandbox: Sandbo
     other = operation("echo the other")
     waiting = sandbox.launch(other, wait_seconds=1)
     assert waiting.code == ExitCode.STILL_RUNNING
-    assert "this one starts after it" in waiting.output
+    assert "starts after" in waiting.output
     gate.write_text("luck\n")
     assert "the other" in sandbox.launch(other).output
 

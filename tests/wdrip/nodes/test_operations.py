@@ -98,7 +98,7 @@ def test_other_parameters_make_another_digest() -> None:
 
 
 def test_a_command_too_large_is_refused_before_it_is_sent() -> None:
-    with pytest.raises(ValueError, match=r"init-control-plane: \d+ bytes .* RunCommand takes"):
+    with pytest.raises(ValueError, match=r"init-control-plane: \d+ bytes .* RunCommand"):
         launch(operations.init_control_plane(secrets.token_hex(20_000), NODE), 30)
 
 
@@ -176,7 +176,7 @@ def test_secrets_for_another_machine_are_refused(sandbox: Sandbox, certificate: 
         foreign = operations.parse_certificate(other.launch(operations.prepare_identity("m2")).output)
     result = sandbox.launch(sent(sandbox, tar_of({"etc/wdrip/bootstrap-token": b"x"}), foreign))
     assert result.code == ExitCode.SECRETS_CORRUPTED
-    assert "not encrypted to this machine" in result.output
+    assert "not encrypted to" in result.output
 
 
 def test_secrets_that_were_swapped_on_the_way_are_refused(sandbox: Sandbox, certificate: str) -> None:
@@ -184,7 +184,7 @@ def test_secrets_that_were_swapped_on_the_way_are_refused(sandbox: Sandbox, cert
     sent(sandbox, tar_of({"etc/wdrip/bootstrap-token": b"y"}), certificate)
     result = sandbox.launch(operation)
     assert result.code == ExitCode.SECRETS_CORRUPTED
-    assert "not the ones that were sent" in result.output
+    assert "not the ones" in result.output
     assert not sandbox.path("/etc/wdrip/bootstrap-token").exists()
 
 

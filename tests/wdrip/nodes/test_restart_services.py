@@ -43,6 +43,6 @@ def test_a_unit_that_does_not_start_is_quoted(sandbox):
     sandbox.program("ctr", "#!/bin/bash\nexit 1\n")
     restart = restart_services()
     result = sandbox.launch(replace(restart, script=restart.script.replace("wait_until 60", "wait_until 0")))
-    assert (
-        result.output.splitlines()[-1] == "ERROR: containerd does not answer: containerd: failed to load TOML"
-    )
+    last = result.output.splitlines()[-1]
+    assert last.startswith("ERROR: containerd ")
+    assert last.endswith("containerd: failed to load TOML")

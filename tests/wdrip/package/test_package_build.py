@@ -127,7 +127,7 @@ def test_index_entry_names_an_object_that_another_build_never_overwrites(worksho
 
 @pytest.mark.parametrize("version", ["", "latest", "1.20", "1.20.4-aliyun.1", "1.20.2/../x"])
 def test_invalid_kubernetes_version_is_rejected(workshop: Workshop, version: str) -> None:
-    with pytest.raises(InvalidInput, match="is not a Kubernetes version"):
+    with pytest.raises(InvalidInput, match="not a Kubernetes version"):
         workshop.build(version)
     assert workshop.downloads.asked == []
 

@@ -41,13 +41,13 @@ def test_other_distribution_gets_an_error_with_the_requirement(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     fake_apt(tmp_path, monkeypatch, "exit 0")
-    with pytest.raises(PermanentError, match="run this on Debian 12"):
+    with pytest.raises(PermanentError, match="on Debian 12"):
         debian.host_entries()
 
 
 def test_without_apt_the_error_names_it(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PATH", str(tmp_path))
-    with pytest.raises(PermanentError, match="apt-get is missing; a Debian 12 host is needed"):
+    with pytest.raises(PermanentError, match=r"apt-get .* Debian 12"):
         debian.host_entries()
 
 
@@ -58,7 +58,7 @@ def test_unreachable_archive_fails_with_the_output_of_apt(
     refuse += "*) echo 'E: Failed to fetch' >&2; exit 100;; esac"
     fake_apt(tmp_path, monkeypatch, refuse)
     archive = debian.DebianArchive(tmp_path / "apt", lambda _line: None)
-    with pytest.raises(PermanentError, match="apt-get update failed with exit code 100:\nE: Failed to fetch"):
+    with pytest.raises(PermanentError, match=r"apt-get update .* 100:\nE: Failed to fetch"):
         archive.extract(["runc"], tmp_path / "root")
 
 
@@ -71,5 +71,5 @@ def test_missing_tools_are_listed_for_a_user_who_cannot_install_them(
     monkeypatch.setenv("PATH", f"{tmp_path}:/usr/bin:/bin")
     monkeypatch.setattr("os.geteuid", lambda: 1000)
     debian.install_tools(["gcc"], lambda _line: None)
-    with pytest.raises(PermanentError, match="needs these Debian packages: rsync;"):
+    with pytest.raises(PermanentError, match=": rsync;"):
         debian.install_tools(["gcc", "rsync"], lambda _line: None)

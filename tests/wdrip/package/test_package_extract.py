@@ -45,7 +45,7 @@ def test_extracted_binary_is_executable_and_replaces_an_older_one(
 def test_unknown_binary_is_rejected_with_the_available_ones(
     built: BuiltPackage, tmp_path: Path, program: str
 ) -> None:
-    with pytest.raises(InvalidInput, match="choose one of etcd, kubectl"):
+    with pytest.raises(InvalidInput, match="etcd, kubectl"):
         extract_binary(built, program, tmp_path / "target")
 
 

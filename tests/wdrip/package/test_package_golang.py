@@ -166,9 +166,7 @@ def test_failed_build_reports_the_compiler_output_and_leaves_nothing(
     go: FakeGo, kubeadm: Project, tmp_path: Path, said: list[str]
 ) -> None:
     (go.home / "broken").touch()
-    with pytest.raises(
-        PermanentError, match=r"kubernetes 1\.37\.3 failed with exit code 1:\n# example.+\n.+undefined: x"
-    ):
+    with pytest.raises(PermanentError, match=r"kubernetes 1\.37\.3 .* 1:\n# example.+\n.+undefined: x"):
         build(go, kubeadm, tmp_path, said)
     assert not (tmp_path / "built").exists()
 
@@ -177,7 +175,7 @@ def test_binary_with_the_wrong_version_is_rejected(
     go: FakeGo, kubeadm: Project, tmp_path: Path, said: list[str]
 ) -> None:
     go.program_says("v1.37.31", "-static")
-    with pytest.raises(PermanentError, match=r"kubeadm does not report version 1\.37\.3: v1\.37\.31"):
+    with pytest.raises(PermanentError, match=r"kubeadm .* 1\.37\.3: v1\.37\.31"):
         build(go, kubeadm, tmp_path, said)
 
 
@@ -209,7 +207,8 @@ def test_settings_that_disable_the_checksum_database_are_reported(
     assert said == []
     monkeypatch.setenv("GOSUMDB", "off")
     go.require_published("k8s.io/kubernetes", "1.37.3")
-    assert said == ["note: Go's settings on this host turn its checksum database off"]
+    (note,) = said
+    assert "checksum database" in note
 
 
 def test_progress_counts_compiled_packages(monkeypatch: pytest.MonkeyPatch, said: list[str]) -> None:

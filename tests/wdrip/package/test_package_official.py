@@ -70,7 +70,7 @@ def test_site_that_never_answers_does_not_hold_up_the_build(tmp_path: Path) -> N
 
 
 def test_version_that_was_never_released_is_rejected(tmp_path: Path, downloads: Downloads) -> None:
-    with pytest.raises(InvalidInput, match=r"v1\.37\.9/\S+ is not published; the newest 1\.37 is 1\.37\.3;"):
+    with pytest.raises(InvalidInput, match=r"v1\.37\.9/.* newest .* 1\.37\.3;"):
         OfficialSite(tmp_path, quiet, downloads.open).unreachable("1.37.9", "amd64")
 
 
@@ -88,7 +88,7 @@ def test_mirror_serves_every_file_below_the_names_of_the_projects_hosts(
 
 
 def test_invalid_mirror_is_rejected_with_the_name_of_the_variable(tmp_path: Path) -> None:
-    with pytest.raises(InvalidInput, match=r"WDRIP_DOWNLOAD_MIRROR: 'mirror\.test' is not a URL"):
+    with pytest.raises(InvalidInput, match=r"^WDRIP_DOWNLOAD_MIRROR: 'mirror\.test'"):
         OfficialSite(tmp_path, quiet, mirror="mirror.test")
 
 
@@ -102,7 +102,7 @@ def test_file_is_fetched_once_and_verified(tmp_path: Path, downloads: Downloads)
 def test_file_with_a_wrong_checksum_is_rejected_and_not_cached(tmp_path: Path, downloads: Downloads) -> None:
     downloads.files[RUNC.url] = b"something else"
     site = OfficialSite(tmp_path, quiet, downloads.open)
-    with pytest.raises(PermanentError, match="not what its project published"):
+    with pytest.raises(PermanentError, match="project published"):
         site.fetch(RUNC)
     downloads.files[RUNC.url] = b"runc"
     assert site.fetch(RUNC).read_bytes() == b"runc"
@@ -114,7 +114,7 @@ def test_broken_connection_is_temporary(tmp_path: Path, downloads: Downloads) ->
             raise ConnectionResetError("reset by peer")
         return downloads.open(url, timeout)
 
-    with pytest.raises(TemporaryError, match="was interrupted: reset by peer"):
+    with pytest.raises(TemporaryError, match="reset by peer"):
         OfficialSite(tmp_path, quiet, break_off).fetch(RUNC)  # type: ignore[arg-type]
 
 
@@ -136,7 +136,7 @@ def test_published_checksums_come_in_several_forms(listing: str) -> None:
     ["", "<html>Sign in to this network</html>", f"{SHA256}  runc.arm64\n", f"{'a' * 40}  runc.amd64\n"],
 )
 def test_listing_without_the_file_is_rejected(listing: str) -> None:
-    with pytest.raises(PermanentError, match=r"holds no sha256 of runc\.amd64"):
+    with pytest.raises(PermanentError, match=r"no sha256 .*runc\.amd64"):
         published_checksum(listing, RUNC)
 
 

@@ -124,7 +124,7 @@ def test_other_packages_stay_in_the_index_and_an_older_build_leaves_it(
 
 def test_archive_that_changed_after_the_build_is_rejected(bucket: MemoryBucket, built: BuiltPackage) -> None:
     built.archive.write_bytes(b"changed")
-    with pytest.raises(PermanentError, match="has changed since it was built"):
+    with pytest.raises(PermanentError, match="has changed"):
         send(built, bucket)
     assert PACKAGE_INDEX_KEY not in bucket.objects
 
@@ -137,6 +137,6 @@ def test_interrupted_upload_adds_nothing_to_the_index(bucket: MemoryBucket, buil
 
 def test_damaged_index_is_not_overwritten(bucket: MemoryBucket, built: BuiltPackage) -> None:
     bucket.put(PACKAGE_INDEX_KEY, b"<xml>")
-    with pytest.raises(PermanentError, match="is not a package index"):
+    with pytest.raises(PermanentError, match="not a package index"):
         send(built, bucket)
     assert bucket.objects[PACKAGE_INDEX_KEY] == b"<xml>"

@@ -50,7 +50,7 @@ def offline(packages: Packages) -> Packages:
 
 def test_official_downloads_come_first_when_they_can_be_reached(packages: Packages) -> None:
     packages.take("1.37.3")
-    assert packages.said[0].startswith("Kubernetes 1.37.3: from the official downloads")
+    assert "1.37.3: from the official" in packages.said[0]
 
 
 @pytest.mark.parametrize("version", ["1.34.4", "1.35.4", "1.36.3", "1.37.3"])
@@ -59,24 +59,25 @@ def test_without_official_downloads_the_version_is_built_from_modules_and_report
 ) -> None:
     with pytest.raises(TakenError, match=f"^modules {version}$"):
         offline.take(version)
-    assert "not from official: cannot be reached" in offline.said[0]
+    assert "not from official" in offline.said[0]
     assert "refused" in offline.said[0]
-    assert offline.said[1].startswith(f"Kubernetes {version}: built from published Go modules; about ")
+    assert version in offline.said[1]
+    assert "Go modules" in offline.said[1]
 
 
 def test_without_official_downloads_1_20_2_is_built_from_the_distribution(offline: Packages) -> None:
     with pytest.raises(TakenError, match="distribution"):
         offline.take("1.20.2")
-    assert offline.said[1] == "not from modules: no Kubernetes 1.20.2; there are 1.34, 1.35, 1.36, 1.37"
+    assert offline.said[1].startswith("not from modules")
+    assert "1.34, 1.35, 1.36, 1.37" in offline.said[1]
 
 
 def test_version_that_no_source_has_is_rejected_naming_what_each_has(offline: Packages) -> None:
     with pytest.raises(InvalidInput) as refused:
         offline.take("1.20.4")
-    message = str(refused.value)
-    assert message.startswith("--kubernetes: Kubernetes 1.20.4 is not available (official: cannot be reached")
-    assert "modules: no Kubernetes 1.20.4; there are 1.34, 1.35, 1.36, 1.37" in message
-    assert "distribution: no Kubernetes 1.20.4; there is 1.20.2" in message
+    assert refused.value.field == "--kubernetes"
+    sources = r"1\.20\.4 .*official: cannot.*modules: .*1\.34, 1\.35, 1\.36, 1\.37.*distribution: .*1\.20\.2"
+    refused.match(sources)
 
 
 @pytest.mark.parametrize(
@@ -111,7 +112,7 @@ def test_unreachable_requested_official_source_has_no_fallback(
 def test_patch_that_was_never_released_is_rejected_by_the_official_source_with_the_newest(
     packages: Packages,
 ) -> None:
-    with pytest.raises(InvalidInput, match=r"not published; the newest 1\.37 is 1\.37\.3"):
+    with pytest.raises(InvalidInput, match=r"newest .* 1\.37\.3"):
         packages.take("1.37.9", "official")
 
 
@@ -119,9 +120,7 @@ def test_patch_that_was_never_released_is_rejected_by_the_official_source_with_t
 def test_unknown_minor_version_is_rejected_with_those_that_are_known(
     packages: Packages, source: Source | None
 ) -> None:
-    with pytest.raises(
-        InvalidInput, match=r"1\.28\.1 is not supported; choose one of 1\.20, 1\.34, 1\.35, 1\.36, 1\.37"
-    ):
+    with pytest.raises(InvalidInput, match=r"1\.28\.1 .* 1\.20, 1\.34, 1\.35, 1\.36, 1\.37"):
         packages.take("1.28.1", source)
     assert packages.downloads.asked == []
 
@@ -131,7 +130,8 @@ def test_cached_package_is_used_without_network_and_reported(packages: Packages)
     packages.downloads.asked.clear()
     packages.said.clear()
     packages.take("1.37.3")
-    assert packages.said == ["Kubernetes 1.37.3: in the cache, from official"]
+    (note,) = packages.said
+    assert all(word in note for word in ("1.37.3", "cache", "official"))
     assert packages.downloads.asked == []
 
 

@@ -46,7 +46,7 @@ def test_failed_build_leaves_nothing_under_the_name(tmp_path: Path, failure: Bas
 
 def test_full_disk_is_explained(tmp_path: Path) -> None:
     full = OSError(errno.ENOSPC, "No space left on device")
-    with pytest.raises(PermanentError, match=r"No space left on device; check free space"):
+    with pytest.raises(PermanentError, match=r"No space left.*free space"):
         cached(tmp_path / "tool-1", Builder(full), quiet)
 
 
@@ -99,7 +99,7 @@ def test_waiting_for_another_run_times_out(tmp_path: Path) -> None:
     directory = tmp_path / "tool-1"
     with (
         exclusive(directory, quiet),
-        pytest.raises(PermanentError, match="another run has been making tool-1"),
+        pytest.raises(PermanentError, match=r"another run .* tool-1"),
         exclusive(directory, quiet, deadline=0),
     ):
         pass

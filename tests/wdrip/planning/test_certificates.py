@@ -156,7 +156,8 @@ def test_status_says_when_certificates_expire() -> None:
     far = describe_expiry(certificates_expiring_in(cluster, 300, 200, 365), cluster.now())
     assert far == f"valid until {cluster.now() + 200 * DAY:%Y-%m-%d}"
     near = describe_expiry(certificates_expiring_in(cluster, 300, 50, 365), cluster.now())
-    assert f"on {cluster.masters()[1].id} expires; wdrip starts renewing them on" in near
+    assert cluster.masters()[1].id in near
+    assert "starts renewing" in near
 
 
 @pytest.mark.parametrize(

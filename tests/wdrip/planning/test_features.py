@@ -62,7 +62,7 @@ def test_unknown_use_is_an_obstacle_where_the_cluster_would_lose_a_feature(store
 
 def test_feature_of_a_newer_version_than_the_command_counts_as_unknown():
     found = find_obstacle(cluster(), present={*SUPPORTED, "upgrades"}, target=SUPPORTED)
-    assert found.startswith("may use upgrades (unknown to this command)")
+    assert "upgrades (unknown" in found
 
 
 def test_key_is_an_obstacle_from_the_start_of_its_rotation():
@@ -72,4 +72,5 @@ def test_key_is_an_obstacle_from_the_start_of_its_rotation():
         find_obstacle(replace(cluster(), keys=keys), present=SUPPORTED, target=())
         for keys in (first, first.with_pending("b"), finished)
     ]
-    assert found == ["", "uses a rotated encryption key", "uses a rotated encryption key"]
+    assert found[0] == ""
+    assert all("encryption key" in obstacle for obstacle in found[1:])

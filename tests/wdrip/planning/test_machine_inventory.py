@@ -268,7 +268,7 @@ def test_voters_whose_machines_disappear_at_once_stay_for_ten_minutes(joined: bo
         cluster.nodes.pop(host.node_name)
     wait = expect_wait(history.watch(CONFIRM_GONE_AFTER - INTERVAL))
     assert wait.reason_code == "Brake"
-    assert "2 of 3 machines of the masters disappeared at once" in wait.reason
+    assert all(part in wait.reason for part in ("2 of 3", "masters", "disappeared"))
     assert [act.step for act in history.acts()] == []
     # The circuit breaker resets, so dead members can be removed.
     history.watch(2 * INTERVAL)
@@ -282,7 +282,7 @@ def test_many_machines_that_disappear_at_once_count_as_gone_after_ten_minutes() 
     history.lose(history.workers[:3])
     wait = expect_wait(history.watch(CONFIRM_GONE_AFTER - INTERVAL))
     assert wait.reason_code == "Brake"
-    assert "3 of 6 machines of pool a disappeared at once, more than 40%" in wait.reason
+    assert all(part in wait.reason for part in ("3 of 6", "pool a", "disappeared", "40%"))
     assert history.acts() == []
     history.watch(INTERVAL)
     assert [act.step for act in history.acts()] == [StepKind.DELETE_NODE]

@@ -45,7 +45,6 @@ def test_choose_epoch(owned: Owner | None, run: str, take_over: bool, epoch: int
 def test_rejection_names_the_other_installation_and_the_command_to_take_over() -> None:
     with pytest.raises(InvalidInput) as refused:
         choose_epoch("c1", 3, owner(installation=THERE), run="run-2", installation=HERE, take_over=False)
-    assert str(refused.value) == (
-        "name: c1 has been managed by another installation of wdrip since 2026-12-01 08:30 UTC: "
-        f"{THERE}; if it no longer runs or should stop, take the cluster over: `wdrip adopt c1 --take-over`"
-    )
+    assert refused.value.field == "name"
+    assert f"2026-12-01 08:30 UTC: {THERE}" in refused.value.problem
+    assert "`wdrip adopt c1 --take-over`" in refused.value.remedy

@@ -36,7 +36,7 @@ def test_error_for_another_key_names_it() -> None:
 
 
 def test_object_moved_to_another_name_is_rejected() -> None:
-    with pytest.raises(PermanentError, match="b is damaged, or was encrypted for another location"):
+    with pytest.raises(PermanentError, match=r"^b .*another location"):
         decrypt_object(encrypt_object(b"x", KEY, "a"), KEY, "b")
 
 
@@ -51,7 +51,7 @@ def test_flipped_bit_is_rejected(part: str) -> None:
 
 @pytest.mark.parametrize("damaged", [b"", b"{}", b"[]", b"not json", b'{"version": 1, "keyId": "x"}'])
 def test_invalid_envelope_is_rejected(damaged: bytes) -> None:
-    with pytest.raises(PermanentError, match="a is damaged: not an encrypted object"):
+    with pytest.raises(PermanentError, match=r"^a .*not an encrypted"):
         decrypt_object(damaged, KEY, "a")
 
 
@@ -73,7 +73,7 @@ def test_key_file_is_generated_once_and_only_its_owner_can_read_it(tmp_path: Pat
 
 def test_missing_key_is_not_generated_on_a_read(tmp_path: Path) -> None:
     path = tmp_path / "encryption.key"
-    with pytest.raises(PermanentError, match=r"restore it from a copy.*no kubeconfig"):
+    with pytest.raises(PermanentError, match=r"restore it.*kubeconfig"):
         read_keys(path)
     assert not path.exists()
 

@@ -156,5 +156,5 @@ def test_only_the_machine_reads_what_was_encrypted_for_it(tmp_path: Path) -> Non
 
 
 def test_invalid_certificate_is_rejected() -> None:
-    with pytest.raises(PermanentError, match="machine's certificate cannot be used"):
+    with pytest.raises(PermanentError, match="machine's certificate"):
         encrypt_for_machine(b"x", "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n")

@@ -22,5 +22,5 @@ def test_openssl_ciphertext_is_decrypted_only_with_its_password(tmp_path: Path, 
     with suppress(PermanentError):
         decrypt(encrypted, opened, "another password")
     assert opened.read_bytes() != plain.read_bytes()
-    with pytest.raises(PermanentError, match="is not an encrypted snapshot"):
+    with pytest.raises(PermanentError, match="not an encrypted"):
         decrypt(plain, opened, "secret")

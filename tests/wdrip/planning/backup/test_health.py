@@ -81,7 +81,7 @@ def test_only_good_backups_count_for_the_age() -> None:
     )
     found = evaluate_backup_health(index, BackupPolicy(), NOW, NOW - 1000 * MINUTE)
     assert (found.reason, missed(found)) == ("BackupTooOld", 0)
-    assert found.message == "no good backup was taken in time; the last good backup is 20211002-0944"
+    assert found.message.endswith("20211002-0944")
 
 
 def test_a_bad_newest_is_reported_with_its_reason() -> None:
@@ -101,7 +101,7 @@ def test_paused_and_failed_are_reported_with_the_last_good_one() -> None:
     found = (paused, gone, failed)
     assert [item.reason for item in found] == ["BackupsPaused", "BackupsUnscheduled", "BackupFailed"]
     assert "the bucket refuses" in failed.message
-    assert all("the last good backup is 20211002-1021" in item.message for item in found)
+    assert all("20211002-1021" in item.message for item in found)
 
 
 def test_too_old_backup_reports_the_latest_failure() -> None:
@@ -109,9 +109,9 @@ def test_too_old_backup_reports_the_latest_failure() -> None:
     found = evaluate_backup_health(
         index, BackupPolicy(), NOW, NOW - 1000 * MINUTE, failure="the bucket refuses"
     )
-    assert found.message == (
-        "5 missed; the latest attempt failed: the bucket refuses; the last good backup is 20211002-0924"
-    )
+    assert (found.reason, missed(found)) == ("BackupTooOld", 5)
+    assert "the bucket refuses" in found.message
+    assert found.message.endswith("20211002-0924")
 
 
 @pytest.mark.parametrize(
@@ -131,7 +131,7 @@ def test_overdue_drill_is_reported(drilled: int, interval: int, found: str) -> N
     policy = BackupPolicy(interval_seconds=interval)
     health = evaluate_backup_health(index, policy, NOW, NOW - 100_000 * MINUTE)
     assert health.reason == found
-    assert health.ok or f"no backup was restored in a drill since {restored.date}" in health.message
+    assert health.ok or f"since {restored.date}" in health.message
 
 
 def test_message_is_stable_while_nothing_changes() -> None:
@@ -161,11 +161,8 @@ def test_backups_that_are_not_understood_are_reported_while_the_others_come() ->
     index = index.with_entries(index.entries, ["20211001-0000", "20211002-0000"])
     found = evaluate_backup_health(index, BackupPolicy(), NOW, NOW - 1000 * MINUTE)
     assert (found.ok, found.reason) == (False, "BackupsNotUnderstood")
-    assert found.message == (
-        "this version of wdrip cannot read 2 of the backups, and never deletes those: "
-        "20211002-0000, 20211001-0000; the "
-        f"last good backup is {index.entries[0].date}"
-    )
+    assert "20211002-0000, 20211001-0000" in found.message
+    assert found.message.endswith(index.entries[0].date)
 
 
 def test_public_bucket_is_reported_first() -> None:

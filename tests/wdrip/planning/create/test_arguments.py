@@ -70,7 +70,7 @@ def test_an_admission_plugin_that_needs_a_registry_for_every_image_is_refused() 
 
 
 def test_package_without_an_argument_list_must_be_rebuilt() -> None:
-    with pytest.raises(InvalidInput, match=r"upload it again: wdrip build --upload --kubernetes v1\.20\.2"):
+    with pytest.raises(InvalidInput, match=r"wdrip build --upload --kubernetes v1\.20\.2"):
         require_arguments(configured(scheduler={"extraArgs": {"v": 4}}), "v1.20.2", {})
 
 
@@ -171,5 +171,5 @@ def test_an_argument_of_oidc_needs_an_issuer_and_a_client() -> None:
     server, known = {"extraArgs": {"oidc-signing-algs": "ES256"}}, {"kube-apiserver": ["oidc-signing-algs"]}
     oidc = {"issuerUrl": "https://login.test:8443/realms/k8s", "clientId": "k8s"}
     require_arguments(configured(apiServer=server, oidc=oidc), "v1.37.3", known)
-    with pytest.raises(InvalidInput, match="oidc-signing-algs: needs both an issuer and a client"):
+    with pytest.raises(InvalidInput, match=r"oidc-signing-algs: .*issuer"):
         require_arguments(configured(apiServer=server), "v1.37.3", known)

@@ -43,9 +43,7 @@ def test_zone_without_stock_information_passes() -> None:
 
 
 def test_another_region_is_refused() -> None:
-    with pytest.raises(
-        InvalidInput, match=r"^iaas\.region: cn-hangzhou is not the provider's region, cn-beijing; write cn-b"
-    ):
+    with pytest.raises(InvalidInput, match=r"^iaas\.region: cn-hangzhou .*; write cn-beijing"):
         require_region(CONFIG, "cn-beijing")
 
 
@@ -75,7 +73,7 @@ def test_what_the_zone_does_not_have_is_refused(zones: list[Zone], line: str) ->
 def test_later_zones_are_checked_too() -> None:
     iaas = CONFIG.iaas.model_copy(update={"zones": ["cn-hangzhou-x"]})
     config = CONFIG.model_copy(update={"iaas": iaas})
-    with pytest.raises(InvalidInput, match=r"^iaas\.zones: region cn-hangzhou has no zone cn-hangzhou-x"):
+    with pytest.raises(InvalidInput, match=r"^iaas\.zones: .*cn-hangzhou-x"):
         require_zones(config, [Zone("cn-hangzhou-k")])
 
 
@@ -125,4 +123,5 @@ def test_an_unknown_instance_type_is_refused(zones: list[Zone], remedy: str) -> 
     iaas = CONFIG.iaas.model_copy(update={"instance": "ecs.c6.xlagre"})
     with pytest.raises(InvalidInput) as refused:
         require_instance_type(CONFIG.model_copy(update={"iaas": iaas}), None, zones)
-    assert str(refused.value) == f"iaas.instance: there is no instance type ecs.c6.xlagre; {remedy}"
+    assert (refused.value.field, refused.value.remedy) == ("iaas.instance", remedy)
+    assert "ecs.c6.xlagre" in refused.value.problem

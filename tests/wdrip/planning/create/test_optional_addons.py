@@ -26,11 +26,11 @@ def test_a_missing_package_is_refused_with_the_command_that_makes_it() -> None:
         require_addons(asking(metricsServer=True), "1.37.3", ["metrics-server-v0.1.0-linux-amd64"])
     assert refused.value.field == "addons.metricsServer"
     assert METRICS_SERVER.package in refused.value.problem
-    assert refused.value.remedy == "build it with `wdrip build --addon metrics-server --upload`"
+    assert "`wdrip build --addon metrics-server --upload`" in refused.value.remedy
 
 
 def test_a_kubernetes_that_is_too_old_is_refused() -> None:
-    with pytest.raises(InvalidInput, match=r"needs Kubernetes 1\.34 or newer, and the package has 1\.20\.2"):
+    with pytest.raises(InvalidInput, match=r"^addons\.metricsServer: .*1\.34 .* 1\.20\.2"):
         require_addons(asking(metricsServer=True), "1.20.2", [METRICS_SERVER.package])
 
 

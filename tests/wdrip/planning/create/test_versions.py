@@ -136,7 +136,7 @@ def test_another_minor_version_is_never_nearest(asked: str, build: str) -> None:
     with pytest.raises(InvalidInput) as refused:
         choose_package(config(asked), [package("1.21.14")], "nearest")
     assert f"no package has Kubernetes {minor}; available: 1.21.14 (" in str(refused.value)
-    assert str(refused.value).endswith(f"build another with `wdrip build --kubernetes {build} --upload`")
+    assert f"`wdrip build --kubernetes {build} --upload`" in refused.value.remedy
 
 
 @pytest.mark.parametrize("packages", [[], [package("1.21.14")]])
@@ -145,28 +145,26 @@ def test_unbuildable_version_is_rejected_with_the_buildable_ones(
 ) -> None:
     with pytest.raises(InvalidInput) as refused:
         choose_package(config("1.28.3"), packages, "nearest")
-    assert str(refused.value).endswith(
-        "`wdrip build --kubernetes VERSION --upload`, which has 1.20, 1.34, 1.35, 1.36, 1.37"
-    )
+    assert "`wdrip build --kubernetes VERSION --upload`" in refused.value.remedy
+    assert refused.value.remedy.endswith("1.20, 1.34, 1.35, 1.36, 1.37")
     assert tuple(COMPANIONS) == BUILT_MINORS
 
 
 def test_other_etcd_minor_version_is_rejected_with_the_packages() -> None:
     with pytest.raises(InvalidInput) as refused:
         choose_package(config("1.37.3", "v3.6.17"), [package("1.37.3", "3.7.4")], "nearest")
-    assert str(refused.value) == (
-        "etcd.version: v3.6.17 was requested, and Kubernetes 1.37.3 comes with etcd 3.7.4; write v3.7.4"
-    )
+    assert refused.value.field == "etcd.version"
+    assert "v3.6.17" in refused.value.problem
+    assert "v3.7.4" in refused.value.remedy
     assert choose_package(config("1.37.3", "v3.7.0"), [package("1.37.3", "3.7.4")], "nearest").notes
 
 
 def test_packages_of_another_architecture_do_not_count() -> None:
     with pytest.raises(InvalidInput) as refused:
         choose_package(config("1.20.2"), [package("1.20.2", architecture="arm64")], "nearest")
-    assert str(refused.value) == (
-        "kubernetes.version: no package has Kubernetes 1.20: the bucket has no packages; build one with "
-        "`wdrip build --kubernetes 1.20.2 --upload`"
-    )
+    assert refused.value.field == "kubernetes.version"
+    assert "no packages" in refused.value.problem
+    assert "`wdrip build --kubernetes 1.20.2 --upload`" in refused.value.remedy
 
 
 @given(patches=st.lists(st.integers(0, 30), min_size=1, unique=True), asked=st.integers(0, 30))

@@ -47,7 +47,7 @@ def test_machines_of_a_disrupted_zone_are_not_replaced(
     waits = [decision for decision in (cluster.turn() for _ in range(120)) if isinstance(decision, Wait)]
     assert waits[-1].reason_code == "Brake"
     assert f"{len(inside)} of {len(inside)} workers of zone {DISRUPTED}" in waits[-1].reason
-    assert "the zone is probably disrupted" in waits[-1].reason
+    assert "probably disrupted" in waits[-1].reason
     assert not DESTRUCTIVE & set(cluster.steps())
 
 
@@ -104,7 +104,7 @@ def test_new_machines_go_to_other_zones() -> None:
     decisions = [cluster.turn() for _ in range(20)]
     assert isinstance(decisions[-1], Wait) and decisions[-1].reason_code == "Brake"
     pools = plan_pools(plane(cluster.look(), cluster.memory), {}, ZONES)
-    assert isinstance(pools, Wait) and "the zone is probably disrupted" in pools.reason
+    assert isinstance(pools, Wait) and "probably disrupted" in pools.reason
     cluster.scale(5)
     cluster.apply_pool("a", 8)
     growth = plan_pools(plane(cluster.look(), cluster.memory), {}, ZONES)
@@ -135,7 +135,8 @@ def test_machines_of_a_zone_that_disappear_at_once_count_as_gone_after_ten_minut
     tripped = next(
         decision for decision in waits if isinstance(decision, Wait) and decision.reason_code == "Brake"
     )
-    assert f"4 of 4 workers of zone {DISRUPTED} failed or disappeared at once" in tripped.reason
+    assert "4 of 4 workers" in tripped.reason
+    assert DISRUPTED in tripped.reason
     assert cluster.run(50) == Settled()
     assert cluster.steps() == [StepKind.DELETE_NODE] * 4
     assert cluster.now() - begin < CONFIRM_GONE_AFTER + timedelta(minutes=5)

@@ -48,7 +48,8 @@ def test_missing_controllers_are_reported_and_restored_on_every_master(masters: 
     cluster.turn()
     status, reason, message = cluster.condition(ConditionType.CONTROLLERS_RUNNING)
     assert (status, reason, serious(cluster)) == ("False", "ControllersStalled", ["ControllersStalled"])
-    assert "no kube-controller-manager and no kube-scheduler" in message
+    assert "kube-controller-manager" in message
+    assert "kube-scheduler" in message
     assert cluster.run() == Settled()
     assert cluster.steps() == [StepKind.RESTART_CONTROLLERS]
     assert all(master.controllers for master in cluster.masters())

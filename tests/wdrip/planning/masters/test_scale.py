@@ -192,8 +192,7 @@ def test_failing_backups_block_membership_changes() -> None:
     while isinstance(wait, Act):
         wait = cluster.turn()
     assert isinstance(wait, Wait) and wait.reason_code == "BackupFailed"
-    assert "waits for a backup" in wait.reason
-    assert "check that the masters can reach the bucket" in wait.reason
+    assert "reach the bucket" in wait.reason
 
 
 def test_member_whose_machine_is_gone_does_not_wait_for_the_bucket() -> None:

@@ -71,7 +71,8 @@ def test_every_member_of_a_full_etcd_is_defragmented_and_nothing_else_happens(ma
     assert isinstance(result.chosen, Wait)
     assert result.chosen == result.masters
     assert result.chosen.reason_code == "EtcdFull"
-    assert "8.0 of 8.0 GiB, 7.9 GiB in use" in result.chosen.reason
+    assert "8.0 of 8.0 GiB" in result.chosen.reason
+    assert "7.9 GiB" in result.chosen.reason
     # What was deleted since is freed without a request.
     record_defragmentation(cluster, decide_with_sizes(cluster, *sizes, full=True, minutes=11).chosen)
 

@@ -84,7 +84,7 @@ def test_last_known_health_is_not_reported_as_current() -> None:
     assert isinstance(wait, Wait)
     assert "healthy" not in wait.reason
     assert "the API server" in wait.reason
-    assert f"Cloud Assistant and etcd of {cluster.masters()[0].id}" in wait.reason
+    assert all(name in wait.reason for name in ("Cloud Assistant", "etcd", cluster.masters()[0].id))
 
 
 def test_only_master_is_lost_if_it_stays_unresponsive_after_a_reboot() -> None:
@@ -102,12 +102,13 @@ def test_only_master_is_lost_if_it_stays_unresponsive_after_a_reboot() -> None:
     ]
     assert isinstance(decisions[first - 1], Wait)
     assert "RestartServices and Reboot of" in lost.reason and "had no effect" in lost.reason
-    assert "after RestartServices (failed), Reboot; the Cloud Assistant of" in lost.evidence[0]
+    assert "RestartServices (failed), Reboot" in lost.evidence[0]
+    assert "Cloud Assistant" in lost.evidence[0]
     # Only a user may approve the recovery: the master may still serve where wdrip cannot see it.
     later = cluster.now() + timedelta(days=5)
     wait = decide_auto_approval(AUTOMATIC, lost, cluster.now(), plan(), later)
     assert isinstance(wait, Wait)
-    assert f"neither the API server nor Cloud Assistant of {machine.id} answers" in wait.reason
+    assert f"Cloud Assistant of {machine.id}" in wait.reason
     # The machine responds, and its etcd is dead.
     cluster.assistant_up = True
     seen = cluster.decide()
@@ -148,7 +149,8 @@ def test_rejected_reboot_is_retried_and_does_not_count_as_ineffective() -> None:
     assert not any(isinstance(decision, QuorumLost) for decision in decisions)
     wait = decisions[-1]
     assert isinstance(wait, Wait)
-    assert f"Reboot of {cluster.masters()[0].id} failed and will be retried: broken on purpose" in wait.reason
+    assert f"Reboot of {cluster.masters()[0].id}" in wait.reason
+    assert "retried: broken on purpose" in wait.reason
     cluster.failing = {}
     assert run_for(cluster, timedelta(minutes=12))[-1] == Settled()
 

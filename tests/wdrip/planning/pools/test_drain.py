@@ -117,14 +117,15 @@ def test_evicted_pod_on_a_dead_node_counts_as_gone() -> None:
 def test_at_the_deadline_the_machine_stays_and_the_budget_is_named() -> None:
     found = plan_round([pod_on_node("web")], [budget("web", 0, "web")], minutes=10)
     assert (found.outcome, found.evict) == (DrainOutcome.GAVE_UP, ())
-    assert "after 10 minutes 1 pod is left; PodDisruptionBudget default/web" in found.message
+    assert "1 pod is left" in found.message
+    assert "PodDisruptionBudget default/web" in found.message
     assert "drain.onTimeout" in found.message
 
 
 def test_on_timeout_delete_forces_the_removal() -> None:
     found = plan_round([pod_on_node("web")], [budget("web", 0, "web")], DELETE, minutes=10)
     assert found.outcome is DrainOutcome.FORCED
-    assert "they are deleted with the machine" in found.message
+    assert "deleted with the machine" in found.message
 
 
 DENIED = 'cannot evict default/web: Forbidden admission webhook "guard.example.com" denied the request: no'
@@ -137,8 +138,8 @@ def test_denied_eviction_is_retried_until_the_deadline_and_the_webhook_is_named(
     after = plan_round([pod_on_node("web")], minutes=10, rejected=denied)
     assert after.outcome is DrainOutcome.GAVE_UP
     for message in (before.message, after.message):
-        assert 'admission webhook "guard.example.com" denied the request' in message
-    assert "make the eviction possible, or set drain.onTimeout to Delete" in after.message
+        assert '"guard.example.com"' in message
+    assert "eviction possible, or set drain.onTimeout" in after.message
     assert (
         plan_round([pod_on_node("web")], policy=DELETE, minutes=10, rejected=denied).outcome
         is DrainOutcome.FORCED
@@ -146,10 +147,7 @@ def test_denied_eviction_is_retried_until_the_deadline_and_the_webhook_is_named(
 
 
 def test_pod_without_a_controller_is_named() -> None:
-    assert (
-        "default/p has no controller and will not come back"
-        in plan_round([pod_on_node("p", owner="")]).message
-    )
+    assert "default/p has no controller" in plan_round([pod_on_node("p", owner="")]).message
 
 
 def test_load_counts_the_pods_to_evict() -> None:

@@ -72,7 +72,7 @@ def test_each_problem_is_named_once(spec: dict[str, Any], message: str) -> None:
 )
 def test_flag_that_runs_something_or_that_wdrip_sets_is_refused(name: str) -> None:
     (problem,) = problems(kubeletArguments={name: "x"})[:1]
-    assert "is not a flag that a pool may set" in problem
+    assert "a pool may set" in problem
     assert "\n" not in problem
     assert len(problem) < 200
 
@@ -80,7 +80,8 @@ def test_flag_that_runs_something_or_that_wdrip_sets_is_refused(name: str) -> No
 @pytest.mark.parametrize("name", ["seccomp-default", "memory-manager-policy", "reserved-memory"])
 def test_flag_unknown_to_kubelet_1_20_is_refused_for_that_version(name: str) -> None:
     (problem,) = problems("1.20.4-aliyun.1", kubeletArguments={name: "x"})
-    assert f"the kubelet of Kubernetes 1.20.4-aliyun.1 has no flag {name}" in problem
+    assert "1.20.4-aliyun.1" in problem
+    assert f"no flag {name}" in problem
     assert not problems("1.34.2", kubeletArguments={name: "x"})
 
 

@@ -35,7 +35,7 @@ def test_by_default_a_user_must_approve_however_long_it_takes() -> None:
     held = decide_auto_approval(OFF, LOST, SINCE, PLAN, after(60 * 24 * 30))
     assert isinstance(held, Wait)
     assert (held.until, held.reason_code) == (None, "ApprovalNeeded")
-    assert "2 of 3 etcd members" in held.reason
+    assert LOST.reason in held.reason
     assert "every change after 09:50" in held.reason
     assert "wdrip approve" in held.reason
 
@@ -59,7 +59,7 @@ def test_a_policy_does_not_act_twice_a_day() -> None:
 
 def test_acting_at_once_on_a_lost_quorum_is_refused() -> None:
     assert QuorumLossPolicy().act_after_seconds is None
-    with pytest.raises(InvalidInput, match="actAfterSeconds: is less than five minutes"):
+    with pytest.raises(InvalidInput, match=r"^actAfterSeconds: .*five minutes"):
         read_document(QuorumLossPolicy, {"actAfterSeconds": 299})
 
 

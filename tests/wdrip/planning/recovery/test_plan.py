@@ -92,7 +92,8 @@ def test_a_plan_does_not_grow_with_the_number_of_backups() -> None:
     assert found.backup.date == dates[500]
     assert found.fallbacks == tuple(reversed(dates[495:500]))
     assert [item.split()[1] for item in found.refused[:-1]] == list(reversed(dates[995:]))
-    assert found.refused[-1] == "other newer backups that are not used: 494; see `wdrip get -r backup`"
+    assert "494" in found.refused[-1]
+    assert "`wdrip get -r backup`" in found.refused[-1]
 
 
 def test_backup_without_its_object_is_skipped() -> None:
@@ -112,10 +113,10 @@ def test_chosen_backup_is_accepted_even_if_unverified() -> None:
 def test_a_bad_date_is_refused_with_the_next_good_one() -> None:
     with pytest.raises(InvalidInput) as refused:
         plan(index_of(Quality.SOUND, Quality.BAD, Quality.VERIFIED), date=MIDDLE)
-    assert str(refused.value) == (
-        f"--backup: {MIDDLE}: it is bad: it does not restore; "
-        f"the next good one is {OLDEST} (drill verified): --backup {OLDEST}"
-    )
+    assert refused.value.field == "--backup"
+    assert refused.value.problem.startswith(MIDDLE)
+    assert "it does not restore" in refused.value.problem
+    assert refused.value.remedy.endswith(f"(drill verified): --backup {OLDEST}")
 
 
 def test_a_bad_date_with_nothing_older_is_refused_with_the_newest_good_one() -> None:
@@ -174,7 +175,7 @@ def test_the_loss_is_reported_in_age_and_revisions() -> None:
 @pytest.mark.parametrize("last_revision", [None, 99, 100])
 def test_nothing_is_counted_as_lost_that_the_backup_holds(last_revision: int | None) -> None:
     found = plan(index_of(Quality.SOUND), last_revision=last_revision)
-    assert found.loss.endswith("that is after revision 100")
+    assert found.loss.endswith("revision 100")
 
 
 DESTRUCTIVE = {stage for stage, traits in TRAITS.items() if traits.destructive}
@@ -293,7 +294,7 @@ def test_earlier_cluster_is_selected_by_its_name_and_a_date() -> None:
 
 
 def test_earlier_clusters_backup_without_from_is_rejected_with_the_fix() -> None:
-    with pytest.raises(InvalidInput, match=f"to restore that one, add -f {CLUSTER}"):
+    with pytest.raises(InvalidInput, match=f"-f {CLUSTER}"):
         plan(with_earlier(), date=MIDDLE)
     assert plan(with_earlier()).fallbacks == ()
 

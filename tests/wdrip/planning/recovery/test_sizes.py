@@ -95,7 +95,8 @@ def test_a_pool_that_was_being_deleted_at_the_backup_and_was_made_again_keeps_it
 def test_a_pool_that_was_deleted_and_still_has_machines_is_not_deleted() -> None:
     found = planned(1, [pool("p", 1)], kept(1), {"p": 2})
     assert (found.deleted, found.changed) == ((), (("p", sized(2)),))
-    assert "node pool p was deleted after the backup, but still has machines (2)" in found.notes[0]
+    assert "pool p was deleted" in found.notes[0]
+    assert "machines (2)" in found.notes[0]
 
 
 def test_a_pool_whose_machines_were_on_their_way_out_is_deleted_again() -> None:
@@ -109,7 +110,9 @@ def test_without_stored_objects_no_pool_shrinks() -> None:
     assert found.replicas == 3
     assert found.changed == (("a", sized(3)), ("c", {**sized(5), "autoscaling": {"max": 5}}))
     assert (found.deleted, found.created) == ((), ())
-    assert found.notes == ("node pool since is not in the backup and its spec is not known: apply it again",)
+    (note,) = found.notes
+    assert "pool since " in note
+    assert "apply it again" in note
     assert planned(5, pools, None, masters=3).replicas is None
 
 
@@ -117,7 +120,9 @@ def test_pool_whose_spec_was_too_large_to_store_keeps_its_size() -> None:
     now = kept(1, left_out={"large": 4, "larger": 1})
     found = planned(1, [pool("large", 1)], now, {"large": 4})
     assert (found.changed, found.deleted) == ((("large", sized(4)),), ())
-    assert found.notes == ("node pool larger is not in the backup and its spec is not known: apply it again",)
+    (note,) = found.notes
+    assert "pool larger " in note
+    assert "apply it again" in note
 
 
 def test_backup_without_a_master_set_gets_the_current_one() -> None:

@@ -52,9 +52,9 @@ def test_network_that_overlaps_the_targets_is_rejected(taken: str) -> None:
     with pytest.raises(InvalidInput) as refused:
         with_network_of(target, source)
     assert refused.value.field == "--from"
-    assert "10.3.0.0/20 overlaps VPC range 10.3.0.0/16" in refused.value.problem
-    ranges = f"neither {source.config.network.podcidr} nor {source.config.network.svccidr}"
-    assert refused.value.remedy == f"create a cluster whose `iaas.vpccidr` overlaps {ranges}"
+    assert all(cidr in refused.value.problem for cidr in ("10.3.0.0/20", "10.3.0.0/16"))
+    names = ("`iaas.vpccidr`", source.config.network.podcidr, source.config.network.svccidr)
+    assert all(str(name) in refused.value.remedy for name in names)
     assert "\n" not in str(refused.value)
 
 

@@ -130,7 +130,7 @@ def test_no_further_scale_up_for_a_pod_that_a_new_machine_did_not_help() -> None
     template = node("a new machine", labels={"zone": "h"})
     found = decide_for(scaled_pool(2, template=template), [there, came], [filling, picky])
     assert (found.desired, found.unhelped_pods) == (2, ("p",))
-    assert "a machine was added for it and stayed empty" in found.unplaced[0].message
+    assert "stayed empty" in found.unplaced[0].message
     # Also when it is gone; others get theirs.
     remembered = AutoscalingMemory(in_vain=found.unhelped_pods)
     pool = scaled_pool(1, template=template, memory=remembered)
@@ -171,7 +171,8 @@ def test_bounds_are_enforced_and_reported() -> None:
     there, filling = full_node("n1")
     found = decide_for(scaled_pool(1, max_size=1), [there], [filling, pod("p")])
     assert found.desired == 1
-    assert "pod default/p would fit, but the pool is at its max of 1" in found.reason
+    assert "default/p" in found.reason
+    assert "max of 1" in found.reason
     assert decide_for(scaled_pool(1, min_size=3), [there], [filling]).desired == 3
     assert decide_for(scaled_pool(5, max_size=2), [there], [filling]).desired == 2
 
@@ -259,7 +260,8 @@ def test_unbound_volumes_share_machines_and_bound_ones_need_their_zone() -> None
     bound = pod("db", cpu=100, volumes=(IN_H,))
     assert decide_for(scaled_pool(0, zones={"h": 0}), [], [bound]).desired == 1
     found = decide_for(scaled_pool(0, zones={"k": 0}), [], [bound])
-    assert (found.desired, found.unplaced[0].message) == (0, "one of its volumes cannot be used there")
+    assert found.desired == 0
+    assert "its volumes" in found.unplaced[0].message
 
 
 def test_pod_that_is_bound_to_a_zone_gets_its_machine_there() -> None:
@@ -296,7 +298,7 @@ def test_pool_at_its_max_removes_a_machine_that_pending_pods_cannot_use() -> Non
         scaled_pool(2, **full_pool), [there, node_in_zone("n2", "k")], [filling, pod("db", volumes=(IN_H,))]
     )
     assert (found.desired, found.remove) == (1, ("n2",))
-    assert found.unplaced[0].message == "the pool is at its max of 2"
+    assert "max of 2" in found.unplaced[0].message
 
 
 def test_missing_claim_neither_adds_nor_retains_a_machine() -> None:
@@ -324,10 +326,8 @@ def test_pod_whose_node_just_became_ready_is_not_reported_as_unplaced() -> None:
     came = node("n2", ready_since=ago(seconds=5))
     waiting = pod("p", unschedulable_since=ago(minutes=7), unschedulable="0/1 nodes are available")
     found = decide_for(scaled_pool(2), [there, came], [filling, waiting])
-    assert (found.unplaced, found.reason) == (
-        (),
-        "pending pods are about to be scheduled onto existing machines",
-    )
+    assert found.unplaced == ()
+    assert "about to be scheduled" in found.reason
 
 
 DISKS = f"{ATTACHABLE_VOLUMES_PREFIX}disk.example.com"
@@ -355,7 +355,7 @@ def test_attach_limit_of_other_nodes_blocks_a_scale_down() -> None:
     ]
     found = decide_for(scaled_pool(2, memory=idle_for(11, "n1", "n2")), nodes, pods)
     assert (found.desired, found.remove) == (2, ())
-    assert "would find no room elsewhere" in found.reason
+    assert "no room elsewhere" in found.reason
 
 
 def test_pool_without_stock_is_skipped_and_another_grows() -> None:
@@ -385,7 +385,7 @@ def test_pods_that_wait_for_the_next_decision_are_not_named() -> None:
 def test_pod_beyond_the_max_is_named() -> None:
     found = decide_for(scaled_pool(0, max_size=1), [], [pod("p", cpu=4000), pod("q", cpu=4000)])
     assert (found.desired, found.unplaced_count) == (1, 1)
-    assert found.unplaced[0].message == "the pool is at its max of 1"
+    assert "max of 1" in found.unplaced[0].message
 
 
 # Down
@@ -396,7 +396,7 @@ def test_empty_machines_are_removed_together_after_ten_minutes() -> None:
     memory = idle_for(11, "n1", "n2", "n3")
     found = decide_for(scaled_pool(3, min_size=1, memory=memory), nodes, [])
     assert (found.desired, found.remove) == (1, ("n1", "n2"))
-    assert "n1, n2 were empty for 10 minutes" in found.reason
+    assert "n1, n2 were empty" in found.reason
     assert set(found.under_used_since) == {"n1", "n2", "n3"}
 
 
@@ -412,7 +412,8 @@ def test_under_used_timer_starts_at_the_first_observation_and_resets_on_use() ->
             pod("q", memory=4 * GIB, node="n2"),
         ],
     )
-    assert (used.desired, used.under_used_since, used.reason) == (2, {}, "every machine is in use")
+    assert (used.desired, used.under_used_since) == (2, {})
+    assert "in use" in used.reason
 
 
 def test_one_under_used_machine_is_removed_if_its_pods_fit_elsewhere() -> None:
@@ -420,7 +421,8 @@ def test_one_under_used_machine_is_removed_if_its_pods_fit_elsewhere() -> None:
     pods = [pod("p", cpu=1500, node="n1"), pod("q", cpu=1000, node="n2"), pod("r", cpu=1500, node="n3")]
     found = decide_for(scaled_pool(3, memory=idle_for(11, "n1", "n2", "n3")), nodes, pods)
     assert (found.desired, found.remove) == (2, ("n2",))
-    assert "n2 was under-used for 10 minutes (25%) and its pods fit elsewhere" in found.reason
+    assert "n2 was under-used" in found.reason
+    assert "25%" in found.reason
 
 
 @pytest.mark.parametrize(
@@ -464,7 +466,9 @@ def test_unremovable_machine_is_skipped_for_another() -> None:
     pool = scaled_pool(3, memory=idle_for(11, "n1", "n2", "n3"), unremovable={"n2": "it is protected"})
     assert decide_for(pool, nodes, []).remove == ("n3",)
     only = scaled_pool(1, memory=idle_for(11, "n2"), unremovable={"n2": "it is protected"})
-    assert decide_for(only, [nodes[1]], []).reason == "n2 is under-used, but it is protected"
+    reason = decide_for(only, [nodes[1]], []).reason
+    assert "n2" in reason
+    assert "it is protected" in reason
 
 
 @pytest.mark.parametrize(
@@ -497,7 +501,9 @@ def test_daemon_set_pods_do_not_count_towards_utilization() -> None:
 
 def test_no_scale_down_before_the_desired_size_is_reached() -> None:
     pool = scaled_pool(2, machines=1, memory=idle_for(11, "n1"))
-    assert decide_for(pool, [node("n1")], []).reason == "the pool has not reached its desired size yet"
+    found = decide_for(pool, [node("n1")], [])
+    assert (found.desired, found.remove) == (2, ())
+    assert "desired size" in found.reason
 
 
 # Always

@@ -17,6 +17,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from functools import cached_property
+from typing import Any
 
 from wdrip import names
 from wdrip.models.cluster.record import ClusterRecord
@@ -32,6 +33,9 @@ LOOKUP_PERIOD = timedelta(hours=1)
 
 JUST_DELETED = timedelta(minutes=2)
 """How long the Node of a machine that wdrip has deleted may still appear alive."""
+
+_Facts = dict[str, Any]
+"""Fields of a `KnownMachine`. Few are ever used, so no model is built for each source and machine."""
 
 
 @dataclass(frozen=True)
@@ -65,8 +69,7 @@ class MachineInventory:
 
     def unlisted_ids(self) -> tuple[str, ...]:
         """Return the ids of machines that are known but not listed."""
-        listed = {machine.instance_id for machine in self.listed}
-        return tuple(sorted(instance for instance in self._known if instance not in listed))
+        return tuple(sorted(self._known.keys() - {machine.instance_id for machine in self.listed}))
 
     def machines(self, looked_up: LookupResult) -> tuple[MachineState, ...]:
         """Return every machine that exists or may exist. looked_up: the result for `unlisted_ids`."""
@@ -76,38 +79,34 @@ class MachineInventory:
         return (*existing, *(_uncertain_machine(id_, self._known[id_]) for id_ in sorted(uncertain)))
 
     @cached_property
-    def _known(self) -> dict[str, KnownMachine]:
-        known: dict[str, KnownMachine] = {}
-        for instance, fact in self._list_known_facts():
-            before = known.get(instance)
-            filled = {name: value for name, value in fact if value != ""}
-            known[instance] = fact if before is None else before.model_copy(update=filled)
-        return {instance: fact for instance, fact in known.items() if instance}
+    def _known(self) -> dict[str, _Facts]:
+        known: dict[str, _Facts] = {}
+        for instance, facts in self._list_known_facts():
+            known.setdefault(instance, {}).update({name: value for name, value in facts.items() if value})
+        return {instance: facts for instance, facts in known.items() if instance}
 
-    def _list_known_facts(self) -> Iterator[tuple[str, KnownMachine]]:
+    def _list_known_facts(self) -> Iterator[tuple[str, _Facts]]:
         """Yield what each source knows, the most reliable source last."""
-        created, at = self.record.created, self.at
+        times = {"created": self.record.created, "seen": self.at}
         named = set()
         for member in self.members if self.members is not None else self.memory.last_members:
-            ip = address_of(member.name)
-            fact = KnownMachine(role=names.ROLE_MASTER, private_ip=ip, created=created, seen=at)
-            yield instance_of(member.name), fact
-            named.add(instance_of(member.name))
+            instance, ip = instance_of(member.name), address_of(member.name)
+            yield instance, {"role": names.ROLE_MASTER, "private_ip": ip, **times}
+            named.add(instance)
         for recorded in self.record.machines:
             ip, zone = recorded.private_ip, recorded.zone_id
-            fact = KnownMachine(role=recorded.role, zone_id=zone, private_ip=ip, created=created, seen=at)
-            yield recorded.instance_id, fact
+            yield recorded.instance_id, {"role": recorded.role, "zone_id": zone, "private_ip": ip, **times}
             named.add(recorded.instance_id)
         for node in self.nodes or ():
-            yield instance_of(node.name), _known_from_node(node, node.created or created, at)
+            yield instance_of(node.name), _facts_of_node(node, node.created or self.record.created, self.at)
             named.add(instance_of(node.name))
         yield from self._list_launched()
         for instance, machine in self.memory.machines.items():
-            recent = machine.seen > at - LOOKUP_PERIOD
+            recent = machine.seen > self.at - LOOKUP_PERIOD
             if (recent and not symptoms.was_removed_by_wdrip(self.memory, instance)) or instance in named:
-                yield instance, machine
+                yield instance, vars(machine)
 
-    def _list_launched(self) -> Iterator[tuple[str, KnownMachine]]:
+    def _list_launched(self) -> Iterator[tuple[str, _Facts]]:
         """Yield the machines that GrowPools launched. One that is not listed yet must not be replaced, even
         if its step failed."""
         for attempt in self.memory.attempts:
@@ -115,8 +114,8 @@ class MachineInventory:
             recent = attempt.finished > self.at - LOOKUP_PERIOD
             if launched and recent and not symptoms.was_removed_by_wdrip(self.memory, attempt.subject):
                 pool, start = attempt.group.removeprefix(pool_group("")), attempt.started
-                fact = KnownMachine(role=names.ROLE_WORKER, node_pool=pool, created=start, seen=start)
-                yield attempt.subject, fact
+                facts = {"role": names.ROLE_WORKER, "node_pool": pool, "created": start, "seen": start}
+                yield attempt.subject, facts
 
     @cached_property
     def _responding_ids(self) -> set[str]:
@@ -134,27 +133,28 @@ class MachineInventory:
         return node.lease_renewed is not None and node.lease_renewed > last.finished
 
 
-def _known_from_node(node: NodeState, created: datetime, at: datetime) -> KnownMachine:
+def _facts_of_node(node: NodeState, created: datetime, at: datetime) -> _Facts:
     role = names.ROLE_WORKER if node.node_pool else ""
     ip = address_of(node.name)
-    return KnownMachine(role=role, node_pool=node.node_pool, private_ip=ip, created=created, seen=at)
+    return {"role": role, "node_pool": node.node_pool, "private_ip": ip, "created": created, "seen": at}
 
 
-def _fill_in(machine: MachineState, known: Mapping[str, KnownMachine]) -> MachineState:
+def _fill_in(machine: MachineState, known: Mapping[str, _Facts]) -> MachineState:
     """Fill in the role, pool and address from known facts where ECS lacks them. Without an address, the
     machine's Node and etcd member would look orphaned."""
-    fact = known.get(machine.instance_id)
-    if fact is not None and not machine.private_ip:
-        machine = machine.model_copy(update={"private_ip": fact.private_ip})
+    facts = known.get(machine.instance_id, {})
+    if facts and not machine.private_ip:
+        machine = machine.model_copy(update={"private_ip": facts.get("private_ip", "")})
     missing = not machine.role or (machine.role == names.ROLE_WORKER and not machine.node_pool)
     if not missing and machine.is_confirmed:
         return machine
-    role = machine.role or (fact.role if fact else "")
-    pool = machine.node_pool or (fact.node_pool if fact and role == names.ROLE_WORKER else "")
+    role = machine.role or facts.get("role", "")
+    pool = machine.node_pool or (facts.get("node_pool", "") if role == names.ROLE_WORKER else "")
     return machine.model_copy(update={"role": role, "node_pool": pool, "discovery": Discovery.BY_ID})
 
 
-def _uncertain_machine(instance_id: str, known: KnownMachine) -> MachineState:
+def _uncertain_machine(instance_id: str, facts: _Facts) -> MachineState:
+    known = KnownMachine(**facts)
     return MachineState(
         instance_id=instance_id,
         private_ip=known.private_ip,

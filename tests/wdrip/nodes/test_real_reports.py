@@ -93,12 +93,12 @@ def observe(machines: list[EtcdMachine]) -> ClusterObservation:
         for number, (key, each) in enumerate(by_id.items())
     )
 
-    def verify_on(_ecs: object, instance_id: str, operation: NodeOperation, _seconds: int) -> QueryResult:
+    def query_machine(_ecs: object, instance_id: str, operation: NodeOperation, _seconds: int) -> QueryResult:
         result = by_id[instance_id].launch(operation)
         assert result.code == 0, result.output
         return QueryResult(True, result.output)
 
-    with patch.object(etcd_members, "verify_on", verify_on):
+    with patch.object(etcd_members, "query_machine", query_machine):
         heard = etcd_members.query_masters(Mock(), masters, joined=by_id)
     return ClusterObservation(
         at=now, api=Health.HEALTHY, machines=masters, nodes=None, members=heard.members, split=heard.split

@@ -18,8 +18,8 @@ from wdrip.nodes.launcher import NodeOperation, launch
 _SETUP = """
 set -e
 mount -t tmpfs sandbox /mnt
+mkdir -p /mnt/{etc,run,usr/local,var/lib}/{upper,work}
 for directory in etc run usr/local var/lib; do
-    mkdir -p "/mnt/$directory/upper" "/mnt/$directory/work"
     mount -t overlay sandbox \\
         -o "lowerdir=/$directory,upperdir=/mnt/$directory/upper,workdir=/mnt/$directory/work" "/$directory"
 done
@@ -29,7 +29,7 @@ exec /bin/sleep infinity
 """By its path: a test may have put a program of that name before it."""
 _SYSTEMD_RUN = """#!/bin/bash
 for argument; do case $argument in --unit=*) unit=${argument#--unit=};; --*) ;; *) break;; esac; shift; done
-mkdir -p /run/units
+[[ -d /run/units ]] || mkdir -p /run/units
 echo "$*" >>"/run/units/$unit.starts"
 setsid "$@" </dev/null >/dev/null 2>&1 &
 echo $! >"/run/units/$unit.pid"
@@ -37,8 +37,8 @@ echo $! >"/run/units/$unit.pid"
 _SYSTEMCTL = """#!/bin/bash
 [[ $1 == show ]] || exit 0
 state=inactive
-pid=$(cat "/run/units/${!#}.pid" 2>/dev/null)
-[[ -n $pid && -d /proc/$pid && $(ps -o stat= -p "$pid") != Z* ]] && state=active
+{ read -r pid <"/run/units/${!#}.pid" && read -r stat <"/proc/$pid/stat"; } 2>/dev/null &&
+    [[ ${stat##*) } != Z* ]] && state=active
 echo "ActiveState=$state"
 """
 

@@ -129,7 +129,7 @@ def is_read(document: dict[str, Any]) -> bool:
 @given(drawn=SPECS)
 def test_model_accepts_exactly_what_the_schema_accepts(path: tuple[str, ...], drawn: dict[str, Any]) -> None:
     """One part at a time is drawn, so that the rest does not hide it. Nulls are tested below."""
-    document = yaml.safe_load(FULL)
+    document = yaml.load(FULL, yaml.CSafeLoader)
     place, source = document, drawn
     for part in path[:-1]:
         place, source = place[part], source.get(part, {})

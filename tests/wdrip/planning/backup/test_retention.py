@@ -53,7 +53,7 @@ def check(index: BackupIndex, keys: set[str], policy: BackupPolicy, in_flight: s
     ):
         assert protected is None or protected in left
     usable = [item for item in there if item.quality is not Quality.BAD]
-    assert set(usable[: policy.keep]) <= set(left)
+    assert all(item in left for item in usable[: policy.keep])
     # A second round finds nothing to do.
     again = plan_retention(CLUSTER, UID, done.index, keys - doomed, policy, in_flight)
     assert (again.index, again.removed, again.lost, again.keys_to_delete) == (done.index, (), (), ())
@@ -62,10 +62,11 @@ def check(index: BackupIndex, keys: set[str], policy: BackupPolicy, in_flight: s
 
 @pytest.mark.parametrize("keep", [1, 2, 4])
 def test_every_index_of_up_to_five_backups(keep: int) -> None:
+    policy = BackupPolicy(keep=keep)
+    choices = [[entry(date(10 * n), quality) for quality in Quality] for n in range(5)]
     for count in range(6):
-        for qualities in product(Quality, repeat=count):
-            index = BackupIndex.of(entry(date(10 * n), quality) for n, quality in enumerate(qualities))
-            check(index, objects(index.entries), BackupPolicy(keep=keep), set())
+        for entries in product(*choices[:count]):
+            check(BackupIndex.of(entries), objects(entries), policy, set())
 
 
 @given(

@@ -2,11 +2,13 @@
 
 Each step that is chosen preserves the quorum, also when all unknown members are dead and a joining one fails
 at once.
+
+etcd admits one learner. Memberships of up to five are tried with any number of them, larger ones with two.
 """
 
 from collections.abc import Iterator
 from datetime import timedelta
-from itertools import combinations_with_replacement
+from itertools import combinations_with_replacement, product
 
 import pytest
 
@@ -14,6 +16,7 @@ from tests.world.planned import PlannedCluster
 from wdrip.models.reconcile.decision import Act, QuorumLost, Settled, StepKind, Wait
 from wdrip.models.reconcile.members import EtcdMember, Health
 from wdrip.models.reconcile.memory import Attempt, Memory, Outcome
+from wdrip.planning.healing.symptoms import refresh_memory
 
 STATES = ("healthy", "unhealthy", "unknown", "learner", "unstarted")
 TURNS = 6
@@ -40,7 +43,7 @@ def plane_of(states: tuple[str, ...], target: int, prepared: bool) -> PlannedClu
                     instance_id for instance_id in cluster.backends if instance_id != machine.id
                 )
     if prepared:
-        cluster.decide()
+        cluster.memory = refresh_memory(cluster.memory, cluster.look())
         cluster.advance(timedelta(hours=2))
         cluster.memory = tried(cluster)
     return cluster
@@ -96,35 +99,47 @@ def check(act: Act, members: tuple[EtcdMember, ...]) -> None:
             assert subject is None
 
 
-def cases(size: int) -> Iterator[tuple[PlannedCluster, int]]:
+def memberships(size: int) -> Iterator[tuple[str, ...]]:
     for states in combinations_with_replacement(STATES, size):
-        for target in sorted({1, size, size + 1}):
-            for prepared in (False, True):
-                yield plane_of(states, target, prepared), target
+        if size <= 5 or states.count("learner") + states.count("unstarted") <= 2:
+            yield states
+
+
+def play(cluster: PlannedCluster, target: int) -> bool:
+    """Check each decision. Returns whether any observation showed the MasterSet, and with it the target."""
+    saw_target = False
+    # Steps that do not change the membership may come first.
+    for _ in range(TURNS):
+        decision = cluster.turn()
+        members = cluster.looked.members or ()
+        saw_target |= cluster.looked.master_set is not None
+        if isinstance(decision, Act):
+            check(decision, members)
+            continue
+        if isinstance(decision, QuorumLost):
+            assert 2 * surely_healthy(members) <= sum(not member.learner for member in members)
+            assert decision.evidence
+        elif isinstance(decision, Wait):
+            # Everything has been seen for hours, or nothing has: time alone changes little.
+            assert decision.reason
+        else:
+            assert isinstance(decision, Settled)
+            assert saw_target
+            assert surely_healthy(members) == len(cluster.masters()) == target
+        break
+    return saw_target
 
 
 @pytest.mark.parametrize("size", range(1, 8))
 def test_no_step_breaks_the_quorum(size: int) -> None:
     seen: set[StepKind] = set()
-    for cluster, target in cases(size):
-        # Steps that do not change the membership may come first.
-        for _ in range(TURNS):
-            decision = cluster.turn()
-            members = cluster.looked.members or ()
-            if isinstance(decision, Act):
-                check(decision, members)
-                seen.add(decision.step)
-            elif isinstance(decision, QuorumLost):
-                assert 2 * surely_healthy(members) <= sum(not member.learner for member in members)
-                assert decision.evidence
-                break
-            elif isinstance(decision, Wait):
-                # Everything has been seen for hours, or nothing has: time alone changes little.
-                assert decision.reason
-                break
-            else:
-                assert isinstance(decision, Settled)
-                assert surely_healthy(members) == len(cluster.masters()) == target
+    for states, prepared in product(memberships(size), (False, True)):
+        for target in sorted({1, size, size + 1}):
+            cluster = plane_of(states, target, prepared)
+            saw_target = play(cluster, target)
+            seen.update(cluster.steps())
+            if not saw_target:
+                # With any other target, the planners would get the same observations.
                 break
     assert StepKind.BACK_UP in seen
     if size >= 3:

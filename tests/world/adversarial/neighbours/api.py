@@ -5,6 +5,7 @@ import re
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from datetime import timedelta
+from functools import cache
 from io import BytesIO
 from types import SimpleNamespace
 from urllib.parse import parse_qsl
@@ -109,7 +110,7 @@ class ApiServer:
     def _list(self, request: Request) -> Json:
         if failure := self._cluster.failing_lists.get(request.resource):
             raise failure.error
-        items = [item for item in self._objects(request) if _is_selected(item, request.query)]
+        items = _select(self._objects(request), request.query)
         if "as=Table" not in request.accept:
             return {"metadata": {}, "items": items}
         columns = [{"name": name} for name in ("Name", "Status", "Node")]
@@ -259,14 +260,17 @@ def _require_version(request: Request, found: Json) -> None:
         )
 
 
-def _is_selected(item: Json, query: Mapping[str, str]) -> bool:
+def _select(items: Iterable[Json], query: Mapping[str, str]) -> list[Json]:
     terms = [
         *((("metadata", "labels", key), *rest) for key, *rest in _terms(query.get("labelSelector", ""))),
         *((key.split("."), *rest) for key, *rest in _terms(query.get("fieldSelector", ""))),
     ]
-    return all((_field(item, keys) == value) != bool(negated) for keys, negated, value in terms)
+    for keys, negated, value in terms:
+        items = [item for item in items if (_field(item, keys) == value) != bool(negated)]
+    return list(items)
 
 
+@cache
 def _terms(selector: str) -> list[tuple[str, str, str]]:
     terms = re.findall(r"([^,!=]+)(!?)=([^,]*)", selector)
     assert len(terms) == len(list(filter(None, selector.split(",")))), f"not simulated: {selector}"

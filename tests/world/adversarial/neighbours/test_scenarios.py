@@ -1,13 +1,18 @@
 """Incidents that were reported of shared clusters, each reduced to its smallest input.
 
 `SharedStage.run` also checks the rules of `SharedJudge` all along.
+
+wdrip treats all `DENIALS` alike, which the first test shows. So each scenario plays one of them, and a
+webhook that is down.
 """
 
+import json
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from datetime import timedelta
 
 import pytest
+from kubernetes.client import ApiException
 
 from tests.world.adversarial.history import POOL, Breaks, Masters, NodeDeleted, Released, Workers
 from tests.world.adversarial.neighbours.api import ApiServer
@@ -29,15 +34,21 @@ from tests.world.adversarial.neighbours.refusals import (
     CILIUM,
     FINALIZER,
     UNINITIALIZED,
+    WEBHOOK,
     Failure,
     Refuser,
     Write,
 )
 from tests.world.adversarial.rules import RuleBroken
+from wdrip.clients.errors import ForbiddenError, classify, extract_refusal
+from wdrip.errors import PermanentError
+from wdrip.models.base.text import truncate
+from wdrip.models.observation.refusal import describe_failure, find_refusal
 from wdrip.models.reconcile.decision import Settled
 from wdrip.models.reconcile.step_kind import StepKind
 
 HOUR, MINUTE = timedelta(hours=1), timedelta(minutes=1)
+DENIALS = [refuser for refuser in Refuser if refuser is not Refuser.IS_DOWN]
 
 
 @pytest.fixture
@@ -55,10 +66,30 @@ def ids(stage: SharedStage, pool: str) -> set[str]:
     return {host.id for host in stage.cluster.workers(pool)}
 
 
+@pytest.mark.parametrize("refuser", DENIALS, ids=repr)
+def test_every_denial_is_permanent_and_names_its_refuser(refuser) -> None:
+    for write in Write:
+        answer = refuser.error(write, "192.168.0.77.i-bp12a2wcmbrd4383cai3")
+        raised = ApiException(answer.code, answer.reason)
+        raised.body = json.dumps(answer.status)
+        error = classify(raised, write.value)
+        assert type(error) in (PermanentError, ForbiddenError), write
+
+        in_journal = describe_failure("the kubelet cannot register: ", f"Unable to register node: {answer}")
+        # A failed attempt stores the text, and the planners parse it again.
+        stored = [find_refusal(truncate(text)) for text in (str(error), in_journal)]
+        for refusal in (extract_refusal(error), *stored):
+            assert (refusal.name, refusal.unreachable) == (refuser.identifier, False), write
+
+
 @pytest.mark.parametrize(
     ("neighbour", "culprit"),
-    [(Finalizers(0), FINALIZER), *((Refuses(0, Write.DELETE_NODE, who), who.identifier) for who in Refuser)],
-    ids=["finalizer", *(who.name for who in Refuser)],
+    [
+        (Finalizers(0), FINALIZER),
+        (Refuses(0, Write.DELETE_NODE, Refuser.FORBIDS), WEBHOOK),
+        (Refuses(0, Write.DELETE_NODE, Refuser.IS_DOWN), WEBHOOK),
+    ],
+    ids=["finalizer", "FORBIDS", "IS_DOWN"],
 )
 def test_undeletable_node_is_reported_and_delays_nothing_else(start, neighbour, culprit) -> None:
     stage = start(3, 6)
@@ -190,11 +221,17 @@ def test_damaged_join_objects_are_written_again_before_a_machine_is_given_up(sta
 
 
 @pytest.mark.parametrize(
-    ("write", "refuser"),
-    [*((Write.CREATE_NODE, who) for who in Refuser), (Write.UPDATE_NODE, Refuser.IS_DOWN)],
-    ids=repr,
+    ("growth", "write", "refuser"),
+    [
+        (Workers(0, 3), Write.CREATE_NODE, Refuser.DENIES),
+        (Workers(0, 3), Write.CREATE_NODE, Refuser.IS_DOWN),
+        (Workers(0, 3), Write.UPDATE_NODE, Refuser.IS_DOWN),
+        (Masters(0, 3), Write.CREATE_NODE, Refuser.POLICY),
+        (Masters(0, 3), Write.CREATE_NODE, Refuser.IS_DOWN),
+        (Masters(0, 3), Write.UPDATE_NODE, Refuser.IS_DOWN),
+    ],
+    ids=lambda value: getattr(value, "name", type(value).__name__),
 )
-@pytest.mark.parametrize("growth", [Workers(0, 3), Masters(0, 3)], ids=["workers", "masters"])
 def test_a_refused_join_names_the_refuser_and_buys_no_further_machine(start, growth, write, refuser) -> None:
     stage = start(1, 1)
     stage.happen([Refuses(0, write, refuser), growth])
@@ -207,7 +244,7 @@ def test_a_refused_join_names_the_refuser_and_buys_no_further_machine(start, gro
     assert not stage.unfinished()
 
 
-@pytest.mark.parametrize("refuser", Refuser, ids=repr)
+@pytest.mark.parametrize("refuser", [Refuser.POLICY, Refuser.IS_DOWN], ids=repr)
 @pytest.mark.parametrize("write", [Write.EVICT, Write.UPDATE_NODE], ids=repr)
 def test_a_refused_drain_names_the_refuser_and_delays_no_healing(start, write, refuser) -> None:
     stage = start(1, 3, manifest=autoscaled(1, 1))

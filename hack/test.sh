@@ -45,6 +45,8 @@ run_machine_tests() {
 hack/apt-install.sh curl iproute2 openssl procps
 start_in_background hack/lint.sh
 linting=$!
+# In a fresh clone, compile the tests once: otherwise all processes do it at the same time. The run reports errors.
+compgen -G 'tests/__pycache__/test_*-pytest-*.pyc' >/dev/null || "${pytest[@]}" --collect-only -qq >/dev/null || true
 code=0
 # More processes than cores, because many tests wait for a server.
 "${pytest[@]}" -m "not machines" --numprocesses "${PROCESSES:-5}" --dist loadfile --durations 15 || code=$?

@@ -19,6 +19,7 @@ from temporalio.api.taskqueue.v1 import TaskQueue
 from temporalio.api.workflowservice.v1 import PollWorkflowTaskQueueRequest
 from temporalio.client import Client, WorkflowExecutionStatus
 from temporalio.contrib.pydantic import pydantic_data_converter
+from temporalio.plugin import SimplePlugin
 from temporalio.service import RPCError, RPCStatusCode
 
 from activities.support.clients import ConfiguredClients
@@ -82,6 +83,16 @@ def _operation(command: Command) -> str:
     return found[1].decode()
 
 
+class _PromptHeartbeats(SimplePlugin):
+    """An activity learns of its cancellation from the reply to a heartbeat, which the SDK would hold back."""
+
+    def __init__(self) -> None:
+        super().__init__("prompt heartbeats")
+
+    def configure_worker(self, config):
+        return super().configure_worker(config) | {"max_heartbeat_throttle_interval": timedelta(seconds=1)}
+
+
 class ProductBackend(Backend):
     """Temporal, and workers as `python -m worker` builds them."""
 
@@ -97,11 +108,13 @@ class ProductBackend(Backend):
     @contextmanager
     def product(self, environment: dict[str, str]) -> Iterator[None]:
         """A worker whose configuration is the one that `environment` names at each activity."""
-        assert self._client is not None
         clients = ConfiguredClients(environment)
-        workers = running_workers(
-            self._client, activities(clients), _BUILD, clients, grace=timedelta(seconds=1)
+        client = self._await(
+            Client.connect(
+                self.address, data_converter=pydantic_data_converter, plugins=[_PromptHeartbeats()]
+            )
         )
+        workers = running_workers(client, activities(clients), _BUILD, clients, grace=timedelta(seconds=1))
         self._await(workers.__aenter__())
         try:
             self._await(self._becomes_current())

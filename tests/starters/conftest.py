@@ -178,8 +178,9 @@ class User:
         return state
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def backend() -> Iterator[Backend]:
+    """Starting a server costs less than the workflows and task queues that earlier tests leave in it."""
     with Backend() as running:
         yield running
 

@@ -45,7 +45,7 @@ def measure() -> list[Ratio]:
     title = "workflow state, 1,000 Nodes, worst day"
     return [
         *(ratio for size in SIZES for ratio in asyncio.run(_measure_pass(size))),
-        Ratio(title, state, "Temporal's limit for a payload", _MAX_PAYLOAD_KB, "kB", 0.095),
+        Ratio(title, state, "Temporal's limit for a payload", _MAX_PAYLOAD_KB, "kB", 0.1),
         *asyncio.run(_measure_drain()),
     ]
 

@@ -1,6 +1,7 @@
 """Settings that every test shares."""
 
 import gc
+import os
 
 import pytest
 from cryptography.hazmat.primitives.asymmetric import rsa
@@ -24,6 +25,9 @@ settings.load_profile("wdrip")
 _WorkflowWorker._deadlock_timeout_seconds = property(lambda _: 60, lambda _, __: None)
 
 rsa.generate_private_key = fast_keys.generate_private_key
+
+# Otherwise the SDKs search the environment for proxies at each request, in a third of its time.
+os.environ.setdefault("no_proxy", "127.0.0.1")
 
 # With Python's own thresholds, the garbage collector examines all loaded modules again and again.
 gc.set_threshold(50_000, 10, 10)

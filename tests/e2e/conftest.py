@@ -79,7 +79,7 @@ def with_workers(shared: LiveCluster) -> Iterator[LiveCluster]:
     shared.await_pool(POOL, 0, JOINED_SECONDS)
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def in_process_stack(tmp_path_factory: pytest.TempPathFactory) -> Iterator[InProcessStack]:
     with run_in_process(tmp_path_factory.mktemp("small")) as stage:
         yield stage

@@ -77,8 +77,8 @@ class SimulatedCluster(Machines):
     """When controller manager and scheduler last renewed their leases, as far as anybody has observed."""
     join_problem: str = ""
     """What is damaged of the objects that `kubeadm join` reads; every join fails meanwhile."""
-    ticks: int = 0
-    """Raised by a test to let every watch's time be up."""
+    ticked: datetime = datetime.min.replace(tzinfo=UTC)
+    """When a test last called `tick`."""
 
     def __post_init__(self) -> None:
         self._numbers = count(1)
@@ -257,9 +257,9 @@ class SimulatedCluster(Machines):
             self._speed, self._jump = 1.0, timedelta()
 
     def tick(self) -> None:
-        """The time of every watch is up."""
+        """End every watch that has been scheduled, even if it has not started yet."""
         with self.changed:
-            self.ticks += 1
+            self.ticked = datetime.now(UTC)
             self.changed.notify_all()
 
     # --- what is there --------------------------------------------------------------------------

@@ -51,7 +51,7 @@ class ReconcileActivities:
     @activity.defn
     async def await_change(self, task: WatchTask) -> Change:
         with self._world.look("await_change"):
-            ticks, objects, seen = self._cluster.ticks, None, ""
+            objects, seen = None, ""
             while True:
                 if activity.is_worker_shutdown():
                     # As the real one: otherwise every test would wait for the whole grace period.
@@ -60,7 +60,7 @@ class ReconcileActivities:
                     objects, seen = current, sha256(repr(sorted(current.items())).encode()).hexdigest()
                 changed = bool(task.seen) and seen != task.seen
                 over = task.until is not None and datetime.now(UTC) >= task.until
-                if changed or over or ticks != self._cluster.ticks:
+                if changed or over or self._cluster.ticked >= activity.info().scheduled_time:
                     return Change(seen=seen, changed=changed)
                 await asyncio.sleep(_POLL_SECONDS)
 

@@ -15,6 +15,4 @@ def team(backend: Backend, cloud: RunningCloud, tmp_path: Path, monkeypatch: pyt
     for variable in ("WDRIP_CONTEXT", "WDRIP_GENERATE_KEY", "TEMPORAL_ADDRESS", "TEMPORAL_NAMESPACE"):
         monkeypatch.delenv(variable, raising=False)
     monkeypatch.setenv("WDRIP_CONFIG", str(team.config))
-    # Otherwise the SDK searches the environment for proxies at each request, in a third of its time.
-    monkeypatch.setenv("no_proxy", "127.0.0.1")
     return team

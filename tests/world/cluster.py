@@ -77,7 +77,7 @@ class SimulatedCluster(Machines):
     """When controller manager and scheduler last renewed their leases, as far as anybody has observed."""
     join_problem: str = ""
     """What is damaged of the objects that `kubeadm join` reads; every join fails meanwhile."""
-    ticked: datetime = datetime.min.replace(tzinfo=UTC)
+    ticked: datetime = datetime(2000, 1, 1, tzinfo=UTC)
     """When a test last called `tick`."""
 
     def __post_init__(self) -> None:

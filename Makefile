@@ -23,10 +23,10 @@ lint: setup ## ruff, mypy, import-linter, shellcheck
 format: setup ## let ruff format and fix what it can
 	@$(BIN)/ruff check --fix --quiet . ; $(BIN)/ruff format .
 
-test-fast: setup ## lint and every test that needs no real machine
+test-fast: setup ## lint and the fast tests, which need no real machine
 	@hack/test.sh fast
 
-test: setup ## all that test-fast runs, and the shorter tests on real machines; fails when any part cannot run
+test: setup ## all that test-fast runs, the slow tests, and the shorter tests on real machines; fails when any part cannot run
 	@hack/test.sh all
 
 test-long: setup ## the longer tests, in parts of at most 40 minutes: PART=list, PART="pools healing", PART=histories HOURS=8

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# `test.sh fast` runs lint and the tests that need no real machine; `test.sh all` then runs the shorter tests on
+# `test.sh fast` runs lint and the fast tests; `test.sh all` then runs those marked `slow`, and the shorter tests on
 # real machines.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -26,6 +26,11 @@ start_in_background() {
   background+=("-$!")
 }
 
+run_tests() {
+  # More processes than cores, because many tests wait for a server.
+  "${pytest[@]}" -m "not machines and $1" --numprocesses "${PROCESSES:-4}" --dist loadfile --durations 15
+}
+
 # A host that stalls can make real machines miss a deadline. So a test on machines, and no other, gets a second run.
 run_machine_tests() {
   local code=0 arguments=(-m "machines and not long" --override-ini "cache_dir=$work/cache")
@@ -48,14 +53,14 @@ linting=$!
 # In a fresh clone, compile the tests once: otherwise all processes do it at the same time. The run reports errors.
 compgen -G 'tests/__pycache__/test_*-pytest-*.pyc' >/dev/null || "${pytest[@]}" --collect-only -qq >/dev/null || true
 code=0
-# More processes than cores, because many tests wait for a server.
-"${pytest[@]}" -m "not machines" --numprocesses "${PROCESSES:-5}" --dist loadfile --durations 15 || code=$?
+run_tests "not slow" || code=$?
 wait "$linting" || {
   echo "wdrip: lint failed: its findings are above the tests' output, and 'make lint' shows them again" >&2
   exit 1
 }
 [ "$code" -eq 0 ] || exit "$code"
 if [ "$1" = all ]; then
+  run_tests slow
   # Not beside the tests above: with nothing cached, this takes both cores for about half an hour.
   hack/prepare-machines.sh 1.20.2 1.37.3
   run_machine_tests

@@ -27,9 +27,11 @@ LONGEST = (
     "tests/starters/",
     "tests/e2e/",
     "tests/world/",
-    "tests/workflows/",
 )
 """These start first, in this order, so that no process waits long for another at the end."""
+
+_WORKFLOWS = "tests/workflows/"
+"""The rest of these run last: their Temporal server lives until the process ends, and is never quite idle."""
 
 
 class Streams(LoadFileScheduling):
@@ -47,7 +49,7 @@ class Streams(LoadFileScheduling):
         super()._assign_work_unit(node)
 
     def _split_scope(self, nodeid: str) -> str:
-        if nodeid.startswith("tests/workflows/"):
+        if nodeid.startswith(_WORKFLOWS):
             # These files take minutes, and their tests share only the server.
             return nodeid.partition("[")[0]
         file = super()._split_scope(nodeid)
@@ -55,7 +57,8 @@ class Streams(LoadFileScheduling):
 
 
 def _rank(scope: str) -> int:
-    return next((rank for rank, start in enumerate(LONGEST) if scope.startswith(start)), len(LONGEST))
+    others = len(LONGEST) + scope.startswith(_WORKFLOWS)
+    return next((rank for rank, start in enumerate(LONGEST) if scope.startswith(start)), others)
 
 
 @pytest.hookimpl(optionalhook=True)

@@ -252,6 +252,7 @@ async def test_process_logs_readiness_stays_small_and_stops_on_sigterm(tmp_path:
     assert await process.wait() == 0
 
 
+@pytest.mark.slow
 async def test_first_worker_becomes_current_and_one_of_another_build_waits(tmp_path: Path) -> None:
     async with temporal_server() as environment:
         address = environment.client.service_client.config.target_host

@@ -71,6 +71,7 @@ def line(capsys: Output, build: str) -> str:
     return next(line for line in capsys.readouterr().out.splitlines() if line.startswith(build))
 
 
+@pytest.mark.slow
 def test_first_worker_of_a_new_namespace_becomes_current(
     operator: User, running: Running, backend: Backend, name: str, capsys: Output
 ) -> None:
@@ -116,6 +117,7 @@ def test_version_is_ramped_promoted_and_rolled_back(
             assert clusters_on(capsys, OLD) == [name]
 
 
+@pytest.mark.slow
 def test_running_step_delays_the_move_and_is_shown(
     operator: User, running: Running, name: str, capsys: Output
 ) -> None:
@@ -135,6 +137,7 @@ def test_running_step_delays_the_move_and_is_shown(
             assert operator.world.calls.count("launch_master") == 1
 
 
+@pytest.mark.slow
 def test_clusters_of_a_version_without_a_worker_are_named_everywhere_and_can_be_rescued(
     operator: User,
     running: Running,
@@ -188,6 +191,7 @@ class _AnotherCode:
         await asyncio.sleep(3600)
 
 
+@pytest.mark.slow
 def test_workflow_that_cannot_be_rescued_stays_on_its_version(
     backend: Backend,
     operator: User,

@@ -18,6 +18,8 @@ from tests.starters.test_rollout import (
 from wdrip import names
 from wdrip.clients.temporal import worker_deployment
 
+pytestmark = pytest.mark.slow
+
 __all__ = ["operator", "running"]
 
 NEXT = "0.3.2-next"

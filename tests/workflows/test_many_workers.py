@@ -3,11 +3,14 @@
 from datetime import timedelta
 from pathlib import Path
 
+import pytest
 from temporalio.client import Client
 from temporalio.contrib.pydantic import pydantic_data_converter
 
 from tests.world.stage import Stage
 from tests.world.workers import serving, worker_process
+
+pytestmark = pytest.mark.slow
 
 _SHORT_WATCH_TIMEOUT = """
 import datetime, workflows.cluster.wakeup

@@ -18,6 +18,8 @@ from tests.world.fast import connect
 from tests.world.stage import Stage
 from tests.world.world import Fault
 
+pytestmark = pytest.mark.slow
+
 _FIRST, _COUNT = map(int, os.environ.get("WDRIP_WORKFLOW_SEEDS", "0:8").split(":"))
 POOL = "a"
 DEATHS = 3

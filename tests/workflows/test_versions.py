@@ -33,6 +33,8 @@ from wdrip.models.cluster.record import Phase
 from wdrip.models.reconcile.memory import Outcome
 from worker import WORKFLOWS, deployment_config
 
+pytestmark = pytest.mark.slow
+
 OLD, NEW = "0.3.0-old", "0.3.1-new"
 
 _BROKEN = (

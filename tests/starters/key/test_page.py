@@ -24,6 +24,8 @@ from wdrip import names
 from wdrip.clients.keys.index import key_reminders
 from wdrip.security.bundle import SecretsBundle
 
+pytestmark = pytest.mark.slow
+
 PAGE = (ROOT / "docs/operations/encryption-key.md").read_text(encoding="utf-8")
 
 

@@ -24,7 +24,7 @@ from wdrip.models.cluster.owner import Installation, Owner
 from wdrip.security.encryption import generate_key_file
 from wdrip.security.key_file import MasterKey
 
-pytestmark = pytest.mark.timeout(400)
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
 
 
 @pytest.fixture(scope="module")

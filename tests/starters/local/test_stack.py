@@ -50,6 +50,7 @@ def _pids(stack: LocalStack) -> dict[str, int | None]:
     return {process.name: process.pid() for process in stack.processes}
 
 
+@pytest.mark.slow
 def test_up_is_idempotent_restarts_and_promotes_and_down_asks_and_leaves_nothing(
     stack: LocalStack, capsys: Output, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:

@@ -2,7 +2,7 @@
 
 Each seed gives the same histories every time; a failing one is printed as short as it can be made.
 WDRIP_WORLD_SEEDS has the first seed and how many, e.g. `17:1` to play those of seed 17 again.
-`make test-fast` plays seed 0; `make test-long PART=histories` plays ten fixed seeds, then new ones.
+`make test` plays seed 0; `make test-long PART=histories` plays ten fixed seeds, then new ones.
 """
 
 import os
@@ -60,6 +60,7 @@ EVENTS = st.lists(st.one_of(*MACHINES, *USERS, *WORKERS, *SOURCES * 6), min_size
 
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("number", SEEDS)
+@pytest.mark.slow
 def test_nothing_is_harmed_and_the_cluster_converges(number: int) -> None:
     @seed(number)
     @settings(

@@ -86,23 +86,43 @@ def test_a_survivor_gives_a_snapshot_without_writing(master: EtcdMachine) -> Non
     assert master.etcdctl("get", backups.MARKER_KEY, "--print-value-only") == before
 
 
-# Saves the snapshot elsewhere, and writes what lies behind its first part when that has been sent.
+# Saves the snapshot elsewhere, and writes half of its first part. It writes the other half once the
+# upload has begun, and the rest once that part has been sent.
 _SLOW_SAVE = """#!/bin/bash
 real={programs}/etcdctl
 [[ "$*" == *"snapshot save"* ]] || exec $real "$@"
 for word; do [[ $word == */snapshot.db ]] && file=$word; done
 $real "${{@/#$file/$file.whole}}" >&2 || exit
-head -c {part} $file.whole >$file.part
-for _ in {{1..200}}; do
-    [[ -s ${{file%/*}}/sent.upload-1.1 ]] && break
-    sleep 0.1
-done
-[[ -s ${{file%/*}}/sent.upload-1.1 ]] || exit 1
+await() {{
+    for _ in {{1..200}}; do
+        [[ -e $1 ]] && return
+        sleep 0.1
+    done
+    exit 1
+}}
+head -c $(({part} / 2)) $file.whole >$file.part
+await $PRIVATE/part-1.md5
+head -c {part} $file.whole | tail -c $(({part} / 2)) >>$file.part
+await ${{file%/*}}/sent.upload-1.1
 tail -c +{behind} $file.whole | {damage} >>$file.part
 rm $file.whole
 mv $file.part $file
 """
 PART = 8192
+
+# As if etcd had been defragmented between its status and its snapshot.
+_SHRUNK = """#!/bin/bash
+real={programs}/etcdctl
+if [[ "$*" == *"snapshot save"* ]]; then
+    for word; do [[ $word == */snapshot.db ]] && file=$word; done
+    $real "${{@/#$file/$file.whole}}" >&2 || exit
+    cat $file.whole >$file.part
+    for _ in {{1..200}}; do [[ -e $PRIVATE/part-1.md5 ]] || sleep 0.1; done
+    mv $file.part $file
+else
+    $real "$@" | sed 's/"dbSize":[0-9]*/"dbSize":20000000/'
+fi
+"""
 
 
 @contextmanager
@@ -137,6 +157,27 @@ def test_parts_are_sent_while_it_is_written_and_no_copy_stays(master: EtcdMachin
     md5 = {number: hashlib.md5(part).hexdigest() for number, part in parts.items()}
     assert backups.parse_uploaded_parts(result.output) == md5
     assert not master.path("/var/lib/wdrip/snapshots/20211002-1400").exists()
+
+
+def test_part_that_turns_out_shorter_than_expected_is_left_for_later(
+    master: EtcdMachine, programs: Path
+) -> None:
+    real = master.path("/usr/local/sbin/etcdctl").read_text()
+    master.program("etcdctl", _SHRUNK.format(programs=programs))
+    try:
+        with put_server() as server:
+            urls = {1: server.url("/1")}
+            operation = backups.take_snapshot(
+                "20211002-1405", master.ip, "uid", upload_id="upload-1", urls=urls, part_bytes=10_000_000
+            )
+            result = master.launch(operation, 55)
+    finally:
+        master.program("etcdctl", real)
+    assert result.code == 0, result.output
+    assert "sending part 1, 10000000 bytes" in result.output
+    assert "attempt 2" not in result.output
+    assert backups.parse_uploaded_parts(result.output) == {}
+    assert master.path("/var/lib/wdrip/snapshots/20211002-1405/snapshot.db").exists()
 
 
 def test_refused_upload_does_not_fail_the_snapshot(master: EtcdMachine) -> None:

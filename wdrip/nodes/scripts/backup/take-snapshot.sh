@@ -35,7 +35,7 @@ say "taking a snapshot of $size bytes at most"
 # etcdctl writes to this file, and renames it at the end.
 : >"$file.part"
 ln "$file.part" "$growing"
-[[ $object != "$file" ]] || begin_sending "$file" "$growing"
+[[ $object != "$file" ]] || begin_sending "$file" "$growing" "$size"
 # With one thread and fewer garbage collections, etcdctl needs about a quarter less CPU.
 GOGC=1000 GOMAXPROCS=1 etcd_at "$endpoint" snapshot save "$file" --command-timeout=3600s >/dev/null 2>"$file.log" || {
     kill ${sending[@]+"${sending[@]}"} || true

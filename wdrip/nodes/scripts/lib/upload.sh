@@ -8,9 +8,17 @@ record() {
     echo "$SNAPSHOTS/$WDRIP_DATE/sent.$WDRIP_UPLOAD.$1"
 }
 
-# read_part FILE OFFSET BYTES: streams that part of the file, without a copy on disk.
+# read_part FILE OFFSET BYTES: streams that part of the file, without a copy on disk. If the file is still shorter,
+# follows it until it has not grown for 30 s.
 read_part() {
-    dd if="$1" bs=64K iflag=skip_bytes,count_bytes skip="$2" count="$3" status=none
+    local at=$2 end=$(($2 + $3)) size idle=0
+    while size=$(stat -c %s "$1"); do
+        ((size < end)) || size=$end
+        dd if="$1" bs=64K iflag=skip_bytes,count_bytes skip="$at" count=$((size - at)) status=none || return
+        idle=$((size > at ? 0 : idle + 1)) at=$size
+        ((at < end && idle < 60)) || break
+        sleep 0.5
+    done
 }
 
 # put NUMBER FILE OFFSET BYTES: uploads one part, retrying server errors. The ETag is its MD5.
@@ -28,6 +36,8 @@ put() {
         say "part $1, attempt $attempt: HTTP status ${status:-none}, curl's exit code $code"
         # Rejected: the URL has expired or is for something else; retrying it cannot help.
         [[ $status != 4* || $status == 408 || $status == 429 ]] || break
+        # The file may end before this part does. upload-parts then sends it with its real length.
+        (($(stat -c %s "$file") >= offset + bytes)) || break
         ((attempt == 5)) || sleep 2
     done
     wait
@@ -39,11 +49,11 @@ put() {
     mv "$config.md5" "$(record "$1")"
 }
 
-# send_parts WHOLE GROWING NUMBER...: uploads each part of the file GROWING as soon as it is written. The file WHOLE
-# appears when GROWING is complete. Parts beyond its end are skipped.
+# send_parts WHOLE GROWING EXPECTED NUMBER...: uploads parts of the file GROWING. The file WHOLE appears when GROWING is
+# complete. A part that ends within the EXPECTED size starts with its first byte. Parts beyond the end are skipped.
 send_parts() {
-    local whole=$1 growing=$2 number complete size offset bytes
-    shift 2
+    local whole=$1 growing=$2 expected=$3 number complete size offset bytes
+    shift 3
     for number in "$@"; do
         [[ ! -s $(record "$number") ]] || continue
         offset=$(((number - 1) * WDRIP_PART_BYTES))
@@ -51,6 +61,7 @@ send_parts() {
             # Checked before the size: a complete file no longer grows.
             [[ -e $whole ]] && complete=yes || complete=no
             size=$(stat -c %s "$growing")
+            [[ $complete == yes ]] || size=$((size > offset && size < expected ? expected : size))
             bytes=$((size - offset < WDRIP_PART_BYTES ? size - offset : WDRIP_PART_BYTES))
             [[ $complete == no && $bytes -lt $WDRIP_PART_BYTES ]] || break
             sleep 0.5
@@ -61,8 +72,8 @@ send_parts() {
     done
 }
 
-# begin_sending WHOLE GROWING: uploads WDRIP_PARTS in two background processes, whose ids are in `sending`. One reads
-# and hashes while the other uploads; more would compete with etcd for the disk.
+# begin_sending WHOLE GROWING [EXPECTED]: uploads WDRIP_PARTS in two background processes, whose ids are in `sending`.
+# One reads and hashes while the other uploads; more would compete with etcd for the disk.
 begin_sending() {
     local rows=('' '') turn=0 number row
     for number in $WDRIP_PARTS; do
@@ -72,7 +83,7 @@ begin_sending() {
     sending=()
     for row in "${rows[@]}"; do
         # shellcheck disable=SC2086 # several numbers
-        send_parts "$1" "$2" $row &
+        send_parts "$1" "$2" "${3:-0}" $row &
         sending+=($!)
     done
 }

@@ -106,7 +106,8 @@ main() {
     mkdir -p "$home"
     settle
     until code=$(exit_code); do
-        if ! is_running && ! exit_code >/dev/null; then
+        # Asking systemd at every poll would take a tenth of a core from the operation.
+        if ((polls % 10 == 4 || SECONDS >= WDRIP_WAIT)) && ! is_running && ! exit_code >/dev/null; then
             report "killed from outside before it finished"
             exit "$INTERRUPTED"
         fi

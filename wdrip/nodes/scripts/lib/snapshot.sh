@@ -36,7 +36,8 @@ start_seconds() {
 
 # has_valid_checksum FILE: etcd ends a snapshot with the sha256 of everything before it.
 has_valid_checksum() {
-    [[ $(head -c -32 "$1" | sha256_of) == "$(tail -c 32 "$1" | od -An -v -tx1 | tr -d ' \n')" ]]
+    [[ $(dd if="$1" bs=64K iflag=count_bytes count=$(($(stat -c %s "$1") - 32)) status=none | sha256_of) == \
+        "$(tail -c 32 "$1" | od -An -v -tx1 | tr -d ' \n')" ]]
 }
 
 # cipher -e|-d FROM TO: uses the cluster's backup key, which its masters have. The key is 256 random bits, so slow key

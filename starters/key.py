@@ -144,7 +144,7 @@ def export(file: str | None, write: str | None) -> None:
         raise click.UsageError("name one file")
     name = file or write
     if name is None and sys.stdout.isatty():
-        raise click.UsageError("name a file, or write - to show the key on this terminal")
+        raise click.UsageError("name a file, or pass `-` to show the key on this terminal")
     _, provider, bucket = _open_bucket()
     keys = load_key(provider)
     try:

@@ -143,7 +143,7 @@ class InstanceActions:
     async def _delete(self, ids: list[str], force: bool) -> None:
         for instance_id in ids:
             self.instances.get(instance_id)
-        # Results are read a last time: they outlive machines.
+        # Collect the results of commands first: they must stay readable after the machine is deleted.
         self.invocations.current_tasks()
         await self.instances.delete(ids, force=force)
 

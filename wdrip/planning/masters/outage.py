@@ -443,7 +443,7 @@ class _Outage:
         votes = voters(self._plane.members)
         if len(votes) == 1 and (why := self._why_lost(votes[0])):
             return f"its only member cannot come back ({why})"
-        return f"{survivors} of {total} voters can come back, {quorum(total)} needed"
+        return f"{survivors} of {total} voting members can come back, {quorum(total)} needed"
 
     def _describe_member(self, member: EtcdMember) -> str:
         name = member.name or member.id

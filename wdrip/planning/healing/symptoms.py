@@ -297,7 +297,7 @@ def _has_machine_without_node(observation: ClusterObservation) -> bool:
 
 
 def _lease_digest_symptom(observation: ClusterObservation) -> list[str]:
-    """Return a marker that changes when any kubelet renews its lease. If it stays, the API's data is stale."""
+    """Return a marker that changes when a kubelet renews its lease. If it stays, the API's data is stale."""
     renewed = [f"{node.name} {node.lease_renewed}" for node in observation.nodes or () if node.lease_renewed]
     digest = sha256("; ".join(sorted(renewed)).encode()).hexdigest()[:16]
     return [symptom(leases.API_AS_OF, digest)] if renewed else []

@@ -46,7 +46,7 @@ def _print(rows: Sequence[Ratio]) -> None:
         table.add_row(
             f"{row.name}: {row.measured:,.4g} {row.unit}",
             f"{row.baseline_name}: {row.baseline:,.5g} {row.unit}",
-            f"{row.value:.3f}",
+            f"{row.value:.3g}",
             f"{row.limit:g}",
             "ok" if row.value <= row.limit else "OVER",
         )

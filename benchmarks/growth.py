@@ -70,7 +70,7 @@ def _measure(cluster: LiveCluster, bare: _Baseline) -> list[Ratio]:
         Ratio("1 to 3 masters", masters, "without wdrip", bare.masters, "s", 1.2),
         Ratio("kubectl edit until the first step", reaction, "1 to 3 masters", masters, "s", 0.02),
         Ratio("one worker node", one, "without wdrip", bare.one_worker, "s", 1.5),
-        Ratio("five worker nodes", five, "without wdrip", bare.five_workers, "s", 1.5),
+        Ratio("five worker nodes", five, "without wdrip", bare.five_workers, "s", 1.3),
     ]
 
 

@@ -23,15 +23,8 @@ _FILL = (
 _BY_HAND = """
 etcdctl snapshot save /var/tmp/by-hand --command-timeout=600s >/dev/null
 curl --silent --show-error --fail --upload-file /var/tmp/by-hand '{url}'
-"""
-_CHECKS = """
-etcdutl snapshot status /var/tmp/by-hand >/dev/null
-head -c -32 /var/tmp/by-hand | openssl dgst -sha256 >/dev/null
-openssl dgst -sha256 /var/tmp/by-hand >/dev/null
-openssl dgst -md5 /var/tmp/by-hand >/dev/null
 rm /var/tmp/by-hand
 """
-"""What wdrip checks of every snapshot: its structure, etcd's hash, the index's hash, the upload's MD5."""
 
 
 def measure(folder: Path) -> list[Ratio]:
@@ -39,23 +32,18 @@ def measure(folder: Path) -> list[Ratio]:
     with running(folder, _SETTINGS) as cluster:
         _fill(cluster)
         worker = Path(f"/proc/{json.loads((cluster.stack.state / 'worker.json').read_bytes())['pid']}")
-        checked, unchecked, memory = [], [], []
+        seconds, memory = [], []
         for _ in range(_RUNS):
             # Alternating, so that a slow phase of the host affects both.
             by_hand = time_call(cluster.with_etcdctl, _BY_HAND.format(url=_sign_url(cluster.stack.provider)))
-            checks = time_call(cluster.with_etcdctl, _CHECKS)
             # Resets the peak to the current value (proc(5)).
             (worker / "clear_refs").write_text("5")
             before = read_megabytes((worker / "status").read_text(), "VmRSS")
-            seconds = time_call(cluster.stack.wdrip, "backup", "-n", NAME)
-            checked.append((seconds, by_hand + checks))
-            unchecked.append((seconds, by_hand))
+            seconds.append((time_call(cluster.stack.wdrip, "backup", "-n", NAME), by_hand))
             memory.append((read_megabytes((worker / "status").read_text(), "VmHWM"), before))
     peak, before = max(memory, key=lambda pair: pair[0] / pair[1])
     return [
-        Ratio.median("backup of 1 GiB", "etcdctl, curl and the same checks", checked, 0.97),
-        # etcd and the emulated OSS leave too little of two cores to hide the checks.
-        Ratio.median("backup of 1 GiB", "etcdctl and curl alone", unchecked, 1.15),
+        Ratio.median("backup of 1 GiB", "etcdctl and curl", seconds, 0.97),
         Ratio("worker's peak memory during the backup", peak, "before it", before, "MB", 1.15),
     ]
 

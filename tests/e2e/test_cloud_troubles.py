@@ -207,7 +207,8 @@ def test_broken_download_is_tried_again_with_another_address_and_a_corrupted_one
 ) -> None:
     stage.runtime.failing["install-package"] = (ExitCode.DOWNLOAD_FAILED, "curl: (56) Connection reset")
     assert create.main(["--config", stage.cluster_file(name)]) == 0
-    assert wait_until(lambda: len(stage.commands(name, "install-package")) >= 2, 60)
+    # URLs that are signed within the same second are equal.
+    assert wait_until(lambda: len(set(stage.commands(name, "install-package"))) >= 2, 60)
     stage.runtime.failing["install-package"] = (ExitCode.PACKAGE_CORRUPTED, "sha256 is ab, not cd")
 
     assert watch.main(["--name", name]) == 1
@@ -216,8 +217,6 @@ def test_broken_download_is_tried_again_with_another_address_and_a_corrupted_one
     assert "install-package on i-" in message
     assert "sha256 differs" in message
     assert "wdrip build --upload" in message
-    first, second = stage.commands(name, "install-package")[:2]
-    assert first != second
     stage.assert_nothing_of(name)
 
 

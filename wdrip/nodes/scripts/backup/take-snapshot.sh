@@ -8,6 +8,7 @@ growing=$SNAPSHOTS/$WDRIP_DATE/growing
 marker=''
 live=null
 sending=()
+trap 'kill ${sending[@]+"${sending[@]}"} 2>/dev/null || true' EXIT
 
 # Left by backups that never finished.
 find "$SNAPSHOTS" -mindepth 1 -maxdepth 1 ! -name "$WDRIP_DATE" -mmin +180 -exec rm -rf {} +
@@ -37,10 +38,8 @@ say "taking a snapshot of $size bytes at most"
 ln "$file.part" "$growing"
 [[ $object != "$file" ]] || begin_sending "$file" "$growing" "$size"
 # With one thread and fewer garbage collections, etcdctl needs about a quarter less CPU.
-GOGC=1000 GOMAXPROCS=1 etcd_at "$endpoint" snapshot save "$file" --command-timeout=3600s >/dev/null 2>"$file.log" || {
-    kill ${sending[@]+"${sending[@]}"} || true
+GOGC=1000 GOMAXPROCS=1 etcd_at "$endpoint" snapshot save "$file" --command-timeout=3600s >/dev/null 2>"$file.log" ||
     fail "$NOT_IN_TIME" "etcd: no snapshot: $(tail -1 "$file.log" | cut -c1-300)"
-}
 
 sha256_of "$file" >"$file.sha256" &
 hashing=$!
@@ -70,6 +69,7 @@ if [[ $object != "$file" ]]; then
 fi
 # upload-parts retries the parts that failed.
 wait ${sending[@]+"${sending[@]}"} || true
+sending=()
 rm "$growing"
 version=$(sed -n 's/.*"version":"\([0-9.]*\)".*/\1/p' <<<"$status")
 print_parts

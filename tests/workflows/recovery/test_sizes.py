@@ -41,7 +41,7 @@ async def test_nothing_acts_on_what_was_restored_before_the_sizes_are_written(st
 
 
 async def recover_with_a_waiting_scale(stage: Stage, sizes: SizesChoice) -> bool:
-    """Recover while a request for two masters waits. Return True if the user is told to repeat it."""
+    """Recover while a request for two masters waits. Return True if a note asks the user to repeat it."""
     stage.world.fail("set_replicas", Fault.REFUSED)
     await stage.scale(2)
     await stage.recover(date=OLDER, consented=True, sizes=sizes)

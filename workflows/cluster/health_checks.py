@@ -39,10 +39,12 @@ async def run_due_checks(cluster: ManagedCluster) -> bool:
     return summarize() != before
 
 
-async def apply_backup_policy(cluster: ManagedCluster) -> None:
-    """Update the schedule during a change, whose steps may leave no time for the checks for hours."""
-    is_due = cluster.record.stage_kind is not None and cluster.state.reconcile.backups_seen is None
-    if is_due and not cluster.state.record_unsaved and workflow.patched("backup-policy-during-change"):
+async def check_backups_during_change(cluster: ManagedCluster) -> None:
+    """Check the backups between a change's steps, which may leave no time for the checks for hours."""
+    if cluster.record.stage_kind is None or cluster.state.record_unsaved or not _is_backup_check_due(cluster):
+        return
+    is_first = cluster.state.reconcile.backups_seen is None
+    if workflow.patched("backup-policy-during-change" if is_first else "backup-checks-during-change"):
         await _check_backups(cluster)
 
 
@@ -54,12 +56,17 @@ def on_new_backup(cluster: ManagedCluster) -> None:
         cluster.wakeup.wake()
 
 
-async def _check_backups(cluster: ManagedCluster) -> None:
-    """Check the backups, repair their schedule if necessary, and start a backup that is due."""
+def _is_backup_check_due(cluster: ManagedCluster) -> bool:
     state = cluster.state.reconcile
     interval = _HEALTHY_INTERVAL if state.backups and state.backups.ok else _UNHEALTHY_INTERVAL
-    if state.backups and state.backups_seen and workflow.now() < state.backups_seen + interval:
+    return not state.backups or not state.backups_seen or workflow.now() >= state.backups_seen + interval
+
+
+async def _check_backups(cluster: ManagedCluster) -> None:
+    """Check the backups, repair their schedule if necessary, and start a backup that is due."""
+    if not _is_backup_check_due(cluster):
         return
+    state = cluster.state.reconcile
     try:
         summary = f"Check the backups of {cluster.name}"
         state.backups = health = await run_activity(

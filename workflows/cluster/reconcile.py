@@ -77,7 +77,7 @@ class Reconciler:
         sizes_failure = await follow_up.write_sizes(cluster)
         if not sizes_failure:
             await self._write_requested_replicas()
-        await health_checks.apply_backup_policy(cluster)
+        await health_checks.check_backups_during_change(cluster)
         stages.ensure_rehearsal(cluster)
         change = cluster.record.change
         result, decision = await self._run_pass(sizes_failure, unsaved)

@@ -1,7 +1,7 @@
 """A change from its request to its end: the updates `plan_change`, `apply` and `stop_change`."""
 
 import json
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta
 
 import pytest
 
@@ -16,11 +16,13 @@ from tests.workflows.change.helpers import (
     running,
     until_ended,
 )
-from tests.workflows.recovery.helpers import refusal_of, until_logged, until_progress
+from tests.workflows.recovery.helpers import prepare, refusal_of, start, until_logged, until_progress
 from tests.world.change_activities import NEW, OLD
 from tests.world.stage import Stage
 from tests.world.world import Fault
-from wdrip.models.change.change import ChangePhase, StageKind
+from wdrip.models.backup.health import BackupHealth
+from wdrip.models.change.change import Change, ChangePhase, ChangeStage, StageKind
+from wdrip.models.cluster.changes import begin_change
 from wdrip.models.cluster.digests import master_digest
 from wdrip.models.cluster.progress import StepStatus
 from wdrip.models.cluster.requests import StopRequest
@@ -63,6 +65,23 @@ async def test_backup_policy_applies_before_the_stages_of_its_change(stage: Stag
     await apply(stage, config=config_of(stage, ARGUMENT, "backup: {intervalSeconds: 120}\n"))
     await stage.until_called("run_stage")
     assert stage.world.schedules[stage.name].interval_seconds == 120
+    stage.world.lift_faults()
+
+
+@pytest.mark.parametrize(("minutes", "is_checked"), [(0, False), (11, True)])
+async def test_backups_are_checked_between_the_steps_of_a_change_when_that_is_due(
+    stage: Stage, minutes: int, is_checked: bool
+):
+    state, now = prepare(stage), datetime.now(UTC)
+    stages = [ChangeStage(kind=StageKind.LOAD_IMAGES, title="Load")]
+    change = Change(id="1", summary="a change", started=now, stages=stages)
+    state.record = stage.world.index[stage.name] = begin_change(record_of(stage), change)
+    state.reconcile.backups = BackupHealth(ok=True, reason="BackupRecent", message="")
+    state.reconcile.backups_seen = now - timedelta(minutes=minutes)
+    stage.world.fail("run_stage", Fault.HANGS)
+    await start(stage, state)
+    await stage.until_called("run_stage")
+    assert ("look_at_backups" in stage.world.looks) == is_checked
     stage.world.lift_faults()
 
 

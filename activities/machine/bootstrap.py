@@ -53,8 +53,11 @@ def prepare_identity(clients: Clients, task: NodeTask) -> str:
         ) from error
 
 
-def install_package(clients: Clients, task: NodeTask) -> None:
-    """Fetch, verify and install the cluster's software package, and the images of its add-ons."""
+def install_package(clients: Clients, task: NodeTask, *, with_other_images: bool = True) -> None:
+    """Fetch, verify and install the cluster's software package, and the images of its add-ons.
+
+    with_other_images: False if the caller runs `load_other_images` before the machine becomes a Node.
+    """
     record, is_worker = task.record, task.machine.role == names.ROLE_WORKER
     if registries := record.config.runtime.registries:
         run(clients, task, configure_registries(registries))
@@ -74,11 +77,19 @@ def install_package(clients: Clients, task: NodeTask) -> None:
     if behind is not None:
         # kubeadm must have the version that kubeadm-config names; the kubelet may be older.
         load_images(clients, task, find_trusted_package(clients, record), with_kubeadm=True)
+    if with_other_images:
+        load_other_images(clients, task)
+    install_addons(clients, task, addons)
+
+
+def load_other_images(clients: Clients, task: NodeTask) -> None:
+    """During an upgrade, give the machine the add-on images of the version that it does not run."""
+    record = task.record
+    installed = record.worker_software if task.machine.role == names.ROLE_WORKER else None
     for other in list_other_image_sources(record):
         # A package that a user has deleted must not stop healing.
-        if other != behind and has_package(bucket, other):
+        if other != installed and has_package(clients.bucket(record.provider), other):
             load_images(clients, task, find_trusted_package(clients, record, other))
-    install_addons(clients, task, addons)
 
 
 def load_images(

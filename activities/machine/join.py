@@ -20,13 +20,14 @@ class NodeJoiner:
     def __init__(self, clients: Clients) -> None:
         self._clients = clients
 
-    def prepare(self, node: NodeTask, secrets_key: str = "") -> None:
+    def prepare(self, node: NodeTask, secrets_key: str = "", *, with_other_images: bool = True) -> None:
         """Install the software and send the keys of the machine's role.
 
         secrets_key: the bucket key of the secrets to send; empty for the cluster's own.
+        with_other_images: see `bootstrap.install_package`.
         """
         run_both(
-            partial(bootstrap.install_package, self._clients, node),
+            partial(bootstrap.install_package, self._clients, node, with_other_images=with_other_images),
             partial(self._hand_over, node, secrets_key),
         )
 

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext, suppress
 from functools import partial
 
-from activities.machine.bootstrap import install_package
+from activities.machine.bootstrap import install_package, load_other_images
 from activities.machine.dns import spread_dns
 from activities.machine.etcd_members import Membership, read_membership, run_on_voter
 from activities.machine.join import NodeJoiner
@@ -17,7 +17,7 @@ from activities.runtime.attempts import run_attempt_on
 from activities.runtime.step_activity import StepCall, step_activity
 from activities.support.clients import Clients
 from activities.support.load_balancer import update_backends
-from activities.support.parallel import run_parallel
+from activities.support.parallel import run_both, run_parallel
 from activities.tasks import NodeTask, StepResult
 from wdrip import names
 from wdrip.clients.ecs import EcsClient
@@ -61,7 +61,11 @@ class MasterSteps:
     def join_etcd(self, task: StepCall) -> None:
         """Install, hand over secrets, announce the machine as a learner, start its etcd."""
         node = self._node_task(task, task.act.target.instance_id)
-        self._joiner.prepare(node)
+        self._joiner.prepare(node, with_other_images=False)
+        # etcd needs no image, and its start is mostly waiting.
+        run_both(partial(self._start_learner, task, node), partial(load_other_images, self._clients, node))
+
+    def _start_learner(self, task: StepCall, node: NodeTask) -> None:
         ecs, members = self._read_etcd(task)
         name = node.machine.node_name
         own = members.member_on(node.machine.instance_id)
@@ -174,7 +178,7 @@ class MasterSteps:
             await_running(self._clients.ecs(record.provider), instance_id)
             # A failed installation is not the zone's fault: the join of the machine retries it and reports.
             with suppress(PermanentError):
-                install_package(self._clients, self._node_task(task, instance_id))
+                install_package(self._clients, self._node_task(task, instance_id), with_other_images=False)
             return instance_id
 
         return run_attempt_on(task, zone_id, launch)

@@ -11,10 +11,12 @@ from activities.healing.steps import MachineSteps
 from activities.masters.steps import MasterSteps
 from activities.pools.steps import PoolSteps
 from activities.support.load_balancer import get_backends
+from tests.activities.change.actions.changes import NEW, OLD, UPGRADE, running
 from tests.activities.conftest import Run
 from tests.activities.scripted import ScriptedCloud, node_item
 from tests.activities.step_helpers import (
     cloud,
+    indexed,
     masters,
     outcomes,
     record,
@@ -198,6 +200,23 @@ def test_new_member_is_added_on_a_voter_and_started_on_its_machine(
     assert by_name["add-etcd-learner"] == "i-m1"
     assert by_name["start-joining-etcd"] == by_name["receive-secrets"] == "i-new"
     assert [key for key in cloud.oss.objects if key.startswith(names.TRANSIT_PREFIX)] == []
+
+
+def test_new_master_loads_the_old_images_while_its_etcd_starts_and_not_at_its_launch(
+    cloud: ScriptedCloud, run: Run, record: ClusterRecord
+) -> None:
+    cloud.oss.objects.update({OLD.key: b"old", NEW.key: b"new"})
+    record = indexed(cloud, running(record).with_template(UPGRADE))
+    steps = masters(cloud, record)
+    launch = task(record, StepKind.LAUNCH_MASTER, launches=(Launch(zone_id="cn-hangzhou-k"),))
+    run(steps.launch_master, launch)
+    ((new, only, _),) = cloud.machines.commands
+    assert only == "install-package"
+    assert outcomes(run(steps.join_etcd, task(record, StepKind.JOIN_ETCD, instance_id=new))) == [
+        (new, Outcome.DONE)
+    ]
+    (script,) = (script for _, name, script in cloud.machines.commands if name == "load-images")
+    assert OLD.sha256 in script
 
 
 def test_machine_of_another_cluster_is_not_touched(

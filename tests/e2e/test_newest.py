@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 from typing import Any
 
 import pytest
+import yaml
 
 from tests.e2e.live_cluster import JOINED_SECONDS, POOL, LiveCluster, answered
 from tests.e2e.serving import REQUEST, back_up, in_pod, pods, serving_cluster
@@ -54,25 +55,11 @@ def test_kubectl_top_shows_what_each_node_uses(newest: LiveCluster) -> None:
 
 
 def test_a_network_policy_denies_what_it_does_not_allow(newest: LiveCluster) -> None:
-    """One pod may still reach the other, which may not reach it."""
-    allowed, denied = pods(newest)
-    for pod, label in ((allowed, "yes"), (denied, "no")):
-        newest.kubectl("label", "pod", pod["metadata"]["name"], f"may-ask={label}")
-
-    def asks(pod: dict[str, Any], other: dict[str, Any]) -> str:
-        request = f"{REQUEST} | busybox nc -w 2 {other['status']['podIP']} 8080 || echo denied"
-        return in_pod(newest, pod["metadata"]["name"], request).splitlines()[-1]
-
-    def from_to() -> tuple[str, str]:
-        return asks(allowed, denied), asks(denied, allowed)
-
-    names_of = (denied["metadata"]["name"], allowed["metadata"]["name"])
-    assert from_to() == names_of
+    _await_policy(newest, is_enforced=False)
     newest.kubectl("apply", "-f", "-", stdin=POLICY)
-    enforced = answered(lambda: from_to() == (names_of[0], "denied"))
-    newest.stack.until(enforced, 60, "the policy to be enforced")
+    _await_policy(newest, is_enforced=True)
     newest.kubectl("delete", "networkpolicy", "web")
-    newest.stack.until(answered(lambda: from_to() == names_of), 60, "the policy's end")
+    _await_policy(newest, is_enforced=False)
 
 
 def test_a_kubelet_that_crashes_after_each_start_is_healed_though_its_node_is_ready(
@@ -94,6 +81,50 @@ def test_a_recovery_keeps_the_add_ons(newest: LiveCluster) -> None:
     newest.ecs.delete_instance(master.instance_id)
     newest.stack.wdrip("recover", "-n", NAME, "--yes", "--backup", date)
     _await_top(newest)
+
+
+def test_apply_removes_the_add_ons_and_installs_them_on_machines_without_their_images(
+    newest: LiveCluster,
+) -> None:
+    newest.kubectl("apply", "-f", "-", stdin=POLICY)
+    _await_policy(newest, is_enforced=True)
+    _switch_addons(newest, enabled=False)
+    _await_policy(newest, is_enforced=False)
+    # An APIService without its server would keep every namespace from being deleted.
+    assert "metrics" not in newest.kubectl("get", "apiservices")
+    for count in (0, 1):
+        newest.scale_pool(count)
+        newest.await_pool(POOL, count, JOINED_SECONDS)
+    (worker,) = newest.machines(names.ROLE_WORKER)
+    assert "metrics-server" not in newest.succeed(worker.instance_id, "ctr --namespace k8s.io images list")
+    _switch_addons(newest, enabled=True)
+    _await_top(newest)
+    _await_policy(newest, is_enforced=True)
+    newest.kubectl("delete", "networkpolicy", "web")
+
+
+def _switch_addons(newest: LiveCluster, *, enabled: bool) -> None:
+    file = newest.kubeconfig.with_name(f"{NAME}.yaml")
+    config = yaml.safe_load(file.read_text())
+    config["addons"] |= {"metricsServer": enabled, "networkPolicy": enabled}
+    file.write_text(yaml.safe_dump(config))
+    newest.stack.wdrip("apply", "--config", str(file), "--yes", seconds=JOINED_SECONDS)
+
+
+def _await_policy(newest: LiveCluster, *, is_enforced: bool) -> None:
+    """Wait until the master's pod reaches the worker's only without the policy, and the other way always."""
+    (worker,) = newest.machines(names.ROLE_WORKER)
+    denied, allowed = sorted(pods(newest), key=lambda pod: worker.instance_id in pod["spec"]["nodeName"])
+    for pod, label in ((allowed, "yes"), (denied, "no")):
+        newest.kubectl("label", "--overwrite", "pod", pod["metadata"]["name"], f"may-ask={label}")
+
+    def asks(pod: dict[str, Any], other: dict[str, Any]) -> str:
+        request = f"{REQUEST} | busybox nc -w 2 {other['status']['podIP']} 8080 || echo denied"
+        return in_pod(newest, pod["metadata"]["name"], request).splitlines()[-1]
+
+    expected = (denied["metadata"]["name"], "denied" if is_enforced else allowed["metadata"]["name"])
+    holds = answered(lambda: (asks(allowed, denied), asks(denied, allowed)) == expected)
+    newest.stack.until(holds, 60, "the policy to be enforced" if is_enforced else "the policy's end")
 
 
 def _await_top(newest: LiveCluster) -> None:

@@ -1,8 +1,9 @@
 """Updates the add-ons: see `StageKind.UPDATE_ADDONS`. What users have changed or deleted stays so."""
 
-from contextlib import suppress
 from functools import partial
 from time import monotonic
+
+from temporalio import activity
 
 from activities.api.session import cluster_api
 from activities.change.actions.machines import distribute_images, run_on_machines
@@ -99,13 +100,15 @@ def _delete_orphaned_pods(api: ClusterApi, name: str) -> None:
 
     That takes up to a minute, so a failure only costs time.
     """
-    with suppress(WdripError):
+    try:
         pods = [addon_pod(pod) for pod in api.list_system_pods()]
         # Read after the pods, so that a Node that has just joined is listed.
         nodes = {node["metadata"]["name"] for node in api.list_node_summaries()}
         for pod in pods:
             if pod.labels.get("k8s-app") == name and pod.node and pod.node not in nodes:
                 api.force_delete_pod(SYSTEM, pod.name)
+    except WdripError as error:
+        activity.logger.warning("could not delete the pods of %s on deleted Nodes: %s", name, error)
 
 
 def _await_rollout(clients: Clients, record: ClusterRecord, api: ClusterApi, kind: str, name: str) -> str:

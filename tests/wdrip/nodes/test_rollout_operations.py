@@ -70,23 +70,3 @@ def test_only_the_lease_of_its_own_ended_controller_manager_is_released(
     assert master.launch(stop_api_server()).code == 0
     signals = master.path("/run/signals").read_text().splitlines()
     assert ("patch" in signals, signals[-1]) == (released, "SIGKILL kube-apiserver")
-
-
-@pytest.mark.parametrize(
-    ("running", "logged", "restarted"),
-    [
-        ("", "services have not yet been read at least once", True),
-        ("kube-proxy\n", "services have not yet been read at least once", False),
-        ("", "started", False),
-    ],
-)
-def test_kubelet_is_restarted_only_if_its_back_off_holds_up_kube_proxy(
-    master: Sandbox, running: str, logged: str, restarted: bool
-) -> None:
-    master.path("/run/running").write_text(running)
-    master.program("kubectl", "#!/bin/bash\n")
-    master.program("journalctl", f"#!/bin/bash\necho {logged}\n")
-    master.program("systemctl", '#!/bin/bash\necho "$*" >>/run/signals\necho probed\n')
-    master.path("/run/signals").touch()
-    assert master.launch(check_master()).code == 0
-    assert ("restart kubelet" in master.path("/run/signals").read_text()) == restarted

@@ -4,12 +4,6 @@ declare -A containers=()
 for component in kube-controller-manager kube-scheduler; do
     containers[$component]=$(running "$component") || true
 done
-# A kubelet that started before its API server backs off for up to half a minute, and meanwhile starts no pod.
-if ! running kube-proxy >/dev/null &&
-    journalctl "_SYSTEMD_INVOCATION_ID=$(systemctl show --property InvocationID kubelet | cut -d= -f2)" 2>/dev/null |
-    grep 'services have not yet been read' >/dev/null; then
-    systemctl restart kubelet
-fi
 # A component with a wrong argument also runs, but only for a moment.
 sleep 2 &
 

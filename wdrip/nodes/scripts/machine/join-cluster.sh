@@ -109,11 +109,22 @@ join_and_register() {
         fail_with_reason "$NOT_IN_TIME" "the kubelet has not registered" "$(registration_error)"
 }
 
+# Since 1.33, a master's kubelet uses its own API server, which it has to start first. By then it backs off, and would
+# take up to half a minute to register and to start pods. Fails while it is too early.
+end_kubelet_back_off() {
+    grep -qsF "server: https://$WDRIP_IP:6443" /etc/kubernetes/kubelet.conf &&
+        own_api_server_is_ready >/dev/null 2>&1 && systemctl restart kubelet
+}
+
 # kubeadm waits for minutes for a kubelet that admission refuses, or for a component that has exited because of one of
 # its arguments, and names neither cause.
 await_unless_refused() {
-    local next=$((SECONDS + refused_seconds)) refusal exited
+    local next=$((SECONDS + refused_seconds)) refusal exited backs_off=$WDRIP_IP polled=0
     while kill -0 "$1" 2>/dev/null; do
+        if [[ -n $backs_off ]] && ((SECONDS > polled)); then
+            polled=$SECONDS
+            ! end_kubelet_back_off || backs_off=''
+        fi
         if ((SECONDS >= next)); then
             refusal=$(registration_error 'webhook|denied request')
             if [[ -n $refusal ]] && ! is_registered 2>/dev/null; then

@@ -7,7 +7,7 @@ import hashlib
 from collections.abc import Sequence
 from uuid import uuid4
 
-from activities.machine.run_command import log_tail, run_operation
+from activities.machine.run_command import log_tail, run_operation, start_unattended
 from activities.store.packages import (
     choose_worker_archive,
     find_package,
@@ -93,13 +93,15 @@ def load_other_images(clients: Clients, task: NodeTask) -> None:
 
 
 def load_images(
-    clients: Clients, task: NodeTask, package: PackageEntry, *, with_kubeadm: bool = False
+    clients: Clients, task: NodeTask, package: PackageEntry, *, with_kubeadm: bool = False, wait: bool = True
 ) -> None:
     """Give the machine the kube-proxy and CoreDNS images of a package other than the installed one."""
     archive = choose_worker_archive(clients, task.record, package)
     url = clients.bucket(task.record.provider).presigned_get(archive.key, URL_SECONDS)
     repository = image_repository(task.record.config)
-    run(clients, task, change_operations.load_images(url, archive, repository, with_kubeadm=with_kubeadm))
+    operation = change_operations.load_images(url, archive, repository, with_kubeadm=with_kubeadm)
+    send = run_operation if wait else start_unattended
+    send(clients.ecs(task.record.provider), task.machine.instance_id, operation)
 
 
 def install_addons(clients: Clients, task: NodeTask, addons: Sequence[AddonEntry]) -> None:

@@ -10,6 +10,7 @@ from activities.support.clients import Clients
 from activities.support.parallel import run_parallel
 from activities.support.waiting import pause
 from activities.tasks import NodeTask
+from wdrip import names
 from wdrip.clients.errors import CredentialsError, ThrottledError
 from wdrip.errors import PermanentError, TemporaryError, WdripError
 from wdrip.models.base.text import abbreviate_list
@@ -25,19 +26,25 @@ TRIES = 2
 
 
 def load_images(clients: Clients, record: ClusterRecord) -> list[str]:
-    """See `StageKind.LOAD_IMAGES`. Machines also get the images of optional add-ons that they lack."""
+    """See `StageKind.LOAD_IMAGES`. Machines also get the images of optional add-ons that they lack.
+
+    Masters load in the background: they are replaced next, and `UpdateAddons` checks every machine again.
+    """
     stage = record.change.stage if record.change else None
-    return distribute_images(clients, record, stage.package if stage else None)
+    return distribute_images(clients, record, stage.package if stage else None, waits_for_masters=False)
 
 
-def distribute_images(clients: Clients, record: ClusterRecord, package: PackageEntry | None) -> list[str]:
+def distribute_images(
+    clients: Clients, record: ClusterRecord, package: PackageEntry | None, *, waits_for_masters: bool = True
+) -> list[str]:
     """Give every machine the images of the optional add-ons, and of this package's add-ons."""
     found = bootstrap.find_trusted_package(clients, record, package) if package else None
     addons = bootstrap.find_trusted_addons(clients, record)
 
     def load(task: NodeTask) -> None:
         if found is not None:
-            bootstrap.load_images(clients, task, found)
+            wait = waits_for_masters or task.machine.role == names.ROLE_WORKER
+            bootstrap.load_images(clients, task, found, wait=wait)
         bootstrap.install_addons(clients, task, addons)
 
     return run_on_machines(clients, record, "the add-on images", load)

@@ -107,3 +107,19 @@ def test_a_machine_whose_containerd_has_no_cri_does_not_join_and_names_the_files
     result = machine.launch(WORKER)
     named = "mirrors cannot be set" in result.output and "conf.d/mirrors.toml" in result.output
     assert (result.code, named) == ((0, False) if status == "ok" else (1, True)), result.output
+
+
+@pytest.mark.parametrize(
+    ("server", "is_ready", "restarts"), [(OWN, True, 1), (OWN, False, 0), ("api.wdrip", True, 0)]
+)
+def test_a_kubelet_that_uses_its_own_api_server_is_restarted_once_that_is_ready(
+    machine, server, is_ready, restarts
+):
+    kubeadm = (
+        f"echo 'server: https://{server}:6443' >/etc/kubernetes/kubelet.conf; sleep 2.5; touch /run/ready"
+    )
+    machine.program("kubeadm", f"#!/bin/bash\n[[ $1 == join ]] || exit 0\n{kubeadm}\n")
+    machine.program("kubectl", f"#!/bin/bash\n{str(is_ready).lower()} || [[ -e /run/ready ]]\n")
+    systemctl = machine.path("/usr/local/sbin/systemctl").read_text()
+    machine.program("systemctl", systemctl.replace("\n", '\necho "$*" >>/run/calls\n', 1))
+    assert calls(machine).count("restart kubelet") == restarts

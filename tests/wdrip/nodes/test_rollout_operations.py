@@ -49,6 +49,19 @@ def test_check_names_what_does_not_work(master: Sandbox, meanwhile: str, problem
     assert "secret/a" not in result.output
 
 
+@pytest.mark.parametrize(("seconds", "waits"), [(0, True), (60, False)])
+def test_check_watches_only_components_that_have_just_started(
+    master: Sandbox, seconds: int, waits: bool
+) -> None:
+    for component in ("kube-controller-manager", "kube-scheduler"):
+        task = f"/run/containerd/io.containerd.runtime.v2.task/k8s.io/{component}"
+        master.run(f"mkdir -p {task} && touch --date '{seconds} seconds ago' {task}/init.pid")
+    master.program("kubectl", "#!/bin/bash\n")
+    master.program("sleep", "#!/bin/bash\n[[ $1 != 2 ]] || touch /run/waited\nexec /bin/sleep 0.05\n")
+    assert master.launch(check_master()).code == 0
+    assert master.path("/run/waited").exists() == waits
+
+
 def test_api_server_is_killed_only_after_it_has_closed_its_port(master: Sandbox) -> None:
     assert master.launch(stop_api_server()).code == 0
     signals = master.path("/run/signals").read_text().splitlines()

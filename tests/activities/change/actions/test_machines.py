@@ -2,7 +2,7 @@
 
 import pytest
 
-from activities.change.actions.machines import configure_machines, load_images
+from activities.change.actions.machines import configure_machines, distribute_images, load_images
 from activities.machine import bootstrap
 from activities.tasks import NodeTask
 from tests.activities.change.actions.changes import (
@@ -53,15 +53,22 @@ def test_every_joined_machine_gets_the_images_and_a_foreign_node_is_named(cluste
 
 
 def test_machines_without_the_images_are_named_and_the_others_get_them(cluster):
-    cluster.cloud.machines.broken.add("i-1")
-    cluster.cloud.machines.stop_instance("i-2", force=True)
-    with pytest.raises(PermanentError, match=r"^2 of 3 machines .*: i-1: .*it broke.*, i-2: it is Stopp"):
+    cluster.cloud.machines.broken.add("i-2")
+    cluster.cloud.machines.stop_instance("i-3", force=True)
+    with pytest.raises(PermanentError, match=r"^2 of 3 machines .*: i-2: .*it broke.*, i-3: it is Stopp"):
         load(cluster)
-    assert ("i-3", "load-images") in cluster.operations()
+    assert ("i-1", "load-images") in cluster.operations()
+
+
+def test_master_must_have_the_images_only_when_the_add_ons_are_updated(cluster):
+    cluster.cloud.machines.broken.add("i-1")
+    assert load(cluster) == []
+    with pytest.raises(PermanentError, match=r"^1 of 3 machines .*: i-1: .*it broke"):
+        cluster.run(distribute_images, cluster.cloud, cluster.record, NEW)
 
 
 def test_machine_that_is_released_meanwhile_is_no_failure(cluster, monkeypatch):
-    def release(_clients, task, _package):
+    def release(_clients, task, _package, **_):
         del cluster.cloud.machines.machines[task.machine.instance_id]
         raise PermanentError("no such instance")
 

@@ -1,11 +1,13 @@
 #!/bin/bash
 # Prints what does not work on this master although its Node is Ready.
 declare -A containers=()
+tasks=/run/containerd/io.containerd.runtime.v2.task/k8s.io
 for component in kube-controller-manager kube-scheduler; do
     containers[$component]=$(running "$component") || true
+    # A component with a wrong argument also runs, but only for a moment.
+    started=$(stat --format=%Y "$tasks/${containers[$component]}/init.pid" 2>/dev/null || date +%s)
+    (($(date +%s) - started > 5)) || sleep 2 &
 done
-# A component with a wrong argument also runs, but only for a moment.
-sleep 2 &
 
 # admin.conf leads to this master's own API server. As a table, the list contains no Secret's data.
 if ! error=$(kubectl --kubeconfig /etc/kubernetes/admin.conf --request-timeout=30s \

@@ -130,8 +130,8 @@ def test_a_cluster_of_0_2_0_is_managed_after_migrate(own_stack: Stack, released:
     assert after["machines"][0] == before["machines"][0]
     assert len(machines(stack, CLUSTER)) == 2
     operations = json.loads(stack.wdrip("get", "-r", "operations", "-n", CLUSTER, "-o", "json").out)["items"]
-    # The schedule of backups is brought up to date by whichever pass first has nothing else to do.
-    kinds = [item["what"] for item in operations if item["what"] not in ("CompareData", "schedule")]
+    # The schedule is brought up to date, and the first backup started, by whichever pass is first idle.
+    kinds = [item["what"] for item in operations if item["what"] not in ("CompareData", "schedule", "backup")]
     assert kinds[:3] == ["create", "migrate", "GrowPools"]
     stack.wdrip("delete", "-n", CLUSTER, "--delete-backups", "--yes", "--wait")
     assert_nothing_left(stack, CLUSTER)

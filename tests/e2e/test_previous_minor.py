@@ -19,7 +19,8 @@ pytestmark = [pytest.mark.machines, pytest.mark.long, pytest.mark.timeout(1500)]
 NAME = "previous"
 VERSION = "1.36.8"
 
-_VERSIONS = "kubelet --version; containerd --version | cut -d' ' -f3; etcd --version | head -n 1"
+_VERSIONS = "kubelet --version; containerd --version | cut -d' ' -f3; etcd --version 2>/dev/null | head -n 1"
+"""A worker node has no etcd."""
 
 
 @pytest.fixture(scope="module")
@@ -33,8 +34,9 @@ def previous(stack: Stack, tmp_path_factory: pytest.TempPathFactory) -> Iterator
 def test_every_machine_has_what_goes_with_this_version(previous: LiveCluster) -> None:
     runs = companions(VERSION)
     expected = [f"Kubernetes v{VERSION}", f"v{runs.containerd}", f"etcd Version: {runs.etcd}"]
-    for machine in previous.masters() + previous.machines(names.ROLE_WORKER):
-        assert previous.on(machine.instance_id, _VERSIONS).output.splitlines() == expected
+    (master,), (worker,) = previous.masters(), previous.machines(names.ROLE_WORKER)
+    assert previous.on(master.instance_id, _VERSIONS).output.splitlines() == expected
+    assert previous.on(worker.instance_id, _VERSIONS).output.splitlines() == expected[:2]
 
 
 def test_names_resolve_and_services_answer_on_every_node(previous: LiveCluster) -> None:

@@ -69,8 +69,10 @@ class Prometheus:
                 empty += [] if chosen[variable["name"]] in offered else [variable["query"]]
         queries = [target["expr"] for panel in dashboard["panels"] for target in panel["targets"]]
         assert len(queries) > 20
+        # The last step must not come before a sample that the caller has just waited for.
+        end = time.time() + 1
         for query in queries:
-            found = self.get("query_range", query=expand(query), start=self.started, end=time.time(), step=1)
+            found = self.get("query_range", query=expand(query), start=self.started, end=end, step=1)
             if not any(value != "NaN" for series in found["result"] for _, value in series["values"]):
                 empty.append(query)
         return empty

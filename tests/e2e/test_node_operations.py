@@ -221,7 +221,7 @@ def test_route_to_a_node_is_removed_and_restored_with_it(machines: tuple[BareMac
     ways = ("ip", "-4", "route", "show", "dev", "wdrip0")
     first.kubectl("delete", "node", worker.node.name)
     await_that(lambda: worker.ip not in first.run(*ways).stdout)
-    assert worker.ip not in first.run("bridge", "fdb", "show", "dev", "wdrip0").stdout
+    await_that(lambda: worker.ip not in first.run("bridge", "fdb", "show", "dev", "wdrip0").stdout)
     worker.succeed(operations.restart_services())
     await_that(lambda: worker.ip in first.run(*ways).stdout)
 

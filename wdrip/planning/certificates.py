@@ -114,7 +114,10 @@ def _renew(plane: "ControlPlane", is_due: "Callable[[Master, CertificateEnd], bo
 def _may_be_renewed(plane: "ControlPlane", master: "Master", certificate: CertificateEnd) -> bool:
     """True if its API server may restart now: another one serves, it is the only one, or it is unusable."""
     others = [other for other in plane.serving_masters if other.id != master.id]
-    may_restart = len(plane.masters) == 1 or certificate.ends <= plane.at or bool(others)
+    # Masters that have yet to join need its API server for that, so it must not expire while they try.
+    is_urgent = certificate.ends - URGENT <= plane.at
+    peers = [other for other in plane.masters if not is_urgent or other.id in plane.memory.joined]
+    may_restart = all(peer.id == master.id for peer in peers) or certificate.ends <= plane.at or bool(others)
     return master.running and master.machine.is_confirmed and may_restart and not plane.is_paused(master.id)
 
 

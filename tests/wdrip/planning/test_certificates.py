@@ -116,6 +116,18 @@ def test_urgent_renewal_comes_before_adding_a_master(masters: int) -> None:
     assert isinstance(launch, Act) and launch.step is StepKind.LAUNCH_MASTER
 
 
+@pytest.mark.parametrize(("days", "is_renewed"), [(2 / 60 / 24, True), (2, False)])
+def test_urgent_renewal_of_the_only_master_does_not_wait_for_launched_masters_to_join(
+    days: float, is_renewed: bool
+) -> None:
+    cluster = PlannedCluster.of(1, 3)
+    cluster.turn()
+    assert cluster.steps() == [StepKind.LAUNCH_MASTER]
+    found = decide_with_expiry(cluster, days, 300, 300)
+    assert isinstance(found, Act)
+    assert (found.step is StepKind.RENEW_CERTIFICATES) == is_renewed
+
+
 def test_renewed_certificates_are_read_again_and_not_renewed_twice() -> None:
     cluster = PlannedCluster.of(1)
     (master,) = cluster.masters()

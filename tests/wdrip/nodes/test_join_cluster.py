@@ -115,11 +115,18 @@ def test_a_machine_whose_containerd_has_no_cri_does_not_join_and_names_the_files
 def test_a_kubelet_that_uses_its_own_api_server_is_restarted_once_that_is_ready(
     machine, server, is_ready, restarts
 ):
-    kubeadm = (
-        f"echo 'server: https://{server}:6443' >/etc/kubernetes/kubelet.conf; sleep 2.5; touch /run/ready"
-    )
-    machine.program("kubeadm", f"#!/bin/bash\n[[ $1 == join ]] || exit 0\n{kubeadm}\n")
-    machine.program("kubectl", f"#!/bin/bash\n{str(is_ready).lower()} || [[ -e /run/ready ]]\n")
+    """kubeadm outlasts two more polls and then fails, so the API server never changes its state."""
+    kubeadm = f"""#!/bin/bash
+[[ $1 == join ]] || exit 0
+echo 'server: https://{server}:6443' >/etc/kubernetes/kubelet.conf
+until (($(grep -c 'restart kubelet' /run/calls) >= {restarts} || SECONDS > 20)); do sleep 0.1; done
+sleep 2.5
+echo 'error: the end'
+exit 1
+"""
+    machine.program("kubeadm", kubeadm)
+    machine.program("kubectl", f"#!/bin/bash\n{str(is_ready).lower()}\n")
     systemctl = machine.path("/usr/local/sbin/systemctl").read_text()
     machine.program("systemctl", systemctl.replace("\n", '\necho "$*" >>/run/calls\n', 1))
-    assert calls(machine).count("restart kubelet") == restarts
+    assert "kubeadm join failed" in machine.launch(JOIN).output
+    assert machine.path("/run/calls").read_text().count("restart kubelet") == restarts

@@ -106,9 +106,9 @@ class Stack:
             lambda: not Path(f"/proc/{record['pid']}/cmdline").read_bytes(), 10, f"{program} to be gone"
         )
 
-    def progress(self, cluster: str) -> dict[str, Any]:
+    def progress(self, cluster: str, query: str = "progress") -> dict[str, Any]:
         """What the cluster's workflow says of itself."""
-        asked = ("--workflow-id", cluster, "--type", "progress", "--output", "json")
+        asked = ("--workflow-id", cluster, "--type", query, "--output", "json")
         answer = self.temporal("workflow", "query", *asked)
         progress: dict[str, Any] = json.loads(answer.out)["queryResult"][0]
         return progress

@@ -70,12 +70,13 @@ def _promote(plane: ControlPlane, master: Master, learner: EtcdMember) -> Act | 
     until = since + (LEARNER_DEADLINE if is_healthy else UNHEALTHY_LEARNER_DEADLINE)
     if plane.at >= until or not learner.started:
         # A stalled learner is removed; otherwise it would block every later one.
-        return _remove_learner(plane, master)
-    if not is_healthy:
-        return Wait(message=f"learner {master.id} is not healthy", until=until)
+        return _remove_learner(plane, master, "did not become healthy in time")
     lag = _describe_lag(learner, plane.members)
-    if lag:
-        return Wait(message=f"learner {master.id} is catching up: {lag}", until=until)
+    if lag or not is_healthy:
+        state = f"catching up: {lag}" if is_healthy else "not healthy"
+        return Wait(message=f"learner {master.id} is {state}", until=until)
+    if plane.count_failures(master.id, StepKind.JOIN_ETCD):
+        return _complete_join(plane, master)
     projected = plane.project_change(ChangeKind.PROMOTE, learner.id)
     if not projected.safe:
         message = f"learner {master.id} cannot be promoted yet: {projected.reason}"
@@ -85,13 +86,22 @@ def _promote(plane: ControlPlane, master: Master, learner: EtcdMember) -> Act | 
     )
 
 
-def _remove_learner(plane: ControlPlane, master: Master) -> Act | Wait:
+def _complete_join(plane: ControlPlane, master: Master) -> Act | Wait:
+    """The step can fail after etcd has started, e.g. on a full disk. Such a machine must not vote."""
+    if plane.has_given_up(master.id, StepKind.JOIN_ETCD):
+        return _remove_learner(
+            plane, master, f"cannot join: {plane.last_error(master.id, StepKind.JOIN_ETCD)}"
+        )
+    return plan_attempt(plane, master, StepKind.JOIN_ETCD, "its join is not complete")
+
+
+def _remove_learner(plane: ControlPlane, master: Master, why: str) -> Act | Wait:
     until = plane.pause_until(master.id, StepKind.REMOVE_MEMBER)
     if until is not None:
         return Wait(
             message=f"learner {master.id} could not be removed; the removal will be retried", until=until
         )
-    removal = master.act(StepKind.REMOVE_MEMBER, f"learner {master.id} did not become healthy in time")
+    removal = master.act(StepKind.REMOVE_MEMBER, f"learner {master.id} {why}")
     return backup_first(plane, "", f"removing learner {master.id}") or removal
 
 

@@ -413,3 +413,18 @@ def test_master_whose_join_failed_gets_no_requests_although_its_node_is_ready(fa
         assert len(cluster.backends) == 1 and len(cluster.masters()) <= 3
     assert_converges(cluster)
     assert cluster.steps().count(StepKind.JOIN_CONTROL_PLANE) > failures
+
+
+@pytest.mark.parametrize(("failures", "then"), [(1, StepKind.PROMOTE_MEMBER), (3, StepKind.REMOVE_MEMBER)])
+def test_learner_whose_join_has_failed_does_not_vote_until_a_join_succeeds(failures, then):
+    cluster = PlannedCluster.of(1, 2)
+    while StepKind.JOIN_ETCD not in cluster.steps():
+        cluster.turn()
+    *earlier, join = cluster.memory.attempts
+    failed = join.model_copy(update={"outcome": Outcome.FAILED})
+    cluster.memory = cluster.memory.model_copy(update={"attempts": (*earlier, failed)})
+    cluster.failing = {StepKind.JOIN_ETCD: failures - 1}
+    assert_converges(cluster)
+    steps = [step for step in cluster.steps() if step is not StepKind.BACK_UP]
+    joins = [StepKind.JOIN_ETCD] * max(failures, 2)
+    assert steps[1 : len(joins) + 2] == [*joins, then]

@@ -16,6 +16,7 @@ from wdrip.models.change.change import Change, ChangePhase, ChangeStage, StageKi
 from wdrip.models.cluster.changes import begin_change
 from wdrip.models.reconcile.decision import Settled
 from wdrip.models.reconcile.memory import Memory
+from wdrip.planning.healing.symptoms import retain_workers
 from wdrip.planning.pools.drain import DrainOutcome, DrainRound
 from wdrip.planning.pools.outdated import count_outdated
 
@@ -133,6 +134,25 @@ def test_machines_of_an_earlier_wdrip_are_outdated_only_by_a_later_edit(fleet):
     loop.apply(1, strategy={}, **NEW)
     assert loop.run(2) == Settled()
     assert fleet.events == ["check", "drain"]
+
+
+def test_machines_of_an_earlier_wdrip_are_still_outdated_after_a_recovery(fleet):
+    loop = fleet.start(2)
+    fleet.untag()
+    loop.apply(2, strategy={}, **NEW)
+    loop.run(0)
+    loop.memory = retain_workers(loop.memory)
+    assert (loop.run(3), loop.machines() & fleet.old) == (Settled(), set())
+
+
+@pytest.mark.parametrize("strategy", [{}, {"maxSurge": 0, "maxUnavailable": 1}], ids=["surge", "unavailable"])
+def test_stopped_rollout_drains_no_further_machine_after_a_recovery(fleet, strategy):
+    loop = fleet.start(3)
+    fleet.broken = True
+    loop.apply(3, strategy=strategy, **NEW)
+    assert loop.run(10).reason_code == Reason.ROLLOUT_STOPPED
+    left, loop.memory = loop.machines() & fleet.old, retain_workers(loop.memory)
+    assert (loop.run(10).reason_code, loop.machines() & fleet.old) == (Reason.ROLLOUT_STOPPED, left)
 
 
 def test_rollout_whose_machines_reach_no_service_removes_them_stops_and_says_why(fleet):

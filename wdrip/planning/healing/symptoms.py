@@ -176,7 +176,10 @@ def retain_workers(memory: Memory) -> Memory:
         and known.seen == newest
         and not was_removed_by_wdrip(memory, instance)
     }
-    return Memory(machines=workers, joined=tuple(id_ for id_ in memory.joined if id_ in workers))
+    joined = tuple(id_ for id_ in memory.joined if id_ in workers)
+    # Nothing else says what machines without a spec tag were made from.
+    pools = {name: PoolMemory(first_spec=pool.first_spec) for name, pool in (memory.pools or {}).items()}
+    return Memory(machines=workers, joined=joined, pools=pools or None)
 
 
 def was_removed_by_wdrip(memory: Memory, instance_id: str) -> bool:

@@ -1,5 +1,7 @@
 """Plans a change to a running cluster. It only reads."""
 
+from collections.abc import Sequence
+
 from temporalio import activity
 
 from activities.create.validation import require_command_fits, require_size
@@ -17,8 +19,9 @@ from wdrip.clients.second_copies import second_bucket
 from wdrip.errors import InvalidInput
 from wdrip.models.apply.plan import ChangePlan, ChangeRequest, PlanTask
 from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.observation.cluster import MachineState
 from wdrip.planning.change.differences import with_value
-from wdrip.planning.change.machines import list_outdated_masters, with_machines
+from wdrip.planning.change.machines import has_worker_of_other_version, list_outdated_masters, with_machines
 from wdrip.planning.change.plan import plan_request, require_well_formed, with_findings, with_premises
 
 
@@ -33,14 +36,14 @@ class ChangePlanning(ActivityGroup):
         if request.back or request.finalize:
             plan = plan_way_back(clients, record, request)
         else:
-            plan = _plan_forward(clients, record, request, bool(list_outdated_masters(record, machines)))
+            plan = _plan_forward(clients, record, request, machines)
         members = read_memory(clients, task.cluster).memory.last_members
         plan = with_machines(plan, record, machines, members, read_stored_objects(clients, record))
         return with_premises(plan, record)
 
 
 def _plan_forward(
-    clients: Clients, record: ClusterRecord, request: ChangeRequest, has_outdated_masters: bool
+    clients: Clients, record: ClusterRecord, request: ChangeRequest, machines: Sequence[MachineState]
 ) -> ChangePlan:
     provider, bucket, notes = clients.provider(record.provider), clients.bucket(record.provider), list[str]()
     if (config := request.config) is not None:
@@ -57,7 +60,8 @@ def _plan_forward(
         read_package_index(bucket).packages,
         provider.version_policy,
         find_software=lambda: find_package(record, bucket),
-        has_outdated_masters=has_outdated_masters,
+        has_outdated_masters=bool(list_outdated_masters(record, machines)),
+        has_outdated_workers=has_worker_of_other_version(record, machines),
     )
     plan = plan.model_copy(update={"notes": [*plan.notes, *notes]})
     if not plan.stages:

@@ -98,6 +98,13 @@ def test_a_master_of_another_spec_is_replaced_although_the_file_is_the_same(
     assert plan({}).masters == ["i-c"]
 
 
+def test_only_an_upgrade_replaces_a_worker_node_that_a_stopped_way_back_has_left(cloud, plan):
+    assert plan(kubernetes="1.36.8").is_empty
+    cloud.machines.tag_instances(["i-w2"], {names.TAG_SPEC: "of-another-version"})
+    assert plan({}).is_empty
+    assert [(pool.name, pool.machines) for pool in plan(kubernetes="1.36.8").pools] == [("plain", 1)]
+
+
 @pytest.mark.parametrize(("family", "desired"), [(FAMILY, []), ("another", ["aliyun_3_newer.vhd"])])
 def test_a_familys_newer_image_replaces_only_an_image_of_another_family(
     cloud: ScriptedCloud, plan: Plan, family: str, desired: list[str]

@@ -23,6 +23,20 @@ def list_outdated_masters(record: ClusterRecord, machines: Sequence[MachineState
     return [machine for machine in masters if specs.is_master_outdated(machine.spec)]
 
 
+def has_worker_of_other_version(record: ClusterRecord, machines: Sequence[MachineState]) -> bool:
+    """True if a pool's machine has another version than one that is launched now."""
+    specs = DesiredSpecs.of(record)
+    return any(specs.is_behind_version(machine.spec) for machine in machines if machine.node_pool)
+
+
+def record_after_plan(record: ClusterRecord, plan: ChangePlan) -> ClusterRecord:
+    """Return the record from which machines are made once the plan is done."""
+    final = record.model_copy(update={"untagged": untagged_specs(record)}).with_template(plan.template)
+    for stage in plan.stages:
+        final = final.with_template(stage.template)
+    return final
+
+
 def with_machines(
     plan: ChangePlan,
     record: ClusterRecord,
@@ -31,9 +45,7 @@ def with_machines(
     objects: StoredObjects | None,
 ) -> ChangePlan:
     """Add the masters and the pools that the plan's stages replace."""
-    final = record.model_copy(update={"untagged": untagged_specs(record)}).with_template(plan.template)
-    for stage in plan.stages:
-        final = final.with_template(stage.template)
+    final = record_after_plan(record, plan)
     leaders = {member.name for member in members if member.leader}
     masters = sorted(
         list_outdated_masters(final, machines),

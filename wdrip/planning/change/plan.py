@@ -14,7 +14,7 @@ from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.package import PackageEntry
 from wdrip.planning.change.chain import list_version_differences, plan_chain, resolve_version
 from wdrip.planning.change.differences import complete_config, list_differences, with_differences, with_value
-from wdrip.planning.change.stages import list_stages
+from wdrip.planning.change.stages import list_stages, owes_worker_upgrade
 from wdrip.planning.create.versions import Policy
 
 
@@ -37,10 +37,12 @@ def plan_request(
     *,
     find_software: Callable[[], PackageEntry] | None = None,
     has_outdated_masters: bool = False,
+    has_outdated_workers: bool = False,
 ) -> ChangePlan:
     """Return the differences and the stages of a request with `config` or `kubernetes`.
 
     find_software: returns the masters' package, for a record from before records named it.
+    has_outdated_workers: see `has_worker_of_other_version`.
     Raises InvalidInput if the cluster cannot become what is requested.
     """
     present = record.config
@@ -56,6 +58,9 @@ def plan_request(
     chain = plan_chain(basis, desired, packages, policy)
     config = with_differences(present, desired, differences, Effect.NOTHING, Effect.SETTING)
     software = record.software or (find_software() if chain and find_software else None)
+    is_behind = has_outdated_workers or record.worker_software is not None
+    # A file always names the masters' version, so it does not ask for that on worker nodes that went back.
+    upgrades_workers = is_behind if request.kubernetes else owes_worker_upgrade(record)
     stages = list_stages(
         record.model_copy(update={"config": config, "software": software}),
         desired,
@@ -63,17 +68,25 @@ def plan_request(
         chain,
         rehearse=request.rehearse,
         has_outdated_masters=has_outdated_masters,
+        upgrades_workers=upgrades_workers,
     )
     if software is not record.software:
         stages = _with_software(stages, software)
-    differences = [*_list_upgrades(record, chain), *differences]
+    notes = [*_list_notes(desired, differences), *_list_upgrade_notes(record, chain)]
+    if chain or upgrades_workers:
+        differences = [*_list_upgrades(record, chain), *differences]
+    elif is_behind:
+        command = f"wdrip upgrade {record.name} --kubernetes {record.kubernetes_version.removeprefix('v')}"
+        notes.append(
+            f"some worker nodes run another version than the masters; to change that, run `{command}`"
+        )
     return ChangePlan(
         cluster=record.name,
         summary=_summarize(differences, stages),
         differences=differences,
         config=None if config is present else config,
         stages=stages,
-        notes=[*_list_notes(desired, differences), *_list_upgrade_notes(record, chain)],
+        notes=notes,
     )
 
 

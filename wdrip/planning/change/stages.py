@@ -32,10 +32,12 @@ def list_stages(
     *,
     rehearse: bool = True,
     has_outdated_masters: bool = False,
+    upgrades_workers: bool = False,
 ) -> list[ChangeStage]:
     """Return the stages that lead to `desired`, and those that a stopped change has left undone.
 
     The record has the differences that need no stage, and names its package if there is a chain.
+    upgrades_workers: the worker nodes get the masters' package, even without a chain.
     """
     effects, owed = {difference.effect for difference in differences}, _list_owed(record)
     config, stages = record.config, list[ChangeStage]()
@@ -60,7 +62,8 @@ def list_stages(
         for purpose, phase, transition in phases or [("", config, None)]:
             stages += _roll_masters(purpose, phase, transition)
     if not chain:
-        stages += _list_rest(record, owed, replaces_workers=Effect.MACHINES in effects)
+        package = record.software if upgrades_workers else None
+        stages += _list_rest(package, owed, replaces_workers=Effect.MACHINES in effects)
     elif _STRATEGY_POOLS.kind in owed:
         # It stays owed if the upgrade stops before its own pools.
         stages.append(_STRATEGY_POOLS)
@@ -80,6 +83,16 @@ def list_unfinished(record: ClusterRecord) -> list[ChangeStage]:
     return [
         stage for stage in due if any((left.kind, left.template) == (stage.kind, None) for left in remaining)
     ]
+
+
+def owes_worker_upgrade(record: ClusterRecord) -> bool:
+    """True if the worker nodes are behind because an upgrade has stopped, and not because they went back."""
+    remaining = record.change.remaining if record.change and record.worker_software else []
+    return any(
+        stage.template.worker_software != record.worker_software
+        for stage in remaining
+        if stage.kind is StageKind.ROLL_POOLS and stage.template
+    )
 
 
 def _list_owed(record: ClusterRecord) -> set[StageKind]:
@@ -145,9 +158,12 @@ def _roll_masters(purpose: str, config: ClusterConfig, transition: Transition | 
     ]
 
 
-def _list_rest(record: ClusterRecord, owed: set[StageKind], *, replaces_workers: bool) -> list[ChangeStage]:
-    if record.worker_software and record.software:
-        return [_FINISH, _ADDONS, _upgrade_pools(record.software)]
+def _list_rest(
+    package: PackageEntry | None, owed: set[StageKind], *, replaces_workers: bool
+) -> list[ChangeStage]:
+    """Return the stages after the masters'. package: the one that the worker nodes are upgraded to."""
+    if package:
+        return [_FINISH, _ADDONS, _upgrade_pools(package)]
     rest = [stage for stage in (_FINISH, _ADDONS) if stage.kind in owed]
     return rest + [_STRATEGY_POOLS] * (replaces_workers or _STRATEGY_POOLS.kind in owed)
 

@@ -82,7 +82,7 @@ def plan_back(
         "it also stops every pod that has started since, such as all pods on replaced worker nodes",
         *([f"the backup is held until {way.until:%Y-%m-%d %H:%M} UTC"] if way.until else []),
     ]
-    stages = [] if are_workers_old(record, way, machines) else [_return_pools(way)]
+    stages = [] if are_workers_old(record, way, machines) else [_return_pools(record, way)]
     if is_changing and not stages:
         notes.append(
             f"if the API server is down, recover at once: wdrip recover {name} --backup {backup.date}"
@@ -159,7 +159,7 @@ def _replace_masters(record: ClusterRecord, way: WayBack, *, has_old_voter: bool
     if not changes_format(way):
         stages += [
             ChangeStage(kind=StageKind.UPDATE_ADDONS, title=f"Return the add-ons to {old}"),
-            _return_pools(way),
+            _return_pools(record, way),
         ]
     # A new machine gets the add-on images of both packages, and the add-ons may be the new ones by now.
     workers = (record.worker_software or record.software) if has_old_voter else way.new.software
@@ -170,10 +170,13 @@ def _replace_masters(record: ClusterRecord, way: WayBack, *, has_old_voter: bool
     }
 
 
-def _return_pools(way: WayBack) -> ChangeStage:
-    title = f"Replace the worker nodes with ones that run {_describe(way, way.old)}"
+def _return_pools(record: ClusterRecord, way: WayBack) -> ChangeStage:
+    """Worker nodes that were behind the masters before the upgrade, and still are, stay on their package."""
+    workers = record.worker_software
+    old = way.old if workers in (None, way.new.software) else way.old.model_copy(update={"software": workers})
+    title = f"Replace the worker nodes with ones that run {_describe(way, old)}"
     return ChangeStage(
-        kind=StageKind.ROLL_POOLS, title=title, template=Template(worker_software=way.old.software)
+        kind=StageKind.ROLL_POOLS, title=title, template=Template(worker_software=old.software)
     )
 
 

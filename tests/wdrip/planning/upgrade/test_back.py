@@ -14,6 +14,7 @@ from tests.wdrip.planning.change.clusters import (
     carry_out,
     cluster,
     kinds,
+    package,
     upgrade,
 )
 from tests.wdrip.planning.upgrade.upgrades import (
@@ -100,6 +101,20 @@ def test_after_the_last_old_master_the_pools_return_first_and_the_masters_need_a
     assert (again.stages, again.restores) == ([], LAST)
     assert kinds(back(returned, NEW_MASTER, NEW_WORKER)) == "RollPools"
     assert kinds(upgrade(returned, "1.37.3")).endswith("RollPools"), "a user who declines can go forward"
+
+
+def test_a_file_does_not_upgrade_worker_nodes_that_went_back():
+    returned = run_until(AFTER, back(AFTER, NEW_MASTER, NEW_WORKER))
+    plan = apply(returned, {"kubernetes.version": "1.37.3"})
+    assert (plan.is_empty, plan.differences) == (True, [])
+    assert "wdrip upgrade c1 --kubernetes 1.37.3" in plan.notes[-1]
+    assert run_until(returned, apply(returned, LARGER_DISK)).worker_software == V36
+
+
+def test_going_back_from_a_patch_does_not_upgrade_worker_nodes_that_were_behind():
+    behind, patch = run_until(AFTER, back(AFTER, NEW_MASTER, NEW_WORKER)), package("1.37.4", "3.7.4")
+    record = run_until(behind, upgrade(behind, "1.37.4", *PACKAGES, patch), StageKind.ROLL_MASTERS)
+    assert run_until(record, back(record, NEW_MASTER, OLD_WORKER)).template == behind.template
 
 
 def test_the_week_does_not_end_while_the_pools_return():

@@ -5,10 +5,12 @@ from activities.machine.lookup import machines_in_service
 from activities.store.packages import read_package_index
 from activities.support import clock
 from activities.support.clients import Clients
+from activities.upgrade.preflight.run import check_way_back
 from wdrip.clients.backup_store import BackupStore
 from wdrip.errors import InvalidInput
 from wdrip.models.apply.plan import ChangePlan, ChangeRequest
 from wdrip.models.cluster.record import ClusterRecord
+from wdrip.planning.change.plan import with_findings
 from wdrip.planning.etcd.quorum import has_quorum
 from wdrip.planning.upgrade.back import plan_back, plan_finalize, require_way_back
 
@@ -32,4 +34,5 @@ def plan_way_back(clients: Clients, record: ClusterRecord, request: ChangeReques
     if members is None or not has_quorum(members):
         problem = f"etcd of {record.name} shows no quorum, so no machine can be replaced"
         raise InvalidInput("--back", problem, f"see `wdrip status {record.name}` and `wdrip recover`")
-    return plan_back(record, machines, members, BackupStore(bucket, record.name).index(), clock.now())
+    plan = plan_back(record, machines, members, BackupStore(bucket, record.name).index(), clock.now())
+    return with_findings(plan, check_way_back(clients, record, plan), request.ignored_checks)

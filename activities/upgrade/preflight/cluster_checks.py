@@ -50,6 +50,10 @@ def check_configured_gates(reads: Reads) -> Iterable[Problem]:
     return arguments.check_gates([*objects.configured_arguments(target), kubelet], reads.scope.version)
 
 
+def check_new_kubelet_gates(reads: Reads) -> Iterable[Problem]:
+    return arguments.check_new_kubelet_gates(reads.scope)
+
+
 def check_edited_gates(reads: Reads) -> Iterator[Problem]:
     """Check the ConfigMaps, without what the configuration has put there: the change rewrites that."""
     version = reads.scope.version

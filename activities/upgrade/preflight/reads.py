@@ -120,7 +120,7 @@ class Reads(ExitStack):
                 node_capacity(node, pool),
                 get_map(node, "status", "nodeInfo").get("kubeletVersion", ""),
                 role,
-                self.scope.replaces_masters if role == names.ROLE_MASTER else pool in specs,
+                machine is not None and self.scope.replaces(machine, specs.get(pool)),
                 specs.get(pool),
                 frozenset(find_user_labels(node)),
                 node_state(node).paused,

@@ -1,7 +1,8 @@
 """The preflight of a change: which checks apply, and what a failed read means."""
 
-from collections.abc import Callable, Iterable, Sequence
-from functools import partial
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import replace
+from functools import partial, wraps
 from logging import getLogger
 
 from activities.support.clients import Clients
@@ -10,6 +11,7 @@ from activities.upgrade.preflight import cloud_checks as cloud
 from activities.upgrade.preflight import cluster_checks as cluster
 from activities.upgrade.preflight.reads import Reads
 from wdrip.errors import WdripError
+from wdrip.models.apply.plan import ChangePlan
 from wdrip.models.change.change import ChangeStage
 from wdrip.models.change.findings import PreflightCheck as Check
 from wdrip.models.change.findings import PreflightFinding, Severity
@@ -18,6 +20,8 @@ from wdrip.planning.upgrade.preflight.report import Problem, summarize
 from wdrip.planning.upgrade.preflight.scope import Scope
 
 _Rule = Callable[[Reads], Iterable[Problem]]
+
+_CHECKS_OF_WAY_BACK = (Check.WEBHOOKS, Check.BUDGETS, Check.NODES, Check.CAPACITY)
 
 _log = getLogger(__name__)
 
@@ -31,7 +35,31 @@ def run_preflight(
     """
     scope = Scope.of(record, stages)
     cloud.require_valid_target(clients, scope)
-    rules = _select_rules(scope)
+    return _run_rules(clients, scope, _select_rules(scope))
+
+
+def check_way_back(clients: Clients, record: ClusterRecord, plan: ChangePlan) -> list[PreflightFinding]:
+    """Return what the way back would wait for or lose. It may be urgent, so only lost data is an error."""
+    scope = Scope.of_way_back(record, plan)
+    rules = [
+        (check, rule if rule is cluster.check_volumes else _only_warning(rule))
+        for check, rule in _select_rules(scope)
+        if check in _CHECKS_OF_WAY_BACK or rule is cluster.check_new_kubelet_gates
+    ]
+    return _run_rules(clients, scope, rules)
+
+
+def _only_warning(rule: _Rule) -> _Rule:
+    @wraps(rule)
+    def warn(reads: Reads) -> Iterator[Problem]:
+        return (replace(problem, severity=Severity.WARNING) for problem in rule(reads))
+
+    return warn
+
+
+def _run_rules(
+    clients: Clients, scope: Scope, rules: Sequence[tuple[Check, _Rule]]
+) -> list[PreflightFinding]:
     with Reads(clients, scope) as reads:
         results = run_parallel([partial(_run_rule, rule, reads) for _, rule in rules], len(rules))
     return summarize(
@@ -47,6 +75,7 @@ def _select_rules(scope: Scope) -> list[tuple[Check, _Rule]]:
         (Check.HEALTH, cluster.check_joins, machines),
         (Check.ETCD, cluster.check_members, masters),
         (Check.ARGUMENTS, cluster.check_configured_gates, machines),
+        (Check.ARGUMENTS, cluster.check_new_kubelet_gates, machines),
         (Check.ARGUMENTS, cluster.check_edited_gates, machines),
         (Check.ARGUMENTS, cluster.check_edited_flags, masters),
         (Check.ARGUMENTS, cluster.check_pool_gates, workers),

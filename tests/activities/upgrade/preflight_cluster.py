@@ -138,6 +138,11 @@ class PreflightCluster:
         self.server.add(PODS, pod)
         return pod
 
+    def add_local_volume(self, name, node):
+        term = {"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "In", "values": [node]}]}
+        spec = {"claimRef": {"name": "data"}, "nodeAffinity": {"required": {"nodeSelectorTerms": [term]}}}
+        self.server.add("/api/v1/persistentvolumes", {"metadata": {"name": name}, "spec": spec})
+
     def add_static_pod(self, node, name):
         """Return its command."""
         command = [name]

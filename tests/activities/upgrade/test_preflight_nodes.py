@@ -47,9 +47,7 @@ def test_what_is_tied_to_a_node_name_is_named(cluster):
     name, cluster.pool["spec"]["strategy"] = cluster.workers[0], NO_SURGE
     cluster.add_pod("pinned", name, nodeSelector={"kubernetes.io/hostname": name})
     cluster.add_pod("bare", name)["metadata"]["ownerReferences"] = []
-    term = {"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "In", "values": [name]}]}
-    spec = {"claimRef": {"name": "data"}, "nodeAffinity": {"required": {"nodeSelectorTerms": [term]}}}
-    cluster.server.add("/api/v1/persistentvolumes", {"metadata": {"name": "local-1"}, "spec": spec})
+    cluster.add_local_volume("local-1", name)
     taints = ("dedicated", "node.kubernetes.io/unschedulable")
     cluster.nodes[name]["spec"]["taints"] = [{"key": key, "effect": "NoSchedule"} for key in taints]
     assert_finds(

@@ -7,9 +7,11 @@ from types import MappingProxyType
 from wdrip.models.base.text import abbreviate_list
 from wdrip.models.base.version import minor
 from wdrip.models.change.findings import Severity
+from wdrip.models.config.cluster import ClusterConfig
 from wdrip.planning.create.arguments import API_SERVER, CONTROLLER_MANAGER, SCHEDULER
 from wdrip.planning.upgrade.preflight.removals import LOCKED_GATES, REMOVED_APIS, REMOVED_GATES
 from wdrip.planning.upgrade.preflight.report import Problem
+from wdrip.planning.upgrade.preflight.scope import Scope
 
 FEATURE_GATES = "feature-gates"
 
@@ -90,6 +92,27 @@ def check_gates(arguments: Iterable[Argument], version: str) -> Iterator[Problem
             if reason := _why_rejected(argument.name, key, value, target):
                 text = f"{reason}, so {argument.component} would not start"
                 yield Problem(text, f"remove it from {argument.source}")
+
+
+def check_new_kubelet_gates(scope: Scope) -> Iterator[Problem]:
+    """Find gates that an older kubelet would get for the first time: all kubelets share one ConfigMap."""
+    record = scope.record
+    tried, oldest = record.config, record.worker_software or record.software
+    if scope.returns_to and record.way_back:
+        tried, oldest = record.way_back.old.config, record.way_back.old.software
+    version = oldest.versions.kubernetes if oldest else record.kubernetes_version.removeprefix("v")
+    added = sorted(_list_kubelet_gates(scope.target) - _list_kubelet_gates(tried) - REMOVED_GATES.keys())
+    if added and minor(version) < minor(scope.version):
+        yield Problem(
+            f"new machines with Kubernetes {version} would get the feature gate {abbreviate_list(added)}, "
+            "and a kubelet does not start with a gate that it does not know",
+            "leave it out of kubernetes.kubelet.featureGates while machines run two versions",
+        )
+
+
+def _list_kubelet_gates(config: ClusterConfig) -> set[str]:
+    gates = config.kubernetes.kubelet.get("featureGates")
+    return set(gates) if isinstance(gates, dict) else set()
 
 
 def _why_rejected(flag: str, key: str, value: str, target: int) -> str:

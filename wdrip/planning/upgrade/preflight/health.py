@@ -24,7 +24,7 @@ def check_nodes_ready(scope: Scope, nodes: Sequence[NodeFacts]) -> Iterator[Prob
     """Only an upgrade is refused: another change, such as a new instance type, may be what healing needs."""
     for role in (names.ROLE_MASTER, names.ROLE_WORKER):
         if down := [node.name for node in nodes if node.role == role and not node.node.ready]:
-            severity = error_if(scope.is_upgrade and role == names.ROLE_MASTER)
+            severity = error_if(bool(scope.packages) and role == names.ROLE_MASTER)
             yield Problem(f"{role} {abbreviate_list(down)} is not Ready", _HEAL_FIRST, severity)
     if paused := [node.name for node in nodes if node.replaced and node.paused]:
         text = f"Node {abbreviate_list(paused)} is paused, and the change waits until it may be replaced"
@@ -51,7 +51,7 @@ def check_members(
         for master in masters
         if not any(runs_on(member, master) for member in members)
     ]
-    return (Problem(text, _HEAL_FIRST, error_if(scope.is_upgrade)) for text in texts)
+    return (Problem(text, _HEAL_FIRST, error_if(bool(scope.packages))) for text in texts)
 
 
 def check_skew(scope: Scope, nodes: Sequence[NodeFacts]) -> Iterator[Problem]:

@@ -1,14 +1,20 @@
 """What a change does to a cluster, as far as the checks need to know."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Self
 
+from wdrip import names
+from wdrip.models.api.node_pool import NodePoolSpec
+from wdrip.models.apply.plan import ChangePlan
 from wdrip.models.base.version import minor, parse_version
 from wdrip.models.change.change import ChangeStage, StageKind
+from wdrip.models.cluster.digests import DesiredSpecs
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.cluster import ClusterConfig
+from wdrip.models.observation.cluster import MachineState
 from wdrip.models.package import PackageEntry
+from wdrip.planning.change.machines import record_after_plan
 
 
 @dataclass(frozen=True)
@@ -23,6 +29,8 @@ class Scope:
     replaces_workers: bool = False
     all_pools: bool = False
     """True if the worker nodes get other software. Otherwise only pools with a `strategy` are replaced."""
+    returns_to: DesiredSpecs | None = None
+    """Set on the way back, which leaves the machines alone that the upgrade has not replaced."""
 
     @classmethod
     def of(cls, record: ClusterRecord, stages: Sequence[ChangeStage]) -> Self:
@@ -32,8 +40,22 @@ class Scope:
         packages = {package.key: package for package in software if package != record.software}
         kinds = {stage.kind for stage in stages}
         rolls = StageKind.ROLL_MASTERS in kinds, StageKind.ROLL_POOLS in kinds
-        all_pools = bool(packages or record.worker_software)
+        all_pools = bool(packages) or any(template.worker_software for template in templates)
         return cls(record, configs[-1], tuple(packages.values()), *rolls, all_pools)
+
+    @classmethod
+    def of_way_back(cls, record: ClusterRecord, plan: ChangePlan) -> Self:
+        final = record_after_plan(record, plan)
+        return replace(cls.of(record, plan.stages), target=final.config, returns_to=DesiredSpecs.of(final))
+
+    def replaces(self, machine: MachineState, pool: NodePoolSpec | None) -> bool:
+        """True if the change replaces the machine. pool: the spec of its pool, if that is rolled out."""
+        specs, tag = self.returns_to, machine.spec
+        if machine.role == names.ROLE_MASTER:
+            return self.replaces_masters and (specs is None or specs.is_master_outdated(tag))
+        if pool is None or specs is None:
+            return pool is not None
+        return specs.is_behind_cluster(tag, pool) if pool.strategy else specs.is_behind_version(tag)
 
     @property
     def versions(self) -> list[str]:

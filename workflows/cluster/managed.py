@@ -1,5 +1,6 @@
 """What the parts of the `Cluster` workflow share: the state, the record, progress, events and the watch."""
 
+from contextlib import suppress
 from datetime import datetime, timedelta
 
 from temporalio import workflow
@@ -123,16 +124,23 @@ class ManagedCluster:
     async def save_record_now(self, summary: str) -> str:
         """Write the record from an update, since the next pass may be a long step away. Return why that
         failed, or an empty string."""
+        self.run.saving_updates += 1
         try:
             await run_check(Index.save_record, self.record, summary, _SAVE_NOW_DEADLINE)
         except FailureError as error:
             return describe_failure(error)
+        finally:
+            self.run.saving_updates -= 1
         return ""
 
     async def try_save_record(self, summary: str = "Record the cluster in the index") -> str:
         """Write the record if it is marked as unsaved. Return why that failed, or an empty string."""
         if not self.state.record_unsaved:
             return ""
+        if self.run.saving_updates and workflow.patched("save-after-updates"):
+            # An update's copy has the older timestamp. If it arrived last, the next pass would reject it.
+            with suppress(TimeoutError):
+                await workflow.wait_condition(lambda: not self.run.saving_updates, timeout=_SAVE_NOW_DEADLINE)
         stored = self.record.updated
         # A new timestamp makes every cached copy stale.
         self.update_record()

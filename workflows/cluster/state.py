@@ -295,6 +295,8 @@ class RunState:
     """The current iteration of the reconcile loop, or the running operation if it is interruptible."""
     applying: bool = False
     """True while the update `apply` is being handled."""
+    saving_updates: int = 0
+    """How many updates are writing the record."""
     rehearsal: asyncio.Task[None] | None = None
     last_pass: datetime | None = None
 

@@ -163,3 +163,16 @@ async def test_change_passes_from_run_to_run(short_runs: Stage):
     await short_runs.until_seen("new software", lambda: record_of(short_runs).software == NEW)
     assert (await short_runs.handle.describe()).run_id != first
     assert short_runs.world.calls.count("rehearse_versions") == 1
+
+
+async def test_accepted_change_is_stored_by_one_write_at_a_time(stage: Stage):
+    await running(stage)
+    await apply(stage, config=config_of(stage, ARGUMENT))
+    await until_ended(stage)
+    writing, most = set(), 0
+    async for event in stage.handle.fetch_history_events():
+        if event.activity_task_scheduled_event_attributes.activity_type.name == "save_record":
+            writing.add(event.event_id)
+        writing.discard(event.activity_task_completed_event_attributes.scheduled_event_id)
+        most = max(most, len(writing))
+    assert most == 1

@@ -13,6 +13,7 @@ from wdrip.errors import PermanentError
 from wdrip.models.api.conditions import Reason
 from wdrip.models.api.stored_objects import StoredObject
 from wdrip.models.change.change import Change, ChangePhase, ChangeStage, StageKind
+from wdrip.models.change.template import Template
 from wdrip.models.cluster.changes import begin_change
 from wdrip.models.reconcile.decision import Settled
 from wdrip.models.reconcile.memory import Memory
@@ -43,8 +44,9 @@ class Fleet:
         self.loop.steps.clear()
         return self.loop
 
-    def upgrade(self, kind=StageKind.ROLL_POOLS, phase=ChangePhase.RUNNING):
-        loop, stages = self.loop, [ChangeStage(kind=kind, title="t")]
+    def upgrade(self, kind=StageKind.ROLL_POOLS, phase=ChangePhase.RUNNING, *, sets_version=True):
+        template = Template(worker_software=self.loop.record.software) if sets_version else None
+        loop, stages = self.loop, [ChangeStage(kind=kind, title="t", template=template)]
         change = Change(id="c", summary="s", started=loop.now, stages=stages, phase=phase)
         record = begin_change(loop.record, change)
         actual = record.actual.model_copy(update={"kubernetes": "v1.21.0"})
@@ -331,6 +333,12 @@ def test_upgrade_replaces_a_pool_without_strategy_only_in_its_stage(fleet, tagge
     assert (set(loop.stage().outdated), loop.stage().total, loop.stage().done) == (fleet.old, 2, False)
     loop.run(2)
     assert (fleet.events, loop.stage().done) == (["check", "drain"] * 2, True)
+
+
+def test_change_that_is_no_upgrade_leaves_older_machines_in_a_pool_without_strategy(fleet):
+    loop = fleet.start(2)
+    fleet.upgrade(sets_version=False)
+    assert (loop.run(2), loop.machines(), loop.stage().done) == (Settled(), fleet.old, True)
 
 
 @pytest.mark.parametrize("state", [{"kind": StageKind.ROLL_MASTERS}, {"phase": ChangePhase.STOPPED}])

@@ -132,7 +132,9 @@ def _find_due(plane: ControlPlane, pool: NodePoolState) -> list[MachineState]:
         return []
     machines = plane.machines_by_pool.get(pool.name, ())
     if pool.spec.strategy is None:
-        in_upgrade = record.stage_kind is not None
+        stage = record.change.stage if record.change else None
+        # Only a stage that sets the version: the plan of any other does not name these pools.
+        in_upgrade = stage is not None and stage.template is not None
         return [machine for machine in machines if in_upgrade and specs.is_behind_version(machine.spec)]
     if record.change is not None and record.change.phase is ChangePhase.STOPPED:
         # Whether that change goes on or back is the user's decision.

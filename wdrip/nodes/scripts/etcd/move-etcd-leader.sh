@@ -9,6 +9,7 @@ while :; do
     if [[ -n $leader ]]; then
         say "moving from $(field 2 "$leader") to $WDRIP_MEMBER_ID"
         etcd_at "$(field 1 "$leader")" move-leader "$WDRIP_MEMBER_ID" 2>&1 | tail -1 || true
+        [[ $(field 3 "$(status_of "$(field 5 "$line")" || true)") != true ]] || break
     else
         say "no member reports that it leads"
     fi

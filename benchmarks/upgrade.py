@@ -103,12 +103,16 @@ def measure(folder: Path) -> list[Ratio]:
 
 
 def measure_one_master(folder: Path) -> list[Ratio]:
-    """Compare the upgrade of a single master with growing by one and shrinking by one."""
+    """Compare a single master's upgrade with growing by one and shrinking by one: the median of three."""
+    seconds = [_time_one_master(folder / str(number)) for number in range(3)]
+    return [Ratio.median("one master upgraded", "1 to 2 to 1 masters", seconds, 1.2)]
+
+
+def _time_one_master(folder: Path) -> tuple[float, float]:
     with _old_cluster(folder) as cluster, Writer(cluster.kubeconfig):
         cluster.await_masters(1, JOINED_SECONDS)
         scaled = sum(time_call(_scale, cluster, count) for count in (2, 1))
-        upgraded = time_call(_upgrade, cluster)
-    return [Ratio("one master upgraded", upgraded, "1 to 2 to 1 masters", scaled, "s", 1.2)]
+        return time_call(_upgrade, cluster), scaled
 
 
 @contextmanager

@@ -122,10 +122,12 @@ def _upload(package: "BuiltPackage | BuiltAddon", bucket: "Bucket") -> None:
     from wdrip.clients.keys.master_key import resolve_key_index
     from wdrip.clients.keys.package_hashes import sign_package
     from wdrip.package.build import BuiltPackage
-    from wdrip.package.publish import publish, publish_worker_archive
+    from wdrip.package.publish import publish, publish_images_archive, publish_worker_archive
 
     publish(package, bucket, log)
-    parts = [publish_worker_archive(package, bucket, log)] if isinstance(package, BuiltPackage) else []
+    parts = []
+    if isinstance(package, BuiltPackage):
+        parts = [publish_worker_archive(package, bucket, log), publish_images_archive(package, bucket, log)]
     try:
         for entry in (package.entry, *parts):
             sign_package(bucket.provider, bucket, entry)

@@ -9,6 +9,7 @@ from uuid import uuid4
 
 from activities.machine.run_command import log_tail, run_operation, start_unattended
 from activities.store.packages import (
+    choose_images_archive,
     choose_worker_archive,
     find_package,
     has_package,
@@ -96,7 +97,8 @@ def load_images(
     clients: Clients, task: NodeTask, package: PackageEntry, *, with_kubeadm: bool = False, wait: bool = True
 ) -> None:
     """Give the machine the kube-proxy and CoreDNS images of a package other than the installed one."""
-    archive = choose_worker_archive(clients, task.record, package)
+    choose = choose_worker_archive if with_kubeadm else choose_images_archive
+    archive = choose(clients, task.record, package)
     url = clients.bucket(task.record.provider).presigned_get(archive.key, URL_SECONDS)
     repository = image_repository(task.record.config)
     operation = change_operations.load_images(url, archive, repository, with_kubeadm=with_kubeadm)

@@ -45,17 +45,26 @@ def has_package(bucket: Bucket, package: PackageEntry) -> bool:
 
 def choose_worker_archive(clients: Clients, record: ClusterRecord, package: PackageEntry) -> PackageEntry:
     """Return the worker nodes' part of a trusted package if that is signed or pinned, or else the package."""
+    return _choose_part(clients, record, package, package.worker_key)
+
+
+def choose_images_archive(clients: Clients, record: ClusterRecord, package: PackageEntry) -> PackageEntry:
+    """Like `choose_worker_archive`, for a machine that needs only the images of kube-proxy and CoreDNS."""
+    return _choose_part(clients, record, package, package.images_key, package.worker_key)
+
+
+def _choose_part(clients: Clients, record: ClusterRecord, package: PackageEntry, *keys: str) -> PackageEntry:
     provider, bucket = clients.provider(record.provider), clients.bucket(record.provider)
-    part = _find_worker_archive(bucket, package)
-    if part is None:
+    parts = _find_parts(bucket, package, *keys)
+    if not parts:
         return package
     trusted = (*read_signed(provider, bucket), *(read_pinned_hashes(clients, record) or ()))
-    return part if package_hash(part) in trusted else package
+    return next((part for part in parts if package_hash(part) in trusted), package)
 
 
-def _find_worker_archive(bucket: Bucket, package: PackageEntry) -> PackageEntry | None:
-    found = bucket.head(package.worker_key)
-    return package.for_workers(found.size, found.sha256) if found and found.sha256 else None
+def _find_parts(bucket: Bucket, package: PackageEntry, *keys: str) -> list[PackageEntry]:
+    found = ((key, bucket.head(key)) for key in keys)
+    return [package.for_part(key, head.size, head.sha256) for key, head in found if head and head.sha256]
 
 
 def hashes_to_pin(clients: Clients, record: ClusterRecord) -> tuple[str, ...]:
@@ -64,7 +73,11 @@ def hashes_to_pin(clients: Clients, record: ClusterRecord) -> tuple[str, ...]:
     index, signed = read_package_index(bucket), read_signed(provider, bucket)
     entries: tuple[PackageEntry | AddonEntry, ...] = (
         *index.packages,
-        *filter(None, (_find_worker_archive(bucket, package) for package in index.packages)),
+        *(
+            part
+            for package in index.packages
+            for part in _find_parts(bucket, package, package.worker_key, package.images_key)
+        ),
         *index.addons,
         *filter(None, [record.software]),
     )

@@ -119,9 +119,17 @@ class PackageEntry(_Entry):
         """Key of the archive with only what a worker node needs. An upload by an earlier version has none."""
         return self.key.removesuffix(".tar.gz") + "-worker.tar"
 
+    @property
+    def images_key(self) -> str:
+        """Like `worker_key`, for the archive with only the images of kube-proxy and CoreDNS."""
+        return self.key.removesuffix(".tar.gz") + "-images.tar"
+
+    def for_part(self, key: str, size: int, sha256: str) -> "PackageEntry":
+        """Describe such an archive. It has the package's name, so that it is signed under the same rules."""
+        return self.model_copy(update={"key": key, "size": size, "sha256": sha256})
+
     def for_workers(self, size: int, sha256: str) -> "PackageEntry":
-        """Describe that archive. It has the package's name, so that it is signed under the same rules."""
-        return self.model_copy(update={"key": self.worker_key, "size": size, "sha256": sha256})
+        return self.for_part(self.worker_key, size, sha256)
 
 
 class AddonEntry(_Entry):

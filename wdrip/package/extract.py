@@ -1,4 +1,4 @@
-"""Extracts parts of a package: a binary for the user, the control plane's flags, what a worker node needs."""
+"""Extracts parts of a package: a binary for the user, the control plane's flags, smaller archives."""
 
 import json
 import re
@@ -6,6 +6,7 @@ import shutil
 import subprocess
 import tarfile
 import tempfile
+from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
 from typing import IO, cast
@@ -23,6 +24,7 @@ _ONLY_FOR_MASTERS = (
     *("bin/etcd", "bin/etcdctl", "bin/etcdutl"),
     *(f"images/{component}.tar" for component in CONTROL_PLANE),
 )
+_ADDON_IMAGES = ("images/coredns.tar", "images/kube-proxy.tar")
 
 
 def extract_binary(built: BuiltPackage, binary: str, target: Path) -> None:
@@ -59,16 +61,29 @@ def extract_worker_archive(built: BuiltPackage, report: Report) -> Path:
     It is not compressed: gzip would take half of a machine's time for the installation, and no faster
     decompressor is on every image.
     """
-    name = f"{built.manifest.name}-worker.tar"
+    return _extract_part(
+        built, "worker", lambda path: path not in _ONLY_FOR_MASTERS, _ONLY_FOR_MASTERS, report
+    )
+
+
+def extract_images_archive(built: BuiltPackage, report: Report) -> Path:
+    """Like `extract_worker_archive`, with what a machine of another version needs during an upgrade."""
+    return _extract_part(built, "images", lambda path: path in _ADDON_IMAGES, _ADDON_IMAGES, report)
+
+
+def _extract_part(
+    built: BuiltPackage, part: str, keeps: Callable[[str], bool], cache_key: tuple[str, ...], report: Report
+) -> Path:
+    name = f"{built.manifest.name}-{part}.tar"
 
     def write(folder: Path) -> None:
-        report("extracting what a worker node needs; this takes a few seconds")
+        report(f"extracting {name}; this takes a few seconds")
         with tarfile.open(built.archive, "r:gz") as source, tarfile.open(folder / name, "w") as target:
             for member in source:
-                if member.name not in _ONLY_FOR_MASTERS:
+                if keeps(member.name):
                     target.addfile(member, source.extractfile(member) if member.isfile() else None)
 
-    directory = f"{built.manifest.name}-{recipe(built.sha256, *_ONLY_FOR_MASTERS)}-worker"
+    directory = f"{built.manifest.name}-{recipe(built.sha256, *cache_key)}-{part}"
     return cached(built.archive.parent.with_name(directory), write, report) / name
 
 

@@ -8,7 +8,7 @@ from wdrip.models.package import AddonEntry, PackageEntry, PackageIndex
 from wdrip.names import PACKAGE_INDEX_KEY
 from wdrip.package.addons import BuiltAddon
 from wdrip.package.build import BuiltPackage
-from wdrip.package.extract import extract_worker_archive
+from wdrip.package.extract import extract_images_archive, extract_worker_archive
 from wdrip.package.store import Report, recorded_sha256
 
 
@@ -31,6 +31,14 @@ def publish_worker_archive(built: BuiltPackage, bucket: Bucket, report: Report) 
     """Upload the worker nodes' part of a package unless the bucket has it. The index does not list it."""
     archive = extract_worker_archive(built, report)
     entry = built.entry.for_workers(archive.stat().st_size, recorded_sha256(archive))
+    _upload(entry, archive, bucket, report)
+    return entry
+
+
+def publish_images_archive(built: BuiltPackage, bucket: Bucket, report: Report) -> PackageEntry:
+    """Like `publish_worker_archive`, for the images of kube-proxy and CoreDNS."""
+    archive = extract_images_archive(built, report)
+    entry = built.entry.for_part(built.entry.images_key, archive.stat().st_size, recorded_sha256(archive))
     _upload(entry, archive, bucket, report)
     return entry
 

@@ -1,4 +1,4 @@
-"""A worker node gets only its part of a package, unless that is missing or may be forged."""
+"""A machine gets only its part of a package, unless that is missing or may be forged."""
 
 import hashlib
 import tarfile
@@ -7,14 +7,15 @@ import pytest
 
 from activities.create.first_master import Bootstrap
 from activities.create.secrets import Secrets
+from activities.machine.bootstrap import load_images
 from activities.tasks import NodeTask, SecretsTask
 from starters import build
 from wdrip.clients.keys.package_hashes import sign_package
 from wdrip.models.package import PackageManifest, PackageVersions
 from wdrip.package import BuiltPackage
 from wdrip.package.archive import Member, write_package_archive
-from wdrip.package.extract import extract_worker_archive
-from wdrip.package.publish import publish, publish_worker_archive
+from wdrip.package.extract import extract_images_archive, extract_worker_archive
+from wdrip.package.publish import publish, publish_images_archive, publish_worker_archive
 
 FOR_ALL = ["bin/kubeadm", "bin/kubelet", "images/pause.tar", "images/coredns.tar", "images/kube-proxy.tar"]
 
@@ -65,6 +66,19 @@ def installed_key(cloud, run, record, machine, built):
     return install
 
 
+@pytest.fixture
+def loaded_key(cloud, run, record, machine, built):
+    def load(**options):
+        entry, task = built.entry, NodeTask(record=record, machine=machine)
+        run(lambda task: load_images(cloud, task, entry, **options), task)
+        command = cloud.machines.commands[-1][2]
+        (key,) = (key for key in (entry.key, entry.worker_key, entry.images_key) if f"{key}?" in command)
+        assert cloud.oss.head(key).sha256 in command
+        return key
+
+    return load
+
+
 def test_part_has_the_package_in_order_without_the_control_plane(built):
     with tarfile.open(extract_worker_archive(built, print), "r:") as part:
         files = [member for member in part if member.isfile()]
@@ -107,3 +121,28 @@ def test_part_that_was_put_beside_a_signed_package_is_ignored(
     for step in reversed(steps) if before_create else steps:
         step()
     assert installed_key() == built.entry.key
+
+
+def test_archive_of_images_has_only_those_of_the_add_ons(built):
+    with tarfile.open(extract_images_archive(built, print), "r:") as part:
+        assert part.getnames() == ["images/coredns.tar", "images/kube-proxy.tar"]
+
+
+def test_images_come_from_the_smallest_trusted_archive_that_has_everything(built, bucket, create, loaded_key):
+    create()
+    build._upload(built, bucket)
+    assert (loaded_key(), loaded_key(with_kubeadm=True)) == (built.entry.images_key, built.entry.worker_key)
+    bucket.put(built.entry.images_key, b"another archive")
+    assert loaded_key() == built.entry.worker_key
+    bucket.delete(built.entry.images_key)
+    bucket.delete(built.entry.worker_key)
+    assert loaded_key() == built.entry.key
+
+
+def test_cluster_trusts_the_images_that_were_uploaded_before_the_bucket_had_a_key(
+    built, bucket, create, loaded_key
+):
+    publish(built, bucket, print)
+    publish_images_archive(built, bucket, print)
+    create()
+    assert loaded_key() == built.entry.images_key

@@ -57,11 +57,12 @@ def with_machines(
     for name, spec in _list_pools(objects) if rolls else ():
         own = [machine for machine in machines if machine.node_pool == name]
         outdated = sum(specs.is_behind_cluster(machine.spec, spec) for machine in own)
-        if outdated and (spec.strategy or upgrades):
+        other_version = sum(specs.is_behind_version(machine.spec) for machine in own) if upgrades else 0
+        if replaced := outdated if spec.strategy else other_version:
             strategy = spec.strategy or Strategy()
             surge, unavailable = str(strategy.max_surge), str(strategy.max_unavailable)
             pools.append(
-                PlannedPool(name=name, machines=outdated, max_surge=surge, max_unavailable=unavailable)
+                PlannedPool(name=name, machines=replaced, max_surge=surge, max_unavailable=unavailable)
             )
         elif outdated:
             unchanged.append(name)

@@ -34,13 +34,15 @@ from tests.wdrip.planning.upgrade.upgrades import (
 )
 from wdrip import names
 from wdrip.errors import InvalidInput
+from wdrip.models.api.stored_objects import StoredObject, StoredObjects
 from wdrip.models.backup.index import BackupIndex, Quality
 from wdrip.models.change.change import ChangePhase, StageKind
 from wdrip.models.cluster.changes import apply_step, finish_stage, stop_change
-from wdrip.models.cluster.digests import master_digest
+from wdrip.models.cluster.digests import master_digest, worker_digest
 from wdrip.models.observation.cluster import ClusterObservation
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Memory
+from wdrip.planning.change.machines import with_machines
 from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.upgrade.back import plan_back, plan_finalize, plan_turn_forward
 
@@ -243,3 +245,19 @@ def test_new_masters_get_the_new_package_once_healing_has_removed_the_last_old_m
 )
 def test_the_old_package_stays_while_an_old_member_may_exist(machines, members):
     assert turn(GIVEN_UP, machines, members) is None
+
+
+def test_plan_counts_only_the_upgraded_machines_of_a_pool_without_strategy():
+    resized = carry_out(BEFORE, apply(BEFORE, {"iaas.disk.size": "80G"}))
+    record = run_until(resized, upgrade(resized, "1.37.3"), StageKind.ROLL_POOLS)
+    master = NEW_MASTER.model_copy(update={"spec": master_digest(record)})
+    workers = [
+        NEW_WORKER.model_copy(update={"spec": worker_digest(made_from), "node_pool": "p"})
+        for made_from in (BEFORE, BEFORE, record)
+    ]
+    pool = StoredObject(name="p", spec={"infra": {"desiredCapacity": 3, "cpu": 4, "memory": 8}})
+    objects = StoredObjects(
+        cluster_uid=record.uid, seen=NOW, master_set=StoredObject(name="m", spec={}), node_pools=(pool,)
+    )
+    (planned,) = with_machines(back(record, master, *workers), record, workers, [], objects).pools
+    assert planned.machines == 1

@@ -6,6 +6,7 @@ from temporalio.common import SearchAttributeKey
 with workflow.unsafe.imports_passed_through():
     from wdrip import names
     from wdrip.models.api.conditions import Reason
+    from wdrip.models.change.change import ChangePhase
     from wdrip.models.cluster.progress import ChangeProgress
     from wdrip.models.cluster.record import Phase
 from workflows.cluster.state import ClusterState, RunState
@@ -40,7 +41,10 @@ def show_cluster(state: ClusterState, run: RunState, tracker: ProgressTracker) -
     if run.cancellation_rejected:
         warnings.append(f"cancelling this workflow is rejected: {explain_cancellation(state.cluster)}")
     status = f"Cluster {state.cluster}: {progress.phase}{', paused' if pause else ''}"
-    change = ChangeProgress.recent(state.record.change if state.record else None, workflow.now())
+    last = state.record.change if state.record else None
+    change = ChangeProgress.recent(last, workflow.now())
+    if change is None and last is not None and last.phase is ChangePhase.STOPPED:
+        warnings.append(f"the last change did not complete: {last.describe()}")
     workflow.set_current_details(render_details(tracker, status, warnings, change))
     if state.record is not None and not run.memo_written:
         # With the uid in the memo, a client that lists workflows need not query each of them.

@@ -14,6 +14,7 @@ from tests.workflows.change.helpers import (
     until_ended,
 )
 from tests.workflows.recovery.helpers import forget_worker, until_condition, until_logged
+from tests.workflows.test_memory import current_details
 from tests.world.change_activities import NEW, OLD
 from tests.world.fast import connect
 from tests.world.stage import Stage
@@ -104,6 +105,7 @@ async def test_user_stops_an_upgrade_and_the_new_master_leaves(stage: Stage):
     await stage.until_called("promote_member")
     request = StopRequest(requested_by="ana", **dict(before.ref()))
     await stage.handle.execute_update(Cluster.stop_change, request)
+    assert "about to stop" in await current_details(stage)
     stage.world.lift_faults()
     assert "requested by ana" in (await until_ended(stage)).message
     assert (record_of(stage).software, record_of(stage).worker_software) == (OLD, None)

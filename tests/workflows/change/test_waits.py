@@ -6,6 +6,7 @@ import pytest
 
 from tests.workflows.change.helpers import ARGUMENT, apply, config_of, record_of, running, until_ended
 from tests.workflows.recovery.helpers import prepare, start, until_condition, until_waiting_for
+from tests.workflows.test_memory import current_details
 from tests.world.access import SimulatedAccess
 from tests.world.change_activities import NEW
 from tests.world.stage import Stage
@@ -13,7 +14,7 @@ from tests.world.world import Fault
 from wdrip.errors import RecordGoneError
 from wdrip.models.api.conditions import Reason
 from wdrip.models.change.change import Change, ChangePhase, ChangeStage, StageKind
-from wdrip.models.cluster.changes import begin_change
+from wdrip.models.cluster.changes import begin_change, stop_change
 from workflows.cluster.changes import STALL_LIMIT
 
 pytestmark = pytest.mark.slow
@@ -75,3 +76,12 @@ async def test_unsaved_stage_holds_the_change_but_not_healing(stage: Stage, monk
     stage.world.fail("launch_master", Fault.HANGS)
     await stage.until_called("launch_master")
     assert record_of(stage).stage_kind is StageKind.ROLL_MASTERS
+
+
+async def test_web_ui_says_the_next_day_why_a_change_has_stopped(stage: Stage):
+    state, yesterday = prepare(stage), datetime.now(UTC) - timedelta(days=1)
+    begun = begin_change(state.record, Change(id="1", summary="s", started=yesterday, stages=[REHEARSE]))
+    state.record = stage.world.index[stage.name] = stop_change(begun, "the rehearsal failed", yesterday)
+    await start(stage, state)
+    await stage.pause()
+    assert "the rehearsal failed" in await current_details(stage)

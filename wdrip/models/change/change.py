@@ -109,7 +109,8 @@ class Change(Stored):
     def describe(self) -> str:
         """Return what it is and how far it has come, e.g. `Kubernetes 1.36.8 to 1.37.3, stage 5 of 8`."""
         if self.phase is ChangePhase.RUNNING:
-            return f"{self.summary}, stage {self.index + 1} of {len(self.stages)}"
+            stops = f", about to stop: {self.message}" if self.message else ""
+            return f"{self.summary}, stage {self.index + 1} of {len(self.stages)}{stops}"
         return ": ".join(filter(None, (f"{self.summary}, {self.phase.lower()}", self.message)))
 
     @property

@@ -10,7 +10,7 @@ import click
 from temporalio.client import Client
 
 from starters.change_options import ChangeOptions
-from starters.client.backup import read_last_rehearsal, request_rehearsal
+from starters.client.backup import read_rehearsals, request_rehearsal
 from starters.client.cluster import request_apply, request_plan, request_stop
 from starters.client.session import cluster_ref, find_record, load_config, open_bucket, require_running
 from starters.client.temporal import connect_with_worker
@@ -148,8 +148,8 @@ async def _begin(target: _Target, request: ChangeRequest, plan: ChangePlan) -> N
 
 async def _follow(target: _Target, plan: ChangePlan, output: str) -> int:
     name, on_stderr = plan.cluster, output not in TABLES
-    rehearses = any(stage.kind is StageKind.REHEARSE for stage in plan.stages)
-    earlier = await read_last_rehearsal(target.client, name, target.record.uid) if rehearses else None
+    rehearsals = sum(stage.kind is StageKind.REHEARSE for stage in plan.stages)
+    earlier = await read_rehearsals(target.client, name, target.record.uid, rehearsals)
     code = await follow(
         target.client,
         name,
@@ -159,7 +159,7 @@ async def _follow(target: _Target, plan: ChangePlan, output: str) -> int:
         printed_notes=target.record.notes,
         change=True,
     )
-    report = await read_last_rehearsal(target.client, name, target.record.uid) if rehearses else None
-    if report is not None and report != earlier:
-        print(format_report(report), file=sys.stderr if on_stderr else sys.stdout)
+    for report in await read_rehearsals(target.client, name, target.record.uid, rehearsals):
+        if report not in earlier:
+            print(format_report(report), file=sys.stderr if on_stderr else sys.stdout)
     return code

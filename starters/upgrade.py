@@ -20,7 +20,7 @@ from wdrip.process_exit import exit_process
     metavar="VERSION",
     help="The version, e.g. 1.37.3; or a minor version, for its newest package in the bucket.",
 )
-@click.option("--rehearse", is_flag=True, help="Only rehearse the next minor version, and change nothing.")
+@click.option("--rehearse", is_flag=True, help="Only rehearse the upgrade's first step, and change nothing.")
 @click.option("--back", is_flag=True, help="Return to the version before the last upgrade.")
 @click.option("--finalize", is_flag=True, help="Give up the way back, and release its backup and package.")
 @change_options

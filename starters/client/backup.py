@@ -99,7 +99,26 @@ async def request_rehearsal(client: Client, request: RehearsalRequest) -> Rehear
 
 async def read_last_rehearsal(client: Client, cluster: str, uid: str) -> RehearsalReport | None:
     """Return the report of the cluster's latest rehearsal; None unless Temporal has one with a verdict."""
-    handle = client.get_workflow_handle(names.rehearsal_workflow_id(cluster))
+    return await _read_rehearsal(client, cluster, uid, None)
+
+
+async def read_rehearsals(client: Client, cluster: str, uid: str, count: int) -> list[RehearsalReport]:
+    """Return the reports of the latest `count` rehearsals, oldest first. One without a verdict has none."""
+    # The latest is read directly, because Temporal lists a run with a delay.
+    reports = [await read_last_rehearsal(client, cluster, uid)] if count else []
+    if count > 1:
+        with translate_rpc_errors(cluster):
+            runs = client.list_workflows(
+                f"WorkflowId = '{names.rehearsal_workflow_id(cluster)}'", limit=count
+            )
+            reports += [await _read_rehearsal(client, cluster, uid, run.run_id) async for run in runs]
+    return sorted(set(filter(None, reports)), key=lambda report: report.finished_at)
+
+
+async def _read_rehearsal(
+    client: Client, cluster: str, uid: str, run_id: str | None
+) -> RehearsalReport | None:
+    handle = client.get_workflow_handle(names.rehearsal_workflow_id(cluster), run_id=run_id)
     with translate_rpc_errors(cluster):
         try:
             found = await handle.describe()

@@ -1,9 +1,11 @@
 """A rehearsal takes a backup, has one machine at a time, practises the way back, and leaves nothing."""
 
+import asyncio
+
 import pytest
 from temporalio.client import WorkflowFailureError
 
-from starters.client.backup import read_last_rehearsal
+from starters.client.backup import read_last_rehearsal, read_rehearsals
 from tests.workflows.sandbox.test_full_drill import RESTORE, assert_nothing_left
 from tests.world.examples import example_config
 from tests.world.existing import add_running_cluster
@@ -121,3 +123,15 @@ async def test_a_misspelled_field_is_rejected_before_anything_happens(stage: Sta
         await (await start(stage, configuration={})).result()
     assert "configuration" in str(failed.value.cause)
     assert stage.world.calls == []
+
+
+async def test_reports_of_a_chain_are_read_in_order_although_its_last_has_no_verdict(stage: Stage) -> None:
+    reports = [await (await start(stage)).result() for _ in range(2)]
+    stage.world.fail("take_backup", Fault.REFUSED)
+    with pytest.raises(WorkflowFailureError):
+        await (await start(stage)).result()
+    for _ in range(150):
+        if len(found := await read_rehearsals(stage.client, stage.name, reference(stage)["uid"], 3)) == 2:
+            break
+        await asyncio.sleep(0.2)
+    assert found == reports

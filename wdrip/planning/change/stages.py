@@ -54,7 +54,7 @@ def list_stages(
         config = with_fields(config, desired, *VERSIONS)
         upgrade = [_FINISH] * (StageKind.FINISH_CONTROL_PLANE in owed)
         upgrade += _list_chain(record, config, chain, rehearse)
-        # Nothing is touched before the first rehearsal.
+        # If the first step has a rehearsal, nothing is touched before it.
         first = next((stage for stage in upgrade[:2] if stage.kind is StageKind.REHEARSE), None)
         stages = [*filter(None, [first]), *stages, *(stage for stage in upgrade if stage is not first)]
     elif effects & {Effect.MASTERS, Effect.MACHINES} or has_outdated_masters:

@@ -141,6 +141,8 @@ def read_answers(release):
     answers = json.loads((release / "answers.json").read_text())
     answers["progress"]["steps"][0]["status"] = "Done"
     answers["progress"]["stack_id"] = ""
+    if change := answers["progress"].get("change"):
+        change["phase"] = change["stages"][0]["status"] = "Done"
     answers["recover"] = copy.deepcopy(answers["offer"])
     answers["offer"]["offer"]["approved_by"] = ""
     answers["offer"]["offer"]["plan"].pop("source_answers", None)

@@ -27,7 +27,10 @@ _PATH = re.compile(
 )
 _CONTROLLERS = ("kube-controller-manager", "kube-scheduler")
 _DEFINITIONS = (master_set_crd()["metadata"], node_pool_crd()["metadata"])
-_EMPTY = ("poddisruptionbudgets", "persistentvolumeclaims", "persistentvolumes", "storageclasses", "csinodes")
+_EMPTY = (
+    *("poddisruptionbudgets", "persistentvolumeclaims", "persistentvolumes"),
+    *("storageclasses", "csinodes", "services"),
+)
 
 
 @dataclass(frozen=True)
@@ -124,7 +127,9 @@ class ApiServer:
                 return [node.json for node in cluster.nodes.values()]
             case "pods", "kube-system":
                 return self._static_pods()
-            case "pods", _:
+            case "pods", "default":
+                return [pod.json for pod in cluster.pods.values()]
+            case "pods", "":
                 return [*self._static_pods(), *(pod.json for pod in cluster.pods.values())]
             case "leases", "kube-node-lease":
                 renewed = cluster.renewed
@@ -148,6 +153,8 @@ class ApiServer:
                 return cluster.events.values()
             case "daemonsets", _:
                 return [{"metadata": {"name": "kube-proxy"}}]
+            case "replicasets", "default":
+                return [owner.json for owner in cluster.deployments.values()]
             case "deployments", _:
                 return [{"metadata": {"name": "coredns"}}]
         assert request.resource in _EMPTY, f"not simulated: {request}"
@@ -224,7 +231,10 @@ class ApiServer:
         merge(patched, request.body)
         metadata, cordoned = patched["metadata"], bool(patched["spec"].get("unschedulable"))
         assert metadata.get("finalizers", []) == node.finalizers, "it removes other people's finalizers"
-        assert "taints" not in request.body.get("spec", {}), "it changes other people's taints"
+        taints = patched["spec"].get("taints", [])
+        before = node.json["spec"].get("taints", [])
+        assert _foreign(taints) == _foreign(before), "it changes other people's taints"
+        node.avoided = next((taint for taint in taints if _is_own(taint)), None)
         if cordoned and not node.unschedulable:
             self._before_harm("drains", node.name)
             node.cordoned_by = request.query["fieldManager"]
@@ -242,6 +252,14 @@ class ApiServer:
             raise _not_found(request)
         if "dryRun" not in request.query:
             pod.deleted = pod.deleted or self._cluster.now()
+
+
+def _is_own(taint: Json) -> bool:
+    return (taint["key"], taint["effect"]) == ("wdrip/outdated", "PreferNoSchedule")
+
+
+def _foreign(taints: Iterable[Json]) -> list[Json]:
+    return [taint for taint in taints if not _is_own(taint)]
 
 
 def _not_found(request: Request) -> StatusError:

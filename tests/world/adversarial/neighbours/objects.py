@@ -54,6 +54,8 @@ class ApiNode(Node):
     annotations: dict[str, str] = field(default_factory=dict)
     taints: list[Json] = field(default_factory=list)
     """Without those that follow from its condition and its cordon."""
+    avoided: Json | None = None
+    """wdrip's `PreferNoSchedule` taint, if the Node has it."""
     finalizers: list[str] = field(default_factory=list)
     deleted: datetime | None = None
     cordoned_by: str = ""
@@ -87,7 +89,7 @@ class ApiNode(Node):
         status, reason, message = _READY[self.condition]
         since = timestamp(self.changed or self.created)
         ready = {"type": "Ready", "status": status, "reason": reason, "message": message}
-        taints = list(self.taints)
+        taints = [*self.taints, *filter(None, [self.avoided])]
         if key := _CONDITION_TAINTS.get(self.condition):
             taints.append({"key": f"node.kubernetes.io/{key}", "effect": "NoSchedule"})
         if self.unschedulable:
@@ -123,6 +125,11 @@ class Deployment:
     has_volumes: bool = False
     """Each pod has a cloud disk of its own."""
 
+    @property
+    def json(self) -> Json:
+        """As the API server returns it."""
+        return {"metadata": {"name": self.name, "namespace": "default"}, "spec": {"replicas": self.replicas}}
+
 
 @dataclass
 class Pod:
@@ -150,7 +157,9 @@ class Pod:
             "uid": f"uid-{self.name}",
             "creationTimestamp": timestamp(self.created),
             "labels": {"app": owner.name},
-            "ownerReferences": [{"kind": "ReplicaSet", "name": owner.name, "controller": True}],
+            "ownerReferences": [
+                {"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": owner.name, "controller": True}
+            ],
         }
         spec: Json = {
             "nodeSelector": {names.TAG_NODE_POOL: owner.pool},
@@ -165,6 +174,7 @@ class Pod:
             spec["volumes"] = [{"name": "data", "persistentVolumeClaim": {"claimName": self.name}}]
         if self.node:
             spec["nodeName"] = self.node
+            status["conditions"] = [{"type": "Ready", "status": "True"}]
         elif self.unschedulable_since:
             status["conditions"] = [
                 {

@@ -29,14 +29,15 @@ def get_contexts(output: str) -> None:
         current = config.current_context
     except InvalidInput:
         current = ""
-    providers = {entry.name: entry.provider.value for entry in config.file.providers}
-    items = []
+    # Of several entries with one name, the first is used.
+    providers = {entry.name: entry.provider.value for entry in reversed(config.file.providers)}
+    items: list[dict[str, str | bool]] = []
     for entry in config.file.contexts:
         value = providers.get(entry.context.provider_key)
         items.append(
             {
                 "name": entry.name,
-                "current": entry.name == current,
+                "current": entry.name == current and not any(item["current"] for item in items),
                 "provider": entry.context.provider_key,
                 "region": value.region if value else "",
                 "bucket": value.bucket_name if value else "",

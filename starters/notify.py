@@ -18,6 +18,7 @@ from wdrip.process_exit import exit_process
 if TYPE_CHECKING:
     from wdrip.clients.notifications.settings import NotificationSettings
     from wdrip.models.config.notifications import Receiver
+    from wdrip.models.config.provider import WdripConfig
 
 
 @click.group(name="notify")
@@ -32,7 +33,7 @@ def test(receiver: str | None, output: str) -> int:
     """Send a test message to RECEIVER, or to all receivers and the heartbeat URL. Exit with 1 if one fails.
 
     It is sent from this machine with this configuration file. Real notifications come from the worker, so run
-    this where the worker runs.
+    this where the worker runs. It warns about a receiver whose `clusters` match none of your clusters.
     """
     from starters.client.session import load_config
     from wdrip.clients.notifications.settings import read_settings
@@ -58,7 +59,34 @@ def test(receiver: str | None, output: str) -> int:
         print(format_list("Delivery", items, output))
     if failed := sum(bool(error) for _, _, error in results):
         log(f"{failed} of {len(results)} failed: check their `url` and `secret` in {config.path}")
+    _check_filters(config, [entry for entry in settings.section.receivers if receiver in (None, entry.name)])
     return FAILED if failed else DONE
+
+
+def _check_filters(config: "WdripConfig", receivers: list["Receiver"]) -> None:
+    """Warn about each receiver that matches no cluster of any provider: it gets only test messages."""
+    from starters.client.session import list_cluster_names, open_bucket
+    from wdrip.models.base.text import abbreviate_list
+
+    unmatched = [receiver for receiver in receivers if receiver.clusters != ["*"]]
+    clusters, failure = set[str](), ""
+    for entry in config.file.providers:
+        if not unmatched:
+            return
+        try:
+            clusters.update(list_cluster_names(open_bucket(config.provider(entry.name))))
+        except WdripError as error:
+            failure = f"the clusters of provider {entry.name} cannot be listed: {error}"
+        unmatched = [receiver for receiver in unmatched if not any(map(receiver.covers, clusters))]
+    known = abbreviate_list(sorted(clusters)) or "none"
+    for receiver in unmatched:
+        if failure:
+            log(f"warning: receiver {receiver.name} may match no cluster (found: {known}); {failure}")
+        else:
+            log(
+                f"warning: receiver {receiver.name} matches no cluster (found: {known}), so it gets no "
+                f"notifications; check its `clusters` in {config.path}"
+            )
 
 
 async def _try_all(settings: "NotificationSettings", only: str | None) -> list[tuple[str, str, str]]:

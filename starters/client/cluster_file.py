@@ -6,14 +6,16 @@ import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
+from itertools import chain
 from pathlib import Path
 
+from starters.log import log
 from wdrip.errors import InvalidInput
 from wdrip.models.base.files.characters import find_lookalike
 from wdrip.models.base.files.limits import MANIFESTS, SETTINGS, Limits
-from wdrip.models.base.files.paths import exists, expand_path
+from wdrip.models.base.files.paths import exists, expand_path, find_path_mistake
 from wdrip.models.base.files.source import Source
-from wdrip.models.base.parsing import read_source
+from wdrip.models.base.parsing import format_warnings, read_with_warnings
 from wdrip.models.config.audit_policy import AuditPolicy
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.config.manifests import pack_manifests, parse_manifests
@@ -27,19 +29,32 @@ class ClusterFile:
     """With the policy of `auditPolicyFile` as `auditPolicy`."""
     manifests: bytes | None
     """Packed; None if the configuration names none."""
+    warnings: tuple[str, ...] = ()
 
 
 def read_cluster_file(path: Path) -> ClusterFile:
-    """Read the file, or standard input for `-`. Raises InvalidInput."""
-    config = read_cluster_config(path)
+    """Read the file, or standard input for `-`, and log its warnings. Raises InvalidInput."""
+    config, warnings = _read_config(path)
     files = {f"addons.manifests[{number}]": name for number, name in enumerate(config.addons.manifests)}
-    return ClusterFile(config, _pack(files, path.parent) if files else None)
+    return ClusterFile(config, _pack(files, path.parent) if files else None, warnings)
 
 
 def read_cluster_config(path: Path) -> ClusterConfig:
     """Like `read_cluster_file`, but the manifests need not exist."""
+    return _read_config(path)[0]
+
+
+def _read_config(path: Path) -> tuple[ClusterConfig, tuple[str, ...]]:
     source = _read_standard_input() if str(path) == "-" else _read(path, "--config", SETTINGS)
-    return _with_audit_policy(read_source(ClusterConfig, source), path.parent)
+    cluster, warnings = read_with_warnings(ClusterConfig, source)
+    lines = format_warnings(warnings)
+    if (name := cluster.kubernetes.audit_policy_file) is not None:
+        source = _read_named("kubernetes.auditPolicyFile", name, path.parent, SETTINGS)
+        policy, warnings = read_with_warnings(AuditPolicy, source)
+        cluster, lines = _with_audit_policy(cluster, policy), lines + format_warnings(warnings)
+    for line in lines:
+        log(f"warning: {line}")
+    return cluster, tuple(lines)
 
 
 @contextmanager
@@ -56,19 +71,16 @@ def _without_collector() -> Iterator[None]:
 
 @_without_collector()
 def _pack(files: dict[str, str], folder: Path) -> bytes | None:
-    manifests = [
+    manifests = (
         manifest
         for field, name in files.items()
         for manifest in parse_manifests(field, _read_named(field, name, folder, MANIFESTS))
-    ]
-    return pack_manifests(manifests) if manifests else None
+    )
+    first = next(manifests, None)
+    return None if first is None else pack_manifests(chain([first], manifests))
 
 
-def _with_audit_policy(cluster: ClusterConfig, folder: Path) -> ClusterConfig:
-    name = cluster.kubernetes.audit_policy_file
-    if name is None:
-        return cluster
-    policy = read_source(AuditPolicy, _read_named("kubernetes.auditPolicyFile", name, folder, SETTINGS))
+def _with_audit_policy(cluster: ClusterConfig, policy: AuditPolicy) -> ClusterConfig:
     changes = {"audit_policy": policy, "audit_policy_file": None}
     return cluster.model_copy(update={"kubernetes": cluster.kubernetes.model_copy(update=changes)})
 
@@ -93,7 +105,8 @@ def _read(path: Path, field: str, limits: Limits) -> Source:
     try:
         return Source.read(path, limits)
     except OSError as error:
-        problem, remedy = f"{path} cannot be read: {error.strerror}", "name a YAML file"
-        if cause := find_lookalike(path.name):
+        shown = str(path) if str(path).isprintable() else repr(str(path))
+        problem, remedy = f"{shown} cannot be read: {error.strerror}", "name a YAML file"
+        if cause := find_path_mistake(str(path)) or find_lookalike(path.name):
             problem, remedy = f"{problem}, and its name {cause[0]}", cause[1]
         raise InvalidInput(field, problem, remedy) from error

@@ -1,6 +1,7 @@
 """`wdrip create --dry-run` and `--config -`, without a cloud, Temporal or `~/.wdrip/config`."""
 
 import gc
+import gzip
 import io
 import json
 import runpy
@@ -11,9 +12,11 @@ import pytest
 import yaml
 
 from starters import create
+from starters.client.cluster_file import read_cluster_file
 from starters.view.config import format_config
 from tests.starters.errors import assert_invalid, error_line
 from tests.wdrip.models.files.samples import AUDIT, CLUSTER, MANIFEST, cluster, edited, in_kubernetes
+from wdrip.models.config import manifests
 
 TOKEN = "abcdef.0123456789abcdef"
 
@@ -162,3 +165,36 @@ def test_worker_does_not_start_when_it_is_given_an_argument(monkeypatch, capsys,
         runpy.run_module("worker", run_name="__main__")
     assert stopped.value.code == code
     assert "usage: python -m worker" in "".join(capsys.readouterr())
+
+
+def test_warnings_of_the_file_and_its_audit_policy_go_to_stderr(dry_run, tmp_path, capsys):
+    (tmp_path / "audit.yaml").write_text(edited(AUDIT, "get, list", "get，list"), encoding="utf-8")
+    assert dry_run(edited(in_kubernetes("auditPolicyFile: audit.yaml"), "192.168.0.1", "10.0.0.256")) == 0
+    printed = capsys.readouterr()
+    assert yaml.safe_load(printed.out)["sans"] == ["10.0.0.256"]
+    assert "warning: sans[0]: is not an IP address" in printed.err
+    assert "(audit.yaml, line 5)" in printed.err
+    assert len(read_cluster_file(tmp_path / "config.yaml").warnings) == 2
+
+
+@pytest.mark.parametrize(
+    "path", [r"extra\nginx.yaml", r"extra\traefik.yaml", r"extra\app.yaml", r"extra\01.yaml"]
+)
+def test_backslash_that_double_quotes_have_swallowed_is_named(dry_run, capsys, path):
+    assert dry_run(f'{CLUSTER}addons: {{manifests: ["{path}"]}}') == 2
+    assert_invalid(error_line(capsys), "addons.manifests[0]", "backslash in double quotes", "with `/`")
+
+
+def test_no_manifest_is_read_after_the_one_that_exceeds_the_total(dry_run, tmp_path, monkeypatch, capsys):
+    for name in ("a.yaml", "b.yaml"):
+        (tmp_path / name).write_text(MANIFEST)
+    both = f"{CLUSTER}addons: {{manifests: [a.yaml, b.yaml]}}"
+    assert dry_run(both) == 0
+    size = len(gzip.decompress(read_cluster_file(tmp_path / "config.yaml").manifests))
+    monkeypatch.setattr(manifests, "MAX_BYTES", size)
+    assert dry_run(both) == 0
+    capsys.readouterr()
+
+    monkeypatch.setattr(manifests, "MAX_BYTES", size - 1)
+    assert dry_run(edited(both, "b.yaml", "b.yaml, missing.yaml")) == 2
+    assert_invalid(error_line(capsys), "addons.manifests", "when it reaches b.yaml")

@@ -3,6 +3,7 @@
 import asyncio
 import json
 import os
+import re
 from pathlib import Path
 
 import pytest
@@ -63,6 +64,24 @@ def test_no_receiver_and_an_unknown_one_are_bad_input(config: Path, capsys) -> N
         assert notify.main(["test", "oops"]) == 2
     assert_invalid(error_line(capsys), "RECEIVER", "known: ops")
     assert not hook.requests
+
+
+def test_receiver_that_matches_no_cluster_is_named(user_without_worker: User, capsys) -> None:
+    user = user_without_worker
+    user.bucket.ensure()
+    user.bucket.put(names.cluster_key("prod-1"), b"{}")
+    filters = {"others": ["!test-*"], "typo": ["prd-*"], "excluded": ["prod-*", "!*-1"]}
+    with running_hook() as hook:
+        common = {"type": "webhook", "url": hook.url}
+        add(user.config, receivers=[{"name": name, "clusters": filters[name], **common} for name in filters])
+        assert notify.main(["test"]) == 0
+        logged = capsys.readouterr().err
+        assert re.findall(r"receiver (\w+) matches no cluster", logged) == ["typo", "excluded"]
+        assert "prod-1" in logged
+
+        user.config.write_text(user.config.read_text().replace(user.provider.access_key_id, "LTAIunknown"))
+        assert notify.main(["test", "others"]) == 0
+    assert "receiver others may match no cluster" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize(("host", "beats"), [("test", True), ("stopped", False)])

@@ -5,6 +5,7 @@ from typing import Any
 from wdrip.models.change.template import Transition
 from wdrip.models.config.cluster import ClusterConfig, Kubernetes
 from wdrip.models.config.component_arguments import ADMISSION_PLUGINS, Oidc
+from wdrip.models.config.spellings import wrap_certificates
 
 AUDIT_POLICY_FILE = "etc/kubernetes/audit/policy.json"
 OIDC_CA_FILE = "etc/kubernetes/pki/oidc-ca.crt"
@@ -29,7 +30,7 @@ def api_server_files(kubernetes: Kubernetes) -> dict[str, str]:
     if kubernetes.audit_policy is not None:
         files[AUDIT_POLICY_FILE] = kubernetes.audit_policy.as_json()
     if kubernetes.oidc is not None and kubernetes.oidc.ca:
-        files[OIDC_CA_FILE] = kubernetes.oidc.ca
+        files[OIDC_CA_FILE] = wrap_certificates(kubernetes.oidc.ca)
     return files
 
 

@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from urllib.parse import urlsplit
 
 from wdrip.models.config.registries import Registry
+from wdrip.models.config.spellings import wrap_certificates
 from wdrip.nodes.launcher import NodeOperation, render
 
 DIRECTORY = "/etc/containerd/certs.d"
@@ -37,7 +38,9 @@ def registry_files(registry: Registry) -> dict[str, str]:
     """Return the content of the files in the registry's directory, by name."""
     files, trust = {}, []
     if registry.ca:
-        files["ca.crt"] = "".join(f"{line.strip()}\n" for line in registry.ca.splitlines() if line.strip())
+        # A stored configuration, or one from another system, may have lost the line breaks.
+        pem = wrap_certificates(registry.ca)
+        files["ca.crt"] = "".join(f"{line.strip()}\n" for line in pem.splitlines() if line.strip())
         trust = [f'ca = "{DIRECTORY}/{registry.host}/ca.crt"']
     # containerd 1.6 rejects a hosts.toml without hosts. Without that file, it trusts the directory's *.crt.
     if registry.mirrors:

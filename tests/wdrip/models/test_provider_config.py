@@ -144,7 +144,11 @@ def test_placeholders_are_rejected(tmp_path: Path) -> None:
         ),
         ("provider-key: alibaba.dev", "provider-key: a", "providers: there is no provider a in "),
         ("contexts:", "contxts:", "contxts: is unknown; did you mean `contexts`?"),
-        ("region: cn-hangzhou", "region: 1", "providers[0].provider.value.region: is not a region id"),
+        (
+            "region: cn-hangzhou",
+            "region: 华东1（杭州）",
+            "providers[0].provider.value.region: is not a region id; write one such",
+        ),
     ],
 )
 def test_errors_name_the_field_and_the_remedy(tmp_path: Path, old: str, new: str, line: str) -> None:

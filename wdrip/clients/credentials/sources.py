@@ -4,7 +4,6 @@ The library's default chain is never used: it asks the metadata address whenever
 Nor is its cache: in a token's last 15 minutes it fetches for each call, and fails if that does.
 """
 
-import json
 import logging
 import re
 from collections.abc import Callable, Iterator, Mapping
@@ -17,7 +16,9 @@ from urllib.parse import urlsplit
 from pydantic import SecretStr
 
 from wdrip.clients.errors import CredentialsError, describe_network_failure
+from wdrip.errors import InvalidInput
 from wdrip.models.config.credentials import Credentials
+from wdrip.models.config.profiles import read_profile
 from wdrip.models.config.provider import Provider
 
 _SELF_CONTAINED_MODES = frozenset({"CloudSSO", "OAuth", "External"})
@@ -135,7 +136,10 @@ class Source:
 
     def _from_profile(self, name: str, via: tuple[str, ...] = ()) -> Keys:
         path = self.credentials.profile_file
-        profile = _read_profile(path, name)
+        try:
+            profile = read_profile(path, name)
+        except InvalidInput as error:
+            raise _profile_error(error.problem, error.remedy) from None
         mode = str(profile.get("mode"))
         session = profile.get("ram_session_name") or "wdrip", profile.get("expired_seconds") or 3600
 
@@ -233,25 +237,6 @@ def _ask(provider: Any) -> Keys:
 def _host(endpoint: str, usual_scheme: str) -> str:
     """The library takes a host, or a URL if the scheme is not its usual one."""
     return endpoint.removeprefix(f"{usual_scheme}://").rstrip("/")
-
-
-def _read_profile(path: str, name: str) -> dict[str, Any]:
-    """Return the profile's values. The CLI writes every key, and leaves the unused ones empty."""
-    create = f"create it with `aliyun configure --profile {name}`"
-    try:
-        profiles = {entry["name"]: entry for entry in json.loads(Path(path).read_bytes())["profiles"]}
-    except OSError as error:
-        raise _profile_error(
-            f"there is no profile {name}: {path} cannot be read ({error.strerror})", create
-        ) from None
-    except (ValueError, KeyError, TypeError):
-        raise _profile_error(
-            f"{path} is not a configuration of the Alibaba Cloud CLI", "fix the file"
-        ) from None
-    if name not in profiles:
-        known = ", ".join(map(str, profiles)) or "none"
-        raise _profile_error(f"there is no profile {name} in {path} (it has: {known})", create)
-    return {key: value for key, value in profiles[name].items() if value}
 
 
 def _profile_error(problem: str, remedy: str) -> CredentialsError:

@@ -51,9 +51,13 @@ class KeyWatch:
     async def require(self) -> None:
         """Raise PermanentError if the worker lacks the key of a bucket, and has that of no other.
 
-        One bucket's key must not stop the healing of another bucket's clusters.
+        One bucket's key must not stop the healing of another bucket's clusters. Raises InvalidInput if
+        placeholders leave the worker without any provider.
         """
-        needed, _ = self._providers(WdripConfig.load(self._environment))
+        config = WdripConfig.load(self._environment)
+        needed, others = self._providers(config)
+        if not needed and not others:
+            config.require_usable("providers")
         if (
             needed
             and not needed[0].generates_key

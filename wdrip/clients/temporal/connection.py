@@ -152,6 +152,7 @@ def _load_profile(environment: Mapping[str, str], *, disable_file: bool = False)
 
 def _section_settings(config: WdripConfig) -> dict[str, Any]:
     """Return only the settings that the section sets explicitly."""
+    config.require_usable("temporal")
     section = config.file.temporal
     found: dict[str, Any] = {}
     if "address" in section.model_fields_set:

@@ -12,6 +12,7 @@ from pydantic import (
     ConfigDict,
     GetCoreSchemaHandler,
     GetJsonSchemaHandler,
+    SecretStr,
     ValidationError,
     ValidationInfo,
 )
@@ -19,10 +20,17 @@ from pydantic.json_schema import JsonSchemaValue
 from pydantic_core import CoreSchema, ErrorDetails, PydanticCustomError, PydanticKnownError, core_schema
 
 from wdrip.errors import InvalidInput, SeveralInvalid
-from wdrip.models.base.files.characters import OR_QUOTE, find_lookalike, find_variable
+from wdrip.models.base.files.characters import (
+    OR_QUOTE,
+    find_lookalike,
+    find_variable,
+    hide_secret,
+    is_other_script,
+)
 from wdrip.models.base.files.excerpts import Lines, format_key
-from wdrip.models.base.files.shapes import find_public_keys, shape_of
+from wdrip.models.base.files.shapes import Shape, find_public_keys, shape_of
 from wdrip.models.base.files.source import Source
+from wdrip.models.base.files.syntax_errors import DASH_WITHOUT_SPACE
 from wdrip.models.base.files.tree import MAPPING, SCALAR, Node, NodeError, parse_document
 from wdrip.models.base.files.typed import Location, Problem, TypedReader, find_node
 
@@ -46,6 +54,9 @@ _MESSAGES = {
     "model_attributes_type": _KEYS,
     "dict_type": _KEYS,
     "list_type": ("must be a list", "write one `- value` line for each item"),
+    "greater_than_equal": ("is too small", "write {ge} or more"),
+    "less_than_equal": ("is too large", "write {le} or less"),
+    "too_long": ("has too many entries", "list at most {max_length}"),
 }
 """Problem and remedy by pydantic's type of error."""
 
@@ -106,6 +117,29 @@ class OneOf:
         return value
 
 
+@dataclass(frozen=True)
+class FileWarning:
+    """A probable mistake in a file that is accepted. It has no excerpt of the file, because it is logged."""
+
+    location: Location
+    problem: str
+    remedy: str
+    """Ends with the file and the line."""
+    unusable: bool
+    """True if nothing that needs the value can work."""
+
+    def as_error(self) -> InvalidInput:
+        return InvalidInput(_format_path(self.location), self.problem, self.remedy)
+
+    def __str__(self) -> str:
+        return str(self.as_error())
+
+
+def format_warnings(warnings: Sequence[FileWarning]) -> list[str]:
+    """Return a line for each of the first warnings of a file."""
+    return [str(warning) for warning in warnings[:_MAX_PROBLEMS]]
+
+
 def field_error(problem: str, remedy: str, field: str = "") -> PydanticCustomError:
     """Return the error for a validator to raise. `field` names a key below the one being validated."""
     context = {"problem": problem, "remedy": remedy, "field": field}
@@ -118,12 +152,19 @@ def read_yaml(model: type[Model], text: str, what: str) -> Model:
 
 
 def read_source(model: type[Model], source: Source, variables: Collection[str] = ()) -> Model:
+    """Like `read_with_warnings`, but return only the model."""
+    return read_with_warnings(model, source, variables)[0]
+
+
+def read_with_warnings(
+    model: type[Model], source: Source, variables: Collection[str] = ()
+) -> tuple[Model, tuple[FileWarning, ...]]:
     """Parse a user's file into `model`. `variables` are the names of the environment variables that are set.
 
     Raises InvalidInput that names the field by its YAML key and shows its line, or SeveralInvalid.
     """
     is_public = find_public_keys(model)
-    root, reader = parse_document(source, is_public), TypedReader(variables)
+    root, reader = parse_document(source, is_public), TypedReader(variables, source.text)
     if root is None or root.kind is not MAPPING:
         remedy = "write `key: value` lines as in docs/install.md"
         if root is not None and (cause := find_lookalike(root.text)):
@@ -134,13 +175,19 @@ def read_source(model: type[Model], source: Source, variables: Collection[str] =
     except NodeError as error:
         raise error.in_file(Lines.of(source, is_public)) from None
     result, problems = _validate(model, document)
+    warnings = {warning.location: warning for warning in reader.warnings}
     if result is not None and not reader.problems:
-        return result
-    # The reader's problem is the cause of whatever the model says about the same value.
+        return result, tuple(_to_warning(warning, source) for warning in warnings.values())
+    # What the reader has found is the cause of whatever the model says about the same value.
     found = {problem.location: problem for problem in reader.problems[:_MAX_PROBLEMS]}
-    for location in found.keys() & {problem.location for problem in problems}:
-        found[location] = replace(found[location], remedy=found[location].remedy.removesuffix(OR_QUOTE))
-    others = [_name_cause(problem, root) for problem in problems if problem.location not in found]
+    for problem in (*found.values(), *problems):
+        if (
+            problem.line is None
+            and problem.problem != "is unknown"
+            and (cause := warnings.get(problem.location))
+        ):
+            found[problem.location] = replace(cause, remedy=cause.remedy.removesuffix(OR_QUOTE))
+    others = [_name_cause(problem, root, model) for problem in problems if problem.location not in found]
     lines = Lines.of(source, is_public)
     raise _to_invalid_input(
         [
@@ -173,6 +220,11 @@ def validate_as_user_input(model: type[BaseModel]) -> Callable[[Any], Any]:
     return read
 
 
+def _to_warning(found: Problem, source: Source) -> FileWarning:
+    place = source.name if found.line is None else f"{source.name}, line {found.line + 1}"
+    return FileWarning(found.location, found.problem, f"{found.remedy} ({place})", found.unusable)
+
+
 def _validate(model: type[Model], document: Mapping[str, Any]) -> tuple[Model | None, list[Problem]]:
     try:
         return model.model_validate(document, extra="forbid", context=_USER_INPUT), []
@@ -188,14 +240,14 @@ def _describe_errors(errors: Sequence[ErrorDetails], model: type[BaseModel]) -> 
     for error in errors:
         if error["type"] == "extra_forbidden":
             *above, written = error["loc"]
-            known = _keys_at(model, tuple(above))
+            known = _shape_at(model, tuple(above)).keys
             near = _find_similar_key(str(written), known)
             meant.add((*above, near))
             remedy = f"did you mean `{near}`?" if near else f"known here: {', '.join(known)}"
             yield Problem(error["loc"], "is unknown", remedy)
     for error in errors:
         if error["type"] != "extra_forbidden" and (error["type"] != "missing" or error["loc"] not in meant):
-            yield _describe_error(error)
+            yield _describe_error(error, model)
 
 
 def _find_similar_key(written: str, known: Sequence[str]) -> str:
@@ -204,7 +256,7 @@ def _find_similar_key(written: str, known: Sequence[str]) -> str:
     return by_lower_case[near[0]] if near else ""
 
 
-def _describe_error(error: ErrorDetails) -> Problem:
+def _describe_error(error: ErrorDetails, model: type[BaseModel]) -> Problem:
     kind, location, context = error["type"], error["loc"], error.get("ctx", {})
     if kind == _FIELD_ERROR:
         parts = re.findall(r"\[(\d+)\]|([^.\[]+)", context["field"])
@@ -214,26 +266,42 @@ def _describe_error(error: ErrorDetails) -> Problem:
         return Problem(location, "has no value", "write one, or remove the line if the key is optional")
     if kind == "literal_error":
         return Problem(location, "has a value that is not supported", f"choose {context['expected']}")
-    described = _MESSAGES.get(kind) or (error["msg"].lower(), "see `wdrip schema` for what is allowed")
-    return Problem(location, *described)
+    if kind not in _MESSAGES:
+        return Problem(location, error["msg"].lower(), "see `wdrip schema` for what is allowed")
+    problem, remedy = _MESSAGES[kind]
+    if kind == "model_type" and (shape := _shape_at(model, location)).keys:
+        keys = ", ".join(f"`{key}: …`" for key in shape.required_keys or shape.keys)
+        return Problem(location, problem, f"indent {'' if shape.required_keys else 'any of '}{keys} below it")
+    return Problem(location, problem, remedy.format_map(context))
 
 
-def _name_cause(problem: Problem, root: Node) -> Problem:
+def _name_cause(problem: Problem, root: Node, model: type[BaseModel]) -> Problem:
     """Add what is hard to see in a rejected key or value, such as a full-width character."""
     node, _ = find_node(root, problem.location)
     if node is None:
         return problem
     is_key = problem.problem == "is unknown"
     text = str(problem.location[-1]) if is_key else node.text
-    cause = find_lookalike(text) or find_variable(text)
-    lacks_space = is_key or (node.kind is SCALAR and problem.problem == _KEYS[0])
-    if cause is None and lacks_space and re.match(r"[\w-]+:(?!//)\S", text):
+    shape = _shape_at(model, problem.location)
+    lacks_keys = node.kind is SCALAR and problem.problem == _KEYS[0]
+    # Other punctuation would not turn a Chinese name into an id.
+    is_name = is_other_script(text) and not is_key and not lacks_keys
+    cause = (None if is_name else find_lookalike(text)) or find_variable(text)
+    key = re.match(r"([\w-]+):(?!//)\S", text)
+    if cause is None and key and (is_key or (lacks_keys and (not shape.keys or key[1] in shape.keys))):
         cause = "lacks the space after a colon", "write `key: value`"
+    if cause is None and shape.is_list and node.plain and re.match(r"-\S", text or _first_key(node)):
+        cause = DASH_WITHOUT_SPACE
     if cause is None:
         return problem
+    cause = hide_secret(cause) if shape.allows(SecretStr) else cause
     return Problem(
         problem.location, f"{problem.problem}: it {cause[0]}", cause[1], None if is_key else node.line
     )
+
+
+def _first_key(node: Node) -> str:
+    return str(node.children[0].text) if node.kind is MAPPING and node.children else ""
 
 
 def _locate(problem: Problem, root: Node, lines: Lines) -> Problem:
@@ -266,10 +334,10 @@ def _format_path(location: Location) -> str:
     return "".join(parts).removeprefix(".")
 
 
-def _keys_at(model: type[BaseModel], location: Location) -> list[str]:
+def _shape_at(model: type[BaseModel], location: Location) -> Shape:
     shape = shape_of(model)
     for part in location:
         below = shape.below(part)
         # pydantic also puts the name of a union's member into a location.
         shape = below if below.types else shape
-    return shape.keys
+    return shape

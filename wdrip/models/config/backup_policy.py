@@ -3,12 +3,13 @@
 from datetime import timedelta
 from typing import Annotated, Self
 
-from pydantic import Field, Strict, StrictInt, model_validator
+from pydantic import Field, Strict, StrictInt, field_validator, model_validator
 
 from wdrip.models.base.cron import Cron
 from wdrip.models.base.files.markers import Ascii
 from wdrip.models.base.parsing import StoredDocument, field_error
 from wdrip.models.base.patterns import BUCKET, anchor
+from wdrip.models.config import spellings
 
 
 class BackupTiers(StoredDocument):
@@ -32,9 +33,11 @@ class CopyTarget(StoredDocument):
         pattern=anchor(BUCKET),
         description="A bucket other than the provider's; created as a private bucket if missing.",
     )
-    region: Annotated[str, Ascii()] = Field(
+    region: Annotated[str, Ascii(), spellings.OPTIONAL_REGION] = Field(
         "", description="Its region, e.g. `cn-beijing`; by default the provider's."
     )
+
+    _validate_bucket = field_validator("bucket", mode="before")(spellings.validate_bucket)
 
 
 _Seconds = Annotated[StrictInt, Field(le=366 * 86_400)]

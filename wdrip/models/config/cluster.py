@@ -92,7 +92,9 @@ Cidr = Annotated[
 """An IPv4 range; host bits are cleared (`172.16.0.1/16` is read as 172.16.0.0/16)."""
 
 _Region = Annotated[
-    str, _must_match(patterns.REGION_OR_ZONE, "is not a region id", "write one such as cn-hangzhou")
+    str,
+    _must_match(patterns.REGION_OR_ZONE, "is not a region id", "write one such as cn-hangzhou"),
+    spellings.REGION,
 ]
 _Zone = Annotated[
     str, _must_match(patterns.REGION_OR_ZONE, "is not a zone id", "write one such as cn-hangzhou-k")
@@ -386,7 +388,7 @@ class ClusterConfig(StoredDocument):
     kubernetes: Kubernetes
     etcd: Etcd
     runtime: Runtime
-    sans: list[Annotated[str, AfterValidator(_validate_address_or_name), spellings.ADDRESS_OR_NAME]] = Field(
+    sans: list[Annotated[str, AfterValidator(_validate_address_or_name), spellings.HOST]] = Field(
         default_factory=list,
         description="Additional addresses and names in the API server's certificate, besides both endpoints. "
         "A name may begin with `*.`.",

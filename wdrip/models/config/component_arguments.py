@@ -9,6 +9,7 @@ from wdrip.models.base.files.excerpts import format_key
 from wdrip.models.base.files.markers import Ascii
 from wdrip.models.base.files.typed import BOOLEANS
 from wdrip.models.base.parsing import StoredDocument, field_error
+from wdrip.models.config import spellings
 
 ADMISSION_PLUGINS = "enable-admission-plugins"
 """The API server's argument."""
@@ -74,7 +75,7 @@ class Component(StoredDocument):
 class Oidc(StoredDocument):
     """Accept the tokens of an OpenID Connect provider at the API server."""
 
-    issuer_url: Annotated[str, Ascii()] = Field(
+    issuer_url: Annotated[str, Ascii(), spellings.URL] = Field(
         alias="issuerUrl", description="The provider's address, `https://…`."
     )
     client_id: str = Field(alias="clientId", description="The client for which its tokens must be issued.")
@@ -86,7 +87,7 @@ class Oidc(StoredDocument):
     )
     groups_claim: str = Field(default="", alias="groupsClaim")
     groups_prefix: str = Field(default="", alias="groupsPrefix")
-    ca: str = Field(
+    ca: Annotated[str, spellings.CERTIFICATES] = Field(
         default="", description="PEM of the CA that signed its certificate, if it is not a public one."
     )
 

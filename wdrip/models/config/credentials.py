@@ -9,6 +9,7 @@ from pydantic import AfterValidator, Field, SecretStr, Strict, model_validator
 from wdrip.errors import InvalidInput
 from wdrip.models.base.files.markers import Ascii, Verbatim
 from wdrip.models.base.parsing import Document, field_error
+from wdrip.models.config import spellings
 
 ENV_TOKEN = "ALIBABA_CLOUD_SECURITY_TOKEN"  # noqa: S105 - a variable's name
 ENV_PROFILE = "ALIBABA_CLOUD_PROFILE"
@@ -45,10 +46,13 @@ _SessionName = Annotated[
     str, _matching(r"[A-Za-z0-9.@_-]{2,64}", "is not a session name", "use 2 to 64 letters, digits and .@_-")
 ]
 _Uri = Annotated[
-    SecretStr, _matching(r"https?://[^/\s]+\S*", "is not a URL", "begin it with http:// or https://"), Ascii()
+    SecretStr,
+    _matching(r"https?://[^/\s]+\S*", "is not a URL", "begin it with http:// or https://"),
+    Ascii(),
+    spellings.URL,
 ]
 _Text = Annotated[str, _matching(r".+", "is empty", "write a value, or leave the key out")]
-_Path = Annotated[_Text, Verbatim()]
+_Path = Annotated[_Text, Verbatim(), spellings.PATH]
 
 
 class _Session(Document):

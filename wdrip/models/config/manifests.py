@@ -2,7 +2,7 @@
 
 import gzip
 import json
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from pathlib import PurePath
 from typing import Annotated, Any
@@ -104,14 +104,20 @@ def parse_manifests(field: str, source: Source) -> Iterator[Manifest]:
         raise InvalidInput(field, f"{name} has no object", "leave it out")
 
 
-def pack_manifests(manifests: Sequence[Manifest]) -> bytes:
-    """Return the manifests compressed, with Namespaces and CRDs first. Raises InvalidInput if too large."""
-    ordered = sorted(manifests, key=lambda each: each.content["kind"] not in _FIRST)
-    content = _MANIFESTS.dump_json(ordered)
-    if len(content) > MAX_BYTES:
-        problem = f"has {len(content) / 1e6:.0f} MB of objects, more than {MAX_BYTES / 1e6:.0f}"
-        raise InvalidInput("addons.manifests", problem, "apply some of them yourself afterwards")
-    return gzip.compress(content, mtime=0)
+def pack_manifests(manifests: Iterable[Manifest]) -> bytes:
+    """Return the manifests compressed, with Namespaces and CRDs first.
+
+    Raises InvalidInput at the object that exceeds the limit, so that the remaining files are not parsed.
+    """
+    first, others, size = list[bytes](), list[bytes](), len("[")
+    for manifest in manifests:
+        content = manifest.model_dump_json().encode()
+        size += len(content) + len(",")
+        if size > MAX_BYTES:
+            problem = f"has more than {MAX_BYTES / 1e6:.0f} MB of objects when it reaches {manifest.file}"
+            raise InvalidInput("addons.manifests", problem, "apply some of them yourself afterwards")
+        (first if manifest.content["kind"] in _FIRST else others).append(content)
+    return gzip.compress(b"[%b]" % b",".join(first + others), mtime=0)
 
 
 def unpack_manifests(content: bytes) -> list[Manifest]:

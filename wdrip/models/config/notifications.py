@@ -2,13 +2,17 @@
 
 import re
 from collections.abc import Collection
+from fnmatch import fnmatchcase
 from typing import Annotated, Literal, Self
 from urllib.parse import urlsplit
 
 from pydantic import AfterValidator, Field, SecretStr, Strict, model_validator
 
 from wdrip.models.base.event_kind import EventKind
+from wdrip.models.base.files.characters import Cause
+from wdrip.models.base.files.markers import Suspicious
 from wdrip.models.base.parsing import Document, field_error
+from wdrip.models.config import spellings
 
 ENV_WEB_UI = "WDRIP_WEB_UI"
 
@@ -59,6 +63,14 @@ def _validate_cluster(pattern: str) -> str:
     return pattern
 
 
+def _find_address_mistake(url: str) -> Cause | None:
+    if re.fullmatch(r"smtp(\+insecure)?://[^/@]+:465/?", url):
+        return "has port 465, where a server expects TLS from the start", "begin it with smtps://"
+    if found := re.fullmatch(r"smtps://[^/@]+:(25|587)/?", url):
+        return f"has port {found[1]}, where a server expects STARTTLS", "begin it with smtp://"
+    return spellings.find_url_mistake(url)
+
+
 _Mailbox = Annotated[str, AfterValidator(_validate_mailbox)]
 
 
@@ -71,7 +83,7 @@ class Receiver(Document):
     type: Literal["dingtalk", "feishu", "wecom", "slack", "email", "webhook"] = Field(
         description="The service, which determines the format of the messages."
     )
-    url: SecretStr = Field(
+    url: Annotated[SecretStr, Suspicious(_find_address_mistake)] = Field(
         description="The webhook's URL. For `email`: `smtp://HOST[:PORT]` (STARTTLS), `smtps://…` (TLS) or "
         "`smtp+insecure://…` (neither)."
     )
@@ -89,8 +101,17 @@ class Receiver(Document):
     )
     clusters: list[Annotated[str, AfterValidator(_validate_cluster)]] = Field(
         default_factory=lambda: ["*"],
-        description="Names of clusters, in which `*` matches any text; by default all.",
+        description="Names of clusters, in which `*` matches any text; by default all. `'!test-*'` "
+        "excludes clusters.",
     )
+
+    def covers(self, cluster: str) -> bool:
+        """True if `clusters` selects the cluster. A list that only excludes selects all the others."""
+        excluded = [pattern[1:] for pattern in self.clusters if pattern.startswith("!")]
+        included = [pattern for pattern in self.clusters if not pattern.startswith("!")] or ["*"]
+        if any(fnmatchcase(cluster, pattern) for pattern in excluded):
+            return False
+        return any(fnmatchcase(cluster, pattern) for pattern in included)
 
     @model_validator(mode="after")
     def _check(self) -> Self:
@@ -127,7 +148,7 @@ class Receiver(Document):
 class Heartbeat(Document):
     """A monitor that raises an alarm when wdrip's workers stop calling it."""
 
-    url: Annotated[SecretStr, AfterValidator(_validate_http_url)] = Field(
+    url: Annotated[SecretStr, AfterValidator(_validate_http_url), spellings.URL] = Field(
         description="Every worker requests it with GET for as long as it gets its tasks from Temporal."
     )
     every_seconds: Annotated[int, Strict()] = Field(
@@ -139,7 +160,7 @@ class Notifications(Document):
     """Notifications about all clusters. The worker sends them, and reads changes without a restart."""
 
     language: Language = Field(default="en", description="The language of the messages: English or Chinese.")
-    web_ui: Annotated[str, AfterValidator(_validate_http_url)] | None = Field(
+    web_ui: Annotated[str, AfterValidator(_validate_http_url), spellings.URL] | None = Field(
         default=None,
         alias="webUi",
         description=f"The address of Temporal's Web UI, for links. By default ${ENV_WEB_UI}, or else port "

@@ -12,16 +12,17 @@ from typing import Annotated, Literal, Self
 
 from pydantic import BeforeValidator, Field, SecretStr
 
-from wdrip.errors import InvalidInput
+from wdrip.errors import InvalidInput, SeveralInvalid
 from wdrip.models.base import patterns
-from wdrip.models.base.files.characters import find_non_ascii
-from wdrip.models.base.files.markers import Ascii, OverriddenBy, UniqueBy, Verbatim
+from wdrip.models.base.files.characters import Cause, find_non_ascii, hide_secret
+from wdrip.models.base.files.markers import Ascii, OverriddenBy, Suspicious, UniqueBy, Verbatim
 from wdrip.models.base.files.paths import exists, expand_home, expand_path
 from wdrip.models.base.files.source import Source
-from wdrip.models.base.parsing import Document, field_error, read_source
+from wdrip.models.base.parsing import Document, FileWarning, field_error, format_warnings, read_with_warnings
 from wdrip.models.config import spellings
 from wdrip.models.config.credentials import ENV_TOKEN, Credentials
 from wdrip.models.config.notifications import Notifications
+from wdrip.models.config.profiles import profile_warnings
 
 DEFAULT_PATH = "~/.wdrip/config"
 DEFAULT_KEY_FILE = "~/.wdrip/encryption.key"
@@ -35,24 +36,16 @@ ENV_KEY_SECRET = "ALIBABA_CLOUD_ACCESS_KEY_SECRET"  # noqa: S105 - a variable's 
 _PLACEHOLDER = re.compile(r"\{?replace-with-your-own", re.IGNORECASE)
 
 
-def _validate_credential(value: object) -> object:
-    # Unquoted, the sample's `{replace-with-your-own-…}` is a YAML mapping, not text.
-    text = next(iter(value), "") if isinstance(value, dict) else value
-    if isinstance(text, str) and (not text or _PLACEHOLDER.match(text)):
-        raise field_error("is still a placeholder", "replace it with your own access key")
-    return value
+def _find_key_placeholder(text: str) -> Cause | None:
+    if text and not _PLACEHOLDER.match(text):
+        return None
+    return "is still a placeholder", "replace it with your own access key"
 
 
-def _validate_bucket(value: object) -> object:
-    if value == "replace-with-your-own-bucket-name":
-        raise field_error(
-            "is still a placeholder", "choose a name that no other account has, e.g. acme-wdrip"
-        )
-    if isinstance(value, str) and not re.fullmatch(patterns.BUCKET, value):
-        raise field_error(
-            "is not a bucket name", "use 3 to 63 lower-case letters, digits and hyphens, no hyphen at an end"
-        )
-    return value
+def _find_bucket_placeholder(text: str) -> Cause | None:
+    if text != "replace-with-your-own-bucket-name":
+        return None
+    return "is still a placeholder", "choose a name that no other account has, e.g. acme-wdrip"
 
 
 def _validate_url(value: object) -> object:
@@ -63,8 +56,10 @@ def _validate_url(value: object) -> object:
     return value
 
 
-_Url = Annotated[str, BeforeValidator(_validate_url), Ascii()]
-_Path = Annotated[str, Verbatim()]
+_Url = Annotated[str, BeforeValidator(_validate_url), Ascii(), spellings.URL]
+_Path = Annotated[str, Verbatim(), spellings.PATH]
+_OWN_KEY = Suspicious(_find_key_placeholder, unusable=True)
+_OWN_BUCKET = Suspicious(_find_bucket_placeholder, unusable=True)
 _TEMPORAL_PROFILE = ("TEMPORAL_PROFILE", "TEMPORAL_CONFIG_FILE")
 
 
@@ -96,15 +91,15 @@ class Endpoints(Document):
 class ProviderValue(Document):
     """Account, bucket and region of one provider."""
 
-    access_key_id: Annotated[
-        str | None, BeforeValidator(_validate_credential), Ascii(), OverriddenBy((ENV_KEY_ID,))
-    ] = Field(default=None, alias="accessKeyId", description=f"AccessKey id; ${ENV_KEY_ID} overrides it.")
-    access_key_secret: Annotated[
-        SecretStr | None, BeforeValidator(_validate_credential), Ascii(), OverriddenBy((ENV_KEY_SECRET,))
-    ] = Field(
-        default=None,
-        alias="accessKeySecret",
-        description=f"AccessKey secret; ${ENV_KEY_SECRET} overrides it.",
+    access_key_id: Annotated[str | None, _OWN_KEY, Ascii(), OverriddenBy((ENV_KEY_ID,))] = Field(
+        default=None, alias="accessKeyId", description=f"AccessKey id; ${ENV_KEY_ID} overrides it."
+    )
+    access_key_secret: Annotated[SecretStr | None, _OWN_KEY, Ascii(), OverriddenBy((ENV_KEY_SECRET,))] = (
+        Field(
+            default=None,
+            alias="accessKeySecret",
+            description=f"AccessKey secret; ${ENV_KEY_SECRET} overrides it.",
+        )
     )
     security_token: Annotated[SecretStr | None, Ascii(), OverriddenBy((ENV_KEY_ID,))] = Field(
         default=None,
@@ -114,7 +109,7 @@ class ProviderValue(Document):
     credentials: Credentials = Field(
         default_factory=Credentials, description="A [source of credentials](operations/credentials.md)."
     )
-    bucket_name: Annotated[str, BeforeValidator(_validate_bucket)] = Field(
+    bucket_name: Annotated[str, BeforeValidator(spellings.validate_bucket), _OWN_BUCKET] = Field(
         alias="bucketName",
         description="OSS bucket for index, packages and backups; created as a private bucket if missing.",
     )
@@ -193,9 +188,9 @@ class Temporal(Document):
     """Where the Temporal server is. Temporal's own environment variables override it, and so does a profile
     of its `temporal.toml` that $TEMPORAL_PROFILE or $TEMPORAL_CONFIG_FILE chooses."""
 
-    address: Annotated[str, Ascii(), OverriddenBy(("TEMPORAL_ADDRESS", *_TEMPORAL_PROFILE))] = Field(
-        default="localhost:7233", description="host:port; $TEMPORAL_ADDRESS overrides it."
-    )
+    address: Annotated[
+        str, Ascii(), spellings.HOST, OverriddenBy(("TEMPORAL_ADDRESS", *_TEMPORAL_PROFILE))
+    ] = Field(default="localhost:7233", description="host:port; $TEMPORAL_ADDRESS overrides it.")
     namespace: Annotated[str, OverriddenBy(("TEMPORAL_NAMESPACE", *_TEMPORAL_PROFILE))] = Field(
         default="default", description="$TEMPORAL_NAMESPACE overrides it."
     )
@@ -285,6 +280,7 @@ class WdripConfig:
     environment: Mapping[str, str] = field(repr=False)
     context: str | None = None
     """The value of --context; None if the environment or the file selects the context."""
+    file_warnings: tuple[FileWarning, ...] = ()
 
     @classmethod
     def load(cls, environment: Mapping[str, str] | None = None, context: str | None = None) -> Self:
@@ -304,7 +300,8 @@ class WdripConfig:
             raise InvalidInput(str(path), f"cannot be read ({error.strerror})", "fix the file") from None
         variables = dict(environment)
         names = frozenset(name for name, value in variables.items() if value)
-        return cls(path, _parse(source, names), mode, variables, context)
+        file, warnings = _parse(source, names)
+        return cls(path, file, mode, variables, context, warnings)
 
     def resolve_path(self, key: str, text: str) -> Path:
         """Return the file that the value of `key` names: `~` and variables are expanded, and a relative path
@@ -316,13 +313,67 @@ class WdripConfig:
         return expand_path(key, text, self.path.absolute().parent, self.environment)
 
     def warnings(self) -> list[str]:
-        """Return a warning for each file with secrets that other users can read."""
-        modes = {self.path: self.mode}
+        """Return a line for each probable mistake, and for each file with secrets that others can read."""
+        current = None
+        with suppress(InvalidInput):
+            current = self.current_provider_key
+        # An unusable value of the current provider is reported as an error instead.
+        shown = [
+            found for found in self.file_warnings if not (found.unusable and self._is_in(found, current))
+        ]
+        lines = permission_warnings(self.path, self.mode) + format_warnings(shown)
         for entry in self.file.providers:
-            with suppress(OSError, InvalidInput):
-                key_file = self.resolve_path("encryptionKeyFile", entry.provider.value.encryption_key_file)
-                modes[key_file] = key_file.stat().st_mode
-        return [warning for path, mode in modes.items() for warning in permission_warnings(path, mode)]
+            lines += self._key_file_warnings(entry.provider.value.encryption_key_file)
+            with suppress(InvalidInput):
+                credentials = self.provider(entry.name).credentials
+                if credentials.profile:
+                    lines += profile_warnings(credentials.profile_file, credentials.profile)
+        return list(dict.fromkeys(lines))
+
+    def _key_file_warnings(self, text: str) -> list[str]:
+        try:
+            path = self.resolve_path("encryptionKeyFile", text)
+            return permission_warnings(path, path.stat().st_mode)
+        except InvalidInput as error:
+            return [f"{error} ({self.path})"]
+        except OSError:
+            return []
+
+    def _resolve_key_file(self, key: str, text: str) -> Path:
+        """Return the path, as written if a variable in it is not set: many commands need no key."""
+        try:
+            return self.resolve_path(key, text)
+        except InvalidInput:
+            if "\0" in text:
+                raise
+            return expand_home(text, self.environment).absolute()
+
+    def _is_in(self, warning: FileWarning, provider_key: str | None) -> bool:
+        """True if the warning is about the provider that this key selects."""
+        keys = [entry.name for entry in self.file.providers]
+        return provider_key in keys and warning.location[:2] == ("providers", keys.index(provider_key))
+
+    def require_usable(self, *section: str | int) -> None:
+        """Raise InvalidInput if a section such as `temporal` has a value that no request can carry."""
+        errors = [
+            found.as_error()
+            for found in self.file_warnings
+            if found.unusable and found.location[: len(section)] == section
+        ]
+        if errors:
+            raise errors[0] if len(errors) == 1 else SeveralInvalid(errors)
+
+    def require_as_usable_as(self, previous: "WdripConfig") -> None:
+        """Raise InvalidInput if an edit has made `temporal` unusable, or a provider that was usable."""
+        self.require_usable("temporal")
+        for entry in previous.file.providers:
+            if (found := self._find_unusable(entry.name)) and not previous._find_unusable(entry.name):
+                raise found.as_error()
+
+    def _find_unusable(self, key: str) -> FileWarning | None:
+        return next(
+            (found for found in self.file_warnings if found.unusable and self._is_in(found, key)), None
+        )
 
     @property
     def current_provider_key(self) -> str:
@@ -357,11 +408,12 @@ class WdripConfig:
     def provider(self, key: str | None = None) -> Provider:
         """Return the provider with this key, or the current context's.
 
-        Raises InvalidInput when there is none of that key or it has no credentials.
+        Raises InvalidInput when there is none of that key, or it has no credentials or an unusable value.
         """
         key = key or self.current_provider_key
         for index, entry in enumerate(self.file.providers):
             if entry.name == key:
+                self.require_usable("providers", index)
                 return self._resolve(entry, f"providers[{index}].provider.value")
         known = ", ".join(entry.name for entry in self.file.providers) or "none"
         raise InvalidInput("providers", f"there is no provider {key} in {self.path}", f"known: {known}")
@@ -390,7 +442,10 @@ class WdripConfig:
                     f"{where}.{name}", "is missing", f"add it to {self.path} or set {variable}"
                 )
             if cause := find_non_ascii(self.environment.get(variable, "")):
-                raise InvalidInput(variable, *cause)
+                raise InvalidInput(variable, *hide_secret(cause))
+        # A token of the file has been checked already.
+        if token and (cause := find_non_ascii(token.get_secret_value().strip(" "))):
+            raise InvalidInput(ENV_TOKEN, *hide_secret(cause))
         return Provider(
             key=entry.name,
             access_key_id=str(key_id),
@@ -398,7 +453,9 @@ class WdripConfig:
             bucket=value.bucket_name,
             region=value.region,
             endpoints=value.endpoints,
-            encryption_key_file=self.resolve_path(f"{where}.encryptionKeyFile", value.encryption_key_file),
+            encryption_key_file=self._resolve_key_file(
+                f"{where}.encryptionKeyFile", value.encryption_key_file
+            ),
             version_policy=value.version_policy,
             generates_key=self.environment.get(ENV_GENERATE_KEY, "").lower() not in ("0", "false"),
             require_signed_packages=value.require_signed_packages,
@@ -417,6 +474,6 @@ def permission_warnings(path: Path, mode: int) -> list[str]:
 
 
 @lru_cache(maxsize=1)
-def _parse(source: Source, variables: frozenset[str]) -> ConfigFile:
+def _parse(source: Source, variables: frozenset[str]) -> tuple[ConfigFile, tuple[FileWarning, ...]]:
     """Parse the file. Cached, because a worker reads it for every client that an activity creates."""
-    return read_source(ConfigFile, source, variables)
+    return read_with_warnings(ConfigFile, source, variables)

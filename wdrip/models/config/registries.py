@@ -5,12 +5,24 @@ from typing import Annotated, Self
 
 from pydantic import AfterValidator, Field, model_validator
 
+from wdrip.models.base.files.characters import Cause
+from wdrip.models.base.files.markers import Suspicious
 from wdrip.models.base.parsing import StoredDocument, field_error
 from wdrip.models.config import spellings
 
 _HOST = r"[a-z0-9]([a-z0-9.-]{0,240}[a-z0-9])?(:[1-9][0-9]{0,4})?"
 _MIRROR = re.compile(rf"https?://{_HOST}(/[A-Za-z0-9._-]+)*")
 _CERTIFICATES = re.compile(r"(\s*-----BEGIN CERTIFICATE-----[A-Za-z0-9+/=\s]+-----END CERTIFICATE-----)+\s*")
+_DOCKER_HUB = ("registry-1.docker.io", "index.docker.io", "registry.hub.docker.com", "hub.docker.com")
+
+
+def _find_host_mistake(host: str) -> Cause | None:
+    if host.removesuffix(":443") in _DOCKER_HUB or host == "docker.io:443":
+        return "does not apply to images such as `nginx` or `docker.io/library/nginx`", "write docker.io"
+    if re.fullmatch("[a-z0-9-]+", host) and host != "localhost":
+        problem = "has no dot or port, so in an image's name it is a user of Docker Hub"
+        return problem, "write the registry's full name, or add its port"
+    return spellings.find_host_mistake(host)
 
 
 def _validate_mirror(address: str) -> str:
@@ -24,15 +36,15 @@ def _validate_mirror(address: str) -> str:
 class Registry(StoredDocument):
     """How containerd reaches one registry."""
 
-    host: Annotated[str, spellings.HOST] = Field(
+    host: Annotated[str, Suspicious(_find_host_mistake)] = Field(
         description="As in the names of images, e.g. `docker.io` or `harbor.example.com:8443`."
     )
-    mirrors: list[Annotated[str, AfterValidator(_validate_mirror)]] = Field(
+    mirrors: list[Annotated[str, AfterValidator(_validate_mirror), spellings.HOST]] = Field(
         default_factory=list,
         description="Addresses that are tried in order before the registry itself, e.g. "
         "`https://mirror.example.com`.",
     )
-    ca: str = Field(
+    ca: Annotated[str, spellings.CERTIFICATES] = Field(
         default="",
         description="PEM of the CAs that signed the certificates of the registry and its mirrors, if they "
         "are not public ones.",

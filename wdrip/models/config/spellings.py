@@ -1,12 +1,19 @@
-"""Values that a user's file may spell in several ways, or that only a new file is checked for."""
+"""Values that a user's file may spell in several ways, or that get a warning when the file is read."""
 
 import re
 import unicodedata
 from ipaddress import ip_address
 
 from wdrip.models.base import patterns
-from wdrip.models.base.files.markers import Spelling
+from wdrip.models.base.files.characters import Cause, find_variable
+from wdrip.models.base.files.markers import Spelling, Suspicious
+from wdrip.models.base.files.paths import find_path_mistake
 from wdrip.models.base.parsing import field_error
+
+_BEGIN, _END = "-----BEGIN CERTIFICATE-----", "-----END CERTIFICATE-----"
+_CERTIFICATE = re.compile(rf"{_BEGIN}([A-Za-z0-9+/=\s]+){_END}")
+_NUMERIC_HOST = re.compile(r"(?:[a-z+]+://)?([0-9]+(?:\.[0-9]+)+)(?:[:/?]|$)")
+_NOTE = re.compile(r"[（【，。；、]|\([^()]*\)$|[,;]$|[A-Za-z0-9][\u4e00-\u9fff]+$")
 
 
 def _normalize_disk_size(text: str) -> str:
@@ -17,30 +24,66 @@ def _normalize_disk_size(text: str) -> str:
     return f"{found[1]}G" if found else text
 
 
-def _check_address(text: str) -> str:
-    """Digits and dots are a valid DNS name, but nobody means them as one."""
-    if re.fullmatch(r"[0-9]+(\.[0-9]+)+", text):
+def wrap_certificates(text: str) -> str:
+    """Restore the line breaks of PEM certificates that were pasted without `|`.
+
+    Valid PEM stays exactly as it is, because any change of `oidc.ca` replaces the masters.
+    """
+    if all(line.strip() in (_BEGIN, _END) for line in text.splitlines() if _BEGIN in line or _END in line):
+        return text
+    lines = []
+    for number, part in enumerate(_CERTIFICATE.split(text)):
+        lines += (
+            [_BEGIN, *re.findall(".{1,64}", "".join(part.split())), _END] if number % 2 else [part.strip()]
+        )
+    return "".join(f"{line}\n" for line in lines if line)
+
+
+def validate_bucket(value: object) -> object:
+    """Reject text that is not the name of a bucket."""
+    if not isinstance(value, str) or re.fullmatch(patterns.BUCKET, value):
+        return value
+    remedy = "use 3 to 63 lower-case letters, digits and hyphens, no hyphen at an end"
+    if "/" in value or ".aliyuncs.com" in value:
+        remedy = "write only the name, without `oss://`, a domain or a path"
+    raise field_error("is not a bucket name", remedy)
+
+
+def find_host_mistake(text: str) -> Cause | None:
+    """Find a host of digits and dots that is not an IP address. Nobody means it as a DNS name."""
+    if found := _NUMERIC_HOST.match(text):
         try:
-            ip_address(text)
+            ip_address(found[1])
         except ValueError:
-            remedy = "write four numbers from 0 to 255, without leading zeros"
-            raise field_error("is not an IP address", remedy) from None
-    return text
+            problem = "is not an IP address" if found[1] == text else "has a host that is not an IP address"
+            return problem, "write four numbers from 0 to 255, without leading zeros"
+    return None
 
 
-def _check_host(text: str) -> str:
-    _check_address(re.split("[:/]", text)[0])
-    return text
+def find_url_mistake(text: str) -> Cause | None:
+    """Find what was copied along with a URL, a variable, or an impossible host."""
+    if "://" in text and _NOTE.search(text):
+        return "has a note or punctuation that is sent as part of the URL", "remove it, or put ` #` before it"
+    if "&amp;" in text:
+        return "has `&amp;`, as in the source of a web page", "write `&`"
+    return find_variable(text) or find_host_mistake(text)
 
 
-def _check_region(text: str) -> str:
-    if not re.fullmatch(patterns.REGION_OR_ZONE, text, re.IGNORECASE):
-        raise field_error("is not a region id", "write one such as cn-hangzhou")
-    return text
+def _find_region_mistake(text: str) -> Cause | None:
+    if found := re.fullmatch(r"oss-([a-z]{2}-[a-z0-9-]+?)(-internal)?(\.aliyuncs\.com)?", text):
+        return "is the name of an OSS endpoint, not a region id", f"write {found[1]}"
+    if found := re.fullmatch(r"([a-z]{2}-[a-z]+)-[a-z]|([a-z]{2}-[a-z]+-[0-9])[a-z]", text):
+        return "is a zone id, not a region id", f"write {found[1] or found[2]}"
+    if not re.fullmatch(patterns.REGION_OR_ZONE, text):
+        return "is not a region id", "write one such as cn-hangzhou"
+    return None
 
 
 DISK_SIZE = Spelling(_normalize_disk_size)
-ADDRESS_OR_NAME = Spelling(_check_address)
-HOST = Spelling(_check_host)
-"""For text that begins with a host, and may go on with a port or a path."""
-REGION = Spelling(_check_region)
+CERTIFICATES = Spelling(wrap_certificates)
+HOST = Suspicious(find_host_mistake)
+"""For a host, which may have a scheme, a port and a path."""
+URL = Suspicious(find_url_mistake)
+PATH = Suspicious(find_path_mistake)
+REGION = Suspicious(_find_region_mistake)
+OPTIONAL_REGION = Suspicious(lambda text: _find_region_mistake(text) if text else None)

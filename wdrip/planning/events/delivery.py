@@ -2,7 +2,6 @@
 
 from dataclasses import dataclass
 from datetime import datetime, timedelta
-from fnmatch import fnmatchcase
 
 from wdrip.models.base.event_kind import EventKind
 from wdrip.models.config.notifications import Receiver
@@ -62,7 +61,7 @@ def plan_message(receiver: Receiver, task: PublishTask, now: datetime) -> Planne
         and notice.event.at > now - GIVE_UP_AFTER
         and not _is_superseded(notice, task)
     ]
-    if not wanted or not any(fnmatchcase(task.cluster.name, pattern) for pattern in receiver.clusters):
+    if not wanted or not receiver.covers(task.cluster.name):
         return PlannedMessage((), before, last)
     due = _find_due_time(wanted, before, last=task.last)
     if due is not None and due > now:

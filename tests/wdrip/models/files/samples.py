@@ -8,11 +8,11 @@ from tests.world.examples import CONFIG
 from wdrip.errors import InvalidInput, SeveralInvalid
 from wdrip.models.base.files.limits import MANIFESTS
 from wdrip.models.base.files.source import Source
-from wdrip.models.base.parsing import read_source
+from wdrip.models.base.parsing import format_warnings, read_source, read_with_warnings
 from wdrip.models.config.audit_policy import AuditPolicy
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.config.manifests import parse_manifests
-from wdrip.models.config.provider import ConfigFile
+from wdrip.models.config.provider import ConfigFile, WdripConfig
 
 CLUSTER = CONFIG.format(name="prod", region="cn-hangzhou").lstrip()
 AUDIT = """\
@@ -47,8 +47,22 @@ def access(content):
     return read_source(ConfigFile, source(content, "config"))
 
 
+def load_access(home, text, **environment):
+    """Write `text` as the configuration of a user whose home directory is `home`, and load it."""
+    path = home / "settings" / "config"
+    path.parent.mkdir(exist_ok=True)
+    path.touch(0o600)
+    path.write_text(text, encoding="utf-8")
+    return WdripConfig.load({"HOME": str(home), "WDRIP_CONFIG": str(path), **environment})
+
+
 def audit(content):
     return read_source(AuditPolicy, source(content, "audit.yaml"))
+
+
+def warnings_of(model, content):
+    """Return the warnings about a file that is accepted."""
+    return format_warnings(read_with_warnings(model, source(content))[1])
 
 
 def manifests(content):

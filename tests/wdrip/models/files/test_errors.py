@@ -3,20 +3,18 @@
 import pytest
 
 from tests.wdrip.models.files.samples import (
-    AUDIT,
     CLUSTER,
     MANIFEST,
     access,
-    audit,
     cluster,
     edited,
     in_kubernetes,
+    load_access,
     manifests,
     refusal,
 )
 from tests.world.examples import ACCESS
 from wdrip.errors import InvalidInput
-from wdrip.models.config.provider import WdripConfig
 
 SECRET = "very-secret"
 
@@ -47,8 +45,15 @@ def assert_shown(message, text, line, *named):
         ("cn-hangzhou-k", "${ZONE}", ["iaas.zoneid", "unexpanded variable ${ZONE}"]),
         ("namespace: default", "addons: {metricsServer: ${METRICS}}", ["unexpanded variable ${METRICS}"]),
         ("namespace: default", "namespace: {{ ns }}", ["template"]),
-        ("192.168.0.1", "192.168.0.256", ["sans[0]", "is not an IP address", "`- 192.168.0.256`"]),
-        ("192.168.0.1", "192.168.001.010", ["sans[0]", "without leading zeros"]),
+        ("- 192.168.0.1", "-192.168.0.1\n  -192.168.0.2", ["sans", "lacks the space after a dash"]),
+        ("namespace: default", "-192.168.0.2", ["lacks the space after a dash"]),
+        ('region: "cn-hangzhou"', "region: 华东1（杭州）", ["iaas.region", "write one such as cn-hangzhou"]),
+        ('region: "cn-hangzhou"', "region: oss-cn-hangzhou", ["OSS endpoint", "write cn-hangzhou"]),
+        ("cn-hangzhou-k", "杭州（可用区K）", ["iaas.zoneid", "write one such as cn-hangzhou-k"]),
+        ("cn-hangzhou-k", "$ZONE", ["iaas.zoneid", "variable of a shell"]),
+        ("namespace: default", "backup: {copyTo: {bucket: 'oss://spare'}}", ["bucket", "without `oss://`"]),
+        ("namespace: default", "backup: {copyTo: {bucket: Spare}}", ["bucket", "lower-case letters"]),
+        ("namespace: default", "backup: {copyTo: spare}", ["backup.copyTo", "indent `bucket: …` below it"]),
         ("192.168.0.1", "*.example.com", ["in quotes", "`- *.example.com`"]),
         ("podcidr", "podCIDR", ["did you mean `podcidr`?", "`podCIDR: 172.16.0.1/16`"]),
         ("1.20.4-aliyun.1", "1.30", ["kubernetes.version", "is not a version", "`version: 1.30`"]),
@@ -74,16 +79,7 @@ def test_mistake_is_named_with_its_line(old, new, named):
     [
         (CLUSTER + "backup:\n  cron: */10 * * * *\n", "cron: */10 * * * *", "put the value in quotes"),
         (in_kubernetes("oidc:\n  usernamePrefix: oidc:"), "usernamePrefix: oidc:", "put the value in quotes"),
-        (
-            in_kubernetes("apiServer:\n  extraArgs:\n    feature-gates: A=true，B=true"),
-            "feature-gates: A=true，B=true",
-            "full-width comma",
-        ),
-        (
-            in_kubernetes("oidc:\n  issuerUrl: https://a.example\n  clientId: ${ID}"),
-            "clientId: ${ID}",
-            "unexpanded",
-        ),
+        (CLUSTER + "backup:\n  keep:8\n", "keep:8", "lacks the space after a colon"),
         (CLUSTER + "---\nclusterid: second\n", "clusterid: second", "second document"),
     ],
 )
@@ -91,37 +87,21 @@ def test_line_is_quoted(text, line, cause):
     assert_shown(refusal(cluster, text), text, line, f"`{line}`", cause)
 
 
-def test_full_width_comma_does_not_join_two_verbs():
-    text = edited(AUDIT, "get, list", "get，list")
-    assert_shown(refusal(audit, text), text, "verbs", "rules[0].verbs[0]", "full-width comma", "audit.yaml")
+def test_role_in_place_of_its_section_is_told_its_key():
+    text = f"{ACCESS}      credentials:\n        assumeRole: acs:ram::42:role/operator\n"
+    assert "assumeRole: must have keys below it; indent `roleArn: …` below it" in refusal(access, text)
+
+
+@pytest.mark.parametrize("names", ["prod, test", "Prod"])
+def test_receiver_for_a_name_that_no_cluster_can_have_is_rejected(names):
+    receiver = f"{{name: a, type: slack, url: 'https://a.example', clusters: ['{names}']}}"
+    assert "can match no cluster" in refusal(access, f"{ACCESS}notifications:\n  receivers: [{receiver}]")
 
 
 @pytest.mark.parametrize(("old", "new"), [("kind: ", "kind："), ("name: ", "name："), ("v1", "v1：")])
 def test_mistake_in_a_manifest_is_named_with_its_line(old, new):
     text = edited(MANIFEST, old, new)
     assert_shown(refusal(manifests, text), text, new, "addons.manifests[0]", "addon.yaml", "full-width colon")
-
-
-@pytest.mark.parametrize(
-    ("old", "new", "named"),
-    [
-        ("LTAIexample", "LTAIexample\u3000", ["accessKeyId", "full-width space (U+3000)"]),
-        ("LTAIexample", "“LTAIexample”", ["accessKeyId", "curly quote"]),
-        ("LTAIexample", '"${KEY_ID}"', ["accessKeyId", "unexpanded variable"]),
-        (SECRET, f"{SECRET}\u200b", ["accessKeySecret", "U+200B"]),
-        ("cn-hangzhou", "华东1", ["region", "华"]),
-    ],
-)
-def test_value_that_no_request_can_carry_is_rejected(old, new, named):
-    text = edited(ACCESS, old, new)
-    assert_shown(refusal(access, text), text, new, *named)
-
-
-def test_two_providers_of_one_name_are_rejected_unless_they_are_equal():
-    entry = ACCESS.partition("providers:\n")[2]
-    message = refusal(access, ACCESS + entry.replace("wdrip-index", "another"))
-    assert message.startswith("providers[1].name: is the name of two entries, in lines 9 and 17")
-    assert len(access(ACCESS + entry).providers) == 2
 
 
 @pytest.mark.parametrize(
@@ -139,8 +119,8 @@ def test_two_providers_of_one_name_are_rejected_unless_they_are_equal():
         "securityToken:\n      Zq9x==", "securityTokenZq9x==", "endpoints: {ecs: 'https://u:a/Zq9x@host'}",
     ],
 )  # fmt: skip
-def test_secret_is_in_no_error(line):
-    message = refusal(access, edited(ACCESS, f"accessKeySecret: {SECRET}", line))
+def test_secret_is_in_no_error(tmp_path, line):
+    message = refusal(lambda text: load(tmp_path, text), edited(ACCESS, f"accessKeySecret: {SECRET}", line))
     assert "config, line " in message
     assert "Zq9x" not in message
 
@@ -178,27 +158,10 @@ def test_value_of_a_container_variable_is_in_no_error():
     assert "Zq9x" not in refusal(manifests, f"{MANIFEST}env:\n- name: 'A'\n  - Zq9x\n")
 
 
-@pytest.mark.parametrize(
-    ("written", "cause"),
-    [
-        ("1.30 ＃注释", "full-width character (＃"),
-        ("1.30＃注释", "full-width character (＃"),
-        ("1.30#注释", "`#` without a space"),
-        ("1.30# 注释", "`#` without a space"),
-        ("", "has no value"),
-    ],
-)
-def test_mistyped_comment_does_not_become_part_of_a_value(written, cause):
-    text = "apiServer:\n  extraArgs:\n    emulated-version: {}"
-    assert cause in refusal(cluster, in_kubernetes(text.format(written)))
-    quoted = cluster(in_kubernetes(text.format(f'"{written}"')))
-    assert quoted.kubernetes.api_server.extra_args == {"emulated-version": written}
-
-
-def test_full_width_comma_between_brackets_does_not_join_two_chinese_names():
-    assert "full-width comma" in refusal(audit, edited(AUDIT, "verbs: [get, list]", "users: [张三，李四]"))
-    for meant in ('users: ["张三，李四"]', "users:\n  - 张三，李四"):
-        assert audit(edited(AUDIT, "verbs: [get, list]", meant)).rules[0].users == ["张三，李四"]
+def test_argument_without_a_value_is_rejected_unless_it_has_quotes():
+    text = "apiServer:\n  extraArgs:\n    emulated-version: "
+    assert "has no value" in refusal(cluster, in_kubernetes(text))
+    assert cluster(in_kubernetes(f'{text}""')).kubernetes.api_server.extra_args == {"emulated-version": ""}
 
 
 def test_value_of_a_kubernetes_secret_is_in_no_error():
@@ -207,10 +170,7 @@ def test_value_of_a_kubernetes_secret_is_in_no_error():
 
 
 def load(tmp_path, text, **environment):
-    path = tmp_path / "settings" / "config"
-    path.parent.mkdir(exist_ok=True)
-    path.write_text(text, encoding="utf-8")
-    return WdripConfig.load({"HOME": str(tmp_path), "WDRIP_CONFIG": str(path), **environment}).provider()
+    return load_access(tmp_path, text, **environment).provider()
 
 
 def test_placeholder_is_accepted_where_the_environment_overrides_it(tmp_path):
@@ -237,6 +197,6 @@ def test_key_file_is_expanded_and_relative_to_the_configuration(tmp_path, monkey
     assert load(tmp_path, text).encryption_key_file == current / written
 
 
-def test_key_file_with_an_unset_variable_is_rejected(tmp_path):
-    with pytest.raises(InvalidInput, match=r"encryptionKeyFile: has the variable \$KEYS, which is not set"):
-        load(tmp_path, f"{ACCESS}      encryptionKeyFile: $KEYS/a.key\n")
+def test_token_from_the_environment_is_checked_like_the_key(tmp_path):
+    with pytest.raises(InvalidInput, match="ALIBABA_CLOUD_SECURITY_TOKEN: has a carriage return"):
+        load(tmp_path, ACCESS, ALIBABA_CLOUD_ACCESS_KEY_ID="STS.a", ALIBABA_CLOUD_SECURITY_TOKEN="token\r")

@@ -46,6 +46,9 @@ def text_of(*events, language="en", **options) -> str:
         ({"events": ["OperationDone"]}, [Kind.OPERATION_DONE]),
         ({"clusters": ["pro*"]}, [Kind.OPERATION_FAILED]),
         ({"clusters": ["test-*"]}, []),
+        ({"clusters": ["!test-*"]}, [Kind.OPERATION_FAILED]),
+        ({"clusters": ["!pro*", "*"]}, []),
+        ({"clusters": ["dev-*", "!test-*"]}, []),
     ],
 )
 def test_a_receiver_gets_what_it_has_chosen_once(fields: dict, kinds: list[Kind]) -> None:

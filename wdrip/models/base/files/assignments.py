@@ -12,8 +12,11 @@ from wdrip.models.base.files.tree import NULLS, SCALAR, Node, NodeError, parse_d
 from wdrip.models.base.files.typed import TypedReader
 
 
-def apply_assignment(model: type[BaseModel], document: dict[str, Any], assignment: str) -> None:
-    """Change `document`, the input of `model`. The value `null` removes the key. Raises InvalidInput."""
+def apply_assignment(model: type[BaseModel], document: dict[str, Any], assignment: str) -> list[str]:
+    """Change `document`, the input of `model`. The value `null` removes the key.
+
+    Returns the warnings about the value. Raises InvalidInput.
+    """
     key, equals, text = (part.strip(" \t\r\n") for part in assignment.partition("="))
     *parents, last = key.split(".")
     section: Any = document
@@ -30,15 +33,17 @@ def apply_assignment(model: type[BaseModel], document: dict[str, Any], assignmen
         # Probably an unset variable of the shell.
         raise InvalidInput(key, "has no value", f"write one, or `--set {key}=null` for the default")
     if text not in NULLS:
-        section[last] = _read_value(key, text, shape.below(last))
-    elif last in section or last in shape.keys:
+        section[last], warnings = _read_value(key, text, shape.below(last))
+        return warnings
+    if last in section or last in shape.keys:
         section.pop(last, None)
     else:
         # For the model to reject as unknown.
         section[last] = None
+    return []
 
 
-def _read_value(key: str, text: str, shape: Shape) -> Any:
+def _read_value(key: str, text: str, shape: Shape) -> tuple[Any, list[str]]:
     source, reader = Source.of_text(text, key), TypedReader()
     try:
         node = parse_document(source)
@@ -50,6 +55,8 @@ def _read_value(key: str, text: str, shape: Shape) -> Any:
         value = reader.read(node, shape)
     except NodeError as error:
         raise InvalidInput(key, error.problem, error.remedy) from None
-    if reader.problems:
-        raise InvalidInput(key, reader.problems[0].problem, reader.problems[0].remedy)
-    return value
+    # Where no text is allowed, the warning is the reason why the value is not a number or a boolean.
+    is_other_type = not shape.allows(str) and not shape.is_mapping
+    if problems := [found for found in reader.warnings if found.unusable or is_other_type] + reader.problems:
+        raise InvalidInput(key, problems[0].problem, problems[0].remedy)
+    return value, [f"{key}: {found.problem}; {found.remedy}" for found in reader.warnings]

@@ -20,6 +20,7 @@ _NAMES = {
     **dict.fromkeys("‐‑‒–—−", ("a typographic dash", "-")),
 }
 _SPACES = {"\u3000": "a full-width space", "\xa0": "a no-break space"}
+_CONTROLS = {"\r": "a carriage return", "\n": "a line break", "\t": "a tab"}
 _INVISIBLE = "\xa0\xad\u2000-\u200f\u202a-\u202f\u2060\u3000\ufeff"
 _LOOKALIKE = re.compile(f"[{''.join(_NAMES)}{_INVISIBLE}\uff01-\uff5e]")
 _AROUND_TEXT = re.compile(f"^[{_INVISIBLE}]|[{_INVISIBLE}](?=[#＃]|$)|^[“”‘’](?=.*[“”‘’]$)")
@@ -27,6 +28,32 @@ _COMMENT_IN_VALUE = re.compile(r"\s(＃)|^[ -~]+?([#＃]) ?[\u4e00-\u9fff]")
 _APOSTROPHE = re.compile(r"(?<=[a-zA-Z])’(?=[a-z])")
 _NOT_ASCII = re.compile("[^!-~]")
 _VARIABLE = re.compile(r"\$\{[A-Za-z_]\w{0,63}(?::?[-=?+][^{}]{0,200})?\}", re.ASCII)
+_SHELL_VARIABLE = re.compile(r"\$(?:env:)?[A-Za-z_]\w*|%[A-Z_][A-Z0-9_]+%|\$\(.+\)", re.ASCII)
+_EXPAND = "write its value, or expand the file with envsubst"
+
+
+def is_variable(text: str) -> bool:
+    """True if the whole text is one `${VAR}`."""
+    return _VARIABLE.fullmatch(text) is not None
+
+
+def find_shell_variable(text: str) -> Cause | None:
+    """Recognize `$VAR`, `%VAR%` and `$(command)`. The name is left out, because it may be a password."""
+    if not _SHELL_VARIABLE.fullmatch(text):
+        return None
+    return "looks like a variable of a shell, but is used as written", _EXPAND
+
+
+def hide_secret(cause: Cause) -> Cause:
+    """Remove the letters, digits and names of variables that a cause quotes from a secret."""
+    problem, count = re.subn(r" \(\w, U\+\w+\)", "", cause[0])
+    problem = re.sub(r"the (unexpanded variable) \S+", r"an \1", problem)
+    return problem, "type it again in ASCII characters" if count else cause[1]
+
+
+def is_other_script(text: str) -> bool:
+    """True if replacing the lookalikes would not make the text ASCII, as with a Chinese name."""
+    return not _LOOKALIKE.sub("", text).isascii()
 
 
 def find_variable(text: str) -> Cause | None:
@@ -35,18 +62,18 @@ def find_variable(text: str) -> Cause | None:
         return None
     # Without a default value, which may be a secret.
     name = re.split(r"\W", found[0][2:])[0]
-    return f"has the unexpanded variable ${{{name}}}", "write its value, or expand the file with envsubst"
+    return f"has the unexpanded variable ${{{name}}}", _EXPAND
 
 
 def find_lookalike(text: str) -> Cause | None:
     """Find the first character that an input method or a word processor puts in place of an ASCII one."""
     found = _LOOKALIKE.search(text)
-    return _describe(found[0]) if found else None
+    return describe_character(found[0]) if found else None
 
 
 def find_non_ascii(text: str) -> Cause | None:
     found = _NOT_ASCII.search(text)
-    return _describe(found[0]) if found else None
+    return describe_character(found[0]) if found else None
 
 
 def find_typing_error(text: str) -> Cause | None:
@@ -55,13 +82,13 @@ def find_typing_error(text: str) -> Cause | None:
         return None
     found = _AROUND_TEXT.search(text)
     if found is None and (comment := _COMMENT_IN_VALUE.search(text)):
-        problem = "has a `#` without a space before it" if comment[2] == "#" else _describe("＃")[0]
+        problem = "has a `#` without a space before it" if comment[2] == "#" else describe_character("＃")[0]
         return problem, f"begin a comment with a space and `#`{OR_QUOTE}"
-    if found is None and _LOOKALIKE.sub("", text).isascii():
+    if found is None and not is_other_script(text):
         found = _LOOKALIKE.search(_APOSTROPHE.sub("", text))
     if found is None:
         return None
-    problem, remedy = _describe(found[0])
+    problem, remedy = describe_character(found[0])
     return problem, remedy + OR_QUOTE
 
 
@@ -70,11 +97,11 @@ def find_separator(text: str) -> Cause | None:
     found = re.search("[，、]", text)
     if found is None:
         return None
-    problem, remedy = _describe(found[0])
+    problem, remedy = describe_character(found[0])
     return problem, remedy + OR_QUOTE
 
 
-def _describe(character: str) -> Cause:
+def describe_character(character: str) -> Cause:
     code = f"U+{ord(character):04X}"
     if character in _NAMES:
         name, meant = _NAMES[character]
@@ -87,5 +114,5 @@ def _describe(character: str) -> Cause:
     if character == " ":
         return "has a space", "remove it"
     if not character.isprintable():
-        return f"has an invisible character ({code})", "remove it"
+        return f"has {_CONTROLS.get(character, 'an invisible character')} ({code})", "remove it"
     return f"has a character that is not ASCII ({character}, {code})", "use ASCII characters only"

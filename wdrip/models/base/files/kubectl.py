@@ -52,7 +52,7 @@ def _read_key(node: Node) -> str:
 def _read_scalar(node: Node) -> Any:
     text = node.text
     if not node.plain and node.tag not in _RESOLVED_TAGS:
-        return _decode_binary(node) if node.tag == f"{TAG_PREFIX}binary" else text
+        return decode_binary(node) if node.tag == f"{TAG_PREFIX}binary" else text
     if text in _WORDS:
         return _WORDS[text]
     if text[0] not in _NUMBER_START:
@@ -69,7 +69,7 @@ def _read_scalar(node: Node) -> Any:
     return text
 
 
-def _decode_binary(node: Node) -> str:
+def decode_binary(node: Node) -> str:
     try:
         return base64.b64decode(node.text).decode(errors="replace")
     except ValueError:

@@ -6,6 +6,8 @@ They apply only to a user's file, so a stored document is never rejected because
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from wdrip.models.base.files.characters import Cause
+
 
 @dataclass(frozen=True)
 class Ascii:
@@ -26,7 +28,7 @@ class OverriddenBy:
 
 @dataclass(frozen=True)
 class UniqueBy:
-    """Different items of this list must not have the same value for `key`."""
+    """Of the items of this list that have the same value for `key`, only the first is used."""
 
     key: str
 
@@ -36,3 +38,12 @@ class Spelling:
     """`normalize` turns the text into its usual spelling, or raises the result of `field_error`."""
 
     normalize: Callable[[str], str]
+
+
+@dataclass(frozen=True)
+class Suspicious:
+    """`find` says why the text probably does not do what the user meant. The file is read with a warning."""
+
+    find: Callable[[str], Cause | None]
+    unusable: bool = False
+    """True if nothing that needs the value can work."""

@@ -6,8 +6,11 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from wdrip.errors import InvalidInput
+from wdrip.models.base.files.characters import Cause, describe_character
 
 _VARIABLE = re.compile(r"\$(?:([A-Za-z_]\w*)|\{([A-Za-z_]\w*)\})", re.ASCII)
+_WINDOWS = re.compile(r"\\[^/]*$|(?:^|/)(?:~\\|[A-Za-z]:[\\/]|%\w+%)")
+"""A backslash in a folder's name is not enough: a domain user's home directory has one."""
 
 
 def expand_home(path: str, environment: Mapping[str, str]) -> Path:
@@ -29,9 +32,27 @@ def expand_path(field: str, text: str, folder: Path, environment: Mapping[str, s
             )
         return environment[name]
 
-    if "\0" in text:
-        raise InvalidInput(field, "has the control character U+0000", "remove it")
+    if "\0" in text and (cause := find_path_mistake(text)):
+        raise InvalidInput(field, *cause)
     return folder / expand_home(_VARIABLE.sub(expand, text), environment)
+
+
+def find_path_mistake(path: str) -> Cause | None:
+    """Find the reason why a path does not lead where it seems to."""
+    if found := re.search("[\x00-\x1f\x85\u2028\u2029]", path):
+        problem = f"{describe_character(found[0])[0]}, which a backslash in double quotes can stand for"
+        return problem, "write the path with `/`"
+    if _WINDOWS.search(path):
+        problem = "is a Windows path, whose backslashes, drive or %VARIABLE% are part of a name here"
+        return problem, "write it with `/`, and `~/` for the home directory"
+    return describe_character("～") if re.search("(?:^|/)～/", path) else None
+
+
+def find_unset_variable(path: str) -> Cause | None:
+    """Find a variable that is left in a path that could not be expanded."""
+    if not _VARIABLE.search(path):
+        return None
+    return "has a variable that is not set", "set it, or write the path"
 
 
 def exists(path: Path) -> bool:

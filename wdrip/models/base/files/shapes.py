@@ -48,6 +48,10 @@ class Shape:
         """The keys of a model, as users write them."""
         return [field.alias or name for name, field in self._fields()]
 
+    @property
+    def required_keys(self) -> list[str]:
+        return [field.alias or name for name, field in self._fields() if field.is_required()]
+
     @cached_property
     def item(self) -> "Shape":
         """The shape of a list's items, or of the values of a mapping with free keys."""

@@ -12,6 +12,7 @@ from wdrip.models.base.files.excerpts import Lines
 _QUOTED = re.compile(r"""(?<![^\s\[{,])(?:"(?:[^"\\]|\\.)*"|'[^']*')""")
 _KEY_AND_VALUE = re.compile(r" *(?:- +)*(?:[^\s:：{\[][^:：]*:(?:[ \t]+|$)|- +)(.*)")
 _QUOTES = "put the value in quotes"
+DASH_WITHOUT_SPACE = ("lacks the space after a dash", "write `- value`")
 _LINES_BACK = 20
 _LINE_STARTS = (
     (re.compile(r"[ -]*\t"), ("has a tab in the indentation", "indent with spaces")),
@@ -21,6 +22,7 @@ _LINE_STARTS = (
         ("has the marker of a merge conflict", "resolve the conflict"),
     ),
     (re.compile(" *(//|;)"), ("has a comment in the syntax of another language", "begin it with `#`")),
+    (re.compile(r" *-[^\s-]"), DASH_WITHOUT_SPACE),
 )
 
 

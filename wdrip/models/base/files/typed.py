@@ -3,7 +3,7 @@
 import math
 import re
 from collections.abc import Collection
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import UTC, date, datetime
 from pathlib import PurePath
 from types import NoneType
@@ -14,7 +14,8 @@ from pydantic import AwareDatetime, SecretStr
 from pydantic_core import PydanticCustomError
 
 from wdrip.models.base.files import characters
-from wdrip.models.base.files.markers import Ascii, OverriddenBy, Spelling, UniqueBy, Verbatim
+from wdrip.models.base.files.kubectl import decode_binary
+from wdrip.models.base.files.markers import Ascii, OverriddenBy, Spelling, Suspicious, UniqueBy, Verbatim
 from wdrip.models.base.files.shapes import Shape
 from wdrip.models.base.files.tree import LIST, MAPPING, SCALAR, TAG_PREFIX, Node, NodeError
 
@@ -31,8 +32,8 @@ _WITH_BASE = re.compile(r"[-+]?0(?:x[0-9a-fA-F]{1,30}|b[01]{1,64})")
 _FLOAT = re.compile(r"[-+]?(?:[0-9]+\.[0-9]*|\.[0-9]+|[0-9]+(?=[eE]))(?:[eE][-+][0-9]+)?")
 """`1e9` is not one: it is a quantity in Kubernetes, which is text."""
 
-_UNIX_TIME = re.compile(r"1[0-9]{9}(?:[0-9]{3}|\.[0-9]+)?")
-"""Seconds or milliseconds from 2001 to 2033. Other digits are more likely a date without hyphens."""
+_UNIX_TIME = re.compile(r"0|(?!20)[1-9][0-9]{9}(?:[0-9]{3}|\.[0-9]+)?")
+"""Seconds or milliseconds since 1970. Other digits are more likely a date without hyphens."""
 
 _VALUE_TAGS = frozenset(f"{TAG_PREFIX}{name}" for name in ("int", "float", "bool"))
 _TAGS = _VALUE_TAGS | {
@@ -41,6 +42,8 @@ _TAGS = _VALUE_TAGS | {
     *(f"{TAG_PREFIX}{name}" for name in ("str", "null", "timestamp", "map", "seq")),
 }
 _ANY = Shape(())
+_ANCHOR = re.compile(r"&([\w-]+)")
+_TIGHT_COMMENT = re.compile(r"[ \t]+#[!-~]")
 
 
 @dataclass(frozen=True)
@@ -51,6 +54,8 @@ class Problem:
     problem: str
     remedy: str
     line: int | None = None
+    unusable: bool = False
+    """For a warning: nothing that needs the value can work."""
 
 
 @dataclass
@@ -59,17 +64,18 @@ class TypedReader:
 
     variables: Collection[str] = ()
     """The environment variables that are set."""
+    text: str = field(default="", repr=False)
+    """The file, for what the nodes leave out: anchors and comments."""
     problems: list[Problem] = field(default_factory=list)
+    warnings: list[Problem] = field(default_factory=list)
+    """Probable mistakes that do not reject the file. They never quote a secret."""
 
     def read(self, node: Node, shape: Shape = _ANY, at: Location = (), *, verbatim: bool = False) -> Any:
-        """Raises NodeError."""
-        if node.tag not in _TAGS:
-            raise NodeError(node.line, "has a value that begins with `!`", "put the value in quotes")
-        overridden = shape.marker(OverriddenBy)
+        """Return the node as the input of a model. Raises NodeError."""
+        node = _resolve_tag(node)
         verbatim = verbatim or shape.marker(Verbatim) is not None
-        verbatim = verbatim or (
-            overridden is not None and any(name in self.variables for name in overridden.variables)
-        )
+        if _is_placeholder(node, shape):
+            node = replace(node, kind=SCALAR, text=f"{{{node.children[0].text}}}", children=())
         if node.kind is MAPPING:
             return self._read_mapping(node, shape, at, verbatim)
         if node.kind is LIST:
@@ -82,20 +88,41 @@ class TypedReader:
             if unique := shape.marker(UniqueBy):
                 self._check_unique(node, items, unique.key, at)
             return items
+        return self._read_value(node, shape, at, verbatim)
+
+    def _read_value(self, node: Node, shape: Shape, at: Location, verbatim: bool) -> Any:
+        if shape.allows(SecretStr) and (cause := self._find_lost_secret(node)):
+            self.warnings.append(Problem(at, *cause, node.line))
         if node.is_null:
             # A section whose lines are all commented out is empty.
             return (
                 None if shape.allows(NoneType) else [] if shape.is_list else {} if shape.is_mapping else None
             )
-        if not verbatim and (cause := _check_text(node, shape)):
-            self.problems.append(Problem(at, *cause))
+        overridden = shape.marker(OverriddenBy)
+        if overridden is not None and any(name in self.variables for name in overridden.variables):
             return node.text
+        if not verbatim and (found := re.search("[\0\ud800-\udfff]", node.text)):
+            self.problems.append(Problem(at, *characters.describe_character(found[0])))
+            return node.text
+        cause, unusable = _check_text(node, shape, verbatim)
+        if cause is not None:
+            cause = characters.hide_secret(cause) if shape.allows(SecretStr) else cause
+            self.warnings.append(Problem(at, *cause, node.line, unusable))
         try:
             return _read_scalar(node, shape)
         except PydanticCustomError as error:
             context = error.context or {}
             self.problems.append(Problem(at, context["problem"], context["remedy"]))
             return node.text
+
+    def _find_lost_secret(self, node: Node) -> characters.Cause | None:
+        """Find the first character of a password that YAML takes for its own syntax."""
+        anchor = _ANCHOR.match(self.text, node.start, node.end)
+        if anchor and node.plain and f"*{anchor[1]}" not in self.text:
+            return "begins with `&`, so YAML reads it as an anchor", "put the value in quotes"
+        if node.start == node.end and _TIGHT_COMMENT.match(self.text, node.end):
+            return "begins with `#`, so YAML reads it as a comment", "put the value in quotes"
+        return None
 
     def _read_mapping(self, node: Node, shape: Shape, at: Location, verbatim: bool) -> dict[str, Any]:
         result = {}
@@ -105,7 +132,7 @@ class TypedReader:
                 and not shape.keys
                 and (cause := key.plain and characters.find_typing_error(name))
             ):
-                self.problems.append(Problem((*at, name), *cause))
+                self.warnings.append(Problem((*at, name), *cause, key.line))
             result[name] = self.read(value, shape.below(name), (*at, name), verbatim=verbatim)
         return result
 
@@ -128,7 +155,7 @@ class TypedReader:
     def _check_separators(self, node: Node, at: Location) -> None:
         for index, child in enumerate(node.children):
             if child.plain and (cause := characters.find_separator(child.text)):
-                self.problems.append(Problem((*at, index), *cause))
+                self.warnings.append(Problem((*at, index), *cause, child.line))
 
     def _check_unique(self, node: Node, items: list[Any], key: str, at: Location) -> None:
         first: dict[str, int] = {}
@@ -136,19 +163,46 @@ class TypedReader:
             name = item.get(key) if isinstance(item, dict) else None
             if isinstance(name, str) and items[first.setdefault(name, index)] != item:
                 one, other = (find_node(node, (number, key))[1] + 1 for number in (first[name], index))
-                problem = f"is the {key} of two entries, in lines {one} and {other}"
-                self.problems.append(Problem((*at, index, key), problem, "rename or remove one of the two"))
+                problem = f"is the {key} of two entries, in lines {one} and {other}, and the first is used"
+                self.warnings.append(Problem((*at, index, key), problem, "rename or remove one of the two"))
 
 
-def _check_text(node: Node, shape: Shape) -> characters.Cause | None:
-    text = node.text
-    if cause := characters.find_variable(text):
-        return cause
-    if shape.marker(Ascii):
-        return characters.find_non_ascii(text)
-    if found := re.search("[\0\ud800-\udfff]", text):
-        return characters.find_non_ascii(found[0])
-    return characters.find_typing_error(text) if node.plain else None
+def _resolve_tag(node: Node) -> Node:
+    """Convert the bytes and sets that a Python program writes. Raises NodeError for an unknown tag."""
+    if node.tag in _TAGS:
+        return node
+    if node.tag == f"{TAG_PREFIX}binary" and node.kind is SCALAR:
+        return replace(node, text=decode_binary(node))
+    if node.tag == f"{TAG_PREFIX}set" and node.kind is MAPPING:
+        return replace(node, kind=LIST, children=node.children[::2])
+    raise NodeError(node.line, "has a value that begins with `!`", "put the value in quotes")
+
+
+def _is_placeholder(node: Node, shape: Shape) -> bool:
+    """True for a sample's `{replace-with-…}` without quotes, which YAML reads as a mapping."""
+    check = shape.marker(Suspicious)
+    if node.kind is not MAPPING or len(node.children) != 2 or check is None or not check.unusable:
+        return False
+    return check.find(f"{{{node.children[0].text}}}") is not None
+
+
+def _check_text(node: Node, shape: Shape, verbatim: bool) -> tuple[characters.Cause | None, bool]:
+    """Return the most likely mistake in a value, and whether it makes the value unusable."""
+    text, is_ascii, check = node.text, shape.marker(Ascii) is not None, shape.marker(Suspicious)
+    own = check.find(text) if check else None
+    if not verbatim:
+        # Quotes make a variable literal, but a value that is nothing else comes from a template.
+        if (node.plain or characters.is_variable(text)) and (cause := characters.find_variable(text)):
+            return cause, is_ascii
+        if is_ascii and (cause := characters.find_non_ascii(text)):
+            return own if own and characters.is_other_script(text) else cause, True
+        if (node.plain or is_ascii) and (
+            cause := characters.find_variable(text)
+            or characters.find_shell_variable(text)
+            or characters.find_typing_error(text)
+        ):
+            return cause, False
+    return own, check is not None and check.unusable
 
 
 def find_node(root: Node, location: Location) -> tuple[Node | None, int]:

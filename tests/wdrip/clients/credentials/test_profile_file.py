@@ -1,0 +1,65 @@
+"""The Alibaba Cloud CLI's file after a user has edited it."""
+
+import json
+import re
+
+import pytest
+
+from tests.wdrip.models.files.samples import load_access
+from tests.world.examples import ACCESS
+from wdrip.clients.credentials.sources import Source
+from wdrip.clients.errors import CredentialsError
+
+PROFILE = {"name": "ops", "mode": "AK", "access_key_id": "LTAIfirst", "access_key_secret": "Zq9x"}
+
+
+def profiles(*changes):
+    return json.dumps({"profiles": [PROFILE | change for change in changes]}, indent=1, ensure_ascii=False)
+
+
+def load(home, content):
+    (home / "cli.json").write_bytes(content if isinstance(content, bytes) else content.encode())
+    text = re.sub(r" *accessKey.*\n", "", ACCESS)
+    return load_access(home, text + "      credentials: {profile: ops, profileFile: ~/cli.json}\n")
+
+
+@pytest.mark.parametrize(
+    ("content", "cause"),
+    [
+        (profiles({"access_key_id": "LTAI\u3000"}), r"access_key_id .* full-width space \(U\+3000\)"),
+        (profiles({"access_key_secret": "Zq9x\r"}), r"access_key_secret .* carriage return \(U\+000D\)"),
+        (profiles({"mode": "StsToken", "sts_token": "Zq9x\n"}), "sts_token .* line break"),
+        (profiles({"mode": ""}), "not configured yet.*aliyun configure --profile ops"),
+        (profiles({}, {"name": "测试"}).encode("gbk"), "line 10 .* GBK; save the file as UTF-8"),
+        (profiles({}).replace('Zq9x"', 'Zq9x",'), "line 7 has a comma after the last entry"),
+        (profiles({}).replace('Zq9x"', 'Zq9x" // new'), "line 7 has a comment"),
+        (profiles({}).replace('"AK",', '"AK"，'), "line 5 has a full-width comma"),
+        (profiles({}).replace('"Zq9x"', "'Zq9x'"), "line 7 has a single quote"),
+        (profiles({}).replace("Zq9x", r"a\Zq9x"), "line 7 has a single backslash"),
+        ('{"profiles": null}', "no profile ops .*aliyun configure"),
+        ("", "no profile ops .*aliyun configure"),
+    ],
+    ids=lambda _: "",
+)
+def test_error_names_the_cause_but_no_secret(tmp_path, content, cause):
+    with pytest.raises(CredentialsError, match=cause) as refused:
+        Source.of(load(tmp_path, content).provider()).fetch()
+    assert "Zq9x" not in str(refused.value)
+
+
+def test_last_of_two_profiles_is_used_with_a_warning(tmp_path):
+    config = load(tmp_path, profiles({}, {"access_key_id": "LTAIlast"}))
+    assert Source.of(config.provider()).fetch().access_key_id == "LTAIlast"
+    (warning,) = config.warnings()
+    assert "2 profiles named ops" in warning
+
+
+def test_duplicate_source_profile_gets_the_warning(tmp_path):
+    chained = {"mode": "ChainableRamRoleArn", "source_profile": "base"}
+    (warning,) = load(tmp_path, profiles(chained, {"name": "base"}, {"name": "base", **chained})).warnings()
+    assert "2 profiles named base" in warning
+
+
+def test_mistakes_in_what_is_not_used_do_not_matter(tmp_path):
+    config = load(tmp_path, profiles({"sts_token": "old\r"}, {"name": "b"}, {"name": "b", "mode": ""}))
+    assert (Source.of(config.provider()).fetch().access_key_id, config.warnings()) == ("LTAIfirst", [])

@@ -1,0 +1,98 @@
+"""The profiles of the Alibaba Cloud CLI: `~/.aliyun/config.json`."""
+
+import json
+from pathlib import Path
+from typing import Any
+
+from wdrip.errors import InvalidInput
+from wdrip.models.base.files.characters import Cause, find_lookalike, find_non_ascii, hide_secret
+
+FIELD = "credentials.profile"
+
+_ACCESS_KEY = ("access_key_id", "access_key_secret")
+_SENT_BY_MODE = {
+    "AK": _ACCESS_KEY,
+    "StsToken": (*_ACCESS_KEY, "sts_token"),
+    "RamRoleArn": (*_ACCESS_KEY, "ram_role_arn"),
+    "ChainableRamRoleArn": ("ram_role_arn",),
+    "OIDC": ("ram_role_arn", "oidc_provider_arn"),
+}
+"""The values that go into a request or its signature. A profile keeps those of its earlier modes too."""
+
+
+def read_profile(path: str, name: str) -> dict[str, Any]:
+    """Return the values of a profile, without the empty ones that the CLI writes. Raises InvalidInput."""
+    profiles = _read_profiles(path, name)
+    if name not in profiles:
+        problem = f"there is no profile {name} in {path} (it has: {', '.join(profiles) or 'none'})"
+        raise InvalidInput(FIELD, problem, f"create it with {_configure(name)}")
+    profile = {key: value for key, value in profiles[name][-1].items() if value}
+    if "mode" not in profile:
+        problem = f"profile {name} in {path} is not configured yet: it has no mode"
+        raise InvalidInput(FIELD, problem, f"run {_configure(name)}")
+    for key in _SENT_BY_MODE.get(str(profile["mode"]), ()):
+        if cause := find_non_ascii(str(profile.get(key, ""))):
+            problem = f"{key} of profile {name} in {path} {hide_secret(cause)[0]}"
+            raise InvalidInput(FIELD, problem, f"correct it there, or run {_configure(name)}")
+    return profile
+
+
+def profile_warnings(path: str, name: str) -> list[str]:
+    """Return a warning if the profile, or one that it is based on, is there twice. Raises InvalidInput."""
+    profiles, warnings = _read_profiles(path, name), []
+    while entries := profiles.pop(name, None):
+        if entries[0] != entries[-1]:
+            warnings.append(
+                f"{FIELD}: {path} has {len(entries)} profiles named {name}, of which wdrip reads the last "
+                "and the Alibaba Cloud CLI the first; remove or rename all but one"
+            )
+        name = str(entries[-1].get("source_profile"))
+    return warnings
+
+
+def _read_profiles(path: str, wanted: str) -> dict[str, list[dict[str, Any]]]:
+    """Return the entries of the file by name."""
+    profiles: dict[str, list[dict[str, Any]]] = {}
+    try:
+        content = Path(path).read_bytes()
+        entries = json.loads(content)["profiles"] if content.strip() else None
+        for entry in entries or ():
+            profiles.setdefault(str(entry["name"]), []).append(entry)
+    except OSError as error:
+        problem = f"there is no profile {wanted}: {path} cannot be read ({error.strerror})"
+        remedy = f"create it with {_configure(wanted)}"
+    except UnicodeDecodeError as error:
+        line = error.object.count(b"\n", 0, error.start) + 1
+        problem = f"line {line} of {path} is not UTF-8, but in an encoding such as GBK"
+        remedy = "save the file as UTF-8"
+    except json.JSONDecodeError as error:
+        position, (problem, remedy) = _explain(error.doc, error.pos)
+        line = error.doc.count("\n", 0, position) + 1
+        problem = f"{path} is not JSON: line {line} {problem}"
+    except (ValueError, KeyError, TypeError, RecursionError):
+        problem = f"{path} is not a configuration of the Alibaba Cloud CLI"
+        remedy = "name a file that has a list `profiles`, each with a `name`"
+    else:
+        return profiles
+    raise InvalidInput(FIELD, problem, remedy)
+
+
+def _explain(text: str, position: int) -> tuple[int, Cause]:
+    """Return the position and the cause of the mistake at which the JSON parser has stopped."""
+    # Python 3.13 and later stop at a trailing comma, and earlier versions at the bracket after it.
+    split = position + text.startswith(",", position)
+    before, rest = text[:split].rstrip(), text[split:].lstrip(" \t\r\n")
+    if before.endswith(",") and rest.startswith(("}", "]")):
+        return len(before), ("has a comma after the last entry", "remove it")
+    if rest.startswith(("//", "/*", "#")):
+        return position, ("has a comment", "remove it")
+    if rest.startswith("\\"):
+        return position, ("has a single backslash", "write `\\\\`, or `/` in a path")
+    if rest.startswith("'"):
+        return position, ("has a single quote", "use double quotes")
+    other = ("cannot be parsed", "check its quotes, commas and brackets, and those of the line above")
+    return position, hide_secret(find_lookalike(rest[:1]) or other)
+
+
+def _configure(name: str) -> str:
+    return f"`aliyun configure --profile {name}`"

@@ -18,9 +18,9 @@ from wdrip.errors import PermanentError
 from wdrip.models.cluster.digests import made_from
 from wdrip.models.cluster.record import ClusterRecord, MachineRecord
 from wdrip.models.observation.cluster import LEADER_LEASES
+from wdrip.models.reconcile.memory import Attempt
 from wdrip.nodes import repair_operations as operations
 from wdrip.nodes.kubeadm import init_config
-from wdrip.planning.healing.leases import NOT_ELECTED
 
 _CONFIG_MAP = f"ConfigMap {SYSTEM}/"
 
@@ -38,7 +38,7 @@ def restart_controllers(clients: Clients, task: StepCall) -> StepResult:
     outputs = [answer.output or "" for answer in run_parallel(queries, MAX_PARALLEL_QUERIES)]
     unelected = operations.parse_unelected("\n".join(outputs))
     components = [name for name in LEADER_LEASES if name not in unelected]
-    notes = [f"{name} {NOT_ELECTED}" for name in sorted(unelected)]
+    notes = [f"{name} does not use its leader lease" for name in sorted(unelected)]
 
     def restart(instance_id: str) -> str:
         if not components:
@@ -54,7 +54,12 @@ def restart_controllers(clients: Clients, task: StepCall) -> StepResult:
             raise PermanentError("; ".join([*notes, str(error)])) from error
         return "; ".join([*notes, *_describe_replaced(output)])
 
-    calls = [partial(run_attempt_on, task, master, partial(restart, master)) for master in masters]
+    def attempt_restart(instance_id: str) -> Attempt:
+        attempt = run_attempt_on(task, instance_id, partial(restart, instance_id))
+        cause = attempt.known_cause.model_copy(update={"unelected": tuple(sorted(unelected))})
+        return attempt.model_copy(update={"cause": cause})
+
+    calls = [partial(attempt_restart, master) for master in masters]
     return StepResult(attempts=tuple(run_parallel(calls, MAX_PARALLEL_QUERIES)))
 
 

@@ -131,11 +131,7 @@ def _prepare_memory(loaded: LoadedMemory, task: Task, notes: list[str]) -> Memor
         memory = Memory()
     elif task.forget is Forget.MASTERS:
         memory = retain_workers(memory)
-    known = set(memory.attempts)
-    for attempt in sorted(task.attempts, key=lambda attempt: attempt.finished):
-        if attempt not in known:
-            memory = memory.record(attempt)
-    return memory
+    return memory.record_new(task.attempts)
 
 
 def _store_objects(

@@ -9,6 +9,7 @@ from activities.support import clock
 from activities.tasks import StepResult
 from wdrip.clients.errors import QuotaExceededError, extract_refusal
 from wdrip.errors import PermanentError, WdripError
+from wdrip.models.reconcile.cause import Cause
 from wdrip.models.reconcile.memory import Attempt, Outcome
 
 
@@ -56,6 +57,7 @@ def make_attempt(
         finished=clock.now(),
         outcome=outcome,
         detail=detail,
+        cause=Cause.from_error(detail) if detail else None,
         blocked_by=blocked_by,
         not_deletable=not_deletable,
         over_quota=over_quota,

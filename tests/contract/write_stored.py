@@ -132,6 +132,10 @@ def sample(annotation, name, default=None, metadata=()):
         return [sample(arguments[0], name)]
     elif issubclass(annotation, BaseModel):
         return sample_model(annotation)
+    elif dataclasses.is_dataclass(annotation):
+        return {
+            item.name: sample(item.type, item.name, item.default) for item in dataclasses.fields(annotation)
+        }
     elif issubclass(annotation, enum.Enum):
         choices = [member.value for member in annotation]
     if choices:

@@ -57,7 +57,8 @@ def write_obstacles(errors: Iterable[str]) -> tuple[Obstacle, ...]:
     for error in errors:
         refusal = find_refusal(error)
         reason = Reason.WRITE_REFUSED if refusal else Reason.WRITE_FAILED
-        obstacle = Obstacle(reason=reason, message=error, serious=refusal is not None)
+        denied = refusal is not None and not refusal.unreachable
+        obstacle = Obstacle(reason=reason, message=error, serious=refusal is not None, denied=denied)
         found.setdefault(refusal.refuser if refusal else error, obstacle)
     return tuple(found.values())[:MAX_PER_KIND]
 
@@ -70,8 +71,7 @@ def select_write_obstacles(obstacles: Iterable[Obstacle]) -> tuple[Obstacle, ...
 
 def may_have_been_slow(obstacle: Obstacle) -> bool:
     """True if the failed write may have been slow, because it was not simply denied."""
-    refusal = find_refusal(obstacle.message)
-    return refusal is None or refusal.unreachable
+    return not obstacle.denied
 
 
 def obstacle_conditions(obstacles: Iterable[Obstacle]) -> list[Condition]:

@@ -10,7 +10,6 @@ from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 
 from wdrip.models.api.conditions import Reason
-from wdrip.models.observation.refusal import describe_failure
 from wdrip.models.reconcile.decision import Act, Decision, Wait
 from wdrip.models.reconcile.memory import Attempt, Memory, Outcome, Repeat
 from wdrip.models.reconcile.step_kind import StepKind
@@ -129,9 +128,7 @@ def _backoff(act: Act, until: datetime, repeat: Repeat | None, failure: Attempt 
     subject = act.target.instance_id or (act.target.node_pool and f"pool {act.target.node_pool}")
     step = f"{act.step.value} of {subject}" if subject else act.step.value
     if failure is not None:
-        message = describe_failure(
-            f"{step} failed and will be retried: ", failure.detail or "no reason given"
-        )
+        message = failure.describe_failure(f"{step} failed and will be retried: ")
         return Wait(message=message, until=until, reason_code=Reason.STEP_FAILED)
     if repeat is not None and repeat.count >= _SUSPICIOUS_REPEATS:
         message = (

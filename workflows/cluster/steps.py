@@ -20,6 +20,7 @@ with workflow.unsafe.imports_passed_through():
     from activities.tasks import BackupTask, StepResult, StepTask
     from wdrip.models.base.text import abbreviate_list
     from wdrip.models.cluster.record import ClusterRecord
+    from wdrip.models.reconcile.cause import Cause
     from wdrip.models.reconcile.decision import Act
     from wdrip.models.reconcile.memory import Attempt, Outcome, pool_group
     from wdrip.models.reconcile.step_kind import StepKind
@@ -179,6 +180,7 @@ def make_failed_attempts(
 def _make_attempts(
     step: Act, started: datetime, finished: datetime, outcome: Outcome, detail: str = ""
 ) -> tuple[Attempt, ...]:
+    cause = Cause.from_error(detail) if detail else None
     return tuple(
         Attempt(
             subject=subject,
@@ -188,6 +190,7 @@ def _make_attempts(
             finished=finished,
             outcome=outcome,
             detail=detail,
+            cause=cause,
         )
         for subject, group in STEP_SPECS[step.step].subjects(step)
     )

@@ -15,7 +15,6 @@ from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.refusal import find_refusal
 from wdrip.models.reconcile.memory import Outcome
 from wdrip.models.reconcile.step_kind import StepKind
-from wdrip.planning.healing.leases import NOT_ELECTED
 
 __all__ = ["cloud", "record"]
 
@@ -47,7 +46,7 @@ def test_component_without_leader_election_is_reported_and_not_restarted(
     result = run(steps.restart_controllers, task(record, StepKind.RESTART_CONTROLLERS, instance_ids=BOTH))
     sent = scripts(cloud, "restart-controllers")
     assert ["WDRIP_PROGRAMS=kube-scheduler\n" in script for script in sent.values()] == [True, True]
-    assert all(f"kube-controller-manager {NOT_ELECTED}" in attempt.detail for attempt in result.attempts)
+    assert all("kube-controller-manager" in attempt.known_cause.unelected for attempt in result.attempts)
 
 
 @pytest.mark.parametrize(("missing", "damaged"), [("kubeadm-config", "kubeadm-config"), ("permission", "''")])

@@ -4,11 +4,15 @@ from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime, timedelta
 from enum import StrEnum
 from functools import lru_cache
+from operator import attrgetter
 
 from pydantic import AwareDatetime, Field
 
+from wdrip.models.base.log_reference import REFERENCE
 from wdrip.models.base.text import Text
 from wdrip.models.base.workflow_state import WorkflowState
+from wdrip.models.observation.refusal import Refusal
+from wdrip.models.reconcile.cause import Cause
 from wdrip.models.reconcile.members import EtcdMember
 from wdrip.models.reconcile.pause import Pause
 from wdrip.models.reconcile.step_kind import StepKind
@@ -69,7 +73,9 @@ class Attempt(WorkflowState):
     finished: AwareDatetime
     outcome: Outcome
     detail: Text = ""
-    """Why it failed, or what it could not do."""
+    """Why it failed, or what it could not do. For users: no decision depends on its wording."""
+    cause: Cause | None = Field(None, exclude_if=lambda cause: cause is None)
+    """The same as data. None if there is no detail, or if an older version stored it: read `known_cause`."""
     blocked_by: Text = ""
     """`namespace/name` of the PodDisruptionBudget that blocked a drain; otherwise empty."""
     not_deletable: bool = False
@@ -84,6 +90,26 @@ class Attempt(WorkflowState):
     """What the step wrote, so that wdrip notices when another client reverts it."""
     rollout: bool = Field(False, exclude_if=lambda rollout: not rollout)
     """See `Launch.rollout`."""
+
+    @property
+    def known_cause(self) -> Cause:
+        """The cause, also of an attempt that an older version stored."""
+        return self.cause or _legacy_cause(self.detail)
+
+    @property
+    def refusal(self) -> Refusal | None:
+        """Who rejected the step's request; None if it succeeded, or failed for another reason."""
+        return self.known_cause.refusal if self.outcome is Outcome.FAILED else None
+
+    def describe_failure(self, prefix: str) -> str:
+        """Return `prefix` and why it failed. A refusal is shortened so that its remedy fits into a `Text`."""
+        if self.refusal is None:
+            return f"{prefix}{self.detail or 'no reason given'}"
+        log = REFERENCE.search(self.detail)
+        return self.refusal.describe(prefix) + (log[0] if log else "")
+
+
+_legacy_cause = lru_cache(maxsize=2 * MAX_ATTEMPTS)(Cause.from_legacy_detail)
 
 
 def latest_attempts(attempts: Sequence[Attempt], limit: int) -> tuple[Attempt, ...]:
@@ -167,6 +193,8 @@ class Obstacle(WorkflowState):
     message: Text
     serious: bool = False
     """True if it makes the cluster unhealthy; otherwise `wdrip status` shows it as a note."""
+    denied: bool = Field(False, exclude_if=lambda denied: not denied)
+    """True if a webhook or policy answered the write with a denial, so trying it again takes no time."""
 
 
 class Memory(WorkflowState):
@@ -231,6 +259,16 @@ class Memory(WorkflowState):
     def record(self, attempt: Attempt) -> "Memory":
         """Return the memory with one more attempt, and without expired ones."""
         return self.model_copy(update={"attempts": (*self.attempts, attempt)}).at(attempt.finished)
+
+    def record_new(self, attempts: Iterable[Attempt]) -> "Memory":
+        """Return the memory with those of the attempts that it does not have yet."""
+        # Not compared as a whole, because an older version drops the fields that it does not know.
+        identity = attrgetter("subject", "group", "step", "started", "finished", "outcome")
+        memory, known = self, set(map(identity, self.attempts))
+        for attempt in sorted(attempts, key=lambda attempt: attempt.finished):
+            if identity(attempt) not in known:
+                memory = memory.record(attempt)
+        return memory
 
     def at(self, now: datetime) -> "Memory":
         """Return the memory as of `now`, without attempts that are too old or too many."""

@@ -31,9 +31,6 @@ STALLED_AFTER = timedelta(seconds=30)
 """How long a leader lease that looks old must stay unchanged. A leader renews it every 2 s, and a standby
 takes over after 15 s."""
 
-NOT_ELECTED = "does not use its leader lease"
-"""Follows a component's name in the detail of a RestartControllers attempt. It is stored and matched."""
-
 _FirstSeen = Mapping[str, datetime]
 
 
@@ -117,7 +114,7 @@ def find_unelected(
         return since is not None and (
             name in memory.unelected
             or any(
-                f"{name} {NOT_ELECTED}" in attempt.detail
+                name in attempt.known_cause.unelected
                 for attempt in memory.attempts
                 if attempt.step is StepKind.RESTART_CONTROLLERS and attempt.finished > since
             )

@@ -7,7 +7,6 @@ import textwrap
 
 from wdrip.models.api.conditions import Reason
 from wdrip.models.observation.cluster import ClusterObservation
-from wdrip.models.observation.refusal import find_refusal
 from wdrip.models.reconcile.memory import Memory, Obstacle, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.healing import leases, retries
@@ -58,7 +57,7 @@ def _with_failure(problem: str, step: StepKind, observation: ClusterObservation,
     last = next((attempt for attempt in reversed(memory.attempts) if attempt.step is step), None)
     if last is None or last.outcome is Outcome.DONE or observation.at - last.finished > 2 * retries.RECENT:
         return problem
-    refusal = find_refusal(last.detail)
+    refusal = last.refusal
     if refusal is None:
         return f"{problem}; {step.value} failed: {last.detail}"
     # Shortened, so that the refusal and its advice fit into a Text.

@@ -2,7 +2,7 @@
 
 from datetime import datetime, timedelta
 
-from wdrip.models.observation.refusal import Refusal, find_refusal
+from wdrip.models.observation.refusal import Refusal
 from wdrip.models.reconcile.memory import Memory, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 
@@ -33,7 +33,7 @@ def count_failures(memory: Memory, subject: str, step: StepKind, at: datetime) -
 def last_refusal(memory: Memory, subject: str, step: StepKind) -> Refusal | None:
     """Return who refused the step's last attempt; None if it succeeded, or failed for another reason."""
     last = memory.last(subject, step)
-    return find_refusal(last.detail) if last is not None and last.outcome is Outcome.FAILED else None
+    return last.refusal if last is not None else None
 
 
 def pause_until(memory: Memory, subject: str, step: StepKind, at: datetime) -> datetime | None:

@@ -2,7 +2,6 @@
 
 from wdrip.models.api.conditions import Reason
 from wdrip.models.observation.cluster import NodeState
-from wdrip.models.observation.refusal import describe_failure
 from wdrip.models.reconcile.decision import Act, Gate, Target, Wait, first_of
 from wdrip.models.reconcile.members import EtcdMember, Health
 from wdrip.models.reconcile.memory import Outcome
@@ -84,10 +83,10 @@ def _wait_before_deleting(plane: ControlPlane, node: NodeState) -> Wait | None:
     if tripped is not None:
         return tripped
     until = plane.pause_until(instance, StepKind.DELETE_NODE)
-    if until is None:
+    last = plane.memory.last(instance, StepKind.DELETE_NODE)
+    if until is None or last is None:
         return None
-    error = plane.last_error(instance, StepKind.DELETE_NODE)
-    message = describe_failure(f"Node {node.name} could not be deleted: ", error)
+    message = last.describe_failure(f"Node {node.name} could not be deleted: ")
     return Wait(message=message, until=until, reason_code=Reason.STEP_FAILED)
 
 

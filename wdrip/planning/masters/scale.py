@@ -5,7 +5,6 @@ from collections.abc import Iterator, Sequence
 from datetime import timedelta
 
 from wdrip.models.api.conditions import Reason
-from wdrip.models.observation.refusal import describe_failure
 from wdrip.models.reconcile.decision import Act, Gate, Launch, Settled, Target, Wait, first_of
 from wdrip.models.reconcile.master_replicas import check_replicas
 from wdrip.models.reconcile.memory import MASTERS, Attempt, Outcome
@@ -209,7 +208,7 @@ def _uncordon(plane: ControlPlane) -> Act | Wait | None:
             return Act(
                 step=StepKind.UNCORDON, target=master.target, reason=f"{master.id} is healthy and stays"
             )
-        message = describe_failure(f"{master.id} is still cordoned: ", last.detail)
+        message = last.describe_failure(f"{master.id} is still cordoned: ")
         wait = wait or Wait(message=message, until=until, reason_code=Reason.STEP_FAILED)
     return wait
 

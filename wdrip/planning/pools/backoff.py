@@ -1,6 +1,5 @@
 """How long a pool waits after a failed launch, join, removal or write, and why."""
 
-import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
@@ -8,7 +7,6 @@ from itertools import takewhile
 
 from wdrip.models.api.conditions import Reason
 from wdrip.models.observation.cluster import MachineState, NodePoolState
-from wdrip.models.observation.refusal import describe_failure, find_refusal
 from wdrip.models.observation.workload import PoolObservation
 from wdrip.models.reconcile.decision import Wait
 from wdrip.models.reconcile.memory import Attempt, Memory, Outcome, pool_group
@@ -112,9 +110,7 @@ def find_launch_failures(pool: str, memory: Memory, since: datetime | None, zone
         and (since is None or attempt.finished > since)
     ]
     # A refused join is retried after `join_backoff`, and delays no launch once it has succeeded.
-    refused = {
-        join.subject for join in attempts if join.subject.startswith("i-") and find_refusal(join.detail)
-    }
+    refused = {join.subject for join in attempts if join.subject.startswith("i-") and join.refusal}
     successes = [
         attempt.started
         for attempt in attempts
@@ -133,7 +129,7 @@ def find_launch_failures(pool: str, memory: Memory, since: datetime | None, zone
         return LaunchFailures()
     last = max(failures, key=lambda attempt: attempt.finished)
     batches = {attempt.started: attempt for attempt in sorted(failures, key=lambda attempt: attempt.finished)}
-    errors = [_normalize_error(attempt) for _, attempt in sorted(batches.items(), reverse=True)]
+    errors = [_fingerprint(attempt) for _, attempt in sorted(batches.items(), reverse=True)]
     identical = len(list(takewhile(lambda error: error and error == errors[0], errors)))
     return LaunchFailures(len(batches), last.finished, last.detail, identical, last.over_quota)
 
@@ -143,17 +139,17 @@ def _zone_of(memory: Memory, instance_id: str) -> str:
     return known.zone_id if known is not None else ""
 
 
-def _normalize_error(attempt: Attempt) -> str:
-    """Return the error without ids, addresses and times; empty if the attempt created no machine."""
+def _fingerprint(attempt: Attempt) -> str:
+    """Return the fingerprint of the attempt's error; empty if the attempt created no machine."""
     if not attempt.subject.startswith("i-"):
         return ""
-    return re.sub(r"\S*\d\S*", "#", attempt.detail) or "#"
+    return attempt.known_cause.fingerprint
 
 
 def removal_backoff(
     plane: ControlPlane, machine: MachineState, facts: PoolObservation
-) -> tuple[datetime, str] | None:
-    """Return until when a failed removal is not retried, and its error. A new spec ends the wait."""
+) -> tuple[datetime, Attempt] | None:
+    """Return until when a failed removal is not retried, and its attempt. A new spec ends the wait."""
     last = plane.memory.last(machine.instance_id, StepKind.SHRINK_POOL)
     if last is None or last.outcome is Outcome.DONE:
         return None
@@ -162,10 +158,10 @@ def removal_backoff(
     # Each retry drains the machine again, so retries that cannot succeed must become rare.
     rejections = sum(item.not_deletable and item.subject == last.subject for item in plane.memory.attempts)
     until = last.finished + _exponential(REMOVAL_BACKOFF, max(1, rejections), MAX_REMOVAL_BACKOFF)
-    if last.not_deletable and find_refusal(last.detail) is not None:
+    if last.not_deletable and last.refusal is not None:
         # The cordon was refused, so nothing was drained.
         until = last.finished + _exponential(INITIAL_BACKOFF, rejections, MAX_WRITE_BACKOFF)
-    return (until, last.detail) if plane.at < until else None
+    return (until, last) if plane.at < until else None
 
 
 def find_failed_removals(memory: Memory) -> frozenset[str]:
@@ -187,13 +183,13 @@ def write_backoff(plane: ControlPlane, pool: str, step: StepKind) -> Wait | None
     if not failures:
         return None
     last = attempts[-1]
-    refused = find_refusal(last.detail) is not None
+    refused = last.refusal is not None
     until = last.finished + _exponential(INITIAL_BACKOFF, failures, MAX_WRITE_BACKOFF)
     if plane.at >= until or (failures == 1 and not refused):
         return None
     prefix = f"pool {pool}: {step.value} is retried at {until:%H:%M:%S} UTC: "
     reason = Reason.REQUEST_REFUSED if refused else Reason.STEP_FAILED
-    return Wait(message=describe_failure(prefix, last.detail), until=until, reason_code=reason)
+    return Wait(message=last.describe_failure(prefix), until=until, reason_code=reason)
 
 
 def join_backoff(plane: ControlPlane, refused: Sequence[MachineState], facts: PoolObservation) -> Wait | None:
@@ -216,7 +212,7 @@ def join_backoff(plane: ControlPlane, refused: Sequence[MachineState], facts: Po
 
 def _describe_refused_join(prefix: str, plane: ControlPlane, machine: MachineState) -> str:
     join = find_refused_join(plane, machine)
-    return describe_failure(prefix, join.detail if join else "")
+    return join.describe_failure(prefix) if join else prefix
 
 
 def _count_consecutive_failures(attempts: Sequence[Attempt]) -> int:

@@ -8,7 +8,6 @@ from functools import cached_property
 from wdrip import names
 from wdrip.models.api.conditions import Reason
 from wdrip.models.observation.cluster import ApiRead, MachineState, NodeState
-from wdrip.models.observation.refusal import describe_failure
 from wdrip.models.reconcile.decision import Act, Gate, Settled, Target, Wait, first_of
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Outcome, pool_group
@@ -237,7 +236,7 @@ class _PoolHealer:
         last = self.plane.memory.last(machine.instance_id, step)
         if until is not None and last is not None:
             prefix = f"{step.value} failed on {machine.instance_id} and will be retried: "
-            return Wait(message=describe_failure(prefix, last.detail or "no reason given"), until=until)
+            return Wait(message=last.describe_failure(prefix), until=until)
         return self._act(step, machine, why)
 
     def _wait_for_breaker(self, why: str) -> Wait:

@@ -4,7 +4,6 @@ from dataclasses import dataclass
 from datetime import timedelta
 
 from wdrip.models.observation.cluster import MachineState, NodeState
-from wdrip.models.observation.refusal import find_refusal
 from wdrip.models.reconcile.memory import Attempt, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.control_plane import ControlPlane
@@ -62,7 +61,7 @@ def find_refused_join(plane: ControlPlane, machine: MachineState) -> Attempt | N
     joins = plane.memory.tried(machine.instance_id, (StepKind.GROW_POOLS,))
     if not joins or joins[-1].outcome is Outcome.DONE or not _was_never_ready(plane, machine, joins[-1]):
         return None
-    refused = next((join for join in reversed(joins) if find_refusal(join.detail)), None)
+    refused = next((join for join in reversed(joins) if join.refusal), None)
     if refused is None or refused is joins[-1]:
         return refused
     obsolete = plane.at >= refused.finished + REFUSAL_TTL or any(
@@ -78,7 +77,7 @@ def has_failed_rollout(plane: ControlPlane, machine: MachineState) -> bool:
     last = plane.memory.last(machine.instance_id, StepKind.GROW_POOLS)
     if last is None or not last.rollout or last.outcome is Outcome.DONE:
         return False
-    return machine.is_confirmed and not plane.is_paused(machine.instance_id) and not find_refusal(last.detail)
+    return machine.is_confirmed and not plane.is_paused(machine.instance_id) and not last.refusal
 
 
 def _was_never_ready(plane: ControlPlane, machine: MachineState, join: Attempt) -> bool:

@@ -17,7 +17,6 @@ from wdrip.models.change.change import ChangePhase, StageKind
 from wdrip.models.cluster.digests import DesiredSpecs, pool_digest
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import MachineState, NodePoolState
-from wdrip.models.observation.refusal import find_refusal
 from wdrip.models.reconcile.memory import Attempt, KnownMachine, Memory, Outcome, PoolMemory, pool_group
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.control_plane import ControlPlane
@@ -182,7 +181,7 @@ def _why_launches_fail(attempts: Sequence[Attempt]) -> str:
     failures = [
         launch
         for launch in launches
-        if (succeeded is None or launch.started > succeeded) and find_refusal(launch.detail) is None
+        if (succeeded is None or launch.started > succeeded) and launch.refusal is None
     ]
     with_machine = [launch for launch in failures if launch.subject.startswith("i-")]
     for failed, limit in ((with_machine, MAX_FAILED_BATCHES), (failures, MAX_EMPTY_BATCHES)):
@@ -204,7 +203,7 @@ def _why_machines_fail(attempts: Sequence[Attempt]) -> str:
 
 def _is_failed_removal(attempt: Attempt) -> bool:
     """A refused cordon does not count: it drains nothing, and is retried within minutes."""
-    refused = attempt.not_deletable and find_refusal(attempt.detail) is not None
+    refused = attempt.not_deletable and attempt.refusal is not None
     return attempt.step is StepKind.SHRINK_POOL and attempt.outcome is Outcome.FAILED and not refused
 
 

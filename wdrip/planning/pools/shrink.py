@@ -12,7 +12,7 @@ from wdrip.models.api.conditions import Reason
 from wdrip.models.api.node_pool import Strategy
 from wdrip.models.base.text import singular_or_plural
 from wdrip.models.observation.cluster import ApiRead, MachineState
-from wdrip.models.observation.refusal import describe_failure, find_refusal
+from wdrip.models.observation.refusal import describe_failure
 from wdrip.models.observation.workload import NodeLoad
 from wdrip.models.reconcile.decision import Act, Decision, StepKind, Target, Wait
 from wdrip.planning.control_plane import ControlPlane
@@ -177,14 +177,14 @@ def _remove_first(
     backoffs = [(removal_backoff(plane, machine, facts), machine) for machine in confirmed]
     if chosen := [machine for backoff, machine in backoffs if backoff is None][:limit]:
         return _wait_for_workload(context, chosen) or _remove(context, chosen, reason)
-    until, error, machine = min(
+    until, last, machine = min(
         ((*backoff, machine) for backoff, machine in backoffs if backoff), key=lambda entry: entry[0]
     )
-    if find_refusal(error) is not None:
+    if last.refusal is not None:
         prefix = f"{machine.instance_id} of pool {context.pool.name} stays until {until:%H:%M:%S} UTC: "
-        message, rejected = describe_failure(prefix, error), Reason.REQUEST_REFUSED
+        message, rejected = last.describe_failure(prefix), Reason.REQUEST_REFUSED
     else:
-        message = f"{reason}, but {machine.instance_id} stays: {error or 'its drain timed out'}"
+        message = f"{reason}, but {machine.instance_id} stays: {last.detail or 'its drain timed out'}"
         message, rejected = f"{message}; next try at {until:%H:%M:%S} UTC", Reason.NOT_DELETABLE
     reason_code = rejected if is_undeletable(plane, machine, facts) else Reason.DRAIN_BLOCKED
     return Wait(message=message, until=until, reason_code=reason_code)

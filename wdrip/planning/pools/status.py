@@ -6,7 +6,7 @@ from datetime import datetime
 from wdrip.models.api.conditions import Condition, ConditionType, Reason
 from wdrip.models.api.node_pool import NodePoolStatus, PoolPhase
 from wdrip.models.observation.cluster import NodePoolState
-from wdrip.models.observation.refusal import describe_failure, find_refusal
+from wdrip.models.observation.refusal import describe_failure
 from wdrip.models.observation.workload import PoolObservation, ScalingDecision
 from wdrip.models.reconcile.decision import Act, Decision, StepKind, Wait
 from wdrip.models.reconcile.memory import Attempt, Outcome
@@ -78,7 +78,7 @@ def _drain_condition(budget: str, failed_drain: Attempt | None) -> Condition:
     if budget:
         message = f"PodDisruptionBudget {budget} allows no eviction"
         return _true_condition(ConditionType.DRAIN_BLOCKED, Reason.POD_DISRUPTION_BUDGET, message)
-    if failed_drain is not None and (refusal := find_refusal(failed_drain.detail)) is not None:
+    if failed_drain is not None and (refusal := failed_drain.refusal) is not None:
         message = refusal.describe(f"{failed_drain.subject} was not drained: ")
         return _true_condition(ConditionType.DRAIN_BLOCKED, Reason.REQUEST_REFUSED, message)
     return Condition(type=ConditionType.DRAIN_BLOCKED, status="False", reason=Reason.NOTHING_BLOCKS)

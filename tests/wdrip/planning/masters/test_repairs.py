@@ -6,9 +6,9 @@ import pytest
 
 from tests.wdrip.planning.masters.leased import LeasedCluster, leased
 from wdrip.models.api.conditions import ConditionType
+from wdrip.models.reconcile.cause import Cause
 from wdrip.models.reconcile.decision import Act, Settled, StepKind
 from wdrip.models.reconcile.memory import Attempt, Outcome
-from wdrip.planning.healing.leases import NOT_ELECTED
 from wdrip.planning.healing.problems import find_problems
 from workflows.cluster.steps import make_failed_attempts
 
@@ -71,14 +71,25 @@ def test_refused_leases_are_reported_and_cause_no_reboot_or_replacement(
     assert_names_the_webhook(cluster.condition(ConditionType.CONTROLLERS_RUNNING), "ControllersStalled")
 
 
-def test_components_without_leader_election_are_checked_once() -> None:
+@pytest.mark.parametrize(
+    "result",
+    [
+        {"detail": "any wording", "cause": Cause(unelected=("kube-controller-manager", "kube-scheduler"))},
+        {
+            "detail": "kube-controller-manager does not use its leader lease; "
+            "kube-scheduler does not use its leader lease",
+            "cause": None,
+        },
+    ],
+    ids=["typed", "stored-by-an-older-version"],
+)
+def test_components_without_leader_election_are_checked_once(result: dict[str, object]) -> None:
     cluster = leased()
     cluster.leases_frozen = cluster.now()
     while not cluster.log:
         cluster.live(timedelta(seconds=1))
     *earlier, last = cluster.memory.attempts
-    detail = f"kube-controller-manager {NOT_ELECTED}; kube-scheduler {NOT_ELECTED}"
-    attempts = (*earlier, last.model_copy(update={"detail": detail}))
+    attempts = (*earlier, last.model_copy(update=result))
     cluster.memory = cluster.memory.model_copy(update={"attempts": attempts})
     cluster.live(timedelta(minutes=5))
     cluster.advance(timedelta(days=2))

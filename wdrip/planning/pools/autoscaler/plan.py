@@ -137,7 +137,7 @@ def _describe_pool(
         limited_to_one=AWAITING_FIRST_GPU if facts.gpus and not facts.allocatable else "",
         unremovable=dict.fromkeys(new, "outdated machines go first")
         | {
-            machine.node_name: pause[1] or "its drain timed out"
+            machine.node_name: pause[1].detail or "its drain timed out"
             for machine in machines.active
             if (pause := backoff.removal_backoff(plane, machine, facts))
         },

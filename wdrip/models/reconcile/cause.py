@@ -1,0 +1,48 @@
+"""Why an attempt failed, as data: planners decide on this, and only quote the attempt's `detail`."""
+
+import hashlib
+import re
+from dataclasses import replace
+from typing import Self
+
+from pydantic import Field
+
+from wdrip.models.base.text import truncate, truncate_bytes
+from wdrip.models.base.workflow_state import WorkflowState
+from wdrip.models.observation.refusal import Refusal, find_refusal
+
+_MAX_QUOTE_BYTES = 253
+"""The limit of a refuser's name and of its message. No Kubernetes object has a longer name."""
+
+_LEGACY_UNELECTED = re.compile(r"(\S+) does not use its leader lease")
+
+
+class Cause(WorkflowState):
+    """Why an attempt failed, or left a part of its work undone."""
+
+    refusal: Refusal | None = Field(None, exclude_if=lambda refusal: refusal is None)
+    """The webhook, policy, quota or RBAC rule that rejected a request."""
+    fingerprint: str = Field("", exclude_if=lambda fingerprint: not fingerprint)
+    """Equal for errors that differ only in ids, addresses and times."""
+    unelected: tuple[str, ...] = Field((), exclude_if=lambda names: not names)
+    """The components that were not restarted, because they run without leader election."""
+
+    @classmethod
+    def from_error(cls, error: str) -> Self:
+        """Classify an error when its step ends, before the text is truncated.
+
+        API servers, kubelets and kubeadm say only in the text of an error who refused a request.
+        """
+        if refusal := find_refusal(error):
+            name, message = (
+                truncate_bytes(text, _MAX_QUOTE_BYTES) for text in (refusal.name, refusal.message)
+            )
+            refusal = replace(refusal, name=name, message=message)
+        pattern = re.sub(r"\S*\d\S*", "#", truncate(error)).encode(errors="replace")
+        return cls(refusal=refusal, fingerprint=hashlib.sha256(pattern).hexdigest()[:8])
+
+    @classmethod
+    def from_legacy_detail(cls, detail: str) -> Self:
+        """Recover the cause of an attempt that wdrip 0.4.0 or older stored."""
+        unelected = tuple(_LEGACY_UNELECTED.findall(detail))
+        return cls.from_error(detail).model_copy(update={"unelected": unelected})

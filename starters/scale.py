@@ -34,8 +34,7 @@ def command(name: str, target: int, wait: bool) -> int:
 
     result = check_replicas(target)
     if not result.accepted:
-        problem, _, remedy = result.message.partition("; ")
-        raise InvalidInput("--target-count", problem, remedy)
+        raise InvalidInput("--target-count", result.problem, result.remedy)
     return asyncio.run(_scale(name, target, wait))
 
 

@@ -12,6 +12,7 @@ from wdrip.errors import PermanentError, TemporaryError, WdripError
 from wdrip.models.observation.addon import AddonHealth
 from wdrip.models.observation.workload import PodState
 from wdrip.planning.recovery.admission import (
+    Blockage,
     BlockedKind,
     RefusedDryRun,
     Webhook,
@@ -38,6 +39,12 @@ def fail_on_refusal() -> Iterator[None]:
 
 
 def find_blocking_rule(api: ClusterApi) -> AddonHealth | None:
+    """Return the result of `find_blockage` as the health of the add-ons."""
+    blockage = find_blockage(api)
+    return blockage.health if blockage else None
+
+
+def find_blockage(api: ClusterApi) -> Blockage | None:
     """Find a rule that refuses every new Node, a webhook's own pods or the pods of kube-system.
 
     Raises the client's error if the rules cannot be listed.

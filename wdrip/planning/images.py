@@ -53,19 +53,19 @@ def require_image_runs(config: ClusterConfig) -> str:
     return known.describe() if known else "wdrip does not know this image; the first machine is checked"
 
 
-def why_pool_image_fails(config: ClusterConfig, image: str) -> str:
-    """Return why a machine with a pool's own image could not join; empty if no reason is known."""
+def why_pool_image_fails(config: ClusterConfig, image: str) -> InvalidInput | None:
+    """Return why a machine with a pool's own image could not join; None if no reason is known."""
     known, field = find_known(image), "spec.infra.imageId"
     if known is None or image == config.iaas.image:
-        return ""
+        return None
     try:
         _require_kernel(field, known, config.kubernetes.version)
     except InvalidInput as error:
-        return str(error)
+        return error
     if _uses_nftables(config) and known.kernel < _NFTABLES_KERNEL:
         problem = f"{known.describe()}, and kube-proxy's mode nftables needs {_dotted(_NFTABLES_KERNEL)}"
-        return str(InvalidInput(field, problem, "leave it out, or choose a newer image"))
-    return ""
+        return InvalidInput(field, problem, "leave it out, or choose a newer image")
+    return None
 
 
 def _require_kernel(field: str, known: KnownImage | None, version: str) -> None:

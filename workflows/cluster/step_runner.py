@@ -14,6 +14,7 @@ with workflow.unsafe.imports_passed_through():
     from activities.tasks import StepResult
     from wdrip.failures import STALLED, TAKEN_OVER
     from wdrip.models.cluster.progress import StepStatus
+    from wdrip.models.events.event import PREEMPTED
     from wdrip.models.reconcile.decision import Act
     from wdrip.models.reconcile.memory import Attempt, Outcome, latest_attempts
     from wdrip.models.reconcile.step_kind import StepKind
@@ -108,7 +109,7 @@ class StepRunner:
         except Preempted as error:
             # No attempt is recorded, so a later pass can decide on the step again.
             state.last_step, state.repeated, state.quiet = "", 0, 0
-            failure = f"preempted: {error}"
+            failure = f"{PREEMPTED}{error}"
         else:
             state.remember_attempts(attempts, workflow.now())
             state.last_step, state.repeated, state.quiet = step.key, state.repeated + 1, 0

@@ -35,12 +35,12 @@ def test_an_old_kernel_runs_only_an_old_version(image):
 
 def test_a_custom_image_is_left_to_the_machine():
     assert "does not know" in require_image_runs(config("m-bp1abc"))
-    assert why_pool_image_fails(config(NEW_IMAGE), "m-bp1abc") == ""
+    assert why_pool_image_fails(config(NEW_IMAGE), "m-bp1abc") is None
 
 
 def test_a_pool_needs_the_kernel_of_the_mode_that_the_cluster_really_has():
-    assert "nftables needs 5.13" in why_pool_image_fails(config(UBUNTU, mode="nftables"), NEW_IMAGE)
-    assert why_pool_image_fails(config(NEW_IMAGE, mode="nftables"), "debian_11_11_x64.vhd") == ""
+    assert "nftables needs 5.13" in why_pool_image_fails(config(UBUNTU, mode="nftables"), NEW_IMAGE).problem
+    assert why_pool_image_fails(config(NEW_IMAGE, mode="nftables"), "debian_11_11_x64.vhd") is None
 
 
 def test_a_pool_with_an_old_image_does_not_grow():

@@ -1,6 +1,6 @@
 """Validation of the desired number of masters."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from wdrip.models.api.conditions import Reason
 from wdrip.models.config.cluster import MASTERS_EXPECTED
@@ -14,16 +14,17 @@ class ReplicasCheck:
     reason: Reason
     message: str
     """The warning, or why the number is rejected; otherwise empty."""
+    problem: str = field(default="", compare=False)
+    remedy: str = field(default="", compare=False)
+    """The two parts of the message, if the number is rejected."""
 
 
 def check_replicas(replicas: int) -> ReplicasCheck:
     """Check whether this number of masters is valid, and whether it is recommended."""
     if replicas < 1:
-        return ReplicasCheck(
-            False,
-            Reason.REPLICAS_REFUSED,
-            f"{replicas} masters cannot run a cluster; set replicas to 1 or more, or delete the cluster",
-        )
+        problem = f"{replicas} masters cannot run a cluster"
+        remedy = "set replicas to 1 or more, or delete the cluster"
+        return ReplicasCheck(False, Reason.REPLICAS_REFUSED, f"{problem}; {remedy}", problem, remedy)
     if replicas > MASTERS_EXPECTED:
         return ReplicasCheck(
             True,

@@ -26,7 +26,7 @@ def plan_growth(context: PoolContext, preferred_zones: Sequence[str] = ()) -> De
     """
     plane, pool, machines = context.plane, context.pool, context.machines
     if refusal := context.facts.refusal or why_pool_image_fails(plane.config, pool.spec.infra.image_id):
-        return Wait(message=refusal, reason_code=Reason.REFUSED)
+        return Wait(message=str(refusal), reason_code=Reason.REFUSED)
     failures = find_launch_failures(pool.name, plane.memory, context.facts.spec_changed)
     one_at_a_time = failures.identical >= MAX_IDENTICAL_FAILURES
     if (until := failures.retry_at) is not None and plane.at < until:

@@ -21,6 +21,7 @@ from wdrip.models.reconcile.memory import Attempt, KnownMachine, Memory, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.pools.machines import classify_machines
+from wdrip.planning.pools.spec import SpecProblem
 
 MAX_FAILED_BATCHES = 2
 """So many launches in a row whose machines fail stop a rollout. One failure may be a faulty host."""
@@ -106,20 +107,20 @@ def find_rollout(plane: ControlPlane, pool: NodePoolState) -> Rollout:
         for machine in sorted(due, key=order)
         if len(failed[machine.instance_id]) < MAX_FAILED_REMOVALS and not plane.is_paused(machine.instance_id)
     )
-    failure = why_no_spec_tag(pool) or _why_launches_fail(attempts) or _why_machines_fail(attempts)
+    failure = str(why_no_spec_tag(pool) or _why_launches_fail(attempts) or _why_machines_fail(attempts))
     if blocked and not replaceable and not failure:
         failure = f"{blocked[0].subject} could not be removed in {MAX_FAILED_REMOVALS} tries"
         failure += f": {blocked[0].detail}" if blocked[0].detail else ""
     return Rollout(tuple(due), replaceable, lacks_last, failure, _has_last_launch_failed(attempts))
 
 
-def why_no_spec_tag(pool: NodePoolState) -> str:
-    """Return why the pool's new machines cannot record what they are made from; empty if they can."""
+def why_no_spec_tag(pool: NodePoolState) -> SpecProblem | None:
+    """Return why the pool's new machines cannot record what they are made from; None if they can."""
     count = len(pool.spec.infra.tags)
     if count <= MAX_TAGS_BESIDE_SPEC:
-        return ""
-    problem = f"spec.infra.tags has {count} tags, and ECS has no room for wdrip's tag of the spec"
-    return f"{problem}; remove {count - MAX_TAGS_BESIDE_SPEC}"
+        return None
+    problem = f"has {count} tags, and ECS has no room for wdrip's tag of the spec"
+    return SpecProblem("spec.infra.tags", problem, f"remove {count - MAX_TAGS_BESIDE_SPEC}")
 
 
 def _find_due(plane: ControlPlane, pool: NodePoolState) -> list[MachineState]:

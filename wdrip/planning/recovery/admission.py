@@ -45,6 +45,24 @@ class RefusedDryRun:
     """Set for a pod."""
 
 
+@dataclass(frozen=True, order=True)
+class Blockage:
+    """An admission rule that deadlocks the cluster."""
+
+    rank: int
+    """0 is the worst."""
+    problem: str
+    remedy: str
+
+    @property
+    def message(self) -> str:
+        return f"{self.problem}; {self.remedy}"
+
+    @property
+    def health(self) -> AddonHealth:
+        return AddonHealth(ok=False, reason=Reason.ADMISSION_BLOCKS, message=self.message)
+
+
 def list_webhooks(kind: str, configurations: Iterable[Mapping[str, Any]]) -> list[Webhook]:
     """List the webhooks in configurations (JSON) of one kind."""
     found = []
@@ -59,7 +77,7 @@ def list_webhooks(kind: str, configurations: Iterable[Mapping[str, Any]]) -> lis
 
 def find_worst_blockage(
     webhooks: Sequence[Webhook], dry_runs: Iterable[RefusedDryRun], essential: Collection[str]
-) -> AddonHealth | None:
+) -> Blockage | None:
     """Return the most serious refusal with its fix; None if the cluster can unblock itself.
 
     essential: namespaces of the pods that every Node needs.
@@ -73,8 +91,7 @@ def find_worst_blockage(
         if webhook and dry_run.blocked is BlockedKind.POD and dry_run.refusal.unreachable
     }
     described = [_describe(dry_run, webhook, waits_for, essential) for dry_run, webhook in refused]
-    worst = min(filter(None, described), default=None)
-    return worst and AddonHealth(ok=False, reason=Reason.ADMISSION_BLOCKS, message=worst[1])
+    return min(filter(None, described), default=None)
 
 
 def _is_in_cycle(namespace: str, waits_for: Mapping[str, str]) -> bool:
@@ -89,8 +106,8 @@ def _is_in_cycle(namespace: str, waits_for: Mapping[str, str]) -> bool:
 
 def _describe(
     dry_run: RefusedDryRun, webhook: Webhook | None, waits_for: Mapping[str, str], essential: Collection[str]
-) -> tuple[int, str] | None:
-    """Return a rank (0 is worst) and a message; None if the refusal does not deadlock the cluster.
+) -> Blockage | None:
+    """Return what the refusal blocks; None if it does not deadlock the cluster.
 
     A denied pod or CSINode proves nothing: a rule may deny the dry run's object and admit real ones.
     """
@@ -98,12 +115,12 @@ def _describe(
     if webhook is None or refusal.kind is not RefuserKind.WEBHOOK:
         policy = refusal.kind in (RefuserKind.VALIDATING_POLICY, RefuserKind.MUTATING_POLICY)
         if dry_run.blocked is BlockedKind.NODE and policy:
-            return 1, f"{refusal.refuser} blocks every new Node; {refusal.remedy}"
+            return Blockage(1, f"{refusal.refuser} blocks every new Node", refusal.remedy)
         return None
     if not refusal.unreachable:
         command = f"kubectl delete {webhook.kind} {webhook.configuration}"
-        message = f'webhook "{webhook.name}" denies every new Node; to unblock it: {command}'
-        return (1, message) if dry_run.blocked is BlockedKind.NODE else None
+        denial = Blockage(1, f'webhook "{webhook.name}" denies every new Node', f"to unblock it: {command}")
+        return denial if dry_run.blocked is BlockedKind.NODE else None
     if dry_run.blocked is not BlockedKind.POD:
         rank, what = 1, "every new Node"
     elif dry_run.namespace == webhook.namespace:
@@ -117,9 +134,10 @@ def _describe(
     patch = json.dumps(
         {"webhooks": [{"name": webhook.name, "failurePolicy": "Ignore"}]}, separators=(",", ":")
     )
-    problem = f'webhook "{webhook.name}" is down and blocks {what}; to unblock it'
-    message = f"{problem}: kubectl patch {webhook.kind} {webhook.configuration} -p '{patch}'"
-    if len(f"{Reason.ADMISSION_BLOCKS}: {message}") > MAX_TEXT_LENGTH:
+    problem = f'webhook "{webhook.name}" is down and blocks {what}'
+    remedy = f"to unblock it: kubectl patch {webhook.kind} {webhook.configuration} -p '{patch}'"
+    if len(f"{Reason.ADMISSION_BLOCKS}: {problem}; {remedy}") > MAX_TEXT_LENGTH:
         # A truncated command would be useless.
-        message = f"{problem}, set failurePolicy: Ignore: kubectl edit {webhook.kind} {webhook.configuration}"
-    return rank, message
+        command = f"kubectl edit {webhook.kind} {webhook.configuration}"
+        remedy = f"to unblock it, set failurePolicy: Ignore: {command}"
+    return Blockage(rank, problem, remedy)

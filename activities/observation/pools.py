@@ -17,8 +17,8 @@ from wdrip.planning.pools.autoscaler.startup import find_newest_schedulable
 from wdrip.planning.pools.autoscaler.template import estimate_allocatable
 from wdrip.planning.pools.instance_types import TypeChoice, choose_types
 from wdrip.planning.pools.machines import classify_machines
-from wdrip.planning.pools.scheduling import PODS
 from wdrip.planning.pools.spec import zones_for
+from wdrip.planning.workloads.scheduling import PODS
 
 
 def observe_pools(

@@ -23,8 +23,9 @@ from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Attempt, Outcome
 from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.pools.autoscaler.scale_down import why_unsafe_to_evict
-from wdrip.planning.pools.drain import DrainOutcome, DrainRound, needs_eviction
+from wdrip.planning.pools.drain import DrainOutcome, DrainRound
 from wdrip.planning.pools.shrink import confirm_removals
+from wdrip.planning.workloads.scheduling import needs_eviction
 
 _PROTECTED = (
     "its deletion protection is on, so it was not drained; turn that off in the ECS console, or raise the "

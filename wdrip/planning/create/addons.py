@@ -12,7 +12,7 @@ from typing import Any
 from wdrip.models.api.conditions import Reason
 from wdrip.models.base.text import MAX_TEXT_LENGTH
 from wdrip.models.observation.addon import Addon, AddonContainer, AddonHealth, AddonPod
-from wdrip.planning.pools.scheduling import selects
+from wdrip.planning.workloads.scheduling import selects
 
 PROXY, DNS = "kube-proxy", "coredns"
 """The add-ons that kubeadm creates: a DaemonSet and a Deployment."""

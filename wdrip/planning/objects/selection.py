@@ -14,7 +14,7 @@ from wdrip.models.sandbox.dump import ApiResource
 from wdrip.planning.objects import kinds
 from wdrip.planning.objects.exclusions import NEVER, SYSTEM_NAMESPACES, needs_naming
 from wdrip.planning.objects.kinds import Json
-from wdrip.planning.pools.scheduling import selects
+from wdrip.planning.workloads.scheduling import selects
 
 MAX_ARGUMENTS = 500
 

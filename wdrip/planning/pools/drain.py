@@ -23,7 +23,7 @@ from wdrip.models.api.node_pool import DrainPolicy
 from wdrip.models.observation.cluster import NodeState
 from wdrip.models.observation.refusal import find_refusal
 from wdrip.models.observation.workload import BudgetState, NodeLoad, PodState
-from wdrip.planning.pools.scheduling import CORDON, selects, tolerates
+from wdrip.planning.workloads.scheduling import group_by_node, needs_eviction, selects
 
 MAX_EVICTIONS = 20
 """Evictions per round: enough to be quick, few enough not to flood the scheduler."""
@@ -71,22 +71,6 @@ class DrainRound:
     message: str = ""
     attached: str = ""
     """In the last round: names the volumes that were not detached in time, if any."""
-
-
-def needs_eviction(pod: PodState, cordoned_at: datetime | None = None) -> bool:
-    """True if a drain must wait for this pod to leave."""
-    if pod.mirror or pod.owner == "DaemonSet" or pod.phase in ("Succeeded", "Failed"):
-        return False
-    came_back = cordoned_at is not None and pod.created > cordoned_at
-    return not (came_back and any(tolerates(toleration, CORDON) for toleration in pod.tolerations))
-
-
-def group_by_node(pods: Iterable[PodState]) -> dict[str, list[PodState]]:
-    by_node: dict[str, list[PodState]] = {}
-    for pod in pods:
-        if pod.node:
-            by_node.setdefault(pod.node, []).append(pod)
-    return by_node
 
 
 def node_load(pods: Iterable[PodState]) -> NodeLoad:

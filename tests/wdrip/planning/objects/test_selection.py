@@ -7,7 +7,7 @@ from wdrip.errors import InvalidInput
 from wdrip.models.objects.requests import FindRequest
 from wdrip.planning.objects.search import describe_lack, survey_objects
 from wdrip.planning.objects.selection import parse_selector, resolve_selection
-from wdrip.planning.pools.scheduling import selects
+from wdrip.planning.workloads.scheduling import selects
 
 SERVED = list(RESOURCES.values())
 SHOP = item("Namespace", "shop")

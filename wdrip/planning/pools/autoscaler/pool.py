@@ -6,18 +6,15 @@ from datetime import datetime, timedelta
 
 from wdrip.models.api.node_pool import AutoscalingBounds, AutoscalingMemory
 from wdrip.models.observation.workload import HOSTNAME, ZONE, NodeCapacity, PodState
-from wdrip.planning.pools.autoscaler.layout import SimulatedNode
 from wdrip.planning.pools.autoscaler.startup import StuckNode
-from wdrip.planning.pools.scheduling import CPU, MEMORY
+from wdrip.planning.workloads.layout import SimulatedNode
+from wdrip.planning.workloads.scheduling import is_expendable
 
 PENDING_GRACE = timedelta(seconds=10)
 """The scheduler may still place a pod that has been unschedulable for less than this."""
 
 MAX_MACHINES_PER_DECISION = 10
 """How many machines one decision adds, or how many empty ones it removes."""
-
-EXPENDABLE_BELOW = -10
-"""No machine is added or retained for pods with a lower priority."""
 
 
 @dataclass(frozen=True)
@@ -75,15 +72,6 @@ def find_pending_pods(pods: Iterable[PodState], now: datetime) -> list[PodState]
         and not pod.nominated
         and not pod.unplaceable
     ]
-
-
-def is_expendable(pod: PodState) -> bool:
-    return pod.priority < EXPENDABLE_BELOW
-
-
-def placement_order(pod: PodState) -> tuple[int, int, int, str]:
-    """Sort key: by priority, then the largest first, so that these are placed while there is still room."""
-    return -pod.priority, -pod.requests.get(CPU, 0), -pod.requests.get(MEMORY, 0), pod.full_name
 
 
 def describe_pods(pods: Sequence[PodState]) -> str:

@@ -8,16 +8,14 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 
 from wdrip.models.observation.workload import BudgetState, NodeCapacity, PodState, ScalingDecision
-from wdrip.planning.pools.autoscaler.layout import Layout, SimulatedNode
 from wdrip.planning.pools.autoscaler.pool import (
     MAX_MACHINES_PER_DECISION,
     ScaledPool,
     describe_pods,
-    is_expendable,
-    placement_order,
 )
-from wdrip.planning.pools.drain import needs_eviction, order_evictions
-from wdrip.planning.pools.scheduling import CPU, MEMORY
+from wdrip.planning.pools.drain import order_evictions
+from wdrip.planning.workloads.layout import Layout, SimulatedNode
+from wdrip.planning.workloads.scheduling import CPU, MEMORY, is_expendable, needs_eviction, placement_order
 
 UNDER_USED_BELOW = 0.5
 """A machine is under-used while its pods request less than this share of both its CPU and its memory."""

@@ -10,9 +10,9 @@ from itertools import chain, islice, repeat
 
 from wdrip.models.observation.workload import HOSTNAME, NodeCapacity, PodState, ScalingDecision
 from wdrip.planning.pools.autoscaler import gpus
-from wdrip.planning.pools.autoscaler.layout import Layout, SimulatedNode
 from wdrip.planning.pools.autoscaler.pool import MAX_MACHINES_PER_DECISION, ScaledPool, describe_pods
-from wdrip.planning.pools.drain import needs_eviction
+from wdrip.planning.workloads.layout import Layout, SimulatedNode
+from wdrip.planning.workloads.scheduling import needs_eviction
 
 EMPTY_NODE_GRACE = timedelta(minutes=1)
 """A new Node that is still empty after this time has not helped any pod."""

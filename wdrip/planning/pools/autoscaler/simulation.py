@@ -11,12 +11,11 @@ from wdrip.models.observation.workload import (
     UnplacedPod,
 )
 from wdrip.planning.pools.autoscaler.gpus import GPU
-from wdrip.planning.pools.autoscaler.layout import Layout, SimulatedNode
-from wdrip.planning.pools.autoscaler.pool import ScaledPool, find_pending_pods, placement_order
+from wdrip.planning.pools.autoscaler.pool import ScaledPool, find_pending_pods
 from wdrip.planning.pools.autoscaler.scale_down import ScaleDown
 from wdrip.planning.pools.autoscaler.scale_up import ScaleUp
-from wdrip.planning.pools.drain import group_by_node
-from wdrip.planning.pools.scheduling import CPU, MEMORY
+from wdrip.planning.workloads.layout import Layout, SimulatedNode
+from wdrip.planning.workloads.scheduling import CPU, MEMORY, group_by_node, placement_order
 
 SCHEDULING_GRACE = timedelta(minutes=5)
 """How long scale-down waits for a pending pod that should fit on an existing or new Node. The scheduler may

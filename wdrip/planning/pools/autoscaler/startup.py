@@ -15,7 +15,7 @@ from datetime import datetime, timedelta
 
 from wdrip.models.api.node_pool import Taint
 from wdrip.models.observation.workload import NodeCapacity, NodeTaint, PodState
-from wdrip.planning.pools.scheduling import BLOCKING_EFFECTS, CORDON, tolerates
+from wdrip.planning.workloads.scheduling import BLOCKING_EFFECTS, CORDON, tolerates
 
 STARTUP_DEADLINE = timedelta(minutes=10)
 """The time from the creation of a Node until its startup taints must be gone."""

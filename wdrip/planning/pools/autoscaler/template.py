@@ -4,8 +4,8 @@ from collections.abc import Iterable, Mapping
 
 from wdrip.models.api.node_pool import NodePoolSpec
 from wdrip.models.observation.workload import NODE_NAME, Amounts, NodeCapacity, NodeTaint, PodState, Selector
-from wdrip.planning.pools import scheduling
 from wdrip.planning.pools.autoscaler.gpus import GPU
+from wdrip.planning.workloads import scheduling
 
 KERNEL_MEMORY_SHARE = 0.06
 """The share of nominal memory that kernel and firmware use: an 8 GiB machine shows about 7.6 GiB. It is

@@ -7,9 +7,9 @@ from wdrip.models.api.node_pool import NodePoolSpec, Strategy
 from wdrip.models.base.text import abbreviate_list
 from wdrip.models.change.findings import Severity
 from wdrip.models.observation.workload import HOSTNAME, BudgetState, NodeCapacity, PodState, Selector
-from wdrip.planning.pools.drain import find_blocked_pods, needs_eviction
-from wdrip.planning.pools.scheduling import matches_node, selects
+from wdrip.planning.pools.drain import find_blocked_pods
 from wdrip.planning.upgrade.preflight.report import Problem, error_if
+from wdrip.planning.workloads.scheduling import matches_node, needs_eviction, selects
 
 _NEW_NAME = "replacement"
 _SYSTEM_TAINTS = ("node.kubernetes.io/", "node.cloudprovider.kubernetes.io/", "wdrip/")

@@ -6,9 +6,9 @@ from typing import Any
 
 from wdrip.models.change.findings import Severity
 from wdrip.models.observation.workload import Selector
-from wdrip.planning.pools.scheduling import selects
 from wdrip.planning.recovery.admission import Webhook
 from wdrip.planning.upgrade.preflight.report import Problem, error_if
+from wdrip.planning.workloads.scheduling import selects
 
 _LEASES = "coordination.k8s.io", "leases", "UPDATE"
 _PODS = "", "pods", "CREATE"

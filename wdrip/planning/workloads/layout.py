@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 
 from wdrip.models.observation.workload import NodeCapacity, PodRule, PodState
-from wdrip.planning.pools import scheduling
+from wdrip.planning.workloads import scheduling
 
 _Check = Callable[["SimulatedNode"], str]
 """Returns why a pod does not fit on the Node; empty if it fits."""

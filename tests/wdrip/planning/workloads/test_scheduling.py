@@ -6,7 +6,7 @@ import pytest
 
 from tests.wdrip.planning.workloads import GIB, node, pod
 from wdrip.models.observation.workload import NodeTaint, Requirement, Selector, Toleration
-from wdrip.planning.pools.scheduling import free_resources, selects, why_not_fit
+from wdrip.planning.workloads.scheduling import free_resources, selects, why_not_fit
 
 BATCH = NodeTaint(key="batch", value="yes", effect="NoSchedule")
 SOFT = NodeTaint(key="batch", effect="PreferNoSchedule")

@@ -1,11 +1,12 @@
-"""Whether a pod fits on a Node, by the scheduler's rules that involve no other pod.
+"""Which pods must move, and whether a pod fits on a Node by the scheduler's rules that involve no other pod.
 
 Covered: resource requests, node selector, required node affinity, volume node affinity and attach limits,
-taints and tolerations, cordons. The other rules are in `autoscaler/layout.py`.
+taints and tolerations, cordons. The other rules are in `layout.py`.
 """
 
 import sys
 from collections.abc import Iterable, Mapping
+from datetime import datetime
 
 from wdrip.models.observation.workload import (
     ATTACHABLE_VOLUMES_PREFIX,
@@ -25,6 +26,35 @@ BLOCKING_EFFECTS = ("NoSchedule", "NoExecute")
 
 CORDON = NodeTaint(key="node.kubernetes.io/unschedulable", effect="NoSchedule")
 """The taint of a cordoned Node."""
+
+
+EXPENDABLE_BELOW = -10
+"""No machine is added or retained for pods with a lower priority."""
+
+
+def needs_eviction(pod: PodState, cordoned_at: datetime | None = None) -> bool:
+    """True if a drain must wait for this pod to leave."""
+    if pod.mirror or pod.owner == "DaemonSet" or pod.phase in ("Succeeded", "Failed"):
+        return False
+    came_back = cordoned_at is not None and pod.created > cordoned_at
+    return not (came_back and any(tolerates(toleration, CORDON) for toleration in pod.tolerations))
+
+
+def group_by_node(pods: Iterable[PodState]) -> dict[str, list[PodState]]:
+    by_node: dict[str, list[PodState]] = {}
+    for pod in pods:
+        if pod.node:
+            by_node.setdefault(pod.node, []).append(pod)
+    return by_node
+
+
+def is_expendable(pod: PodState) -> bool:
+    return pod.priority < EXPENDABLE_BELOW
+
+
+def placement_order(pod: PodState) -> tuple[int, int, int, str]:
+    """Sort key: by priority, then the largest first, so that these are placed while there is still room."""
+    return -pod.priority, -pod.requests.get(CPU, 0), -pod.requests.get(MEMORY, 0), pod.full_name
 
 
 def requested_resources(pod: PodState) -> dict[str, int]:

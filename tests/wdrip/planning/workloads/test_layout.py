@@ -14,7 +14,7 @@ from wdrip.models.observation.workload import (
     Requirement,
     Selector,
 )
-from wdrip.planning.pools.autoscaler.layout import Layout, SimulatedNode
+from wdrip.planning.workloads.layout import Layout, SimulatedNode
 
 WEB = Selector(requirements=(Requirement(key="app", operator="In", values=("web",)),))
 

@@ -1,0 +1,1 @@
+"""What runs on the machines, and what removing a machine would cost."""
